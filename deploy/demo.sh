@@ -10,8 +10,10 @@ work=$(mktemp -d)
 declare -A pids=()
 
 cleanup() {
+    # Else the writer would go on, into whatever cluster comes next at these addresses.
+    touch "$work/enough"
     for pid in "${pids[@]}"; do kill -TERM "$pid" 2>/dev/null || true; done
-    for pid in "${pids[@]}"; do wait "$pid" 2>/dev/null || true; done
+    for pid in "${pids[@]}" ${writer:-}; do wait "$pid" 2>/dev/null || true; done
     rm -rf "$work"
 }
 trap cleanup EXIT
