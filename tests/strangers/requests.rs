@@ -148,6 +148,11 @@ fn compressed_frames_count_by_what_they_unpack_to() -> anyhow::Result<()> {
             native.send(&bomb.repeat(50)).await?;
             held.push(native);
         }
+        // Each is answered, be it that there was no room.
+        let last = held.last_mut().context("nobody")?;
+        for _ in 0..50 {
+            ensure!(last.answer().await?.opcode == ERROR);
+        }
         // Before somebody has logged in, it may not become more than a login is.
         let mut stranger = Native::connect_to(&host).await?;
         let hello = startup(&[("CQL_VERSION", "3.0.0"), ("COMPRESSION", "lz4")]);

@@ -76,21 +76,32 @@ impl Compression {
         }
     }
 
-    /// Decompresses a body that may become `bytes_max` long. The length that it claims is checked
-    /// before memory is.
-    pub fn decompress(self, body: &[u8], bytes_max: usize) -> Result<Bytes, CompressionError> {
+    /// The length that a body claims to have when it is decompressed, if that is possible and at most `bytes_max`.
+    pub fn claimed_bytes(self, body: &[u8], bytes_max: usize) -> Result<usize, CompressionError> {
         match self {
             Self::Lz4 => {
                 let (length, block) = body.split_first_chunk().ok_or(CompressionError::Lz4)?;
                 let claimed = i32::from_be_bytes(*length);
                 let claimed = usize::try_from(claimed).map_err(|_| CompressionError::Lz4)?;
-                check_claim(claimed, block, bytes_max, CompressionError::Lz4)?;
-                decompress_block(block, claimed)
+                check_claim(claimed, block, bytes_max, CompressionError::Lz4)
             }
             Self::Snappy => {
                 let claimed =
                     snap::raw::decompress_len(body).map_err(|_| CompressionError::Snappy)?;
-                check_claim(claimed, body, bytes_max, CompressionError::Snappy)?;
+                check_claim(claimed, body, bytes_max, CompressionError::Snappy)
+            }
+        }
+    }
+
+    /// Decompresses a body that may become `bytes_max` long. The length that it claims is checked
+    /// before memory is.
+    pub fn decompress(self, body: &[u8], bytes_max: usize) -> Result<Bytes, CompressionError> {
+        let claimed = self.claimed_bytes(body, bytes_max)?;
+        match self {
+            Self::Lz4 => {
+                decompress_block(body.get(size_of::<i32>()..).unwrap_or_default(), claimed)
+            }
+            Self::Snappy => {
                 let plain = snap::raw::Decoder::new().decompress_vec(body);
                 plain.map(Bytes::from).map_err(|_| CompressionError::Snappy)
             }
@@ -118,14 +129,14 @@ fn check_claim(
     compressed: &[u8],
     bytes_max: usize,
     impossible: CompressionError,
-) -> Result<(), CompressionError> {
+) -> Result<usize, CompressionError> {
     if claimed > bytes_max {
         return Err(CompressionError::TooLong { claimed, bytes_max });
     }
     if claimed > compressed.len().saturating_mul(EXPANSION_MAX) {
         return Err(impossible);
     }
-    Ok(())
+    Ok(claimed)
 }
 
 /// An lz4 block of exactly `bytes` bytes; the caller has checked that it may have so many.

@@ -26,6 +26,8 @@ use crate::requests::Answer;
 use crate::requests::Work;
 use crate::server::Shared;
 use crate::session::Session;
+use crate::unpacking::Plain;
+use crate::unpacking::Unpacking;
 use crate::working::Working;
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -127,6 +129,9 @@ pub(crate) async fn run<F: Frontend>(
         loop {
             // What was sent makes room.
             connection.outgoing.count();
+            if connection.unpacked.is_some() {
+                arrived.extend(connection.take_next(working.len()));
+            }
             for _ in 0..READS_MAX {
                 while connection.may_begin(working.len() + arrived.len())
                     && let Some(request) = connection.take_next(working.len() + arrived.len())
@@ -152,7 +157,9 @@ pub(crate) async fn run<F: Frontend>(
             connection.watch_arrival(working.len(), &mut silence);
             connection.outgoing.seal();
             let owes = sending.owes(&connection.outgoing.ready);
-            let is_over = connection.phase == Phase::Closing && working.is_empty();
+            let is_unpacking = connection.unpacking.is_busy();
+            let is_idle = working.is_empty() && !is_unpacking;
+            let is_over = connection.phase == Phase::Closing && is_idle;
             if is_over && !owes {
                 break;
             }
@@ -175,6 +182,9 @@ pub(crate) async fn run<F: Frontend>(
                         connection.finish(done?, &mut silence);
                     }
                 }
+                plain = connection.unpacking.done(), if is_unpacking => {
+                    connection.unpacked = Some(plain?);
+                }
                 received = reader.read_buf(&mut connection.incoming.received),
                     if connection.may_begin(working.len()) =>
                 {
@@ -184,12 +194,16 @@ pub(crate) async fn run<F: Frontend>(
                     }
                     connection.note_received(received);
                     connection.postpone_silence(&mut silence);
+                    if connection.compression.is_some() && connection.incoming.has_left_some {
+                        // Segments of version 5 can say much in few bytes too.
+                        tokio::task::yield_now().await;
+                    }
                 }
                 event = events.recv(), if connection.phase == Phase::Ready => connection.tell(event),
                 () = &mut silence, if working.is_empty() && connection.may_be_cut_off(owes) => break,
                 () = tokio::time::sleep(SLOW_AFTER), if owes_much => {}
                 () = &mut ending,
-                    if working.is_empty() && !owes && !connection.incoming.is_within_frame() => break,
+                    if is_idle && !owes && !connection.incoming.is_within_frame() => break,
                 () = &mut cutting, if connection.phase != Phase::Closing => {
                     connection.phase = Phase::Closing;
                 }
@@ -219,7 +233,7 @@ fn is_work(header: &Header) -> bool {
 /// A request that was carried out.
 struct Done {
     answer: Answer,
-    /// How it came, to ask it again.
+    /// As it was unpacked, to ask it again.
     frame: (Header, Bytes),
 }
 
@@ -232,7 +246,10 @@ struct Connection<F> {
     /// What its requests and unsent answers hold, and how many more may be begun.
     pace: Pace,
     /// Reads whose answers had no room: they are made again when there is some.
-    postponed: VecDeque<(Header, Bytes, Held)>,
+    postponed: VecDeque<Plain>,
+    unpacking: Unpacking,
+    /// What another thread has unpacked. It is taken next, whatever it holds: nothing else would make room.
+    unpacked: Option<Plain>,
     /// Bytes that came before it was ready.
     newcomer_bytes: usize,
     /// When the frame that is arriving must be whole.
@@ -262,6 +279,8 @@ impl<F: Frontend> Connection<F> {
             visitor,
             proving: None,
             postponed: VecDeque::new(),
+            unpacking: Unpacking::default(),
+            unpacked: None,
             newcomer_bytes: 0,
             arrives_by: None,
             has_taken: false,
@@ -280,6 +299,9 @@ impl<F: Frontend> Connection<F> {
 
     /// Whether another request may be begun (**NC3**), and so whether there is any use in reading.
     fn may_begin(&self, working: usize) -> bool {
+        if self.unpacking.is_busy() {
+            return false;
+        }
         if self.phase != Phase::Ready {
             return self.phase != Phase::Closing && self.outgoing.waiting() < NEWCOMER_BYTES_MAX;
         }
@@ -334,7 +356,7 @@ impl<F: Frontend> Connection<F> {
             // There already, as a slice of what was received.
             let mut held = share.nothing();
             held.count(body.len());
-            self.postponed.push_back((header, body, held));
+            self.postponed.push_back((header, Ok(body), held));
         } else {
             self.outgoing.push(&answer, held);
         }
@@ -375,9 +397,12 @@ impl<F: Frontend> Connection<F> {
 
     /// Begins the next request that has arrived whole, beside those that are worked on; `None` if there is none.
     fn take_next(&mut self, working: usize) -> Option<impl Future<Output = Done> + use<F>> {
+        if let Some(plain) = self.unpacked.take() {
+            return self.take(plain);
+        }
         while self.may_begin(0) {
-            if let Some((header, body, held)) = self.postponed.pop_front() {
-                return self.take(header, body, held);
+            if let Some(plain) = self.postponed.pop_front() {
+                return self.take(plain);
             }
             let next = self.incoming.next();
             self.has_taken |= matches!(next, Ok(Some(_)));
@@ -390,7 +415,10 @@ impl<F: Frontend> Connection<F> {
                     self.refuse(header.stream, &RequestError::Overloaded(message));
                 }
                 Ok(Some(Received::Frame(header, body, held))) => {
-                    let begun = self.take(header, body, held);
+                    let bytes_max = self.incoming.body_bytes_max() as usize;
+                    let frame = (header, body, held);
+                    let plain = self.unpacking.begin(self.compression, frame, bytes_max)?;
+                    let begun = self.take(plain);
                     if begun.is_some() {
                         return begun;
                     }
@@ -410,12 +438,7 @@ impl<F: Frontend> Connection<F> {
     }
 
     /// One frame: answered at once, or begun.
-    fn take(
-        &mut self,
-        header: Header,
-        body: Bytes,
-        mut held: Held,
-    ) -> Option<impl Future<Output = Done> + use<F>> {
+    fn take(&mut self, (header, body, held): Plain) -> Option<impl Future<Output = Done> + use<F>> {
         let version = match self.version_of(&header) {
             Ok(version) => version,
             Err(error) => {
@@ -423,10 +446,10 @@ impl<F: Frontend> Connection<F> {
                 return None;
             }
         };
-        let received = (header, body.clone());
-        let decoded = self.decode(version, &header, body, &mut held);
-        let frame = match decoded {
-            Ok(frame) => frame,
+        let decoded =
+            body.and_then(|body| Ok((decode_request(version, &header, body.clone())?, body)));
+        let (frame, received) = match decoded {
+            Ok((frame, body)) => (frame, (header, body)),
             Err(error) => {
                 self.refuse(header.stream, &error);
                 return None;
@@ -531,28 +554,6 @@ impl<F: Frontend> Connection<F> {
             HEADER_BYTES + header.body_bytes as usize,
             self.shared.config.frame_bytes_max
         ))
-    }
-
-    fn decode(
-        &self,
-        version: Version,
-        header: &Header,
-        body: Bytes,
-        held: &mut Held,
-    ) -> Result<RequestFrame, RequestError> {
-        let body = match self.compression.filter(|_| version < Version::V5) {
-            None => body,
-            Some(compression) => {
-                let bytes_max = self.incoming.body_bytes_max() as usize;
-                let packed_bytes = body.len();
-                let body = compression
-                    .decompress_if(header, body, bytes_max)
-                    .map_err(ProtocolViolation::Compression)?;
-                held.resize(packed_bytes + body.len())?;
-                body
-            }
-        };
-        Ok(decode_request(version, header, body)?)
     }
 
     fn version_of(&mut self, header: &Header) -> Result<Version, RequestError> {

@@ -16,6 +16,7 @@ mod receipt;
 mod requests;
 mod server;
 mod session;
+mod unpacking;
 mod working;
 
 pub use server::Listener;
