@@ -212,6 +212,11 @@ impl SimEngine {
         if compares && self.0.planted == Some(PlantedBug::LoseRanges) {
             return Ok(DataReply::default());
         }
+        let forgetful = (self.0.planted == Some(PlantedBug::ReadByAge)).then(|| ReadCommand {
+            purge_before_secs: command.now.0,
+            ..command.clone()
+        });
+        let command = forgetful.as_ref().unwrap_or(command);
         let mut state = lock(&self.0.state);
         let counters = state.counters.entry(command.table).or_default();
         counters.reads += 1;

@@ -13,6 +13,7 @@ pub mod checkers;
 pub mod cluster;
 mod disasters;
 pub mod disk;
+pub mod drills;
 pub mod engine;
 pub mod executor;
 pub mod faults;
@@ -32,6 +33,7 @@ pub mod world;
 use checkers::Violation;
 use checkers::check_history;
 use cluster::Cluster;
+use drills::Drill;
 use executor::Executor;
 use executor::lock;
 use history::History;
@@ -107,9 +109,9 @@ impl fmt::Display for Report {
     }
 }
 
-/// Runs the world of a seed to its end.
-pub fn run_seed(seed: u64, planted: Option<PlantedBug>, sink: Option<TraceSink>) -> Report {
-    let plan = Plan::draw(seed);
+/// A world in which no node is started yet.
+fn create(plan: Plan, planted: Option<PlantedBug>, sink: Option<TraceSink>) -> Cluster {
+    let seed = plan.seed;
     let executor = Executor::new(Rng::stream(seed, "order", 0), Trace::new(sink));
     executor.note(format_args!("{plan:?}"));
     let history = Arc::new(Mutex::new(History {
@@ -123,21 +125,34 @@ pub fn run_seed(seed: u64, planted: Option<PlantedBug>, sink: Option<TraceSink>)
         planted,
         plan.gc_grace,
     );
-    let cluster = Cluster::new(
-        executor.clone(),
-        network.clone(),
-        plan,
-        planted,
-        history.clone(),
-    );
+    Cluster::new(executor, network, plan, planted, history)
+}
+
+/// Plays a drill: how many rows reads have missed, or seen although they were deleted.
+///
+/// # Errors
+/// Why it could not be played to its end.
+pub fn run_drill(drill: Drill, seed: u64, planted: Option<PlantedBug>) -> Result<usize, String> {
+    let cluster = create(drill.plan(seed), planted, None);
+    let played = cluster
+        .executor()
+        .run(drill.play(cluster.clone()), TIME_MAX);
+    cluster.shut_down();
+    played.map_err(|stuck| stuck.to_string())?
+}
+
+/// Runs the world of a seed to its end.
+pub fn run_seed(seed: u64, planted: Option<PlantedBug>, sink: Option<TraceSink>) -> Report {
+    let cluster = create(Plan::draw(seed), planted, sink);
+    let executor = cluster.executor();
     let outcome = executor.run(scenario::run(cluster.clone(), planted), TIME_MAX);
     let (trace_hash, events) = executor.trace_hash();
     let hints = cluster.stored_hints().len() as u64;
     let time = Duration::from_micros(executor.now_micros());
     cluster.shut_down();
-    let history = lock(&history);
+    let history = lock(cluster.history());
     let mut violations = check_history(&history);
-    violations.extend(network.violations());
+    violations.extend(cluster.network().violations());
     let trouble = |what: String| Violation {
         guarantee: "liveness",
         what,

@@ -5,6 +5,7 @@
 //! paused process, or over a cut link, is not heard of until its time is up. Requests reach a peer at
 //! most once; only gossip, which nobody waits for, may arrive twice.
 
+mod forgery;
 mod weather;
 
 use crate::checkers::Violation;
@@ -22,9 +23,6 @@ use crate::world::WALL_BEGIN_MICROS;
 use futures_util::future::Either;
 use futures_util::future::pending;
 use futures_util::future::select;
-use quorate_cluster::Metadata;
-use quorate_data::EncodedMutation;
-use quorate_data::ReadCommand;
 use quorate_data::partition;
 use quorate_internode::Answered;
 use quorate_internode::CallError;
@@ -77,6 +75,9 @@ struct State {
     listeners: BTreeMap<Endpoint, Listener>,
     /// Who does not hear whom: (from, to), and how many reasons there are for it.
     cuts: BTreeMap<(NodeIndex, NodeIndex), u32>,
+    /// Which requests of which senders are kept back, and those that are.
+    is_late: fn(NodeIndex, &PeerRequest) -> bool,
+    late: Vec<(Endpoint, Letter)>,
 }
 
 /// A process that takes connections.
@@ -113,28 +114,6 @@ enum Way {
     Arrives(Duration, Listener, Option<Duration>),
 }
 
-/// Has a write or read look as if it had been planned just now, unless its table was truncated since.
-fn plan_anew(request: &mut PeerRequest, metadata: &Metadata) {
-    let epoch = metadata.epoch;
-    match request {
-        PeerRequest::Mutate(bytes) => {
-            if let Ok(mutation) = EncodedMutation::decode(bytes.clone())
-                && !metadata.is_outdated(mutation.table, mutation.epoch)
-            {
-                *bytes = mutation.planned_under(epoch).bytes().clone();
-            }
-        }
-        PeerRequest::Read(bytes) | PeerRequest::ReadDigest(bytes) => {
-            if let Ok(command) = ReadCommand::decode(bytes.clone())
-                && !metadata.is_outdated(command.table, command.epoch)
-            {
-                *bytes = ReadCommand { epoch, ..command }.encode();
-            }
-        }
-        _ => {}
-    }
-}
-
 /// One request under way.
 struct Letter {
     from: Sender,
@@ -160,6 +139,8 @@ impl Network {
                 weather: Weather::CALM,
                 listeners: BTreeMap::new(),
                 cuts: BTreeMap::new(),
+                is_late: |_, _| false,
+                late: Vec::new(),
             }),
             witnesses: Mutex::default(),
             gc_grace,
@@ -216,6 +197,22 @@ impl Network {
         let mut state = lock(&self.0.state);
         state.cuts.clear();
         state.weather = Weather::CALM;
+    }
+
+    /// From here on such requests of such senders stay on their way.
+    pub(crate) fn keep_back(&self, is_late: fn(NodeIndex, &PeerRequest) -> bool) {
+        lock(&self.0.state).is_late = is_late;
+    }
+
+    /// What was kept back goes on; gives how many requests that are.
+    pub(crate) fn let_go(&self) -> usize {
+        self.keep_back(|_, _| false);
+        let late = std::mem::take(&mut lock(&self.0.state).late);
+        let count = late.len();
+        for (to, letter) in late {
+            self.post(&to, letter);
+        }
+        count
     }
 
     /// From here on messages fare like this.
@@ -293,6 +290,11 @@ impl Network {
 
     /// Sends a letter on its way; returns which node it is for, when somebody listens there.
     fn post(&self, to: &Endpoint, letter: Letter) -> Option<NodeIndex> {
+        let is_late = lock(&self.0.state).is_late;
+        if is_late(letter.from.index, &letter.request) {
+            lock(&self.0.state).late.push((to.clone(), letter));
+            return None;
+        }
         let (way, index) = self.choose_way(letter.from.index, to, &letter.request);
         let (kind, digest) = describe(&letter.request);
         let executor = &self.0.executor;
@@ -476,13 +478,8 @@ impl Network {
                 network.fail(delay, reply, CallError::Unreachable);
                 return;
             }
-            if network.0.planted == Some(PlantedBug::ForgetOperations)
-                && let PeerRequest::Increment { attempt, .. } = &mut request
-            {
-                *attempt = None;
-            }
-            if network.0.planted == Some(PlantedBug::ServeOldPlans) {
-                plan_anew(&mut request, &node.current_metadata());
+            if let Some(bug) = network.0.planted {
+                forgery::forge(bug, &mut request, &node, network.0.gc_grace);
             }
             let errand = match &request {
                 PeerRequest::Range {

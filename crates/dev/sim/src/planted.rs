@@ -35,29 +35,25 @@ pub enum PlantedBug {
     OverlookWrites,
     /// Nodes keep the rows of ranges that they lose, or gain again.
     KeepRanges,
-    /// Requests of old plans are taken for new ones.
-    ServeOldPlans,
+    /// Writes that were planned before a movement are taken after it.
+    ServeOldWrites,
+    /// Reads that were planned before a movement are answered after it.
+    ServeOldReads,
+    /// Replicas are taken for equal although one of them was not there.
+    ProveWithoutAll,
+    /// A proof covers deletions up to the second of its comparison, not those gc_grace before.
+    ProveWithoutGrace,
+    /// A proof is in force as soon as it comes.
+    ProveAtOnce,
+    /// Reads leave out deletions that nothing has proved.
+    ReadByAge,
+    /// What a read repairs is taken however long ago it was read.
+    TakeLateRepairs,
+    /// Hints are taken however old they are.
+    TakeLateHints,
 }
 
 impl PlantedBug {
-    /// All of them.
-    pub const EVERY: [Self; 14] = [
-        Self::AckBeforeSync,
-        Self::DropHints,
-        Self::PurgeEarly,
-        Self::SkipReadRepair,
-        Self::CountReplicaTwice,
-        Self::KeepShardId,
-        Self::ForgetOperations,
-        Self::ForgetPromises,
-        Self::TakeOldPlans,
-        Self::TruncateAgain,
-        Self::LoseRanges,
-        Self::OverlookWrites,
-        Self::KeepRanges,
-        Self::ServeOldPlans,
-    ];
-
     /// What the cargo features say of the engine.
     pub const fn of_features() -> Option<Self> {
         if cfg!(feature = "planted-ack-before-sync") {

@@ -266,7 +266,7 @@ fn joined(
 }
 
 /// Waits until something holds, looking every now and then.
-async fn until(
+pub(crate) async fn until(
     cluster: &Cluster,
     limit: Duration,
     what: &str,
@@ -286,7 +286,7 @@ async fn until(
 }
 
 /// Every node that is left serves, thinks every other up, and is at the same epoch; nothing moves.
-fn all_together(cluster: &Cluster) -> Result<(), String> {
+pub(crate) fn all_together(cluster: &Cluster) -> Result<(), String> {
     let mut epochs = Vec::new();
     let members = cluster.members();
     let gone = cluster.indices().filter(|index| cluster.has_left(*index));

@@ -1,7 +1,10 @@
 //! Whole clusters under faults, seed after seed, and the simulator's own promises.
 
+use clap::ValueEnum;
 use quorate_sim::Report;
+use quorate_sim::drills::Drill;
 use quorate_sim::planted::PlantedBug;
+use quorate_sim::run_drill;
 use quorate_sim::run_seed;
 use std::panic;
 use std::sync::Mutex;
@@ -12,6 +15,8 @@ use std::thread;
 
 /// Seeds of each run of the tests.
 const SEEDS: u64 = 200;
+/// Seeds of each drill: they change how long things take, not what happens.
+const DRILL_SEEDS: u64 = 3;
 /// Seeds side by side.
 const THREADS: usize = 2;
 /// The futures of a whole cluster are polled on one stack.
@@ -88,8 +93,31 @@ fn the_world_is_rough_enough_to_mean_something() {
 
 #[test]
 fn planted_bugs_are_caught() {
-    for planted in PlantedBug::EVERY {
+    let every = PlantedBug::value_variants().iter().copied();
+    for planted in every.filter(|bug| Drill::against(*bug).is_none()) {
         let failures = run_seeds(SEEDS, Some(planted), true);
         assert!(!failures.is_empty(), "{planted:?} was not noticed");
     }
+}
+
+#[test]
+fn no_drill_loses_or_revives_a_row() {
+    let mut failures = Vec::new();
+    for drill in Drill::value_variants() {
+        let played = (0..DRILL_SEEDS).map(|seed| (drill, seed, run_drill(*drill, seed, None)));
+        failures.extend(played.filter(|(.., wrong)| *wrong != Ok(0)));
+    }
+    assert!(failures.is_empty(), "{failures:?}");
+}
+
+#[test]
+fn each_drill_does_when_its_rule_is_left_out() {
+    let mut unnoticed = Vec::new();
+    for bug in PlantedBug::value_variants() {
+        if let Some(drill) = Drill::against(*bug) {
+            let played = (0..DRILL_SEEDS).map(|seed| (bug, run_drill(drill, seed, Some(*bug))));
+            unnoticed.extend(played.filter(|(_, wrong)| !matches!(wrong, Ok(1..))));
+        }
+    }
+    assert!(unnoticed.is_empty(), "{unnoticed:?}");
 }

@@ -1,0 +1,305 @@
+//! Orders of events that chance hardly ever finds, played on purpose: a message is kept back while ranges change hands, or while a
+//! deletion is forgotten, and arrives afterwards. Each is what one rule of movements or proofs is there for, and loses or revives rows
+//! without it.
+
+use crate::cluster::Cluster;
+use crate::network::NodeIndex;
+use crate::plan::Plan;
+use crate::planted::PlantedBug;
+use crate::scenario::all_together;
+use crate::scenario::until;
+use crate::schema_work::replication;
+use crate::workload::execute;
+use crate::workload::summary;
+use clap::ValueEnum;
+use futures_util::StreamExt;
+use futures_util::future::join;
+use futures_util::future::join_all;
+use quorate_internode::PeerRequest;
+use quorate_request::Options;
+use quorate_request::Outcome;
+use quorate_types::ConsistencyLevel;
+use quorate_types::ConsistencyLevel::All;
+use quorate_types::ConsistencyLevel::One;
+use quorate_types::ConsistencyLevel::Quorum;
+use std::time::Duration;
+
+/// Enough for some to lie in ranges of each kind.
+const ROWS: usize = 40;
+const NODES: usize = 4;
+/// The node that misses something.
+const LAGGARD: NodeIndex = 3;
+/// Requests outlast a movement.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+/// Longer than a proof takes to come into force.
+const GRACE: Duration = Duration::from_secs(70);
+/// Enough for all that is on its way to arrive.
+const MOMENT: Duration = Duration::from_secs(2);
+const PATIENCE: Duration = Duration::from_mins(5);
+
+const INSERT: &str = "INSERT INTO ks.t (k) VALUES (?)";
+const DELETE: &str = "DELETE FROM ks.t WHERE k = ?";
+const SELECT: &str = "SELECT k FROM ks.t WHERE k = ?";
+
+/// What is played.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum Drill {
+    /// Writes that were planned before a movement arrive after its end.
+    WriteOutlastsMovement,
+    /// So do reads, at nodes that have forgotten the range by then.
+    ReadOutlastsMovement,
+    /// A replica misses deletions, and is away while the others are compared and swept.
+    ReplicaIsAway,
+    /// Deletions are on their way while the replicas are compared, and reach all but one.
+    DeletionOutlastsComparison,
+    /// A read has seen a row where its deletion was missing, and asks the others after they were compared.
+    ReadOutlastsComparison,
+    /// What a read repairs arrives when the row is deleted and the deletion forgotten.
+    RepairOutlastsDeletion,
+    /// So does a hint.
+    HintOutlastsDeletion,
+}
+
+impl Drill {
+    /// The one that is there for a bug; `None`: seeds find it.
+    pub const fn against(bug: PlantedBug) -> Option<Self> {
+        Some(match bug {
+            PlantedBug::ServeOldWrites => Self::WriteOutlastsMovement,
+            PlantedBug::ServeOldReads => Self::ReadOutlastsMovement,
+            PlantedBug::ProveWithoutAll | PlantedBug::ReadByAge => Self::ReplicaIsAway,
+            PlantedBug::ProveWithoutGrace => Self::DeletionOutlastsComparison,
+            PlantedBug::ProveAtOnce => Self::ReadOutlastsComparison,
+            PlantedBug::TakeLateRepairs => Self::RepairOutlastsDeletion,
+            PlantedBug::TakeLateHints => Self::HintOutlastsDeletion,
+            _ => return None,
+        })
+    }
+
+    /// A world in which nothing else goes wrong, and nothing mends by itself what the drill does.
+    pub(crate) fn plan(self, seed: u64) -> Plan {
+        let has_hints = self == Self::HintOutlastsDeletion;
+        Plan {
+            nodes: NODES + 1,
+            late: Some(1),
+            num_tokens: 4,
+            request_timeout: REQUEST_TIMEOUT,
+            sweep_interval: MOMENT,
+            repair_interval: None,
+            gc_grace: GRACE,
+            hint_window: if has_hints { GRACE } else { Duration::ZERO },
+            disk: crate::engine::DiskProfile::CALM,
+            disaster: None,
+            ..Plan::draw(seed)
+        }
+    }
+
+    /// Plays it: how many rows reads have missed, or seen although they were deleted. An error: it could not be played.
+    pub(crate) async fn play(self, cluster: Cluster) -> Result<usize, String> {
+        let stage = Stage(cluster);
+        match self {
+            Self::WriteOutlastsMovement => stage.write_outlasts_movement().await,
+            Self::ReadOutlastsMovement => stage.read_outlasts_movement().await,
+            Self::ReplicaIsAway => stage.replica_is_away().await,
+            Self::DeletionOutlastsComparison => stage.deletion_outlasts_comparison().await,
+            Self::ReadOutlastsComparison => stage.read_outlasts_comparison().await,
+            Self::RepairOutlastsDeletion => stage.repair_outlasts_deletion().await,
+            Self::HintOutlastsDeletion => stage.hint_outlasts_deletion().await,
+        }
+    }
+}
+
+struct Stage(Cluster);
+
+impl Stage {
+    async fn write_outlasts_movement(&self) -> Result<usize, String> {
+        self.found(1).await?;
+        let is_write = |_, request: &_| matches!(request, PeerRequest::Mutate(_));
+        self.outlast(is_write, self.each(0, INSERT, Quorum), self.grow())
+            .await?;
+        Ok(ROWS - self.each(0, SELECT, Quorum).await?)
+    }
+
+    async fn read_outlasts_movement(&self) -> Result<usize, String> {
+        self.found(1).await?;
+        self.each(0, INSERT, Quorum).await?;
+        let is_read = |from, request: &_| from == 0 && matches!(request, PeerRequest::Read(_));
+        let seen = self.outlast(is_read, self.each(0, SELECT, Quorum), self.grow());
+        Ok(ROWS - seen.await?)
+    }
+
+    async fn replica_is_away(&self) -> Result<usize, String> {
+        self.found(3).await?;
+        self.each(0, INSERT, All).await?;
+        self.0.crash(LAGGARD);
+        self.each(0, DELETE, Quorum).await?;
+        self.forget_deletions().await?;
+        self.start(LAGGARD).await?;
+        self.each(0, SELECT, All).await
+    }
+
+    async fn deletion_outlasts_comparison(&self) -> Result<usize, String> {
+        self.found(3).await?;
+        self.each(0, INSERT, All).await?;
+        let compared = async {
+            self.compare(LAGGARD).await?;
+            self.0.crash(LAGGARD);
+            Ok(())
+        };
+        let is_write = |_, request: &_| matches!(request, PeerRequest::Mutate(_));
+        self.outlast(is_write, self.each(0, DELETE, Quorum), compared)
+            .await?;
+        self.sleep(2 * GRACE).await;
+        self.start(LAGGARD).await?;
+        self.each(0, SELECT, All).await
+    }
+
+    async fn read_outlasts_comparison(&self) -> Result<usize, String> {
+        self.found(3).await?;
+        self.each(0, INSERT, All).await?;
+        self.without_laggard(DELETE).await?;
+        self.sleep(GRACE + MOMENT).await;
+        let is_read =
+            |from, request: &_| from == LAGGARD && matches!(request, PeerRequest::Read(_));
+        self.outlast(is_read, self.each(LAGGARD, SELECT, All), self.compare(0))
+            .await
+    }
+
+    async fn repair_outlasts_deletion(&self) -> Result<usize, String> {
+        self.found(3).await?;
+        self.without_laggard(INSERT).await?;
+        let network = self.0.network();
+        network.keep_back(|_, request| matches!(request, PeerRequest::Repair { .. }));
+        // They wait in vain for their repairs.
+        drop(self.each(0, SELECT, All).await);
+        self.delete_before_arrival().await
+    }
+
+    async fn hint_outlasts_deletion(&self) -> Result<usize, String> {
+        self.found(3).await?;
+        let network = self.0.network();
+        network.keep_back(|_, request| matches!(request, PeerRequest::Hint { .. }));
+        self.without_laggard(INSERT).await?;
+        self.sleep(REQUEST_TIMEOUT).await;
+        self.delete_before_arrival().await
+    }
+
+    /// The rows that are there when what was kept back has arrived after all were deleted, and that was forgotten.
+    async fn delete_before_arrival(&self) -> Result<usize, String> {
+        self.each(0, DELETE, All).await?;
+        self.forget_deletions().await?;
+        self.let_go()?;
+        self.sleep(MOMENT).await;
+        self.each(0, SELECT, All).await
+    }
+
+    /// Makes requests, some of whose messages arrive only when something else has happened.
+    async fn outlast(
+        &self,
+        is_late: fn(NodeIndex, &PeerRequest) -> bool,
+        requests: impl Future<Output = Result<usize, String>>,
+        meanwhile: impl Future<Output = Result<(), String>>,
+    ) -> Result<usize, String> {
+        self.0.network().keep_back(is_late);
+        let meanwhile = async {
+            self.sleep(MOMENT).await;
+            meanwhile.await?;
+            self.sleep(MOMENT).await;
+            self.let_go()
+        };
+        let (rows, happened) = join(requests, meanwhile).await;
+        happened.and(rows)
+    }
+
+    fn let_go(&self) -> Result<(), String> {
+        match self.0.network().let_go() {
+            0 => Err("nothing was kept back".to_owned()),
+            _ => Ok(()),
+        }
+    }
+
+    async fn found(&self, replicas: u64) -> Result<(), String> {
+        (1..NODES).for_each(|node| self.0.start(node, false));
+        self.start(0).await?;
+        let grace = GRACE.as_secs();
+        for text in [
+            format!("CREATE KEYSPACE ks WITH {}", replication(replicas)),
+            format!("CREATE TABLE ks.t (k int PRIMARY KEY) WITH gc_grace_seconds = {grace}"),
+        ] {
+            self.ask(0, text, One).await?;
+        }
+        Ok(())
+    }
+
+    /// Starts a node, and waits until all serve and nothing moves.
+    async fn start(&self, node: NodeIndex) -> Result<(), String> {
+        self.0.start(node, false);
+        until(&self.0, PATIENCE, "they do not meet", all_together).await?;
+        self.sleep(MOMENT).await;
+        Ok(())
+    }
+
+    async fn grow(&self) -> Result<(), String> {
+        self.start(NODES).await
+    }
+
+    async fn without_laggard(&self, text: &str) -> Result<(), String> {
+        self.0.crash(LAGGARD);
+        self.each(0, text, Quorum).await?;
+        self.start(LAGGARD).await
+    }
+
+    /// Does all that it takes for deletions to leave the disks.
+    async fn forget_deletions(&self) -> Result<(), String> {
+        for by in 0..2 {
+            self.sleep(GRACE + MOMENT).await;
+            self.compare(by).await?;
+        }
+        self.sleep(GRACE + MOMENT).await;
+        Ok(())
+    }
+
+    async fn compare(&self, by: NodeIndex) -> Result<(), String> {
+        let compared = self.0.request(by, PATIENCE, |node| {
+            node.repair(&node.tables("ks", "t")).1.collect::<Vec<_>>()
+        });
+        match compared.await.unwrap_or_default().last() {
+            Some(sum) if sum.failed == 0 => Ok(()),
+            other => Err(format!("comparing ended as {other:?}")),
+        }
+    }
+
+    /// Asks for a statement with each key, all at once; gives how many rows came.
+    async fn each(
+        &self,
+        node: NodeIndex,
+        text: &str,
+        level: ConsistencyLevel,
+    ) -> Result<usize, String> {
+        let asked = (0..ROWS).map(|key| self.ask(node, text.replace('?', &key.to_string()), level));
+        join_all(asked).await.into_iter().sum()
+    }
+
+    async fn ask(
+        &self,
+        node: NodeIndex,
+        text: String,
+        level: ConsistencyLevel,
+    ) -> Result<usize, String> {
+        let options = Options {
+            consistency: Some(level),
+            ..Options::default()
+        };
+        let asked = |node| execute(node, false, text.clone(), Vec::new(), options);
+        match self.0.request(node, PATIENCE, asked).await {
+            Ok(Ok(response)) => match response.outcome {
+                Outcome::Rows(rows) => Ok(rows.rows.len()),
+                _ => Ok(0),
+            },
+            failed => Err(format!("'{text}' ended as {}", summary(&failed))),
+        }
+    }
+
+    async fn sleep(&self, time: Duration) {
+        self.0.executor().sleep(time).await;
+    }
+}

@@ -1,0 +1,62 @@
+//! Planted bugs that change a request at its peer's door, so that the peer acts as if a rule were left out.
+
+use crate::planted::PlantedBug;
+use crate::world::SimWorld;
+use quorate_data::EncodedMutation;
+use quorate_data::ReadCommand;
+use quorate_internode::PeerRequest;
+use quorate_internode::ProofMessage;
+use quorate_internode::RangeErrand;
+use quorate_node::Node;
+use quorate_node::World;
+use quorate_types::NowInSeconds;
+use std::time::Duration;
+
+/// Changes what `asked` is about to be asked, if the bug is about that.
+pub(super) fn forge(
+    bug: PlantedBug,
+    request: &mut PeerRequest,
+    asked: &Node<SimWorld>,
+    gc_grace: Duration,
+) {
+    let epoch = asked.current_metadata().epoch;
+    let now_millis = asked.world().unix_micros() as u64 / 1_000;
+    let (now_secs, grace_secs) = ((now_millis / 1_000) as u32, gc_grace.as_secs() as u32);
+    match (bug, request) {
+        (PlantedBug::ForgetOperations, PeerRequest::Increment { attempt, .. }) => *attempt = None,
+        (PlantedBug::ServeOldWrites, PeerRequest::Mutate(bytes)) => {
+            if let Ok(mutation) = EncodedMutation::decode(bytes.clone()) {
+                *bytes = mutation.planned_under(epoch).bytes().clone();
+            }
+        }
+        (PlantedBug::ServeOldReads, PeerRequest::Read(bytes) | PeerRequest::ReadDigest(bytes)) => {
+            if let Ok(command) = ReadCommand::decode(bytes.clone()) {
+                let epoch = epoch.max(command.epoch);
+                *bytes = ReadCommand { epoch, ..command }.encode();
+            }
+        }
+        (PlantedBug::TakeLateRepairs, PeerRequest::Repair { read_at, .. }) => {
+            *read_at = NowInSeconds(now_secs);
+        }
+        (PlantedBug::TakeLateHints, PeerRequest::Hint { created_millis, .. }) => {
+            *created_millis = now_millis;
+        }
+        (_, PeerRequest::Range { errand, .. }) => match (bug, errand) {
+            (PlantedBug::ProveWithoutAll, errand @ RangeErrand::Look) => {
+                *errand = RangeErrand::Note(ProofMessage {
+                    purge_before_secs: now_secs - grace_secs,
+                    age_secs: 0,
+                    clock_secs: now_secs,
+                });
+            }
+            (PlantedBug::ProveWithoutGrace, RangeErrand::Note(proof)) => {
+                proof.purge_before_secs += grace_secs;
+            }
+            (PlantedBug::ProveAtOnce, RangeErrand::Note(proof)) => {
+                proof.age_secs += asked.config().purge_delay.as_secs() as u32;
+            }
+            _ => {}
+        },
+        _ => {}
+    }
+}
