@@ -83,3 +83,15 @@ fn a_flipped_bit_in_the_middle_of_the_log_refuses_the_start_and_is_named() -> an
         Ok(())
     })
 }
+
+#[test]
+fn a_node_whose_tables_are_gone_does_not_answer_for_them() -> anyhow::Result<()> {
+    with_cluster(Setup::nodes(1), async |cluster| {
+        cluster.stop(1).await?;
+        std::fs::remove_dir_all(cluster.data_directory(1)?.join("rocksdb"))?;
+        cluster.start(1)?;
+        let status = cluster.wait_for_end(1, Duration::from_secs(20)).await?;
+        ensure!(!status.success() && cluster.log(1)?.contains("--replace"));
+        Ok(())
+    })
+}

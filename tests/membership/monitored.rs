@@ -103,6 +103,24 @@ fn promtool(arguments: &[&str], input: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Empties a table while the first node writes to it, until one of these writes was planned again.
+async fn plan_again(cluster: &Cluster) -> anyhow::Result<()> {
+    let node = cluster.direct(1)?;
+    let ask = |text| node.execute(text, Vec::new(), Consistency::All);
+    ask("CREATE TABLE shop.notes (k int PRIMARY KEY)").await?;
+    until("a write is planned again", MINUTE, async || {
+        let writes = async { while ask("INSERT INTO shop.notes (k) VALUES (1)").await.is_ok() {} };
+        tokio::select! {
+            emptied = ask("TRUNCATE shop.notes") => drop(emptied?),
+            () = writes => {}
+        }
+        let (_, text) = cluster.page(1, "/metrics").await?;
+        ensure!(!text.contains("quorate_replanned_total 0\n"));
+        Ok(())
+    })
+    .await
+}
+
 #[test]
 fn each_metric_moves_when_it_should() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(3), async |cluster| {
@@ -111,6 +129,7 @@ fn each_metric_moves_when_it_should() -> anyhow::Result<()> {
         let load = Load::begin(cluster).await?;
         load.some_more(300).await?;
         seen.look(cluster, 1).await?;
+        plan_again(cluster).await?;
         cluster.admin(1, &["flush"]).await?;
         cluster.kill(3)?;
         let near = "quorate_ranges_one_failure_from_it{keyspace=\"shop\"} ";

@@ -1,5 +1,6 @@
 //! Nodes come with tables there, leave and are replaced, and rows go where they belong, under load.
 
+use crate::KEYSPACE;
 use crate::load::Load;
 use anyhow::Context;
 use anyhow::ensure;
@@ -7,6 +8,7 @@ use quorate_client::proto::Consistency;
 use quorate_tests::Cluster;
 use quorate_tests::Setup;
 use quorate_tests::until;
+use quorate_tests::wire;
 use quorate_tests::with_cluster;
 use std::time::Duration;
 use tokio::net::TcpStream;
@@ -128,6 +130,7 @@ fn a_movement_goes_on_whoever_is_killed_in_whichever_step() -> anyhow::Result<()
         until_said(cluster, "Down").await?;
         cluster.admin(2, &["movement", "resume"]).await?;
         until_said(cluster, "settling").await?;
+        until_said(cluster, "is waited for").await?;
         cluster.admin(2, &["movement", "pause"]).await?;
         start_again(cluster, 3).await?;
         kill_and_start(cluster, &load, new).await?;
@@ -177,6 +180,30 @@ fn copying_goes_on_after_nodes_died_in_the_middle_of_it() -> anyhow::Result<()> 
         let scans = cluster.direct(new)?;
         let scans = scans.every_row("SELECT k FROM shop.scans", Consistency::All, 50);
         ensure!(scans.await?.len() == 200, "some scans are gone");
+        Ok(())
+    })
+}
+
+#[test]
+fn a_row_that_is_larger_than_any_write_moves_too() -> anyhow::Result<()> {
+    with_cluster(Setup::nodes(1), async |cluster| {
+        let (node, one) = (cluster.direct(1)?, Consistency::One);
+        for statement in [
+            KEYSPACE,
+            "CREATE TABLE shop.albums (k int PRIMARY KEY, pages map<int, blob>)",
+        ] {
+            node.execute(statement, Vec::new(), one).await?;
+        }
+        // More than a segment of the log has here.
+        for page in 0..6 {
+            let update = format!("UPDATE shop.albums SET pages[{page}] = ? WHERE k = 1");
+            node.execute(&update, vec![wire(vec![page; 1 << 20])], one)
+                .await?;
+        }
+        let new = cluster.add()?;
+        cluster.settle().await?;
+        let said = cluster.admin(new, &["repair"]).await?;
+        ensure!(said.contains(" 0 partitions"), "{said}");
         Ok(())
     })
 }
@@ -246,7 +273,12 @@ fn a_movement_waits_when_it_is_told_to() -> anyhow::Result<()> {
 
 #[test]
 fn the_ring_is_evened_out_and_a_node_changes_its_rack_under_load() -> anyhow::Result<()> {
-    with_cluster(Setup::nodes(5), async |cluster| {
+    with_cluster(Setup::nodes(1), async |cluster| {
+        // One after the other: when the last two that came leave again, the ring is as even as it was before them.
+        for _ in 2..=5 {
+            cluster.add()?;
+            cluster.settle().await?;
+        }
         let load = Load::begin(cluster).await?;
         load.some_more(300).await?;
         for number in [2, 4] {

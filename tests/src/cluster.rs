@@ -146,7 +146,9 @@ pub fn with_cluster(
             Ok(()) => test(&mut cluster).await,
             Err(error) => Err(error),
         };
-        if outcome.is_err() {
+        if let Err(error) = &outcome {
+            // Before the logs too: whoever sees only their beginning knows what to look for.
+            eprintln!("failed: {error:#}");
             cluster.print_logs();
         }
         outcome

@@ -114,13 +114,14 @@ pub(crate) struct Movement {
     pub(crate) end: Option<String>,
 }
 
-/// How far a node is with copying.
+/// How far a node is with copying, or with comparing.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(crate) struct CopyProgress {
     pub(crate) address: String,
     pub(crate) bytes: u64,
     pub(crate) bytes_total: u64,
     pub(crate) bytes_per_second: u64,
+    pub(crate) obstacle: Option<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize)]
@@ -283,6 +284,7 @@ impl Report {
             bytes: one.bytes,
             bytes_total: one.bytes_total,
             bytes_per_second: one.bytes_per_second,
+            obstacle: Some(one.obstacle).filter(|obstacle| !obstacle.is_empty()),
         });
         Self::Movement(Movement {
             id: Some(answer.id).filter(|id| *id != 0),

@@ -354,6 +354,7 @@ impl Admin for Node {
         request: Request<proto::PauseMovementRequest>,
     ) -> Result<Response<proto::MovementResponse>, Status> {
         let progress = proto::movement_response::Progress {
+            obstacle: String::new(),
             address: "a".to_owned(),
             bytes: 1,
             bytes_total: 2,
@@ -487,7 +488,7 @@ async fn the_json_of_each_verb_is_as_documented() {
         ),
         (
             "movement pause",
-            r#"{"id":9,"step":"settling","joining":["a","b"],"leaving":[],"placed":[],"waits_for":[],"down":[],"keyspaces":[],"state":"Normal","is_paused":true,"progress":[{"address":"a","bytes":1,"bytes_total":2,"bytes_per_second":3}]}"#,
+            r#"{"id":9,"step":"settling","joining":["a","b"],"leaving":[],"placed":[],"waits_for":[],"down":[],"keyspaces":[],"state":"Normal","is_paused":true,"progress":[{"address":"a","bytes":1,"bytes_total":2,"bytes_per_second":3,"obstacle":null}]}"#,
         ),
         (
             "movement abort",

@@ -177,13 +177,20 @@ pub(crate) fn moved(movement: &Movement) -> String {
     )
 }
 
-/// How far nodes are with copying, a line for each.
+/// How far nodes are with the step, a line for each.
 pub(crate) fn progress(movement: &Movement) -> String {
+    let done = match movement.step.as_deref() {
+        Some("settling") => "compared",
+        _ => "copied",
+    };
     let lines = movement.progress.iter().map(|one| {
+        if let Some(obstacle) = &one.obstacle {
+            return format!("\n{} is held up by {obstacle}", one.address);
+        }
         let left = one.bytes_total.saturating_sub(one.bytes);
         let rate = one.bytes_per_second.max(1);
         format!(
-            "\n{} has copied {} of about {}, {} a second: {} s left",
+            "\n{} has {done} {} of about {}, {} a second: {} s left",
             one.address,
             Size(one.bytes),
             Size(one.bytes_total),

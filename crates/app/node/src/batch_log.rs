@@ -10,9 +10,12 @@
 //! * **BL1** What is refused is in no log: everything that can refuse a batch is asked before.
 //! * **BL2** A batch is forgotten when each of its mutations is settled (**CW4** of the coordinator's
 //!   writes) or gc_grace of its table is over, and not before.
+//! * **BL3** A mutation is sent by the plan under which its batch was logged: what a TRUNCATE voids of the one it voids of the other.
 
 use crate::Node;
 use crate::World;
+use crate::in_progress::Unanswered;
+use crate::write_path::Planned;
 use crate::write_path::WriteRequest;
 use crate::write_path::sum_up;
 use bytes::Buf;
@@ -63,6 +66,35 @@ impl<W: World> Node<W> {
         mutations: Vec<Mutation>,
     ) -> Result<Option<Receipt>, RequestError> {
         let planned = self.plan_writes(request, mutations)?; // BL1
+        let mut written = self.write_logged_as_planned(request, planned.clone()).await;
+        let mut request = request.clone();
+        loop {
+            let (host, too_late) = match written {
+                Ok(receipt) => return Ok(receipt),
+                Err(Unanswered::Failed(error)) => return Err(error),
+                Err(Unanswered::Outdated(host, too_late)) => (host, too_late),
+            };
+            if !self.replan(&mut request, host).await {
+                return Err(too_late);
+            }
+            // BL3
+            let mutations = planned.iter().map(|one| Mutation::clone(&one.mutation));
+            // Something was sent before: nobody can say that nothing was done.
+            let Ok(planned) = self.plan_writes(&request, mutations.collect()) else {
+                return Err(too_late);
+            };
+            written = match self.write_logged_as_planned(&request, planned).await {
+                Err(Unanswered::Failed(_)) => return Err(too_late),
+                written => written,
+            };
+        }
+    }
+
+    async fn write_logged_as_planned(
+        &self,
+        request: &WriteRequest,
+        planned: Vec<Planned>,
+    ) -> Result<Option<Receipt>, Unanswered> {
         let keepers = self.batch_keepers(request)?;
         let key = Bytes::copy_from_slice(&self.world().random().to_be_bytes());
         let timestamp = request.timestamp.micros();
@@ -71,8 +103,15 @@ impl<W: World> Node<W> {
         self.store_batch(request, &keepers, stored.into()).await?;
         let writes = planned
             .into_iter()
-            .map(|planned| self.write_one(request, planned));
+            .map(|planned| self.write_as_planned(request, planned));
         let (outcomes, writes): (Vec<_>, Vec<_>) = join_all(writes).await.into_iter().unzip();
+        let outcomes = outcomes.into_iter().map(|outcome| match outcome {
+            Ok(receipt) => Ok(Ok(receipt)),
+            Err(Unanswered::Failed(error)) => Ok(Err(error)),
+            // It stays in the logs, whatever becomes of the next plan.
+            Err(outdated) => Err(outdated),
+        });
+        let outcomes: Vec<_> = outcomes.collect::<Result<_, _>>()?;
         let node = self.clone();
         let forgotten = batch_tombstone(&key, timestamp, self.now_in_seconds().0);
         self.world().spawn(async move {
@@ -81,7 +120,7 @@ impl<W: World> Node<W> {
                 node.forget_batch(keepers, forgotten).await; // BL2
             }
         });
-        sum_up(request, outcomes)
+        Ok(sum_up(request, outcomes)?)
     }
 
     fn batch_keepers(&self, request: &WriteRequest) -> Result<Vec<HostId>, RequestError> {

@@ -2,19 +2,24 @@
 //! way is found here.
 //!
 //! All replicas tell the digest of one page and where it ends. Where that is the same, the next page follows; where it differs, the
-//! page gets smaller, and in the end its rows are read from all and merged as by any read.
+//! page gets smaller, and in the end its rows are read, once from all that have the same, and merged as by any read.
 //!
 //! # Invariants
 //!
 //! * **CM1** A replica gets a register only when it has all rows that the register may speak of: registers are read before the rows of
 //!   their partitions, and written after them.
+//! * **CM2** A range is settled only when what its replicas have shown is durable, and none of them was started again meanwhile:
+//!   whoever loses the range forgets it then, and a log that is synced now and then may have lost what was copied.
 
 use crate::Node;
 use crate::World;
 use crate::peer::PeerFailure;
 use bytes::Bytes;
+use futures_util::StreamExt;
+use futures_util::TryStreamExt;
 use futures_util::future::join_all;
 use futures_util::future::try_join_all;
+use futures_util::stream;
 use quorate_data::DataReply;
 use quorate_data::Entry;
 use quorate_data::Mutation;
@@ -25,6 +30,7 @@ use quorate_data::RowDigest;
 use quorate_data::read::merge_replies;
 use quorate_internode::PeerReply;
 use quorate_internode::PeerRequest;
+use quorate_internode::RangeErrand;
 use quorate_types::Deadline;
 use quorate_types::Epoch;
 use quorate_types::HostId;
@@ -42,6 +48,8 @@ const PAGE_BYTES_MIN: u32 = 128 << 10;
 /// Partitions whose registers are read at once: in large ones each has to be looked up.
 const REGISTERS_MIN: u32 = 500;
 const REGISTERS_MAX: u32 = 50_000;
+/// Registers that wait for the logs at once.
+const REGISTERS_AT_ONCE: usize = 256;
 /// How long a replica may take for a page.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -52,12 +60,25 @@ pub(crate) struct Comparison<'c, W: World> {
     /// Of the plan by which they are asked.
     pub(crate) epoch: Epoch,
     pub(crate) hosts: Vec<HostId>,
-    /// Others have the replicas' time first.
-    pub(crate) is_patient: bool,
+    pub(crate) occasion: Occasion,
 }
 
-/// So many times as long as a page took does a patient comparison wait before the next one.
+/// Why replicas are compared.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Occasion {
+    /// It is their turn: others have their time first.
+    Routine,
+    /// An operator waits for it.
+    Asked,
+    /// The range is to change hands.
+    Settling,
+}
+
+/// So many times as long as a page took does a routine comparison wait before the next one.
 const PATIENCE: u32 = 9;
+
+/// The digest of a replica's page, and where that ends.
+type PageDigest = (RowDigest, Option<Position>);
 
 type Registers = BTreeMap<Bytes, Vec<Option<Entry>>>;
 
@@ -72,13 +93,20 @@ impl<W: World> Comparison<'_, W> {
     ) -> Result<u64, PeerFailure> {
         let Some(range) = *left else { return Ok(0) };
         let witnesses = self.agree(range).await?;
-        let is_known = self.is_patient && self.is_still_equal(&witnesses);
+        let is_known = self.occasion == Occasion::Routine && self.is_still_equal(&witnesses);
         let compared = if is_known {
             *left = None;
             Ok(0)
         } else {
             self.run(left).await
         };
+        if self.occasion == Occasion::Settling
+            && let Err(failure) = self.confirm(&witnesses, range, RangeErrand::Look).await
+        {
+            // CM2
+            *left = Some(range);
+            return Err(failure);
+        }
         let done = match left {
             None => Some(range),
             Some(left) if left.start() == range.start() => None,
@@ -126,37 +154,86 @@ impl<W: World> Comparison<'_, W> {
         ReadCommand::all_of((self.table, self.epoch), target, now, PAGE_BYTES_MAX)
     }
 
-    pub(crate) fn deadline(&self) -> Deadline {
+    fn deadline(&self) -> Deadline {
         Deadline(self.node.now().after(PAGE_TIMEOUT))
+    }
+
+    async fn read_one(
+        &self,
+        host: HostId,
+        command: &ReadCommand,
+    ) -> Result<DataReply, PeerFailure> {
+        let read = self.node.read_from(host, command, self.deadline()).await;
+        read.map_err(|failure| self.node.blame(host, failure))
+    }
+
+    pub(crate) async fn ask(
+        &self,
+        host: HostId,
+        request: PeerRequest,
+    ) -> Result<PeerReply, PeerFailure> {
+        let asked = self.node.ask_peer(host, request, self.deadline()).await;
+        asked.map_err(|failure| self.node.blame(host, failure))
     }
 
     /// What each replica answers.
     async fn read(&self, command: &ReadCommand) -> Result<Vec<DataReply>, PeerFailure> {
         let reads = self.hosts.iter();
-        let reads = reads.map(|host| self.node.read_from(*host, command, self.deadline()));
+        let reads = reads.map(|host| self.read_one(*host, command));
         try_join_all(reads).await
     }
 
-    /// The digest of each replica's page, and where that ends.
+    /// As [`Self::read`], of replicas that have told their digests: a page that is here already does not travel again.
+    async fn read_unknown(
+        &self,
+        command: &ReadCommand,
+        digests: &[PageDigest],
+    ) -> Result<Vec<DataReply>, PeerFailure> {
+        // Each with the digest of what came, not the one that was told: a replica may have got more since.
+        let read = async |host| {
+            let reply = self.read_one(host, command).await?;
+            Ok::<_, PeerFailure>((reply.digest(command), reply))
+        };
+        let mut known = Vec::new();
+        if self.hosts.contains(&self.node.me()) {
+            known.push(read(self.node.me()).await?);
+        }
+        let mut replies = Vec::new();
+        for (host, (told, _)) in self.hosts.iter().zip(digests) {
+            if let Some((_, same)) = known.iter().find(|(digest, _)| digest == told) {
+                replies.push(same.clone());
+            } else {
+                let (digest, reply) = read(*host).await?;
+                replies.push(reply.clone());
+                known.push((digest, reply));
+            }
+        }
+        Ok(replies)
+    }
+
+    /// Of each replica's page; and the bytes of this node's, if it is one.
     async fn digests(
         &self,
         command: &ReadCommand,
-    ) -> Result<Vec<(RowDigest, Option<Position>)>, PeerFailure> {
+    ) -> Result<(Vec<PageDigest>, usize), PeerFailure> {
         let asked = self.hosts.iter().map(async |host| {
             if *host == self.node.me() {
-                let reply = self.node.read_here(command.clone()).await?;
-                return Ok((reply.digest(command), reply.stopped_at));
+                let reply = self.read_one(*host, command).await?;
+                return Ok((reply.bytes(), (reply.digest(command), reply.stopped_at)));
             }
-            let request = PeerRequest::Compare(command.encode());
-            match self.node.ask_peer(*host, request, self.deadline()).await? {
+            match self
+                .ask(*host, PeerRequest::Compare(command.encode()))
+                .await?
+            {
                 PeerReply::Compared(digest, stopped_at) => {
                     let stopped_at = stopped_at.map(Position::decode).transpose();
-                    Ok((digest, stopped_at.map_err(PeerFailure::damaged)?))
+                    Ok((0, (digest, stopped_at.map_err(PeerFailure::damaged)?)))
                 }
                 _ => Err(PeerFailure::damaged("it sent no digest")),
             }
         });
-        try_join_all(asked).await
+        let (bytes, digests): (Vec<usize>, _) = try_join_all(asked).await?.into_iter().unzip();
+        Ok((digests, bytes.into_iter().sum()))
     }
 
     async fn rows(&self, range: TokenRange) -> Result<u64, PeerFailure> {
@@ -165,7 +242,7 @@ impl<W: World> Comparison<'_, W> {
         loop {
             let begun = self.node.now();
             command.now = self.node.now_in_seconds();
-            let digests = self.digests(&command).await?;
+            let (digests, page_bytes) = self.digests(&command).await?;
             let is_equal = digests
                 .windows(2)
                 .all(|pair| matches!(pair, [a, b] if a == b));
@@ -180,13 +257,21 @@ impl<W: World> Comparison<'_, W> {
                 command.limits.reply_bytes = (bytes / 8).max(PAGE_BYTES_MIN);
                 continue;
             } else {
-                let (lacking, stopped_at) = self.repair_page(&command).await?;
+                let (lacking, stopped_at) = self.repair_page(&command, &digests).await?;
                 repaired += lacking;
                 stopped_at
             };
-            if self.is_patient {
-                let pause = self.node.now().since(begun) * PATIENCE;
-                self.node.world().sleep(pause).await;
+            match self.occasion {
+                Occasion::Routine => {
+                    let pause = self.node.now().since(begun) * PATIENCE;
+                    self.node.world().sleep(pause).await;
+                }
+                Occasion::Asked => {}
+                Occasion::Settling => {
+                    let page = [&command.after, &stopped_at];
+                    self.node.note_page(self.table, range, page, page_bytes);
+                    self.node.wait_while_paused().await;
+                }
             }
             if stopped_at.is_none() {
                 return Ok(repaired);
@@ -199,8 +284,9 @@ impl<W: World> Comparison<'_, W> {
     async fn repair_page(
         &self,
         command: &ReadCommand,
+        digests: &[PageDigest],
     ) -> Result<(u64, Option<Position>), PeerFailure> {
-        let replies = self.read(command).await?;
+        let replies = self.read_unknown(command, digests).await?;
         let merged = merge_replies(command, &replies).map_err(PeerFailure::damaged)?;
         let repairs = self.hosts.iter().zip(merged.repairs);
         let repairs = repairs.flat_map(|(host, lacking)| {
@@ -225,15 +311,10 @@ impl<W: World> Comparison<'_, W> {
             entries,
             ..Mutation::new(self.table, self.epoch, key)
         };
-        if host == self.node.me() {
-            return self.node.apply_repair(repair.into(), read_at).await;
-        }
-        let request = PeerRequest::Repair {
-            mutation: repair.encode(),
-            read_at,
-        };
-        let sent = self.node.ask_peer(host, request, self.deadline()).await;
-        sent.map(drop)
+        let sent = self
+            .node
+            .send_repair(host, repair, read_at, self.deadline());
+        sent.await.map_err(|failure| self.node.blame(host, failure))
     }
 
     /// The registers that the replicas have at the beginning of a range, and up to where.
@@ -268,7 +349,7 @@ impl<W: World> Comparison<'_, W> {
         registers: Registers,
         read_at: NowInSeconds,
     ) -> Result<u64, PeerFailure> {
-        let mut repaired = 0;
+        let mut gifts = Vec::new();
         for (key, of_hosts) in registers {
             let empty = Mutation::new(self.table, self.epoch, key.clone());
             let each = of_hosts.iter().flatten().map(|entry| Mutation {
@@ -278,10 +359,13 @@ impl<W: World> Comparison<'_, W> {
             let merged = each.fold(empty.clone(), Mutation::merge).entries;
             let lacking = self.hosts.iter().zip(&of_hosts);
             let lacking = lacking.filter(|(_, entry)| *entry != &merged.first().cloned());
-            let sent =
-                lacking.map(|(host, _)| self.give(*host, (key.clone(), merged.clone()), read_at));
-            repaired += try_join_all(sent).await?.len() as u64;
+            gifts.extend(lacking.map(|(host, _)| (*host, (key.clone(), merged.clone()))));
         }
+        let repaired = gifts.len() as u64;
+        let sent = stream::iter(gifts).map(|(host, register)| self.give(host, register, read_at));
+        sent.buffer_unordered(REGISTERS_AT_ONCE)
+            .try_collect::<()>()
+            .await?;
         Ok(repaired)
     }
 }

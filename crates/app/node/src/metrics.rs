@@ -126,6 +126,7 @@ struct Tally {
     verdicts: [AtomicU64; VERDICTS.len()],
     hints: [AtomicU64; HintFate::LABELS.len()],
     peers: Latencies,
+    replanned: AtomicU64,
 }
 
 impl Default for Tally {
@@ -137,6 +138,7 @@ impl Default for Tally {
             verdicts: Default::default(),
             hints: Default::default(),
             peers: Latencies::default(),
+            replanned: AtomicU64::new(0),
         }
     }
 }
@@ -200,6 +202,13 @@ impl Metrics {
         self.count(|tally| add(&tally.hints, fate as usize, count));
     }
 
+    /// A replica has refused the plan of a request.
+    pub(crate) fn replanned(&self) {
+        self.count(|tally| {
+            tally.replanned.fetch_add(1, Relaxed);
+        });
+    }
+
     /// Another node answered a read.
     pub(crate) fn heard_peer(&self, took: Duration) {
         self.count(|tally| tally.peers.record(took));
@@ -250,6 +259,8 @@ impl Metrics {
             let count = self.sum(|tally| tally.hints.get(index));
             samples.put(&catalogue::HINTS, &[fate], count);
         }
+        let replanned = self.sum(|tally| Some(&tally.replanned));
+        samples.put(&catalogue::REPLANNED, &[], replanned);
         let peers = self.distribution(|tally| Some(&tally.peers));
         samples.put_distribution(&catalogue::PEER_DURATION, &[], &peers);
     }

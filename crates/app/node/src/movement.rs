@@ -21,6 +21,7 @@ pub use progress::CopyProgress;
 use crate::Node;
 use crate::World;
 use crate::comparing::Comparison;
+use crate::comparing::Occasion;
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::TryStreamExt;
@@ -230,6 +231,20 @@ impl<W: World> Node<W> {
         Ok(())
     }
 
+    pub(crate) async fn wait_while_paused(&self) {
+        while is_paused(&self.current_metadata()) {
+            self.world().sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    /// Says what keeps a table's rows from moving, and waits until it is worth another try.
+    async fn stumble(&self, table: &TableSchema, why: &str) {
+        let table = table.full_name();
+        tracing::warn!(table, why, "moving a range takes longer");
+        self.note_obstacle(&format!("{table}: {why}"));
+        self.world().sleep(RETRY_PAUSE).await;
+    }
+
     /// Whether this node has left the cluster and owes the others nothing any more.
     pub fn has_retired(&self) -> bool {
         self.inner().has_retired.load(Ordering::Acquire)
@@ -330,9 +345,7 @@ impl<W: World> Node<W> {
         }
         // Something of each table comes first: it tells how much the rest will be.
         ranges.sort_by_key(|(_, range)| range.end());
-        if step == MovementStep::Copying {
-            self.begin_copying(ranges.iter().map(|(table, range)| (table.id, *range)));
-        }
+        self.begin_step(ranges.iter().map(|(table, range)| (table.id, *range)));
         let parts = ranges.into_iter().map(|(table, range)| async move {
             match step {
                 MovementStep::Copying => {
@@ -347,9 +360,7 @@ impl<W: World> Node<W> {
             .buffer_unordered(RANGES_AT_ONCE)
             .try_collect::<()>()
             .await;
-        if step == MovementStep::Copying {
-            self.end_copying();
-        }
+        self.end_step();
         done?;
         let report = Transformation::Movement(MovementChange::Report {
             movement,
@@ -396,11 +407,11 @@ impl<W: World> Node<W> {
         table: &TableSchema,
         range: TokenRange,
     ) -> Result<(), String> {
-        let mut after: Option<(HostId, Position)> = None;
+        let mut after = None;
         let step = (movement, MovementStep::Copying);
         while let Some((metadata, set)) = self.moving(step, table, range)? {
             if is_paused(&metadata) {
-                self.world().sleep(RETRY_PAUSE).await;
+                self.wait_while_paused().await;
                 continue;
             }
             if set
@@ -415,10 +426,7 @@ impl<W: World> Node<W> {
             match self.copy_page(&set, place, range, after.clone()).await {
                 Ok(None) => return Ok(()),
                 Ok(place) => after = place,
-                Err(why) => {
-                    tracing::warn!(table = table.full_name(), why, "copying takes longer");
-                    self.world().sleep(RETRY_PAUSE).await;
-                }
+                Err(why) => self.stumble(table, &why).await,
             }
         }
         Ok(())
@@ -430,51 +438,41 @@ impl<W: World> Node<W> {
         set: &ReplicaSet,
         (table, epoch): (TableId, Epoch),
         range: TokenRange,
-        after: Option<(HostId, Position)>,
-    ) -> Result<Option<(HostId, Position)>, String> {
+        after: Option<Position>,
+    ) -> Result<Option<Position>, String> {
         let now = self.now_in_seconds();
-        let target = ReadTarget::Copy(range);
-        let command = ReadCommand::all_of((table, epoch), target, now, PAGE_BYTES);
-        let from = after
-            .as_ref()
-            .map_or(range.start(), |(_, place)| place.token.value());
-        let (source, page) = self.copied_page(&set.natural, command, after).await?;
-        let end = page.stopped_at.as_ref();
-        let part = TokenRange::new(from, end.map_or(range.end(), |end| end.token));
+        let command = ReadCommand {
+            after,
+            ..ReadCommand::all_of((table, epoch), ReadTarget::Copy(range), now, PAGE_BYTES)
+        };
+        let page = self.copied_page(&set.natural, &command).await?;
         let bytes = page.bytes();
-        let writes = page.partitions.into_iter();
-        let writes =
-            writes.map(|copied| self.apply_here(Mutation::of_copy(table, epoch, copied).into()));
+        let pieces = |copied| self.in_pieces(Mutation::of_copy(table, epoch, copied));
+        let pieces: Vec<Mutation> = page.partitions.into_iter().flat_map(pieces).collect();
+        let writes = pieces
+            .into_iter()
+            .map(|piece| self.apply_here(piece.into()));
         // Clients' writes need their place in the log too.
         let written = stream::iter(writes).buffer_unordered(WRITES_AT_ONCE);
         let written = written.try_collect::<()>().await;
         written.map_err(|failure| failure.to_string())?;
-        self.note_copied(table, part, bytes);
-        Ok(page.stopped_at.map(|place| (source, place)))
+        self.note_page(table, range, [&command.after, &page.stopped_at], bytes);
+        Ok(page.stopped_at)
     }
 
-    /// A page of the first replica that answers, and whose it is.
+    /// A page of the first replica that answers.
     async fn copied_page(
         &self,
         sources: &[Arc<Replica>],
-        mut command: ReadCommand,
-        after: Option<(HostId, Position)>,
-    ) -> Result<(HostId, DataReply), String> {
+        command: &ReadCommand,
+    ) -> Result<DataReply, String> {
         let mut failed = "no replica that has the range is up".to_owned();
         let is_up = self.who_is_up();
         for source in sources.iter().filter(|source| is_up(source.host_id)) {
             let deadline = Deadline(self.now().after(PAGE_TIMEOUT));
-            command.after = after.clone().map(|(from, mut place)| {
-                // Another source may still have rows whose deletion the last one had forgotten: with the beginning of their
-                // partition the deletion comes too.
-                if from != source.host_id {
-                    place.suffix.clear();
-                }
-                place
-            });
-            match self.read_from(source.host_id, &command, deadline).await {
-                Ok(page) => return Ok((source.host_id, page)),
-                Err(failure) => failed = failure.message,
+            match self.read_from(source.host_id, command, deadline).await {
+                Ok(page) => return Ok(page),
+                Err(failure) => failed = self.blame(source.host_id, failure).message,
             }
         }
         Err(failed)
@@ -493,7 +491,7 @@ impl<W: World> Node<W> {
             && let Some((metadata, set)) = self.moving(step, table, range)?
         {
             if is_paused(&metadata) {
-                self.world().sleep(RETRY_PAUSE).await;
+                self.wait_while_paused().await;
                 continue;
             }
             let compared = match self.settling_hosts(&metadata, &set) {
@@ -503,7 +501,7 @@ impl<W: World> Node<W> {
                         table: table.id,
                         epoch: metadata.epoch,
                         hosts,
-                        is_patient: false,
+                        occasion: Occasion::Settling,
                     };
                     let compared = comparison.repair(&mut left, None).await;
                     compared.map_err(|failure| failure.message)
@@ -511,8 +509,7 @@ impl<W: World> Node<W> {
                 Err(why) => Err(why),
             };
             if let Err(why) = compared {
-                tracing::warn!(table = table.full_name(), why, "comparing takes longer");
-                self.world().sleep(RETRY_PAUSE).await;
+                self.stumble(table, &why).await;
             }
         }
         Ok(())

@@ -11,6 +11,7 @@ use quorate_coordinator::comes_too_late;
 use quorate_data::CorruptMutation;
 use quorate_data::DataReply;
 use quorate_data::EncodedMutation;
+use quorate_data::Mutation;
 use quorate_data::Position;
 use quorate_data::ReadCommand;
 use quorate_data::ReadTarget;
@@ -140,6 +141,37 @@ impl<W: World> Node<W> {
             FailureReason::IncompatibleSchema,
             &message,
         ))
+    }
+
+    /// What was read of a replica, in mutations that the log of another one has room for.
+    pub(crate) fn in_pieces(&self, mutation: Mutation) -> Vec<Mutation> {
+        mutation.pieces(self.config().mutation_bytes_max / 2)
+    }
+
+    /// Gives a replica, which may be this node, what a read found to be lacking there.
+    pub(crate) async fn send_repair(
+        &self,
+        host: HostId,
+        lacking: Mutation,
+        read_at: NowInSeconds,
+        deadline: Deadline,
+    ) -> Result<(), PeerFailure> {
+        for piece in self.in_pieces(lacking) {
+            if host == self.me() {
+                self.apply_repair(piece.into(), read_at).await?;
+            } else {
+                let mutation = piece.encode();
+                let request = PeerRequest::Repair { mutation, read_at };
+                self.ask_peer(host, request, deadline).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// A failure as operators are told it: with the node whose it is.
+    pub(crate) fn blame(&self, host: HostId, mut failure: PeerFailure) -> PeerFailure {
+        failure.message = format!("{}: {}", self.named(host), failure.message);
+        failure
     }
 
     /// Applies a mutation that a peer coordinates, or a repair with the second of its read.

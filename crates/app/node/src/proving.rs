@@ -4,6 +4,7 @@
 use crate::Node;
 use crate::World;
 use crate::comparing::Comparison;
+use crate::comparing::Occasion;
 use crate::peer::PeerFailure;
 use arc_swap::ArcSwap;
 use futures_util::future::join_all;
@@ -30,6 +31,7 @@ use quorate_types::Token;
 use quorate_types::TokenRange;
 use std::collections::BTreeMap;
 use std::sync::Mutex;
+use std::sync::MutexGuard;
 use std::sync::PoisonError;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering;
@@ -48,6 +50,8 @@ pub(crate) struct RangeKnowledge {
     proofs: ArcSwap<Proofs>,
     /// What was last read of a range, by table and end.
     scans: Mutex<BTreeMap<(TableId, Token), Scan>>,
+    /// Why this node could not compare a range when it tried last, by table and end.
+    failures: Mutex<BTreeMap<(TableId, Token), String>>,
     /// Whether the proofs are about to be written down.
     is_keeping: AtomicBool,
 }
@@ -71,8 +75,13 @@ impl RangeKnowledge {
         Ok(Self {
             proofs: ArcSwap::from_pointee(proofs.unwrap_or(Proofs::none(delay_secs))),
             scans: Mutex::default(),
+            failures: Mutex::default(),
             is_keeping: AtomicBool::new(false),
         })
+    }
+
+    pub(crate) fn failures(&self) -> MutexGuard<'_, BTreeMap<(TableId, Token), String>> {
+        self.failures.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn change(&self, change: impl Fn(&mut Proofs)) {
@@ -92,7 +101,7 @@ pub(crate) struct Witnesses {
 }
 
 impl<W: World> Node<W> {
-    fn knowledge(&self) -> &RangeKnowledge {
+    pub(crate) fn knowledge(&self) -> &RangeKnowledge {
         &self.inner().knowledge
     }
 
@@ -220,6 +229,7 @@ impl<W: World> Node<W> {
                 self.knowledge()
                     .change(|proofs| proofs.note(table, range, proof, now));
                 self.keep_proofs_soon();
+                self.knowledge().failures().remove(&(table, range.end()));
             }
         }
         let mark = self.engine().write_mark(table, range).await?;
@@ -251,6 +261,10 @@ impl<W: World> Node<W> {
 
     /// Forgets what was read of ranges that are no more.
     pub(crate) fn forget_old_scans(&self) {
+        let is_there = |table| self.peek().table_by_id(table).is_some();
+        self.knowledge()
+            .failures()
+            .retain(|(table, _), _| is_there(*table));
         let now = self.now();
         let scans = self.knowledge().scans.lock();
         let mut scans = scans.unwrap_or_else(PoisonError::into_inner);
@@ -289,7 +303,7 @@ impl<W: World> Comparison<'_, W> {
                 range,
                 errand,
             };
-            match self.node.ask_peer(*host, request, self.deadline()).await? {
+            match self.ask(*host, request).await? {
                 PeerReply::Range(state) => Ok(state),
                 _ => Err(PeerFailure::damaged("it did not say how far it is")),
             }
@@ -332,6 +346,24 @@ impl<W: World> Comparison<'_, W> {
         self.node.is_unchanged(self.table, &witnesses.scan)
     }
 
+    /// Asks the replicas once more, each of which has then made durable what it has shown; fails if one may have lost some of that.
+    pub(crate) async fn confirm(
+        &self,
+        witnesses: &Witnesses,
+        range: TokenRange,
+        errand: RangeErrand,
+    ) -> Result<Vec<RangeState>, PeerFailure> {
+        let states = self.ask_about(range, errand).await?;
+        let lives = states.iter().map(|state| state.mark.life);
+        if !lives.eq(witnesses.scan.marks.iter().map(|(_, mark)| mark.life)) {
+            return Err(PeerFailure::new(
+                FailureReason::NodeDown,
+                "a replica was started again meanwhile",
+            ));
+        }
+        Ok(states)
+    }
+
     /// All replicas of a range, or of its beginning, are equal: they are told so once each has what it has in files.
     pub(crate) async fn prove(
         &self,
@@ -340,22 +372,13 @@ impl<W: World> Comparison<'_, W> {
         gc_grace_secs: u32,
         was_read: bool,
     ) -> Result<(), PeerFailure> {
-        let Witnesses {
-            begun_secs,
-            clocks_agree,
-            scan,
-        } = witnesses;
-        if !clocks_agree {
+        if !witnesses.clocks_agree {
             return Err(clocks_differ());
         }
-        let kept = self.ask_about(proved, RangeErrand::Keep).await?;
-        let lives = kept.iter().map(|state| state.mark.life);
-        if !lives.eq(scan.marks.iter().map(|(_, mark)| mark.life)) {
-            return Err(PeerFailure::new(
-                FailureReason::NodeDown,
-                "a replica was started again meanwhile",
-            ));
-        }
+        let kept = self.confirm(&witnesses, proved, RangeErrand::Keep).await?;
+        let Witnesses {
+            begun_secs, scan, ..
+        } = witnesses;
         // One that is not in force everywhere yet comes first.
         let delay_secs = self.node.config().purge_delay.as_secs() + 1;
         let is_fresh = |state: &RangeState| {
@@ -370,7 +393,7 @@ impl<W: World> Comparison<'_, W> {
             clock_secs: self.node.now_in_seconds().0,
         };
         self.ask_about(proved, RangeErrand::Note(proof)).await?;
-        if was_read && self.is_patient && proved == scan.range {
+        if was_read && self.occasion == Occasion::Routine && proved == scan.range {
             let scans = self.node.knowledge().scans.lock();
             let mut scans = scans.unwrap_or_else(PoisonError::into_inner);
             scans.insert((self.table, proved.end()), scan);

@@ -91,6 +91,7 @@ impl<W: World> Node<W> {
     ) -> Result<(DataReply, Option<Receipt>), RequestError> {
         let mut request = request.clone();
         loop {
+            self.metrics().replanned();
             let next = request.metadata.epoch.next();
             self.follow_to(outdated.host, next).await;
             request.metadata = self.current_metadata();
@@ -507,17 +508,8 @@ impl<W: World> Running<W> {
     async fn repair(&self, host: HostId, mutations: Vec<Mutation>) -> Result<(), PeerFailure> {
         let node = &self.node;
         let read_at = self.lock().machine.command().now;
-        let sends = mutations.into_iter().map(async |mutation| {
-            if host == node.me() {
-                return node.apply_repair(mutation.into(), read_at).await;
-            }
-            let request = PeerRequest::Repair {
-                mutation: mutation.encode(),
-                read_at,
-            };
-            let sent = node.ask_peer(host, request, self.deadline).await;
-            sent.map(drop)
-        });
+        let send = |mutation| node.send_repair(host, mutation, read_at, self.deadline);
+        let sends = mutations.into_iter().map(send);
         try_join_all(sends).await.map(drop)
     }
 }

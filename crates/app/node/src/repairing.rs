@@ -6,11 +6,11 @@
 use crate::Node;
 use crate::World;
 use crate::comparing::Comparison;
+use crate::comparing::Occasion;
 use crate::peer::PeerFailure;
 use futures_util::Stream;
 use futures_util::StreamExt;
 use futures_util::stream;
-use quorate_cluster::ReplicaSet;
 use quorate_cluster::TableSchema;
 use quorate_types::HostId;
 use quorate_types::NowInSeconds;
@@ -70,8 +70,8 @@ impl<W: World> Node<W> {
             return;
         };
         loop {
-            let is_mine = |set: &ReplicaSet| set.is_natural(self.me());
-            let mut due = self.ranges_to_repair(&self.tables("", ""), is_mine);
+            let mut due = self.ranges_to_repair(&self.tables("", ""));
+            due.retain(|(table, range)| self.is_first_of(table, *range));
             if due.is_empty() {
                 self.world().sleep(interval.min(LOOK_INTERVAL)).await;
                 continue;
@@ -79,16 +79,21 @@ impl<W: World> Node<W> {
             // A node that never lives as long as a round must not always leave out the same.
             let begin = self.world().random() as usize % due.len();
             due.rotate_left(begin);
+            // What has waited longest comes first, and so at the same time of each round.
+            due.sort_by_cached_key(|(table, range)| self.newest_proof(table.id, *range).came);
             let pause = interval / u32::try_from(due.len()).unwrap_or(u32::MAX);
             self.forget_old_scans();
             let mut sum = Repaired::default();
+            let mut turn = self.now();
             for (table, range) in due {
-                self.world().sleep(pause).await;
+                // The time that comparing takes is a part of the interval.
+                turn = turn.after(pause);
+                self.world().sleep(turn.since(self.now())).await;
                 if self.inner().requests.is_stopping() {
                     return;
                 }
                 if self.is_first_of(&table, range) {
-                    sum += self.repair_range(&table, range, true).await;
+                    sum += self.repair_range(&table, range, Occasion::Routine).await;
                 }
             }
             tracing::info!(?sum, "replicas were compared");
@@ -110,12 +115,12 @@ impl<W: World> Node<W> {
         &self,
         tables: &[Arc<TableSchema>],
     ) -> (u64, impl Stream<Item = Repaired> + Send + 'static + use<W>) {
-        let ranges = self.ranges_to_repair(tables, |_| true);
+        let ranges = self.ranges_to_repair(tables);
         let (count, node) = (ranges.len() as u64, self.clone());
         let begun = (node, ranges.into_iter(), Repaired::default());
         let told = stream::unfold(begun, async |(node, mut ranges, mut sum)| {
             let (table, range) = ranges.next()?;
-            sum += node.repair_range(&table, range, false).await;
+            sum += node.repair_range(&table, range, Occasion::Asked).await;
             Some((sum, (node, ranges, sum)))
         });
         (count, stream::iter([Repaired::default()]).chain(told))
@@ -138,6 +143,12 @@ impl<W: World> Node<W> {
                 let age = now.0.saturating_sub(proof.came.0);
                 known.oldest_secs = known.oldest_secs.max(Some(age));
             }
+            why.extend(
+                self.knowledge()
+                    .failures()
+                    .get(&(table.id, range.end()))
+                    .cloned(),
+            );
             if set.next.is_some() {
                 why.insert("ranges move between the nodes".to_owned());
             }
@@ -154,16 +165,12 @@ impl<W: World> Node<W> {
         known
     }
 
-    fn ranges_to_repair(
-        &self,
-        tables: &[Arc<TableSchema>],
-        is_wanted: impl Fn(&ReplicaSet) -> bool,
-    ) -> Vec<(Arc<TableSchema>, TokenRange)> {
+    fn ranges_to_repair(&self, tables: &[Arc<TableSchema>]) -> Vec<(Arc<TableSchema>, TokenRange)> {
         let metadata = self.current_metadata();
         let mut ranges = Vec::new();
         for table in tables {
             let of_table = metadata.ranges_of(table).into_iter();
-            let wanted = of_table.filter(|(_, set)| set.natural.len() > 1 && is_wanted(set));
+            let wanted = of_table.filter(|(_, set)| set.natural.len() > 1);
             ranges.extend(wanted.map(|(range, _)| (Arc::clone(table), range)));
         }
         ranges
@@ -173,14 +180,15 @@ impl<W: World> Node<W> {
         &self,
         table: &TableSchema,
         range: TokenRange,
-        is_patient: bool,
+        occasion: Occasion,
     ) -> Repaired {
         let mut left = Some(range);
         let mut sum = Repaired {
             ranges: 1,
             ..Repaired::default()
         };
-        let mut tries = 0;
+        let (mut tries, place) = (0, (table.id, range.end()));
+        self.knowledge().failures().remove(&place);
         while let Some(rest) = left {
             let metadata = self.current_metadata();
             let Some(table) = metadata.table_by_id(table.id) else {
@@ -209,7 +217,7 @@ impl<W: World> Node<W> {
                 table: table.id,
                 epoch: metadata.epoch,
                 hosts,
-                is_patient,
+                occasion,
             };
             let mut left_of_part = Some(part);
             let compared = comparison.repair(&mut left_of_part, gc_grace_secs).await;
@@ -222,6 +230,7 @@ impl<W: World> Node<W> {
                     tries += 1;
                     if tries == TRIES {
                         sum.failed = 1;
+                        self.knowledge().failures().insert(place, message);
                         break;
                     }
                     self.world().sleep(RETRY_PAUSE).await;

@@ -4,10 +4,12 @@ use crate::Node;
 use crate::World;
 use crate::metadata_log::engine_tables;
 use quorate_cluster::TableSchema;
+use quorate_cluster::is_system_keyspace;
 use quorate_engine::Engine;
 use quorate_engine::EngineError;
 use quorate_engine::PurgePolicy;
 use quorate_engine::SweepReport;
+use quorate_engine::WriteMark;
 use quorate_types::Monotonic;
 use quorate_types::TableId;
 use quorate_types::Token;
@@ -16,7 +18,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A range is swept again after that time also when no more deletions may be forgotten: there are rows that were overwritten.
+/// A range is swept again after that time also when no more deletions may be forgotten: there are rows that were overwritten,
+/// or have expired.
 const SWEEP_AGE_MAX: Duration = Duration::from_hours(24);
 
 /// What a compaction did.
@@ -34,14 +37,18 @@ pub struct CompactReport {
 struct Swept {
     at: Monotonic,
     purge_before_secs: u32,
+    /// What had been written there, and by which second.
+    written: (WriteMark, u32),
 }
 
 impl<W: World> Node<W> {
     /// The ranges of a table that lie here, each with the second before which its deletions may be forgotten.
     fn sweepable(&self, table: &TableSchema) -> Vec<(TokenRange, u32)> {
         let metadata = self.current_metadata();
-        if let Some(second) = metadata.purge_by_age(table, self.now_in_seconds()) {
-            return vec![(TokenRange::FULL, second)];
+        if is_system_keyspace(&table.keyspace) {
+            // A node's own: it has no part in the ring.
+            let all = TokenRange::FULL;
+            return vec![(all, self.purge_before(&metadata, table, all))];
         }
         let ranges = metadata.ranges_of(table).into_iter();
         let mine = ranges.filter(|(_, replicas)| replicas.contains(self.me()));
@@ -97,6 +104,28 @@ impl<W: World> Node<W> {
         Ok(report)
     }
 
+    /// `None`: the last sweep could take every deletion that is there.
+    async fn sweep_again(
+        &self,
+        table: &Arc<TableSchema>,
+        range: TokenRange,
+        purge_before_secs: u32,
+        last: Option<&Swept>,
+    ) -> Result<Option<Swept>, EngineError> {
+        let mark = self.engine().write_mark(table.id, range).await?;
+        let written = match last.filter(|last| last.written.0 == mark) {
+            Some(last) if last.written.1 < last.purge_before_secs => return Ok(None),
+            Some(last) => last.written,
+            None => (mark, self.now_in_seconds().0),
+        };
+        self.sweep_range(table, range, purge_before_secs).await?;
+        Ok(Some(Swept {
+            at: self.now(),
+            purge_before_secs,
+            written,
+        }))
+    }
+
     /// Sweeps every range now and then, until the node stops.
     pub(crate) async fn sweep_rounds(self) {
         let mut swept: BTreeMap<(TableId, Token), Swept> = BTreeMap::new();
@@ -124,15 +153,12 @@ impl<W: World> Node<W> {
             }
             swept.retain(|_, last| now.since(last.at) < SWEEP_AGE_MAX);
             for (table, range, purge_before_secs) in due {
-                match self.sweep_range(&table, range, purge_before_secs).await {
-                    Ok(_) => {
-                        let at = self.now();
-                        let last = Swept {
-                            at,
-                            purge_before_secs,
-                        };
-                        swept.insert((table.id, range.end()), last);
-                    }
+                let place = (table.id, range.end());
+                match self
+                    .sweep_again(&table, range, purge_before_secs, swept.get(&place))
+                    .await
+                {
+                    Ok(now) => swept.extend(now.map(|now| (place, now))),
                     Err(failure) => {
                         tracing::error!(table = table.full_name(), %failure, "a sweep failed");
                     }

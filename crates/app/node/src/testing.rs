@@ -108,11 +108,16 @@ struct Time {
 
 /// Runs a test with this many nodes that know one another.
 pub(crate) fn with_nodes<T>(count: u32, test: impl AsyncFnOnce(&Town) -> T) -> T {
-    let town = Town::default();
+    with_datacenters(count, 0, test)
+}
+
+/// As [`with_nodes`]: the first ones stand in `dc1`, the others in `dc2`.
+pub(crate) fn with_datacenters<T>(near: u32, far: u32, test: impl AsyncFnOnce(&Town) -> T) -> T {
+    let (town, count) = (Town::default(), near + far);
     town.run(async {
         let mut metadata = Metadata::empty("test");
         for number in 1..=count {
-            let identity = identity(number);
+            let identity = identity(number, if number <= near { "dc1" } else { "dc2" });
             let node = Node::open(
                 TestWorld::new(town.clone(), identity.host_id),
                 identity,
@@ -135,7 +140,7 @@ pub(crate) fn host(number: u32) -> HostId {
     HostId(Uuid::from_u128(u128::from(number)))
 }
 
-fn identity(number: u32) -> Identity {
+fn identity(number: u32, datacenter: &str) -> Identity {
     let endpoint = |port| Endpoint {
         host: format!("10.0.0.{number}"),
         port,
@@ -145,7 +150,7 @@ fn identity(number: u32) -> Identity {
         internode: endpoint(7000),
         client: endpoint(9040),
         native: None,
-        datacenter: Arc::from("dc1"),
+        datacenter: Arc::from(datacenter),
         rack: Arc::from("r1"),
         build: "test".to_owned(),
     }
@@ -483,6 +488,8 @@ struct Stored {
     faults: Faults,
     is_closed: bool,
     applied: usize,
+    life: u64,
+    sweeps: u64,
 }
 
 /// What an engine cannot do.
@@ -508,6 +515,13 @@ impl TestEngine {
     /// How many entries of a table there are.
     pub(crate) fn count(&self, table: TableId) -> usize {
         lock(&self.0).tables.get(&table).map_or(0, MemoryTable::len)
+    }
+
+    /// It is opened again, and nothing of a table had been synced.
+    pub(crate) fn lose_power(&self, table: TableId) {
+        let mut stored = lock(&self.0);
+        stored.life += 1;
+        stored.tables.insert(table, MemoryTable::default());
     }
 
     /// What it cannot do from now on.
@@ -604,8 +618,11 @@ impl Engine for TestEngine {
     }
 
     async fn write_mark(&self, _: TableId, _: TokenRange) -> Result<WriteMark, EngineError> {
-        let write = lock(&self.0).applied as u64;
-        Ok(WriteMark { life: 0, write })
+        let stored = lock(&self.0);
+        Ok(WriteMark {
+            life: stored.life,
+            write: stored.applied as u64,
+        })
     }
 
     async fn sweep(
@@ -616,6 +633,7 @@ impl Engine for TestEngine {
     ) -> Result<SweepReport, EngineError> {
         assert!((policy.still_holds)());
         let mut stored = lock(&self.0);
+        stored.sweeps += 1;
         if let Some(table) = stored.tables.get_mut(&table) {
             let swept = table.sweep(range, policy.now, policy.purge_before_secs);
             swept.unwrap();
@@ -628,7 +646,10 @@ impl Engine for TestEngine {
     }
 
     fn table_stats(&self, _: TableId) -> TableStats {
-        TableStats::default()
+        TableStats {
+            sweeps: lock(&self.0).sweeps,
+            ..TableStats::default()
+        }
     }
 
     fn store_hint(

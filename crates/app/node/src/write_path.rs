@@ -164,12 +164,13 @@ impl<W: World> Node<W> {
 
     /// Takes over what `host` knows and the request's plan did not; `false`: its time is up.
     pub(crate) async fn replan(&self, request: &mut WriteRequest, host: HostId) -> bool {
+        self.metrics().replanned();
         self.follow_to(host, request.metadata.epoch.next()).await;
         request.metadata = self.current_metadata();
         !request.deadline.has_passed(self.now())
     }
 
-    async fn write_as_planned(
+    pub(crate) async fn write_as_planned(
         &self,
         request: &WriteRequest,
         planned: Planned,

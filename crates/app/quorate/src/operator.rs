@@ -425,6 +425,8 @@ impl Operator for NodeOperator {
         let movement = metadata.movement.as_ref();
         let told = self.0.gossip_states().into_iter();
         let progress = told.filter_map(|(host, state, _)| {
+            // What a node said that has died since may be of another step.
+            movement.filter(|_| self.0.is_peer_up(host))?;
             let copied = state.states.get(&ApplicationState::Copying)?;
             let copied = CopyProgress::of_text(&copied.value)?;
             Some(proto::movement_response::Progress {
@@ -432,11 +434,12 @@ impl Operator for NodeOperator {
                 bytes: copied.bytes,
                 bytes_total: copied.bytes_total,
                 bytes_per_second: copied.bytes_per_second,
+                obstacle: copied.obstacle,
             })
         });
         proto::MovementResponse {
             is_paused: movement.is_some_and(|movement| movement.is_paused),
-            progress: progress.filter(|_| movement.is_some()).collect(),
+            progress: progress.collect(),
             id: movement.map_or(0, |movement| movement.id.0),
             step: movement
                 .map_or("", |movement| movement.step.name())

@@ -239,6 +239,13 @@ async fn open(
 ) -> anyhow::Result<Opened> {
     let (blobs, is_new) = open_blobs(settings, args)?;
     let host_id = host_id(&blobs).await?;
+    // It would count for quorums with rows that it has acknowledged and does not have.
+    anyhow::ensure!(
+        is_new || settings.engine()?.has_tables(),
+        "the files of this node's tables are gone from {}: bring them back; or empty that directory, and start with --replace {host_id} \
+         to get the rows from the other replicas",
+        settings.data_directory.display()
+    );
     let identities = settings.identities()?;
     identities.keep_current();
     settings.warn_of_open_doors();

@@ -102,6 +102,32 @@ pub struct CorruptMutation {
     pub what: &'static str,
 }
 
+/// An entry in halves, and those in halves, until each is small enough or one cell. Its deletions come first.
+fn split(entry: Entry, bytes_max: usize) -> Vec<Entry> {
+    let is_register = EntryKind::of_suffix(&entry.suffix) == Some(EntryKind::Register);
+    if is_register || entry.fragment.len() <= bytes_max {
+        return vec![entry];
+    }
+    let Ok(mut first) = Row::decode(&entry.fragment) else {
+        return vec![entry];
+    };
+    let second = Row {
+        cells: first.cells.split_off(first.cells.len() / 2),
+        ..Row::default()
+    };
+    if first == Row::default() || second.cells.is_empty() {
+        return vec![entry];
+    }
+    let halves = [first, second].map(|half| Entry {
+        suffix: entry.suffix.clone(),
+        fragment: half.encode(),
+    });
+    halves
+        .into_iter()
+        .flat_map(|half| split(half, bytes_max))
+        .collect()
+}
+
 impl Mutation {
     /// A mutation that writes nothing yet.
     pub fn new(table: TableId, epoch: Epoch, key: Bytes) -> Self {
@@ -161,6 +187,35 @@ impl Mutation {
             mutation.announce_range_tombstones();
         }
         mutation
+    }
+
+    /// The same in mutations of about this size, in order: many writes can make a row, or a partition, that no log has room for at
+    /// once. A cell stays whole, and so does a register.
+    pub fn pieces(self, bytes_max: usize) -> Vec<Self> {
+        let bytes_of = |entry: &Entry| entry.suffix.len() + entry.fragment.len();
+        if self.entries.iter().map(bytes_of).sum::<usize>() <= bytes_max {
+            return vec![self];
+        }
+        let (mut pieces, mut bytes) = (Vec::<Vec<Entry>>::new(), 0);
+        let entries = self.entries.into_iter();
+        for entry in entries.flat_map(|entry| split(entry, bytes_max)) {
+            bytes += bytes_of(&entry);
+            let is_other = |last: &Entry| last.suffix != entry.suffix;
+            match pieces.last_mut() {
+                Some(piece) if bytes <= bytes_max && piece.last().is_some_and(is_other) => {
+                    piece.push(entry);
+                }
+                _ => {
+                    bytes = bytes_of(&entry);
+                    pieces.push(vec![entry]);
+                }
+            }
+        }
+        let piece = |entries| {
+            let key = self.key.clone();
+            Self::of_copy(self.table, self.epoch, PartitionData { key, entries })
+        };
+        pieces.into_iter().map(piece).collect()
     }
 
     /// Whether it changes the partition's register: that is durable before it is acknowledged, whatever the log's mode.

@@ -59,7 +59,8 @@ pub trait Engine: Send + Sync + 'static {
     fn flush(&self, table: Option<TableId>)
     -> impl Future<Output = Result<(), EngineError>> + Send;
 
-    /// A mark of a token range of a table that stays as it is until something is written there.
+    /// A mark of a token range of a table that stays as it is until something is written there. All that was
+    /// acknowledged before is durable then, whatever the log's mode.
     fn write_mark(
         &self,
         table: TableId,

@@ -418,7 +418,8 @@ impl Sink for ApplySink {
     fn must_sync(item: &Item) -> bool {
         match item {
             Item::Write(write) => write.entries.mutation.has_register(),
-            Item::Control(_) => false,
+            // Whoever takes a turn may rely on all that came before it.
+            Item::Control(_) => true,
         }
     }
 

@@ -94,6 +94,11 @@ impl EngineConfig {
         config
     }
 
+    /// Whether an engine was opened in its directory before, and the files of its tables are still there.
+    pub fn has_tables(&self) -> bool {
+        self.rocksdb_directory().join("CURRENT").exists()
+    }
+
     pub(crate) fn rocksdb_directory(&self) -> PathBuf {
         self.directory.join("rocksdb")
     }

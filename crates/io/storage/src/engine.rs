@@ -12,6 +12,8 @@ use crate::apply::Write;
 use crate::apply::forget_dirty;
 use crate::apply::take_turn;
 use crate::clear::clear;
+use crate::clear::compact_soon;
+use crate::clear::drop_files;
 use crate::error;
 use crate::hints::Hints;
 use crate::open::OpenReport;
@@ -310,11 +312,14 @@ impl Engine for DiskEngine {
     ) -> impl Future<Output = Result<(), EngineError>> + Send {
         self.on_thread("clear", move |inner| {
             let table = inner.state.table(table)?;
-            let cleared = Arc::clone(&table);
+            drop_files(&inner.state, &table, &ranges);
+            let (cleared, of) = (Arc::clone(&table), ranges.clone());
             take_turn(&inner.state, &inner.writer, move |turn| {
-                clear(turn, &cleared, &ranges)
+                clear(turn, &cleared, &of)
             })?;
-            inner.state.flush(&table)
+            inner.state.flush(&table)?;
+            compact_soon(&inner.state, &table, &ranges);
+            Ok(())
         })
     }
 

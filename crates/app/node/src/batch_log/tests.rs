@@ -206,3 +206,34 @@ fn batches_that_cannot_be_finished_do_not_hide_others() {
         assert_eq!(town.node(2).engine().count(table.id), 200 - done);
     });
 }
+
+#[test]
+fn a_batch_that_is_planned_again_after_a_truncation_is_finished_whole() {
+    with_nodes(3, async |town| {
+        let table = town.create_table(1, WEEK).id;
+        let emptied = town.changed("TRUNCATE ks.t");
+        for number in [2, 3] {
+            Town::tell_one(&town.node(number), &emptied);
+        }
+        let (node, text) = (town.node(1), twenty_rows(""));
+        let told = async {
+            town.sleep(Duration::from_millis(50)).await;
+            Town::tell_one(&node, &emptied);
+            // Its own part is left to those that keep the batch.
+            node.engine().set_faults(Faults {
+                writes_fail: true,
+                ..no_hints()
+            });
+        };
+        let written = town.execute(1, &text, ConsistencyLevel::One);
+        drop(futures_util::future::join(written, told).await);
+        node.engine().set_faults(Faults::default());
+        node.world().spawn(town.node(2).replay_batches());
+        town.sleep(MINUTE).await;
+        let rows = town
+            .nodes()
+            .into_iter()
+            .map(|node| node.engine().count(table));
+        assert_eq!(rows.sum::<usize>(), 20, "BL3");
+    });
+}

@@ -9,7 +9,6 @@ use quorate_cluster::Metadata;
 use quorate_cluster::MovementChange;
 use quorate_cluster::MovementStep;
 use quorate_cluster::NodeChange;
-use quorate_cluster::NodeState;
 use quorate_cluster::ReplicaSet;
 use quorate_cluster::Transformation;
 use quorate_coordinator::write::WritePlan;
@@ -34,14 +33,9 @@ impl<W: World> Node<W> {
             let down_for = self.inner().liveness.down_for(**host, self.now());
             !is_up(**host) && down_for > ABSENCE_MAX
         })?;
-        let can_decide = |node: &&quorate_cluster::Node| {
-            let is_spare = !replicas.contains(&node.host_id);
-            node.state == NodeState::Normal && is_spare && is_up(node.host_id)
-        };
-        let by = metadata.nodes.values().find(can_decide)?;
         Some(NodeChange::Relieve {
             absent: *absent,
-            by: by.host_id,
+            by: metadata.substitute(*absent, &is_up)?,
         })
     }
 
@@ -86,7 +80,7 @@ impl<W: World> Node<W> {
     }
 
     /// Whether writes would reach their level if nothing moved, and do not; or it cannot end, for nodes that have been down for long.
-    fn is_harmed_by_movement(&self, metadata: &Metadata) -> bool {
+    pub(super) fn is_harmed_by_movement(&self, metadata: &Metadata) -> bool {
         let is_up = self.who_is_up();
         if metadata.present_nodes().all(|node| is_up(node.host_id)) {
             return false;
@@ -113,7 +107,11 @@ impl<W: World> Node<W> {
                         !is_up(host) && liveness.down_for(host, self.now()) > PATIENCE
                     };
                     let is_harmed = levels.any(|(level, here)| {
-                        is_available(&still, level, here) && !is_available(&set, level, here)
+                        // In a datacenter that is given up it is missed whoever is up: that was asked for.
+                        let strategy = &keyspace.replication;
+                        WritePlan::new(level, strategy, &set, here, |_| true).is_ok()
+                            && is_available(&still, level, here)
+                            && !is_available(&set, level, here)
                     });
                     is_harmed
                         || set.gaining().any(|one| is_gone(one.host_id))

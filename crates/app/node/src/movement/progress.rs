@@ -1,5 +1,5 @@
-//! How far this node is with copying what it gains: told to the others, so that any of them can say it, and kept, so that it goes on
-//! there after a start.
+//! How far this node is with copying what it gains, or with comparing: told to the others, so that any of them can say it. What was
+//! copied is kept, so that it goes on there after a start.
 //!
 //! Nobody knows beforehand how much there is. Keys are spread evenly over the ring, so what was copied of a table says how much the
 //! rest will be.
@@ -7,6 +7,7 @@
 use crate::Node;
 use crate::World;
 use bytes::Bytes;
+use quorate_data::Position;
 use quorate_gossip::ApplicationState;
 use quorate_types::Epoch;
 use quorate_types::Monotonic;
@@ -24,16 +25,20 @@ use uuid::Uuid;
 const COPIED_BLOB: &str = "copied";
 /// How often the others hear of it, and how often it is kept.
 const NEWS_INTERVAL: Duration = Duration::from_secs(2);
+/// What is told of an obstacle.
+const OBSTACLE_CHARS_MAX: usize = 300;
 
-/// How far a node is with copying.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+/// How far a node is with copying, or with comparing.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct CopyProgress {
-    /// Bytes that were copied,
+    /// Bytes that are done,
     pub bytes: u64,
     /// of about so many.
     pub bytes_total: u64,
     /// In the mean since it began.
     pub bytes_per_second: u64,
+    /// What has failed of late, and is tried again; empty: nothing.
+    pub obstacle: String,
 }
 
 /// What was copied of the tables of one step.
@@ -66,34 +71,37 @@ impl Tables {
             bytes,
             bytes_total: total.sum::<f64>() as u64,
             bytes_per_second: (bytes as f64 / now.since(self.begun).as_secs_f64().max(1.0)) as u64,
+            obstacle: String::new(),
         }
     }
 }
 
 impl CopyProgress {
-    fn to_text(self) -> String {
+    fn to_text(&self) -> String {
         let Self {
             bytes,
             bytes_total,
             bytes_per_second,
+            obstacle,
         } = self;
-        format!("{bytes} {bytes_total} {bytes_per_second}")
+        format!("{bytes} {bytes_total} {bytes_per_second} {obstacle}")
     }
 
     /// What a node has told of itself; `None`: nothing, or something else.
     pub fn of_text(text: &str) -> Option<Self> {
-        let mut numbers = text.split(' ').map(|number| number.parse().ok());
+        let mut parts = text.splitn(4, ' ');
         Some(Self {
-            bytes: numbers.next()??,
-            bytes_total: numbers.next()??,
-            bytes_per_second: numbers.next()??,
+            bytes: parts.next()?.parse().ok()?,
+            bytes_total: parts.next()?.parse().ok()?,
+            bytes_per_second: parts.next()?.parse().ok()?,
+            obstacle: parts.next()?.to_owned(),
         })
     }
 }
 
 impl<W: World> Node<W> {
-    /// These ranges are to be copied now.
-    pub(super) fn begin_copying(&self, ranges: impl Iterator<Item = (TableId, TokenRange)>) {
+    /// These ranges are to be copied now, or compared.
+    pub(super) fn begin_step(&self, ranges: impl Iterator<Item = (TableId, TokenRange)>) {
         let copied = self.inner().copied.0.lock();
         let mut copied = copied.unwrap_or_else(PoisonError::into_inner);
         *copied = Tables {
@@ -108,8 +116,33 @@ impl<W: World> Node<W> {
         }
     }
 
-    /// So many bytes were copied of a part of a table's range.
-    pub(super) fn note_copied(&self, table: TableId, part: Option<TokenRange>, bytes: usize) {
+    /// Something has failed: that is told until pages are done again.
+    pub(super) fn note_obstacle(&self, obstacle: &str) {
+        let progress = {
+            let copied = self.inner().copied.0.lock();
+            let mut copied = copied.unwrap_or_else(PoisonError::into_inner);
+            copied.told = self.now();
+            CopyProgress {
+                obstacle: obstacle.chars().take(OBSTACLE_CHARS_MAX).collect(),
+                ..copied.progress(self.now())
+            }
+        };
+        self.gossip()
+            .set(ApplicationState::Copying, progress.to_text());
+    }
+
+    /// A page of a table's range is done, from one place to another; `None`: an end of the range.
+    pub(crate) fn note_page(
+        &self,
+        table: TableId,
+        range: TokenRange,
+        [from, to]: [&Option<Position>; 2],
+        bytes: usize,
+    ) {
+        let from = from
+            .as_ref()
+            .map_or(range.start(), |from| from.token.value());
+        let part = TokenRange::new(from, to.as_ref().map_or(range.end(), |to| to.token));
         let now = self.now();
         let news = {
             let copied = self.inner().copied.0.lock();
@@ -165,8 +198,8 @@ impl<W: World> Node<W> {
         self.world().persist_blob(COPIED_BLOB, bytes).await
     }
 
-    /// All is copied, or is not to be any more.
-    pub(super) fn end_copying(&self) {
+    /// All is done, or is not to be any more.
+    pub(super) fn end_step(&self) {
         self.gossip().set(ApplicationState::Copying, String::new());
     }
 }
@@ -233,6 +266,7 @@ mod tests {
             bytes: 1_070,
             bytes_total: 2_070,
             bytes_per_second: 107,
+            obstacle: String::new(),
         };
         assert_eq!(progress, expected);
         assert_eq!(CopyProgress::of_text(&progress.to_text()), Some(expected));

@@ -3,7 +3,10 @@
 use super::*;
 use crate::testing::Town;
 use crate::testing::host;
+use crate::testing::with_datacenters;
 use crate::testing::with_nodes;
+use futures_util::FutureExt;
+use quorate_cluster::Access;
 use quorate_types::ConsistencyLevel;
 use quorate_types::Token;
 
@@ -46,5 +49,70 @@ fn who_gains_ranges_forgets_first_what_it_has_there_and_who_has_lost_them_forget
         town.tell(&Town::moved(with_replicas(town, 1)));
         node.forget_lost_ranges().await.unwrap();
         assert_eq!(count(), own);
+    });
+}
+
+#[test]
+fn a_write_does_not_count_when_a_movement_begins_while_it_is_made_durable() {
+    with_nodes(3, async |town| {
+        let table = town.create_table(1, DAY).id;
+        let node = town.node(1);
+        let mutation = Mutation::new(table, node.epoch(), Bytes::from_static(&[0; 4]));
+        let mut applied = pin!(node.apply_planned(Access::Write, mutation.into()));
+        assert!(applied.as_mut().now_or_never().is_none());
+        town.tell(&with_replicas(town, 3));
+        assert!(applied.await.unwrap_err().is_stale, "MV2");
+    });
+}
+
+#[test]
+fn a_range_is_not_settled_with_a_replica_that_lost_power_meanwhile() {
+    with_nodes(2, async |town| {
+        let (table, node) = (town.create_table(2, DAY).id, town.node(1));
+        let comparison = Comparison {
+            node: &node,
+            table,
+            epoch: node.epoch(),
+            hosts: vec![host(1), host(2)],
+            occasion: Occasion::Settling,
+        };
+        let mut left = Some(TokenRange::FULL);
+        let mut compared = Box::pin(comparison.repair(&mut left, None));
+        assert!(compared.as_mut().now_or_never().is_none());
+        town.sleep(RETRY_PAUSE).await;
+        town.node(2).engine().lose_power(table);
+        compared.await.unwrap_err();
+        assert_eq!(left, Some(TokenRange::FULL), "CM2");
+    });
+}
+
+fn with_factors(town: &Town, factors: &str) -> Metadata {
+    town.changed(&format!(
+        "ALTER KEYSPACE ks WITH replication = {{'class': 'NetworkTopologyStrategy', {factors}}}"
+    ))
+}
+
+#[test]
+fn giving_up_a_datacenter_is_no_harm() {
+    with_datacenters(3, 1, async |town| {
+        town.create_table(3, DAY);
+        town.tell(&Town::moved(with_factors(town, "'dc1': 3, 'dc2': 1")));
+        town.set_up(3, false);
+        assert!(
+            !town
+                .node(1)
+                .is_harmed_by_movement(&with_factors(town, "'dc1': 3"))
+        );
+    });
+}
+
+#[test]
+fn no_table_is_truncated_behind_the_back_of_a_datacenter() {
+    with_datacenters(3, 1, async |town| {
+        town.create_table(3, DAY);
+        town.tell(&Town::moved(with_factors(town, "'dc1': 3, 'dc2': 1")));
+        town.set_up(4, false);
+        let refused = town.execute(1, "TRUNCATE ks.t", ConsistencyLevel::One);
+        assert_eq!(refused.await.unwrap_err().name(), "Unavailable");
     });
 }

@@ -179,7 +179,7 @@ fn what_was_not_written_is_not_read_again() {
             table: table.id,
             epoch: node.epoch(),
             hosts: town.nodes().iter().map(Node::me).collect(),
-            is_patient: true,
+            occasion: Occasion::Routine,
         };
         let range = TokenRange::only(token);
         let is_read = async || {
@@ -231,5 +231,69 @@ fn who_gains_a_range_knows_no_proof_of_it() {
         assert!(lost.iter().all(is_proved));
         town.tell(&replicate(3));
         assert!(!lost.iter().any(is_proved), "PF2");
+    });
+}
+
+#[test]
+fn nothing_is_proved_of_a_range_that_moves() {
+    with_nodes(3, async |town| {
+        let table = town.create_table(2, GRACE_SECS);
+        town.tell(&town.changed(
+            "ALTER KEYSPACE ks WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}",
+        ));
+        assert_eq!(repair(town, 1, &table).await.failed, 0);
+        let known = town.node(1).equality(&table);
+        assert!(known.ranges > 0 && known.unproved == known.ranges, "PF2");
+    });
+}
+
+#[test]
+fn what_was_not_written_is_not_swept_by_the_hour() {
+    with_nodes(1, async |town| {
+        let (table, node) = (town.create_table(1, 0), town.node(1));
+        node.world().spawn(node.clone().sweep_rounds());
+        for _ in 0..2 {
+            execute(town, "DELETE FROM ks.t WHERE k = 1", All).await;
+            town.sleep(4 * HOUR).await;
+            assert_eq!(node.engine().count(table.id), 0);
+            let sweeps = node.table_stats(&table).sweeps;
+            town.sleep(4 * HOUR).await;
+            assert_eq!(node.table_stats(&table).sweeps, sweeps);
+        }
+    });
+}
+
+#[test]
+fn no_range_waits_much_longer_than_the_interval() {
+    with_nodes(3, async |town| {
+        let table = town.create_table(3, GRACE_SECS);
+        for node in town.nodes() {
+            node.world().spawn(node.clone().repair_rounds());
+        }
+        let interval = town.node(1).config().repair_interval.unwrap();
+        town.sleep(interval + HOUR).await;
+        for hour in 0..100 {
+            let known = town.node(1).equality(&table);
+            let oldest = Duration::from_secs(known.oldest_secs.unwrap().into());
+            assert!(
+                known.unproved == 0 && oldest < interval + 2 * HOUR,
+                "{hour}: {known:?}"
+            );
+            town.sleep(HOUR).await;
+        }
+    });
+}
+
+#[test]
+fn a_replica_that_is_up_and_fails_is_named() {
+    with_nodes(3, async |town| {
+        let table = town.create_table(3, GRACE_SECS);
+        town.silence(3, true);
+        repair(town, 1, &table).await;
+        let why = || town.node(1).equality(&table).why.concat();
+        assert!(why().contains("10.0.0.3"), "{}", why());
+        town.silence(3, false);
+        repair(town, 2, &table).await;
+        assert_eq!(why(), "");
     });
 }

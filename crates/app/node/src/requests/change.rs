@@ -98,7 +98,8 @@ impl<W: World> Node<W> {
         }
     }
 
-    /// Whether these nodes are a majority of the replicas of every range.
+    /// Whether these nodes are a majority of the replicas of every range, in each datacenter: one that knew nothing of it would
+    /// acknowledge writes at LOCAL_QUORUM, and forget them later.
     fn check_majorities(
         &self,
         metadata: &Metadata,
@@ -108,7 +109,7 @@ impl<W: World> Node<W> {
         let keyspace = metadata
             .keyspace(&table.keyspace)
             .map_err(|missing| RequestError::Invalid(missing.to_string()))?;
-        let (level, strategy) = (ConsistencyLevel::Quorum, &keyspace.replication);
+        let (level, strategy) = (ConsistencyLevel::EachQuorum, &keyspace.replication);
         let here = &self.identity().datacenter;
         metadata
             .replica_ranges(keyspace)

@@ -50,6 +50,19 @@ impl Metadata {
         next.rebuilt()
     }
 
+    /// Who should decide in the place of `absent`: of those that are up and stay, who keeps them spread best.
+    pub fn substitute(&self, absent: HostId, is_up: impl Fn(HostId) -> bool) -> Option<HostId> {
+        let mut without = self.clone();
+        without.metadata_replicas.remove(&absent);
+        let is_unfit = |node: &&Node| node.state != NodeState::Normal || !is_up(node.host_id);
+        let unfit = self
+            .nodes
+            .values()
+            .filter(is_unfit)
+            .map(|node| node.host_id);
+        without.best_addition(&unfit.chain([absent]).collect())
+    }
+
     /// One that was relieved meanwhile, or a node that cannot decide, changes nothing.
     pub(super) fn relieve(&mut self, absent: HostId, by: HostId) -> Change {
         let by = self.nodes.get(&by).filter(|node| self.can_decide(node));

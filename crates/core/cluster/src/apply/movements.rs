@@ -6,6 +6,7 @@ use crate::Keyspace;
 use crate::Metadata;
 use crate::MovementChange;
 use crate::MovementStep;
+use crate::Node;
 use crate::NodeState;
 use crate::Place;
 use crate::Refused;
@@ -79,7 +80,7 @@ impl Metadata {
             }
         }
         if !leaving.is_subset(&dead) {
-            self.check_enough_stay()?;
+            self.check_enough_stay(late)?;
         }
         if let Some(host_id) = dead.difference(&leaving).next() {
             return refused(format!(
@@ -313,10 +314,14 @@ impl Metadata {
     }
 
     /// As many nodes must stay as keyspaces want replicas.
-    fn check_enough_stay(&self) -> Result<(), Refused> {
+    fn check_enough_stay(&self, late: &BTreeSet<HostId>) -> Result<(), Refused> {
+        let stays = |node: &&Node| match self.waiting.get(&node.host_id) {
+            // Who takes the place of another one is no more than that one was.
+            Some(waiting) => waiting.replaces.is_none() && !late.contains(&node.host_id),
+            None => node.state == NodeState::Normal,
+        };
         let staying = |datacenter: Option<&String>| {
-            let stays = |state| matches!(state, NodeState::Normal | NodeState::Joining);
-            let nodes = self.nodes.values().filter(|node| stays(node.state));
+            let nodes = self.nodes.values().filter(stays);
             let nodes = nodes.filter(|node| datacenter.is_none_or(|name| *name == node.datacenter));
             u32::try_from(nodes.count()).unwrap_or(u32::MAX)
         };

@@ -170,3 +170,35 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn what_no_log_has_room_for_comes_in_pieces() {
+    let cell = |column| crate::Cell {
+        column: crate::ColumnId(column),
+        path: None,
+        timestamp: 9,
+        state: crate::CellState::Live(Bytes::from(vec![0; 100])),
+    };
+    let deletion = Tombstone {
+        deleted_at: 5,
+        local_deletion_secs: 1,
+    };
+    let row = Row {
+        deletion: Some(deletion),
+        cells: (0..7).map(cell).collect(),
+        ..Row::default()
+    };
+    let mut whole = Mutation::new(TableId(Uuid::nil()), Epoch(1), Bytes::from("key"));
+    whole.insert_range_tombstone(&Slice::everything(), deletion);
+    for clustering in 0..3 {
+        whole.insert(row_suffix(&[0x40, clustering, 0x38]), &row);
+    }
+    for bytes_max in [1, 250, 1_000, 10_000] {
+        let pieces = whole.clone().pieces(bytes_max).into_iter().map(|piece| {
+            let bytes = piece.encode();
+            assert!(bytes.len() < bytes_max.max(150) + 64, "{bytes_max}");
+            Mutation::decode(bytes).unwrap()
+        });
+        assert_eq!(pieces.reduce(Mutation::merge).as_ref(), Some(&whole));
+    }
+}

@@ -1,14 +1,22 @@
 //! Entries as they are stored, for a replica that is to have them too.
+//!
+//! # Invariants
+//!
+//! * **CY1** No page holds a row that another entry deletes: that deletion may have come with no other page, since the source had
+//!   forgotten it then.
 
 use super::PairCursor;
 use super::Pairs;
 use super::ReadError;
+use super::read;
 use crate::DataReply;
 use crate::Entry;
 use crate::EntryKind;
 use crate::PartitionData;
 use crate::Position;
 use crate::ReadCommand;
+use crate::ReadTarget;
+use crate::key::header_suffix;
 use crate::key::partition_prefix;
 use crate::key::register_suffix;
 use crate::key::split_key;
@@ -27,27 +35,58 @@ pub(super) fn copy<P: Pairs>(
     command: &ReadCommand,
     range: TokenRange,
 ) -> Result<DataReply, ReadError<P::Error>> {
+    if let Some(reply) = as_stored(pairs, command, range)? {
+        return Ok(reply);
+    }
+    // CY1
+    let judged = ReadCommand {
+        target: ReadTarget::Range(range),
+        purge_before_secs: 0,
+        ..command.clone()
+    };
+    read(pairs, &judged)
+}
+
+/// A page of which nothing is decoded; `None`: one of its partitions has a header, and so deletions of other entries.
+fn as_stored<P: Pairs>(
+    pairs: &P,
+    command: &ReadCommand,
+    range: TokenRange,
+) -> Result<Option<DataReply>, ReadError<P::Error>> {
     let mut reply = Gathered::default();
+    // Before the rows: a sweep takes a header after all that it deletes.
+    if let Some(after) = &command.after {
+        let header = [
+            &partition_prefix(after.token, &after.key)[..],
+            &header_suffix(),
+        ]
+        .concat();
+        if pairs.get(&header).map_err(ReadError::Store)?.is_some() {
+            return Ok(None);
+        }
+    }
     let Some(mut cursor) = cursor(pairs, command, range) else {
-        return Ok(reply.finish(None));
+        return Ok(Some(reply.finish(None)));
     };
     while let Some((storage_key, fragment)) = cursor.item().map_err(ReadError::Store)? {
         let (token, key, suffix) = taken_apart(storage_key)?;
-        if EntryKind::of_suffix(suffix) != Some(EntryKind::Register) {
-            reply.take(&key, suffix, fragment);
+        match EntryKind::of_suffix(suffix) {
+            Some(EntryKind::Header) => return Ok(None),
+            Some(EntryKind::Register) => {}
+            _ => reply.take(&key, suffix, fragment),
         }
         if reply.bytes >= command.limits.reply_bytes as usize {
             let suffix = Bytes::copy_from_slice(suffix);
-            return Ok(reply.finish(Some(Position {
+            return Ok(Some(reply.finish(Some(Position {
                 token,
                 key,
                 suffix,
                 rows_seen: 0,
-            })));
+            }))));
         }
         cursor.next();
     }
-    Ok(reply.finish(None))
+    Ok(Some(reply.finish(None)))
 }
 
 /// The registers of a token range, of as many partitions as the command's limits allow rows.
@@ -175,14 +214,11 @@ mod tests {
     use super::*;
     use crate::Limits;
     use crate::Mutation;
-    use crate::ReadTarget;
     use crate::Row;
     use crate::Slice;
     use crate::Tombstone;
-    use crate::key::header_suffix;
     use crate::key::row_suffix;
     use crate::memory::MemoryTable;
-    use crate::partition::read;
     use crate::register::write_promise;
     use quorate_types::Ballot;
     use quorate_types::Epoch;
@@ -196,23 +232,28 @@ mod tests {
         Mutation::new(id, Epoch(1), Bytes::from(vec![key]))
     }
 
-    /// Partitions of up to 20 rows, each with a deletion before them and a register behind.
+    fn deleted(deleted_at: i64) -> Row {
+        let deletion = Tombstone {
+            deleted_at,
+            local_deletion_secs: 100,
+        };
+        Row {
+            deletion: Some(deletion),
+            ..Row::default()
+        }
+    }
+
+    /// Partitions of up to 20 rows, some with older deletions before them, each with a register behind.
     fn table() -> MemoryTable {
         let mut table = MemoryTable::default();
         for key in 0..20 {
             let mut one = mutation(key);
-            let deletion = Tombstone {
-                deleted_at: 5,
-                local_deletion_secs: 100,
-            };
-            one.insert_range_tombstone(&Slice::everything(), deletion);
-            let row = Row {
-                deletion: Some(deletion),
-                ..Row::default()
-            };
-            one.insert(header_suffix(), &row);
+            if key % 3 == 1 {
+                one.insert(header_suffix(), &deleted(3));
+                one.insert_range_tombstone(&Slice::everything(), deleted(4).deletion.unwrap());
+            }
             for clustering in 0..key {
-                one.insert(row_suffix(&[0x40, clustering, 0x38]), &row);
+                one.insert(row_suffix(&[0x40, clustering, 0x38]), &deleted(5));
             }
             let ballot = Ballot {
                 micros: 9,
@@ -234,7 +275,7 @@ mod tests {
             now: NowInSeconds(0),
             purge_before_secs: 0,
             target,
-            slices: Vec::new(),
+            slices: vec![Slice::everything()],
             reversed: false,
             limits,
             after: None,
@@ -257,14 +298,32 @@ mod tests {
     }
 
     #[test]
+    fn a_page_that_begins_behind_a_deletion_holds_nothing_that_it_deletes() {
+        let (mut table, mut one) = (MemoryTable::default(), mutation(1));
+        let [newer, older] = [1, 2].map(|clustering| row_suffix(&[0x40, clustering, 0x38]));
+        one.insert(newer, &deleted(9));
+        table.apply(&one);
+        let target = ReadTarget::Copy(TokenRange::FULL);
+        let mut command = ReadCommand::all_of((one.table, one.epoch), target, NowInSeconds(0), 1);
+        command.after = read(&table, &command).unwrap().stopped_at;
+        // What a sweep had taken is back: the source has lost power.
+        one.insert(header_suffix(), &deleted(5));
+        one.insert(older.clone(), &deleted(1));
+        table.apply(&one);
+        let page = read(&table, &command).unwrap();
+        let mut entries = page.partitions.iter().flat_map(|one| &one.entries);
+        assert!(entries.all(|entry| entry.suffix != older), "CY1");
+    }
+
+    #[test]
     fn pages_of_entries_and_registers_together_are_the_table() {
         let table = table();
         for (rows, reply_bytes) in [(3, 100), (u32::MAX, u32::MAX), (1, 1)] {
             let limits = Limits {
                 rows,
-                rows_per_partition: 0,
+                rows_per_partition: u32::MAX,
                 reply_bytes,
-                tombstones: 0,
+                tombstones: u32::MAX,
             };
             let full = TokenRange::FULL;
             let (entries, pages) = copied(&table, ReadTarget::Copy(full), limits);

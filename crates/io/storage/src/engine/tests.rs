@@ -17,6 +17,7 @@ use quorate_data::register::Proposal;
 use quorate_data::register::Register;
 use quorate_types::Ballot;
 use quorate_types::HostId;
+use quorate_types::Token;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -127,6 +128,12 @@ fn registers_are_synced_in_every_mode() {
     };
     assert!(must_sync(accepted(1, false)) && must_sync(accepted(1, true)));
     assert!(!must_sync(insert(1, b"k", 1, b"v", 1)));
+}
+
+#[test]
+fn a_mark_is_taken_after_a_sync_in_every_mode() {
+    let turn = crate::apply::Control::new(|_| Ok(()), drop);
+    assert!(ApplySink::must_sync(&Item::Control(turn)));
 }
 
 #[test]
@@ -349,7 +356,7 @@ fn a_corrupt_entry_is_named_and_the_others_are_read() {
     apply(&engine, insert(1, b"bad", 1, b"v", 1));
     let table = engine.inner.state.table(table_id(1)).unwrap();
     let family = table.handle(&engine.inner.state.db).unwrap();
-    let mut key = quorate_data::key::partition_prefix(quorate_types::Token::of_key(b"bad"), b"bad");
+    let mut key = quorate_data::key::partition_prefix(Token::of_key(b"bad"), b"bad");
     key.extend_from_slice(&row_suffix(&clustering(1)));
     let options = crate::rocks::write_options();
     let mut batch = rocksdb::WriteBatch::default();
@@ -493,4 +500,27 @@ fn a_table_remembers_that_it_holds_more_than_rows() {
     assert!(!table.holds_only_rows());
     truncate(&engine, 1);
     assert!(table.holds_only_rows());
+}
+
+#[test]
+fn the_space_of_forgotten_ranges_comes_back_without_further_writes() {
+    let place = place();
+    let (engine, _) = open(place.path(), &[schema(1, 0)]);
+    let keys = || (0_u32..2_000).map(u32::to_be_bytes);
+    let rows = keys().map(|key| insert(1, &key, 1, Uuid::new_v4().as_bytes(), 10));
+    block_on(engine.apply_many(rows.collect())).unwrap();
+    block_on(engine.compact(table_id(1))).unwrap();
+    let bytes = || engine.table_stats(table_id(1)).bytes_on_disk;
+    let before = bytes();
+    let lost = TokenRange::new(i64::MIN / 2, Token::new(i64::MAX)).unwrap();
+    block_on(engine.clear(table_id(1), vec![lost])).unwrap();
+    let has_shrunk = (0..3_000).any(|_| {
+        thread::sleep(Duration::from_millis(10));
+        bytes() < before / 2
+    });
+    assert!(has_shrunk, "{} of {before} bytes", bytes());
+    for key in keys() {
+        let is_gone = value(&engine, 1, &key, 1).is_none();
+        assert_eq!(is_gone, lost.contains(Token::of_key(&key)));
+    }
 }

@@ -236,7 +236,7 @@ impl<W: World> Rounds<W> {
         let node = &self.node;
         let until = Deadline(node.now().after(node.config().write_timeout));
         let sent = lacking.into_iter().map(async |(host, mutation)| {
-            for piece in pieces(mutation, node.config().mutation_bytes_max / 2) {
+            for piece in node.in_pieces(mutation) {
                 let failed = if host == node.me() {
                     let applied = node.apply_here(piece.into()).await;
                     applied.err().map(|error| error.to_string())
@@ -330,24 +330,6 @@ impl<W: World> Rounds<W> {
 fn has_decided(promised: &Promised, last: &Accepted) -> bool {
     let accepted = promised.register.accepted.as_ref();
     accepted.is_some_and(|one| one.is_decided && one.ballot == last.ballot)
-}
-
-/// A mutation's entries, in order, in mutations of about this size.
-pub(super) fn pieces(mutation: Mutation, bytes_max: usize) -> Vec<Mutation> {
-    let empty = Mutation::new(mutation.table, mutation.epoch, mutation.key);
-    let (mut pieces, mut bytes) = (vec![empty.clone()], 0);
-    for entry in mutation.entries {
-        let more = entry.suffix.len() + entry.fragment.len();
-        if bytes > 0 && bytes + more > bytes_max {
-            pieces.push(empty.clone());
-            bytes = 0;
-        }
-        bytes += more;
-        if let Some(last) = pieces.last_mut() {
-            last.entries.push(entry);
-        }
-    }
-    pieces
 }
 
 fn given_by(promise: Promise) -> Result<Given, Obstacle> {

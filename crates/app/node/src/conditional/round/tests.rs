@@ -1,16 +1,13 @@
 //! What a round does with replicas that lack something.
 
-use super::gathering::pieces;
 use super::*;
 use crate::testing::Faults;
 use crate::testing::host;
 use crate::testing::with_nodes;
 use quorate_coordinator::conditional::Promised;
-use quorate_data::Entry;
 use quorate_data::register::Accepted;
 use quorate_data::register::Fate;
 use quorate_data::register::Register;
-use quorate_types::Epoch;
 use uuid::Uuid;
 
 /// Else no round would get on as long as its nearest neighbour cannot write.
@@ -79,29 +76,4 @@ fn who_does_not_take_what_it_lacks_is_asked_last() {
             assert_eq!(engine.count(table), 1, "the register");
         }
     });
-}
-
-#[test]
-fn what_no_log_has_room_for_comes_in_pieces() {
-    let entry = |number: u8| Entry {
-        suffix: Bytes::copy_from_slice(&[number]),
-        fragment: Bytes::from(vec![0; 10]),
-    };
-    let mutation = Mutation {
-        entries: (0..5).map(entry).collect(),
-        ..Mutation::new(
-            quorate_types::TableId(Uuid::nil()),
-            Epoch::NONE,
-            Bytes::new(),
-        )
-    };
-    let counts = |bytes_max| -> Vec<usize> {
-        let pieces = pieces(mutation.clone(), bytes_max);
-        let joined = pieces.iter().flat_map(|piece| piece.entries.clone());
-        assert_eq!(joined.collect::<Vec<_>>(), mutation.entries, "in order");
-        pieces.iter().map(|piece| piece.entries.len()).collect()
-    };
-    assert_eq!(counts(1_000), [5]);
-    assert_eq!(counts(22), [2, 2, 1]);
-    assert_eq!(counts(1), [1; 5]);
 }

@@ -422,3 +422,24 @@ fn a_movement_waits_and_goes_on_when_it_is_told_to() {
     let (resumed, _) = pause(&settling, false);
     assert!(!resumed.movement.unwrap().is_paused);
 }
+
+#[test]
+fn a_node_that_does_not_come_in_lets_no_other_leave() {
+    let waiting = applied(&cluster(3, "3"), &join(4)).unwrap();
+    applied(&waiting, &start(&[2])).unwrap();
+    let without = Transformation::Movement(MovementChange::Start {
+        leaving: BTreeSet::from([host(2)]),
+        dead: BTreeSet::new(),
+        late: BTreeSet::from([host(4)]),
+    });
+    assert!(refusal(&waiting, &without).contains("2 nodes would stay"));
+}
+
+#[test]
+fn who_decides_for_an_absent_node_stands_in_its_rack() {
+    let places = ["r1", "r2", "r3", "r1", "r2", "r3"].map(|rack| ("dc1", rack));
+    let metadata = testing::cluster("racks", &places);
+    assert_eq!(metadata.substitute(host(3), |_| true), Some(host(6)));
+    let other = metadata.substitute(host(3), |node| node != host(6));
+    assert_eq!(other, Some(host(4)));
+}

@@ -256,7 +256,7 @@ fn a_late_write_under_a_purgeable_deletion_keeps_the_deletion() {
     .unwrap();
     // After the sweep looked, before it purges.
     apply(&engine, insert(1, b"k", 1, b"zombie", 10));
-    let mut key = quorate_data::key::partition_prefix(quorate_types::Token::of_key(b"k"), b"k");
+    let mut key = quorate_data::key::partition_prefix(Token::of_key(b"k"), b"k");
     key.extend_from_slice(&header_suffix());
     let chunk = || sweep::SweepChunk::of_header(&table, generation, key.clone());
     let counts = take_turn(state, writer, {
