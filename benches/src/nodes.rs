@@ -7,7 +7,9 @@ use anyhow::bail;
 use anyhow::ensure;
 use quorate_client::Client;
 use std::fs::File;
+use std::io::Write;
 use std::net::TcpListener;
+use std::net::TcpStream;
 use std::path::Path;
 use std::path::PathBuf;
 use std::process::Child;
@@ -20,6 +22,7 @@ use tempfile::TempDir;
 const INTERNODE_PORT: u16 = 7000;
 const CLIENT_PORT: u16 = 9160;
 const NATIVE_PORT: u16 = 9042;
+const HTTP_PORT: u16 = 9180;
 /// Addresses are taken from 127.0.250.0 to 127.0.253.0, where nothing else of the project listens.
 const NETWORKS: [u8; 4] = [250, 251, 252, 253];
 const SETTLE_MAX: Duration = Duration::from_mins(1);
@@ -107,11 +110,21 @@ impl Cluster {
                 .tempdir_in(parent)?,
             _claim: claim,
         };
-        for number in 1..=count {
-            let child = Some(cluster.spawn(number)?);
-            cluster.nodes.push(Node { number, child });
+        for _ in 0..count {
+            cluster.add()?;
         }
         Ok(cluster)
+    }
+
+    /// Starts one more node, which will join; gives its number.
+    ///
+    /// # Errors
+    /// When it cannot be started.
+    pub fn add(&mut self) -> anyhow::Result<u8> {
+        let number = u8::try_from(self.nodes.len() + 1)?;
+        let child = Some(self.spawn(number)?);
+        self.nodes.push(Node { number, child });
+        Ok(number)
     }
 
     fn spawn(&self, number: u8) -> anyhow::Result<Child> {
@@ -242,14 +255,34 @@ impl Cluster {
     /// # Errors
     /// When a node refuses.
     pub fn flush(&self) -> anyhow::Result<()> {
-        for node in &self.nodes {
-            let told = Command::new(&self.binary)
-                .args(["admin", "--host", &self.address(node.number), "flush"])
-                .stdout(Stdio::null())
-                .status()?;
-            ensure!(told.success(), "node {} does not flush", node.number);
-        }
+        let mut nodes = self.nodes.iter();
+        nodes.try_for_each(|node| self.admin(node.number, "flush"))
+    }
+
+    /// Asks a node for a verb of operators, and waits for its end.
+    ///
+    /// # Errors
+    /// When it refuses.
+    pub fn admin(&self, number: u8, verb: &str) -> anyhow::Result<()> {
+        let told = Command::new(&self.binary)
+            .args(["admin", "--host", &self.address(number), verb])
+            .stdout(Stdio::null())
+            .status()?;
+        ensure!(told.success(), "node {number} does not {verb}");
         Ok(())
+    }
+
+    /// The sum of all series of a node's metric.
+    ///
+    /// # Errors
+    /// When it does not answer.
+    pub fn metric(&self, number: u8, name: &str) -> anyhow::Result<f64> {
+        let mut stream = TcpStream::connect((self.host(number), HTTP_PORT))?;
+        stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n")?;
+        let page = std::io::read_to_string(stream)?;
+        let lines = page.lines().filter(|line| line.starts_with(name));
+        let values = lines.filter_map(|line| line.rsplit(' ').next());
+        Ok(values.map(str::parse::<f64>).sum::<Result<_, _>>()?)
     }
 
     /// Ends every node, at once or as an operator would, and waits until it has.

@@ -10,11 +10,15 @@ use anyhow::Context;
 use anyhow::ensure;
 use futures_util::StreamExt;
 use futures_util::TryStreamExt;
+use futures_util::future::try_join_all;
 use futures_util::stream;
 use quorate_client::RequestOptions;
+use quorate_client::proto::Consistency;
 use quorate_tests::Cluster;
 use quorate_tests::Setup;
+use quorate_tests::until;
 use quorate_tests::with_cluster;
+use std::collections::BTreeSet;
 use std::process::Command;
 use std::process::Stdio;
 use std::time::Duration;
@@ -27,10 +31,11 @@ use tokio::process::Child;
 use tokio::process::ChildStdin;
 use tokio::process::ChildStdout;
 
-/// Megabytes in rows of a kilobyte that are there when nodes come; `QUORATE_MOVED_MB` says another number, to measure with.
+/// Megabytes in rows of a kilobyte that are there when nodes come; `QUORATE_MOVED_MB` says another number, to measure with:
+/// on a machine that does nothing else, for then latencies are judged too.
 const MOVED_MB: i64 = 20;
-/// How long requests are counted while nothing moves.
-const QUIET: Duration = Duration::from_secs(3);
+/// How long requests are counted while nothing moves, for each of them.
+const QUIET_PER_MB: Duration = Duration::from_millis(30);
 
 /// A program that makes requests until it is told to end.
 struct Steady {
@@ -59,21 +64,37 @@ impl Steady {
         line.context("it has ended: what failed stands above")
     }
 
-    /// What it has done since it was asked last.
-    async fn ask(&mut self, word: &str) -> anyhow::Result<()> {
+    /// Prints what it has done since it was asked last; gives how long the slowest of a hundred requests took, milliseconds.
+    async fn ask(&mut self, word: &str) -> anyhow::Result<f64> {
         self.input.write_all(format!("{word}\n").as_bytes()).await?;
-        eprintln!("{}", self.line().await?);
-        Ok(())
+        let line = self.line().await?;
+        eprintln!("{line}");
+        Ok(line
+            .rsplit(' ')
+            .nth(1)
+            .context("it tells a time")?
+            .parse()?)
     }
 }
 
-async fn fill(cluster: &mut Cluster) -> anyhow::Result<()> {
-    let wanted = std::env::var("QUORATE_MOVED_MB");
-    let megabytes = wanted.map_or(Ok(MOVED_MB), |wanted| wanted.parse())?;
+/// Waits until so many drivers send their requests to a node.
+async fn until_used(cluster: &Cluster, number: u8, drivers: usize) -> anyhow::Result<()> {
+    let busy = "SELECT driver_name FROM system_views.clients WHERE request_count > 50 AND protocol_version > 2 ALLOW FILTERING";
+    let node = cluster.direct(number)?;
+    until("all use the new node", Duration::from_mins(1), async || {
+        let rows = node.every_row(busy, Consistency::One, 100).await?;
+        let names: BTreeSet<String> = rows.iter().map(|row| format!("{row:?}")).collect();
+        ensure!(names.len() == drivers, "{names:?}");
+        Ok(())
+    })
+    .await
+}
+
+async fn fill(cluster: &mut Cluster, megabytes: i64) -> anyhow::Result<()> {
     let client = cluster.client().await?;
     for statement in [
         "CREATE KEYSPACE shop WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}",
-        "CREATE TABLE shop.steady (who text, n int, v text, PRIMARY KEY (who, n))",
+        "CREATE TABLE shop.steady (who text, n int, v text, PRIMARY KEY ((who, n)))",
         "CREATE TABLE shop.big (k bigint PRIMARY KEY, v blob)",
     ] {
         client.execute(statement, ()).await?;
@@ -107,9 +128,12 @@ fn drivers_of_three_languages_see_no_error_while_nodes_come_and_go() -> anyhow::
         ("the Go driver", go::steady()?),
         ("the Node.js driver", node::program("steady.js")?),
     ];
+    let measured = std::env::var("QUORATE_MOVED_MB").ok();
+    let megabytes = measured.as_deref().map_or(Ok(MOVED_MB), str::parse)?;
+    let quiet = QUIET_PER_MB * u32::try_from(megabytes)?;
     with_cluster(Setup::nodes(3), async |cluster| {
         listening(cluster, 3).await?;
-        fill(cluster).await?;
+        fill(cluster, megabytes).await?;
         let mut all = Vec::new();
         for (driver, program) in programs {
             match program {
@@ -120,23 +144,29 @@ fn drivers_of_three_languages_see_no_error_while_nodes_come_and_go() -> anyhow::
                 Err(reason) => skipped(driver, &reason)?,
             }
         }
-        let ask = async |all: &mut Vec<Steady>, word: &str| -> anyhow::Result<()> {
-            for steady in all {
-                steady.ask(word).await?;
-            }
-            Ok(())
+        let ask = async |all: &mut Vec<Steady>, word: &str| -> anyhow::Result<Vec<f64>> {
+            try_join_all(all.iter_mut().map(|steady| steady.ask(word))).await
         };
-        ask(&mut all, "begun").await?;
-        tokio::time::sleep(QUIET).await;
-        ask(&mut all, "while nothing moves").await?;
+        tokio::time::sleep(quiet).await;
+        ask(&mut all, "while what was loaded is compacted").await?;
+        tokio::time::sleep(quiet).await;
+        let before = ask(&mut all, "while nothing moves").await?;
         let begun = Instant::now();
-        cluster.add()?;
-        // With much data that takes longer than nodes may otherwise take to see each other.
-        while cluster.settle().await.is_err() {
-            ask(&mut all, "while a node still joins").await?;
-        }
+        let new = cluster.add()?;
+        // Asking the nodes all the time would be load too.
+        until(
+            "it serves",
+            Duration::from_mins(2) + 20 * quiet,
+            async || {
+                ensure!(cluster.log(new)?.contains("serving"));
+                Ok(())
+            },
+        )
+        .await?;
         eprintln!("a node has joined within {:?}", begun.elapsed());
-        ask(&mut all, "while a node joined").await?;
+        let meanwhile = ask(&mut all, "while a node joined").await?;
+        cluster.settle().await?;
+        until_used(cluster, new, all.len()).await?;
         cluster.admin(2, &["leave"]).await?;
         cluster.stop(2).await?;
         ask(&mut all, "while a node left").await?;
@@ -145,6 +175,11 @@ fn drivers_of_three_languages_see_no_error_while_nodes_come_and_go() -> anyhow::
             ensure!(steady.line().await? == "done");
             ensure!(steady.child.wait().await?.success());
         }
+        let mut both = before.iter().zip(&meanwhile);
+        ensure!(
+            measured.is_none() || both.all(|(before, meanwhile)| *meanwhile <= 2.0 * before),
+            "p99 has more than doubled: {before:?} ms before, {meanwhile:?} meanwhile"
+        );
         Ok(())
     })
 }

@@ -1,0 +1,235 @@
+//! What it takes to move rows to another node, and to keep replicas equal: `join`, `clients` and `repair`, with rows of 300 bytes
+//! that do not compress. `QUORATE_MOVED_MB` says how much a node that joins gets.
+
+use anyhow::anyhow;
+use bytes::Bytes;
+use quorate_benches::Run;
+use quorate_benches::Table;
+use quorate_benches::native::Connection;
+use quorate_benches::native::up_to;
+use quorate_benches::nodes::Cluster;
+use quorate_benches::nodes::Stop;
+use quorate_benches::random::Random;
+use quorate_frame::WireValue;
+use quorate_types::ConsistencyLevel;
+use std::thread;
+use std::time::Duration;
+use std::time::Instant;
+use tokio::runtime::Runtime;
+
+const ROW_BYTES: usize = 300;
+const JOINED_MB: usize = 1_000;
+/// What there is while clients work, and what is repaired.
+const SMALL_MB: usize = 200;
+const IN_FLIGHT: usize = 128;
+const JOIN_MAX: Duration = Duration::from_mins(30);
+/// In which time all replicas are compared, where it is measured what that costs without writes.
+const ROUND: Duration = Duration::from_secs(10);
+const INSERT: &str = "INSERT INTO elastic.kv (k, v) VALUES (?, ?)";
+const SELECT: &str = "SELECT v FROM elastic.kv WHERE k = ?";
+
+fn main() -> anyhow::Result<()> {
+    let Some(run) = Run::begin("elastic") else {
+        return Ok(());
+    };
+    let runtime = Runtime::new()?;
+    let mut table = Table::new("Nodes that come, and repair", &["what", "measured"]);
+    let mut note = |what: &str, measured: String| table.row([what.to_owned(), measured]);
+    if run.wants("join") {
+        join(&runtime, &mut note)?;
+    }
+    if run.wants("clients") {
+        clients(&runtime, &mut note)?;
+    }
+    if run.wants("repair") {
+        repair(&runtime, &mut note)?;
+        idle_repair(&runtime, &mut note)?;
+    }
+    table.print();
+    Ok(())
+}
+
+const fn rows_in(megabytes: usize) -> usize {
+    megabytes * 1_000_000 / ROW_BYTES
+}
+
+fn key(number: u64) -> WireValue {
+    WireValue::Bytes(Bytes::copy_from_slice(&number.to_be_bytes()))
+}
+
+fn row(number: u64, random: &mut Random) -> Vec<WireValue> {
+    vec![key(number), WireValue::Bytes(random.bytes(ROW_BYTES - 8))]
+}
+
+/// Nodes each of which holds so much, in files, and has nothing left to do.
+fn loaded(
+    runtime: &Runtime,
+    count: u8,
+    megabytes: usize,
+    repair_interval: Duration,
+) -> anyhow::Result<Cluster> {
+    let repair = format!("repair_interval_ms={}", repair_interval.as_millis());
+    let cluster = Cluster::start(
+        count,
+        &[&repair, "stop_delay_ms=0", "write_timeout_ms=60000"],
+    )?;
+    runtime.block_on(cluster.settled())?;
+    let level = if count < 3 {
+        ConsistencyLevel::One
+    } else {
+        ConsistencyLevel::All
+    };
+    let mut connection = Connection::open(&cluster.native_address(1), level)?;
+    connection.query(
+        "CREATE KEYSPACE elastic WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}",
+    )?;
+    connection.query("CREATE TABLE elastic.kv (k bigint PRIMARY KEY, v blob)")?;
+    let insert = connection.prepare(INSERT)?;
+    let (mut random, mut next) = (Random::new(16), 0);
+    connection.drive(8 * IN_FLIGHT, up_to(rows_in(megabytes)), || {
+        next += 1;
+        insert.execute(row(next - 1, &mut random))
+    })?;
+    cluster.flush()?;
+    while cpu_within(&cluster, Duration::from_secs(1))? > Duration::from_millis(200) {}
+    Ok(cluster)
+}
+
+fn cpu_within(cluster: &Cluster, time: Duration) -> anyhow::Result<Duration> {
+    let before = cluster.cpu()?;
+    thread::sleep(time);
+    Ok(cluster.cpu()?.saturating_sub(before))
+}
+
+/// Starts one more node: after which time it had copied its rows, and after which it served.
+fn grow(cluster: &mut Cluster) -> anyhow::Result<(Duration, Duration)> {
+    let (begun, new) = (Instant::now(), cluster.add()?);
+    let log = cluster.folder().join(format!("node{new}/log"));
+    let until = |word| {
+        while !std::fs::read_to_string(&log)?.contains(word) {
+            anyhow::ensure!(begun.elapsed() < JOIN_MAX, "the new node is not {word}");
+            thread::sleep(Duration::from_millis(100));
+        }
+        Ok(begun.elapsed())
+    };
+    Ok((until("\"settling\"")?, until("serving")?))
+}
+
+/// A second node gets all that the first one has.
+fn join(runtime: &Runtime, note: &mut impl FnMut(&str, String)) -> anyhow::Result<()> {
+    let wanted = std::env::var("QUORATE_MOVED_MB");
+    let megabytes = wanted.map_or(Ok(JOINED_MB), |wanted| wanted.parse())?;
+    let mut cluster = loaded(runtime, 1, megabytes, Duration::ZERO)?;
+    let (copied, serves) = grow(&mut cluster)?;
+    let rate = megabytes as f64 / copied.as_secs_f64();
+    let memory = cluster.resident_mib()?;
+    note(
+        &format!("joining with {megabytes} MB"),
+        format!("{serves:.1?}, copying {copied:.1?} at {rate:.0} MB/s; {memory:?} MiB of memory"),
+    );
+    Ok(())
+}
+
+/// A fourth node joins three that get half of the requests that they could answer.
+fn clients(runtime: &Runtime, note: &mut impl FnMut(&str, String)) -> anyhow::Result<()> {
+    let mut cluster = loaded(runtime, 3, SMALL_MB, Duration::ZERO)?;
+    let mut connection = Connection::open(&cluster.native_address(1), ConsistencyLevel::Quorum)?;
+    let (insert, select) = (connection.prepare(INSERT)?, connection.prepare(SELECT)?);
+    let mut random = Random::new(17);
+    let mut next = || {
+        let number = random.below(rows_in(SMALL_MB) as u64);
+        match random.below(2) {
+            0 => insert.execute(row(number, &mut random)),
+            _ => select.execute(vec![key(number)]),
+        }
+    };
+    let most = connection.drive(IN_FLIGHT, up_to(100_000), &mut next)?;
+    let rate = most.latencies.len() as f64 / most.elapsed.as_secs_f64() / 2.0;
+    let before = connection.storm(rate, 2 * ROUND, &mut next)?.latencies;
+    let (mut meanwhile, mut due) = (before.clone(), 0);
+    meanwhile.clear();
+    let (_, serves) = thread::scope(|scope| {
+        let grows = scope.spawn(|| grow(&mut cluster));
+        while !grows.is_finished() {
+            let storm = connection.storm(rate, ROUND, &mut next)?;
+            meanwhile.add(storm.latencies)?;
+            due += storm.due;
+        }
+        grows.join().map_err(|_| anyhow!("a thread panicked"))?
+    })?;
+    let failed = due - meanwhile.len();
+    let [before, meanwhile] =
+        [before, meanwhile].map(|seen| Duration::from_micros(seen.value_at_quantile(0.99)));
+    note(
+        &format!("joining beside {rate:.0} requests a second"),
+        format!(
+            "{serves:.1?}; {failed} failed; p99 {before:.1?} before, {meanwhile:.1?} meanwhile"
+        ),
+    );
+    let replanned = cluster.metric(1, "quorate_replanned_total")?;
+    note("requests planned again", format!("{replanned} of {due}"));
+    Ok(())
+}
+
+/// Bytes that went over all loopback addresses.
+fn bytes_sent() -> anyhow::Result<u64> {
+    let text = std::fs::read_to_string("/sys/class/net/lo/statistics/tx_bytes")?;
+    Ok(text.trim().parse()?)
+}
+
+/// Three replicas are compared: as they are, and when one has lost all rows.
+fn repair(runtime: &Runtime, note: &mut impl FnMut(&str, String)) -> anyhow::Result<()> {
+    let mut cluster = loaded(runtime, 3, SMALL_MB, Duration::ZERO)?;
+    let before = cluster.cpu()?;
+    cluster.admin(1, "repair")?;
+    let each = cluster.cpu()?.saturating_sub(before) / 3;
+    let per_gigabyte = each.mul_f64(1e3 / SMALL_MB as f64);
+    note(
+        "comparing 1 GB, CPU time of each replica",
+        format!("{per_gigabyte:.2?}"),
+    );
+    for (by, who) in [(3, "by itself"), (1, "by another replica")] {
+        cluster.stop(Stop::Clean)?;
+        // The files of a node that never had the table.
+        let mut empty = Cluster::start(1, &["stop_delay_ms=0"])?;
+        runtime.block_on(empty.settled())?;
+        empty.stop(Stop::Clean)?;
+        for folder in ["rocksdb", "commitlog"] {
+            let lost = cluster.folder().join("node3/data").join(folder);
+            std::fs::remove_dir_all(&lost)?;
+            std::fs::rename(empty.folder().join("node1/data").join(folder), lost)?;
+        }
+        runtime.block_on(cluster.start_again("SELECT key FROM system.local"))?;
+        runtime.block_on(cluster.settled())?;
+        let (begun, before) = (Instant::now(), bytes_sent()?);
+        cluster.admin(by, "repair")?;
+        let (took, sent) = (begun.elapsed(), (bytes_sent()? - before) as f64);
+        let (of_rows, of_files) = (
+            sent / (SMALL_MB as f64 * 1e6),
+            sent / cluster.metric(2, "quorate_table_bytes")?,
+        );
+        note(
+            &format!("a node that lost {SMALL_MB} MB is repaired {who}"),
+            format!(
+                "{took:.1?}; sent {of_rows:.2} times the values, {of_files:.2} times the files"
+            ),
+        );
+    }
+    Ok(())
+}
+
+/// What rounds of repair add to what nodes do anyway, when nothing is written.
+fn idle_repair(runtime: &Runtime, note: &mut impl FnMut(&str, String)) -> anyhow::Result<()> {
+    let quiet = loaded(runtime, 3, SMALL_MB / 10, Duration::ZERO)?;
+    let repaired = loaded(runtime, 3, SMALL_MB / 10, ROUND)?;
+    // Until a proof of all that was written is in force.
+    thread::sleep(8 * ROUND);
+    let before = quiet.cpu()?;
+    let with = cpu_within(&repaired, 3 * ROUND)?;
+    let added = with.saturating_sub(quiet.cpu()?.saturating_sub(before));
+    note(
+        "a round of repair without writes, CPU time of each node",
+        format!("{:.1?}", added / 9),
+    );
+    Ok(())
+}
