@@ -129,7 +129,7 @@ pub(crate) async fn run<F: Frontend>(
         loop {
             // What was sent makes room.
             connection.outgoing.count();
-            if connection.unpacked.is_some() {
+            if connection.has_due(working.len()) {
                 arrived.extend(connection.take_next(working.len()));
             }
             for _ in 0..READS_MAX {
@@ -183,7 +183,7 @@ pub(crate) async fn run<F: Frontend>(
                     }
                 }
                 plain = connection.unpacking.done(), if is_unpacking => {
-                    connection.unpacked = Some(plain?);
+                    connection.due = Some(plain?);
                 }
                 received = reader.read_buf(&mut connection.incoming.received),
                     if connection.may_begin(working.len()) =>
@@ -248,8 +248,8 @@ struct Connection<F> {
     /// Reads whose answers had no room: they are made again when there is some.
     postponed: VecDeque<Plain>,
     unpacking: Unpacking,
-    /// What another thread has unpacked. It is taken next, whatever it holds: nothing else would make room.
-    unpacked: Option<Plain>,
+    /// What is taken next, whatever it holds, since nothing else would make room: another thread has unpacked it, or it was postponed.
+    due: Option<Plain>,
     /// Bytes that came before it was ready.
     newcomer_bytes: usize,
     /// When the frame that is arriving must be whole.
@@ -280,7 +280,7 @@ impl<F: Frontend> Connection<F> {
             proving: None,
             postponed: VecDeque::new(),
             unpacking: Unpacking::default(),
-            unpacked: None,
+            due: None,
             newcomer_bytes: 0,
             arrives_by: None,
             has_taken: false,
@@ -308,6 +308,14 @@ impl<F: Frontend> Connection<F> {
         let has_room = || working < IN_FLIGHT_MAX && self.pace.has_room_beside(working);
         self.outgoing.waiting() <= self.pace.share().bytes_max()
             && (self.throws_on_overload || has_room())
+    }
+
+    /// Whether there is a request that cannot wait for room (**NC1**).
+    fn has_due(&mut self, working: usize) -> bool {
+        if self.due.is_none() && working == 0 && self.outgoing.waiting() == 0 {
+            self.due = self.postponed.pop_front();
+        }
+        self.due.is_some()
     }
 
     /// Whether silence is the client's own: a stranger's always is, a guest's when the node waits for
@@ -397,7 +405,7 @@ impl<F: Frontend> Connection<F> {
 
     /// Begins the next request that has arrived whole, beside those that are worked on; `None` if there is none.
     fn take_next(&mut self, working: usize) -> Option<impl Future<Output = Done> + use<F>> {
-        if let Some(plain) = self.unpacked.take() {
+        if let Some(plain) = self.due.take() {
             return self.take(plain);
         }
         while self.may_begin(0) {
