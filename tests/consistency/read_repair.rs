@@ -1,4 +1,4 @@
-//! A replica that lost what it had gets back what is read, and nothing else.
+//! A replica that missed writes gets what is read, and nothing else.
 
 use crate::KEYSPACE;
 use anyhow::ensure;
@@ -15,19 +15,6 @@ const USERS: i32 = 100;
 const ITEMS: i32 = 3;
 const EVERYTHING: &str = "SELECT user, item, count FROM shop.carts";
 const HALF: &str = "SELECT user, item, count FROM shop.carts WHERE token(user) <= 0";
-
-/// Takes from a stopped node all that its engine holds; who it is and the metadata stay.
-fn empty_engine(cluster: &Cluster, number: u8) -> anyhow::Result<()> {
-    let data = cluster.data_directory(number)?;
-    for part in ["rocksdb", "commitlog"] {
-        std::fs::remove_dir_all(data.join(part))?;
-    }
-    ensure!(
-        data.join("blobs").is_dir(),
-        "the node's identity is gone too"
-    );
-    Ok(())
-}
 
 async fn sorted(cluster: &Cluster, number: u8, cql: &str) -> anyhow::Result<Vec<String>> {
     let node = cluster.direct(number)?;
@@ -53,26 +40,22 @@ fn a_quorum_scan_repairs_exactly_what_it_read() -> anyhow::Result<()> {
             client.execute(table, ()).await?;
             let insert = "INSERT INTO shop.carts (user, item, count) VALUES (?, ?, ?)";
             let insert = client.prepare(insert).await?;
-            let everywhere = RequestOptions {
-                consistency: Some(quorate_client::ConsistencyLevel::All),
-                ..RequestOptions::default()
-            };
+            cluster.stop(3).await?;
+            cluster.settle().await?;
             for (user, item) in (0..USERS).flat_map(|user| (0..ITEMS).map(move |item| (user, item)))
             {
                 let values = (user, item, user * 10 + item);
                 client
-                    .execute_prepared(&insert, values, everywhere.clone())
+                    .execute_prepared(&insert, values, RequestOptions::default())
                     .await?;
             }
 
-            cluster.stop(3).await?;
-            empty_engine(cluster, 3)?;
             cluster.start(3)?;
             cluster.settle().await?;
             assert_eq!(
                 sorted(cluster, 3, EVERYTHING).await?.len(),
                 0,
-                "node 3 was emptied"
+                "node 3 has missed everything"
             );
 
             // Without node 1, each quorum is of the whole node 2 and the empty node 3.

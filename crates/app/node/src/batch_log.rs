@@ -79,12 +79,14 @@ impl<W: World> Node<W> {
             }
             // BL3
             let mutations = planned.iter().map(|one| Mutation::clone(&one.mutation));
-            // Something was sent before: nobody can say that nothing was done.
-            let Ok(planned) = self.plan_writes(&request, mutations.collect()) else {
-                return Err(too_late);
+            let planned = match self.plan_writes(&request, mutations.collect()) {
+                Ok(planned) => planned,
+                Err(gone @ RequestError::Invalid(_)) => return Err(gone),
+                // Something was sent before: nobody can say that nothing was done.
+                Err(_) => return Err(too_late),
             };
             written = match self.write_logged_as_planned(&request, planned).await {
-                Err(Unanswered::Failed(_)) => return Err(too_late),
+                Err(Unanswered::Failed(RequestError::Unavailable { .. })) => return Err(too_late),
                 written => written,
             };
         }

@@ -145,7 +145,7 @@ impl<W: World> Node<W> {
 
     /// What was read of a replica, in mutations that the log of another one has room for.
     pub(crate) fn in_pieces(&self, mutation: Mutation) -> Vec<Mutation> {
-        mutation.pieces(self.config().mutation_bytes_max / 2)
+        mutation.pieces(self.config().mutation_bytes_max)
     }
 
     /// Gives a replica, which may be this node, what a read found to be lacking there.

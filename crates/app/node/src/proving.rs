@@ -42,6 +42,10 @@ const BLOB: &str = "proofs";
 /// Replicas are compared again after that time also when nothing was written: disks forget.
 const TRUST_MAX: Duration = Duration::from_hours(7 * 24);
 
+/// How often replicas are asked to confirm what they have shown, and after which time again.
+const CONFIRM_TRIES: u32 = 3;
+const CONFIRM_PAUSE: Duration = Duration::from_secs(1);
+
 /// When clocks differ by more, nothing is proved: its second would mean something else to each.
 const CLOCKS_APART_MAX_SECS: u32 = 30;
 
@@ -353,7 +357,15 @@ impl<W: World> Comparison<'_, W> {
         range: TokenRange,
         errand: RangeErrand,
     ) -> Result<Vec<RangeState>, PeerFailure> {
-        let states = self.ask_about(range, errand).await?;
+        // Much work depends on it: a message that is lost does not decide.
+        let mut asked = self.ask_about(range, errand).await;
+        for _ in 1..CONFIRM_TRIES {
+            if asked.as_ref().is_err_and(|failure| !failure.is_stale) {
+                self.node.world().sleep(CONFIRM_PAUSE).await;
+                asked = self.ask_about(range, errand).await;
+            }
+        }
+        let states = asked?;
         let lives = states.iter().map(|state| state.mark.life);
         if !lives.eq(witnesses.scan.marks.iter().map(|(_, mark)| mark.life)) {
             return Err(PeerFailure::new(

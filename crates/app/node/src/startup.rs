@@ -69,7 +69,8 @@ const SEED_TIMEOUT: Duration = Duration::from_secs(1);
 const WAIT_SAID_EVERY: Duration = Duration::from_secs(10);
 
 /// What a node hears that is not wanted any more.
-const LEFT: &str = "it has left, or its join was aborted; start it with an empty data directory";
+const LEFT: &str =
+    "it has left, or was replaced, or its join was aborted; start it with an empty data directory";
 
 /// What a node that is to be replaced was heard to say, by this node or through others.
 #[derive(Debug, Default)]
@@ -446,6 +447,9 @@ impl<W: World> Node<W> {
                     movement.step.name(),
                     movement.waits_for.len()
                 ),
+                None if self.config().replaces.is_some() => {
+                    "this node listens for half a minute whether the one that it replaces still lives".to_owned()
+                }
                 None => "this node is about to get its ranges".to_owned(),
             };
             self.note_wait(&mut said, what);

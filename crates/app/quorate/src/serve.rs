@@ -242,7 +242,7 @@ async fn open(
     // It would count for quorums with rows that it has acknowledged and does not have.
     anyhow::ensure!(
         is_new || settings.engine()?.has_tables(),
-        "the files of this node's tables are gone from {}: bring them back; or empty that directory, and start with --replace {host_id} \
+        "the files of this node's tables are gone from {}/rocksdb: bring them back; or empty the data directory, and start with --replace {host_id} \
          to get the rows from the other replicas",
         settings.data_directory.display()
     );

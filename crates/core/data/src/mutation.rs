@@ -189,20 +189,24 @@ impl Mutation {
         mutation
     }
 
-    /// The same in mutations of about this size, in order: many writes can make a row, or a partition, that no log has room for at
-    /// once. A cell stays whole, and so does a register.
+    /// The same in mutations of at most this size, in order: many writes can make a row, or a partition, that no log has room for at
+    /// once. What fits stays whole, as one write does; so does a cell, and a register.
     pub fn pieces(self, bytes_max: usize) -> Vec<Self> {
         let bytes_of = |entry: &Entry| entry.suffix.len() + entry.fragment.len();
-        if self.entries.iter().map(bytes_of).sum::<usize>() <= bytes_max {
+        // The other half is for the key, and for the lengths of entries.
+        let half = bytes_max / 2;
+        if self.entries.iter().map(bytes_of).sum::<usize>() <= half
+            || self.encode().len() <= bytes_max
+        {
             return vec![self];
         }
         let (mut pieces, mut bytes) = (Vec::<Vec<Entry>>::new(), 0);
         let entries = self.entries.into_iter();
-        for entry in entries.flat_map(|entry| split(entry, bytes_max)) {
+        for entry in entries.flat_map(|entry| split(entry, half)) {
             bytes += bytes_of(&entry);
             let is_other = |last: &Entry| last.suffix != entry.suffix;
             match pieces.last_mut() {
-                Some(piece) if bytes <= bytes_max && piece.last().is_some_and(is_other) => {
+                Some(piece) if bytes <= half && piece.last().is_some_and(is_other) => {
                     piece.push(entry);
                 }
                 _ => {

@@ -177,7 +177,7 @@ impl<W: World> Node<W> {
                 let alive = hosts.iter().find(lives);
                 if let Some(host) = alive.filter(|_| *are_dead) {
                     return invalid(format!(
-                        "node {host} is up: it can leave by itself, with all that it has. If it has just died, try again in half a minute"
+                        "node {host} is up, or was a moment ago: it can leave by itself, with all that it has. If it has just died, try again in half a minute"
                     ));
                 }
                 let dead = are_dead.then(|| hosts.clone()).unwrap_or_default();

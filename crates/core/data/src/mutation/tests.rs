@@ -193,6 +193,7 @@ fn what_no_log_has_room_for_comes_in_pieces() {
     for clustering in 0..3 {
         whole.insert(row_suffix(&[0x40, clustering, 0x38]), &row);
     }
+    assert_eq!(whole.clone().pieces(whole.encode().len()).len(), 1);
     for bytes_max in [1, 250, 1_000, 10_000] {
         let pieces = whole.clone().pieces(bytes_max).into_iter().map(|piece| {
             let bytes = piece.encode();
