@@ -37,6 +37,7 @@ use crate::workload::execute;
 use crate::workload::read_finally;
 use crate::workload::summary;
 use crate::world::WALL_BEGIN_MICROS;
+use quorate_cluster::Metadata;
 use quorate_data::EncodedMutation;
 use quorate_data::Limits;
 use quorate_data::ReadCommand;
@@ -300,7 +301,7 @@ pub(crate) fn all_together(cluster: &Cluster) -> Result<(), String> {
         let node = node.filter(Node::is_serving);
         let node = node.ok_or_else(|| format!("node {index} does not serve"))?;
         let metadata = node.metadata();
-        if metadata.present_nodes().count() != present {
+        if metadata.present_nodes().count() - strangers(cluster, &metadata) != present {
             return Err(format!("node {index} does not know all nodes"));
         }
         if let Some(movement) = &metadata.movement {
@@ -318,6 +319,22 @@ pub(crate) fn all_together(cluster: &Cluster) -> Result<(), String> {
         return Err(format!("epochs differ: {epochs:?}"));
     }
     Ok(())
+}
+
+/// Nodes that have lost their disk at an address of which the others had not heard yet: each is one more that asks to join, and
+/// rightly waits as long as the one that it was is down.
+fn strangers(cluster: &Cluster, metadata: &Metadata) -> usize {
+    let others = cluster.indices().filter(|index| !cluster.is_member(*index));
+    others
+        .filter(|index| metadata.waiting.contains_key(&cluster.host(*index)))
+        .count()
+}
+
+/// Whether clients have asked for more replicas than nodes have stayed: nothing can be read or written at ALL then.
+fn lacks_nodes(metadata: &Metadata) -> bool {
+    let keyspace = metadata.keyspace("ks");
+    let factor = keyspace.map_or(0, |keyspace| keyspace.replication.total_factor());
+    factor as usize > metadata.present_nodes().count()
 }
 
 /// As [`all_together`], and no hint waits for delivery to one of them.
@@ -345,6 +362,15 @@ async fn converge(cluster: &Cluster) -> Result<(), String> {
         None => CONVERGING_MAX,
     };
     until(cluster, limit, what, all_together).await?;
+    if cluster
+        .newest_metadata()
+        .is_some_and(|known| lacks_nodes(&known))
+    {
+        let first = cluster.members().first().copied().unwrap_or_default();
+        let text = format!("ALTER KEYSPACE ks WITH {}", replication(2));
+        statement(cluster, first, PATIENCE, text).await;
+        until(cluster, limit, what, all_together).await?;
+    }
     cluster.executor().note(format_args!("all are together"));
     if cluster.members().len() < cluster.plan().nodes {
         restart_one_by_one(cluster).await?;
