@@ -80,7 +80,7 @@ fn replicas_become_more_and_fewer_and_every_row_stays() -> anyhow::Result<()> {
 
 /// Waits until `admin movement` says something.
 async fn until_said(cluster: &Cluster, what: &str) -> anyhow::Result<()> {
-    until(what, Duration::from_mins(1), async || {
+    until(what, Duration::from_mins(4), async || {
         let said = cluster.admin(2, &["movement"]).await?;
         ensure!(said.contains(what), "{said}");
         Ok(())

@@ -28,8 +28,9 @@ use tokio::io::AsyncReadExt;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
-/// How long nodes may take to see each other. Generous: other tests run beside.
-const SETTLE_MAX: Duration = Duration::from_secs(40);
+/// How long nodes may take to see each other. Generous: other tests run beside, and rows that move give way to clients, down to
+/// 4 MiB a second.
+const SETTLE_MAX: Duration = Duration::from_mins(4);
 /// How long a node may take to end after SIGTERM.
 const STOP_MAX: Duration = Duration::from_secs(20);
 /// Lines of each node's log that a failing test prints.

@@ -6,8 +6,8 @@ use quorate_client::ClientError;
 use std::time::Duration;
 
 const LEAD: &str =
-    "INSERT INTO leaders (role, host) VALUES ('backup', ?) IF NOT EXISTS USING TTL 2";
-const GO_ON: &str = "UPDATE leaders USING TTL 2 SET host = ? WHERE role = 'backup' IF host = ?";
+    "INSERT INTO leaders (role, host) VALUES ('backup', ?) IF NOT EXISTS USING TTL 5";
+const GO_ON: &str = "UPDATE leaders USING TTL 5 SET host = ? WHERE role = 'backup' IF host = ?";
 
 pub(crate) async fn run(client: &Client) -> Result<String, ClientError> {
     let create = "CREATE TABLE IF NOT EXISTS leaders (role text PRIMARY KEY, host text)";
@@ -16,7 +16,7 @@ pub(crate) async fn run(client: &Client) -> Result<String, ClientError> {
         .execute("DELETE FROM leaders WHERE role = 'backup'", ())
         .await?;
     assert!(decide(client, LEAD, ("first",)).await?);
-    for _ in 0..5 {
+    for _ in 0..11 {
         tokio::time::sleep(Duration::from_millis(500)).await;
         assert!(
             decide(client, GO_ON, ("first", "first")).await?,

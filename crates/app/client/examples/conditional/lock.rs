@@ -7,8 +7,8 @@ use quorate_client::Client;
 use quorate_client::ClientError;
 use std::time::Duration;
 
-/// Seconds after which a lock is free again.
-const EXPIRES_SECS: i32 = 1;
+/// Seconds after which a lock is free again. They are counted from the beginning of the second in which it was taken.
+const EXPIRES_SECS: i32 = 5;
 
 /// Takes the lock if it is free; gives the token.
 async fn take(client: &Client, owner: &str) -> Result<Option<i64>, ClientError> {
