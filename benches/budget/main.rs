@@ -16,6 +16,7 @@ use quorate_benches::native::Connection;
 use quorate_benches::native::Statement;
 use quorate_benches::native::up_to;
 use quorate_benches::nodes::Cluster;
+use quorate_benches::nodes::Stop;
 use quorate_benches::random::Random;
 use quorate_benches::switches;
 use quorate_frame::WireValue;
@@ -204,17 +205,21 @@ fn values(request: &str, key: u64) -> Vec<WireValue> {
 
 /// Three nodes with their data in memory, where there is such a place: how long syncs take says how many writes share one,
 /// and who has to wait for them.
-fn start(launcher: &[String]) -> anyhow::Result<Cluster> {
+fn start() -> anyhow::Result<Cluster> {
     let (memory, temporary) = (Path::new("/dev/shm"), std::env::temp_dir());
     let parent = if memory.is_dir() { memory } else { &temporary };
-    Cluster::start_with(launcher, parent, 3, &SETTINGS)
+    Cluster::start_with(&[], parent, 3, &SETTINGS)
 }
 
 /// Instructions and allocations of one request of each kind.
 fn count(runtime: &tokio::runtime::Runtime) -> anyhow::Result<[[f64; 2]; KINDS]> {
     let folder = profiles()?;
-    let launcher = callgrind::launcher(&folder);
-    let cluster = start(&launcher)?;
+    // They join at full speed: under callgrind, with so many tokens, rounds of the metadata log time out.
+    let mut cluster = start()?;
+    runtime.block_on(cluster.settled())?;
+    cluster.stop(Stop::Kill)?;
+    cluster.launch_with(callgrind::launcher(&folder));
+    runtime.block_on(cluster.start_again("SELECT key FROM system.local"))?;
     runtime.block_on(cluster.settled())?;
     let counted = count_in(&folder, &cluster);
     if counted.is_err() {
@@ -262,7 +267,7 @@ fn profiles() -> anyhow::Result<PathBuf> {
 
 /// Context switches and CPU time, in microseconds, of one request of each kind.
 fn pace(runtime: &tokio::runtime::Runtime) -> anyhow::Result<[[f64; 2]; KINDS]> {
-    let cluster = start(&[])?;
+    let cluster = start()?;
     runtime.block_on(cluster.settled())?;
     let mut requests = Requests::prepare(&cluster)?;
     let statements = requests.statements.clone();

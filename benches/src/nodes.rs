@@ -116,6 +116,11 @@ impl Cluster {
         Ok(cluster)
     }
 
+    /// From their next start on the nodes run under another program, such as a profiler.
+    pub fn launch_with(&mut self, launcher: Vec<String>) {
+        self.launcher = launcher;
+    }
+
     /// Starts one more node, which will join; gives its number.
     ///
     /// # Errors
