@@ -96,9 +96,9 @@ impl Access {
     /// What went wrong with a connection, and what may be behind it: a node that misses a certificate
     /// ends the connection after the handshake, and its reason does not always arrive.
     pub(crate) fn explain(&self, failure: String) -> String {
-        let is_cut = ["closed", "broken pipe", "reset"]
+        let is_cut = ["closed", "broken pipe", "reset", "canceled", "is gone"]
             .iter()
-            .any(|word| failure.contains(word));
+            .any(|word| failure.to_lowercase().contains(word));
         match &self.tls {
             Some(tls) if is_cut && !tls.has_identity => {
                 format!("{failure}; perhaps the node wants to see a certificate of the client")

@@ -107,7 +107,7 @@ pub(crate) async fn connect(address: &str, settings: &Settings) -> Result<Channe
     let connecting = tokio::time::timeout(settings.connect_timeout, endpoint.connect());
     match connecting.await {
         Ok(Ok(channel)) => Ok(channel),
-        Ok(Err(error)) => Err(with_causes(&error)),
+        Ok(Err(error)) => Err(settings.access.explain(with_causes(&error))),
         Err(_) => Err("timed out while connecting".to_owned()),
     }
 }

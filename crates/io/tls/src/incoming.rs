@@ -18,7 +18,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 /// How long a client without TLS may take to ask something, and to hear that it must not.
-const REFUSAL_TIMEOUT: Duration = Duration::from_secs(1);
+const REFUSAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// gRPC's FAILED_PRECONDITION.
 const FAILED_PRECONDITION: &str = "9";
 
@@ -109,6 +109,7 @@ pub async fn refuse_calls(socket: TcpStream, message: &str) {
     let _ = tokio::time::timeout(REFUSAL_TIMEOUT, answer_calls(socket, message)).await;
 }
 
+/// Until the client goes. It is not told to: one that hears so together with its answer may throw the answer away.
 async fn answer_calls(socket: TcpStream, message: &str) -> Result<(), h2::Error> {
     let mut server = h2::server::Builder::new();
     // Nobody knows who this is.
@@ -132,7 +133,27 @@ async fn answer_calls(socket: TcpStream, message: &str) -> Result<(), h2::Error>
             }
         }
         answer.send_response(refusal, true)?;
-        connection.graceful_shutdown();
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn whoever_is_refused_is_not_sent_away_with_the_answer() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let client = TcpStream::connect(listener.local_addr().unwrap());
+        let client = client.await.unwrap();
+        tokio::spawn(answer_calls(listener.accept().await.unwrap().0, "not here"));
+        let (mut calls, connection) = h2::client::handshake(client).await.unwrap();
+        tokio::spawn(connection);
+        for _ in 0..2 {
+            calls = calls.ready().await.unwrap();
+            let call = http::Request::post("http://node/").body(()).unwrap();
+            let (answer, _) = calls.send_request(call, true).unwrap();
+            assert_eq!(answer.await.unwrap().headers()["grpc-message"], "not here");
+        }
+    }
 }
