@@ -25,6 +25,7 @@ use crate::comparing::Occasion;
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::TryStreamExt;
+use futures_util::future::Either;
 use futures_util::future::select;
 use futures_util::future::try_join_all;
 use futures_util::stream;
@@ -310,7 +311,14 @@ impl<W: World> Node<W> {
         absent.next().filter(|_| stands_in).copied()
     }
 
-    /// Does the part of `host` in a movement's present step.
+    /// Completes when a node is back that this one stands in for. One that has just started takes all others for down.
+    async fn relieved_by(&self, host: HostId) {
+        while host == self.me() || !self.who_is_up()(host) {
+            self.world().sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    /// Does the part of `host` in a movement's present step, unless that one comes back to do it.
     async fn take_part(
         &self,
         metadata: &Metadata,
@@ -358,10 +366,15 @@ impl<W: World> Node<W> {
         let parts: Vec<_> = parts.collect();
         let done = stream::iter(parts)
             .buffer_unordered(RANGES_AT_ONCE)
-            .try_collect::<()>()
-            .await;
+            .try_collect::<()>();
+        let done = match select(pin!(done), pin!(self.relieved_by(host))).await {
+            Either::Left((done, _)) => Some(done),
+            Either::Right(_) => None,
+        };
         self.end_step();
-        done?;
+        if done.transpose()?.is_none() {
+            return Ok(());
+        }
         let report = Transformation::Movement(MovementChange::Report {
             movement,
             step,

@@ -86,6 +86,34 @@ fn a_range_is_not_settled_with_a_replica_that_lost_power_meanwhile() {
     });
 }
 
+#[test]
+fn nobody_stands_in_for_a_node_that_is_back() {
+    with_nodes(3, async |town| {
+        town.create_table(1, DAY);
+        let mut metadata = with_replicas(town, 3);
+        let copying = metadata.movement.clone().unwrap();
+        for host in &copying.waits_for {
+            let report = Transformation::Movement(MovementChange::Report {
+                movement: copying.id,
+                step: copying.step,
+                host: *host,
+            });
+            metadata = metadata.apply(&report).unwrap().0;
+        }
+        town.tell(&metadata);
+        let (node, settling) = (town.node(1), metadata.movement.clone().unwrap());
+        assert!(settling.waits_for.contains(&host(2)));
+        town.set_up(2, false);
+        // No comparison comes to an end.
+        town.silence(3, true);
+        let mut part = Box::pin(node.take_part(&metadata, &settling, host(2)));
+        assert!(part.as_mut().now_or_never().is_none());
+        town.set_up(2, true);
+        town.sleep(2 * RETRY_PAUSE).await;
+        assert_eq!(part.now_or_never(), Some(Ok(())));
+    });
+}
+
 fn with_factors(town: &Town, factors: &str) -> Metadata {
     town.changed(&format!(
         "ALTER KEYSPACE ks WITH replication = {{'class': 'NetworkTopologyStrategy', {factors}}}"
