@@ -41,17 +41,32 @@ use quorate_types::TokenRange;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Bytes that are compared at once,
-const PAGE_BYTES_MAX: u32 = 4 << 20;
-/// and that are read from all when they differ.
+/// Within a datacenter: so little that no request waits long for a processor behind it.
+const NEAR: Stride = Stride {
+    bytes: 256 << 10,
+    registers: 1_000,
+};
+/// Between datacenters: enough for the time that each question travels.
+const FAR: Stride = Stride {
+    bytes: 4 << 20,
+    registers: 50_000,
+};
+/// Bytes that are read from all when they differ.
 const PAGE_BYTES_MIN: u32 = 128 << 10;
-/// Partitions whose registers are read at once: in large ones each has to be looked up.
+/// Partitions whose registers are read at first: in large ones each has to be looked up.
 const REGISTERS_MIN: u32 = 500;
-const REGISTERS_MAX: u32 = 50_000;
 /// Registers that wait for the logs at once.
 const REGISTERS_AT_ONCE: usize = 256;
 /// How long a replica may take for a page.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The most that replicas are asked for at once.
+struct Stride {
+    /// Of rows that are compared.
+    bytes: u32,
+    /// Partitions whose registers are read.
+    registers: u32,
+}
 
 /// Replicas of one table that are compared.
 pub(crate) struct Comparison<'c, W: World> {
@@ -138,7 +153,7 @@ impl<W: World> Comparison<'_, W> {
                 Err(failure) => return Err(failure),
             };
             if self.node.now().since(begun) < PAGE_TIMEOUT / 20 {
-                count = (count * 2).min(REGISTERS_MAX);
+                count = (count * 2).min(self.stride().registers);
             }
             if let Some(part) = TokenRange::new(range.start(), end) {
                 repaired += self.rows(part).await?;
@@ -149,9 +164,20 @@ impl<W: World> Comparison<'_, W> {
         Ok(repaired)
     }
 
+    fn stride(&self) -> Stride {
+        let metadata = self.node.current_metadata();
+        let datacenter = |host| metadata.nodes.get(&host).map(|node| &node.datacenter);
+        let here = datacenter(self.node.me());
+        if self.hosts.iter().all(|host| datacenter(*host) == here) {
+            NEAR
+        } else {
+            FAR
+        }
+    }
+
     fn command(&self, target: ReadTarget) -> ReadCommand {
         let now = self.node.now_in_seconds();
-        ReadCommand::all_of((self.table, self.epoch), target, now, PAGE_BYTES_MAX)
+        ReadCommand::all_of((self.table, self.epoch), target, now, self.stride().bytes)
     }
 
     fn deadline(&self) -> Deadline {
@@ -248,7 +274,7 @@ impl<W: World> Comparison<'_, W> {
                 .all(|pair| matches!(pair, [a, b] if a == b));
             let bytes = command.limits.reply_bytes;
             let stopped_at = if is_equal {
-                command.limits.reply_bytes = (bytes * 2).min(PAGE_BYTES_MAX);
+                command.limits.reply_bytes = (bytes * 2).min(self.stride().bytes);
                 digests
                     .into_iter()
                     .next()

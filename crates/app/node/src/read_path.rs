@@ -493,8 +493,9 @@ impl<W: World> Running<W> {
                 Err(failure) => failed(host, &failure),
             };
             if !matches!(input, Input::Failed(..) | Input::Stale(_)) {
-                let took = running.node.now().since(asked);
-                running.node.latencies().record(host, took);
+                let now = running.node.now();
+                let took = now.since(asked);
+                running.node.latencies().record(now, host, took);
                 running.node.metrics().heard_peer(took);
             }
             running.hear(input);

@@ -20,11 +20,11 @@ const PERCENTILE_GOOD_FOR: u64 = 100;
 const HARM: u32 = 2;
 /// How long the answers of a moment count. When no rows have moved for ten of them, what answers take is usual again.
 const MOMENT: Duration = Duration::from_millis(500);
-/// Fewer answers say nothing: hardly anybody is there to be harmed.
-const MOMENT_SAMPLES_MIN: u32 = 50;
+/// Fewer answers say nothing of one in a hundred.
+const MOMENT_SAMPLES_MIN: u64 = 50;
 /// No page waits longer.
 const WAIT_MAX: Duration = Duration::from_secs(1);
-/// Rows move at least so fast, in bytes a second.
+/// Rows move at least so fast, in bytes a second; beside clients they begin so.
 const PACE_MIN: f64 = (4 << 20) as f64;
 
 /// Latencies of reads, in microseconds.
@@ -35,6 +35,8 @@ pub struct LatencyTracker {
     previous: Option<Histogram<u64>>,
     /// The percentile that was asked for last, and what came of it.
     known: Option<Percentile>,
+    /// When the last answer came.
+    answered: Option<Monotonic>,
     pace: Pace,
 }
 
@@ -43,8 +45,8 @@ pub struct LatencyTracker {
 struct Pace {
     /// An answer that takes longer is slow; from before rows moved.
     slow_after: Duration,
-    answers: u32,
-    slow: u32,
+    answers: u64,
+    slow: u64,
     /// When the moment began, and the bytes that went since.
     begun: Monotonic,
     bytes: f64,
@@ -72,17 +74,19 @@ impl LatencyTracker {
             current: empty_histogram(),
             previous: None,
             known: None,
+            answered: None,
             pace: Pace::default(),
         }
     }
 
     /// A replica answered a read after this long.
-    pub fn record(&mut self, replica: HostId, took: Duration) {
+    pub fn record(&mut self, now: Monotonic, replica: HostId, took: Duration) {
+        self.answered = Some(now);
         let micros = took.as_micros() as f64;
         let mean = self.means.entry(replica).or_insert(micros);
         *mean += (micros - *mean) * SAMPLE_WEIGHT;
         self.pace.answers += 1;
-        self.pace.slow += u32::from(took > self.pace.slow_after);
+        self.pace.slow += u64::from(took > self.pace.slow_after);
         self.current
             .saturating_record(u64::try_from(took.as_micros()).unwrap_or(u64::MAX));
         if self.current.len() >= HISTOGRAM_SAMPLES_MAX {
@@ -97,7 +101,9 @@ impl LatencyTracker {
         let last = self.pace.last.replace(now);
         if last.is_none_or(|last| now.since(last) >= 10 * MOMENT) {
             let usual = self.percentile(99.0).unwrap_or(Duration::MAX);
+            let has_clients = self.answered.is_some_and(|then| now.since(then) < MOMENT);
             self.pace = Pace {
+                limit: has_clients.then_some(PACE_MIN),
                 slow_after: usual.saturating_mul(HARM),
                 begun: now,
                 last: Some(now),
@@ -152,13 +158,16 @@ impl LatencyTracker {
 impl Pace {
     fn adapt(&mut self, moment: Duration) {
         let rate = self.bytes / moment.as_secs_f64();
-        let is_harmful = self.answers >= MOMENT_SAMPLES_MIN && self.slow * 100 > self.answers;
-        if is_harmful {
-            let limit = self.limit.map_or(rate, |limit| limit.min(rate));
-            self.limit = Some((limit / 2.0).max(PACE_MIN));
+        let limit = self.limit.unwrap_or(f64::INFINITY);
+        let limit = if self.slow * 100 > self.answers {
+            limit.min(rate) / 2.0
         } else {
-            self.limit = self.limit.map(|limit| limit * 1.25);
-        }
+            // What was allowed and not used has not been found harmless.
+            limit.min(2.0 * rate) * 1.25
+        };
+        // Few answers, and quick ones: hardly anybody asks. Few that are slow: that may be why.
+        let has_clients = self.answers >= MOMENT_SAMPLES_MIN || self.slow * 2 > self.answers;
+        self.limit = has_clients.then_some(limit.max(PACE_MIN));
         (self.answers, self.slow, self.bytes) = (0, 0, 0.0);
     }
 }
@@ -184,8 +193,8 @@ mod tests {
         let (near, far) = (HostId(Uuid::from_u128(1)), HostId(Uuid::from_u128(2)));
         let mut tracker = LatencyTracker::new();
         for _ in 0..50 {
-            tracker.record(near, Duration::from_micros(300));
-            tracker.record(far, Duration::from_millis(9));
+            tracker.record(Monotonic::default(), near, Duration::from_micros(300));
+            tracker.record(Monotonic::default(), far, Duration::from_millis(9));
         }
         assert!(tracker.mean_micros(far) > tracker.mean_micros(near));
         assert!(tracker.mean_micros(HostId(Uuid::from_u128(3))) < 1.0);
@@ -198,7 +207,7 @@ mod tests {
         while now.since(from) < Duration::from_secs(10) {
             let wait = tracker.pace(now, 1 << 20).max(Duration::from_millis(5));
             // A thousand answers a second.
-            (0..wait.as_millis()).for_each(|_| tracker.record(replica, took));
+            (0..wait.as_millis()).for_each(|_| tracker.record(now, replica, took));
             now = now.after(wait);
             pages += 1;
         }
@@ -210,7 +219,7 @@ mod tests {
         let mut tracker = LatencyTracker::new();
         let replica = HostId(Uuid::from_u128(1));
         for _ in 0..200 {
-            tracker.record(replica, Duration::from_millis(5));
+            tracker.record(Monotonic::default(), replica, Duration::from_millis(5));
         }
         let begun = Monotonic::default().after(Duration::from_mins(1));
         let later = |secs| begun.after(Duration::from_secs(secs));
@@ -224,11 +233,29 @@ mod tests {
     }
 
     #[test]
+    fn beside_clients_rows_begin_slowly_and_without_them_nothing_waits() {
+        let mut tracker = LatencyTracker::new();
+        let begun = Monotonic::default().after(Duration::from_mins(1));
+        tracker.record(begun, HostId(Uuid::from_u128(1)), Duration::from_millis(5));
+        let mut second_page = |now| {
+            tracker.pace(now, 1 << 20);
+            tracker.pace(now, 1 << 20)
+        };
+        assert_eq!(second_page(begun), Duration::from_millis(250));
+        assert_eq!(second_page(begun.after(4 * MOMENT)), Duration::ZERO);
+        assert_eq!(second_page(begun.after(100 * MOMENT)), Duration::ZERO);
+    }
+
+    #[test]
     fn a_percentile_needs_enough_samples() {
         let mut tracker = LatencyTracker::new();
         assert_eq!(tracker.percentile(99.0), None);
         for micros in 1..=1000 {
-            tracker.record(HostId(Uuid::from_u128(1)), Duration::from_micros(micros));
+            tracker.record(
+                Monotonic::default(),
+                HostId(Uuid::from_u128(1)),
+                Duration::from_micros(micros),
+            );
         }
         let p99 = tracker.percentile(99.0).unwrap().as_micros();
         assert!((980..=1010).contains(&p99), "{p99}");
@@ -241,7 +268,11 @@ mod tests {
         let mut tracker = LatencyTracker::new();
         let mut record = |millis, count| {
             for _ in 0..count {
-                tracker.record(HostId(Uuid::from_u128(1)), Duration::from_millis(millis));
+                tracker.record(
+                    Monotonic::default(),
+                    HostId(Uuid::from_u128(1)),
+                    Duration::from_millis(millis),
+                );
             }
             tracker.percentile(99.0).unwrap().as_millis()
         };
