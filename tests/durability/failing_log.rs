@@ -71,7 +71,11 @@ fn a_node_whose_log_fails_ends_and_the_others_go_on_without_it() -> anyhow::Resu
             last.starts_with("error: this node can write no more and has stopped: "),
             "its last words are: {last}"
         );
-        ensure!(!is_up(cluster, 3).await?, "it is still taken for running");
+        until("the others know", Duration::from_secs(5), async || {
+            ensure!(!is_up(cluster, 3).await?, "it is still taken for running");
+            Ok(())
+        })
+        .await?;
 
         // What it acknowledged is in its files; what it missed, the others kept.
         cluster.start(3)?;

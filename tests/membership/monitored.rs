@@ -128,7 +128,12 @@ fn each_metric_moves_when_it_should() -> anyhow::Result<()> {
         seen.look(cluster, 1).await?;
         let load = Load::begin(cluster).await?;
         load.some_more(300).await?;
-        seen.look(cluster, 1).await?;
+        until("a request is seen in flight", MINUTE, async || {
+            seen.look(cluster, 1).await?;
+            ensure!(seen.has_moved("quorate_requests_in_flight"));
+            Ok(())
+        })
+        .await?;
         plan_again(cluster).await?;
         cluster.admin(1, &["flush"]).await?;
         cluster.kill(3)?;
@@ -169,8 +174,12 @@ fn each_metric_moves_when_it_should() -> anyhow::Result<()> {
         Load::fill(cluster).await?;
         let new = cluster.add()?;
         while cluster.admin(2, &["movement", "pause"]).await.is_err() {}
-        let (status, why) = cluster.page(new, "/ready").await?;
-        ensure!(status == 503 && why.contains("movement"), "{why}");
+        until("it says what it waits for", MINUTE, async || {
+            let (status, why) = cluster.page(new, "/ready").await?;
+            ensure!(status == 503 && why.contains("movement"), "{why}");
+            Ok(())
+        })
+        .await?;
         ensure!(cluster.page(new, "/live").await?.0 == 200);
         seen.until(cluster, new, "quorate_movement_step{").await?;
         cluster.admin(2, &["movement", "resume"]).await?;

@@ -295,6 +295,7 @@ fn the_ring_is_evened_out_and_a_node_changes_its_rack_under_load() -> anyhow::Re
         let even = cluster.admin(3, &["plan", "rebalance"]).await;
         ensure!(even.is_err(), "it is even now");
         cluster.admin(3, &["apply", "rack", "cellar"]).await?;
+        cluster.settle().await?;
         let status = cluster.admin(1, &["status"]).await?;
         ensure!(status.contains("cellar"), "{status}");
         cluster.stop(3).await?;

@@ -26,6 +26,8 @@ fn a_killed_node_is_down_within_seconds_everywhere_and_stays_so() -> anyhow::Res
     let setup = Setup::nodes(3).set("gossip_interval_ms=1000");
     with_cluster(setup, async |cluster| {
         let address = cluster.internode_address(3)?;
+        // They may have called it before it listened.
+        let before = [cluster.log(1)?.len(), cluster.log(2)?.len()];
         cluster.kill(3)?;
         until("both see it down", SECONDS, async || {
             for observer in [1, 2] {
@@ -48,8 +50,8 @@ fn a_killed_node_is_down_within_seconds_everywhere_and_stays_so() -> anyhow::Res
             }
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
-        for observer in [1, 2] {
-            let log = cluster.log(observer)?;
+        for (observer, before) in (1..).zip(before) {
+            let log = cluster.log(observer)?.split_off(before);
             for words in ["no connection to a peer", "peer is down"] {
                 let said = log
                     .lines()

@@ -28,9 +28,10 @@ use tokio::io::AsyncReadExt;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
-/// How long nodes may take to see each other. Generous: other tests run beside, and rows that move give way to clients, down to
-/// 4 MiB a second.
-const SETTLE_MAX: Duration = Duration::from_mins(4);
+/// How long nodes may take to see each other. Generous: other tests run beside.
+const SETTLE_MAX: Duration = Duration::from_secs(40);
+/// The same when nodes were added: their rows give way to clients.
+const JOIN_MAX: Duration = Duration::from_mins(4);
 /// How long a node may take to end after SIGTERM.
 const STOP_MAX: Duration = Duration::from_secs(20);
 /// Lines of each node's log that a failing test prints.
@@ -39,18 +40,21 @@ const LOG_LINES_MAX: usize = 120;
 /// Seeds that every node is told of.
 const SEEDS_MAX: u8 = 3;
 
-/// Settings of every node: quick to notice, and small, since many nodes share a machine.
-const SETTINGS: [&str; 10] = [
+/// Settings of every node: quick to notice.
+const SETTINGS: [&str; 6] = [
     "stop_delay_ms=0",
     "gossip_interval_ms=100",
     "hint_dispatch_interval_ms=200",
+    "worker_threads=2",
+    "read_threads=2",
+    "log_filter=info",
+];
+/// And small, since many nodes share a machine.
+const SMALL: [&str; 4] = [
     "commit_log_segment_bytes=4194304",
     "commit_log_bytes_max=33554432",
     "block_cache_bytes=8388608",
     "write_buffer_bytes=8388608",
-    "worker_threads=2",
-    "read_threads=2",
-    "log_filter=info",
 ];
 
 /// What a test wants.
@@ -58,6 +62,7 @@ const SETTINGS: [&str; 10] = [
 pub struct Setup {
     nodes: u8,
     settings: Vec<String>,
+    sizes: &'static [&'static str],
     has_roles: bool,
     is_encrypted: bool,
     limits: Limits,
@@ -69,6 +74,7 @@ impl Setup {
         Self {
             nodes,
             settings: Vec::new(),
+            sizes: &SMALL,
             has_roles: false,
             is_encrypted: false,
             limits: Limits {
@@ -76,6 +82,13 @@ impl Setup {
                 files: None,
             },
         }
+    }
+
+    /// Buffers, cache and log are as large as those of a node that is told nothing: for gigabytes.
+    #[must_use]
+    pub const fn of_usual_size(mut self) -> Self {
+        self.sizes = &[];
+        self
     }
 
     /// Each node may have so much memory: with more it ends.
@@ -178,13 +191,14 @@ impl Cluster {
         } else {
             vec!["authentication=false".to_owned()]
         };
+        let sizes = setup.sizes.iter().map(|size| (*size).to_owned()).collect();
         let network = Network::claim()?;
         let seeds = (1..=setup.nodes.clamp(1, SEEDS_MAX)).map(|number| network.host(number));
         let mut cluster = Self {
             nodes: Vec::new(),
             seeds: seeds.collect(),
             network,
-            settings: [roles, setup.settings].concat(),
+            settings: [sizes, roles, setup.settings].concat(),
             security,
             access,
             limits: setup.limits,
@@ -240,7 +254,9 @@ impl Cluster {
     /// # Errors
     /// What was still wrong when the time was up, or that a node ended.
     pub async fn settle(&mut self) -> anyhow::Result<()> {
-        until("the running nodes see each other", SETTLE_MAX, async || {
+        let has_grown = self.nodes.len() > self.seeds.len();
+        let within = if has_grown { JOIN_MAX } else { SETTLE_MAX };
+        until("the running nodes see each other", within, async || {
             for (number, process) in (1_u8..).zip(&mut self.nodes) {
                 if let Some(status) = process.died()? {
                     // Not worth waiting for.
@@ -268,7 +284,7 @@ impl Cluster {
             let status = self.direct(*number)?.status().await?;
             epochs.insert(status.epoch);
             let up = status.nodes.iter();
-            let up = up.filter(|node| node.up && node.state == "Normal");
+            let up = up.filter(|node| node.up && node.ready && node.state == "Normal");
             let up: Vec<&String> = up.map(|node| &node.address).collect();
             ensure!(
                 up.len() == wanted.len() && wanted.iter().all(|node| up.contains(&node)),

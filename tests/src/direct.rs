@@ -90,7 +90,7 @@ impl Direct {
     pub fn new(address: &str, access: Access) -> anyhow::Result<Self> {
         let channel = access
             .endpoint(address)?
-            .connect_timeout(Duration::from_secs(1))
+            .connect_timeout(TIMEOUT)
             .timeout(TIMEOUT)
             .tcp_nodelay(true)
             .connect_lazy();
