@@ -86,13 +86,13 @@ impl<W: World> Node<W> {
         let mut planned = self.plan_writes(request, mutations)?;
         if planned.len() <= 1 {
             return match planned.pop() {
-                Some(planned) => self.write_one(request, planned).await.0,
+                Some(planned) => self.write_one(request, planned).await,
                 None => Ok(request.wants_receipt.then(|| empty_receipt(request))),
             };
         }
         let writes = planned
             .into_iter()
-            .map(async |planned| self.write_one(request, planned).await.0);
+            .map(async |planned| self.write_one(request, planned).await);
         sum_up(request, join_all(writes).await)
     }
 
@@ -113,15 +113,15 @@ impl<W: World> Node<W> {
     }
 
     /// Sends a mutation to its replicas and waits until the client can be answered. What is still owed then goes on by itself.
-    pub(crate) async fn write_one(
+    async fn write_one(
         &self,
         request: &WriteRequest,
         planned: Planned,
-    ) -> (Result<Option<Receipt>, RequestError>, Arc<Running<W>>) {
+    ) -> Result<Option<Receipt>, RequestError> {
         let (written, running) = self.write_as_planned(request, planned).await;
         match written {
-            Ok(receipt) => (Ok(receipt), running),
-            Err(Unanswered::Failed(error)) => (Err(error), running),
+            Ok(receipt) => Ok(receipt),
+            Err(Unanswered::Failed(error)) => Err(error),
             Err(Unanswered::Outdated(host, too_late)) => {
                 Box::pin(self.write_again(request, running, host, too_late)).await
             }
@@ -136,11 +136,11 @@ impl<W: World> Node<W> {
         mut running: Arc<Running<W>>,
         mut host: HostId,
         mut too_late: RequestError,
-    ) -> (Result<Option<Receipt>, RequestError>, Arc<Running<W>>) {
+    ) -> Result<Option<Receipt>, RequestError> {
         let mut request = request.clone();
         loop {
             if !self.replan(&mut request, host).await {
-                return (Err(too_late), running);
+                return Err(too_late);
             }
             let planned = running.mutation().and_then(|mutation| {
                 let mut planned = self.plan_writes(&request, vec![mutation])?;
@@ -148,15 +148,15 @@ impl<W: World> Node<W> {
             });
             let planned = match planned {
                 Ok(planned) => planned,
-                Err(gone @ RequestError::Invalid(_)) => return (Err(gone), running),
+                Err(gone @ RequestError::Invalid(_)) => return Err(gone),
                 // Something was sent before: nobody can say that nothing was done.
-                Err(_) => return (Err(too_late), running),
+                Err(_) => return Err(too_late),
             };
             let written;
             (written, running) = self.write_as_planned(&request, planned).await;
             match written {
-                Ok(receipt) => return (Ok(receipt), running),
-                Err(Unanswered::Failed(error)) => return (Err(error), running),
+                Ok(receipt) => return Ok(receipt),
+                Err(Unanswered::Failed(error)) => return Err(error),
                 Err(Unanswered::Outdated(next, late)) => (host, too_late) = (next, late),
             }
         }

@@ -138,7 +138,7 @@ catalogue! {
     UnderWay {
         MOVEMENT_STEP: Gauge "quorate_movement_step" ["step"] "1 for the step of the movement under way: copying or settling.";
         MOVEMENT_WAITS: Gauge "quorate_movement_waits_for" [] "Nodes that have not done their part of that step.";
-        MOVEMENT_BYTES: Gauge "quorate_movement_bytes" ["state"] "Bytes that this node has copied for it, and those left.";
+        MOVEMENT_BYTES: Gauge "quorate_movement_bytes" ["state"] "Bytes that this node has copied or compared in its present step, and those left.";
         REPLANNED: Counter "quorate_replanned_total" [] "Reads and writes that were planned again, since a replica knew of a step of a movement, or of a TRUNCATE, that their plan did not. Clients see nothing of it.";
     }
 }
