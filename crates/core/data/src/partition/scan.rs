@@ -51,6 +51,8 @@ pub(super) struct Scan<'c> {
     pub(super) command: &'c ReadCommand,
     pub(super) stopped_at: Option<Position>,
     buffer: Vec<u8>,
+    /// Of what the page before had too. They do not count, or a large static row would leave room for one row a page.
+    repeated_bytes: usize,
     partitions: Vec<(Bytes, Vec<Span>)>,
     /// Of those that were picked, when some are.
     live_rows: u32,
@@ -84,6 +86,7 @@ impl<'c> Scan<'c> {
             command,
             stopped_at: None,
             buffer: Vec::with_capacity(ROW_BYTES_USUAL),
+            repeated_bytes: 0,
             partitions: Vec::new(),
             live_rows: 0,
             tombstones: 0,
@@ -99,7 +102,8 @@ impl<'c> Scan<'c> {
     }
 
     fn has_enough_bytes(&self) -> bool {
-        self.buffer.len() >= self.command.limits.reply_bytes as usize
+        self.buffer.len().saturating_sub(self.repeated_bytes)
+            >= self.command.limits.reply_bytes as usize
     }
 
     /// What is left of an entry goes into the buffer.
@@ -388,6 +392,14 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
                 self.take_static(scan, fragment)?;
                 cursor.next();
             }
+        }
+        if scan
+            .command
+            .after
+            .as_ref()
+            .is_some_and(|after| after.key == self.key)
+        {
+            scan.repeated_bytes = scan.buffer.len();
         }
         // The window is read from front to back or from back to front.
         let slices = std::mem::take(&mut self.window.slices);

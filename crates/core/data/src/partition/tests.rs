@@ -68,6 +68,22 @@ fn a_single_point_that_is_there_is_answered_whole_in_spite_of_its_limit() {
 }
 
 #[test]
+fn a_large_static_row_fills_the_first_page_only() {
+    let mut mutation = mutation(&Bytes::from_static(b"a"));
+    mutation.insert(static_suffix(), &update([live(1, 10, &[7; 2_000])]));
+    for row in 1..=4 {
+        mutation.insert(
+            row_suffix(&clustering(&[row])),
+            &insert(10, [live_cell(10)]),
+        );
+    }
+    let (store, mut command) = (Store::of(&[mutation]), one(b"a"));
+    command.limits.reply_bytes = 1_000;
+    command.after = store.read(&command).stopped_at;
+    assert_eq!(rows(&store.read(&command), &command), [2, 3, 4]);
+}
+
+#[test]
 fn a_limit_says_where_it_stopped_and_the_next_page_goes_on_there() {
     let store = store_of(b"a", &[1, 2, 3]);
     let mut command = one(b"a");
