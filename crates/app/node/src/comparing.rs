@@ -89,11 +89,19 @@ pub(crate) enum Occasion {
     Settling,
 }
 
-/// So many times as long as a page took does a routine comparison wait before the next one.
+/// So many times as long as a page took here does a routine comparison wait before the next one. Not as long as the others took:
+/// they may be far away, or wait for their clients.
 const PATIENCE: u32 = 9;
 
 /// The digest of a replica's page, and where that ends.
 type PageDigest = (RowDigest, Option<Position>);
+
+/// What this node has read of a page.
+#[derive(Default)]
+struct OwnPage {
+    bytes: usize,
+    took: Duration,
+}
 
 type Registers = BTreeMap<Bytes, Vec<Option<Entry>>>;
 
@@ -140,10 +148,11 @@ impl<W: World> Comparison<'_, W> {
         left.take_if(|_| self.hosts.len() < 2);
         let mut repaired = 0;
         let mut count = REGISTERS_MIN;
+        let mut after = None;
         while let Some(range) = *left {
             let (begun, read_at) = (self.node.now(), self.node.now_in_seconds());
             // CM1
-            let (registers, end) = match self.registers(range, count).await {
+            let (registers, last) = match self.registers(range, after.clone(), count).await {
                 Ok(read) => read,
                 // It may have been too much for the time.
                 Err(_) if count > 1 => {
@@ -155,11 +164,15 @@ impl<W: World> Comparison<'_, W> {
             if self.node.now().since(begun) < PAGE_TIMEOUT / 20 {
                 count = (count * 2).min(self.stride().registers);
             }
+            let end = last.as_ref().map_or(range.end(), |last| last.token);
             if let Some(part) = TokenRange::new(range.start(), end) {
                 repaired += self.rows(part).await?;
             }
             repaired += self.repair_registers(registers, read_at).await?;
-            *left = TokenRange::new(end.value(), range.end());
+            // The last token is not done with: more keys may have it.
+            let rest = TokenRange::new(end.value().saturating_sub(1), range.end());
+            *left = rest.filter(|_| last.is_some());
+            after = last;
         }
         Ok(repaired)
     }
@@ -237,15 +250,18 @@ impl<W: World> Comparison<'_, W> {
         Ok(replies)
     }
 
-    /// Of each replica's page; and the bytes of this node's, if it is one.
+    /// Of each replica's page; and this node's own, if it is one.
     async fn digests(
         &self,
         command: &ReadCommand,
-    ) -> Result<(Vec<PageDigest>, usize), PeerFailure> {
+    ) -> Result<(Vec<PageDigest>, OwnPage), PeerFailure> {
         let asked = self.hosts.iter().map(async |host| {
             if *host == self.node.me() {
+                let begun = self.node.now();
                 let reply = self.read_one(*host, command).await?;
-                return Ok((reply.bytes(), (reply.digest(command), reply.stopped_at)));
+                let (bytes, digest) = (reply.bytes(), reply.digest(command));
+                let took = self.node.now().since(begun);
+                return Ok((Some(OwnPage { bytes, took }), (digest, reply.stopped_at)));
             }
             match self
                 .ask(*host, PeerRequest::Compare(command.encode()))
@@ -253,22 +269,25 @@ impl<W: World> Comparison<'_, W> {
             {
                 PeerReply::Compared(digest, stopped_at) => {
                     let stopped_at = stopped_at.map(Position::decode).transpose();
-                    Ok((0, (digest, stopped_at.map_err(PeerFailure::damaged)?)))
+                    Ok((None, (digest, stopped_at.map_err(PeerFailure::damaged)?)))
                 }
                 _ => Err(PeerFailure::damaged("it sent no digest")),
             }
         });
-        let (bytes, digests): (Vec<usize>, _) = try_join_all(asked).await?.into_iter().unzip();
-        Ok((digests, bytes.into_iter().sum()))
+        let (own, digests): (Vec<_>, _) = try_join_all(asked).await?.into_iter().unzip();
+        Ok((
+            digests,
+            own.into_iter().flatten().next().unwrap_or_default(),
+        ))
     }
 
     async fn rows(&self, range: TokenRange) -> Result<u64, PeerFailure> {
         let mut command = self.command(ReadTarget::Range(range));
         let mut repaired = 0;
         loop {
-            let begun = self.node.now();
             command.now = self.node.now_in_seconds();
-            let (digests, page_bytes) = self.digests(&command).await?;
+            let (digests, own) = self.digests(&command).await?;
+            let told = self.node.now();
             let is_equal = digests
                 .windows(2)
                 .all(|pair| matches!(pair, [a, b] if a == b));
@@ -289,13 +308,13 @@ impl<W: World> Comparison<'_, W> {
             };
             match self.occasion {
                 Occasion::Routine => {
-                    let pause = self.node.now().since(begun) * PATIENCE;
+                    let pause = (own.took + self.node.now().since(told)) * PATIENCE;
                     self.node.world().sleep(pause).await;
                 }
                 Occasion::Asked => {}
                 Occasion::Settling => {
                     let page = [&command.after, &stopped_at];
-                    self.node.note_page(self.table, range, page, page_bytes);
+                    self.node.note_page(self.table, range, page, own.bytes);
                     self.node.wait_while_paused().await;
                 }
             }
@@ -343,21 +362,27 @@ impl<W: World> Comparison<'_, W> {
         sent.await.map_err(|failure| self.node.blame(host, failure))
     }
 
-    /// The registers that the replicas have at the beginning of a range, and up to where.
+    /// The registers that the replicas have next in a range, and up to which partition; `None`: to its end.
     async fn registers(
         &self,
         range: TokenRange,
+        after: Option<Position>,
         count: u32,
-    ) -> Result<(Registers, Token), PeerFailure> {
+    ) -> Result<(Registers, Option<Position>), PeerFailure> {
         let mut command = self.command(ReadTarget::Registers(range));
+        command.after = after;
         command.limits.rows = count;
         let replies = self.read(&command).await?;
         let stops = replies.iter().filter_map(|reply| reply.stopped_at.as_ref());
-        let end = stops.map(|stop| stop.token).min().unwrap_or(range.end());
+        let last = stops.min_by_key(|stop| (stop.token, &stop.key)).cloned();
         let mut registers = Registers::new();
         for (index, reply) in replies.into_iter().enumerate() {
             for partition in reply.partitions {
-                if Token::of_key(&partition.key) > end {
+                let place = (Token::of_key(&partition.key), &partition.key);
+                if last
+                    .as_ref()
+                    .is_some_and(|last| place > (last.token, &last.key))
+                {
                     break;
                 }
                 let known = registers.entry(partition.key);
@@ -367,7 +392,7 @@ impl<W: World> Comparison<'_, W> {
                 }
             }
         }
-        Ok((registers, end))
+        Ok((registers, last))
     }
 
     async fn repair_registers(

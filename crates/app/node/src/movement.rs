@@ -52,6 +52,8 @@ use quorate_types::RequestError;
 use quorate_types::TableId;
 use quorate_types::TokenRange;
 use std::collections::BTreeMap;
+use std::collections::BTreeSet;
+use std::future::pending;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -174,6 +176,7 @@ fn lacks_majority<'s>(
 impl<W: World> Node<W> {
     /// Does what movements want of this node, for ever.
     pub(crate) async fn follow_movements(self) {
+        let mut stood_in_for = BTreeSet::new();
         loop {
             let moved = pin!(self.inner().log.moved.notified());
             let metadata = self.current_metadata();
@@ -186,8 +189,11 @@ impl<W: World> Node<W> {
                     select(moved, look_again).await;
                     continue;
                 };
-                self.take_part(&metadata, movement, host).await
+                // One that has just started takes all others for down. But who goes down again may never get done.
+                let gives_way = host != self.me() && stood_in_for.insert(host);
+                self.take_part(&metadata, movement, host, gives_way).await
             } else {
+                stood_in_for.clear();
                 self.forget_lost_ranges().await
             };
             match done {
@@ -311,19 +317,13 @@ impl<W: World> Node<W> {
         absent.next().filter(|_| stands_in).copied()
     }
 
-    /// Completes when a node is back that this one stands in for. One that has just started takes all others for down.
-    async fn relieved_by(&self, host: HostId) {
-        while host == self.me() || !self.who_is_up()(host) {
-            self.world().sleep(RETRY_PAUSE).await;
-        }
-    }
-
-    /// Does the part of `host` in a movement's present step, unless that one comes back to do it.
+    /// Does the part of `host` in a movement's present step; if this node `gives_way`, only until that one is up.
     async fn take_part(
         &self,
         metadata: &Metadata,
         movement: &Movement,
         host: HostId,
+        gives_way: bool,
     ) -> Result<(), String> {
         let (movement, step) = (movement.id, movement.step);
         tracing::info!(movement = movement.0, step = step.name(), "ranges move");
@@ -367,7 +367,15 @@ impl<W: World> Node<W> {
         let done = stream::iter(parts)
             .buffer_unordered(RANGES_AT_ONCE)
             .try_collect::<()>();
-        let done = match select(pin!(done), pin!(self.relieved_by(host))).await {
+        let relieved = async {
+            if !gives_way {
+                pending::<()>().await;
+            }
+            while !self.who_is_up()(host) {
+                self.world().sleep(RETRY_PAUSE).await;
+            }
+        };
+        let done = match select(pin!(done), pin!(relieved)).await {
             Either::Left((done, _)) => Some(done),
             Either::Right(_) => None,
         };

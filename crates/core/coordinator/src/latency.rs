@@ -166,7 +166,7 @@ impl Pace {
             limit.min(2.0 * rate) * 1.25
         };
         // Few answers, and quick ones: hardly anybody asks. Few that are slow: that may be why.
-        let has_clients = self.answers >= MOMENT_SAMPLES_MIN || self.slow * 2 > self.answers;
+        let has_clients = self.answers >= MOMENT_SAMPLES_MIN || self.slow > 0;
         self.limit = has_clients.then_some(limit.max(PACE_MIN));
         (self.answers, self.slow, self.bytes) = (0, 0, 0.0);
     }

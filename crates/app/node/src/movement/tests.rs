@@ -7,6 +7,8 @@ use crate::testing::with_datacenters;
 use crate::testing::with_nodes;
 use futures_util::FutureExt;
 use quorate_cluster::Access;
+use quorate_data::register::write_promise;
+use quorate_types::Ballot;
 use quorate_types::ConsistencyLevel;
 use quorate_types::Token;
 
@@ -87,6 +89,42 @@ fn a_range_is_not_settled_with_a_replica_that_lost_power_meanwhile() {
 }
 
 #[test]
+fn registers_are_compared_where_a_page_ends_between_two_keys_of_one_token() {
+    with_nodes(2, async |town| {
+        let (table, node) = (town.create_table(2, DAY).id, town.node(1));
+        // Murmur3 backwards, from a token near the end of the ring.
+        let twins: [u128; 2] = [
+            0x993b_11cf_0006_be0d_9493_c12c_696d_ef0c,
+            0x8f9a_3c3a_8266_2d66_46fc_e3ca_96a2_1be5,
+        ];
+        let [one, other] = twins.map(|key| Token::of_key(&key.to_be_bytes()));
+        assert_eq!(one, other);
+        for key in (0..499).chain(twins) {
+            let mut promised =
+                Mutation::new(table, node.epoch(), key.to_be_bytes().to_vec().into());
+            let ballot = Ballot {
+                micros: 9,
+                proposer: host(1),
+            };
+            write_promise(&mut promised, None, ballot);
+            node.apply_here(promised.into()).await.unwrap();
+        }
+        let comparison = Comparison {
+            node: &node,
+            table,
+            epoch: node.epoch(),
+            hosts: vec![host(1), host(2)],
+            occasion: Occasion::Settling,
+        };
+        comparison
+            .repair(&mut Some(TokenRange::FULL), None)
+            .await
+            .unwrap();
+        assert_eq!(town.node(2).engine().count(table), 501);
+    });
+}
+
+#[test]
 fn nobody_stands_in_for_a_node_that_is_back() {
     with_nodes(3, async |town| {
         town.create_table(1, DAY);
@@ -106,7 +144,7 @@ fn nobody_stands_in_for_a_node_that_is_back() {
         town.set_up(2, false);
         // No comparison comes to an end.
         town.silence(3, true);
-        let mut part = Box::pin(node.take_part(&metadata, &settling, host(2)));
+        let mut part = Box::pin(node.take_part(&metadata, &settling, host(2), true));
         assert!(part.as_mut().now_or_never().is_none());
         town.set_up(2, true);
         town.sleep(2 * RETRY_PAUSE).await;
