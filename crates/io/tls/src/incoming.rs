@@ -19,6 +19,8 @@ use tokio_stream::wrappers::ReceiverStream;
 
 /// How long a client without TLS may take to ask something, and to hear that it must not.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(5);
+/// And how often it may ask.
+const REFUSED_CALLS_MAX: usize = 16;
 /// gRPC's FAILED_PRECONDITION.
 const FAILED_PRECONDITION: &str = "9";
 
@@ -119,7 +121,10 @@ async fn answer_calls(socket: TcpStream, message: &str) -> Result<(), h2::Error>
         .initial_window_size(1 << 10)
         .initial_connection_window_size(NEWCOMER_BYTES_MAX as u32);
     let mut connection = server.handshake::<_, &'static [u8]>(socket).await?;
-    while let Some(call) = connection.accept().await {
+    for _ in 0..REFUSED_CALLS_MAX {
+        let Some(call) = connection.accept().await else {
+            break;
+        };
         let (_, mut answer) = call?;
         let mut refusal = http::Response::new(());
         let headers = [
