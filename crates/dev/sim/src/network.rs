@@ -34,6 +34,7 @@ use quorate_internode::PeerRequest;
 use quorate_internode::RangeErrand;
 use quorate_internode::Standing;
 use quorate_node::Node;
+use quorate_paxos::Request;
 use quorate_types::Endpoint;
 use quorate_types::HostId;
 use quorate_types::TableId;
@@ -78,6 +79,8 @@ struct State {
     /// Which requests of which senders are kept back, and those that are.
     is_late: fn(NodeIndex, &PeerRequest) -> bool,
     late: Vec<(Endpoint, Letter)>,
+    /// Who waits for the next proposal.
+    lookout: Option<oneshot::Sender<NodeIndex>>,
 }
 
 /// A process that takes connections.
@@ -141,6 +144,7 @@ impl Network {
                 cuts: BTreeMap::new(),
                 is_late: |_, _| false,
                 late: Vec::new(),
+                lookout: None,
             }),
             witnesses: Mutex::default(),
             gc_grace,
@@ -213,6 +217,13 @@ impl Network {
             self.post(&to, letter);
         }
         count
+    }
+
+    /// Tells who next begins a round for an entry of the metadata log, before any other node has heard of it.
+    pub(crate) fn next_proposer(&self) -> oneshot::Receiver<NodeIndex> {
+        let (lookout, proposer) = oneshot::channel();
+        lock(&self.0.state).lookout = Some(lookout);
+        proposer
     }
 
     /// From here on messages fare like this.
@@ -290,6 +301,15 @@ impl Network {
 
     /// Sends a letter on its way; returns which node it is for, when somebody listens there.
     fn post(&self, to: &Endpoint, letter: Letter) -> Option<NodeIndex> {
+        if let PeerRequest::Metadata(Request::Prepare { .. } | Request::Propose { .. }) =
+            letter.request
+        {
+            let lookout = lock(&self.0.state).lookout.take();
+            if let Some(lookout) = lookout {
+                // It may look elsewhere by now.
+                let _ = lookout.send(letter.from.index);
+            }
+        }
         let is_late = lock(&self.0.state).is_late;
         if is_late(letter.from.index, &letter.request) {
             lock(&self.0.state).late.push((to.clone(), letter));
@@ -594,12 +614,12 @@ const fn errand_kind(errand: &RangeErrand) -> &'static str {
     }
 }
 
-const fn metadata_kind(request: &quorate_paxos::Request) -> &'static str {
+const fn metadata_kind(request: &Request) -> &'static str {
     match request {
-        quorate_paxos::Request::Prepare { .. } => "prepare",
-        quorate_paxos::Request::Propose { .. } => "propose",
-        quorate_paxos::Request::Learn { .. } => "learn",
-        quorate_paxos::Request::Fetch { .. } => "fetch",
+        Request::Prepare { .. } => "prepare",
+        Request::Propose { .. } => "propose",
+        Request::Learn { .. } => "learn",
+        Request::Fetch { .. } => "fetch",
     }
 }
 

@@ -9,6 +9,8 @@ use crate::rng::Rng;
 use crate::schema_work::PATIENCE;
 use crate::schema_work::replication;
 use crate::schema_work::statement;
+use futures_util::future::Either;
+use futures_util::future::select;
 use quorate_node::LayoutChange;
 use std::sync::Arc;
 use std::sync::Mutex;
@@ -19,6 +21,8 @@ const PAUSE_MICROS: f64 = 1_500_000.0;
 /// How often the metadata log is looked at for entries of movements, and how many of them somebody is struck at.
 const LOOK_INTERVAL: Duration = Duration::from_millis(30);
 const STRIKE_CHANCE: f64 = 0.2;
+/// And in how many of the rounds that lead to an entry.
+const PROPOSER_CHANCE: f64 = 0.03;
 /// Until a node that is dead is thought so.
 const MOURNING: Duration = Duration::from_secs(5);
 
@@ -99,27 +103,34 @@ pub(crate) async fn change_topology(cluster: Cluster, stopped: Arc<Mutex<bool>>)
     }
 }
 
-/// Strikes when the metadata log has an entry that a movement goes on with: mostly those who have something to do in it, who may be
-/// about to say that it is done. Until `stopped`.
+/// Strikes just before the metadata log gets an entry, mostly whoever proposes it; and after one with which a movement begins, goes
+/// on or ends, mostly those who have something to do in it. Until `stopped`.
 pub(crate) async fn strike_movers(cluster: Cluster, stopped: Arc<Mutex<bool>>) {
     let mut rng = Rng::stream(cluster.plan().seed, "strikes", 0);
     let executor = cluster.executor();
     let mut seen = None;
     while !*lock(&stopped) {
-        executor.sleep(LOOK_INTERVAL).await;
+        let woken = select(
+            cluster.network().next_proposer(),
+            executor.sleep(LOOK_INTERVAL),
+        )
+        .await;
         let metadata = cluster.newest_metadata();
-        let Some(movement) = metadata.and_then(|metadata| metadata.movement.clone()) else {
-            continue;
+        let movement = metadata
+            .as_ref()
+            .and_then(|metadata| metadata.movement.as_ref());
+        let now = movement.map(|movement| (movement.id, movement.step, movement.waits_for.len()));
+        let has_gone_on = std::mem::replace(&mut seen, now) != now;
+        let is_waited_for = |node: &NodeIndex| {
+            movement.is_some_and(|movement| movement.waits_for.contains(&cluster.host(*node)))
         };
-        let now = Some((movement.id, movement.step, movement.waits_for.len()));
-        if seen == now || !rng.chance(STRIKE_CHANCE) {
-            seen = now;
-            continue;
-        }
-        seen = now;
-        let movers = cluster.indices();
-        let movers = movers.filter(|node| movement.waits_for.contains(&cluster.host(*node)));
-        let movers: Vec<NodeIndex> = movers.collect();
+        let movers: Vec<NodeIndex> = match woken {
+            Either::Left((Ok(proposer), _)) if rng.chance(PROPOSER_CHANCE) => vec![proposer],
+            _ if has_gone_on && rng.chance(STRIKE_CHANCE) => {
+                cluster.indices().filter(is_waited_for).collect()
+            }
+            _ => continue,
+        };
         let anybody = rng.index(cluster.plan().nodes);
         let node = rng.pick(&movers).copied().filter(|_| rng.chance(0.7));
         let node = node.unwrap_or(anybody);
