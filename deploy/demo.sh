@@ -122,12 +122,12 @@ fi
 
 # Counts again and again while a command runs: each time it must be as many as were loaded.
 meanwhile() { # what, node to ask, command...
-    local counted=0 now working
+    local counted=0 failed=0 now working
     "${@:3}" &
     working=$!
     while kill -0 "$working" 2>/dev/null; do
         # On a busy machine one may take longer than a request may.
-        now=$(count "$2" QUORUM 2>/dev/null) || continue
+        now=$(count "$2" QUORUM) || { failed=$((failed + 1)) && continue; }
         if [ "$now" != "$rows" ]; then
             echo "$now rows were counted meanwhile, expected $rows" >&2
             exit 1
@@ -135,7 +135,11 @@ meanwhile() { # what, node to ask, command...
         counted=$((counted + 1))
     done
     wait "$working"
-    printf '%-38s %s, each of %s times\n' "$1" "$rows" "$counted"
+    if [ "$counted" = 0 ]; then
+        echo "no count came to its end meanwhile" >&2
+        exit 1
+    fi
+    printf '%-38s %s, each of %s times; %s failed\n' "$1" "$rows" "$counted" "$failed"
 }
 # Writes all flights once more, as long as the cluster changes.
 write_on() {

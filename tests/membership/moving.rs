@@ -114,6 +114,14 @@ async fn kill_and_start(cluster: &mut Cluster, load: &Load, number: u8) -> anyho
     start_again(cluster, number).await
 }
 
+/// Tells node 3 to leave, and kills the operator's program in a step.
+async fn leave_and_look_away(cluster: &Cluster, step: &str) -> anyhow::Result<()> {
+    tokio::select! {
+        left = cluster.admin(3, &["leave"]) => anyhow::bail!("it has ended before {step}: {left:?}"),
+        seen = until_said(cluster, step) => seen,
+    }
+}
+
 #[test]
 fn a_movement_goes_on_whoever_is_killed_in_whichever_step() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(3), async |cluster| {
@@ -137,17 +145,11 @@ fn a_movement_goes_on_whoever_is_killed_in_whichever_step() -> anyhow::Result<()
         kill_and_start(cluster, &load, 1).await?;
         cluster.admin(2, &["movement", "resume"]).await?;
         cluster.settle().await?;
-        // The operator's program is killed as soon as it has asked.
-        let leaves = cluster.admin(3, &["leave"]);
-        let has_asked = until("it leaves", Duration::from_mins(1), async || {
-            let status = cluster.admin(2, &["status"]).await?;
-            ensure!(status.matches("UN").count() < 4, "{status}");
-            Ok(())
-        });
-        tokio::select! {
-            left = leaves => drop(left?),
-            asked = has_asked => asked?,
-        }
+        leave_and_look_away(cluster, "copying").await?;
+        cluster.admin(2, &["movement", "abort"]).await?;
+        // All four stay.
+        cluster.settle().await?;
+        leave_and_look_away(cluster, "settling").await?;
         until_said(cluster, "Nothing moves").await?;
         let status = cluster.admin(2, &["status"]).await?;
         ensure!(status.matches("UN").count() == 3, "{status}");
@@ -309,21 +311,54 @@ fn the_ring_is_evened_out_and_a_node_changes_its_rack_under_load() -> anyhow::Re
     })
 }
 
+/// Which of so many nodes decide about the metadata.
+async fn deciders(cluster: &Cluster, asked: u8, nodes: u8) -> anyhow::Result<Vec<u8>> {
+    let described = cluster.admin(asked, &["describecluster", "--output", "json"]);
+    let described = described.await?;
+    let mut deciders = Vec::new();
+    for number in 1..=nodes {
+        let address = format!("\"{}\"", cluster.internode_address(number)?);
+        let replicas = described.split("metadata_replicas").nth(1);
+        let replicas = replicas.and_then(|rest| rest.split(']').next());
+        if replicas.context("they are named")?.contains(&address) {
+            deciders.push(number);
+        }
+    }
+    ensure!(deciders.len() == 3, "{described}");
+    Ok(deciders)
+}
+
+#[test]
+fn another_node_decides_for_a_dead_one_and_its_rows_get_new_replicas_when_it_is_removed()
+-> anyhow::Result<()> {
+    with_cluster(Setup::nodes(4), async |cluster| {
+        let load = Load::begin(cluster).await?;
+        load.some_more(300).await?;
+        let written = usize::try_from(load.end().await?)?;
+        let dead = deciders(cluster, 1, 4).await?.remove(2);
+        let id = host_id(cluster, dead).await?;
+        cluster.kill(dead)?;
+        until("another one decides", Duration::from_mins(3), async || {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            ensure!(!deciders(cluster, 1, 4).await?.contains(&dead));
+            Ok(())
+        })
+        .await?;
+        cluster.admin(1, &["remove", &id]).await?;
+        cluster.settle().await?;
+        let said = cluster.admin(1, &["repair"]).await?;
+        ensure!(said.contains(" 0 partitions"), "{said}");
+        let node = cluster.direct(1)?;
+        let rows = node.every_row("SELECT k FROM shop.log", Consistency::Three, 500);
+        ensure!(rows.await?.len() == written);
+        Ok(())
+    })
+}
+
 #[test]
 fn when_most_of_those_that_decide_are_lost_the_others_go_on() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(5), async |cluster| {
-        let described = cluster.admin(1, &["describecluster", "--output", "json"]);
-        let described = described.await?;
-        let mut deciders = Vec::new();
-        for number in 1..=5_u8 {
-            let address = format!("\"{}\"", cluster.internode_address(number)?);
-            let replicas = described.split("metadata_replicas").nth(1);
-            let replicas = replicas.and_then(|rest| rest.split(']').next());
-            if replicas.context("they are named")?.contains(&address) {
-                deciders.push(number);
-            }
-        }
-        ensure!(deciders.len() == 3, "{described}");
+        let mut deciders = deciders(cluster, 1, 5).await?;
         let lost = [deciders.remove(0), deciders.remove(0)];
         let left = deciders.remove(0);
         let ids = [
