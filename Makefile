@@ -60,7 +60,7 @@ compare: setup ## one node of Quorate and one of Cassandra, the same requests (h
 	@$(IN_ENV) bash -c 'QUORATE_BENCH_BIN=$$CARGO_TARGET_DIR/release/quorate exec \
 		cargo bench --profile dev -p quorate-benches --bench compare'
 
-soak: setup ## 10,000 seeds of the simulator, or SEEDS=from..to (25 minutes on two processors)
+soak: setup ## 10,000 seeds of the simulator, or SEEDS=from..to (up to an hour on two processors)
 	@$(IN_ENV) deploy/soak.sh $(or $(SEEDS),10000..20000)
 
 fuzz: setup ## the codec of the native protocol against a minute of malformed input per target
