@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Makes a Debian package of the release binary, and prints its path. Called by `make package` inside deploy/env.sh.
+# Makes a Debian package and a tarball of the release binary, and prints their paths. Called by `make package` inside deploy/env.sh.
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 folder=$CARGO_TARGET_DIR/dist
@@ -9,7 +9,7 @@ root=$(mktemp -d)
 trap 'rm -rf "$root"' EXIT
 
 "$here/install.sh" "$folder/quorate" "$root"
-install -D -m 755 "$here/debian/postinst" "$root/DEBIAN/postinst"
+install -D -m 755 -t "$root/DEBIAN" "$here"/debian/{postinst,prerm,postrm}
 cat >"$root/DEBIAN/control" <<CONTROL
 Package: quorate
 Version: $version
@@ -17,7 +17,7 @@ Architecture: $architecture
 Maintainer: The Quorate developers <quorate@localhost>
 Installed-Size: $(du -sk "$root" | cut -f 1)
 Depends: libc6 (>= 2.36)
-Recommends: chrony
+Recommends: chrony | time-daemon
 Section: database
 Priority: optional
 Description: distributed wide-column database that states the consistency it delivered
@@ -27,3 +27,10 @@ chmod 755 "$root"
 package=$folder/quorate_${version}_$architecture.deb
 dpkg-deb --root-owner-group --build "$root" "$package" >/dev/null
 echo "built $package"
+
+# Laid out as the repository is, so that install.sh finds its files in both.
+name=quorate_${version}_$architecture
+tar --create --gzip --file "$folder/$name.tar.gz" --owner 0 --group 0 --mode go=rX --transform "s,^,$name/," \
+    -C "$folder" quorate \
+    -C "$here/.." LICENSE config/quorate.toml docs/operate docs/security.md deploy/{install.sh,debian,cloud-init,monitoring}
+echo "built $folder/$name.tar.gz"
