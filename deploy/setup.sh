@@ -4,6 +4,8 @@
 #   deploy/setup.sh          to build and run
 #   deploy/setup.sh test     also what only the tests need
 #   deploy/setup.sh budget   also what only `make budget` needs
+#   deploy/setup.sh image    also what only `make image` needs
+#   deploy/setup.sh kubernetes   that, and what tests/kubernetes needs besides Go
 #
 # As root, or with sudo that asks no password, it installs; otherwise it names the
 # packages and why, and fails. When nothing is missing it says nothing.
@@ -41,6 +43,14 @@ if [[ ${1:-} == test ]]; then
 fi
 if [[ ${1:-} == budget ]]; then
     command -v vgdb >/dev/null || need valgrind "instructions are counted with it"
+fi
+if [[ ${1:-} == image || ${1:-} == kubernetes ]]; then
+    command -v umoci >/dev/null || need umoci "the image is put together with it"
+fi
+if [[ ${1:-} == kubernetes ]]; then
+    PATH=$PATH:/usr/sbin command -v runc >/dev/null || need runc "it runs the pods' containers"
+    command -v ip >/dev/null || need iproute2 "each pod gets a network of its own"
+    command -v openssl >/dev/null || need openssl "it makes the pods' certificate"
 fi
 ((${#packages[@]})) || exit 0
 

@@ -1,0 +1,22 @@
+#!/usr/bin/env bash
+# Makes the files of the secret quorate-tls in FOLDER/secret, valid for a year:
+#
+#   certificate.sh FOLDER [NAMESPACE]
+#
+# The first call also makes an authority, whose key is FOLDER/authority.key; later ones renew the certificate with it.
+set -euo pipefail
+folder=${1:?the folder for the authority and the certificate}
+namespace=${2:-quorate}
+umask 077
+mkdir -p "$folder/secret"
+cd "$folder"
+
+new=(openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes)
+if [[ ! -e authority.key ]]; then
+    "${new[@]}" -days 3650 -subj "/CN=Quorate authority" -keyout authority.key -out secret/ca.crt \
+        -addext keyUsage=critical,keyCertSign
+fi
+"${new[@]}" -days 365 -subj "/CN=Quorate node" -keyout secret/tls.key -out secret/tls.crt \
+    -CA secret/ca.crt -CAkey authority.key \
+    -addext basicConstraints=critical,CA:FALSE -addext extendedKeyUsage=serverAuth,clientAuth \
+    -addext "subjectAltName=DNS:*.quorate.$namespace.svc,DNS:quorate-client.$namespace.svc,DNS:quorate-client"
