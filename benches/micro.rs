@@ -9,6 +9,8 @@ use quorate_benches::cpu;
 use quorate_benches::random::Random;
 use quorate_benches::samples;
 use quorate_cluster::Metadata;
+use quorate_coordinator::Coverage;
+use quorate_coordinator::DigestVerdict;
 use quorate_data::DataReply;
 use quorate_data::Entry;
 use quorate_data::FragmentView;
@@ -21,6 +23,9 @@ use quorate_data::key::row_suffix;
 use quorate_data::reconcile::Merger;
 use quorate_data::reconcile::merge_fragments;
 use quorate_data::reconcile::normalize;
+use quorate_node::metrics::Answered;
+use quorate_node::metrics::Metrics;
+use quorate_node::metrics::Operation;
 use quorate_query::BoundValue;
 use quorate_query::Context;
 use quorate_query::Found;
@@ -28,7 +33,10 @@ use quorate_query::Plan;
 use quorate_query::RowPlan;
 use quorate_query::TimestampLimits;
 use quorate_query::prepare;
+use quorate_types::ConsistencyLevel;
+use quorate_types::HostId;
 use quorate_types::NowInSeconds;
+use quorate_types::TableId;
 use quorate_types::Token;
 use quorate_types::WriteTimestamp;
 use quorate_value::CqlType;
@@ -37,6 +45,7 @@ use quorate_value::ordered::decode_component;
 use quorate_value::ordered::encode_component;
 use std::hint::black_box;
 use std::time::Duration;
+use std::time::Instant;
 use uuid::Uuid;
 
 const SAMPLES: usize = 5;
@@ -56,6 +65,7 @@ fn main() -> anyhow::Result<()> {
     key_codec(&mut bench)?;
     messages(&mut bench)?;
     statements(&mut bench)?;
+    metrics(&mut bench)?;
     bench.table.print();
     Ok(())
 }
@@ -326,4 +336,32 @@ fn in_context<R>(values: &[BoundValue], call: impl FnOnce(&mut Context<'_>) -> R
         result_bytes_max: usize::MAX,
         page_bytes_max: usize::MAX,
     })
+}
+
+/// All that a coordinator counts of a request to one of 16 tables, with the one look at the clock that is for that alone.
+fn metrics(bench: &mut Bench) -> anyhow::Result<()> {
+    let (metrics, begun, mut number) = (Metrics::default(), Instant::now(), 0);
+    let mut answered = |operation| {
+        number = (number + 1) % 16;
+        let request = Answered {
+            table: Some(TableId(Uuid::from_u128(number))),
+            operation,
+            level: ConsistencyLevel::Quorum,
+            took: begun.elapsed(),
+        };
+        metrics.answered(black_box(request), None);
+    };
+    bench.measure("metrics: a write", || {
+        metrics.wrote(black_box(Coverage::Majority));
+        answered(Operation::Write);
+    })?;
+    bench.measure("metrics: a read at QUORUM", || {
+        metrics.heard_peer(
+            black_box(HostId(Uuid::max())),
+            black_box(Duration::from_micros(300)),
+        );
+        metrics.read(black_box(Coverage::Majority), DigestVerdict::Agreed);
+        answered(Operation::Read);
+    })?;
+    bench.measure("metrics: of these, the clock", || begun.elapsed())
 }

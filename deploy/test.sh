@@ -14,6 +14,9 @@ cargo test --workspace --no-run 2>&1 | sed -u '/^  Executable/d'
 mkdir -p "$(dirname "$QUORATE_BIN")"
 cp -f "$CARGO_TARGET_DIR/debug/quorate" "$QUORATE_BIN"
 
+QUORATE_LAST_RELEASE=$(deploy/last-release.sh --path)
+export QUORATE_LAST_RELEASE
+
 # One after another, each runner with a log of its own. Prints the closing lines as they come.
 run() { # what cargo test takes, a word for each runner
     local what log
@@ -43,6 +46,8 @@ run "--test drivers" &
 run "--test strangers" "--test consistency" &
 run "--test membership" "--test cql" "--test durability" &
 wait
+# These take all that the machine has.
+RUST_TEST_THREADS=1 run "--test limits"
 
 if [[ -e $logs/failed ]]; then
     while read -r failed; do
@@ -50,6 +55,7 @@ if [[ -e $logs/failed ]]; then
     done <"$logs/failed"
 fi
 echo
+grep -ho 'SKIPPED .*' "$logs"/* | sort -u || true
 echo "== what the test runners said =="
 summary "$logs"/* | sort -k3,3r | awk '
     $4 + $6 + $8 == 0 { next }

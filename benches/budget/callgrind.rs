@@ -114,9 +114,7 @@ fn read(path: &Path) -> anyhow::Result<Counted> {
     Ok(counted)
 }
 
-/// RocksDB asks the C library for memory, everything else jemalloc.
 fn allocates(function: &str) -> bool {
-    let name = function.strip_prefix("_rjem_").unwrap_or(function);
     [
         "malloc",
         "calloc",
@@ -126,5 +124,5 @@ fn allocates(function: &str) -> bool {
         "aligned_alloc",
         "posix_memalign",
     ]
-    .contains(&name)
+    .contains(&function)
 }

@@ -186,6 +186,7 @@ async fn engine_write(
 
 fn open(directory: &Path, mode: SyncMode) -> anyhow::Result<DiskEngine> {
     let mut config = EngineConfig::new(directory);
+    config.disk_free_bytes_min = Some(8 << 20);
     config.log.sync_mode = mode;
     let opened = DiskEngine::open(config, &[samples::table()?]);
     Ok(opened.context("the engine cannot be opened")?.0)

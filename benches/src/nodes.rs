@@ -165,6 +165,7 @@ impl Cluster {
             format!("seeds={}:{INTERNODE_PORT}", self.host(1)),
             format!("rack=rack{number}"),
             "cluster_name=bench".to_owned(),
+            "disk_free_bytes_min=8388608".to_owned(),
             // They share this machine.
             format!("worker_threads={}", self.threads_each),
         ];

@@ -17,6 +17,14 @@ groups:
         annotations:
           summary: "Requests at LOCAL_QUORUM fail for a part of keyspace {{ $labels.keyspace }}: too many of its replicas are down."
           description: "Start the nodes that `quorate admin status` shows as down."
+      - alert: QuorateDiskFull
+        expr: "quorate_disk_writes_refused == 1"
+        for: 1m
+        labels:
+          severity: page
+        annotations:
+          summary: "{{ $labels.instance }} refuses writes: its disk is nearly full."
+          description: "Enlarge the disk, or drop a table. The node goes on by itself."
       - alert: QuorateDiskAlmostFull
         expr: "quorate_disk_free_bytes / quorate_disk_size_bytes < 0.1"
         for: 5m
@@ -66,7 +74,7 @@ groups:
           summary: "The replicas of {{ $labels.keyspace }}.{{ $labels.table }} were not proved equal for three times as long as they should be."
           description: "`quorate admin repair --why` says what is in the way."
       - alert: QuorateNeverCompared
-        expr: "quorate_ranges_never_compared > 0"
+        expr: "max by (keyspace, table) (quorate_ranges_never_compared) > 0"
         for: 2d
         labels:
           severity: ticket
@@ -111,8 +119,24 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "Ranges are to be copied between the nodes, and for an hour nothing was."
+          summary: "Ranges are to be copied between the nodes, and for two hours nothing was."
           description: "`quorate admin movement` says whom it waits for, or that it is paused."
+      - alert: QuorateCertificateEnds
+        expr: "quorate_certificate_expiry_timestamp_seconds - time() < 14 * 86400"
+        for: 1h
+        labels:
+          severity: ticket
+        annotations:
+          summary: "A certificate of {{ $labels.instance }} ends within two weeks: connections will be refused then."
+          description: "Put a new one in its place; the node takes it without a restart."
+      - alert: QuorateNotFinalized
+        expr: "max(quorate_level{of=\"build\"}) > max(quorate_level{of=\"cluster\"})"
+        for: 7d
+        labels:
+          severity: ticket
+        annotations:
+          summary: "An upgrade was begun a week ago, and not ended."
+          description: "Upgrade the nodes that are left, then `quorate admin finalize`; there is no way back after it."
       - alert: QuoratePanicked
         expr: "increase(quorate_panics_total[1h]) > 0"
         for: 0m

@@ -18,7 +18,6 @@ use quorate_tests::SUPERUSER;
 use quorate_tests::SUPERUSER_PASSWORD;
 use quorate_tests::until;
 use std::fs::File;
-use std::io::Write;
 use std::path::Path;
 use std::path::PathBuf;
 use std::process::Command;
@@ -70,12 +69,6 @@ pub(crate) fn run(command: &mut Command) -> Result<Output, String> {
         output.status,
         last.join("\n")
     ))
-}
-
-/// Says that a client is not tested here, past the capture of the test runner, so that it is seen.
-pub(crate) fn skipped(client: &str, reason: &str) -> anyhow::Result<()> {
-    writeln!(std::io::stderr(), "SKIPPED {client}: {reason}")?;
-    Ok(())
 }
 
 /// Makes something in the cache while no other test does, in this process or another one.

@@ -4,7 +4,6 @@
 use crate::clients::host;
 use crate::clients::listening;
 use crate::clients::no_passwords;
-use crate::clients::skipped;
 use crate::native_python::environment;
 use anyhow::Context;
 use anyhow::ensure;
@@ -13,6 +12,7 @@ use quorate_tests::SUPERUSER;
 use quorate_tests::SUPERUSER_PASSWORD;
 use quorate_tests::Setup;
 use quorate_tests::program;
+use quorate_tests::skipped;
 use quorate_tests::with_cluster;
 use std::fmt::Write;
 use std::path::Path;

@@ -4,11 +4,11 @@ use crate::clients::converse;
 use crate::clients::host;
 use crate::clients::listening;
 use crate::clients::run;
-use crate::clients::skipped;
 use crate::native_python::program;
 use anyhow::Context;
 use anyhow::ensure;
 use quorate_tests::Setup;
+use quorate_tests::skipped;
 use quorate_tests::with_cluster;
 use std::process::Command;
 

@@ -3,8 +3,8 @@
 use crate::application;
 use crate::clients::alone;
 use crate::clients::run;
-use crate::clients::skipped;
 use anyhow::Context;
+use quorate_tests::skipped;
 use std::path::Path;
 use std::path::PathBuf;
 use std::process::Command;
@@ -76,7 +76,7 @@ fn fetch(jars: &Path) -> Result<(), String> {
 }
 
 /// One of our programs, by the class that has its `main`; or why there is none.
-fn program(class: &str) -> anyhow::Result<Result<Command, String>> {
+pub(crate) fn program(class: &str) -> anyhow::Result<Result<Command, String>> {
     Ok(class_path()?.map(|path| {
         let mut command = Command::new("java");
         command.args(["-Xmx256m", "-cp", &path, class]);

@@ -2,10 +2,12 @@
 
 use crate::clients::host;
 use crate::clients::listening;
-use crate::clients::skipped;
 use crate::go;
 use crate::native_python;
 use crate::node;
+use crate::steady::SCHEMA;
+use crate::steady::Steady;
+use crate::steady::until_used;
 use anyhow::Context;
 use anyhow::ensure;
 use futures_util::StreamExt;
@@ -13,23 +15,13 @@ use futures_util::TryStreamExt;
 use futures_util::future::try_join_all;
 use futures_util::stream;
 use quorate_client::RequestOptions;
-use quorate_client::proto::Consistency;
 use quorate_tests::Cluster;
 use quorate_tests::Setup;
+use quorate_tests::skipped;
 use quorate_tests::until;
 use quorate_tests::with_cluster;
-use std::collections::BTreeSet;
-use std::process::Command;
-use std::process::Stdio;
 use std::time::Duration;
 use std::time::Instant;
-use tokio::io::AsyncBufReadExt;
-use tokio::io::AsyncWriteExt;
-use tokio::io::BufReader;
-use tokio::io::Lines;
-use tokio::process::Child;
-use tokio::process::ChildStdin;
-use tokio::process::ChildStdout;
 
 /// Megabytes in rows of a kilobyte that are there when nodes come; `QUORATE_MOVED_MB` says another number, to measure with:
 /// on a machine that does nothing else, for then latencies are judged too.
@@ -37,66 +29,10 @@ const MOVED_MB: i64 = 20;
 /// How long requests are counted while nothing moves, for each of them.
 const QUIET_PER_MB: Duration = Duration::from_millis(30);
 
-/// A program that makes requests until it is told to end.
-struct Steady {
-    child: Child,
-    input: ChildStdin,
-    said: Lines<BufReader<ChildStdout>>,
-}
-
-impl Steady {
-    async fn begin(command: Command) -> anyhow::Result<Self> {
-        let mut child = tokio::process::Command::from(command)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .kill_on_drop(true)
-            .spawn()?;
-        let input = child.stdin.take().context("it has no input")?;
-        let output = child.stdout.take().context("it has no output")?;
-        let said = BufReader::new(output).lines();
-        let mut steady = Self { child, input, said };
-        ensure!(steady.line().await? == "going");
-        Ok(steady)
-    }
-
-    async fn line(&mut self) -> anyhow::Result<String> {
-        let line = self.said.next_line().await?;
-        line.context("it has ended: what failed stands above")
-    }
-
-    /// Prints what it has done since it was asked last; gives how long the slowest of a hundred requests took, milliseconds.
-    async fn ask(&mut self, word: &str) -> anyhow::Result<f64> {
-        self.input.write_all(format!("{word}\n").as_bytes()).await?;
-        let line = self.line().await?;
-        eprintln!("{line}");
-        Ok(line
-            .rsplit(' ')
-            .nth(1)
-            .context("it tells a time")?
-            .parse()?)
-    }
-}
-
-/// Waits until so many drivers send their requests to a node.
-async fn until_used(cluster: &Cluster, number: u8, drivers: usize) -> anyhow::Result<()> {
-    let busy = "SELECT driver_name FROM system_views.clients WHERE request_count > 50 AND protocol_version > 2 ALLOW FILTERING";
-    let node = cluster.direct(number)?;
-    until("all use the new node", Duration::from_mins(1), async || {
-        let rows = node.every_row(busy, Consistency::One, 100).await?;
-        let names: BTreeSet<String> = rows.iter().map(|row| format!("{row:?}")).collect();
-        ensure!(names.len() == drivers, "{names:?}");
-        Ok(())
-    })
-    .await
-}
-
 async fn fill(cluster: &mut Cluster, megabytes: i64) -> anyhow::Result<()> {
     let client = cluster.client().await?;
-    for statement in [
-        "CREATE KEYSPACE shop WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}",
-        "CREATE TABLE shop.steady (who text, n int, v text, PRIMARY KEY ((who, n)))",
-        "CREATE TABLE shop.big (k bigint PRIMARY KEY, v blob)",
-    ] {
+    let big = "CREATE TABLE shop.big (k bigint PRIMARY KEY, v blob)";
+    for statement in SCHEMA.into_iter().chain([big]) {
         client.execute(statement, ()).await?;
     }
     let insert = "INSERT INTO shop.big (k, v) VALUES (?, ?)";
@@ -170,10 +106,8 @@ fn drivers_of_three_languages_see_no_error_while_nodes_come_and_go() -> anyhow::
         cluster.admin(2, &["leave"]).await?;
         cluster.stop(2).await?;
         ask(&mut all, "while a node left").await?;
-        for steady in &mut all {
-            steady.ask("end").await?;
-            ensure!(steady.line().await? == "done");
-            ensure!(steady.child.wait().await?.success());
+        for steady in all {
+            steady.end().await?;
         }
         let mut both = before.iter().zip(&meanwhile);
         ensure!(

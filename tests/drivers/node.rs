@@ -3,7 +3,7 @@
 use crate::application;
 use crate::clients::alone;
 use crate::clients::run;
-use crate::clients::skipped;
+use quorate_tests::skipped;
 use std::path::Path;
 use std::path::PathBuf;
 use std::process::Command;

@@ -3,9 +3,9 @@
 use crate::clients::converse;
 use crate::clients::python;
 use crate::clients::run;
-use crate::clients::skipped;
 use anyhow::Context;
 use quorate_tests::Setup;
+use quorate_tests::skipped;
 use quorate_tests::with_cluster;
 use std::path::Path;
 use std::process::Command;

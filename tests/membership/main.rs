@@ -9,9 +9,11 @@ mod load;
 mod local;
 mod monitored;
 mod moving;
+mod namesakes;
 mod rolling_restart;
 mod schema;
 mod starting;
+mod upgrade;
 mod visible;
 
 /// Three replicas of everything.

@@ -4,8 +4,12 @@ use crate::load::Load;
 use anyhow::Context;
 use anyhow::ensure;
 use quorate_client::proto::Consistency;
+use quorate_node::metrics::catalogue::ALERTS;
 use quorate_node::metrics::catalogue::CATALOGUE;
 use quorate_tests::Cluster;
+use quorate_tests::Flaw;
+use quorate_tests::SUPERUSER;
+use quorate_tests::SUPERUSER_PASSWORD;
 use quorate_tests::Setup;
 use quorate_tests::until;
 use quorate_tests::with_cluster;
@@ -22,9 +26,17 @@ use tokio::io::AsyncReadExt;
 use tokio::io::AsyncWriteExt;
 
 const MINUTE: Duration = Duration::from_mins(1);
+const DASHBOARD: &str = include_str!("../../deploy/monitoring/dashboard.json");
 
 /// What nothing here can move, and why.
-const STILL: [(&str, &str); 8] = [
+const STILL: [(&str, &str); 12] = [
+    ("quorate_level", "see upgrade.rs"),
+    ("quorate_disk_writes_refused", "see the tests of limits"),
+    (
+        "quorate_write_stall_seconds_total",
+        "see the engine's own tests",
+    ),
+    ("quorate_worker_queue", "it is empty but for moments"),
     ("quorate_repair_interval_seconds", "it is a setting"),
     ("quorate_build_info", "a process is one build"),
     ("quorate_panics_total", "nothing here panics"),
@@ -37,6 +49,9 @@ const STILL: [(&str, &str); 8] = [
     ("process_max_fds", "the machine stays"),
     ("process_start_time_seconds", "it is started once"),
 ];
+
+/// What only a node with TLS has.
+const CERTIFICATE: &str = "quorate_certificate_expiry_timestamp_seconds";
 
 /// What was seen of each series; nothing, too, when it was not there.
 #[derive(Default)]
@@ -121,6 +136,46 @@ async fn plan_again(cluster: &Cluster) -> anyhow::Result<()> {
     .await
 }
 
+/// Reads a deleted row, and writes, while a replica stands still.
+async fn make_trouble(cluster: &Cluster) -> anyhow::Result<()> {
+    let node = cluster.direct(1)?;
+    let ask = async |text: &str, level| node.execute(text, Vec::new(), level).await;
+    ask(
+        "CREATE TABLE shop.slow (k int PRIMARY KEY) WITH speculative_retry = '20ms'",
+        Consistency::All,
+    )
+    .await?;
+    ask("DELETE FROM shop.slow WHERE k = 1", Consistency::All).await?;
+    for (series, statement, level) in [
+        (
+            "quorate_speculative_reads_total{won=\"true\"}",
+            "SELECT * FROM shop.slow WHERE k = 1",
+            Consistency::Quorum,
+        ),
+        (
+            "quorate_dropped_total{reason=\"unanswered\"}",
+            "DELETE FROM shop.slow WHERE k = 2",
+            Consistency::All,
+        ),
+    ] {
+        let mut slow = [2, 3].into_iter().cycle();
+        until(series, MINUTE, async || {
+            let slow = slow.next().context("they take turns")?;
+            cluster.pause(slow)?;
+            // It may fail.
+            drop(ask(statement, level).await);
+            tokio::time::sleep(Duration::from_millis(1_100)).await;
+            cluster.resume(slow)?;
+            ensure!(cluster.metric(1, series).await? > 0.0);
+            Ok(())
+        })
+        .await?;
+    }
+    let deletions = "quorate_tombstones_read_total{keyspace=\"shop\",table=\"slow\"}";
+    ensure!(cluster.metric(1, deletions).await? > 0.0);
+    Ok(())
+}
+
 #[test]
 fn each_metric_moves_when_it_should() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(3), async |cluster| {
@@ -171,9 +226,14 @@ fn each_metric_moves_when_it_should() -> anyhow::Result<()> {
         cluster.admin(1, &["repair"]).await?;
         seen.until(cluster, 1, "quorate_repair_age_seconds{")
             .await?;
+        make_trouble(cluster).await?;
+        cluster.settle().await?;
         Load::fill(cluster).await?;
         let new = cluster.add()?;
-        while cluster.admin(2, &["movement", "pause"]).await.is_err() {}
+        until("it is paused", MINUTE, async || {
+            cluster.admin(2, &["movement", "pause"]).await
+        })
+        .await?;
         until("it says what it waits for", MINUTE, async || {
             let (status, why) = cluster.page(new, "/ready").await?;
             ensure!(status == 503 && why.contains("movement"), "{why}");
@@ -188,13 +248,15 @@ fn each_metric_moves_when_it_should() -> anyhow::Result<()> {
         cluster.settle().await?;
         let text = seen.look(cluster, new).await?;
         seen.look(cluster, 1).await?;
-        for metric in CATALOGUE {
+        for metric in CATALOGUE.iter().filter(|metric| metric.name != CERTIFICATE) {
             let name = metric.name;
             let is_there = seen.0.keys().any(|(_, series)| series.contains(name));
             let is_still = STILL.iter().any(|(still, _)| *still == name);
             ensure!(is_there, "nobody has seen {name}");
             ensure!(is_still || seen.has_moved(name), "{name} stands still");
         }
+        let (_, served) = cluster.page(1, "/monitoring/dashboard.json").await?;
+        ensure!(served == DASHBOARD);
         promtool(&["check", "metrics"], &text)
     })
 }
@@ -204,54 +266,150 @@ fn every_panel_shows_something() -> anyhow::Result<()> {
     let rules = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/monitoring/alerts.yaml");
     let rules = rules.to_str().context("a path is text")?;
     promtool(&["check", "rules", rules], "")?;
-    with_cluster(Setup::nodes(3), async |cluster| {
-        let load = Load::begin(cluster).await?;
-        cluster.admin(1, &["repair"]).await?;
-        Load::fill(cluster).await?;
-        cluster.add()?;
-        while cluster.admin(2, &["movement", "pause"]).await.is_err() {}
-        let directory = tempfile::tempdir()?;
-        let nodes: Vec<String> = (1..=4)
-            .map(|number| cluster.http_address(number))
-            .collect::<Result<_, _>>()?;
-        let config = format!(
-            "global: {{scrape_interval: 1s, evaluation_interval: 1s}}\nrule_files: ['{rules}']\nscrape_configs: [{{job_name: quorate, static_configs: [{{targets: {nodes:?}}}]}}]\n"
+    let cases = concat!(env!("CARGO_MANIFEST_DIR"), "/membership/alerts.yaml");
+    promtool(&["test", "rules", cases], "")?;
+    let cases = std::fs::read_to_string(cases)?;
+    for alert in ALERTS {
+        ensure!(
+            cases.contains(&format!("Quorate{}", alert.name)),
+            "{} has no case",
+            alert.name
         );
-        let file = directory.path().join("prometheus.yml");
-        std::fs::write(&file, config)?;
-        // An address of the test's own network, which no node has.
-        let address = nodes[0].replace(".1:9180", ".250:9090");
-        let mut prometheus = tokio::process::Command::new("prometheus");
-        prometheus.arg(format!("--config.file={}", file.display()));
-        prometheus.arg(format!(
-            "--storage.tsdb.path={}",
-            directory.path().display()
-        ));
-        prometheus.arg(format!("--web.listen-address={address}"));
-        let log = std::fs::File::create(directory.path().join("log"))?;
-        let _prometheus = prometheus.stderr(log).kill_on_drop(true).spawn()?;
-        let (status, dashboard) = cluster.page(1, "/monitoring/dashboard.json").await?;
-        ensure!(status == 200);
-        let dashboard: Value = serde_json::from_str(&dashboard)?;
-        let panels = dashboard["panels"].as_array().context("it has panels")?;
-        for panel in panels {
-            let Some(query) = panel["targets"][0]["expr"].as_str() else {
-                continue;
-            };
-            let query = query.replace("$__rate_interval", "10s");
-            until(&query, MINUTE, async || {
-                let answer = ask(&address, &query).await?;
-                let rows = answer["data"]["result"].as_array();
-                ensure!(rows.is_some_and(|rows| !rows.is_empty()), "{answer}");
-                Ok(())
+    }
+    with_cluster(
+        Setup::nodes(3).secured().set("metrics_login=true"),
+        async |cluster| {
+            let load = Load::begin(cluster).await?;
+            cluster.admin(1, &["repair"]).await?;
+            Load::fill(cluster).await?;
+            cluster.add()?;
+            until("it is paused", MINUTE, async || {
+                cluster.admin(2, &["movement", "pause"]).await
             })
             .await?;
-        }
-        cluster.admin(2, &["movement", "resume"]).await?;
-        cluster.settle().await?;
-        load.end().await?;
+            let directory = tempfile::tempdir()?;
+            let nodes: Vec<String> = (1..=4)
+                .map(|number| cluster.http_address(number))
+                .collect::<Result<_, _>>()?;
+            let authority = cluster.security()?.authority();
+            let job = |name, login: &str| {
+                format!(
+                    "{{job_name: {name}, scheme: https, tls_config: {{ca_file: '{}'}}, {login} static_configs: [{{targets: {nodes:?}}}]}}",
+                    authority.display()
+                )
+            };
+            let login =
+                |password| format!("basic_auth: {{username: {SUPERUSER}, password: {password}}},");
+            let jobs = [
+                job("quorate", &login(SUPERUSER_PASSWORD)),
+                job(
+                    "guessing",
+                    &format!("scrape_interval: 5s, {}", login("wrong")),
+                ),
+                job("nobody", ""),
+            ];
+            let config = format!(
+                "global: {{scrape_interval: 1s, evaluation_interval: 1s}}\nrule_files: ['{rules}']\nscrape_configs: [{}]\n",
+                jobs.join(", ")
+            );
+            let file = directory.path().join("prometheus.yml");
+            std::fs::write(&file, config)?;
+            // An address of the test's own network, which no node has.
+            let address = nodes[0].replace(".1:9180", ".250:9090");
+            let mut prometheus = tokio::process::Command::new("prometheus");
+            prometheus.arg(format!("--config.file={}", file.display()));
+            prometheus.arg(format!(
+                "--storage.tsdb.path={}",
+                directory.path().display()
+            ));
+            prometheus.arg(format!("--web.listen-address={address}"));
+            let log = std::fs::File::create(directory.path().join("log"))?;
+            let _prometheus = prometheus.stderr(log).kill_on_drop(true).spawn()?;
+            let dashboard: Value = serde_json::from_str(DASHBOARD)?;
+            let panels = dashboard["panels"].as_array().context("it has panels")?;
+            for panel in panels {
+                let Some(query) = panel["targets"][0]["expr"].as_str() else {
+                    continue;
+                };
+                let query = query.replace("$__rate_interval", "10s");
+                until_shown(&address, &query).await?;
+            }
+            until_shown(
+                &address,
+                "count(max_over_time(up{job!='quorate'}[1h]) == 0) == 8",
+            )
+            .await?;
+            cluster.admin(2, &["movement", "resume"]).await?;
+            cluster.settle().await?;
+            load.end().await?;
+            // Only at its port for nodes, or Prometheus would not believe it.
+            cluster.stop(1).await?;
+            let security = cluster.security()?;
+            security.issue("old", &cluster.host(1), Flaw::Expired)?;
+            for (setting, file) in [
+                ("certificate", security.certificate("old")),
+                ("key", security.key("old")),
+            ] {
+                cluster.set(1, &format!("internode_tls_{setting}={}", file.display()))?;
+            }
+            cluster.start(1)?;
+            until_shown(&address, &format!("count({CERTIFICATE} < time()) == 1")).await
+        },
+    )
+}
+
+async fn until_shown(address: &str, query: &str) -> anyhow::Result<()> {
+    until(query, MINUTE, async || {
+        let answer = ask(address, query).await?;
+        let rows = answer.pointer("/data/result").and_then(Value::as_array);
+        ensure!(rows.is_some_and(|rows| !rows.is_empty()), "{answer}");
         Ok(())
     })
+    .await
+}
+
+#[test]
+fn the_port_answers_while_the_engine_is_opened() -> anyhow::Result<()> {
+    with_cluster(Setup::nodes(1), async |cluster| {
+        cluster.kill(1)?;
+        // Reading this takes for ever, as a long replay would.
+        let endless = cluster.data_directory(1)?.join("truncations");
+        ensure!(Command::new("mkfifo").arg(endless).status()?.success());
+        cluster.start(1)?;
+        until("it says what it does", MINUTE, async || {
+            let (status, why) = cluster.page(1, "/ready").await?;
+            ensure!(status == 503 && why.contains("replays"), "{why}");
+            Ok(())
+        })
+        .await?;
+        for path in ["/live", "/version", "/metrics"] {
+            ensure!(cluster.page(1, path).await?.0 == 200, "{path}");
+        }
+        Ok(())
+    })
+}
+
+#[test]
+fn rows_that_a_replica_lacks_are_counted_when_it_gets_them() -> anyhow::Result<()> {
+    with_cluster(
+        Setup::nodes(3).set("hinted_handoff=false"),
+        async |cluster| {
+            cluster.stop(3).await?;
+            let written = Load::begin(cluster).await?.end().await?;
+            cluster.start(3)?;
+            cluster.settle().await?;
+            let series = "quorate_repair_rows_sent_total{keyspace=\"shop\",table=\"log\"}";
+            until(series, MINUTE, async || {
+                cluster
+                    .direct(1)?
+                    .every_row("SELECT * FROM shop.log", Consistency::All, 1_000)
+                    .await?;
+                ensure!(cluster.metric(1, series).await? >= written as f64 / 2.0);
+                Ok(())
+            })
+            .await
+        },
+    )
 }
 
 /// Asks Prometheus for what a query gives now.

@@ -66,6 +66,7 @@ pub struct Setup {
     has_roles: bool,
     is_encrypted: bool,
     limits: Limits,
+    program: Option<PathBuf>,
 }
 
 impl Setup {
@@ -80,7 +81,9 @@ impl Setup {
             limits: Limits {
                 memory_bytes: None,
                 files: None,
+                cores: None,
             },
+            program: None,
         }
     }
 
@@ -95,6 +98,20 @@ impl Setup {
     #[must_use]
     pub const fn in_memory(mut self, bytes: u64) -> Self {
         self.limits.memory_bytes = Some(bytes);
+        self
+    }
+
+    /// Each node has the time of so many cores, where a control group can be made.
+    #[must_use]
+    pub const fn with_cores(mut self, count: u32) -> Self {
+        self.limits.cores = Some(count);
+        self
+    }
+
+    /// New nodes run another program than the one under test.
+    #[must_use]
+    pub fn running(mut self, program: PathBuf) -> Self {
+        self.program = Some(program);
         self
     }
 
@@ -139,6 +156,7 @@ pub struct Cluster {
     security: Option<Security>,
     access: Access,
     limits: Limits,
+    program: Option<PathBuf>,
     directory: TempDir,
 }
 
@@ -202,6 +220,7 @@ impl Cluster {
             security,
             access,
             limits: setup.limits,
+            program: setup.program,
             directory,
         };
         for _ in 0..setup.nodes {
@@ -243,6 +262,7 @@ impl Cluster {
             .chain(general)
             .chain(self.settings.clone());
         let mut process = Process::new(host, directory, settings.collect(), self.limits);
+        process.program.clone_from(&self.program);
         process.start(flags)?;
         self.nodes.push(process);
         Ok(number)
@@ -315,6 +335,13 @@ impl Cluster {
         let mut command = program()?;
         command.arg("admin").args(verb);
         command.args(["--host", &self.client_address(number)?]);
+        if let Some(security) = &self.security {
+            command.env("QUORATE_TLS_AUTHORITY", security.authority());
+            command.envs([
+                ("QUORATE_USERNAME", SUPERUSER),
+                ("QUORATE_PASSWORD", SUPERUSER_PASSWORD),
+            ]);
+        }
         let mut command = tokio::process::Command::from(command);
         let verb = format!("{verb:?}");
         Ok(async move {
@@ -482,6 +509,37 @@ impl Cluster {
     pub fn set(&mut self, number: u8, setting: &str) -> anyhow::Result<()> {
         self.node_mut(number)?.settings.push(setting.to_owned());
         Ok(())
+    }
+
+    /// What a node runs from its next start on; `None`: the program under test.
+    ///
+    /// # Errors
+    /// When there is no such node.
+    pub fn install(&mut self, number: u8, program: Option<PathBuf>) -> anyhow::Result<()> {
+        self.node_mut(number)?.program = program;
+        Ok(())
+    }
+
+    /// Where the system tells of a node's process.
+    ///
+    /// # Errors
+    /// When it does not run.
+    pub fn process_directory(&self, number: u8) -> anyhow::Result<PathBuf> {
+        Ok(PathBuf::from(format!("/proc/{}", self.node(number)?.id()?)))
+    }
+
+    /// The value of a series, as `quorate_peers{state="up"}`; it may be a second old.
+    ///
+    /// # Errors
+    /// When there is none.
+    pub async fn metric(&self, number: u8, series: &str) -> anyhow::Result<f64> {
+        let (_, text) = self.page(number, "/metrics").await?;
+        let value = text
+            .lines()
+            .find_map(|line| line.strip_prefix(series)?.strip_prefix(' '));
+        Ok(value
+            .with_context(|| format!("there is no {series}"))?
+            .parse()?)
     }
 
     /// A driver that knows every running node, at QUORUM.

@@ -1,6 +1,6 @@
 //! Starts clusters of real processes, for the tests in the folders beside this one.
 //!
-//! Each folder holds one promise: `consistency`, `durability`, `membership`, `cql`, `drivers`, `strangers`. A
+//! Each folder holds one promise: `consistency`, `durability`, `membership`, `cql`, `drivers`, `strangers`, `limits`. A
 //! test says which nodes it wants ([`Setup`]), gets a [`Cluster`] whose nodes see each other, does
 //! to them what operators and fate do (stop, kill, pause, move), and asks them through the Rust
 //! driver or, where one node alone is meant, through [`Direct`].
@@ -35,6 +35,7 @@ pub use process::SUPERUSER;
 pub use process::SUPERUSER_PASSWORD;
 pub use process::program;
 pub use process::signal;
+pub use process::skipped;
 pub use quorate_client::proto;
 pub use random::Random;
 pub use security::Flaw;

@@ -17,6 +17,7 @@ use std::process::Stdio;
 pub(crate) struct Limits {
     pub(crate) memory_bytes: Option<u64>,
     pub(crate) files: Option<u32>,
+    pub(crate) cores: Option<u32>,
 }
 
 /// Address space that a node has beside what it uses: stacks, files and what was never touched.
@@ -27,7 +28,7 @@ impl Limits {
     fn prelude(self, host: &str) -> anyhow::Result<String> {
         let mut prelude = String::new();
         if let Some(bytes) = self.memory_bytes {
-            match memory_group(host, bytes) {
+            match group(host, MEMORY, bytes) {
                 Some(group) => write!(prelude, "echo $$ >{}/cgroup.procs;", group.display())?,
                 None => write!(
                     prelude,
@@ -36,6 +37,10 @@ impl Limits {
                 )?,
             }
         }
+        let quota = self.cores.map(|cores| u64::from(cores) * QUOTA_OF_CORE);
+        if let Some(group) = quota.and_then(|quota| group(host, PROCESSORS, quota)) {
+            write!(prelude, "echo $$ >{}/cgroup.procs;", group.display())?;
+        }
         if let Some(files) = self.files {
             write!(prelude, "ulimit -n {files};")?;
         }
@@ -43,17 +48,28 @@ impl Limits {
     }
 }
 
-/// A control group with so much memory, where this process may make one. Nobody swaps.
-fn memory_group(host: &str, bytes: u64) -> Option<PathBuf> {
+/// Where control groups are and which file has their limit, in versions 1 and 2.
+type Controller = [(&'static str, &'static str); 2];
+const MEMORY: Controller = [
+    ("/sys/fs/cgroup/memory", "memory.limit_in_bytes"),
+    ("/sys/fs/cgroup", "memory.max"),
+];
+const PROCESSORS: Controller = [
+    ("/sys/fs/cgroup/cpu", "cpu.cfs_quota_us"),
+    ("/sys/fs/cgroup", "cpu.max"),
+];
+/// Microseconds of a period.
+const QUOTA_OF_CORE: u64 = 100_000;
+
+/// A control group with a limit, where this process may make one. Nobody swaps.
+fn group(host: &str, controller: Controller, most: u64) -> Option<PathBuf> {
     let name = format!("quorate-test-{host}");
-    for (root, limit) in [
-        ("/sys/fs/cgroup/memory", "memory.limit_in_bytes"),
-        ("/sys/fs/cgroup", "memory.max"),
-    ] {
+    for (root, limit) in controller {
         let group = Path::new(root).join(&name);
         // It may be there from a life before.
         let _ = std::fs::create_dir(&group);
-        if std::fs::write(group.join(limit), bytes.to_string()).is_ok() {
+        let limit = group.join(limit);
+        if limit.exists() && std::fs::write(limit, most.to_string()).is_ok() {
             return Some(group);
         }
         let _ = std::fs::remove_dir(&group);
@@ -72,6 +88,8 @@ pub(crate) struct Process {
     pub(crate) host: String,
     pub(crate) directory: PathBuf,
     pub(crate) settings: Vec<String>,
+    /// What is started; `None`: the program under test.
+    pub(crate) program: Option<PathBuf>,
     /// What it may have of the machine.
     limits: Limits,
     child: Option<Child>,
@@ -90,6 +108,7 @@ impl Process {
             host,
             directory,
             settings,
+            program: None,
             limits,
             child: None,
             life_begins: 0,
@@ -105,7 +124,8 @@ impl Process {
             .append(true)
             .open(self.log_file())?;
         let prelude = self.limits.prelude(&self.host)?;
-        let mut command = program_ending_by("KILL", &prelude)?;
+        let program = self.program.clone().map_or_else(binary, Ok)?;
+        let mut command = program_ending_by(&program, "KILL", &prelude);
         command
             .arg("serve")
             .stdin(Stdio::null())
@@ -114,6 +134,10 @@ impl Process {
         let has_superuser = |setting: &String| setting.starts_with("initial_superuser=");
         if self.settings.iter().any(has_superuser) {
             command.env("QUORATE_INITIAL_SUPERUSER_PASSWORD", SUPERUSER_PASSWORD);
+        }
+        if self.program.is_none() {
+            // The disk may be full of other things. Older builds do not know this setting.
+            command.args(["--set", "disk_free_bytes_min=8388608"]);
         }
         for setting in &self.settings {
             command.args(["--set", setting]);
@@ -181,6 +205,10 @@ impl Process {
         Ok(())
     }
 
+    pub(crate) fn id(&self) -> anyhow::Result<u32> {
+        Ok(self.child.as_ref().context("it does not run")?.id())
+    }
+
     /// Its memory, bytes.
     pub(crate) fn resident_bytes(&self) -> anyhow::Result<u64> {
         let child = self.child.as_ref().context("it does not run")?;
@@ -215,13 +243,25 @@ impl Drop for Process {
         // Failing here only means that it is gone already.
         let _ = self.strike();
         let _ = self.bury();
-        if self.limits.memory_bytes.is_some() {
-            for root in ["/sys/fs/cgroup/memory", "/sys/fs/cgroup"] {
+        if self.limits.memory_bytes.is_some() || self.limits.cores.is_some() {
+            for (root, _) in MEMORY.into_iter().chain(PROCESSORS) {
                 let name = format!("quorate-test-{}", self.host);
                 let _ = std::fs::remove_dir(Path::new(root).join(name));
             }
         }
     }
+}
+
+/// Says that something is not tested here, past the capture of the test runner, so that it is seen.
+///
+/// # Errors
+/// When that cannot be said.
+pub fn skipped(what: &str, reason: &str) -> anyhow::Result<()> {
+    let line = format!("SKIPPED {what}: {reason}\n");
+    Ok(std::io::Write::write_all(
+        &mut std::io::stderr(),
+        line.as_bytes(),
+    )?)
 }
 
 /// Sends a signal, as `TERM`, to a process.
@@ -243,17 +283,17 @@ pub fn signal(process: u32, name: &str) -> anyhow::Result<()> {
 /// When there is none.
 pub fn program() -> anyhow::Result<Command> {
     // It may have processes of its own to stop.
-    program_ending_by("TERM", "")
+    Ok(program_ending_by(&binary()?, "TERM", ""))
 }
 
-fn program_ending_by(signal: &str, prelude: &str) -> anyhow::Result<Command> {
-    let mut command = command(&binary()?, signal, prelude);
+fn program_ending_by(program: &Path, signal: &str, prelude: &str) -> Command {
+    let mut command = command(program, signal, prelude);
     for (name, _) in std::env::vars_os() {
         if name.to_string_lossy().starts_with("QUORATE_") {
             command.env_remove(name);
         }
     }
-    Ok(command)
+    command
 }
 
 /// Runs a program so that it gets a signal when the thread that started it ends, where the system

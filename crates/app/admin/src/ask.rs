@@ -11,6 +11,7 @@ use quorate_client::Access;
 use quorate_client::proto;
 use quorate_client::proto::admin_client::AdminClient;
 use std::io::Write;
+use std::net::SocketAddr;
 use std::time::Duration;
 use std::time::Instant;
 use tonic::Code;
@@ -102,7 +103,7 @@ fn wire(change: &LayoutChange) -> proto::LayoutChange {
     use proto::layout_change as wire;
     let change = match change.clone() {
         LayoutChange::Join { rack } => wire::Change::Join(wire::Join { rack }),
-        LayoutChange::Leave => wire::Change::TakeOut(wire::TakeOut::default()),
+        LayoutChange::Leave { .. } => wire::Change::TakeOut(wire::TakeOut::default()),
         LayoutChange::Remove { host_ids } => wire::Change::TakeOut(wire::TakeOut {
             host_ids: bytes_of(&host_ids),
             are_dead: true,
@@ -136,7 +137,7 @@ async fn apply(
     let id = begun.id;
     // A node that leaves owes the others something after that.
     let leaves: &[&str] = match change {
-        LayoutChange::Leave => &["Leaving", "Left"],
+        LayoutChange::Leave { .. } => &["Leaving", "Left"],
         _ => &[],
     };
     let now = until_over(service, begun, leaves).await?;
@@ -147,7 +148,7 @@ async fn apply(
     }
     let done = match change {
         LayoutChange::Remove { host_ids } => return Ok(Report::Removed { removed: host_ids }),
-        LayoutChange::Leave => return Ok(Report::movement(now)),
+        LayoutChange::Leave { .. } => return Ok(Report::movement(now)),
         LayoutChange::Rack { rack } => format!(
             "Done. Set rack to {rack} in the node's configuration before it is started again"
         ),
@@ -177,6 +178,49 @@ async fn repair(service: &mut Service, request: proto::RepairRequest) -> Result<
         return Err(Status::aborted("the node stopped before all was compared"));
     }
     Ok(Report::repaired(&last))
+}
+
+async fn finalize(service: &mut Service) -> Result<Report, Status> {
+    match service.finalize(proto::FinalizeRequest {}).await {
+        Ok(answer) => Ok(Report::Finalized {
+            level: answer.get_ref().level,
+        }),
+        Err(status) if status.code() == Code::Unimplemented => Err(Status::failed_precondition(
+            "the asked node runs a build of level 1: upgrade it first",
+        )),
+        Err(status) => Err(status),
+    }
+}
+
+/// Asks the node of a name, which the one of `service` knows.
+pub(crate) async fn ask_named(
+    service: &mut Service,
+    access: &Access,
+    name: &str,
+    verb: &Verb,
+) -> Result<Report, Status> {
+    let known = service.status(proto::StatusRequest::default()).await?;
+    let mut nodes = known.into_inner().nodes;
+    nodes.retain(|node| node.state != "Left" && is_called(&node.address, name));
+    let [node] = &nodes[..] else {
+        return Err(Status::not_found(format!(
+            "{} nodes are called {name}: `quorate admin status` shows their addresses",
+            nodes.len()
+        )));
+    };
+    let host = &node.client_address;
+    let unreached = |error| Status::unavailable(format!("cannot reach {host}: {error}"));
+    let mut service = connect(host, access.clone()).await.map_err(unreached)?;
+    ask(&mut service, host, verb).await
+}
+
+/// Whether `name` is an address, its host, or the first labels of a host that is a name.
+fn is_called(address: &str, name: &str) -> bool {
+    let is_name = address.parse::<SocketAddr>().is_err();
+    let rest = address.strip_prefix(name);
+    rest.is_some_and(|rest| {
+        rest.is_empty() || rest.starts_with(':') || is_name && rest.starts_with('.')
+    })
 }
 
 /// Asks.
@@ -228,6 +272,7 @@ pub(crate) async fn ask(service: &mut Service, host: &str, verb: &Verb) -> Resul
             let request = proto::CompactRequest { keyspace, table };
             Report::compacted(service.compact(request).await?.get_ref())
         }
+        Verb::Finalize => finalize(service).await?,
         Verb::Drain => {
             service.drain(proto::DrainRequest {}).await?;
             Report::Drained { drained: true }
@@ -244,7 +289,7 @@ pub(crate) async fn ask(service: &mut Service, host: &str, verb: &Verb) -> Resul
                 repair(service, request).await?
             }
         }
-        Verb::Leave => apply(service, LayoutChange::Leave, None).await?,
+        Verb::Leave => apply(service, LayoutChange::Leave { node: None }, None).await?,
         Verb::Remove { host_ids } => {
             apply(service, LayoutChange::Remove { host_ids }, None).await?
         }
@@ -283,4 +328,17 @@ pub(crate) async fn ask(service: &mut Service, host: &str, verb: &Verb) -> Resul
             Report::hints(service.list_pending_hints(request).await?.into_inner())
         }
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_called;
+
+    #[test]
+    fn a_node_is_called_by_whole_labels_only() {
+        assert!(is_called("quorate-1.quorate.db.svc:7000", "quorate-1"));
+        assert!(!is_called("quorate-10.quorate.db.svc:7000", "quorate-1"));
+        assert!(is_called("10.0.0.1:7000", "10.0.0.1"));
+        assert!(!is_called("10.0.0.1:7000", "10.0.0"));
+    }
 }

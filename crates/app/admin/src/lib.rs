@@ -12,7 +12,7 @@
 //!
 //! | verb | object |
 //! |---|---|
-//! | `status` | `cluster`, `epoch`, `keyspace` (null without one), `nodes`: `up`, `state`, `address`, `client_address`, `load_bytes`, `tokens`, `owns`, `host_id`, `datacenter`, `rack`, `build` |
+//! | `status` | `cluster`, `epoch`, `level` (of the cluster), `build_level` (of the asked node), `keyspace` (null without one), `nodes`: `up`, `state`, `address`, `client_address`, `load_bytes`, `tokens`, `owns`, `host_id`, `datacenter`, `rack`, `build` |
 //! | `ring` | `tokens`: `token`, `address`, `host_id`, `datacenter`, `rack`, `up`, `state`, `owns` |
 //! | `describecluster`, `recover` | `name`, `partitioner`, `epoch`, `schema_version`, `metadata_replicas`, `epochs`: (`epoch`, `addresses`), `unreachable`, `keyspaces`: name to replication |
 //! | `gossipinfo` | `endpoints`: `host_id`, `generation`, `heartbeat`, `up`, `phi`, `states`: name to value |
@@ -22,6 +22,7 @@
 //! | `compact` | `tables`, `entries_read`, `entries_purged`, `bytes_before`, `bytes_after` |
 //! | `drain` | `drained`: true |
 //! | `restart` | `restarted`: client addresses |
+//! | `finalize` | `level` |
 //! | `repair` | `tables`, `ranges`, `incomplete`, `failed`, `partitions` |
 //! | `repair --why` | `tables`: `keyspace`, `table`, `ranges`, `unproved`, `oldest_secs` (null when nothing was ever proved), `why`: texts |
 //! | `remove`, `apply remove` | `removed`: host ids |
@@ -134,6 +135,8 @@ pub enum Verb {
         #[arg(long)]
         rolling: bool,
     },
+    /// Ends an upgrade: the new formats are written from now on, and there is no way back to the old build
+    Finalize,
     /// Hints that wait on the asked node for others
     ListPendingHints,
     /// Compares all replicas with one another, and gives each what it lacks
@@ -209,8 +212,11 @@ pub enum LayoutChange {
         #[arg(long, default_value = "")]
         rack: String,
     },
-    /// The asked node leaves
-    Leave,
+    /// A node leaves
+    Leave {
+        /// Its address, its name, or the first part of that (a pod's name); without, the asked node
+        node: Option<String>,
+    },
     /// Dead nodes are taken out
     Remove {
         /// Their host ids, as `status` shows them
@@ -263,7 +269,7 @@ impl std::fmt::Display for LayoutChange {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Join { .. } => f.write_str("join"),
-            Self::Leave => f.write_str("leave"),
+            Self::Leave { .. } => f.write_str("leave"),
             Self::Remove { host_ids } => {
                 f.write_str("remove")?;
                 host_ids.iter().try_for_each(|id| write!(f, " {id}"))
@@ -332,6 +338,17 @@ pub async fn run(args: AdminArgs) -> anyhow::Result<ExitCode> {
         Verb::Restart { rolling } => {
             restart::restart(&mut service, &args.host, &access, rolling).await
         }
+        Verb::Plan {
+            change: LayoutChange::Leave {
+                node: Some(ref name),
+            },
+        }
+        | Verb::Apply {
+            change: LayoutChange::Leave {
+                node: Some(ref name),
+            },
+            ..
+        } => ask::ask_named(&mut service, &access, name, &args.verb).await,
         _ => ask::ask(&mut service, &args.host, &args.verb).await,
     };
     let report = match answer {

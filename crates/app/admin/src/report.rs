@@ -15,6 +15,8 @@ pub(crate) enum Report {
     Status {
         cluster: String,
         epoch: u64,
+        level: u32,
+        build_level: u32,
         keyspace: Option<String>,
         nodes: Vec<Node>,
     },
@@ -44,6 +46,9 @@ pub(crate) enum Report {
     },
     Drained {
         drained: bool,
+    },
+    Finalized {
+        level: u32,
     },
     Restarted {
         restarted: Vec<String>,
@@ -324,6 +329,8 @@ impl Report {
         Self::Status {
             cluster: answer.cluster_name,
             epoch: answer.epoch,
+            level: answer.level.max(1),
+            build_level: answer.build_level.max(1),
             keyspace,
             nodes,
         }

@@ -12,6 +12,8 @@ use tonic::Status;
 
 /// How long a node may take to be ready.
 const READY_WITHIN: Duration = Duration::from_mins(5);
+/// How long drivers may take to use a node that is back: gocql waits for 11 s.
+const USED_AFTER: Duration = Duration::from_secs(12);
 /// Between two looks whether it is.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -35,6 +37,9 @@ pub(crate) async fn restart(
         vec![host.to_owned()]
     };
     for (number, host) in (1..).zip(&hosts) {
+        if number > 1 {
+            tokio::time::sleep(USED_AFTER).await;
+        }
         let begun = Instant::now();
         until_ready(host, access).await?;
         let connected = ask::connect(host, access.clone()).await;
@@ -55,9 +60,11 @@ pub(crate) async fn restart(
 /// Who is not there.
 fn missing(nodes: &[proto::status_response::Node]) -> Option<String> {
     let mut nodes = nodes.iter();
-    let missing = nodes.find(|node| !node.up || !node.ready || node.state != "Normal")?;
+    let missing =
+        nodes.find(|node| !node.up || !node.ready || node.full || node.state != "Normal")?;
     let what = match missing {
         node if !node.up => "down".to_owned(),
+        node if node.full => "out of room on its disk".to_owned(),
         node if !node.ready => "starting or stopping".to_owned(),
         node => node.state.to_lowercase(),
     };

@@ -108,6 +108,7 @@ impl Admin for Node {
             host_id: host_id(n),
             datacenter: "dc1".to_owned(),
             rack: "r1".to_owned(),
+            full: false,
             build: "0.1.0".to_owned(),
             ready: true,
         };
@@ -116,6 +117,8 @@ impl Admin for Node {
             epoch: 7,
             cluster_name: "quorate".to_owned(),
             not_ready: String::new(),
+            level: 2,
+            build_level: 2,
         }))
     }
 
@@ -231,6 +234,13 @@ impl Admin for Node {
         _request: Request<proto::DrainRequest>,
     ) -> Result<Response<proto::DrainResponse>, Status> {
         Ok(Response::new(proto::DrainResponse {}))
+    }
+
+    async fn finalize(
+        &self,
+        _request: Request<proto::FinalizeRequest>,
+    ) -> Result<Response<proto::FinalizeResponse>, Status> {
+        Ok(Response::new(proto::FinalizeResponse { level: 2 }))
     }
 
     async fn restart(
@@ -419,7 +429,7 @@ async fn the_json_of_each_verb_is_as_documented() {
         )
     };
     let status = format!(
-        r#"{{"cluster":"quorate","epoch":7,"keyspace":"shop","nodes":[{},{}]}}"#,
+        r#"{{"cluster":"quorate","epoch":7,"level":2,"build_level":2,"keyspace":"shop","nodes":[{},{}]}}"#,
         node(1),
         node(2)
     );

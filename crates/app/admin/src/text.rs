@@ -24,11 +24,16 @@ pub(crate) fn of(report: &Report) -> String {
         Report::Status {
             cluster,
             epoch,
+            level,
+            build_level,
             keyspace,
             nodes,
         } => {
             let head = format!("Cluster: {cluster}   Epoch: {epoch}\n\n");
-            head + &status(nodes, keyspace.is_some())
+            let upgrade = (level < build_level).then(|| format!(
+                "\nThe cluster writes level {level}, this build could write level {build_level}: `quorate admin finalize` ends the upgrade\n"
+            ));
+            head + &status(nodes, keyspace.is_some()) + &upgrade.unwrap_or_default()
         }
         Report::Ring { tokens } => ring(tokens),
         Report::Cluster(cluster) => describe(cluster),
@@ -54,6 +59,7 @@ pub(crate) fn of(report: &Report) -> String {
             Size(*bytes_before),
             Size(*bytes_after)
         ),
+        Report::Finalized { level } => format!("Finalized: the cluster is at level {level}"),
         Report::Restarted { restarted } => format!("Restarted {}", restarted.join(", ")),
         Report::Drained { .. } => "Drained: the node can be stopped".to_owned(),
         Report::Repaired {
@@ -442,6 +448,8 @@ mod tests {
         let report = Report::Status {
             cluster: "quorate".to_owned(),
             epoch: 12,
+            level: 1,
+            build_level: 1,
             keyspace: Some("shop".to_owned()),
             nodes: vec![
                 node(1, "dc1", true, "Normal"),

@@ -64,7 +64,10 @@ impl<W: World> Node<W> {
 
     /// Logs in as the role of this name, if the password is its. The answer does not tell whether it is
     /// the name or the password that is wrong.
-    pub(crate) async fn log_in(
+    ///
+    /// # Errors
+    /// It is not, or too many try at once.
+    pub async fn log_in(
         &self,
         name: String,
         password: String,

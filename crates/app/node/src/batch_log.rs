@@ -133,7 +133,7 @@ impl<W: World> Node<W> {
             .present_nodes()
             // Who comes or goes need not be there when it matters.
             .filter(|node| node.host_id != me.host_id && node.state == NodeState::Normal);
-        let is_up = |host| self.is_peer_up(host);
+        let is_up = |host| self.is_peer_up(host) && !self.is_full(host);
         batch_keepers(me, others, request.level, is_up, || self.world().random())
     }
 
@@ -169,7 +169,7 @@ impl<W: World> Node<W> {
 
     async fn send_batch(&self, host: HostId, stored: &EncodedMutation, deadline: Deadline) -> bool {
         if host == self.me() {
-            return self.engine().apply(stored.clone()).await.is_ok();
+            return self.apply_here(stored.clone()).await.is_ok();
         }
         self.ask_peer(host, PeerRequest::Mutate(stored.bytes().clone()), deadline)
             .await

@@ -45,13 +45,6 @@ impl Clients {
         }
     }
 
-    /// How many there are.
-    pub(crate) fn count(&self) -> usize {
-        let noted = self.noted();
-        let connections = noted.connections.iter();
-        connections.filter(|one| one.strong_count() > 0).count()
-    }
-
     pub(crate) fn views(&self) -> Vec<ClientView> {
         let open: Vec<_> = self
             .noted()

@@ -75,6 +75,8 @@ pub(crate) struct Comparison<'c, W: World> {
     /// Of the plan by which they are asked.
     pub(crate) epoch: Epoch,
     pub(crate) hosts: Vec<HostId>,
+    /// Those of them that are given nothing. They count as little as a replica that is down, but that what they have is kept.
+    pub(crate) only_read: Vec<HostId>,
     pub(crate) occasion: Occasion,
 }
 
@@ -352,6 +354,9 @@ impl<W: World> Comparison<'_, W> {
         (key, entries): (Bytes, Vec<Entry>),
         read_at: NowInSeconds,
     ) -> Result<(), PeerFailure> {
+        if self.only_read.contains(&host) {
+            return Ok(());
+        }
         let repair = Mutation {
             entries,
             ..Mutation::new(self.table, self.epoch, key)

@@ -19,6 +19,8 @@ pub struct NodeConfig {
     pub found_cluster: bool,
     /// The dead node whose place a new one takes.
     pub replaces: Option<HostId>,
+    /// Whether a new node takes the place of a dead one that has its name.
+    pub replace_same_name: bool,
     /// Tokens this node gets when it joins.
     pub num_tokens: u32,
     /// The level of requests that name none.
@@ -96,6 +98,7 @@ impl Default for NodeConfig {
             seeds: Vec::new(),
             found_cluster: false,
             replaces: None,
+            replace_same_name: false,
             num_tokens: 16,
             default_consistency: ConsistencyLevel::LocalQuorum,
             page_size: 5_000,

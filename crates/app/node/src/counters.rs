@@ -244,7 +244,7 @@ impl Counters {
             has_shards && has_it.is_none_or(|host| host == replica.host_id)
         };
         let mut leaders: Vec<&Arc<Replica>> = plan.contacts.iter().filter(can_lead).collect();
-        leaders.sort_by_key(|replica| replica.datacenter != *here);
+        leaders.sort_by_key(|replica| (node.is_full(replica.host_id), replica.datacenter != *here));
         let mut is_refused = false;
         for leader in leaders {
             if leader.host_id == node.me() {
@@ -511,6 +511,10 @@ async fn count<W: World>(
     planned: &Planned,
     attempt: Option<Attempt>,
 ) -> Result<Option<EncodedMutation>, RequestError> {
+    // What is asked for again may have been counted here: nobody else can lead it then.
+    if node.is_full(node.me()) && attempt.is_none_or(|attempt| attempt.ballot.is_none()) {
+        return Ok(None);
+    }
     let increment = &planned.mutation;
     let place = (increment.table, increment.key.clone());
     let increments = Increments::of(increment)
@@ -542,7 +546,10 @@ async fn count<W: World>(
 
 /// Nothing was counted.
 fn too_many_wait() -> RequestError {
-    RequestError::Overloaded("too many increments of the partition wait already".to_owned())
+    RequestError::Overloaded(
+        "too many increments of the partition wait already, or the disks of its replicas are full"
+            .to_owned(),
+    )
 }
 
 /// Nobody can tell whether it was counted.

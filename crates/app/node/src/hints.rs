@@ -130,6 +130,10 @@ impl<W: World> Node<W> {
                 node.metrics().hints(HintFate::Refused, 1);
                 return Input::HintRefused(target);
             }
+            if node.is_full(node.me()) {
+                node.metrics().hints(HintFate::Refused, 1);
+                return Input::HintFailed(target);
+            }
             let bytes = work.mutation.len() as u64;
             let hint = Hint {
                 created_millis: work.created_millis,

@@ -4,7 +4,6 @@
 //! reads. [`catalogue`] says what there is; a metric that costs a request more than a few nanoseconds is not there.
 
 pub mod catalogue;
-mod latencies;
 mod samples;
 
 pub use samples::Samples;
@@ -12,22 +11,30 @@ pub use samples::Samples;
 use crate::CopyProgress;
 use crate::Node;
 use crate::World;
-use latencies::Distribution;
-use latencies::Latencies;
 use quorate_cluster::Keyspace;
+use quorate_cluster::Level;
+use quorate_cluster::Metadata;
 use quorate_cluster::ReplicaSet;
 use quorate_coordinator::BlockFor;
 use quorate_coordinator::Coverage;
 use quorate_coordinator::DigestVerdict;
+use quorate_engine::Distribution;
 use quorate_engine::Engine;
 use quorate_gossip::ApplicationState;
 use quorate_internode::thread_number;
 use quorate_types::ConsistencyLevel;
+use quorate_types::HostId;
 use quorate_types::RequestError;
+use quorate_types::TableId;
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::Mutex;
+use std::sync::MutexGuard;
+use std::sync::PoisonError;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
+use uuid::Uuid;
 
 /// More threads than this share counters.
 const TALLIES: usize = 16;
@@ -37,10 +44,10 @@ const NAMED_MAX: usize = 200;
 const OTHERS: &str = "_others";
 
 macro_rules! labels {
-    ($(#[doc = $doc:literal])* $name:ident { $($variant:ident $label:literal)* }) => {
+    ($(#[doc = $doc:literal])* $visible:vis $name:ident { $($variant:ident $label:literal)* }) => {
         $(#[doc = $doc])*
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-        pub(crate) enum $name { $($variant),* }
+        $visible enum $name { $(#[doc = concat!("`", $label, "`")] $variant),* }
 
         impl $name {
             const LABELS: &[&str] = &[$($label),*];
@@ -50,7 +57,7 @@ macro_rules! labels {
 
 labels! {
     /// What a request wants.
-    Operation {
+    pub Operation {
         Unplanned "unplanned"
         Read "read"
         Write "write"
@@ -75,11 +82,21 @@ labels! {
 
 labels! {
     /// What became of a hint.
-    HintFate {
+    pub(crate) HintFate {
         Stored "stored"
         Delivered "delivered"
         Expired "expired"
         Refused "refused"
+    }
+}
+
+labels! {
+    /// Why something between coordinator and replica was given up.
+    pub(crate) Dropped {
+        TooLate "too_late"
+        Unanswered "unanswered"
+        QueueFull "queue_full"
+        DiskFull "disk_full"
     }
 }
 
@@ -108,10 +125,15 @@ impl Outcome {
 
 /// An answered request.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Answered {
-    pub(crate) operation: Operation,
-    pub(crate) level: ConsistencyLevel,
-    pub(crate) took: Duration,
+pub struct Answered {
+    /// What it was about; of a batch, the first table.
+    pub table: Option<TableId>,
+    /// What it wanted.
+    pub operation: Operation,
+    /// At which level.
+    pub level: ConsistencyLevel,
+    /// From the whole request to its answer.
+    pub took: Duration,
 }
 
 /// The counters of one thread: no other's cache has a part of them.
@@ -120,24 +142,56 @@ pub(crate) struct Answered {
 struct Tally {
     /// By operation, level and outcome.
     requests: [AtomicU64; Operation::LABELS.len() * LEVELS * Outcome::LABELS.len()],
-    durations: [Latencies; Operation::LABELS.len()],
     /// Of reads, then of writes.
     coverages: [AtomicU64; 2 * COVERAGES.len()],
     verdicts: [AtomicU64; VERDICTS.len()],
     hints: [AtomicU64; HintFate::LABELS.len()],
-    peers: Latencies,
+    dropped: [AtomicU64; Dropped::LABELS.len()],
+    /// Lost, then won.
+    speculated: [AtomicU64; 2],
     replanned: AtomicU64,
+    /// Nobody else takes the lock but to read it.
+    keyed: Mutex<Keyed>,
+}
+
+/// What takes more than one addition. Tables and peers go by their ids as numbers, which are quicker to compare.
+#[derive(Debug, Default)]
+struct Keyed {
+    durations: [Distribution; Operation::LABELS.len()],
+    tables: BTreeMap<u128, Box<TableTally>>,
+    peers: BTreeMap<u128, Distribution>,
+}
+
+#[derive(Debug, Default)]
+struct TableTally {
+    reads: Distribution,
+    writes: Distribution,
+    rows_repaired: u64,
+}
+
+impl Tally {
+    /// Nothing panics while it holds the lock.
+    fn keyed(&self) -> MutexGuard<'_, Keyed> {
+        self.keyed.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Keyed {
+    fn table(&mut self, table: TableId) -> &mut TableTally {
+        self.tables.entry(table.0.as_u128()).or_default()
+    }
 }
 
 impl Default for Tally {
     fn default() -> Self {
         Self {
             requests: [const { AtomicU64::new(0) }; _],
-            durations: Default::default(),
             coverages: Default::default(),
             verdicts: Default::default(),
             hints: Default::default(),
-            peers: Latencies::default(),
+            dropped: Default::default(),
+            speculated: Default::default(),
+            keyed: Mutex::default(),
             replanned: AtomicU64::new(0),
         }
     }
@@ -151,7 +205,7 @@ fn add(counters: &[AtomicU64], index: usize, count: u64) {
 
 /// What a node has counted since its start.
 #[derive(Debug)]
-pub(crate) struct Metrics(Box<[Tally]>);
+pub struct Metrics(Box<[Tally]>);
 
 impl Default for Metrics {
     fn default() -> Self {
@@ -166,21 +220,30 @@ impl Metrics {
         }
     }
 
-    pub(crate) fn answered(&self, request: Answered, error: Option<&RequestError>) {
+    /// A request was answered.
+    pub fn answered(&self, request: Answered, error: Option<&RequestError>) {
         let outcome = error.map_or(Outcome::Ok, Outcome::of);
         let operation = request.operation as usize;
         let level = usize::from(request.level.code());
         let index = (operation * LEVELS + level) * Outcome::LABELS.len() + outcome as usize;
         self.count(|tally| {
             add(&tally.requests, index, 1);
-            if let Some(latencies) = tally.durations.get(operation) {
-                latencies.record(request.took);
+            let mut keyed = tally.keyed();
+            if let Some(durations) = keyed.durations.get_mut(operation) {
+                durations.record(request.took);
+            }
+            match request.table.map(|table| keyed.table(table)) {
+                Some(table) if request.operation == Operation::Read => {
+                    table.reads.record(request.took);
+                }
+                Some(table) => table.writes.record(request.took),
+                None => {}
             }
         });
     }
 
     /// A read was answered.
-    pub(crate) fn read(&self, coverage: Coverage, verdict: DigestVerdict) {
+    pub fn read(&self, coverage: Coverage, verdict: DigestVerdict) {
         let verdict = match verdict {
             DigestVerdict::Agreed => 0,
             DigestVerdict::Repaired { .. } => 1,
@@ -194,7 +257,7 @@ impl Metrics {
     }
 
     /// A write was acknowledged.
-    pub(crate) fn wrote(&self, coverage: Coverage) {
+    pub fn wrote(&self, coverage: Coverage) {
         self.count(|tally| add(&tally.coverages, COVERAGES.len() + coverage as usize, 1));
     }
 
@@ -210,8 +273,91 @@ impl Metrics {
     }
 
     /// Another node answered a read.
-    pub(crate) fn heard_peer(&self, took: Duration) {
-        self.count(|tally| tally.peers.record(took));
+    pub fn heard_peer(&self, host: HostId, took: Duration) {
+        self.count(|tally| {
+            tally
+                .keyed()
+                .peers
+                .entry(host.0.as_u128())
+                .or_default()
+                .record(took);
+        });
+    }
+
+    /// A read is over for which one more replica was asked.
+    pub(crate) fn speculated(&self, has_won: bool) {
+        self.count(|tally| add(&tally.speculated, usize::from(has_won), 1));
+    }
+
+    pub(crate) fn dropped(&self, why: Dropped) {
+        self.count(|tally| add(&tally.dropped, why as usize, 1));
+    }
+
+    /// A replica was given rows that it lacked.
+    pub(crate) fn repaired(&self, table: TableId, rows: usize) {
+        self.count(|tally| tally.keyed().table(table).rows_repaired += rows as u64);
+    }
+
+    /// Forgets tables that were dropped.
+    pub(crate) fn keep_tables_of(&self, metadata: &Metadata) {
+        let is_there = |id: &u128| {
+            metadata
+                .table_by_id(TableId(Uuid::from_u128(*id)))
+                .is_some()
+        };
+        for tally in &self.0 {
+            tally.keyed().tables.retain(|id, _| is_there(id));
+        }
+    }
+
+    fn read_tables(&self, metadata: &Metadata, samples: &mut Samples) {
+        let tables = metadata
+            .keyspaces
+            .values()
+            .flat_map(|keyspace| keyspace.tables.values());
+        let mut sums: BTreeMap<[&str; 2], TableTally> = BTreeMap::new();
+        for (number, table) in tables.enumerate() {
+            let name = [table.keyspace.as_str(), table.name.as_str()];
+            let sum = sums
+                .entry(if number < NAMED_MAX {
+                    name
+                } else {
+                    [OTHERS; 2]
+                })
+                .or_default();
+            for tally in &self.0 {
+                if let Some(counted) = tally.keyed().tables.get(&table.id.0.as_u128()) {
+                    sum.reads.add(&counted.reads);
+                    sum.writes.add(&counted.writes);
+                    sum.rows_repaired += counted.rows_repaired;
+                }
+            }
+        }
+        for ([keyspace, table], sum) in sums {
+            samples.put(
+                &catalogue::REPAIR_ROWS,
+                &[keyspace, table],
+                sum.rows_repaired as f64,
+            );
+            for (operation, durations) in [("read", &sum.reads), ("write", &sum.writes)] {
+                samples.put_distribution(
+                    &catalogue::TABLE_DURATION,
+                    &[keyspace, table, operation],
+                    durations,
+                );
+            }
+        }
+    }
+
+    fn read_peers(&self, metadata: &Metadata, samples: &mut Samples) {
+        let mut sums: BTreeMap<&str, Distribution> = BTreeMap::new();
+        for node in metadata.nodes.values() {
+            let durations = self.distribution(|keyed| keyed.peers.get(&node.host_id.0.as_u128()));
+            sums.entry(&node.datacenter).or_default().add(&durations);
+        }
+        for (datacenter, sum) in sums {
+            samples.put_distribution(&catalogue::PEER_DURATION, &[datacenter], &sum);
+        }
     }
 
     fn sum(&self, of: impl Fn(&Tally) -> Option<&AtomicU64>) -> f64 {
@@ -219,10 +365,12 @@ impl Metrics {
         counters.map(|counter| counter.load(Relaxed)).sum::<u64>() as f64
     }
 
-    fn distribution<'a>(&'a self, of: impl Fn(&'a Tally) -> Option<&'a Latencies>) -> Distribution {
+    fn distribution(&self, of: impl Fn(&Keyed) -> Option<&Distribution>) -> Distribution {
         let mut sum = Distribution::default();
-        for latencies in self.0.iter().filter_map(of) {
-            sum.add(latencies);
+        for tally in &self.0 {
+            if let Some(counted) = of(&tally.keyed()) {
+                sum.add(counted);
+            }
         }
         sum
     }
@@ -241,7 +389,7 @@ impl Metrics {
                     }
                 }
             }
-            let durations = self.distribution(|tally| tally.durations.get(operation));
+            let durations = self.distribution(|keyed| keyed.durations.get(operation));
             samples.put_distribution(&catalogue::REQUEST_DURATION, &[name], &durations);
         }
         for (index, operation) in ["read", "write"].iter().enumerate() {
@@ -261,8 +409,20 @@ impl Metrics {
         }
         let replanned = self.sum(|tally| Some(&tally.replanned));
         samples.put(&catalogue::REPLANNED, &[], replanned);
-        let peers = self.distribution(|tally| Some(&tally.peers));
-        samples.put_distribution(&catalogue::PEER_DURATION, &[], &peers);
+        for (index, reason) in Dropped::LABELS.iter().enumerate() {
+            samples.put(
+                &catalogue::DROPPED,
+                &[reason],
+                self.sum(|tally| tally.dropped.get(index)),
+            );
+        }
+        for (index, won) in ["false", "true"].iter().enumerate() {
+            samples.put(
+                &catalogue::SPECULATIVE,
+                &[won],
+                self.sum(|tally| tally.speculated.get(index)),
+            );
+        }
     }
 }
 
@@ -274,12 +434,27 @@ impl<W: World> Node<W> {
     /// Everything that this node knows and has counted.
     pub fn read_metrics(&self, samples: &mut Samples) {
         self.metrics().read_all(samples);
+        let metadata = self.current_metadata();
+        self.metrics().read_tables(&metadata, samples);
+        self.metrics().read_peers(&metadata, samples);
+        let is_full = self.is_full(self.me());
+        samples.put(&catalogue::DISK_REFUSES, &[], f64::from(is_full));
         self.read_cluster(samples);
         self.read_keyspaces(samples);
         let in_flight = self.inner().in_flight.load(Relaxed) as f64;
         samples.put(&catalogue::IN_FLIGHT, &[], in_flight);
-        let connections = self.inner().clients.count() as f64;
-        samples.put(&catalogue::CONNECTIONS, &[], connections);
+        let clients = self.inner().clients.views();
+        // The native protocol begins with version 3.
+        let drivers = clients
+            .iter()
+            .filter(|one| one.protocol_version >= 3)
+            .count();
+        samples.put(&catalogue::CONNECTIONS, &["cql"], drivers as f64);
+        samples.put(
+            &catalogue::CONNECTIONS,
+            &["grpc"],
+            (clients.len() - drivers) as f64,
+        );
         let hints = self.engine().hint_summary();
         let bytes = hints.iter().map(|backlog| backlog.bytes).sum::<u64>();
         samples.put(&catalogue::HINTS_WAITING, &[], bytes as f64);
@@ -295,6 +470,8 @@ impl<W: World> Node<W> {
         samples.put(&catalogue::BUILD_INFO, &[&self.identity().build], 1.0);
         if let Some(me) = metadata.nodes.get(&self.me()) {
             samples.put(&catalogue::NODE_STATE, &[me.state.name()], 1.0);
+            samples.put(&catalogue::LEVEL, &["cluster"], f64::from(metadata.level.0));
+            samples.put(&catalogue::LEVEL, &["build"], f64::from(Level::NEWEST.0));
         }
         let is_ready = self.readiness().is_ok();
         samples.put(&catalogue::READY, &[], f64::from(is_ready));
@@ -333,6 +510,7 @@ impl<W: World> Node<W> {
     fn read_keyspaces(&self, samples: &mut Samples) {
         let metadata = self.current_metadata();
         let (mut without, mut near) = (Named::default(), Named::default());
+        let mut tombstones = Named::default();
         let (mut bytes, mut ages, mut unproved) =
             (Named::default(), Named::default(), Named::default());
         for keyspace in metadata.keyspaces.values() {
@@ -351,6 +529,7 @@ impl<W: World> Node<W> {
                 let name = [keyspace.name.as_str(), table.name.as_str()];
                 let stats = self.engine().table_stats(table.id);
                 bytes.put(name, stats.bytes_on_disk as f64, |sum, one| sum + one);
+                tombstones.put(name, stats.tombstones_read as f64, |sum, one| sum + one);
                 let equality = self.equality(table);
                 let never = equality.unproved as f64;
                 unproved.put(name, never, |sum, one| sum + one);
@@ -362,6 +541,7 @@ impl<W: World> Node<W> {
         without.read(samples, &catalogue::WITHOUT_QUORUM);
         near.read(samples, &catalogue::ONE_FAILURE_AWAY);
         bytes.read(samples, &catalogue::TABLE_BYTES);
+        tombstones.read(samples, &catalogue::TOMBSTONES);
         ages.read(samples, &catalogue::REPAIR_AGE);
         unproved.read(samples, &catalogue::UNPROVED);
     }
@@ -427,3 +607,6 @@ impl<'a, const N: usize> Named<'a, N> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

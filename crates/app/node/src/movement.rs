@@ -173,6 +173,26 @@ fn lacks_majority<'s>(
     None
 }
 
+/// Those of the replicas that are compared whose disks are full, and who need not be given what they lack: who loses the range, and
+/// who keeps it while the others are a majority of the replicas to come in its datacenter. Else no new node could relieve them.
+fn spared(set: &ReplicaSet, hosts: &[HostId], is_full: impl Fn(HostId) -> bool) -> Vec<HostId> {
+    let full: Vec<_> = set
+        .natural
+        .iter()
+        .filter(|one| is_full(one.host_id))
+        .collect();
+    let is_given = |one: &&Arc<Replica>| {
+        hosts.contains(&one.host_id) && !full.iter().any(|full| full.host_id == one.host_id)
+    };
+    let spared = full.iter().filter(|one| {
+        let next = set.next.iter().flat_map(|next| next.replicas.iter());
+        let near = next.filter(|other| other.datacenter == one.datacenter);
+        set.losing().any(|other| other.host_id == one.host_id)
+            || near.clone().filter(is_given).count() > near.count() / 2
+    });
+    spared.map(|one| one.host_id).collect()
+}
+
 impl<W: World> Node<W> {
     /// Does what movements want of this node, for ever.
     pub(crate) async fn follow_movements(self) {
@@ -294,6 +314,7 @@ impl<W: World> Node<W> {
             self.inner().hints.dispatch_soon();
             self.world().sleep(RETRY_PAUSE).await;
         }
+        self.note_retired().await;
         tracing::info!(
             "this node has left the cluster: it can be stopped, and its data directory deleted"
         );
@@ -518,6 +539,7 @@ impl<W: World> Node<W> {
             let compared = match self.settling_hosts(&metadata, &set) {
                 Ok(hosts) => {
                     let comparison = Comparison {
+                        only_read: spared(&set, &hosts, |host| self.is_full(host)),
                         node: self,
                         table: table.id,
                         epoch: metadata.epoch,

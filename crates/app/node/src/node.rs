@@ -82,6 +82,8 @@ pub(crate) struct Inner<W: World> {
     pub(crate) log: MetadataLog,
     gossip: Mutex<Gossip>,
     pub(crate) liveness: Liveness,
+    /// Who has said that its disk is full.
+    pub(crate) full_peers: ArcSwap<Vec<HostId>>,
     pub(crate) clock: HybridClock,
     pub(crate) peer_clocks: PeerClocks,
     latencies: Mutex<LatencyTracker>,
@@ -136,6 +138,7 @@ impl<W: World> Node<W> {
             log,
             gossip: Mutex::new(gossip),
             liveness: Liveness::default(),
+            full_peers: ArcSwap::default(),
             clock: HybridClock::new(),
             peer_clocks: PeerClocks::default(),
             latencies: Mutex::new(LatencyTracker::new()),
@@ -211,6 +214,7 @@ impl<W: World> Node<W> {
         let known = self.current_metadata();
         let has_truncated = metadata.truncated() > known.truncated();
         if metadata.schema_epoch != known.schema_epoch || has_truncated {
+            self.metrics().keep_tables_of(&metadata);
             while !self.engine_follows(&metadata).await {
                 if !has_truncated {
                     self.world().spawn(self.clone().make_engine_follow());
@@ -223,6 +227,7 @@ impl<W: World> Node<W> {
             tracing::error!(why, "ranges that this node gains cannot be cleared");
             self.world().sleep(ENGINE_RETRY_PAUSE).await;
         }
+        self.note_handing_over(&known, &metadata).await;
         self.gossip()
             .set(ApplicationState::Epoch, metadata.epoch.to_string());
         self.0.metadata.store(Arc::new(metadata));

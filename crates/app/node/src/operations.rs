@@ -2,7 +2,10 @@
 
 use crate::Node;
 use crate::World;
+use quorate_cluster::Level;
+use quorate_cluster::NodeChange;
 use quorate_cluster::TableSchema;
+use quorate_cluster::Transformation;
 use quorate_engine::Engine;
 use quorate_engine::EngineError;
 use quorate_engine::HintSummary;
@@ -11,6 +14,7 @@ use quorate_gossip::ApplicationState;
 use quorate_gossip::EndpointState;
 use quorate_gossip::Verdict;
 use quorate_types::HostId;
+use quorate_types::RequestError;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -135,6 +139,38 @@ impl<W: World> Node<W> {
         self.engine().flush(Some(table.id)).await
     }
 
+    /// Ends an upgrade: the cluster writes the formats of this build from now on. Gives its level.
+    ///
+    /// # Errors
+    /// A node cannot read them, or is down: it may be on its way back to the old build. Or it could not be written down.
+    pub async fn finalize(&self) -> Result<Level, RequestError> {
+        let (level, metadata) = (
+            Level::of_build(&self.identity().build),
+            self.current_metadata(),
+        );
+        for node in metadata.present_nodes().filter(|_| metadata.level < level) {
+            // What it says itself is newer than what is written down.
+            let says =
+                |state: &EndpointState| state.value(ApplicationState::Build).map(Level::of_build);
+            let runs = self.gossip().endpoint(node.host_id).and_then(says);
+            let why = if !self.is_peer_up(node.host_id) {
+                "is down, so nobody knows with which build it comes back: start it"
+            } else if runs < Some(level) {
+                "runs an older build: upgrade it"
+            } else {
+                continue;
+            };
+            return Err(RequestError::Invalid(format!(
+                "{} {why} first, or take it out",
+                node.internode
+            )));
+        }
+        let (_, metadata) = self
+            .commit(Transformation::Nodes(NodeChange::Finalize { level }))
+            .await?;
+        Ok(metadata.level)
+    }
+
     /// Waits for the failure after which the engine takes no writes, and says what failed. By then
     /// this node takes no more clients, and its peers know that it stops: they keep hints at once.
     pub async fn out_of_service(&self) -> String {
@@ -179,9 +215,7 @@ impl<W: World> Node<W> {
         loop {
             let load = self.load();
             self.gossip().set(ApplicationState::Load, load.to_string());
-            if let Some(free) = self.world().free_bytes() {
-                self.gossip().set(ApplicationState::Free, free.to_string());
-            }
+            self.tell_room();
             self.world().sleep(LOAD_INTERVAL).await;
         }
     }

@@ -2,6 +2,7 @@
 
 use crate::Node;
 use crate::World;
+use crate::metrics::Dropped;
 use bytes::Bytes;
 use futures_util::future::Either;
 use futures_util::future::select;
@@ -17,6 +18,7 @@ use quorate_data::ReadCommand;
 use quorate_data::ReadTarget;
 use quorate_engine::Engine;
 use quorate_engine::EngineError;
+use quorate_engine::Room;
 use quorate_internode::Answered;
 use quorate_internode::CallError;
 use quorate_internode::Certificate;
@@ -122,8 +124,14 @@ impl<W: World> Node<W> {
                 FailureReason::NodeDown
             }
             CallError::Broken => FailureReason::NodeDown,
-            CallError::TimedOut => FailureReason::Timeout,
-            CallError::Overloaded => FailureReason::Unknown,
+            CallError::TimedOut => {
+                self.metrics().dropped(Dropped::Unanswered);
+                FailureReason::Timeout
+            }
+            CallError::Overloaded => {
+                self.metrics().dropped(Dropped::QueueFull);
+                FailureReason::Unknown
+            }
         };
         PeerFailure {
             did_nothing: error == CallError::Unreachable,
@@ -156,6 +164,7 @@ impl<W: World> Node<W> {
         read_at: NowInSeconds,
         deadline: Deadline,
     ) -> Result<(), PeerFailure> {
+        let (table, rows) = (lacking.table, lacking.entries.len());
         for piece in self.in_pieces(lacking) {
             if host == self.me() {
                 self.apply_repair(piece.into(), read_at).await?;
@@ -165,6 +174,7 @@ impl<W: World> Node<W> {
                 self.ask_peer(host, request, deadline).await?;
             }
         }
+        self.metrics().repaired(table, rows);
         Ok(())
     }
 
@@ -216,7 +226,11 @@ impl<W: World> Node<W> {
             return told(Err(PeerFailure::stale()));
         };
         let node = self.clone();
-        self.apply_here_then(mutation, move |applied| {
+        let room = match access {
+            Access::Read => Room::Repairs,
+            Access::Write => Room::Everything,
+        };
+        self.apply_here_then(mutation, room, move |applied| {
             told(match applied {
                 // What came to be known meanwhile counts too.
                 Ok(()) if !node.is_still(admitted) => Err(PeerFailure::stale()),
@@ -605,6 +619,7 @@ impl<W: World> Handler for Node<W> {
         request: PeerRequest,
     ) -> PeerReply {
         if timeout.is_zero() {
+            self.metrics().dropped(Dropped::TooLate);
             // The coordinator has given up on it, and keeps a hint for a write.
             return PeerReply::Failed {
                 reason: FailureReason::Timeout,

@@ -21,6 +21,7 @@ use quorate_cluster::ReadRepair;
 use quorate_cluster::ReplicaSet;
 use quorate_cluster::SpeculativeRetryPolicy;
 use quorate_cluster::TableSchema;
+use quorate_coordinator::Answer;
 use quorate_coordinator::Receipt;
 use quorate_coordinator::RingRead;
 use quorate_coordinator::Step;
@@ -253,7 +254,10 @@ impl<W: World> Node<W> {
             self.who_is_up(),
             |replica| {
                 // This node, its rack, its datacenter, others; among equals the faster.
-                let place = if replica.host_id == identity.host_id {
+                let place = if self.is_full(replica.host_id) {
+                    // It lacks what is new.
+                    4
+                } else if replica.host_id == identity.host_id {
                     0
                 } else if replica.datacenter != identity.datacenter {
                     3
@@ -324,6 +328,8 @@ struct Progress {
     encoded: Option<Bytes>,
     /// Whether what is `encoded` picks rows out.
     picks: bool,
+    /// Who was asked since the others were slow.
+    speculated: Option<HostId>,
     /// For the client, until it is taken.
     answer: Option<Result<DataReply, Unanswered>>,
     /// Who waits for the answer.
@@ -331,6 +337,13 @@ struct Progress {
 }
 
 impl Progress {
+    fn has_reply_of(&self, host: HostId) -> bool {
+        let mut receipts = self.machine.replica_receipts().into_iter();
+        receipts.any(|one| {
+            one.replica.host_id == host && !matches!(one.answer, None | Some(Answer::Failed(_)))
+        })
+    }
+
     fn encoded(&mut self) -> Bytes {
         let command = self.machine.command();
         let picks = command.choice.is_some();
@@ -357,6 +370,7 @@ impl<W: World> Running<W> {
                 machine,
                 encoded: None,
                 picks: false,
+                speculated: None,
                 answer: None,
                 waiting: None,
             }),
@@ -402,7 +416,11 @@ impl<W: World> Running<W> {
     fn hear(self: &Arc<Self>, input: Input) {
         let elapsed = self.node.now().since(self.started);
         let mut progress = self.lock();
+        let is_slow = matches!(input, Input::SpeculationDue);
         let effects = progress.machine.on(elapsed, input);
+        if is_slow && let [Effect::AskData(host) | Effect::AskDigest(host)] = effects[..] {
+            progress.speculated = Some(host);
+        }
         if let Some(own) = self.carry_out(progress, effects) {
             let running = Arc::clone(self);
             self.node
@@ -440,6 +458,11 @@ impl<W: World> Running<W> {
                         let machine = &progress.machine;
                         let metrics = self.node.metrics();
                         metrics.read(machine.coverage(), machine.verdict());
+                    }
+                    if let Some(host) = progress.speculated {
+                        self.node
+                            .metrics()
+                            .speculated(outcome.is_ok() && progress.has_reply_of(host));
                     }
                     progress.answer = Some(outcome.map_err(Unanswered::Failed));
                     waiting = progress.waiting.take();
@@ -496,7 +519,7 @@ impl<W: World> Running<W> {
                 let now = running.node.now();
                 let took = now.since(asked);
                 running.node.latencies().record(now, host, took);
-                running.node.metrics().heard_peer(took);
+                running.node.metrics().heard_peer(host, took);
             }
             running.hear(input);
         };

@@ -154,6 +154,8 @@ impl<W: World> Node<W> {
             }
             let down = set.natural.iter().filter(|one| !is_up(one.host_id));
             why.extend(down.map(|one| format!("{} is down", one.address)));
+            let full = set.natural.iter().filter(|one| self.is_full(one.host_id));
+            why.extend(full.map(|one| format!("the disk of {} is full", one.address)));
         }
         if self.config().repair_interval.is_none() {
             why.insert("repair_interval_ms is 0: they are compared when you ask for it".to_owned());
@@ -205,7 +207,9 @@ impl<W: World> Node<W> {
             let up = set.natural.iter().filter(|one| is_up(one.host_id));
             let hosts: Vec<HostId> = up.map(|one| one.host_id).collect();
             drop(is_up);
-            let is_whole = hosts.len() == set.natural.len();
+            let mut only_read = hosts.clone();
+            only_read.retain(|host| self.is_full(*host));
+            let is_whole = hosts.len() == set.natural.len() && only_read.is_empty();
             if !is_whole {
                 sum.incomplete = 1;
             }
@@ -213,6 +217,7 @@ impl<W: World> Node<W> {
             let is_proof = is_whole && set.next.is_none();
             let gc_grace_secs = is_proof.then(|| self.grace_secs(table));
             let comparison = Comparison {
+                only_read,
                 node: self,
                 table: table.id,
                 epoch: metadata.epoch,

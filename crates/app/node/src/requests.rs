@@ -55,6 +55,7 @@ use quorate_types::HostId;
 use quorate_types::Monotonic;
 use quorate_types::NowInSeconds;
 use quorate_types::RequestError;
+use quorate_types::TableId;
 use quorate_types::WriteTimestamp;
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -100,6 +101,7 @@ impl<W: World> Node<W> {
         let cached = self.plan_of(&mut execute.statement, &request)?;
         let plan = &cached.prepared.plan;
         asked.operation = operation_of(plan);
+        asked.table = table_of(plan);
         request.wants_receipt |= matches!(plan, Plan::ExplainConsistency(_));
         self.authorize(&request.metadata, &execute.options, plan)?;
         let names = execute.names.as_deref();
@@ -189,6 +191,7 @@ impl<W: World> Node<W> {
             Ok::<_, RequestError>((plan, *values))
         });
         let statements = statements.collect::<Result<Vec<_>, _>>()?;
+        asked.table = statements.first().map(|(plan, _)| plan.table().id);
         let shown = format!("a batch of {} statements", statements.len());
         let title = "Execute batch of CQL3 queries";
         if statements.iter().any(|(plan, _)| plan.is_conditional()) {
@@ -258,8 +261,10 @@ impl<W: World> Frontend for Node<W> {
         password: String,
         from: IpAddr,
     ) -> Result<Login, RequestError> {
-        // Logins have limits of their own, and keep nobody from asking.
-        self.must_serve()?;
+        // Logins have limits of their own, and keep nobody from asking. A node that was drained, or has left, still answers its operator.
+        if self.waits_for().is_some() {
+            self.must_serve()?;
+        }
         self.log_in(name, password, from).await
     }
 
@@ -311,6 +316,8 @@ impl<W: World> Frontend for Node<W> {
 
 /// What is counted of a request, whatever becomes of it.
 struct Asked {
+    /// Of a batch, the first one.
+    table: Option<TableId>,
     operation: Operation,
     level: ConsistencyLevel,
     started: Monotonic,
@@ -322,6 +329,15 @@ fn operation_of(plan: &Plan) -> Operation {
         Plan::Rows(RowPlan::Select(_)) => Operation::Read,
         Plan::Rows(RowPlan::Modify(_) | RowPlan::Batch(_)) => Operation::Write,
         _ => Operation::Other,
+    }
+}
+
+fn table_of(plan: &Plan) -> Option<TableId> {
+    match plan {
+        Plan::Rows(RowPlan::Select(select)) => Some(select.table().id),
+        Plan::Rows(RowPlan::Modify(modify)) => Some(modify.table().id),
+        Plan::Rows(RowPlan::Batch(batch)) => batch.tables().next().map(|table| table.id),
+        _ => None,
     }
 }
 
@@ -385,6 +401,7 @@ impl<W: World> Node<W> {
     fn asked(&self, operation: Operation, options: &Options) -> Asked {
         let usual = self.config().default_consistency;
         Asked {
+            table: None,
             operation,
             level: options.consistency.unwrap_or(usual),
             started: self.now(),
@@ -393,6 +410,7 @@ impl<W: World> Node<W> {
 
     fn note_answer(&self, asked: &Asked, error: Option<&RequestError>) {
         let answered = Answered {
+            table: asked.table,
             operation: asked.operation,
             level: asked.level,
             took: self.now().since(asked.started),

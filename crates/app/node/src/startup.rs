@@ -23,6 +23,7 @@ use crate::gossiping::persist_generation;
 use crate::metadata_log;
 use crate::metadata_log::CommitError;
 use crate::movement::SILENCE;
+use crate::namesakes::NAMESAKE_SILENCE;
 use crate::proving::RangeKnowledge;
 use crate::registers::Registers;
 use bytes::Bytes;
@@ -372,7 +373,15 @@ impl<W: World> Node<W> {
                 return Ok(());
             }
             let node = self.as_cluster_node();
-            let joining = match self.config().replaces {
+            let namesake = self.namesake().filter(|_| self.config().replaces.is_none());
+            if let Some(namesake) = namesake
+                && let Some(what) = self.wait_for_namesake(namesake, signs).await
+            {
+                self.note_wait(&mut said, what);
+                self.world().sleep(RANGES_PAUSE).await;
+                continue;
+            }
+            let joining = match self.config().replaces.or(namesake.map(|(host, _)| host)) {
                 Some(dead) if self.lives(dead, signs) => {
                     let why = format!("node {dead} is up: it can leave, not be replaced");
                     return Err(StartError::Refused(why));
@@ -413,6 +422,47 @@ impl<W: World> Node<W> {
         }
     }
 
+    /// Why the place of a member with this node's name is not free yet.
+    async fn wait_for_namesake(
+        &self,
+        (host, state): (HostId, NodeState),
+        signs: &mut SignsOfLife,
+    ) -> Option<String> {
+        let metadata = self.current_metadata();
+        let is_deaf = !metadata
+            .present_nodes()
+            .any(|node| self.is_peer_up(node.host_id));
+        if self.lives(host, signs) || self.is_peer_up(host) || is_deaf {
+            signs.begun = self.now();
+        }
+        let silence = self.now().since(signs.begun.max(signs.heard));
+        if let Some(left) = NAMESAKE_SILENCE.checked_sub(silence) {
+            return Some(format!(
+                "this node is empty, and node {host} has its name: that one is replaced unless it is heard within {} s",
+                left.as_secs()
+            ));
+        }
+        if state != NodeState::Joining {
+            return self.would_lose_rows(host).map(|keyspace| format!(
+                "this node is empty, and node {host} has its name. Too few other replicas of keyspace {keyspace} are up to replace that one without a loss: \
+                 start them, or bring its disk back, or give its rows up with `quorate admin remove {host}`"
+            ));
+        }
+        Some(match self.give_up_join_of(host).await {
+            Ok(()) => {
+                // It may have been about to replace another one, which is listened for next.
+                *signs = SignsOfLife {
+                    begun: self.now(),
+                    ..SignsOfLife::default()
+                };
+                format!("node {host}, which was to join under this name, is taken out")
+            }
+            Err(error) => format!(
+                "node {host}, which was to join under this name, cannot be taken out yet: {error}"
+            ),
+        })
+    }
+
     /// Whether a node is on its way out; it stays if that is taken back.
     fn is_leaving(&self, host: HostId) -> bool {
         let metadata = self.current_metadata();
@@ -437,7 +487,7 @@ impl<W: World> Node<W> {
             let metadata = self.current_metadata();
             match metadata.nodes.get(&self.me()).map(|node| node.state) {
                 Some(NodeState::Joining) => {}
-                Some(NodeState::Left) | None => return Err(StartError::Refused(LEFT.to_owned())),
+                Some(NodeState::Left) | None => return Err(self.end_as_left().await),
                 Some(NodeState::Normal | NodeState::Leaving) => return Ok(()),
             }
             let what = match &metadata.movement {

@@ -23,6 +23,7 @@ use quorate_system::PreparedView;
 use quorate_system::SizeEstimate;
 use quorate_system::Snapshot;
 use quorate_types::Endpoint;
+use quorate_types::HostId;
 use quorate_types::RequestError;
 use uuid::Uuid;
 
@@ -51,11 +52,12 @@ impl<W: World> Node<W> {
             return None;
         }
         let identity = self.identity();
-        let broadcast = identity.internode.shown_address();
+        let broadcast = identity.internode.shown_address(identity.native.as_ref());
         let native = identity
             .native
             .as_ref()
-            .map_or(broadcast, Endpoint::shown_address);
+            .and_then(Endpoint::socket_address)
+            .unwrap_or(broadcast);
         let gossip = self.gossip_states();
         let generation = gossip
             .first()
@@ -81,7 +83,7 @@ impl<W: World> Node<W> {
             traces: only_if(keyspace == traces::KEYSPACE, || self.inner().traces.all()),
             gossip: gossip
                 .iter()
-                .filter_map(|(_, state, _)| gossip_view(state))
+                .filter_map(|(host, state, _)| gossip_view(state, native_of(metadata, *host)))
                 .collect(),
         };
         quorate_system::contents(table.id, &snapshot)
@@ -100,7 +102,7 @@ impl<W: World> Node<W> {
                 || epoch >= metadata.schema_epoch;
             NodeView {
                 host_id: node.host_id,
-                internode: node.internode.shown_address(),
+                internode: node.internode.shown_address(node.native.as_ref()),
                 native: node.native.as_ref().and_then(Endpoint::socket_address),
                 schema_version: Some(if is_current { current } else { Uuid::nil() }),
             }
@@ -156,8 +158,13 @@ fn generation_of(state: &EndpointState) -> i32 {
     i32::try_from(state.generation.0).unwrap_or(i32::MAX)
 }
 
-fn gossip_view(state: &EndpointState) -> Option<GossipView> {
-    let address = state.internode_address()?.socket_address()?;
+/// Where drivers reach a node: an address, also when its peers know it by a name.
+pub(crate) fn native_of(metadata: &Metadata, host: HostId) -> Option<&Endpoint> {
+    metadata.nodes.get(&host)?.native.as_ref()
+}
+
+fn gossip_view(state: &EndpointState, native: Option<&Endpoint>) -> Option<GossipView> {
+    let internode = state.internode_address()?;
     let version = |version: u64| i32::try_from(version).unwrap_or(i32::MAX);
     let facts = GOSSIP_FACTS.iter().filter_map(|(fact, name)| {
         let said = state.states.get(fact)?;
@@ -168,8 +175,8 @@ fn gossip_view(state: &EndpointState) -> Option<GossipView> {
         })
     });
     Some(GossipView {
-        address,
-        hostname: address.ip().to_string(),
+        address: internode.shown_address(native),
+        hostname: internode.host,
         generation: generation_of(state),
         heartbeat: version(state.heartbeat.0),
         facts: facts.collect(),

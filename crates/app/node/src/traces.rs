@@ -6,6 +6,7 @@
 
 use crate::Node;
 use crate::World;
+use crate::system_tables::native_of;
 use futures_util::future::join_all;
 use quorate_cluster::Metadata;
 use quorate_cluster::TableSchema;
@@ -84,7 +85,8 @@ impl<W: World> Node<W> {
                 text.shrink_to_fit();
             }
         }
-        let coordinator = self.identity().internode.shown_address();
+        let (me, metadata) = (self.identity(), self.current_metadata());
+        let coordinator = me.internode.shown_address(me.native.as_ref());
         let started_millis = self
             .unix_millis()
             .saturating_sub(traced.duration.as_millis() as u64);
@@ -98,7 +100,8 @@ impl<W: World> Node<W> {
         }
         for replica in receipt.iter().flat_map(|receipt| &receipt.replicas) {
             if let Some(activity) = activity_of(replica) {
-                let source = replica.replica.address.shown_address();
+                let native = native_of(&metadata, replica.replica.host_id);
+                let source = replica.replica.address.shown_address(native);
                 // Of one that had not answered, only this much is known.
                 let elapsed = replica.answer.map_or(traced.duration, |_| replica.took);
                 events.push((elapsed, source, activity, "replica"));

@@ -78,7 +78,7 @@ pub trait World: Clone + Send + Sync + 'static {
     /// The engine.
     fn engine(&self) -> &Self::Engine;
 
-    /// How many more bytes the disk with this node's rows has room for, if that is known.
+    /// How many more bytes of rows this node's disk takes, if that is known.
     fn free_bytes(&self) -> Option<u64> {
         None
     }

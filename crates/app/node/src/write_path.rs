@@ -31,6 +31,7 @@ use quorate_data::Mutation;
 use quorate_data::counter::may_delete;
 use quorate_data::register::fates_in;
 use quorate_engine::EngineError;
+use quorate_engine::Room;
 use quorate_internode::PeerRequest;
 use quorate_paxos::ProposeReply;
 use quorate_types::ConsistencyLevel;
@@ -374,7 +375,9 @@ impl<W: World> Node<W> {
     ) -> impl Future<Output = Result<(), EngineError>> + Send + 'static {
         let (tell, told) = oneshot::channel();
         // Whoever waited may have gone.
-        self.apply_here_then(mutation, |applied| drop(tell.send(applied)));
+        self.apply_here_then(mutation, Room::Everything, |applied| {
+            drop(tell.send(applied));
+        });
         async move { told.await.unwrap_or(Err(EngineError::Closed)) }
     }
 
@@ -382,8 +385,12 @@ impl<W: World> Node<W> {
     pub(crate) fn apply_here_then(
         &self,
         mutation: EncodedMutation,
+        room: Room,
         told: impl FnOnce(Result<(), EngineError>) + Send + 'static,
     ) {
+        if let Err(full) = self.check_room(&mutation, room) {
+            return told(Err(full));
+        }
         if mutation.has_register() {
             let (node, fates) = (self.clone(), fates_in(&mutation));
             return self.world().apply_then(mutation, move |applied| {
@@ -564,7 +571,7 @@ impl<W: World> Running<W> {
                 node.apply_planned_then(Access::Write, own, sent);
             }
             (Errand::Decided(_), Some(own)) => {
-                node.apply_here_then(own, move |applied| {
+                node.apply_here_then(own, Room::Everything, move |applied| {
                     sent(match applied {
                         // It was decided before its table was truncated: nothing is left of it.
                         Ok(()) | Err(EngineError::Stale(_)) => Ok(()),

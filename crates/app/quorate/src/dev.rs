@@ -240,6 +240,8 @@ fn settings(args: &DevArgs, number: u8) -> anyhow::Result<Vec<String>> {
             "worker_threads={}",
             (cores / usize::from(args.nodes)).max(1)
         ),
+        // A disk that is full of other things has room for a try.
+        "disk_free_bytes_min=268435456".to_owned(),
         // Nobody sends clients to them but by hand.
         "stop_delay_ms=0".to_owned(),
         // Nobody else reaches these addresses.

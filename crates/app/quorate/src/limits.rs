@@ -84,18 +84,26 @@ fn raise_files() -> nix::Result<u64> {
     Ok(most)
 }
 
-/// Bytes of memory that this process may use: the machine's, its cgroup's or its own limit, whichever is
-/// least.
-pub(crate) fn memory_bytes() -> u64 {
+/// Bytes of memory that the machine has, or that this process may address.
+pub(crate) fn machine_bytes() -> usize {
     let own = getrlimit(Resource::RLIMIT_AS).map_or(u64::MAX, |(own, _)| own);
     let machine = fs::read_to_string("/proc/meminfo").ok();
-    let machine = machine
-        .and_then(|text| bytes_in(&text, "MemTotal:"))
-        .unwrap_or(u64::MAX);
-    let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+    let machine = machine.and_then(|text| bytes_in(&text, "MemTotal:"));
+    usize::try_from(own.min(machine.unwrap_or(u64::MAX))).unwrap_or(usize::MAX)
+}
+
+/// The least limit of the control groups that this process is in, if it is less than the machine has.
+pub(crate) fn group_bytes() -> Option<usize> {
+    let groups = fs::read_to_string("/proc/self/cgroup").ok()?;
     let groups = groups.lines().filter_map(limits_of).flatten();
     let groups = groups.filter_map(|file| fs::read_to_string(file).ok()?.trim().parse().ok());
-    groups.chain([own, machine]).min().unwrap_or(u64::MAX)
+    groups.min().filter(|bytes| *bytes < machine_bytes())
+}
+
+/// Bytes of this process that the kernel cannot take back: all but the pages of files.
+pub(crate) fn own_bytes() -> Option<usize> {
+    let status = fs::read_to_string("/proc/self/status").ok()?;
+    usize::try_from(bytes_in(&status, "RssAnon:")?).ok()
 }
 
 /// What a file of `/proc` says in a line as `MemTotal:  24684544 kB`, in bytes.
@@ -177,6 +185,6 @@ mod tests {
             bytes_in("MemFree: 1 kB\nMemTotal:  24 kB\n", "MemTotal:"),
             Some(24 << 10)
         );
-        assert!(memory_bytes() > 1 << 20);
+        assert!((1..machine_bytes()).contains(&own_bytes().unwrap()));
     }
 }

@@ -1,5 +1,6 @@
 //! Quorate: a leaderless, replicated, wide-column database. One binary for everything.
 
+mod budget;
 mod dev;
 mod limits;
 mod missing;

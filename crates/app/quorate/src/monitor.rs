@@ -1,9 +1,9 @@
 //! What the HTTP port shows: probes for whatever runs this process, numbers for whoever watches it.
 
 use crate::limits::bytes_in;
-use crate::limits::memory_bytes;
 use crate::monitoring;
 use crate::notify;
+use crate::settings::Identities;
 use crate::settings::Settings;
 use crate::telemetry;
 use crate::world::RealWorld;
@@ -11,16 +11,19 @@ use nix::sys::resource::Resource;
 use nix::sys::resource::UsageWho;
 use nix::sys::resource::getrlimit;
 use nix::sys::resource::getrusage;
-use nix::sys::statvfs::statvfs;
 use nix::sys::time::TimeVal;
+use quorate_cluster::Level;
+use quorate_http::Asked;
 use quorate_http::Page;
-use quorate_http::Shown;
 use quorate_http::StatusCode;
 use quorate_node::Node;
 use quorate_node::metrics::Samples;
 use quorate_node::metrics::catalogue;
 use quorate_request::Memory;
+use quorate_storage::Space;
 use quorate_tls::Cores;
+use quorate_tls::Identity;
+use quorate_types::RequestError;
 use std::fs;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -34,6 +37,8 @@ use std::time::Duration;
 use std::time::Instant;
 use std::time::SystemTime;
 use std::time::UNIX_EPOCH;
+use tokio::runtime::Handle;
+use tokio::runtime::RuntimeMetrics;
 
 /// A thread that serves requests and did nothing for so long will do nothing more. Waiting for the disk may take minutes, and no
 /// new start would mend that.
@@ -55,6 +60,13 @@ const PAGES: &str = "\
 /// What is known of this process: little at first.
 pub(crate) struct Monitor {
     data_directory: PathBuf,
+    memory_limit: usize,
+    /// For how many seconds memory has been short.
+    pub(crate) short_for: AtomicU64,
+    wants_login: bool,
+    /// With what each is for.
+    certificates: OnceLock<[(&'static str, Option<Identity>); 2]>,
+    workers: OnceLock<Vec<RuntimeMetrics>>,
     started: Instant,
     started_at: SystemTime,
     stage: Mutex<Stage>,
@@ -66,7 +78,8 @@ pub(crate) struct Monitor {
 
 /// How far the process is.
 enum Stage {
-    Opening,
+    /// What it does for that.
+    Opening(&'static str),
     Open(Node<RealWorld>),
     Over,
 }
@@ -89,13 +102,24 @@ impl Monitor {
     pub(crate) fn new(settings: &Settings) -> Self {
         Self {
             data_directory: settings.data_directory.clone(),
+            memory_limit: settings.budget().limit,
+            short_for: AtomicU64::new(0),
+            wants_login: settings.metrics_login,
+            certificates: OnceLock::new(),
+            workers: OnceLock::new(),
             started: Instant::now(),
             started_at: SystemTime::now(),
-            stage: Mutex::new(Stage::Opening),
+            stage: Mutex::new(Stage::Opening("it looks its own name up")),
             memory: OnceLock::new(),
             beats: OnceLock::new(),
             numbers: Mutex::default(),
         }
+    }
+
+    pub(crate) fn opens_files(&self) {
+        let what = "it opens its files and replays the commit log";
+        *self.stage() = Stage::Opening(what);
+        notify::tell(&format!("STATUS={what}"));
     }
 
     pub(crate) fn watch_node(self: &Arc<Self>, node: &Node<RealWorld>) -> Watching {
@@ -103,9 +127,9 @@ impl Monitor {
         Watching(Arc::clone(self))
     }
 
-    fn node(&self) -> Result<Node<RealWorld>, String> {
+    pub(crate) fn node(&self) -> Result<Node<RealWorld>, String> {
         match &*self.stage() {
-            Stage::Opening => Err("it opens its files and replays the commit log".to_owned()),
+            Stage::Opening(what) => Err((*what).to_owned()),
             Stage::Open(node) => Ok(node.clone()),
             Stage::Over => Err("it ends".to_owned()),
         }
@@ -113,6 +137,13 @@ impl Monitor {
 
     pub(crate) fn watch_memory(&self, memory: &Arc<Memory>) {
         let _ = self.memory.set(Arc::clone(memory));
+    }
+
+    pub(crate) fn watch_certificates(&self, identities: &Identities) {
+        let _ = self.certificates.set([
+            ("clients", identities.client.clone()),
+            ("nodes", identities.internode.clone()),
+        ]);
     }
 
     /// From now on these threads are to go on.
@@ -130,10 +161,13 @@ impl Monitor {
             beat
         });
         let _ = self.beats.set(beats.collect());
+        let _ = self
+            .workers
+            .set(cores.runtimes().map(Handle::metrics).collect());
     }
 
     /// What a path shows.
-    pub(crate) fn show(self: &Arc<Self>, path: &str) -> Shown {
+    pub(crate) async fn show(self: Arc<Self>, asked: Asked) -> Page {
         let told = |said: Result<(), String>, well: &str| match said {
             Ok(()) => Page::plain(StatusCode::OK, format!("{well}\n")),
             Err(why) => Page::plain(StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")),
@@ -143,21 +177,31 @@ impl Monitor {
             content_type,
             text,
         };
-        Shown::Now(match path {
+        match asked.path.as_str() {
             "/" => Page::plain(StatusCode::OK, PAGES),
             "/live" => told(self.is_live(), "live"),
-            "/ready" => told(self.is_ready(), "ready"),
+            "/ready" => told(self.is_ready(), &self.condition()),
             "/version" => {
                 let version = env!("CARGO_PKG_VERSION");
                 file(
                     "application/json",
-                    format!("{{\"version\":\"{version}\"}}\n"),
+                    format!(
+                        "{{\"version\":\"{version}\",\"level\":{}}}\n",
+                        Level::NEWEST
+                    ),
                 )
             }
             "/metrics" => {
-                let (monitor, kind) =
-                    (Arc::clone(self), "text/plain; version=0.0.4; charset=utf-8");
-                return Shown::Later(Box::new(move || file(kind, monitor.numbers())));
+                if let Err(refusal) = self.admit(&asked).await {
+                    return refusal;
+                }
+                // It may wait for the disk: probes are answered meanwhile.
+                match tokio::task::spawn_blocking(move || self.numbers()).await {
+                    Ok(numbers) => file("text/plain; version=0.0.4; charset=utf-8", numbers),
+                    Err(error) => {
+                        Page::plain(StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n"))
+                    }
+                }
             }
             "/monitoring/alerts.yaml" => file("application/yaml", monitoring::alerts()),
             "/monitoring/dashboard.json" => file("application/json", monitoring::dashboard()),
@@ -165,7 +209,62 @@ impl Monitor {
                 StatusCode::NOT_FOUND,
                 format!("there is no such page; there are:\n{PAGES}"),
             ),
-        })
+        }
+    }
+
+    /// Any role may read the numbers, where they are not for everybody.
+    async fn admit(&self, asked: &Asked) -> Result<(), Page> {
+        if !self.wants_login {
+            return Ok(());
+        }
+        let given = asked
+            .authorization
+            .as_deref()
+            .and_then(quorate_grpc::credentials);
+        let (status, why) = match (given, self.node()) {
+            (None, _) => (
+                StatusCode::UNAUTHORIZED,
+                "log in with a role and its password".to_owned(),
+            ),
+            (_, Err(why)) => (StatusCode::SERVICE_UNAVAILABLE, why),
+            (Some((name, password)), Ok(node)) => {
+                match node.log_in(name, password, asked.from).await {
+                    Ok(_) => return Ok(()),
+                    Err(RequestError::Authentication(why)) => (StatusCode::UNAUTHORIZED, why),
+                    Err(other) => (StatusCode::SERVICE_UNAVAILABLE, other.to_string()),
+                }
+            }
+        };
+        Err(Page::plain(status, format!("{why}\n")))
+    }
+
+    /// What a node says that is ready. It stays so in trouble: sending everybody away would make a partial failure whole.
+    fn condition(&self) -> String {
+        let mut said = "ready".to_owned();
+        let Ok(node) = self.node() else {
+            return said;
+        };
+        let metadata = node.current_metadata();
+        let mut nodes = metadata.present_nodes();
+        for (is_so, what) in [
+            (
+                nodes.any(|peer| !node.is_peer_up(peer.host_id)),
+                "; not all nodes are up",
+            ),
+            (
+                node.is_full(node.identity().host_id),
+                "; its disk is full, writes are refused",
+            ),
+            (
+                self.memory.get().is_some_and(|memory| memory.is_short()),
+                "; its memory is short, writes are refused",
+            ),
+        ] {
+            if is_so {
+                said.push_str(what);
+            }
+        }
+        said
     }
 
     /// Only what a new start would mend counts: neither a full disk nor a lost quorum does.
@@ -174,6 +273,10 @@ impl Monitor {
         let beats = self.beats.get().into_iter().flatten();
         let last = beats.map(|beat| beat.load(Relaxed)).min().unwrap_or(now);
         let still = Duration::from_secs(now.saturating_sub(last));
+        let short = self.short_for.load(Relaxed);
+        if short >= STOOD_STILL_AFTER.as_secs() {
+            return Err(format!("memory has been short for {short} s"));
+        }
         if still >= STOOD_STILL_AFTER {
             return Err(format!("a thread did nothing for {} s", still.as_secs()));
         }
@@ -185,7 +288,7 @@ impl Monitor {
         let mut told = String::new();
         loop {
             let state = self.is_ready().err();
-            let state = state.map_or_else(|| "ready".to_owned(), |why| why.replace('\n', " "));
+            let state = state.map_or_else(|| self.condition(), |why| why.replace('\n', " "));
             if state != told {
                 notify::tell(&format!("STATUS={state}"));
                 told = state;
@@ -235,7 +338,7 @@ impl Monitor {
         if let Some(resident) = bytes_in(&status, "VmRSS:") {
             samples.put(&catalogue::RESIDENT_MEMORY, &[], resident as f64);
         }
-        samples.put(&catalogue::MEMORY_LIMIT, &[], memory_bytes() as f64);
+        samples.put(&catalogue::MEMORY_LIMIT, &[], self.memory_limit as f64);
         if let Some(memory) = self.memory.get() {
             samples.put(&catalogue::MEMORY, &["requests"], memory.used() as f64);
         }
@@ -248,12 +351,26 @@ impl Monitor {
             let messages = messages.load(Relaxed) as f64;
             samples.put(&catalogue::LOG_MESSAGES, &[level], messages);
         }
-        if let Ok(disk) = statvfs(&self.data_directory) {
-            let unit = disk.fragment_size() as f64;
-            let (free, size) = (disk.blocks_available(), disk.blocks());
-            samples.put(&catalogue::DISK_FREE, &[], free as f64 * unit);
-            samples.put(&catalogue::DISK_SIZE, &[], size as f64 * unit);
+        if let Ok(disk) = Space::of(&self.data_directory) {
+            samples.put(&catalogue::DISK_FREE, &[], disk.free_bytes as f64);
+            samples.put(&catalogue::DISK_SIZE, &[], disk.size_bytes as f64);
         }
+        for (used_for, identity) in self.certificates.get().into_iter().flatten() {
+            if let Some(ends) = identity.as_ref().and_then(Identity::ends) {
+                samples.put(
+                    &catalogue::CERTIFICATE_EXPIRY,
+                    &[used_for],
+                    ends.as_secs() as f64,
+                );
+            }
+        }
+        let mut waiting = 0;
+        for (number, worker) in self.workers.get().into_iter().flatten().enumerate() {
+            let busy = worker.worker_total_busy_duration(0).as_secs_f64();
+            samples.put(&catalogue::WORKER_BUSY, &[&number.to_string()], busy);
+            waiting += worker.global_queue_depth();
+        }
+        samples.put(&catalogue::WORKER_QUEUE, &[], waiting as f64);
     }
 }
 
@@ -266,4 +383,21 @@ fn read_engine(node: &Node<RealWorld>, samples: &mut Samples) {
     put(&catalogue::LEVEL0_FILES, &[], figures.level0_files_max);
     let pending = figures.compaction_pending_bytes;
     put(&catalogue::COMPACTION_PENDING, &[], pending);
+    let counts = node.engine().counts();
+    put(&catalogue::CACHE, &["hit"], counts.cache_hits.load(Relaxed));
+    put(
+        &catalogue::CACHE,
+        &["miss"],
+        counts.cache_misses.load(Relaxed),
+    );
+    let stalled = counts.stalled_millis.load(Relaxed) as f64 / 1e3;
+    samples.put(&catalogue::WRITE_STALL, &[], stalled);
+    for (operation, durations) in [("read", &counts.reads), ("write", &counts.writes)] {
+        samples.put_distribution(
+            &catalogue::REPLICA_DURATION,
+            &[operation],
+            &durations.so_far(),
+        );
+    }
+    samples.put_distribution(&catalogue::LOG_SYNC_DURATION, &[], &counts.syncs.so_far());
 }

@@ -1,12 +1,14 @@
-//! Which seeds are this node itself, under another name: `localhost`, or the address at which it listens
+//! This node's own addresses, and which seeds are this node itself, under another name: `localhost`, or the address at which it listens
 //! while others are told another one. Whoever asks itself for the cluster waits for ever.
 
+use anyhow::Context;
 use futures_util::future::join;
 use futures_util::future::join_all;
 use nix::ifaddrs::getifaddrs;
 use quorate_types::Endpoint;
 use std::net::IpAddr;
 use std::net::SocketAddr;
+use std::net::UdpSocket;
 use std::time::Duration;
 
 /// How long looking up a name may take.
@@ -52,7 +54,42 @@ fn addresses_here(listens: IpAddr) -> Vec<IpAddr> {
     if !listens.is_unspecified() {
         return vec![listens];
     }
+    addresses_of(|_| true)
+}
+
+/// The address of a network interface, or of the one with the `default` route: of IPv4 if it has one.
+pub(crate) fn address_of_interface(name: &str) -> anyhow::Result<IpAddr> {
+    if name == "default" {
+        // These addresses are for examples, so no other route leads there. Nothing is sent.
+        let far = [
+            ("0.0.0.0:0", "198.51.100.1:9"),
+            ("[::]:0", "[2001:db8::1]:9"),
+        ];
+        let own = far.into_iter().find_map(|(any, far)| {
+            let socket = UdpSocket::bind(any).ok()?;
+            socket.connect(far).ok()?;
+            Some(socket.local_addr().ok()?.ip())
+        });
+        return own.context("this machine has no default route");
+    }
+    let is_near_only = |at: &IpAddr| matches!(at, IpAddr::V6(at) if at.is_unicast_link_local());
+    let own = addresses_of(|interface| interface == name)
+        .into_iter()
+        .filter(|at| !is_near_only(at));
+    own.min_by_key(IpAddr::is_ipv6)
+        .with_context(|| format!("there is no interface {name} with an address"))
+}
+
+/// The address at which a listener answers and to which its name leads, if there is one by now.
+pub(crate) async fn own_address(me: &Endpoint, listens: IpAddr) -> Option<IpAddr> {
+    let here = addresses_here(listens);
+    let is_served = |at: &IpAddr| here.contains(at) && (at.is_ipv4() || listens.is_ipv6());
+    addresses(me).await.into_iter().find(is_served)
+}
+
+fn addresses_of(is_wanted: impl Fn(&str) -> bool) -> Vec<IpAddr> {
     let interfaces = getifaddrs().into_iter().flatten();
+    let interfaces = interfaces.filter(|interface| is_wanted(&interface.interface_name));
     let addresses = interfaces.filter_map(|interface| {
         let address = interface.address?;
         let v4 = address.as_sockaddr_in().map(|at| IpAddr::V4(at.ip()));
@@ -69,6 +106,11 @@ mod tests {
         let seeds: Vec<Endpoint> = seeds.iter().map(|seed| seed.parse().unwrap()).collect();
         let own = own_names(&seeds, &me.parse().unwrap(), listens.parse().unwrap()).await;
         own.iter().map(ToString::to_string).collect()
+    }
+
+    #[test]
+    fn an_interface_is_asked_for_its_address() {
+        assert_eq!(address_of_interface("lo").unwrap().to_string(), "127.0.0.1");
     }
 
     #[tokio::test]

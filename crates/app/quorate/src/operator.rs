@@ -4,6 +4,7 @@ use crate::world::RealWorld;
 use bytes::Bytes;
 use futures_util::Stream;
 use futures_util::StreamExt;
+use quorate_cluster::Level;
 use quorate_cluster::NodeState;
 use quorate_cluster::TableSchema;
 use quorate_cluster::create_keyspace_cql;
@@ -97,6 +98,7 @@ impl NodeOperator {
         proto::status_response::Node {
             up: status.up,
             ready: self.0.is_ready(node.host_id),
+            full: self.0.is_full(node.host_id),
             state: node.state.name().to_owned(),
             address: node.internode.to_string(),
             client_address: node.client.to_string(),
@@ -169,6 +171,8 @@ impl Operator for NodeOperator {
             epoch: metadata.epoch.0,
             cluster_name: metadata.cluster_name.clone(),
             not_ready: self.0.readiness().err().unwrap_or_default(),
+            level: metadata.level.0.into(),
+            build_level: Level::NEWEST.0.into(),
         })
     }
 
@@ -355,6 +359,14 @@ impl Operator for NodeOperator {
         self.0.announce_end();
         self.order(Order::End)?;
         Ok(proto::RestartResponse {})
+    }
+
+    async fn finalize(&self) -> Result<proto::FinalizeResponse, Status> {
+        let level = self.0.finalize().await;
+        let level = level.map_err(|error| Status::failed_precondition(error.to_string()))?;
+        Ok(proto::FinalizeResponse {
+            level: level.0.into(),
+        })
     }
 
     fn pending_hints(&self) -> proto::ListPendingHintsResponse {

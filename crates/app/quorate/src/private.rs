@@ -22,7 +22,8 @@ pub(crate) fn make_private(directory: &Path) -> io::Result<()> {
     let mut left = vec![directory.to_owned()];
     while let Some(path) = left.pop() {
         let found = fs::symlink_metadata(&path)?;
-        if found.is_symlink() {
+        // A disk of its own has this folder, which only root may look into.
+        if found.is_symlink() || path.ends_with("lost+found") {
             continue;
         }
         let mode = found.permissions().mode();

@@ -4,6 +4,7 @@ use crate::limits::Files;
 use crate::missing;
 use crate::monitor::Monitor;
 use crate::monitor::Watching;
+use crate::names::own_address;
 use crate::names::own_names;
 use crate::notify;
 use crate::operator::NodeOperator;
@@ -20,6 +21,7 @@ use crate::world::RealWorld;
 use crate::world::load_blob;
 use anyhow::Context;
 use clap::Args;
+use quorate_cluster::Level;
 use quorate_engine::EngineError;
 use quorate_internode::Doubt;
 use quorate_internode::Peers;
@@ -61,6 +63,9 @@ pub(crate) const LISTENING: &str = "listening at ";
 pub(crate) const SERVING: &str = "serving ";
 /// Between two looks whether a seed is this node itself.
 const LOOK_INTERVAL: Duration = Duration::from_secs(2);
+/// How long it may take until a pod's name leads to it, and how often that is looked up.
+const NAMED_WITHIN: Duration = Duration::from_mins(2);
+const NAME_INTERVAL: Duration = Duration::from_millis(250);
 /// How long peers and clients may take to notice the end of their calls.
 const GOODBYE: Duration = Duration::from_secs(5);
 /// How long connections of drivers may take to have a quiet moment.
@@ -114,12 +119,19 @@ async fn serve(
     started: Instant,
 ) -> anyhow::Result<()> {
     let monitor = Arc::new(Monitor::new(settings));
+    // One listener for the node's whole life: a signal between two would be lost, and to the first process of a container also
+    // one that comes before.
+    let mut told_to_stop = pin!(told_to_stop());
     let Opened {
         node,
         watching: _watching,
         sockets,
         identities,
-    } = open(settings, files, args, &monitor).await?;
+    } = tokio::select! {
+        biased;
+        () = &mut told_to_stop => return Ok(()),
+        opened = open(settings, files, args, &monitor) => opened?,
+    };
     threads.take_turns(node.engine());
     monitor.watch(&threads.cores);
     if notify::is_wanted() {
@@ -138,12 +150,11 @@ async fn serve(
         node.clone(),
         until(stopped.clone()),
     ));
-    let memory = Memory::new(settings.client_memory_bytes());
-    monitor.watch_memory(&memory);
+    let memory = deal_out_memory(settings, &monitor)?;
     let listener = quorate_grpc::Listener {
         socket: sockets.client,
         identity: identities.client,
-        build: node.identity().build.clone(),
+        build: env!("CARGO_PKG_VERSION").to_owned(),
         connections_max: files.client as usize,
         memory: Arc::clone(&memory),
         cores: threads.cores.clone(),
@@ -156,8 +167,6 @@ async fn serve(
         NodeOperator(node.clone(), orders),
         until(stopped),
     ));
-    // One listener for the node's whole life: a signal between two would be lost.
-    let mut told_to_stop = pin!(told_to_stop());
     tokio::select! {
         up = node.bring_up() => up?,
         () = &mut told_to_stop => {
@@ -217,6 +226,24 @@ async fn serve(
     ended
 }
 
+/// Gives what clients may hold; the limit is guarded from now on.
+fn deal_out_memory(settings: &Settings, monitor: &Arc<Monitor>) -> anyhow::Result<Arc<Memory>> {
+    let budget = settings.budget();
+    tracing::info!(
+        threads = settings.worker_threads(),
+        memory_mib = budget.limit >> 20,
+        clients_mib = budget.clients >> 20,
+        memtables_mib = budget.engine.write_buffer_bytes >> 20,
+        cache_mib = budget.engine.block_cache_bytes >> 20,
+        "limits"
+    );
+    let memory = Memory::new(budget.clients);
+    monitor.watch_memory(&memory);
+    let guarded = budget.guard(Arc::clone(monitor), Arc::clone(&memory));
+    guarded.context("a thread cannot be started")?;
+    Ok(memory)
+}
+
 /// Only a start tells what the disk holds: whoever runs this process starts it again.
 fn cannot_write(reason: &str) -> anyhow::Error {
     anyhow::anyhow!("this node can write no more and has stopped: {reason}")
@@ -248,6 +275,7 @@ async fn open(
     );
     let identities = settings.identities()?;
     identities.keep_current();
+    monitor.watch_certificates(&identities);
     settings.warn_of_open_doors();
     settings.warn_of_own_certificate(identities.internode.as_ref());
     let (sockets, http) = Sockets::bind(settings).await?;
@@ -257,9 +285,9 @@ async fn open(
         identity: identities.http.clone(),
     };
     let pages = Arc::clone(monitor);
-    quorate_http::start(listener, move |path| pages.show(path))
+    quorate_http::start(listener, move |asked| Arc::clone(&pages).show(asked))
         .context("a thread cannot be started")?;
-    notify::tell("READY=1\nSTATUS=it opens its files and replays the commit log");
+    notify::tell("READY=1");
     let identity = Identity {
         host_id,
         internode: advertised(settings, &sockets.internode)?,
@@ -267,7 +295,7 @@ async fn open(
         native: Some(advertised_to_drivers(settings, &sockets.native).await?),
         datacenter: Arc::from(settings.datacenter.as_str()),
         rack: Arc::from(settings.rack.as_str()),
-        build: env!("CARGO_PKG_VERSION").to_owned(),
+        build: Level::NEWEST.build(env!("CARGO_PKG_VERSION")),
     };
     let config = NodeConfig {
         found_cluster: args.found_cluster,
@@ -284,6 +312,7 @@ async fn open(
         secret: settings.secret(),
         identity: identities.internode.clone(),
     });
+    monitor.opens_files();
     if args.renew_metadata {
         renew_metadata(&identity, &config, &peers, &blobs).await?;
     }
@@ -293,7 +322,11 @@ async fn open(
     let seeds = config.seeds.clone();
     let node = Node::open(world, identity, config).await?;
     let watching = monitor.watch_node(&node);
-    if is_new && let Ok(listens) = sockets.internode.local_addr() {
+    // Where names are dealt out, that of another seed may still lead to this node's address.
+    if is_new
+        && !settings.replace_same_name
+        && let Ok(listens) = sockets.internode.local_addr()
+    {
         tokio::spawn(tell_own_names(node.clone(), seeds, listens));
     }
     let doubting = node.clone();
@@ -324,8 +357,18 @@ fn open_blobs(settings: &Settings, args: &ServeArgs) -> anyhow::Result<(BlobStor
     }
     make_private(&settings.data_directory)
         .context("the data directory cannot be looked through")?;
-    let blobs =
-        BlobStore::open(&settings.data_directory).context("the small files cannot be opened")?;
+    let open = || BlobStore::open(directory).context("the small files cannot be opened");
+    let mut blobs = open()?;
+    if settings.replace_same_name && quorate_node::may_start_anew(|name| load_blob(&blobs, name)) {
+        tracing::warn!(
+            "this node has left the cluster, and others have its rows: it is emptied, and joins as a new one"
+        );
+        settings
+            .engine()?
+            .erase()
+            .context("the data directory cannot be emptied")?;
+        blobs = open()?;
+    }
     let is_new = !quorate_node::knows_cluster(|name| load_blob(&blobs, name));
     if is_new {
         missing::check(settings, None, args.found_cluster, std::env::args())?;
@@ -489,6 +532,28 @@ async fn advertised_to_drivers(
     let named = advertised(settings, listener)?;
     if named.socket_address().is_some() {
         return Ok(named);
+    }
+    if settings.replace_same_name {
+        // Whoever deals out names does so after the start; until then this one may lead to where it was before.
+        let (listens, begun) = (listener.local_addr()?.ip(), Instant::now());
+        tracing::info!(
+            name = named.host,
+            "waiting until this node's name leads here"
+        );
+        loop {
+            if let Some(own) = own_address(&named, listens).await {
+                return Ok(Endpoint {
+                    host: own.to_string(),
+                    ..named
+                });
+            }
+            anyhow::ensure!(
+                begun.elapsed() < NAMED_WITHIN,
+                "advertise_address {} does not lead to this node",
+                named.host
+            );
+            tokio::time::sleep(NAME_INTERVAL).await;
+        }
     }
     let mut addresses = tokio::net::lookup_host((named.host.as_str(), named.port))
         .await

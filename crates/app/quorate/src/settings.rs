@@ -8,8 +8,11 @@ mod tls;
 
 pub(crate) use tls::Identities;
 
-use crate::limits::memory_bytes;
-
+use crate::budget::Budget;
+use crate::budget::CLIENT_BYTES_MIN;
+use crate::limits::group_bytes;
+use crate::limits::machine_bytes;
+use crate::names::address_of_interface;
 use anyhow::Context;
 use anyhow::bail;
 use anyhow::ensure;
@@ -42,10 +45,8 @@ const ENVIRONMENT_PREFIX: &str = "QUORATE_";
 pub(crate) const PASSWORD_VARIABLE: &str = "QUORATE_INITIAL_SUPERUSER_PASSWORD";
 /// Bytes of a password at most.
 const PASSWORD_BYTES_MAX: usize = 72;
-/// Less would not hold the largest request.
-const CLIENT_MEMORY_BYTES_MIN: usize = 32 << 20;
-/// More is taken only when it is asked for.
-const CLIENT_MEMORY_BYTES_MAX: usize = 4 << 30;
+/// With less a node would refuse all the time.
+const MEMORY_BYTES_MIN: usize = 256 << 20;
 /// Names of the environment that are not settings of a node.
 const ENVIRONMENT_OTHERS: [&str; 9] = [
     "QUORATE_CONFIG",
@@ -62,6 +63,10 @@ const ENVIRONMENT_OTHERS: [&str; 9] = [
 /// Everything of `config/quorate.toml`; the defaults are the file's.
 #[derive(Debug, Clone, PartialEq, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "each is a setting of its own"
+)]
 pub(crate) struct Settings {
     pub(crate) cluster_name: String,
     pub(crate) data_directory: PathBuf,
@@ -71,10 +76,12 @@ pub(crate) struct Settings {
     pub(crate) client_port: u16,
     pub(crate) native_port: u16,
     pub(crate) http_port: u16,
+    pub(crate) metrics_login: bool,
     pub(crate) seeds: Vec<String>,
     pub(crate) datacenter: String,
     pub(crate) rack: String,
     pub(crate) num_tokens: u32,
+    pub(crate) replace_same_name: bool,
     pub(crate) default_consistency: String,
     pub(crate) page_size: u32,
     pub(crate) read_timeout_ms: u64,
@@ -107,6 +114,8 @@ pub(crate) struct Settings {
     pub(crate) commit_log_segment_bytes: u32,
     pub(crate) commit_log_bytes_max: u64,
     pub(crate) commit_log_damage: String,
+    pub(crate) disk_free_bytes_min: u64,
+    pub(crate) memory_bytes: usize,
     pub(crate) block_cache_bytes: usize,
     pub(crate) write_buffer_bytes: usize,
     pub(crate) read_threads: usize,
@@ -156,10 +165,12 @@ impl Default for Settings {
             client_port: 9160,
             native_port: 9042,
             http_port: 9180,
+            metrics_login: false,
             seeds: Vec::new(),
             datacenter: "dc1".to_owned(),
             rack: "rack1".to_owned(),
             num_tokens: node.num_tokens,
+            replace_same_name: node.replace_same_name,
             default_consistency: node.default_consistency.name().to_owned(),
             page_size: node.page_size,
             read_timeout_ms: millis(node.read_timeout),
@@ -191,8 +202,10 @@ impl Default for Settings {
             commit_log_segment_bytes: engine.log.segment_bytes,
             commit_log_bytes_max: engine.log.bytes_max,
             commit_log_damage: "refuse".to_owned(),
-            block_cache_bytes: engine.memory.block_cache_bytes,
-            write_buffer_bytes: engine.memory.write_buffer_bytes,
+            disk_free_bytes_min: 0,
+            memory_bytes: 0,
+            block_cache_bytes: 0,
+            write_buffer_bytes: 0,
             read_threads: 0,
             hinted_handoff: node.hints.enabled,
             hint_window_ms: millis(node.hints.window),
@@ -263,12 +276,30 @@ impl Settings {
         }
         let mut settings: Self = table.try_into().context("in the configuration")?;
         settings.initial_superuser_password = password;
+        if let Some(interface) = settings.advertise_address.strip_prefix("interface:") {
+            let address = address_of_interface(interface).context("in advertise_address")?;
+            settings.advertise_address = address.to_string();
+        }
         settings.check()?;
         Ok(settings)
     }
 
     fn check(&self) -> anyhow::Result<()> {
         ensure!(!self.cluster_name.is_empty(), "cluster_name is empty");
+        ensure!(!self.datacenter.is_empty(), "datacenter is empty");
+        ensure!(
+            !self.rack.is_empty(),
+            "rack is empty: replicas are spread by it. On Kubernetes it is the pod's zone, see docs/operate/kubernetes.md"
+        );
+        ensure!(
+            self.authentication || !self.metrics_login,
+            "metrics_login is set, but not authentication"
+        );
+        ensure!(
+            self.memory_bytes == 0 || self.memory_bytes >= MEMORY_BYTES_MIN,
+            "memory_bytes is {}, expected 0 or at least {MEMORY_BYTES_MIN}",
+            self.memory_bytes
+        );
         ensure!(
             (1..=256).contains(&self.num_tokens),
             "num_tokens is {}, expected 1 to 256",
@@ -321,8 +352,8 @@ impl Settings {
             self.client_connections_max
         );
         ensure!(
-            self.client_memory_bytes == 0 || self.client_memory_bytes >= CLIENT_MEMORY_BYTES_MIN,
-            "client_memory_bytes is {}, expected 0 or at least {CLIENT_MEMORY_BYTES_MIN}",
+            self.client_memory_bytes == 0 || self.client_memory_bytes >= CLIENT_BYTES_MIN,
+            "client_memory_bytes is {}, expected 0 or at least {CLIENT_BYTES_MIN}",
             self.client_memory_bytes
         );
         self.sync_mode()?;
@@ -418,6 +449,7 @@ impl Settings {
             seeds: self.seed_endpoints()?,
             found_cluster: false,
             replaces: None,
+            replace_same_name: self.replace_same_name,
             num_tokens: self.num_tokens,
             default_consistency: self.consistency()?,
             page_size: self.page_size,
@@ -444,7 +476,7 @@ impl Settings {
                 .mutation_bytes_max()
                 .min(quorate_internode::PAYLOAD_BYTES_MAX),
             prepared_statements_max: self.prepared_statements_max,
-            prepared_statements_bytes_max: self.client_memory_bytes() / 4,
+            prepared_statements_bytes_max: self.budget().clients / 4,
             node_certificate_name: (!self.internode_tls_name.is_empty())
                 .then(|| self.internode_tls_name.clone()),
             sweep_interval: Duration::from_millis(self.sweep_interval_ms),
@@ -471,13 +503,16 @@ impl Settings {
             .collect())
     }
 
-    /// What clients may make this node hold.
-    pub(crate) fn client_memory_bytes(&self) -> usize {
-        if self.client_memory_bytes > 0 {
-            return self.client_memory_bytes;
-        }
-        let share = usize::try_from(memory_bytes() / 8).unwrap_or(usize::MAX);
-        share.clamp(CLIENT_MEMORY_BYTES_MIN, CLIENT_MEMORY_BYTES_MAX)
+    /// How memory is dealt out.
+    pub(crate) fn budget(&self) -> Budget {
+        let said = Some(self.memory_bytes).filter(|bytes| *bytes > 0);
+        let given = said.into_iter().chain(group_bytes()).min();
+        let set = [
+            self.client_memory_bytes,
+            self.write_buffer_bytes,
+            self.block_cache_bytes,
+        ];
+        Budget::new(machine_bytes(), given, set)
     }
 
     /// How long a node that is told to stop serves on.
@@ -495,7 +530,7 @@ impl Settings {
         }
     }
 
-    /// How many threads run requests.
+    /// How many threads run requests. The standard library knows the quota of a control group.
     pub(crate) fn worker_threads(&self) -> usize {
         match self.worker_threads {
             0 => thread::available_parallelism().map_or(1, usize::from),
@@ -510,8 +545,8 @@ impl Settings {
         engine.log.damage_policy = self.damage_policy()?;
         engine.log.segment_bytes = self.commit_log_segment_bytes;
         engine.log.bytes_max = self.commit_log_bytes_max;
-        engine.memory.block_cache_bytes = self.block_cache_bytes;
-        engine.memory.write_buffer_bytes = self.write_buffer_bytes;
+        engine.memory = self.budget().engine;
+        engine.disk_free_bytes_min = Some(self.disk_free_bytes_min).filter(|bytes| *bytes > 0);
         engine.hints.file_bytes_max = self.hint_file_bytes;
         if self.read_threads > 0 {
             engine.read_threads = self.read_threads;
@@ -718,6 +753,9 @@ mod tests {
             ),
             ("native_connections_max=0", "native_connections_max"),
             ("client_connections_max=0", "client_connections_max"),
+            ("memory_bytes=512", "memory_bytes"),
+            ("rack=", "rack is empty"),
+            ("advertise_address=interface:none0", "none0"),
             ("client_memory_bytes=1000", "client_memory_bytes"),
             ("internode_secret=sesame", "internode_secret"),
             ("internode_tls_name=nodes", "internode_tls_certificate"),

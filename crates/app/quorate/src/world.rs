@@ -122,7 +122,7 @@ impl World for RealWorld {
     }
 
     fn free_bytes(&self) -> Option<u64> {
-        self.blobs.free_bytes().ok()
+        self.engine.free_bytes()
     }
 
     fn load_blob(&self, name: &str) -> Result<Option<Bytes>, String> {

@@ -99,6 +99,7 @@ impl Metadata {
             } => self.initialize(*cluster_id, cluster_name, first, *num_tokens),
             NodeChange::Join { node, num_tokens } => self.join(node, *num_tokens, None),
             NodeChange::Replace { node, dead } => self.join(node, 1, Some(*dead)),
+            NodeChange::Finalize { level } => self.finalize(*level),
             NodeChange::Relieve { absent, by } => Ok(self.relieve(*absent, *by)),
             NodeChange::Update {
                 host_id,

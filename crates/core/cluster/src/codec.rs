@@ -16,10 +16,12 @@ mod types;
 mod wire;
 
 use crate::LayoutEpochs;
+use crate::Level;
 use crate::Metadata;
 use crate::Movement;
 use crate::MovementStep;
 use crate::Node;
+use crate::NodeChange;
 use crate::NodeState;
 use crate::Place;
 use crate::Transformation;
@@ -30,8 +32,12 @@ use wire::Coded;
 use wire::Reader;
 use wire::coded_struct;
 
-/// The version that is written and read.
-const VERSION: u8 = 9;
+/// Versions that came before the first level. Each level has the next one.
+const VERSIONS_BEFORE: u8 = 8;
+
+const fn version_of(level: Level) -> u8 {
+    VERSIONS_BEFORE.saturating_add(level.0)
+}
 
 /// Bytes that are no metadata, or of another version.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -41,7 +47,7 @@ pub struct CorruptMetadata(pub String);
 impl Metadata {
     /// The snapshot's bytes; equal states, equal bytes.
     pub fn encode(&self) -> Bytes {
-        let mut out = vec![VERSION];
+        let mut out = vec![version_of(self.level)];
         self.epoch.0.write(&mut out);
         self.schema_epoch.0.write(&mut out);
         self.cluster_id.write(&mut out);
@@ -58,8 +64,9 @@ impl Metadata {
 
     /// Reads [`Self::encode`].
     pub fn decode(bytes: &[u8]) -> Result<Self, CorruptMetadata> {
-        let reader = &mut versioned(bytes)?;
+        let (level, ref mut reader) = versioned(bytes)?;
         let mut metadata = Self::empty("");
+        metadata.level = level;
         metadata.epoch.0 = Coded::read(reader)?;
         metadata.schema_epoch.0 = Coded::read(reader)?;
         metadata.cluster_id = Coded::read(reader)?;
@@ -80,17 +87,29 @@ impl Metadata {
 impl Transformation {
     /// The bytes of a log entry.
     pub fn encode(&self) -> Bytes {
-        let mut out = vec![VERSION];
+        let mut out = vec![version_of(self.level())];
         self.write(&mut out);
         out.into()
     }
 
     /// Reads [`Self::encode`].
     pub fn decode(bytes: &[u8]) -> Result<Self, CorruptMetadata> {
-        let mut reader = versioned(bytes)?;
+        let (level, mut reader) = versioned(bytes)?;
         let transformation = Self::read(&mut reader)?;
         reader.finish()?;
+        if transformation.level() != level {
+            return corrupt(format!("the entry is not of level {level}"));
+        }
         Ok(transformation)
+    }
+
+    /// The first level whose builds make of it what this one does.
+    fn level(&self) -> Level {
+        match self {
+            Self::Nodes(NodeChange::Initialize { first, .. }) => Level::of_build(&first.build),
+            Self::Nodes(NodeChange::Finalize { level }) => *level,
+            _ => Level::FIRST,
+        }
     }
 }
 
@@ -98,15 +117,22 @@ fn corrupt<T>(message: impl Into<String>) -> Result<T, CorruptMetadata> {
     Err(CorruptMetadata(message.into()))
 }
 
-/// What follows the version.
-fn versioned(bytes: &[u8]) -> Result<Reader<'_>, CorruptMetadata> {
-    match bytes.split_first() {
-        None => corrupt("no bytes"),
-        Some((&VERSION, rest)) => Ok(Reader::new(rest)),
-        Some((version, _)) => corrupt(format!(
-            "version {version}, but this build reads version {VERSION}"
-        )),
+/// The level that the version says, and what follows it.
+fn versioned(bytes: &[u8]) -> Result<(Level, Reader<'_>), CorruptMetadata> {
+    let Some((version, rest)) = bytes.split_first() else {
+        return corrupt("no bytes");
+    };
+    let level = Level(version.saturating_sub(VERSIONS_BEFORE));
+    if level < Level::FIRST {
+        return corrupt(format!("version {version} is older than every release"));
     }
+    if level > Level::NEWEST {
+        return corrupt(format!(
+            "it is of level {level}, this build of level {}: the cluster needs a newer build",
+            Level::NEWEST
+        ));
+    }
+    Ok((level, Reader::new(rest)))
 }
 
 /// What spans nodes and tables (**MC2**).
@@ -178,6 +204,16 @@ coded_struct!(LayoutEpochs {
     reads,
     aborted,
 });
+
+impl Coded for Level {
+    fn write(&self, out: &mut Vec<u8>) {
+        self.0.write(out);
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, CorruptMetadata> {
+        u8::read(reader).map(Self)
+    }
+}
 
 impl Coded for MovementStep {
     fn write(&self, out: &mut Vec<u8>) {

@@ -9,6 +9,7 @@
 
 use crate::Keyspace;
 use crate::LayoutEpochs;
+use crate::Level;
 use crate::Movement;
 use crate::MovementStep;
 use crate::Node;
@@ -59,6 +60,8 @@ pub struct Metadata {
     pub waiting: BTreeMap<HostId, Waiting>,
     /// Since when requests are planned for the right replicas.
     pub layout: LayoutEpochs,
+    /// Which formats its nodes write.
+    pub level: Level,
     derived: Arc<Derived>,
 }
 
@@ -116,6 +119,7 @@ impl PartialEq for Metadata {
             && self.movement == other.movement
             && self.waiting == other.waiting
             && self.layout == other.layout
+            && self.level == other.level
     }
 }
 
@@ -134,6 +138,7 @@ impl Metadata {
             movement: None,
             waiting: BTreeMap::new(),
             layout: LayoutEpochs::default(),
+            level: Level::FIRST,
             derived: Arc::default(),
         }
     }

@@ -1,6 +1,7 @@
 //! What an entry of the metadata log asks for, and what came of it. Pure data; what may be asked
 //! is decided in `apply`.
 
+use crate::Level;
 use crate::Mask;
 use crate::MovementStep;
 use crate::Node;
@@ -84,6 +85,11 @@ pub enum NodeChange {
         absent: HostId,
         /// Who decides from now on.
         by: HostId,
+    },
+    /// From now on the formats of a level are written. Refused while a node cannot read them.
+    Finalize {
+        /// Which.
+        level: Level,
     },
     /// A node restarted, perhaps with other addresses or another build.
     Update {

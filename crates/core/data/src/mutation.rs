@@ -4,6 +4,8 @@
 //! The coordinator encodes it once; a replica hands the fragments on to its store as they are, so
 //! everything is checked here, when the bytes come in.
 
+use crate::Cell;
+use crate::CellState;
 use crate::Entry;
 use crate::EntryKind;
 use crate::FragmentView;
@@ -220,6 +222,14 @@ impl Mutation {
             Self::of_copy(self.table, self.epoch, PartitionData { key, entries })
         };
         pieces.into_iter().map(piece).collect()
+    }
+
+    /// Whether it brings neither a value nor a row.
+    pub fn only_deletes(&self) -> bool {
+        let is_deleted = |cell: &Cell| matches!(cell.state, CellState::Tombstone { .. });
+        let only_deletes = |row: Row| row.liveness.is_none() && row.cells.iter().all(is_deleted);
+        let mut entries = self.entries.iter();
+        entries.all(|entry| Row::decode_shared(&entry.fragment).is_ok_and(only_deletes))
     }
 
     /// Whether it changes the partition's register: that is durable before it is acknowledged, whatever the log's mode.

@@ -120,14 +120,25 @@ pub enum ReadError<E> {
 /// something for a reader of the rows that the reply speaks of. Points are looked up, everything
 /// else is scanned.
 pub fn read<P: Pairs>(pairs: &P, command: &ReadCommand) -> Result<DataReply, ReadError<P::Error>> {
+    read_counting(pairs, command, &mut 0)
+}
+
+/// As [`read`]; tells how many tombstones it met, also when it fails.
+pub fn read_counting<P: Pairs>(
+    pairs: &P,
+    command: &ReadCommand,
+    tombstones: &mut u32,
+) -> Result<DataReply, ReadError<P::Error>> {
     let mut scan = Scan::new(command);
-    match &command.target {
-        ReadTarget::Partition(key) => read_partition(pairs, key, &mut scan)?,
-        ReadTarget::Range(range) => read_range(pairs, *range, &mut scan)?,
+    let scanned = match &command.target {
+        ReadTarget::Partition(key) => read_partition(pairs, key, &mut scan),
+        ReadTarget::Range(range) => read_range(pairs, *range, &mut scan),
         ReadTarget::Entries(key, suffixes) => return look_up(pairs, key, suffixes),
         ReadTarget::Copy(range) => return copying::copy(pairs, command, *range),
         ReadTarget::Registers(range) => return copying::registers(pairs, command, *range),
-    }
+    };
+    *tombstones = scan.tombstones;
+    scanned?;
     let reply = scan.finish();
     let goes_on = reply.stopped_at.is_none() || reply.stopped_at != command.after;
     assert!(goes_on, "PT2");

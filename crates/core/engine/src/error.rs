@@ -74,11 +74,11 @@ impl EngineError {
             Self::UnknownTable(_) => FailureReason::IncompatibleSchema,
             Self::TooManyTombstones { .. } => FailureReason::ReadTooManyTombstones,
             Self::Closed => FailureReason::NodeDown,
+            Self::DiskFull(_) => FailureReason::DiskFull,
             Self::Stale(_)
             | Self::Corrupt { .. }
             | Self::TooLarge { .. }
             | Self::Overloaded(_)
-            | Self::DiskFull(_)
             | Self::Poisoned(_)
             | Self::Io(_)
             | Self::Log(_) => FailureReason::Unknown,

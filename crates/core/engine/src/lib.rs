@@ -4,8 +4,11 @@
 //! implement the trait as it is, so that the drivers above them are the same code.
 
 mod error;
+mod latencies;
 
 pub use error::EngineError;
+pub use latencies::Distribution;
+pub use latencies::Latencies;
 
 use bytes::Bytes;
 use quorate_cluster::TableSchema;
@@ -28,6 +31,11 @@ pub trait Engine: Send + Sync + 'static {
         &self,
         mutation: EncodedMutation,
     ) -> impl Future<Output = Result<(), EngineError>> + Send + 'static;
+
+    /// What its disk has room for.
+    fn room(&self) -> Room {
+        Room::Everything
+    }
 
     /// Answers a read.
     fn read(
@@ -115,6 +123,33 @@ pub trait Engine: Send + Sync + 'static {
     fn close(&self) -> impl Future<Output = Result<(), EngineError>> + Send;
 }
 
+/// What a disk has room for, each with all that comes before it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Room {
+    /// No write at all. Tables can be dropped or truncated.
+    Nothing,
+    /// Writes that only delete.
+    Deletions,
+    /// What other replicas have and this one lacks: reads wait for that.
+    Repairs,
+    /// New rows, hints, ranges that move here.
+    Everything,
+}
+
+impl Room {
+    /// Whether there is room for something.
+    ///
+    /// # Errors
+    /// [`EngineError::DiskFull`].
+    pub fn check(self, wanted: Self) -> Result<(), EngineError> {
+        if self >= wanted {
+            return Ok(());
+        }
+        let why = "writes are taken again when there is room";
+        Err(EngineError::DiskFull(why.to_owned()))
+    }
+}
+
 /// A mutation kept for a replica that missed it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Hint {
@@ -172,6 +207,8 @@ pub struct TableStats {
     pub files: u64,
     /// Reads since the start.
     pub reads: u64,
+    /// Deletions that clients' reads had to step over.
+    pub tombstones_read: u64,
     /// Mutations applied since the start.
     pub writes: u64,
     /// Sweeps since the start.

@@ -14,6 +14,7 @@
 
 use quorate_types::RequestError;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -34,6 +35,7 @@ pub const RESULT_BYTES_MAX: usize = 256 << 20;
 pub struct Memory {
     used: AtomicUsize,
     bytes_max: usize,
+    is_short: AtomicBool,
 }
 
 /// What one connection holds. A clone is another handle to the same.
@@ -73,7 +75,18 @@ impl Memory {
         Arc::new(Self {
             used: AtomicUsize::new(0),
             bytes_max,
+            is_short: AtomicBool::new(false),
         })
+    }
+
+    /// Tells whether the process is about to run out of memory: a connection then gets no more than is free.
+    pub fn set_short(&self, is_short: bool) {
+        self.is_short.store(is_short, Ordering::Relaxed);
+    }
+
+    /// See [`Memory::set_short`].
+    pub fn is_short(&self) -> bool {
+        self.is_short.load(Ordering::Relaxed)
     }
 
     /// What all hold now, rounded down.
@@ -110,6 +123,15 @@ impl Share {
     /// being read, or it would never be whole.
     pub fn arriving(&self) -> Held {
         self.0.memory.share().nothing()
+    }
+
+    /// Whether the node takes writes: they stay in memory after their answer.
+    pub fn check_writable(&self) -> Result<(), RequestError> {
+        if self.0.memory.is_short() {
+            let why = "The node is near the limit of its memory, and takes no writes for a moment";
+            return Err(RequestError::Overloaded(why.to_owned()));
+        }
+        Ok(())
     }
 
     /// Whether the connection holds no more than is free.
@@ -149,6 +171,11 @@ impl Share {
         }
         let memory = &account.memory;
         let used = memory.used.fetch_add(added, Ordering::Relaxed) + added;
+        if memory.is_short() {
+            return Err(NoRoom {
+                bytes_max: used - added,
+            });
+        }
         if used > memory.bytes_max {
             return Err(NoRoom {
                 bytes_max: memory.bytes_max,

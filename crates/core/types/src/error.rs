@@ -175,17 +175,20 @@ pub enum FailureReason {
     ReadSize = 4,
     /// The node went down meanwhile.
     NodeDown = 5,
+    /// Its disk has too little room. Cassandra has no such reason: the code is far from all of its own.
+    DiskFull = 0x100,
 }
 
 impl FailureReason {
     /// Every reason, in the order of the codes.
-    pub const EVERY: [Self; 6] = [
+    pub const EVERY: [Self; 7] = [
         Self::Unknown,
         Self::ReadTooManyTombstones,
         Self::Timeout,
         Self::IncompatibleSchema,
         Self::ReadSize,
         Self::NodeDown,
+        Self::DiskFull,
     ];
 
     /// Reads a code; unknown ones become [`Self::Unknown`].
@@ -210,6 +213,7 @@ impl FailureReason {
             Self::IncompatibleSchema => "INCOMPATIBLE_SCHEMA",
             Self::ReadSize => "READ_SIZE",
             Self::NodeDown => "NODE_DOWN",
+            Self::DiskFull => "DISK_FULL",
         }
     }
 }

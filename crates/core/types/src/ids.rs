@@ -79,10 +79,12 @@ impl Endpoint {
         Some(SocketAddr::new(address, self.port))
     }
 
-    /// As [`Self::socket_address`], for tables that must show one: a host that is a name is `0.0.0.0` there.
-    pub fn shown_address(&self) -> SocketAddr {
-        let unknown = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), self.port);
-        self.socket_address().unwrap_or(unknown)
+    /// As [`Self::socket_address`], for tables that must show one. A host that is a name is shown with the address of another
+    /// endpoint of the `same` node, or as `0.0.0.0`.
+    pub fn shown_address(&self, same: Option<&Self>) -> SocketAddr {
+        let known = self.socket_address().or_else(|| same?.socket_address());
+        let address = known.map_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED), |known| known.ip());
+        SocketAddr::new(address, self.port)
     }
 }
 

@@ -389,6 +389,7 @@ impl Engine for SimEngine {
         let disk = lock(&self.0.disk);
         let known = disk.tables.get(&table);
         TableStats {
+            tombstones_read: 0,
             keys_estimated: known.map_or(0, |table| table.len() as u64),
             bytes_on_disk: known.map_or(0, MemoryTable::bytes),
             memtable_bytes: 0,

@@ -84,6 +84,11 @@ pub trait Sink: Send + 'static {
         may_wait: bool,
     ) -> Applied;
 
+    /// Hears how long the disk took for a sync.
+    fn synced(&self, took: Duration) {
+        let _ = took;
+    }
+
     /// Applies what [`Sink::apply`] kept for later. May wait.
     fn go_on(&mut self, log: &mut CommitLog) {
         let _ = log;

@@ -49,6 +49,8 @@ pub trait Operator: Clone + Send + Sync + 'static {
     fn drain(&self) -> impl Future<Output = Result<proto::DrainResponse, Status>> + Send;
     /// Has the process end soon.
     fn restart(&self) -> Result<proto::RestartResponse, Status>;
+    /// Raises the cluster's level to that of this build.
+    fn finalize(&self) -> impl Future<Output = Result<proto::FinalizeResponse, Status>> + Send;
     /// Hints that wait here.
     fn pending_hints(&self) -> proto::ListPendingHintsResponse;
     /// Compares replicas, and says how far it is.
@@ -188,6 +190,14 @@ impl<F: Frontend, O: Operator> Admin for AdminService<F, O> {
     ) -> Result<Response<proto::DrainResponse>, Status> {
         self.admit(&request)?;
         self.operator.drain().await.map(Response::new)
+    }
+
+    async fn finalize(
+        &self,
+        request: Request<proto::FinalizeRequest>,
+    ) -> Result<Response<proto::FinalizeResponse>, Status> {
+        self.admit(&request)?;
+        self.operator.finalize().await.map(Response::new)
     }
 
     async fn restart(

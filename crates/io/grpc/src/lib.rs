@@ -16,6 +16,7 @@ mod service;
 mod snapshot;
 
 pub use admin::Operator;
+pub use login::credentials;
 pub use quorate_proto::v1 as proto;
 pub use server::Listener;
 pub use server::ServeError;

@@ -35,7 +35,7 @@ pub(crate) async fn login_of(
 }
 
 /// Name and password of `Basic base64(name:password)`.
-fn credentials(value: &str) -> Option<(String, String)> {
+pub fn credentials(value: &str) -> Option<(String, String)> {
     let (scheme, encoded) = value.split_once(' ')?;
     if !scheme.eq_ignore_ascii_case("basic") {
         return None;

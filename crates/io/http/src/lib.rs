@@ -10,8 +10,10 @@ use http::Request;
 use http::Response;
 pub use http::StatusCode;
 use http::header::ALLOW;
+use http::header::AUTHORIZATION;
 use http::header::CONTENT_TYPE;
 use http::header::HeaderValue;
+use http::header::WWW_AUTHENTICATE;
 use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
@@ -27,13 +29,13 @@ use quorate_tls::part;
 use std::convert::Infallible;
 use std::io;
 use std::net;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::net::TcpStream;
 use tokio::runtime;
-use tokio::task;
 
 /// How long a request and its answer may take together.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -76,21 +78,23 @@ impl Page {
     }
 }
 
-/// What is shown of a path.
-pub enum Shown {
-    /// This, at once.
-    Now(Page),
-    /// What comes of some work, which may wait for the disk: others are answered meanwhile.
-    Later(Box<dyn FnOnce() -> Page + Send>),
+/// What somebody asks for.
+pub struct Asked {
+    /// Which page.
+    pub path: String,
+    /// The header with name and password, if there is one.
+    pub authorization: Option<String>,
+    /// From where.
+    pub from: IpAddr,
 }
 
-/// Answers with what `show` says of a path, as long as the process lives.
+/// Answers with what `show` says, as long as the process lives. It must not hold the thread.
 ///
 /// # Errors
 /// When there can be no thread for it.
-pub fn start(
+pub fn start<P: Future<Output = Page> + Send>(
     listener: Listener,
-    show: impl Fn(&str) -> Shown + Send + Sync + 'static,
+    show: impl Fn(Asked) -> P + Send + Sync + 'static,
 ) -> io::Result<()> {
     let runtime = runtime::Builder::new_current_thread()
         .enable_all()
@@ -104,18 +108,18 @@ pub fn start(
     Ok(())
 }
 
-async fn serve(
+async fn serve<P: Future<Output = Page> + Send>(
     listener: Listener,
-    show: Arc<impl Fn(&str) -> Shown + Send + Sync + 'static>,
+    show: Arc<impl Fn(Asked) -> P + Send + Sync + 'static>,
 ) -> io::Result<()> {
     listener.socket.set_nonblocking(true)?;
     let socket = TcpListener::from_std(listener.socket)?;
     let door = Door::new("http_port", ASKING_MAX, Cores::here());
     loop {
-        let (stream, _, visitor) = door.accept(&socket).await;
+        let (stream, from, visitor) = door.accept(&socket).await;
         let (identity, show) = (listener.identity.clone(), Arc::clone(&show));
         visitor.clone().serve(stream, async move |stream| {
-            let answering = answer(stream, identity, &visitor, &*show);
+            let answering = answer(stream, from.ip(), identity, &visitor, &*show);
             tokio::select! {
                 _ = tokio::time::timeout(PATIENCE, answering) => {}
                 () = visitor.sent_away() => {}
@@ -125,11 +129,12 @@ async fn serve(
 }
 
 /// One request of one connection.
-async fn answer(
+async fn answer<P: Future<Output = Page> + Send>(
     stream: TcpStream,
+    from: IpAddr,
     identity: Option<Identity>,
     visitor: &Visitor,
-    show: &impl Fn(&str) -> Shown,
+    show: &impl Fn(Asked) -> P,
 ) {
     let connection = match identity {
         None => Ok(Connection::Plain(stream)),
@@ -154,13 +159,13 @@ async fn answer(
             refusal.headers_mut().insert(ALLOW, allowed);
             return Ok::<_, Infallible>(refusal);
         }
-        let page = match show(request.uri().path()) {
-            Shown::Now(page) => page,
-            Shown::Later(work) => task::spawn_blocking(work).await.unwrap_or_else(|error| {
-                Page::plain(StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n"))
-            }),
+        let authorization = request.headers().get(AUTHORIZATION);
+        let asked = Asked {
+            path: request.uri().path().to_owned(),
+            authorization: authorization.and_then(|given| Some(given.to_str().ok()?.to_owned())),
+            from,
         };
-        Ok(response(page))
+        Ok(response(show(asked).await))
     });
     let served = http1::Builder::new()
         .keep_alive(false)
@@ -177,6 +182,10 @@ fn response(page: Page) -> Response<Full<Bytes>> {
     *response.status_mut() = page.status;
     let content_type = HeaderValue::from_static(page.content_type);
     response.headers_mut().insert(CONTENT_TYPE, content_type);
+    if page.status == StatusCode::UNAUTHORIZED {
+        let how = HeaderValue::from_static("Basic realm=\"quorate\"");
+        response.headers_mut().insert(WWW_AUTHENTICATE, how);
+    }
     response
 }
 

@@ -13,14 +13,8 @@ fn echo() -> SocketAddr {
         socket,
         identity: None,
     };
-    let echo = |path: &str| Page::plain(StatusCode::OK, path);
-    start(listener, move |path| {
-        let page = echo(path);
-        if path == "/later" {
-            Shown::Later(Box::new(|| page))
-        } else {
-            Shown::Now(page)
-        }
+    start(listener, async |asked: Asked| {
+        Page::plain(StatusCode::OK, asked.path)
     })
     .unwrap();
     address
@@ -40,12 +34,6 @@ fn a_page_is_shown_and_the_connection_closed() {
     let answer = ask(echo(), "GET /live?why HTTP/1.1\r\nhost: a\r\n\r\n");
     assert!(answer.starts_with("HTTP/1.1 200 OK\r\n"), "{answer}");
     assert!(answer.ends_with("\r\n\r\n/live"), "{answer}");
-}
-
-#[test]
-fn work_is_waited_for() {
-    let answer = ask(echo(), "GET /later HTTP/1.1\r\nhost: a\r\n\r\n");
-    assert!(answer.ends_with("\r\n\r\n/later"), "{answer}");
 }
 
 #[test]

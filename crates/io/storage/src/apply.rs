@@ -15,11 +15,14 @@
 mod control;
 
 use crate::error;
+use crate::trim::RESUME_PERIOD;
+use crate::trim::resume_after_full_disk;
 pub(crate) use control::Control;
 pub(crate) use control::Turn;
 pub(crate) use control::forget_dirty;
 pub(crate) use control::submit_control;
 pub(crate) use control::take_turn;
+use std::time::Duration;
 
 use crate::rocks::POSITION_KEY;
 use crate::rocks::position_value;
@@ -358,11 +361,21 @@ impl ApplySink {
         } else {
             &self.quick_options
         };
-        match self.state.db.write_opt(&self.batch, options) {
-            Err(error) if !may_wait && error.kind() == ErrorKind::Incomplete => None,
-            written => {
-                Some(written.map_err(|error| self.state.health.rocksdb_failed("write", &error)))
+        loop {
+            let failure = match self.state.db.write_opt(&self.batch, options) {
+                Ok(()) => return Some(Ok(())),
+                Err(error) if !may_wait && error.kind() == ErrorKind::Incomplete => return None,
+                Err(error) => self.state.health.rocksdb_failed("write", &error),
+            };
+            if self.state.health.check_running().is_err() {
+                return Some(Err(failure));
             }
+            // The disk is full (**E10**). New writes are refused meanwhile, before they are logged.
+            if !may_wait {
+                return None;
+            }
+            thread::sleep(RESUME_PERIOD);
+            resume_after_full_disk(&self.state);
         }
     }
 
@@ -459,6 +472,10 @@ impl Sink for ApplySink {
             self.publish(log);
         }
         applied
+    }
+
+    fn synced(&self, took: Duration) {
+        self.state.counts.syncs.record(took);
     }
 
     fn go_on(&mut self, log: &mut CommitLog) {

@@ -52,15 +52,6 @@ impl BlobStore {
         Ok(Self { directory, writes })
     }
 
-    /// How many more bytes its disk has room for.
-    ///
-    /// # Errors
-    /// What the disk says.
-    pub fn free_bytes(&self) -> io::Result<u64> {
-        let known = nix::sys::statvfs::statvfs(&self.directory)?;
-        Ok(known.blocks_available() * known.fragment_size())
-    }
-
     /// Reads a blob; `None` when it was never written.
     ///
     /// # Errors

@@ -1,6 +1,9 @@
 //! What the operator decides about the engine. Knows nothing of files' contents.
 
+use crate::blob::sync_directory;
 use quorate_commitlog::LogConfig;
+use std::fs;
+use std::io;
 use std::path::Path;
 use std::path::PathBuf;
 use std::thread;
@@ -24,6 +27,8 @@ pub struct EngineConfig {
     pub hints: HintSettings,
     /// Files of tables that are open at once.
     pub table_files_max: i32,
+    /// With less than this free on the disk, new rows are refused; `None`: by the size of the disk.
+    pub disk_free_bytes_min: Option<u64>,
 }
 
 /// When writes are acknowledged and how much log is kept.
@@ -78,6 +83,7 @@ impl EngineConfig {
                 file_bytes_max: 16 << 20,
             },
             table_files_max: 512,
+            disk_free_bytes_min: None,
         }
     }
 
@@ -109,6 +115,36 @@ impl EngineConfig {
 
     pub(crate) fn snapshots_directory(&self) -> PathBuf {
         self.directory.join("snapshots")
+    }
+
+    pub(crate) fn spare_file(&self) -> PathBuf {
+        self.directory.join("spare")
+    }
+
+    /// Deletes rows, hints and the node's small files: it is a new one then. The small files go last, and all at once, so that
+    /// after a crash they still say that this is to be done.
+    ///
+    /// # Errors
+    /// What the disk says.
+    pub fn erase(&self) -> io::Result<()> {
+        let gone = |removed: io::Result<()>| match removed {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            other => other,
+        };
+        let erased = self.directory.join("erased");
+        for directory in [
+            &self.rocksdb_directory(),
+            &self.log_config().directory,
+            &self.hints_directory(),
+            &erased,
+        ] {
+            gone(fs::remove_dir_all(directory))?;
+        }
+        gone(fs::remove_file(self.truncations_file()))?;
+        sync_directory(&self.directory)?;
+        fs::rename(blobs_directory(&self.directory), &erased)?;
+        sync_directory(&self.directory)?;
+        fs::remove_dir_all(erased)
     }
 
     pub(crate) fn truncations_file(&self) -> PathBuf {

@@ -1,6 +1,8 @@
 //! The engine on disk, verb by verb: one line of what happens, and where.
 
+use crate::Counts;
 use crate::EngineConfig;
+use crate::Space;
 use crate::apply::Ack;
 use crate::apply::ApplySink;
 use crate::apply::Item;
@@ -23,8 +25,11 @@ use crate::read::Readers;
 use crate::read::read;
 use crate::read::spawn_readers;
 use crate::rocks::changeable_options;
+use crate::space::check_room_for_tables;
+use crate::space::spawn_watcher;
 use crate::state::State;
 use crate::stats::Figures;
+use crate::stats::SAMPLED;
 use crate::stats::figures;
 use crate::stats::table_stats;
 use crate::sweep;
@@ -45,6 +50,7 @@ use quorate_engine::Hint;
 use quorate_engine::HintPosition;
 use quorate_engine::HintSummary;
 use quorate_engine::PurgePolicy;
+use quorate_engine::Room;
 use quorate_engine::SweepReport;
 use quorate_engine::TableStats;
 use quorate_engine::WriteMark;
@@ -52,6 +58,7 @@ use quorate_types::HostId;
 use quorate_types::TableId;
 use quorate_types::TokenRange;
 use rocksdb::checkpoint::Checkpoint;
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::fs;
@@ -59,9 +66,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::Mutex;
 use std::sync::PoisonError;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::mpsc;
 use std::thread;
 use std::thread::JoinHandle;
 use std::time::Duration;
+use std::time::Instant;
 use tokio::sync::oneshot;
 
 /// The rows and hints of one node. A clone is a handle to the same engine; when the last one is
@@ -78,6 +88,8 @@ struct Inner {
     readers: Arc<Readers>,
     hints: Hints,
     trim_signal: Arc<TrimSignal>,
+    /// The disk is watched until this is told, or gone.
+    stop_watching: mpsc::Sender<()>,
     threads: Mutex<Vec<JoinHandle<()>>>,
     /// One change of the tables at a time.
     tables_turn: Mutex<()>,
@@ -109,6 +121,7 @@ impl DiskEngine {
         let sink = ApplySink::new(Arc::clone(&state), dirty, move || rolled.request());
         let writer = spawn_writer(log, sink, WriterConfig::default());
         let readers = Arc::new(Readers::default());
+        let (stop_watching, watching) = mpsc::channel();
         let engine = Self {
             inner: Arc::new(Inner {
                 state: Arc::clone(&state),
@@ -116,6 +129,7 @@ impl DiskEngine {
                 readers: Arc::clone(&readers),
                 hints,
                 trim_signal: Arc::clone(&trim_signal),
+                stop_watching,
                 threads: Mutex::new(Vec::new()),
                 tables_turn: Mutex::new(()),
                 record_bytes_max,
@@ -123,6 +137,7 @@ impl DiskEngine {
         };
         let failed = |error| EngineError::Io(format!("start a thread: {error}"));
         let mut threads = spawn_readers(&state, &readers, read_threads).map_err(failed)?;
+        threads.push(spawn_watcher(Arc::clone(&state), watching).map_err(failed)?);
         threads.push(spawn_trimmer(state, writer, Arc::clone(&trim_signal)).map_err(failed)?);
         *engine
             .inner
@@ -176,7 +191,17 @@ impl DiskEngine {
         mutation: EncodedMutation,
         told: impl FnOnce(Result<(), EngineError>) + Send + 'static,
     ) {
-        let told = Told::new(&self.inner.state.health, told);
+        thread_local!(static WRITES: Cell<u64> = const { Cell::new(0) });
+        let state = &self.inner.state;
+        let told = if WRITES.replace(WRITES.get() + 1).is_multiple_of(SAMPLED) {
+            let (begun, counts) = (Instant::now(), Arc::clone(&state.counts));
+            Told::new(&state.health, move |applied| {
+                counts.writes.record(begun.elapsed());
+                told(applied);
+            })
+        } else {
+            Told::new(&state.health, told)
+        };
         self.submit(mutation, Ack::One(told));
     }
 
@@ -240,6 +265,32 @@ impl DiskEngine {
         figures(&self.inner.state)
     }
 
+    /// How many more bytes of rows it takes, if its disk says so.
+    pub fn free_bytes(&self) -> Option<u64> {
+        let config = &self.inner.state.config;
+        let space = Space::of(&config.directory).ok()?;
+        Some(space.free_bytes.saturating_sub(space.mark(config)))
+    }
+
+    /// What it has counted.
+    pub fn counts(&self) -> &Counts {
+        &self.inner.state.counts
+    }
+
+    /// Bytes of blocks that are kept in memory.
+    pub fn cache_bytes(&self) -> usize {
+        self.inner.state.shared.cache_bytes()
+    }
+
+    /// Gives the cache another size. While memory `is_short` and flushes are behind, writes are refused as overloaded, until this is
+    /// called again.
+    pub fn fit_memory(&self, cache_bytes: usize, is_short: bool) {
+        let state = &self.inner.state;
+        state.shared.resize_cache(cache_bytes);
+        let is_full = is_short && state.shared.has_too_many_memtables();
+        state.health.memtables_full.store(is_full, Relaxed);
+    }
+
     /// Forgets all hints for a target.
     pub fn discard_hints(
         &self,
@@ -292,6 +343,15 @@ impl Engine for DiskEngine {
         let (done, answer) = oneshot::channel();
         self.apply_then(mutation, |result| drop(done.send(result)));
         answered(answer)
+    }
+
+    fn room(&self) -> Room {
+        let health = &self.inner.state.health;
+        if health.disk_full.load(Relaxed) {
+            Room::Nothing
+        } else {
+            health.room()
+        }
     }
 
     fn read(
@@ -380,7 +440,10 @@ impl Engine for DiskEngine {
         target: HostId,
         hint: Hint,
     ) -> impl Future<Output = Result<(), EngineError>> + Send + 'static {
-        self.inner.hints.store(target, &hint)
+        // Old ones are written again, so that their files can go; the node keeps no new ones then.
+        let has_room = self.room().check(Room::Deletions);
+        let stored = has_room.map(|()| self.inner.hints.store(target, &hint));
+        async move { stored?.await }
     }
 
     fn hints(
@@ -445,10 +508,17 @@ impl Inner {
     fn set_tables(&self, tables: &[Arc<TableSchema>]) -> Result<(), EngineError> {
         let state = &self.state;
         state.health.check_running()?;
+        check_room_for_tables(&state.config)?;
         let _turn = self
             .tables_turn
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
+        let kept: BTreeSet<TableId> = tables.iter().map(|schema| schema.id).collect();
+        for table in state.all_tables() {
+            if !kept.contains(&table.id) {
+                self.drop_table(table)?;
+            }
+        }
         let is_stored = |schema: &&Arc<TableSchema>| state.stored_table(schema.id).is_some();
         let (stored, new): (Vec<_>, Vec<_>) = tables.iter().partition(is_stored);
         // Those first that may make room.
@@ -468,12 +538,6 @@ impl Inner {
                 })?;
             }
         }
-        let kept: BTreeSet<TableId> = tables.iter().map(|schema| schema.id).collect();
-        for table in state.all_tables() {
-            if !kept.contains(&table.id) {
-                self.drop_table(table)?;
-            }
-        }
         Ok(())
     }
 
@@ -484,7 +548,19 @@ impl Inner {
             .write()
             .unwrap_or_else(PoisonError::into_inner)
             .remove(&table.id);
-        take_turn(state, &self.writer, move |turn| drop_family(turn, &table))
+        let dropping = Arc::clone(&table);
+        let dropped = take_turn(state, &self.writer, move |turn| {
+            drop_family(turn, &dropping)
+        });
+        if dropped.is_err() && table.handle(&state.db).is_some() {
+            // For the next try.
+            state
+                .tables
+                .write()
+                .unwrap_or_else(PoisonError::into_inner)
+                .insert(table.id, table);
+        }
+        dropped
     }
 
     fn flush_all(&self) -> Result<(), EngineError> {
@@ -497,6 +573,12 @@ impl Inner {
     fn close(&self) -> Result<(), EngineError> {
         if !self.state.health.start_closing() {
             return Ok(());
+        }
+        if self.state.health.disk_full.load(Relaxed) {
+            // A turn may be waiting for room.
+            return Err(EngineError::DiskFull(
+                "memtables stay in the log".to_owned(),
+            ));
         }
         let written = take_turn(&self.state, &self.writer, |_| Ok(()));
         // Also when the log has failed: files then save what was acknowledged before its sync.
@@ -513,6 +595,8 @@ impl Inner {
         self.writer.shutdown();
         self.readers.stop();
         self.trim_signal.stop();
+        // It may have ended already.
+        let _ = self.stop_watching.send(());
         if let Err(error) = self.writer.join() {
             tracing::error!(%error, "the commit log was not closed cleanly");
         }

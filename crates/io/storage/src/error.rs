@@ -2,6 +2,7 @@
 
 use quorate_commitlog::LogError;
 use quorate_engine::EngineError;
+use std::io::ErrorKind;
 
 /// What an operation on files failed with.
 pub(crate) fn io(action: &str, path: &std::path::Path, source: &std::io::Error) -> EngineError {
@@ -9,7 +10,10 @@ pub(crate) fn io(action: &str, path: &std::path::Path, source: &std::io::Error) 
 }
 
 fn of_file(message: String, source: &std::io::Error) -> EngineError {
-    if source.kind() == std::io::ErrorKind::StorageFull {
+    if matches!(
+        source.kind(),
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded
+    ) {
         EngineError::DiskFull(message)
     } else {
         EngineError::Io(message)

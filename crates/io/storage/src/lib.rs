@@ -20,6 +20,8 @@
 //! * **E4** Rows are stored as merge operands, but for those that merging would leave as they are
 //!   (`quorate_data::reconcile::Versions`): these are put. Otherwise only a sweep puts or deletes, after reading the
 //!   whole history of the key on the writer thread.
+//! * **E10** What is in the log is applied, however long that has to wait for room, or the engine ends. Were it refused, a node
+//!   could promise that it has not got what its next start replays.
 
 mod apply;
 mod blob;
@@ -33,6 +35,7 @@ mod open;
 mod pairs;
 mod read;
 mod rocks;
+mod space;
 mod state;
 mod stats;
 mod sweep;
@@ -50,4 +53,6 @@ pub use config::MemorySettings;
 pub use config::SyncMode;
 pub use engine::DiskEngine;
 pub use open::OpenReport;
+pub use space::Space;
+pub use stats::Counts;
 pub use stats::Figures;

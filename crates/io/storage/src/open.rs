@@ -11,12 +11,13 @@ use crate::apply::PreparedEntries;
 use crate::apply::note_dirty;
 use crate::config::guarantee;
 use crate::error;
-use crate::rocks::BackgroundErrors;
+use crate::rocks::Background;
 use crate::rocks::POSITION_KEY;
 use crate::rocks::Shared;
 use crate::rocks::position_value;
 use crate::rocks::recall_contents;
 use crate::rocks::write_options;
+use crate::space::make_room_for_start;
 use crate::state::Health;
 use crate::state::LogState;
 use crate::state::State;
@@ -95,6 +96,7 @@ pub(crate) fn open_files(
     let started = Instant::now();
     fs::create_dir_all(&config.directory)
         .map_err(|error| error::io("create", &config.directory, &error))?;
+    make_room_for_start(&config);
     // First, since it locks the directory.
     let (mut log, replay) =
         CommitLog::open(config.log_config()).map_err(|error| refused(&error))?;
@@ -164,7 +166,7 @@ fn open_rocksdb(
     let health = Arc::new(Health::default());
     let mut options = shared.database_options();
     options.set_max_open_files(config.table_files_max);
-    options.add_event_listener(BackgroundErrors(Arc::clone(&health)));
+    options.add_event_listener(Background(Arc::clone(&health)));
     let db = DB::open_cf_descriptors(&options, &path, families)
         .map_err(|error| error::rocksdb("open RocksDB", &error))?;
     let state = State {
@@ -175,6 +177,7 @@ fn open_rocksdb(
         truncations,
         health,
         log: LogState::default(),
+        counts: Arc::default(),
         sweep_turn: Mutex::new(()),
         life: RandomState::new().build_hasher().finish(),
     };

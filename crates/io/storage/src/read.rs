@@ -9,6 +9,7 @@ use crate::pairs::Stop;
 use crate::pairs::StoredPairs;
 use crate::pairs::Tier;
 use crate::state::State;
+use crate::stats::SAMPLED;
 use crate::table::Table;
 use bytes::Bytes;
 use quorate_data::DataReply;
@@ -30,6 +31,7 @@ use std::sync::PoisonError;
 use std::sync::atomic::Ordering::Relaxed;
 use std::thread;
 use std::thread::JoinHandle;
+use std::time::Instant;
 use tokio::sync::oneshot;
 
 /// Reads of a partition that ask for more rows than this go to the read threads at once.
@@ -45,12 +47,24 @@ pub(crate) async fn read(
     command: ReadCommand,
 ) -> Result<DataReply, EngineError> {
     let table = state.table(command.table)?;
-    table.counters.reads.fetch_add(1, Relaxed);
+    // E10: the log may have more than is seen here.
+    state.health.check_not_poisoned()?;
+    let number = table.counters.reads.fetch_add(1, Relaxed);
+    let sampled = (number.is_multiple_of(SAMPLED) && !is_bulk(&command)).then(Instant::now);
+    let counts = &state.counts;
     if is_short(&command) {
         match answer(&state, &table, &command, Tier::Cache) {
-            Ok(reply) => return Ok(reply),
+            Ok(reply) => {
+                if let Some(begun) = sampled {
+                    counts.reads.record(begun.elapsed());
+                    counts.cache_hits.fetch_add(SAMPLED, Relaxed);
+                }
+                return Ok(reply);
+            }
             Err(Stop::Failed(error)) => return Err(error),
-            Err(Stop::WouldBlock) => {}
+            Err(Stop::WouldBlock) => {
+                counts.cache_misses.fetch_add(1, Relaxed);
+            }
         }
     }
     let (done, reply) = oneshot::channel();
@@ -59,7 +73,11 @@ pub(crate) async fn read(
         command,
         done,
     })?;
-    reply.await.unwrap_or(Err(EngineError::Closed))
+    let reply = reply.await;
+    if let Some(begun) = sampled {
+        counts.reads.record(begun.elapsed());
+    }
+    reply.unwrap_or(Err(EngineError::Closed))
 }
 
 fn is_short(command: &ReadCommand) -> bool {
@@ -99,7 +117,15 @@ fn answer(
             .ok_or(Stop::Failed(EngineError::UnknownTable(table.id)))?;
         let snapshot = (!is_one_row).then(|| state.db.snapshot());
         let pairs = StoredPairs::new(&state.db, table.id, family, tier, snapshot);
-        partition::read(&pairs, command).map_err(|error| refused(table.id, error))
+        let mut tombstones = 0;
+        let reply = partition::read_counting(&pairs, command, &mut tombstones);
+        if tombstones > 0 && !is_bulk(command) && !matches!(reply, Err(ReadError::Store(_))) {
+            table
+                .counters
+                .tombstones_read
+                .fetch_add(u64::from(tombstones), Relaxed);
+        }
+        reply.map_err(|error| refused(table.id, error))
     };
     if asks_for_one_row(command)
         && let Some(reply) = table.read_only_rows(|| read(true))

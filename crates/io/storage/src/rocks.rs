@@ -11,6 +11,7 @@
 //! ```
 
 use crate::MemorySettings;
+use crate::error::is_disk_full;
 use crate::state::Health;
 use crate::table::AllVersions;
 use crate::table::Table;
@@ -30,12 +31,15 @@ use rocksdb::Options;
 use rocksdb::ReadOptions;
 use rocksdb::ReadTier;
 use rocksdb::SliceTransform;
+use rocksdb::SstFileManager;
 use rocksdb::WriteBufferManager;
 use rocksdb::WriteOptions;
+use rocksdb::event_listener::CompactionJobInfo;
 use rocksdb::event_listener::DBBackgroundErrorReason;
 use rocksdb::event_listener::EventListener;
 use rocksdb::event_listener::MutableStatus;
 use rocksdb::event_listener::StatusSeverity;
+use std::cell::Cell;
 use std::panic::AssertUnwindSafe;
 use std::panic::catch_unwind;
 use std::sync::Arc;
@@ -52,16 +56,27 @@ pub(crate) const PREFIX_BYTES: usize = 8;
 /// The name is stored in the database: a change of it is a change of format.
 const MERGE_OPERATOR: &str = "quorate.rows.1";
 
+/// More than any disk has. RocksDB may take so much more than there is, but must keep it free of compactions: they are held back,
+/// and nothing ever fails because of the limit.
+const BEYOND_BYTES: u64 = 1 << 60;
+/// By so much compactions are nicer than requests: on a busy processor they get a third of what those do. With much less they
+/// would fall behind, and writes wait for them.
+const COMPACTION_NICENESS: i32 = 5;
+
 /// What all column families share.
 pub(crate) struct Shared {
     cache: Cache,
+    files: SstFileManager,
     write_buffers: WriteBufferManager,
     write_buffer_bytes: usize,
 }
 
 impl Shared {
     pub(crate) fn new(memory: &MemorySettings) -> Self {
+        let files = SstFileManager::new();
+        files.set_compaction_buffer_size(BEYOND_BYTES);
         Self {
+            files,
             cache: Cache::new_hyper_clock_cache(memory.block_cache_bytes, 0),
             write_buffers: WriteBufferManager::new_write_buffer_manager(
                 memory.write_buffer_bytes,
@@ -75,11 +90,30 @@ impl Shared {
         self.cache.get_usage()
     }
 
+    /// It gives up blocks when it takes in others.
+    pub(crate) fn resize_cache(&self, bytes: usize) {
+        self.cache.clone().set_capacity(bytes);
+    }
+
+    /// Whether flushes are behind.
+    pub(crate) fn has_too_many_memtables(&self) -> bool {
+        self.write_buffers.get_usage() > self.write_buffer_bytes
+    }
+
+    /// Compactions begin as long as their files together are not larger than this.
+    pub(crate) fn allow_compactions(&self, bytes: u64) {
+        let allowed = BEYOND_BYTES + self.files.get_total_size() + bytes.min(BEYOND_BYTES);
+        self.files.set_max_allowed_space_usage(allowed);
+    }
+
     /// Options of the database itself.
     pub(crate) fn database_options(&self) -> Options {
         let mut options = Options::default();
         options.create_if_missing(true);
         options.set_write_buffer_manager(&self.write_buffers);
+        options.set_sst_file_manager(&self.files);
+        // A file takes the room that it needs, not what it might.
+        options.set_allow_fallocate(false);
         let cores = thread::available_parallelism().map_or(2, usize::from);
         options.set_max_background_jobs(i32::try_from(cores.clamp(2, 8)).unwrap_or(2));
         // One thread writes, with merges: parallel insertion would only cost.
@@ -190,17 +224,30 @@ fn merge(existing: Option<&[u8]>, operands: &MergeOperands) -> Option<Vec<u8>> {
     merged.ok()
 }
 
-/// Hears of flushes and compactions that failed. Most failures make RocksDB refuse writes until it
-/// is opened again; those that do not (a full disk, for one) are dealt with at the next write.
-pub(crate) struct BackgroundErrors(pub(crate) Arc<Health>);
+/// Hears of flushes and compactions. Most of their failures make RocksDB refuse writes until it is opened again; a full disk
+/// passes.
+pub(crate) struct Background(pub(crate) Arc<Health>);
 
-impl EventListener for BackgroundErrors {
-    fn on_background_error(&self, _: DBBackgroundErrorReason, status: MutableStatus) {
-        if status.severity() >= StatusSeverity::KFatalError
-            && let Err(error) = status.result()
+impl EventListener for Background {
+    fn on_compaction_begin(&self, _: &CompactionJobInfo) {
+        thread_local!(static IS_NICE: Cell<bool> = const { Cell::new(false) });
+        // Linux has a priority for each thread, and this one only compacts.
+        if !IS_NICE.replace(true)
+            && let Err(error) = rustix::process::nice(COMPACTION_NICENESS)
         {
+            tracing::warn!(%error, "compactions have the priority of requests");
+        }
+    }
+
+    fn on_background_error(&self, _: DBBackgroundErrorReason, status: MutableStatus) {
+        let Err(error) = status.result() else {
+            return;
+        };
+        if status.severity() >= StatusSeverity::KFatalError {
             let reason = format!("RocksDB failed in the background: {error}");
             self.0.poison(&EngineError::Poisoned(reason));
+        } else if status.severity() == StatusSeverity::KHardError && is_disk_full(error) {
+            self.0.rocksdb_failed("flush", error);
         }
     }
 }

@@ -3,6 +3,7 @@
 //! Decides which tables are there and when writes are refused altogether. Each thread's own work is
 //! in its own file.
 
+use crate::Counts;
 use crate::EngineConfig;
 use crate::error;
 use crate::rocks;
@@ -11,6 +12,7 @@ use crate::table::Table;
 use crate::truncation::Truncations;
 use quorate_commitlog::LogPosition;
 use quorate_engine::EngineError;
+use quorate_engine::Room;
 use quorate_types::TableId;
 use rocksdb::DB;
 use rocksdb::FlushOptions;
@@ -21,6 +23,7 @@ use std::sync::Mutex;
 use std::sync::PoisonError;
 use std::sync::RwLock;
 use std::sync::atomic::AtomicBool;
+use std::sync::atomic::AtomicU8;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use tokio::sync::SetOnce;
@@ -34,6 +37,7 @@ pub(crate) struct State {
     pub(crate) truncations: Truncations,
     pub(crate) health: Arc<Health>,
     pub(crate) log: LogState,
+    pub(crate) counts: Arc<Counts>,
     /// One sweep at a time.
     pub(crate) sweep_turn: Mutex<()>,
     /// A random number: see [`quorate_engine::WriteMark`].
@@ -58,6 +62,10 @@ pub(crate) struct Health {
     stopped: AtomicBool,
     /// RocksDB found no room; it is asked to go on from time to time.
     pub(crate) disk_full: AtomicBool,
+    /// How many kinds of writes the disk has no room for.
+    lacks_room: AtomicU8,
+    /// Memory is short, and memtables have more of it than is theirs.
+    pub(crate) memtables_full: AtomicBool,
 }
 
 impl State {
@@ -122,6 +130,8 @@ impl State {
         };
         let mut options = FlushOptions::default();
         options.set_wait(true);
+        // Without room, compactions that it would wait for may never come.
+        options.set_allow_write_stall(self.health.room() < Room::Everything);
         match self.db.flush_cf_opt(&family, &options) {
             Err(error) if !table.is_dropped() => Err(self.health.rocksdb_failed("flush", &error)),
             Ok(()) | Err(_) => Ok(()),
@@ -174,7 +184,27 @@ impl Health {
                 "memtables cannot be written to files".to_owned(),
             ));
         }
-        Ok(())
+        if self.memtables_full.load(Relaxed) {
+            return Err(EngineError::Overloaded(
+                "too many writes wait in memory for their files",
+            ));
+        }
+        self.room().check(Room::Deletions)
+    }
+
+    /// As the marks of the disk say.
+    pub(crate) fn room(&self) -> Room {
+        match self.lacks_room.load(Relaxed) {
+            0 => Room::Everything,
+            1 => Room::Repairs,
+            2 => Room::Deletions,
+            _ => Room::Nothing,
+        }
+    }
+
+    pub(crate) fn set_room(&self, room: Room) {
+        self.lacks_room
+            .store(Room::Everything as u8 - room as u8, Relaxed);
     }
 
     /// Whether what is on disk is known.

@@ -1,10 +1,42 @@
-//! Numbers of one table. Decides nothing.
+//! Numbers of the engine and of its tables. Decides nothing.
 
 use crate::state::State;
 use crate::table::Table;
+use quorate_engine::Latencies;
 use quorate_engine::TableStats;
 use rocksdb::properties;
+use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+/// One of so many reads and writes is looked at: the clock costs too much for all. A prime, so that no rhythm of requests fits it.
+pub(crate) const SAMPLED: u64 = 31;
+
+/// What the engine has counted since it was opened.
+#[derive(Debug, Default)]
+pub struct Counts {
+    /// How long a sample of the reads took.
+    pub reads: Latencies,
+    /// How long a sample of the writes took, with their wait for the log.
+    pub writes: Latencies,
+    /// How long syncs of the log took.
+    pub syncs: Latencies,
+    /// Short reads that memory had the answer for, estimated by the sample,
+    pub cache_hits: AtomicU64,
+    /// and the others.
+    pub cache_misses: AtomicU64,
+    /// How long RocksDB has slowed writes down or stopped them, milliseconds.
+    pub stalled_millis: AtomicU64,
+}
+
+/// Looks whether writes are held back now, and takes that for the time since the last look.
+pub(crate) fn note_stall(state: &State, since: Duration) {
+    let is_set = |name| matches!(state.db.property_int_value(name), Ok(Some(1..)));
+    if is_set(properties::IS_WRITE_STOPPED) || is_set(properties::ACTUAL_DELAYED_WRITE_RATE) {
+        let millis = since.as_millis() as u64;
+        state.counts.stalled_millis.fetch_add(millis, Relaxed);
+    }
+}
 
 /// Numbers of the engine as a whole.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -50,6 +82,7 @@ pub(crate) fn table_stats(state: &State, table: &Table) -> TableStats {
     let counters = &table.counters;
     let mut stats = TableStats {
         reads: counters.reads.load(Relaxed),
+        tombstones_read: counters.tombstones_read.load(Relaxed),
         writes: counters.writes.load(Relaxed),
         sweeps: counters.sweeps.load(Relaxed),
         swept_entries: counters.swept_entries.load(Relaxed),

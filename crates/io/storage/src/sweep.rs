@@ -34,6 +34,7 @@ use quorate_commitlog::LogWriter;
 use quorate_data::key::token_bounds;
 use quorate_engine::EngineError;
 use quorate_engine::PurgePolicy;
+use quorate_engine::Room;
 use quorate_engine::SweepReport;
 use quorate_types::TokenRange;
 use rocksdb::CompactOptions;
@@ -61,6 +62,7 @@ pub(crate) fn sweep(
     policy: &PurgePolicy,
     range: TokenRange,
 ) -> Result<SweepReport, EngineError> {
+    state.health.room().check(Room::Deletions)?;
     let report = sweep_entries(state, writer, table, policy, range)?;
     if report.entries_purged() > 0 {
         compact_range(state, table, Some(range))?;

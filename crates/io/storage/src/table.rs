@@ -67,6 +67,7 @@ impl AllVersions {
 #[derive(Debug, Default)]
 pub(crate) struct Counters {
     pub(crate) reads: AtomicU64,
+    pub(crate) tombstones_read: AtomicU64,
     pub(crate) writes: AtomicU64,
     pub(crate) sweeps: AtomicU64,
     pub(crate) swept_entries: AtomicU64,

@@ -13,6 +13,7 @@ use crate::table::CLEAN;
 use quorate_commitlog::LogPosition;
 use quorate_commitlog::LogWriter;
 use quorate_engine::EngineError;
+use quorate_engine::Room;
 use quorate_types::TableId;
 use std::sync::Arc;
 use std::sync::Condvar;
@@ -27,7 +28,7 @@ use std::time::Duration;
 /// How often it looks without being asked to.
 const PERIOD: Duration = Duration::from_secs(10);
 /// How often it asks RocksDB to go on.
-const RESUME_PERIOD: Duration = Duration::from_secs(1);
+pub(crate) const RESUME_PERIOD: Duration = Duration::from_secs(1);
 
 /// Wakes and stops the trimmer.
 #[derive(Debug, Default)]
@@ -96,10 +97,10 @@ pub(crate) fn spawn_trimmer(
         .spawn(run)
 }
 
-fn resume_after_full_disk(state: &State) {
+pub(crate) fn resume_after_full_disk(state: &State) {
     if state.health.disk_full.load(Relaxed) && state.db.resume().is_ok() {
         state.health.disk_full.store(false, Relaxed);
-        tracing::info!("there is room on the disk again: writes are taken");
+        tracing::info!("memtables can be written to files again");
     }
 }
 
@@ -108,7 +109,7 @@ pub(crate) fn trim(state: &State, writer: &LogWriter<ApplySink>) -> Result<(), E
     discard(state, writer)?;
     let cap = state.config.log.bytes_max;
     let bytes = state.log.bytes.load(Relaxed);
-    if bytes <= cap {
+    if bytes <= cap || state.health.room() == Room::Nothing {
         return Ok(());
     }
     // Some room to spare, so that not every segment causes small flushes.

@@ -165,7 +165,7 @@ impl Identity {
     }
 
     /// When the certificate ends: what is said of it at the end of time.
-    pub(crate) fn ends(&self) -> Option<UnixTime> {
+    pub fn ends(&self) -> Option<UnixTime> {
         let pem = &self.0.current.load().pem.certificate;
         let chain = certificates(&self.0.files.certificate, pem).ok()?;
         let own = ParsedCertificate::try_from(chain.first()?).ok()?;

@@ -90,6 +90,7 @@ macro_rules! catalogue {
 catalogue! {
     Healthy {
         BUILD_INFO: Gauge "quorate_build_info" ["version"] "Always 1: the build that runs.";
+        LEVEL: Gauge "quorate_level" ["of"] "The level of the formats that the cluster writes, and that of this build: they differ until an upgrade is finalized.";
         NODE_STATE: Gauge "quorate_node_state" ["state"] "1 for the state that the cluster gives this node: Joining, Normal, Leaving or Left.";
         READY: Gauge "quorate_ready" [] "1 when another node may be stopped as far as this one is concerned, as /ready says.";
         PEERS: Gauge "quorate_peers" ["state"] "Other nodes of the cluster that this one takes for up, or down.";
@@ -98,6 +99,7 @@ catalogue! {
         METADATA_EPOCH: Gauge "quorate_metadata_epoch" [] "The last entry of the metadata log that this node has.";
         METADATA_MAJORITY: Gauge "quorate_metadata_majority" [] "1 while a majority of the nodes that decide about schema and topology is up.";
         CLOCK_SKEW: Gauge "quorate_clock_skew_seconds" [] "How far the clock of a peer is from this node's, the farthest of all.";
+        CERTIFICATE_EXPIRY: Gauge "quorate_certificate_expiry_timestamp_seconds" ["use"] "When the certificate ends that is shown to clients, or to nodes: seconds since 1970.";
         PANICS: Counter "quorate_panics_total" [] "Requests and tasks that ended by a fault of the program.";
         LOG_MESSAGES: Counter "quorate_log_messages_total" ["level"] "Warnings and errors in the log.";
         PROCESS_CPU: Counter "process_cpu_seconds_total" [] "Processor time that the process took.";
@@ -109,29 +111,41 @@ catalogue! {
         RECEIPTS: Counter "quorate_receipts_total" ["operation", "answered"] "Reads of a partition or range and writes of a partition that succeeded, by how many of its replicas had answered by then: all, a majority, fewer.";
         DIGESTS: Counter "quorate_digests_total" ["verdict"] "The same reads by what comparing their replicas gave: agreed, repaired, differed (and not repaired: the table's option), single (nothing was compared).";
         REPAIR_AGE: Gauge "quorate_repair_age_seconds" ["keyspace", "table"] "How long ago the replicas of this node's ranges were proved equal: the oldest of those that ever were.";
+        REPAIR_ROWS: Counter "quorate_repair_rows_sent_total" ["keyspace", "table"] "Rows that this node found a replica to lack, in reads and repairs, and gave it.";
         REPAIR_INTERVAL: Gauge "quorate_repair_interval_seconds" [] "In which time all replicas are to be compared (repair_interval_ms).";
         UNPROVED: Gauge "quorate_ranges_never_compared" ["keyspace", "table"] "This node's ranges whose replicas were never all compared.";
         HINTS_WAITING: Gauge "quorate_hints_waiting_bytes" [] "Writes kept here for nodes that missed them.";
         HINTS_OLDEST: Gauge "quorate_hints_oldest_seconds" [] "How old the oldest of them is.";
-        HINTS: Counter "quorate_hints_total" ["outcome"] "Hints stored, delivered, expired before they could be, and refused since the node was down for too long, or too many waited.";
+        HINTS: Counter "quorate_hints_total" ["outcome"] "Hints stored, delivered, expired before they could be, and refused since the node was down for too long, too many waited, or the disk is full.";
     }
     Full {
         DISK_FREE: Gauge "quorate_disk_free_bytes" [] "Room on the disk with the data directory.";
         DISK_SIZE: Gauge "quorate_disk_size_bytes" [] "The size of that disk.";
+        DISK_REFUSES: Gauge "quorate_disk_writes_refused" [] "1 while writes are refused for want of room on it.";
         TABLE_BYTES: Gauge "quorate_table_bytes" ["keyspace", "table"] "Bytes of a table's files on this node.";
         COMMIT_LOG_BYTES: Gauge "quorate_commit_log_bytes" [] "Bytes of the commit log.";
         RESIDENT_MEMORY: Gauge "process_resident_memory_bytes" [] "Memory that the process takes.";
         MEMORY: Gauge "quorate_memory_bytes" ["use"] "What of it is for: cache, memtables, requests.";
-        MEMORY_LIMIT: Gauge "quorate_memory_limit_bytes" [] "Memory that the process may take: of the machine or its control group.";
+        MEMORY_LIMIT: Gauge "quorate_memory_limit_bytes" [] "Memory that the process may take: of the machine, its control group or memory_bytes.";
     }
     Slow {
         REQUESTS: Counter "quorate_requests_total" ["operation", "level", "result"] "Requests that this node answered. refused: the client's mistake; overloaded and unavailable: nothing was done; not_serving: it starts or stops. What a port refuses before it is read is not counted.";
         REQUEST_DURATION: Histogram "quorate_request_duration_seconds" ["operation"] "How long they took here, from the whole request to the answer.";
+        TABLE_DURATION: Histogram "quorate_table_duration_seconds" ["keyspace", "table", "operation"] "The same by table: reads, and writes with conditions or without. A batch counts for its first table.";
         IN_FLIGHT: Gauge "quorate_requests_in_flight" [] "Requests in progress.";
-        CONNECTIONS: Gauge "quorate_connections" [] "Connections of drivers, and sessions of gRPC clients.";
+        CONNECTIONS: Gauge "quorate_connections" ["protocol"] "Connections of drivers, and sessions of gRPC clients.";
     }
     Why {
-        PEER_DURATION: Histogram "quorate_peer_duration_seconds" [] "How long other nodes took to answer reads.";
+        REPLICA_DURATION: Histogram "quorate_replica_duration_seconds" ["operation"] "How long this node's own storage took for reads and writes, whoever coordinated them. One in 31 is measured.";
+        LOG_SYNC_DURATION: Histogram "quorate_log_sync_duration_seconds" [] "How long the disk took to sync the commit log.";
+        PEER_DURATION: Histogram "quorate_peer_duration_seconds" ["datacenter"] "How long other nodes took to answer reads.";
+        SPECULATIVE: Counter "quorate_speculative_reads_total" ["won"] "Reads that asked one more replica since the first ones were slow; won: its answer was used.";
+        DROPPED: Counter "quorate_dropped_total" ["reason"] "What was given up between nodes. too_late: it came here after its time; unanswered: a peer let the time pass; queue_full: too much waited to be sent; disk_full: a write for which there is no room here.";
+        CACHE: Counter "quorate_cache_total" ["result"] "Short reads of this node's rows that memory had the answer for (hit, estimated by one in 31), and those left to a thread that may wait for the disk (miss).";
+        TOMBSTONES: Counter "quorate_tombstones_read_total" ["keyspace", "table"] "Deletions that reads of this node's rows had to step over.";
+        WRITE_STALL: Counter "quorate_write_stall_seconds_total" [] "How long writes were slowed down or stopped, since flushes or compactions were behind.";
+        WORKER_BUSY: Counter "quorate_worker_busy_seconds_total" ["worker"] "How long each thread that runs requests had something to do: at 1 a second it has no time left.";
+        WORKER_QUEUE: Gauge "quorate_worker_queue" [] "Tasks that other threads have woken, and that wait for one of these.";
         LEVEL0_FILES: Gauge "quorate_level0_files_max" [] "Files that reads of the worst table have to look at one by one.";
         COMPACTION_PENDING: Gauge "quorate_compaction_pending_bytes" [] "Bytes that compactions are behind.";
     }
@@ -177,6 +191,14 @@ pub const ALERTS: &[Alert] = &[
         pages: true,
         meaning: "Requests at LOCAL_QUORUM fail for a part of keyspace {{ $labels.keyspace }}: too many of its replicas are down.",
         cure: "Start the nodes that `quorate admin status` shows as down.",
+    },
+    Alert {
+        name: "DiskFull",
+        when: "quorate_disk_writes_refused == 1",
+        lasting: "1m",
+        pages: true,
+        meaning: "{{ $labels.instance }} refuses writes: its disk is nearly full.",
+        cure: "Enlarge the disk, or drop a table. The node goes on by itself.",
     },
     Alert {
         name: "DiskAlmostFull",
@@ -228,7 +250,7 @@ pub const ALERTS: &[Alert] = &[
     },
     Alert {
         name: "NeverCompared",
-        when: "quorate_ranges_never_compared > 0",
+        when: "max by (keyspace, table) (quorate_ranges_never_compared) > 0",
         lasting: "2d",
         pages: false,
         meaning: "Replicas of {{ $labels.keyspace }}.{{ $labels.table }} were never all compared, for two days.",
@@ -271,8 +293,24 @@ pub const ALERTS: &[Alert] = &[
         when: "max(quorate_movement_step{step=\"copying\"}) == 1 and max(changes(quorate_movement_bytes[1h])) == 0",
         lasting: "1h",
         pages: false,
-        meaning: "Ranges are to be copied between the nodes, and for an hour nothing was.",
+        meaning: "Ranges are to be copied between the nodes, and for two hours nothing was.",
         cure: "`quorate admin movement` says whom it waits for, or that it is paused.",
+    },
+    Alert {
+        name: "CertificateEnds",
+        when: "quorate_certificate_expiry_timestamp_seconds - time() < 14 * 86400",
+        lasting: "1h",
+        pages: false,
+        meaning: "A certificate of {{ $labels.instance }} ends within two weeks: connections will be refused then.",
+        cure: "Put a new one in its place; the node takes it without a restart.",
+    },
+    Alert {
+        name: "NotFinalized",
+        when: "max(quorate_level{of=\"build\"}) > max(quorate_level{of=\"cluster\"})",
+        lasting: "7d",
+        pages: false,
+        meaning: "An upgrade was begun a week ago, and not ended.",
+        cure: "Upgrade the nodes that are left, then `quorate admin finalize`; there is no way back after it.",
     },
     Alert {
         name: "Panicked",

@@ -2,7 +2,7 @@
 
 use super::catalogue::CATALOGUE;
 use super::catalogue::Metric;
-use super::latencies::Distribution;
+use quorate_engine::Distribution;
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
@@ -19,14 +19,20 @@ impl Samples {
         self.line(metric, "", labels, None, value);
     }
 
-    pub(crate) fn put_distribution(
+    /// Adds the series of a histogram.
+    pub fn put_distribution(
         &mut self,
         metric: &Metric,
         labels: &[&str],
         distribution: &Distribution,
     ) {
         let mut count = 0;
-        for (bound, cumulated) in distribution.cumulated() {
+        // There may be hundreds of tables: nine buckets for each, from 256 µs by fours.
+        let is_coarse = metric.labels.contains(&"table");
+        for (bucket, (bound, cumulated)) in distribution.cumulated().enumerate() {
+            if is_coarse && bound.is_some() && !((4..=32).contains(&bucket) && bucket % 4 == 0) {
+                continue;
+            }
             let bound = bound.map_or_else(|| "+Inf".to_owned(), |bound| bound.to_string());
             self.line(metric, "_bucket", labels, Some(&bound), cumulated as f64);
             count = cumulated;
@@ -94,7 +100,6 @@ impl Samples {
 #[cfg(test)]
 mod tests {
     use super::super::catalogue;
-    use super::super::latencies::Latencies;
     use super::*;
     use std::time::Duration;
 
@@ -116,9 +121,8 @@ mod tests {
 
     #[test]
     fn a_distribution_ends_with_all() {
-        let (latencies, mut sum) = (Latencies::default(), Distribution::default());
-        latencies.record(Duration::from_micros(250));
-        sum.add(&latencies);
+        let mut sum = Distribution::default();
+        sum.record(Duration::from_micros(250));
         let mut samples = Samples::default();
         samples.put_distribution(&catalogue::REQUEST_DURATION, &["read"], &sum);
         let text = samples.text();

@@ -72,6 +72,7 @@ fn a_range_is_not_settled_with_a_replica_that_lost_power_meanwhile() {
     with_nodes(2, async |town| {
         let (table, node) = (town.create_table(2, DAY).id, town.node(1));
         let comparison = Comparison {
+            only_read: Vec::new(),
             node: &node,
             table,
             epoch: node.epoch(),
@@ -110,6 +111,7 @@ fn registers_are_compared_where_a_page_ends_between_two_keys_of_one_token() {
             node.apply_here(promised.into()).await.unwrap();
         }
         let comparison = Comparison {
+            only_read: Vec::new(),
             node: &node,
             table,
             epoch: node.epoch(),
@@ -180,5 +182,23 @@ fn no_table_is_truncated_behind_the_back_of_a_datacenter() {
         town.set_up(4, false);
         let refused = town.execute(1, "TRUNCATE ks.t", ConsistencyLevel::One);
         assert_eq!(refused.await.unwrap_err().name(), "Unavailable");
+    });
+}
+
+#[test]
+fn a_full_replica_is_given_nothing_only_while_a_majority_to_come_is() {
+    with_nodes(3, async |town| {
+        let table = town.create_table(2, DAY).id;
+        let set = with_replicas(town, 3)
+            .replicas_in(table, Token::MAX)
+            .unwrap();
+        let all: Vec<HostId> = set.all().map(|one| one.host_id).collect();
+        let [first, second, gaining] = all[..] else {
+            panic!("{all:?}")
+        };
+        assert_eq!(spared(&set, &all, |host| host == first), [first]);
+        assert_eq!(spared(&set, &all, |host| host == gaining), []);
+        assert_eq!(spared(&set, &all, |host| host != gaining), []);
+        assert_eq!(spared(&set, &[second, gaining], |host| host == second), []);
     });
 }

@@ -175,6 +175,7 @@ fn what_was_not_written_is_not_read_again() {
         let token = Token::of_key(&KEY);
         let node = town.node(1);
         let comparison = Comparison {
+            only_read: Vec::new(),
             node: &node,
             table: table.id,
             epoch: node.epoch(),

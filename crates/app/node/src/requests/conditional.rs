@@ -39,6 +39,9 @@ impl<W: World> Node<W> {
         statements: &[Given<'_>],
         is_batch: bool,
     ) -> Result<Response, RequestError> {
+        if let Some(share) = &request.options.share {
+            share.check_writable()?;
+        }
         // C2 compile.
         let plans = statements.iter().map(|(cached, values, names)| {
             let (Plan::Rows(rows) | Plan::ExplainConsistency(rows)) = &cached.prepared.plan else {

@@ -80,6 +80,9 @@ impl<W: World> Node<W> {
             logged,
             warnings,
         } = bound;
+        if let Some(share) = &request.options.share {
+            share.check_writable()?;
+        }
         let operation = request.options.operation;
         if let Some(Operation { id, .. }) = operation {
             if increments.is_empty() || !mutations.is_empty() {

@@ -1,6 +1,7 @@
 //! Nodes coming in and changing their attributes.
 
 use crate::Change;
+use crate::Level;
 use crate::Metadata;
 use crate::Node;
 use crate::NodeState;
@@ -56,6 +57,7 @@ impl Metadata {
         }
         self.check_new(first, num_tokens)?;
         self.cluster_id = cluster_id;
+        self.level = Level::of_build(&first.build);
         cluster_name.clone_into(&mut self.cluster_name);
         let mut node = first.clone();
         node.state = NodeState::Normal;
@@ -142,6 +144,7 @@ impl Metadata {
         host_id: HostId,
         update: &NodeUpdate<'_>,
     ) -> Result<Change, Refused> {
+        self.check_build(update.build)?;
         let is_there = self.stands_in(host_id, update.datacenter, update.rack);
         let Some(node) = self.nodes.get_mut(&host_id) else {
             return refused(format!("node {host_id} is not in this cluster"));
@@ -204,6 +207,7 @@ impl Metadata {
     }
 
     fn check_new(&self, node: &Node, num_tokens: u32) -> Result<(), Refused> {
+        self.check_build(&node.build)?;
         if node.datacenter.is_empty() || node.rack.is_empty() {
             return refused(format!(
                 "node {} needs a datacenter and a rack",

@@ -152,7 +152,7 @@ fn cut_bytes_are_refused_at_every_length() {
 fn another_version_is_refused_by_number() {
     let mut bytes = small().encode().to_vec();
     bytes[0] = 3;
-    let expected = format!("corrupt metadata: version 3, but this build reads version {VERSION}");
+    let expected = "corrupt metadata: version 3 is older than every release";
     assert_eq!(Metadata::decode(&bytes).unwrap_err().to_string(), expected);
     assert_eq!(
         Transformation::decode(&bytes).unwrap_err().to_string(),
@@ -611,7 +611,7 @@ proptest! {
             prop_assert_eq!(again, Ok(metadata), "MC1, MC2");
         }
         let _ = Metadata::decode(&wild);
-        let mut entry = vec![VERSION];
+        let mut entry = vec![version_of(Level::FIRST)];
         entry.extend(wild);
         let _ = Transformation::decode(&entry);
     }
@@ -619,7 +619,7 @@ proptest! {
 
 #[test]
 fn a_count_that_the_bytes_do_not_back_is_refused_at_once() {
-    let mut bytes = vec![VERSION];
+    let mut bytes = vec![version_of(Level::FIRST)];
     bytes.extend([0; 32]);
     bytes.extend([0, 0, 0, 0]);
     bytes.extend([0xff; 4]);
@@ -631,7 +631,7 @@ fn keys_that_repeat_or_descend_are_refused() {
     let metadata = small();
     let node = metadata.nodes.values().next().unwrap();
     for numbers in [[1, 1], [2, 1]] {
-        let mut bytes = vec![VERSION];
+        let mut bytes = vec![version_of(Level::FIRST)];
         bytes.extend([0; 32]);
         "c".to_owned().write(&mut bytes);
         let nodes = numbers.map(|number| Node {

@@ -55,7 +55,7 @@ macro_rules! coded_enum {
 coded_enum!(Transformation, "transformation" {
     10 => CreateFirstSuperuser { name, salted_hash },
     18 => Authored { author, asked },
-} 1..=3 | 23 | 27 => Nodes, 4..=9 | 19..=22 => Schema, 11..=17 => Role, 24..=26 | 28..=29 => Movement);
+} 1..=3 | 23 | 27 | 30 => Nodes, 4..=9 | 19..=22 => Schema, 11..=17 => Role, 24..=26 | 28..=29 => Movement);
 
 coded_enum!(NodeChange, "change of nodes" {
     1 => Initialize { cluster_id, cluster_name, first, num_tokens },
@@ -63,6 +63,7 @@ coded_enum!(NodeChange, "change of nodes" {
     3 => Update { host_id, internode, client, native, datacenter, rack, build },
     23 => Replace { node, dead },
     27 => Relieve { absent, by },
+    30 => Finalize { level },
 });
 
 coded_enum!(MovementChange, "change of movements" {

@@ -173,11 +173,11 @@ proptest! {
 
 #[test]
 fn what_no_log_has_room_for_comes_in_pieces() {
-    let cell = |column| crate::Cell {
+    let cell = |column| Cell {
         column: crate::ColumnId(column),
         path: None,
         timestamp: 9,
-        state: crate::CellState::Live(Bytes::from(vec![0; 100])),
+        state: CellState::Live(Bytes::from(vec![0; 100])),
     };
     let deletion = Tombstone {
         deleted_at: 5,

@@ -56,7 +56,7 @@ pub(super) struct Scan<'c> {
     partitions: Vec<(Bytes, Vec<Span>)>,
     /// Of those that were picked, when some are.
     live_rows: u32,
-    tombstones: u32,
+    pub(super) tombstones: u32,
     choosing: Option<Choosing<'c>>,
 }
 

@@ -248,9 +248,14 @@ impl<S: Sink> Batches<S> {
 
     fn sync(&mut self) -> Result<(), LogError> {
         let begun = Instant::now();
+        let has_unsynced = self.log.has_unsynced();
         self.log.sync_and_mark_later()?;
         self.last_sync = Instant::now();
-        self.syncs.note(self.last_sync - begun);
+        let took = self.last_sync - begun;
+        self.syncs.note(took);
+        if has_unsynced {
+            self.sink.synced(took);
+        }
         Ok(())
     }
 

@@ -100,6 +100,7 @@ pub(crate) fn config(directory: &Path) -> EngineConfig {
     config.memory.block_cache_bytes = 4 << 20;
     config.memory.write_buffer_bytes = 8 << 20;
     config.read_threads = 2;
+    config.disk_free_bytes_min = Some(1 << 20);
     config.hints.file_bytes_max = 4 << 10;
     config
 }

@@ -19,7 +19,6 @@ use quorate_types::Ballot;
 use quorate_types::HostId;
 use quorate_types::Token;
 use std::path::Path;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tempfile::TempDir;
 use uuid::Uuid;
@@ -311,12 +310,12 @@ fn the_log_stays_below_its_cap() {
             .count()
     };
     for _ in 0..100 {
-        if engine.inner.state.log.bytes.load(Ordering::Relaxed) <= 5 << 20 {
+        if engine.inner.state.log.bytes.load(Relaxed) <= 5 << 20 {
             break;
         }
         thread::sleep(Duration::from_millis(50));
     }
-    let bytes = engine.inner.state.log.bytes.load(Ordering::Relaxed);
+    let bytes = engine.inner.state.log.bytes.load(Relaxed);
     assert!(bytes <= 5 << 20, "{bytes} bytes, {} segments", segments());
     drop(engine);
     let (engine, _) = open(place.path(), &[schema(1, 0), schema(2, 0)]);

@@ -60,6 +60,38 @@ fn a_flush_that_fails_in_the_background_is_told_without_another_write() {
 }
 
 #[test]
+fn what_is_in_the_log_when_the_disk_gets_full_waits_for_room() {
+    let place = place();
+    let (engine, _) = open(place.path(), &[schema(1, 0)]);
+    apply(&engine, insert(1, b"k", 1, b"before", 1));
+    let next_files =
+        || (1..200).map(|number| place.path().join(format!("rocksdb/{number:06}.sst")));
+    for file in next_files() {
+        std::os::unix::fs::symlink("/dev/full", file).unwrap();
+    }
+    assert!(matches!(
+        block_on(engine.flush(None)),
+        Err(EngineError::DiskFull(_))
+    ));
+    // It was taken in a moment earlier.
+    let (state, (tell, told)) = (&engine.inner.state, mpsc::channel());
+    let write = Write {
+        table: state.table(table_id(1)).unwrap(),
+        entries: PreparedEntries::new(insert(1, b"k", 2, b"logged", 1)),
+        ack: Ack::One(Told::new(&state.health, move |end| drop(tell.send(end)))),
+    };
+    assert!(engine.inner.writer.submit(Item::Write(write)).is_ok());
+    thread::sleep(Duration::from_millis(300));
+    for file in next_files().filter(|file| file.is_symlink()) {
+        // RocksDB deletes them too.
+        drop(fs::remove_file(file));
+    }
+    assert_eq!(told.recv_timeout(Duration::from_mins(1)), Ok(Ok(())), "E10");
+    assert_eq!(value(&engine, 1, b"k", 1).unwrap(), "before");
+    assert_eq!(value(&engine, 1, b"k", 2).unwrap(), "logged");
+}
+
+#[test]
 fn a_writer_that_panicked_is_told() {
     let place = place();
     let (engine, _) = open(place.path(), &[schema(1, 0)]);
@@ -99,6 +131,13 @@ fn a_turn_never_waits_for_room_in_memtables() {
         assert!(begun.elapsed() < Duration::from_secs(5), "a turn waited");
     }
     assert_eq!(value(&engine, 1, b"k", 2), None, "there is no room yet");
+    while engine.counts().stalled_millis.load(Relaxed) == 0 {
+        assert!(
+            begun.elapsed() < Duration::from_mins(1),
+            "it is not counted"
+        );
+        thread::sleep(Duration::from_millis(10));
+    }
     stall("100");
     block_on(first).unwrap();
     block_on(second).unwrap();

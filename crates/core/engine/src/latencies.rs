@@ -9,9 +9,9 @@ const BUCKETS: usize = 38;
 /// Of the first bucket, the exponent of its bound in microseconds.
 const FIRST: u32 = 6;
 
-/// Counts durations; never grows.
+/// A [`Distribution`] that threads share.
 #[derive(Debug)]
-pub(crate) struct Latencies {
+pub struct Latencies {
     counts: [AtomicU64; BUCKETS],
     micros: AtomicU64,
 }
@@ -25,9 +25,9 @@ impl Default for Latencies {
     }
 }
 
-/// What several [`Latencies`] have counted together.
+/// Counts durations; never grows.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Distribution {
+pub struct Distribution {
     counts: [u64; BUCKETS],
     micros: u64,
 }
@@ -61,25 +61,44 @@ fn bound_of(bucket: usize) -> Option<f64> {
 }
 
 impl Latencies {
-    pub(crate) fn record(&self, took: Duration) {
+    /// Counts one.
+    pub fn record(&self, took: Duration) {
         let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
         if let Some(count) = self.counts.get(bucket_of(micros)) {
             count.fetch_add(1, Relaxed);
         }
         self.micros.fetch_add(micros, Relaxed);
     }
+
+    /// What was counted so far.
+    pub fn so_far(&self) -> Distribution {
+        Distribution {
+            counts: self.counts.each_ref().map(|count| count.load(Relaxed)),
+            micros: self.micros.load(Relaxed),
+        }
+    }
 }
 
 impl Distribution {
-    pub(crate) fn add(&mut self, latencies: &Latencies) {
-        for (sum, count) in self.counts.iter_mut().zip(&latencies.counts) {
-            *sum += count.load(Relaxed);
+    /// Counts one.
+    pub fn record(&mut self, took: Duration) {
+        let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
+        if let Some(count) = self.counts.get_mut(bucket_of(micros)) {
+            *count += 1;
         }
-        self.micros += latencies.micros.load(Relaxed);
+        self.micros = self.micros.wrapping_add(micros);
+    }
+
+    /// Takes in what another one has counted.
+    pub fn add(&mut self, other: &Self) {
+        for (sum, count) in self.counts.iter_mut().zip(&other.counts) {
+            *sum += count;
+        }
+        self.micros = self.micros.wrapping_add(other.micros);
     }
 
     /// How many took at most so many seconds, for each bound; `None`: all.
-    pub(crate) fn cumulated(&self) -> impl Iterator<Item = (Option<f64>, u64)> {
+    pub fn cumulated(&self) -> impl Iterator<Item = (Option<f64>, u64)> {
         let counts = self.counts.iter().enumerate();
         counts.scan(0, |sum, (bucket, count)| {
             *sum += count;
@@ -87,7 +106,8 @@ impl Distribution {
         })
     }
 
-    pub(crate) fn seconds(&self) -> f64 {
+    /// How long all took together.
+    pub fn seconds(&self) -> f64 {
         self.micros as f64 / 1e6
     }
 }
@@ -115,7 +135,7 @@ mod tests {
         for millis in 0..30 {
             latencies.record(Duration::from_millis(1 << millis));
         }
-        sum.add(&latencies);
+        sum.add(&latencies.so_far());
         assert_eq!(sum.cumulated().last(), Some((None, 30)));
         let up_to_512_ms = sum.cumulated().find(|(bound, _)| *bound > Some(0.512));
         assert_eq!(up_to_512_ms.map(|(_, count)| count), Some(10));

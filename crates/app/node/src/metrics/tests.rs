@@ -1,0 +1,20 @@
+//! How many series there are.
+
+use super::*;
+use crate::testing::with_nodes;
+
+#[test]
+fn hundreds_of_tables_make_fewer_than_ten_thousand_series() {
+    with_nodes(1, async |town| {
+        town.create_table(1, 0);
+        for number in 0..2 * NAMED_MAX {
+            town.tell(&town.changed(&format!("CREATE TABLE ks.t{number} (k int PRIMARY KEY)")));
+        }
+        let mut samples = Samples::default();
+        town.node(1).read_metrics(&mut samples);
+        let text = samples.text();
+        assert!(text.lines().count() < 10_000, "{}", text.lines().count());
+        let of_others = "quorate_table_duration_seconds_bucket{keyspace=\"_others\",table=\"_others\",operation=\"read\"";
+        assert_eq!(text.matches(of_others).count(), 9);
+    });
+}

@@ -1,0 +1,163 @@
+//! Nodes whose names outlive their disks, as pods' do: whose place an empty one takes, and when one that has left may be emptied.
+//!
+//! # Invariants
+//!
+//! * **NS1** A node may start anew only when the others have all that it had: it has left by itself or never owned a range, and
+//!   its hints and batches are delivered. One that was taken for dead may have the only copy of something. (So may one that
+//!   was cut off for ten minutes while it left, and given up: it cannot tell, unless it was started again.)
+//! * **NS2** Nobody is replaced unasked whose disk may hold the only copy of what a quorum has acknowledged.
+
+use crate::LayoutChange;
+use crate::Node;
+use crate::World;
+use bytes::Bytes;
+use quorate_cluster::Metadata;
+use quorate_cluster::MovementChange;
+use quorate_cluster::NodeState;
+use quorate_cluster::ReplicationStrategy;
+use quorate_cluster::Transformation;
+use quorate_types::HostId;
+use quorate_types::RequestError;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// Nobody has said that a namesake is dead: it is listened for this long.
+pub(crate) const NAMESAKE_SILENCE: Duration = Duration::from_mins(1);
+/// The blob that says how far a node is on its way out:
+const LEAVING_BLOB: &str = "leaving";
+/// others have its ranges,
+const HANDED_OVER: &[u8] = b"handed over";
+/// and it owes them nothing.
+const RETIRED: &[u8] = b"retired";
+
+/// Whether a node's small files say that nothing in its data directory is needed any more (**NS1**).
+pub fn may_start_anew(load_blob: impl Fn(&str) -> Result<Option<Bytes>, String>) -> bool {
+    load_blob(LEAVING_BLOB).is_ok_and(|said| said.as_deref() == Some(RETIRED))
+}
+
+/// Whether one entry ends the movement with which a node leaves, alive, or gives up its join.
+fn has_handed_over(host: HostId, before: &Metadata, after: &Metadata) -> bool {
+    let state = |metadata: &Metadata| metadata.nodes.get(&host).map(|node| node.state);
+    let is_alive = || match &before.movement {
+        Some(movement) => !movement.dead.contains(&host),
+        // Where nothing has to move, a movement ends with the entry that begins it.
+        None => before.keyspaces.values().all(|keyspace| {
+            let mut ranges = before.replica_ranges(keyspace).into_iter();
+            keyspace.tables.is_empty() || !ranges.any(|(_, set)| set.contains(host))
+        }),
+    };
+    after.epoch == before.epoch.next()
+        && state(after) == Some(NodeState::Left)
+        && state(before)
+            .is_some_and(|was| was == NodeState::Joining || was.owns_ranges() && is_alive())
+}
+
+impl<W: World> Node<W> {
+    /// The member whose place this node, which is new, takes since it has its name; first one that was still joining. An address is
+    /// no name: it is dealt out again.
+    pub(crate) fn namesake(&self) -> Option<(HostId, NodeState)> {
+        let me = &self.identity().internode;
+        if !self.config().replace_same_name || me.socket_address().is_some() {
+            return None;
+        }
+        let metadata = self.current_metadata();
+        let namesakes = metadata
+            .present_nodes()
+            .filter(|node| node.internode == *me);
+        let first = namesakes.min_by_key(|node| node.state.owns_ranges())?;
+        Some((first.host_id, first.state))
+    }
+
+    /// A keyspace of which too few replicas are up to have all that `lost` had of writes at a quorum (**NS2**).
+    pub(crate) fn would_lose_rows(&self, lost: HostId) -> Option<String> {
+        let metadata = self.current_metadata();
+        let datacenter = &metadata.nodes.get(&lost)?.datacenter;
+        let mut keyspaces = metadata
+            .keyspaces
+            .values()
+            .filter(|keyspace| !keyspace.tables.is_empty());
+        let losing = keyspaces.find(|keyspace| {
+            let is_by_datacenter = matches!(
+                keyspace.replication,
+                ReplicationStrategy::NetworkTopology { .. }
+            );
+            metadata.replica_ranges(keyspace).iter().any(|(_, set)| {
+                let near = set
+                    .natural
+                    .iter()
+                    .filter(|one| !is_by_datacenter || *one.datacenter == **datacenter);
+                let away = near.clone().filter(|one| !self.is_peer_up(one.host_id));
+                set.is_natural(lost) && away.count() > near.count() / 2
+            })
+        });
+        losing.map(|keyspace| keyspace.name.clone())
+    }
+
+    /// Takes a dead node out that was still joining: it has no place that another could take.
+    pub(crate) async fn give_up_join_of(&self, host: HostId) -> Result<(), RequestError> {
+        let metadata = self.current_metadata();
+        if metadata.waiting.contains_key(&host) {
+            let out = LayoutChange::TakeOut {
+                hosts: BTreeSet::from([host]),
+                are_dead: false,
+            };
+            return self.change_layout(&out, None).await;
+        }
+        if let Some(movement) = metadata.movement.as_ref().map(|movement| movement.id) {
+            self.commit(Transformation::Movement(MovementChange::Abort { movement }))
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Before a state is taken into use: writes down if this node has left by itself with it.
+    pub(crate) async fn note_handing_over(&self, before: &Metadata, after: &Metadata) {
+        // Who hears of it while it starts was not there.
+        let owned = before
+            .nodes
+            .get(&self.me())
+            .is_some_and(|me| me.state.owns_ranges());
+        if (self.is_serving() || !owned) && has_handed_over(self.me(), before, after) {
+            self.note_leaving(HANDED_OVER).await;
+        }
+    }
+
+    /// This node has left and owes nothing: writes down if it may start anew.
+    pub(crate) async fn note_retired(&self) {
+        if matches!(self.world().load_blob(LEAVING_BLOB), Ok(Some(_))) {
+            self.note_leaving(RETIRED).await;
+        }
+    }
+
+    async fn note_leaving(&self, stage: &'static [u8]) {
+        if let Err(why) = self
+            .world()
+            .persist_blob(LEAVING_BLOB, Bytes::from_static(stage))
+            .await
+        {
+            tracing::warn!(why, "this node will not start anew by itself");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::testing::host;
+    use crate::testing::with_nodes;
+
+    #[test]
+    fn a_namesake_is_replaced_only_where_others_have_what_quorums_wrote() {
+        for (replicas, down, is_lost) in [(3, 1, false), (3, 2, true), (2, 1, false), (1, 1, true)]
+        {
+            with_nodes(3, async |town| {
+                town.create_table(replicas, 0);
+                (1..=down).for_each(|number| town.set_up(number, false));
+                assert_eq!(
+                    town.node(3).would_lose_rows(host(1)).is_some(),
+                    is_lost,
+                    "NS2: {down} of {replicas}"
+                );
+            });
+        }
+    }
+}

@@ -1,0 +1,158 @@
+//! Levels: which formats a cluster writes, on disk and between its nodes.
+//!
+//! A build reads those of its own level and of the one before. It writes those of the cluster's level, which rises by
+//! [`NodeChange::Finalize`](crate::NodeChange::Finalize) alone: until then the build before is the way back.
+//!
+//! | level | since | what is new |
+//! |---|---|---|
+//! | 1 | 0.1.0 | |
+//! | 2 | 0.2.0 | version 10 of the metadata: the entry that finalizes, and that builds which are too old are refused |
+//!
+//! # Invariants
+//!
+//! * **LV1** At a level, bytes and decisions are those of the first build of that level.
+//! * **LV2** No member of a cluster is known to run a build that is older than the cluster's level.
+
+use crate::Change;
+use crate::Metadata;
+use crate::Refused;
+use std::fmt;
+
+/// Between the version and the level in the name of a build.
+const MARK: &str = "+level.";
+
+/// The sum of all formats.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Level(pub u8);
+
+impl Level {
+    /// Of builds that name none.
+    pub const FIRST: Self = Self(1);
+    /// Of this build.
+    pub const NEWEST: Self = Self(2);
+
+    /// The name of a build of this level. Every build writes its name into the metadata when it starts, also those that know nothing
+    /// of levels: so it is known when a node has gone back.
+    pub fn build(self, version: &str) -> String {
+        format!("{version}{MARK}{self}")
+    }
+
+    /// Reads [`Level::build`].
+    pub fn of_build(build: &str) -> Self {
+        let named = build
+            .split_once(MARK)
+            .and_then(|(_, level)| level.parse().ok());
+        named.map_or(Self::FIRST, Self).max(Self::FIRST)
+    }
+}
+
+impl fmt::Display for Level {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+impl Metadata {
+    pub(crate) fn finalize(&mut self, level: Level) -> Result<Change, Refused> {
+        if level <= self.level {
+            return Ok(Change::None);
+        }
+        if let Some(old) = self
+            .present_nodes()
+            .find(|node| Level::of_build(&node.build) < level)
+        {
+            return Err(Refused::Node(format!(
+                "{} runs {}, which cannot read level {level}: upgrade it first, or take it out",
+                old.internode, old.build
+            )));
+        }
+        self.level = level;
+        Ok(Change::Nodes)
+    }
+
+    /// **LV2**.
+    pub(crate) fn check_build(&self, build: &str) -> Result<(), Refused> {
+        if Level::of_build(build) >= self.level {
+            return Ok(());
+        }
+        Err(Refused::Node(format!(
+            "the cluster is at level {}, which {build} cannot read",
+            self.level
+        )))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Node;
+    use crate::NodeChange;
+    use crate::Transformation;
+    use crate::testing::cluster_of;
+    use crate::testing::node;
+
+    const FINALIZE: Transformation = Transformation::Nodes(NodeChange::Finalize {
+        level: Level::NEWEST,
+    });
+
+    fn started(metadata: &Metadata, number: u32, build: &str) -> Result<Metadata, Refused> {
+        let node = node(number, "dc1", "r1");
+        let update = Transformation::Nodes(NodeChange::Update {
+            host_id: node.host_id,
+            internode: node.internode,
+            client: node.client,
+            native: node.native,
+            datacenter: node.datacenter,
+            rack: node.rack,
+            build: build.to_owned(),
+        });
+        assert_eq!(update.encode()[0], 9, "LV1");
+        Ok(metadata.apply(&update)?.0)
+    }
+
+    #[test]
+    fn the_level_rises_when_all_can_read_it_and_somebody_says_so() {
+        let new = Level::NEWEST.build("0.2.0");
+        let old = cluster_of("c", vec![node(1, "dc1", "r1"), node(2, "dc1", "r1")]);
+        let mixed = started(&old, 1, &new).unwrap();
+        assert!(mixed.apply(&FINALIZE).is_err());
+        let upgraded = started(&mixed, 2, &new).unwrap();
+        assert_eq!(upgraded.encode()[0], 9, "LV1");
+        let back = started(&upgraded, 1, "0.1.0").unwrap();
+        assert!(back.apply(&FINALIZE).is_err());
+
+        let (finalized, _) = upgraded.apply(&FINALIZE).unwrap();
+        assert_eq!(finalized.level, Level::NEWEST);
+        assert_eq!((finalized.encode()[0], FINALIZE.encode()[0]), (10, 10));
+        assert_eq!(Metadata::decode(&finalized.encode()).unwrap(), finalized);
+        assert_eq!(Transformation::decode(&FINALIZE.encode()), Ok(FINALIZE));
+        assert_eq!(finalized.apply(&FINALIZE).unwrap().1, Change::None);
+        assert!(started(&finalized, 1, "0.1.0").is_err(), "LV2");
+        let join = NodeChange::Join {
+            node: node(3, "dc1", "r1"),
+            num_tokens: 1,
+        };
+        assert!(
+            finalized.apply(&Transformation::Nodes(join)).is_err(),
+            "LV2"
+        );
+    }
+
+    #[test]
+    fn a_new_cluster_has_the_level_of_its_founder() {
+        let founder = Node {
+            build: Level::NEWEST.build("0.2.0"),
+            ..node(1, "dc1", "r1")
+        };
+        assert_eq!(cluster_of("c", vec![founder]).level, Level::NEWEST);
+    }
+
+    #[test]
+    fn what_a_newer_build_has_finalized_is_refused_with_the_way_out() {
+        let newer = NodeChange::Finalize {
+            level: Level(Level::NEWEST.0 + 1),
+        };
+        let refused = Transformation::decode(&Transformation::Nodes(newer).encode());
+        assert!(refused.unwrap_err().to_string().contains("a newer build"));
+    }
+}

@@ -1,0 +1,17 @@
+#!/usr/bin/env bash
+# Builds the last release from this repository's history, once per machine, and prints its path; with --path only that.
+# The test of upgrades runs it beside this build. Called inside deploy/env.sh.
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+readonly version=0.1.0 commit=89b6537132a4a3f8109db893cfe62833d943fa08
+program=$QUORATE_CACHE/releases/$version/quorate
+
+if [[ ${1:-} != --path && ! -x $program ]]; then
+    sources=$(mktemp -d)
+    trap 'rm -rf "$sources"' EXIT
+    git archive "$commit" | tar -x -m -C "$sources"
+    (cd "$sources" && env -u ROCKSDB_LIB_DIR deploy/env.sh cargo build --locked -p quorate) >&2
+    install -D --strip "$CARGO_TARGET_DIR/debug/quorate" "$program.partial"
+    mv "$program.partial" "$program"
+fi
+echo "$program"

@@ -1,0 +1,155 @@
+//! Five drivers write and read at QUORUM while nodes are restarted, drained and stopped: none of them sees an error.
+//!
+//! The requests are idempotent, so a driver may repeat one whose connection was closed; the programs repeat nothing.
+
+use crate::clients::NATIVE_PORT;
+use crate::clients::host;
+use crate::clients::listening;
+use crate::go;
+use crate::java;
+use crate::native_python;
+use crate::node;
+use crate::steady::SCHEMA;
+use crate::steady::Steady;
+use crate::steady::until_used;
+use anyhow::Context;
+use anyhow::ensure;
+use quorate_tests::Cluster;
+use quorate_tests::Setup;
+use quorate_tests::skipped;
+use quorate_tests::with_cluster;
+use scylla::client::session_builder::SessionBuilder;
+use scylla::statement::Consistency;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::time::sleep;
+
+/// How long requests go on after a step, so that each driver meets what it has left.
+const AFTERMATH: Duration = Duration::from_secs(1);
+
+#[test]
+fn five_drivers_see_no_error_while_nodes_are_restarted_drained_and_stopped() -> anyhow::Result<()> {
+    let programs = [
+        (
+            "Cassandra's Python driver",
+            native_python::program("steady.py")?,
+        ),
+        ("the Go driver", go::steady()?),
+        ("the Node.js driver", node::program("steady.js")?),
+        ("the Java driver", java::program("Steady")?),
+    ];
+    // The pace of nodes that are told nothing. gocql returns to a node 11 s after it is up: were the
+    // two others restarted within that time, it would have none.
+    let setup = Setup::nodes(3)
+        .set("stop_delay_ms=5000")
+        .set("gossip_interval_ms=1000");
+    with_cluster(setup, async |cluster| {
+        listening(cluster, 3).await?;
+        let client = cluster.client().await?;
+        for statement in SCHEMA {
+            client.execute(statement, ()).await?;
+        }
+        cluster.settle().await?;
+        let mut all = Vec::new();
+        for (driver, program) in programs {
+            match program {
+                Ok(mut command) => {
+                    command.arg(host(cluster, 1)?);
+                    all.push((driver, Steady::begin(command).await.context(driver)?));
+                }
+                Err(reason) => skipped(driver, &reason)?,
+            }
+        }
+        let ends = Arc::new(AtomicBool::new(false));
+        let rust = tokio::spawn(Box::pin(steady_in_rust(
+            host(cluster, 1)?,
+            Arc::clone(&ends),
+        )));
+        let operated = operate(cluster, &mut all).await;
+        ends.store(true, Ordering::Relaxed);
+        // First: if it has failed, it was waited for in vain.
+        rust.await?.context("the Rust driver")?;
+        operated?;
+        for (driver, steady) in all {
+            steady.end().await.context(driver)?;
+        }
+        Ok(())
+    })
+}
+
+/// What the programs do, with ScyllaDB's driver and its own policies.
+async fn steady_in_rust(contact: String, ends: Arc<AtomicBool>) -> anyhow::Result<()> {
+    let builder = SessionBuilder::new().known_node(format!("{contact}:{NATIVE_PORT}"));
+    let session = Box::pin(builder.build()).await?;
+    let insert = "INSERT INTO shop.steady (who, n, v) VALUES ('rust', ?, ?)";
+    let select = "SELECT v FROM shop.steady WHERE who = 'rust' AND n = ?";
+    let mut insert = session.prepare(insert).await?;
+    let mut select = session.prepare(select).await?;
+    for statement in [&mut insert, &mut select] {
+        statement.set_consistency(Consistency::Quorum);
+        statement.set_is_idempotent(true);
+    }
+    let mut rounds = 0_i32;
+    while !ends.load(Ordering::Relaxed) {
+        rounds += 1;
+        let (key, wanted) = (rounds % 1_000, rounds.to_string());
+        session.execute_unpaged(&insert, (key, &wanted)).await?;
+        let result = session.execute_unpaged(&select, (key,)).await?;
+        let (got,) = result.into_rows_result()?.single_row::<(String,)>()?;
+        ensure!(got == wanted, "wrote {wanted}, read {got}");
+        sleep(Duration::from_millis(2)).await;
+    }
+    eprintln!("in all: rust: {} requests", 2 * rounds);
+    Ok(())
+}
+
+/// Takes nodes away in each of the three ways, each time from drivers that use them.
+async fn operate(cluster: &mut Cluster, all: &mut [(&'static str, Steady)]) -> anyhow::Result<()> {
+    // The Rust driver is no program.
+    let drivers = all.len() + 1;
+    until_all_are_used(cluster, drivers).await?;
+    restart_all(cluster).await?;
+    none_has_failed(all, "while all were restarted").await?;
+
+    until_all_are_used(cluster, drivers).await?;
+    cluster.admin(3, &["drain"]).await?;
+    none_has_failed(all, "while a node was drained").await?;
+    cluster.stop(3).await?;
+    cluster.start(3)?;
+    cluster.settle().await?;
+
+    // The only node that the drivers were told of.
+    cluster.stop(1).await?;
+    none_has_failed(all, "while a node got SIGTERM").await
+}
+
+async fn until_all_are_used(cluster: &Cluster, drivers: usize) -> anyhow::Result<()> {
+    for number in 1..=3 {
+        until_used(cluster, number, drivers).await?;
+    }
+    Ok(())
+}
+
+/// The verb sets the pace: nobody waits for the drivers.
+async fn restart_all(cluster: &mut Cluster) -> anyhow::Result<()> {
+    let restarting = tokio::spawn(cluster.begin_admin(2, &["restart", "--rolling"])?);
+    let mut started = 0;
+    while !restarting.is_finished() {
+        started += cluster.start_ended()?;
+        sleep(Duration::from_millis(50)).await;
+    }
+    let said = restarting.await??;
+    ensure!(started == 3, "{started} were started: {said}");
+    cluster.settle().await
+}
+
+async fn none_has_failed(all: &mut [(&'static str, Steady)], when: &str) -> anyhow::Result<()> {
+    sleep(AFTERMATH).await;
+    for (driver, steady) in all {
+        let asked = steady.ask(when).await;
+        asked.with_context(|| format!("{driver}, {when}"))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,89 @@
+//! Programs that write and read back at QUORUM, each with its driver, until they are told to end or a request fails.
+
+use anyhow::Context;
+use anyhow::ensure;
+use quorate_client::proto::Consistency;
+use quorate_tests::Cluster;
+use quorate_tests::until;
+use std::collections::BTreeSet;
+use std::process::Command;
+use std::process::Stdio;
+use std::time::Duration;
+use tokio::io::AsyncBufReadExt;
+use tokio::io::AsyncWriteExt;
+use tokio::io::BufReader;
+use tokio::io::Lines;
+use tokio::process::Child;
+use tokio::process::ChildStdin;
+use tokio::process::ChildStdout;
+
+/// What the programs write to.
+pub(crate) const SCHEMA: [&str; 2] = [
+    "CREATE KEYSPACE shop WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}",
+    "CREATE TABLE shop.steady (who text, n int, v text, PRIMARY KEY ((who, n)))",
+];
+
+/// A program that makes requests until it is told to end.
+pub(crate) struct Steady {
+    child: Child,
+    input: ChildStdin,
+    said: Lines<BufReader<ChildStdout>>,
+}
+
+impl Steady {
+    pub(crate) async fn begin(command: Command) -> anyhow::Result<Self> {
+        let mut child = tokio::process::Command::from(command)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .kill_on_drop(true)
+            .spawn()?;
+        let input = child.stdin.take().context("it has no input")?;
+        let output = child.stdout.take().context("it has no output")?;
+        let said = BufReader::new(output).lines();
+        let mut steady = Self { child, input, said };
+        ensure!(steady.line().await? == "going");
+        Ok(steady)
+    }
+
+    async fn line(&mut self) -> anyhow::Result<String> {
+        let line = self.said.next_line().await?;
+        line.context("it has ended: what failed stands above")
+    }
+
+    /// Prints what it has done since it was asked last; gives how long the slowest of a hundred requests took, milliseconds.
+    pub(crate) async fn ask(&mut self, word: &str) -> anyhow::Result<f64> {
+        self.input.write_all(format!("{word}\n").as_bytes()).await?;
+        let line = self.line().await?;
+        eprintln!("{line}");
+        Ok(line
+            .rsplit(' ')
+            .nth(1)
+            .context("it tells a time")?
+            .parse()?)
+    }
+
+    /// Fails if any of its requests has.
+    pub(crate) async fn end(mut self) -> anyhow::Result<()> {
+        self.ask("end").await?;
+        ensure!(self.line().await? == "done");
+        ensure!(self.child.wait().await?.success());
+        Ok(())
+    }
+}
+
+/// Waits until so many drivers send their requests to a node.
+pub(crate) async fn until_used(
+    cluster: &Cluster,
+    number: u8,
+    drivers: usize,
+) -> anyhow::Result<()> {
+    let busy = "SELECT driver_name FROM system_views.clients WHERE request_count > 50 AND protocol_version > 2 ALLOW FILTERING";
+    let node = cluster.direct(number)?;
+    until("all use the node", Duration::from_mins(1), async || {
+        let rows = node.every_row(busy, Consistency::One, 100).await?;
+        let names: BTreeSet<String> = rows.iter().map(|row| format!("{row:?}")).collect();
+        ensure!(names.len() == drivers, "{names:?}");
+        Ok(())
+    })
+    .await
+}

@@ -1,0 +1,340 @@
+//! A small file system of its own, filled by the node and by somebody else.
+
+use crate::MINUTE;
+use crate::rows::Rows;
+use anyhow::ensure;
+use quorate_client::proto::Consistency;
+use quorate_tests::Cluster;
+use quorate_tests::Setup;
+use quorate_tests::skipped;
+use quorate_tests::until;
+use quorate_tests::with_cluster;
+use std::fs;
+use std::fs::File;
+use std::io::Write;
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::Duration;
+use tempfile::TempDir;
+
+const VALUE_BYTES: usize = 64 << 10;
+
+/// 192 MiB of ext4, or of memory where there are no loop devices.
+struct Disk(TempDir);
+
+impl Disk {
+    fn mount() -> anyhow::Result<Option<Self>> {
+        let disk = Self(tempfile::Builder::new().prefix("quorate-test-").tempdir()?);
+        let is_mounted = disk.run("mkdir disk && { truncate -s 192M image && mkfs.ext4 -q -m 0 -b 4096 image && mount -o loop image disk || mount -t tmpfs -o size=192M tmpfs disk; }");
+        Ok(is_mounted.then_some(disk))
+    }
+
+    fn run(&self, script: &str) -> bool {
+        let done = Command::new("sh")
+            .args(["-c", script])
+            .current_dir(self.0.path())
+            .output();
+        done.is_ok_and(|done| done.status.success())
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.0.path().join("disk").join(name)
+    }
+
+    /// Takes every block that is left.
+    fn fill(&self) -> anyhow::Result<()> {
+        let mut file = File::options()
+            .create(true)
+            .append(true)
+            .open(self.path("filler"))?;
+        for bytes in [1 << 20, 1 << 10] {
+            while file.write_all(&vec![1; bytes]).is_ok() {}
+        }
+        Ok(())
+    }
+
+    /// Also what the node gives up then.
+    async fn fill_to_the_last_block(&self) -> anyhow::Result<()> {
+        until("the spare file is given up", MINUTE, async || {
+            self.fill()?;
+            ensure!(!self.path("data/spare").exists());
+            Ok(())
+        })
+        .await?;
+        for _ in 0..5 {
+            tokio::time::sleep(Duration::from_millis(200)).await;
+            self.fill()?;
+        }
+        Ok(())
+    }
+
+    fn free(&self) -> anyhow::Result<()> {
+        Ok(fs::remove_file(self.path("filler"))?)
+    }
+}
+
+impl Drop for Disk {
+    fn drop(&mut self) {
+        self.run("umount --lazy disk");
+    }
+}
+
+/// Runs a test on a cluster whose first node is on a small disk.
+fn on_small_disk(
+    name: &str,
+    nodes: u8,
+    test: impl AsyncFnOnce(&mut Cluster, &Disk) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
+    let Some(disk) = Disk::mount()? else {
+        return skipped(name, "no file system can be mounted here");
+    };
+    let setup = Setup::nodes(nodes)
+        .set("write_timeout_ms=10000")
+        .set("phi_threshold=50");
+    with_cluster(setup, async |cluster| {
+        cluster.stop(1).await?;
+        ensure!(disk.run(&format!(
+            "cp -a '{}' disk",
+            cluster.data_directory(1)?.display()
+        )));
+        cluster.set(
+            1,
+            &format!("data_directory={}", disk.path("data").display()),
+        )?;
+        cluster.set(1, "disk_free_bytes_min=0")?;
+        cluster.start(1)?;
+        cluster.settle().await?;
+        test(cluster, &disk).await
+    })
+}
+
+async fn until_refusing(cluster: &Cluster, is_refusing: bool) -> anyhow::Result<()> {
+    until(
+        "the metric says whether writes are refused",
+        MINUTE,
+        async || {
+            ensure!((cluster.metric(1, "quorate_disk_writes_refused").await? > 0.0) == is_refusing);
+            Ok(())
+        },
+    )
+    .await
+}
+
+/// Gives the key that was refused. No faster than so small a disk would be.
+async fn write_until_refused(rows: Rows, mut key: i64) -> anyhow::Result<i64> {
+    loop {
+        if let Err(error) = rows.write(key).await {
+            // One that was logged just then waits for room.
+            let error = rows.write(key).await.err().unwrap_or(error);
+            ensure!(error.to_string().contains("DISK_FULL"), "{error}");
+            return Ok(key);
+        }
+        key += 1;
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+}
+
+#[test]
+fn writes_stop_before_the_disk_is_full_and_go_on_when_a_table_is_dropped() -> anyhow::Result<()> {
+    on_small_disk("a disk that the node fills", 1, async |cluster, disk| {
+        let kept = Rows::of(cluster, "kept", VALUE_BYTES).await?;
+        let ballast = Rows::of(cluster, "ballast", VALUE_BYTES).await?;
+        for key in 0..10 {
+            kept.write(key).await?;
+        }
+        let mut refused = 0;
+        // A compaction takes room for a moment only.
+        until("the disk stays full", MINUTE, async || {
+            let before = refused;
+            refused = write_until_refused(ballast.clone(), before).await?;
+            tokio::time::sleep(Duration::from_secs(2)).await;
+            ensure!(refused == before && ballast.write(refused).await.is_err());
+            Ok(())
+        })
+        .await?;
+        until_refusing(cluster, true).await?;
+        let (status, said) = cluster.page(1, "/ready").await?;
+        ensure!(status == 200 && said.contains("its disk is full"), "{said}");
+        ensure!(
+            cluster
+                .metric(1, "quorate_dropped_total{reason=\"disk_full\"}")
+                .await?
+                > 0.0
+        );
+        ballast.expect(0..refused).await?;
+        kept.client
+            .execute("DELETE FROM shop.kept WHERE k = 0", ())
+            .await?;
+        ensure!(!kept.has(0).await?);
+        cluster.admin(1, &["compact"]).await?;
+
+        kept.client.execute("DROP TABLE shop.ballast", ()).await?;
+        until_refusing(cluster, false).await?;
+        kept.write(10).await?;
+        kept.expect(1..=10).await?;
+        cluster.stop(1).await?;
+        let said = fs::read_to_string(disk.path("data/rocksdb/LOG"))?;
+        ensure!(
+            !said.contains("No space left"),
+            "RocksDB has met the full disk"
+        );
+        Ok(())
+    })
+}
+
+#[test]
+fn a_disk_is_filled_to_the_last_block_and_freed_without_a_restart_or_a_loss() -> anyhow::Result<()>
+{
+    on_small_disk(
+        "a disk that somebody else fills",
+        1,
+        async |cluster, disk| {
+            let rows = Rows::of(cluster, "log", VALUE_BYTES / 16).await?;
+            let mut refused = 0;
+            for is_flushed in [false, true, true] {
+                rows.write(refused).await?;
+                let writing = tokio::spawn(write_until_refused(rows.clone(), refused));
+                tokio::time::sleep(Duration::from_millis(500)).await;
+                disk.fill_to_the_last_block().await?;
+                refused = writing.await??;
+                if is_flushed {
+                    // What the marks are there to prevent. A block may have come free, so it need not fail.
+                    eprintln!("{:?}", cluster.admin(1, &["flush"]).await);
+                }
+                until_refusing(cluster, true).await?;
+                rows.expect(0..refused).await?;
+                disk.free()?;
+                until_refusing(cluster, false).await?;
+                until("there is a spare file again", MINUTE, async || {
+                    ensure!(fs::metadata(disk.path("data/spare"))?.len() > 16 << 20);
+                    Ok(())
+                })
+                .await?;
+            }
+            rows.write(refused).await?;
+
+            // A node starts on a full disk too, and has all that it acknowledged.
+            cluster.kill(1)?;
+            disk.fill()?;
+            cluster.start(1)?;
+            cluster.settle().await?;
+            let rows = Rows::of(cluster, "log", VALUE_BYTES / 16).await?;
+            rows.expect(0..=refused).await
+        },
+    )
+}
+
+#[test]
+fn one_full_replica_fails_no_request_and_catches_up() -> anyhow::Result<()> {
+    on_small_disk("a replica with a full disk", 3, async |cluster, disk| {
+        let rows = Rows::of(cluster, "log", 1 << 10).await?;
+        disk.fill_to_the_last_block().await?;
+        for key in 0..100 {
+            rows.write(key).await?;
+        }
+        rows.expect(0..100).await?;
+        let make = "CREATE TABLE shop.later (k int PRIMARY KEY)";
+        cluster
+            .direct(2)?
+            .execute(make, Vec::new(), Consistency::One)
+            .await?;
+        disk.free()?;
+        until_refusing(cluster, false).await?;
+        let full = cluster.direct(1)?;
+        until("it has the new table", MINUTE, async || {
+            Ok(full
+                .execute(
+                    "INSERT INTO shop.later (k) VALUES (1)",
+                    Vec::new(),
+                    Consistency::All,
+                )
+                .await?)
+        })
+        .await?;
+        // It had no room for hints of what it coordinated itself.
+        until("nobody takes it for full", MINUTE, async || {
+            ensure!(
+                full.status()
+                    .await?
+                    .nodes
+                    .iter()
+                    .all(|node| node.up && !node.full)
+            );
+            Ok(())
+        })
+        .await?;
+        cluster.admin(1, &["repair"]).await?;
+        cluster.kill(2)?;
+        cluster.kill(3)?;
+        let held = full
+            .every_row("SELECT k FROM shop.log", Consistency::One, 1_000)
+            .await?;
+        ensure!(held.len() == 100, "{}", held.len());
+        Ok(())
+    })
+}
+
+#[test]
+fn nothing_depends_on_a_full_node_and_a_new_one_can_join_beside_it() -> anyhow::Result<()> {
+    on_small_disk("a join beside a full node", 3, async |cluster, disk| {
+        let rows = Rows::of(cluster, "log", 1 << 10).await?;
+        let client = &rows.client;
+        client
+            .execute("CREATE TABLE shop.sums (k int PRIMARY KEY, n counter)", ())
+            .await?;
+        // It has the room of its spare file, too little for repairs.
+        ensure!(disk.run(
+            "fallocate -l $(($(df -B1 --output=avail disk | tail -1) - 4000000)) disk/filler"
+        ));
+        for number in 1..=3 {
+            until("all know that it is full", MINUTE, async || {
+                ensure!(
+                    cluster
+                        .direct(number)?
+                        .status()
+                        .await?
+                        .nodes
+                        .iter()
+                        .any(|node| node.full)
+                );
+                Ok(())
+            })
+            .await?;
+        }
+        for (key, number) in (1..=30).zip((1..=3).cycle()) {
+            rows.write(key).await?;
+            for statement in [
+                format!("UPDATE shop.sums SET n = n + 1 WHERE k = {key}"),
+                format!("INSERT INTO shop.log (k) VALUES (-{key}) IF NOT EXISTS"),
+                format!(
+                    "BEGIN BATCH INSERT INTO shop.log (k) VALUES ({key}); INSERT INTO shop.log (k) VALUES (0); APPLY BATCH"
+                ),
+            ] {
+                cluster
+                    .direct(number)?
+                    .execute(&statement, Vec::new(), Consistency::Quorum)
+                    .await?;
+            }
+        }
+        let restarted = cluster.admin(2, &["restart", "--rolling"]).await;
+        ensure!(restarted.is_err_and(|why| why.to_string().contains("out of room")));
+        cluster.add()?;
+        cluster.settle().await?;
+        rows.expect(1..=30).await?;
+        assert_eq!(
+            client
+                .execute("SELECT sum(n) FROM shop.sums", ())
+                .await?
+                .single::<i64>()?,
+            30
+        );
+        assert_eq!(
+            client
+                .execute("SELECT count(*) FROM shop.log", ())
+                .await?
+                .single::<i64>()?,
+            61
+        );
+        Ok(())
+    })
+}

@@ -1,0 +1,166 @@
+//! Nodes in control groups, whose kernel ends them when they take too much.
+
+use crate::MINUTE;
+use crate::is_confined;
+use crate::rows::Rows;
+use anyhow::Context;
+use anyhow::ensure;
+use futures_util::future::try_join_all;
+use quorate_tests::Cluster;
+use quorate_tests::Random;
+use quorate_tests::Setup;
+use quorate_tests::skipped;
+use quorate_tests::until;
+use quorate_tests::with_cluster;
+use std::time::Duration;
+use std::time::Instant;
+
+/// How long the load lasts; `QUORATE_LOAD_SECONDS` says another number (`make endurance`: 600).
+const LOAD_SECONDS: u64 = 30;
+/// Tables by the bytes of their values, and how many clients each has; they share a connection.
+const TABLES: [(usize, i64); 8] = [
+    (256, 256),
+    (1 << 10, 128),
+    (16 << 10, 64),
+    (128 << 10, 32),
+    (512 << 10, 16),
+    (1 << 20, 16),
+    (2 << 20, 8),
+    (4 << 20, 8),
+];
+/// What each table grows to, before rows are written again.
+const TABLE_BYTES: i64 = 256 << 20;
+
+/// What one client did.
+#[derive(Default)]
+struct Done {
+    written: Vec<i64>,
+    answered: u64,
+    refused: u64,
+}
+
+/// Writes, and reads what it wrote a while ago, as fast as it can.
+async fn work(rows: Rows, keys: impl Iterator<Item = i64>, ends: Instant) -> anyhow::Result<Done> {
+    let (mut done, mut random) = (Done::default(), Random::new(Random::fresh_seed()));
+    for key in keys.take_while(|_| Instant::now() < ends) {
+        let written = rows.write(key).await.is_ok();
+        done.written.extend(written.then_some(key));
+        let earlier = random.choice(&done.written).unwrap_or(&key);
+        let read = rows.has(*earlier).await.ok();
+        ensure!(
+            read != Some(false) || done.written.is_empty(),
+            "row {earlier} is lost"
+        );
+        if random.one_in(100) {
+            // Megabytes from each replica; it may be refused.
+            drop(
+                rows.client
+                    .execute("SELECT * FROM shop.of_16384 LIMIT 1000", ())
+                    .await,
+            );
+        }
+        let answered = u64::from(written) + u64::from(read.is_some());
+        done.answered += answered;
+        done.refused += 2 - answered;
+        if answered < 2 {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    }
+    Ok(done)
+}
+
+/// The most that a node has taken, as the kernel says it.
+fn peak(cluster: &Cluster, number: u8) -> anyhow::Result<String> {
+    let status = std::fs::read_to_string(cluster.process_directory(number)?.join("status"))?;
+    let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
+    Ok(peak
+        .with_context(|| format!("node {number} has ended"))?
+        .trim()
+        .to_owned())
+}
+
+#[test]
+fn three_nodes_of_512_mib_outlast_more_load_than_they_can_take() -> anyhow::Result<()> {
+    let seconds = std::env::var("QUORATE_LOAD_SECONDS");
+    let lasts = Duration::from_secs(seconds.map_or(Ok(LOAD_SECONDS), |seconds| seconds.parse())?);
+    let setup = Setup::nodes(3)
+        .of_usual_size()
+        .in_memory(512 << 20)
+        .set("gossip_interval_ms=1000");
+    with_cluster(setup, async |cluster| {
+        if !is_confined(cluster)? {
+            return skipped("load in 512 MiB", "no control group can be made here");
+        }
+        let mut tables = Vec::new();
+        for (bytes, _) in TABLES {
+            tables.push(Rows::of(cluster, &format!("of_{bytes}"), bytes).await?);
+        }
+        let (ends, mut clients) = (Instant::now() + lasts, Vec::new());
+        for (rows, (bytes, count)) in tables.iter().zip(TABLES) {
+            let turns = TABLE_BYTES / i64::try_from(bytes)? / count;
+            clients.extend((0..count).map(|client| {
+                let keys = (0..turns).map(move |turn| turn * count + client).cycle();
+                (rows, tokio::spawn(work(rows.clone(), keys, ends)))
+            }));
+        }
+        // What is sent to a node that stands still piles up at the others, and then comes over it at once.
+        tokio::time::sleep(lasts / 3).await;
+        cluster.pause(3)?;
+        tokio::time::sleep(Duration::from_secs(10)).await;
+        cluster.resume(3)?;
+        let done = clients
+            .into_iter()
+            .map(async |(rows, client)| anyhow::Ok((rows, client.await??)));
+        let done = try_join_all(done).await?;
+        let answered: u64 = done.iter().map(|(_, done)| done.answered).sum();
+        let refused: u64 = done.iter().map(|(_, done)| done.refused).sum();
+        eprintln!("{answered} requests answered, {refused} refused or timed out");
+        for number in 1..=3 {
+            let short = cluster.log(number)?.matches("memory is short").count();
+            eprintln!(
+                "node {number}: at most {}; said {short} times that memory is short",
+                peak(cluster, number)?
+            );
+        }
+        ensure!(
+            answered > 30 * lasts.as_secs(),
+            "refusing everything is no way to stay small"
+        );
+        cluster.settle().await?;
+        for (rows, done) in done {
+            let ends = [done.written.first(), done.written.last()]
+                .into_iter()
+                .flatten()
+                .copied();
+            until("rows are there", MINUTE, async || {
+                rows.expect(ends.clone()).await
+            })
+            .await?;
+        }
+        Ok(())
+    })
+}
+
+#[test]
+fn a_cache_that_is_set_too_large_gives_way() -> anyhow::Result<()> {
+    let setup = Setup::nodes(1)
+        .in_memory(256 << 20)
+        .set("block_cache_bytes=4294967296");
+    with_cluster(setup, async |cluster| {
+        if !is_confined(cluster)? {
+            return skipped(
+                "a cache that is too large",
+                "no control group can be made here",
+            );
+        }
+        let rows = Rows::of(cluster, "large", 32 << 10).await?;
+        for key in 0..10_000 {
+            until("it is written", MINUTE, async || rows.write(key).await).await?;
+        }
+        for key in 0..10_000 {
+            until("it is read", MINUTE, async || rows.expect([key]).await).await?;
+        }
+        eprintln!("at most {}", peak(cluster, 1)?);
+        until("writes are taken", MINUTE, async || rows.write(0).await).await
+    })
+}

@@ -1,0 +1,79 @@
+//! A table whose values follow from their keys, and do not compress.
+
+use anyhow::ensure;
+use quorate_client::Client;
+use quorate_client::PreparedStatement;
+use quorate_client::RequestOptions;
+use quorate_tests::Cluster;
+use quorate_tests::Random;
+
+#[derive(Clone)]
+pub(crate) struct Rows {
+    pub(crate) client: Client,
+    insert: PreparedStatement,
+    select: PreparedStatement,
+    bytes: usize,
+}
+
+impl Rows {
+    /// Of `shop.TABLE`, which is made unless it is there, with values of so many bytes.
+    pub(crate) async fn of(
+        cluster: &mut Cluster,
+        table: &str,
+        bytes: usize,
+    ) -> anyhow::Result<Self> {
+        let replicas = cluster.direct(1)?.status().await?.nodes.len();
+        let client = cluster.client().await?;
+        for statement in [
+            format!(
+                "CREATE KEYSPACE IF NOT EXISTS shop WITH replication = {{'class': 'SimpleStrategy', 'replication_factor': {replicas}}}"
+            ),
+            format!("CREATE TABLE IF NOT EXISTS shop.{table} (k bigint PRIMARY KEY, v blob)"),
+        ] {
+            client.execute(&statement, ()).await?;
+        }
+        let insert = format!("INSERT INTO shop.{table} (k, v) VALUES (?, ?)");
+        let select = format!("SELECT v FROM shop.{table} WHERE k = ?");
+        Ok(Self {
+            insert: client.prepare(&insert).await?,
+            select: client.prepare(&select).await?,
+            client,
+            bytes,
+        })
+    }
+
+    fn value(&self, key: i64) -> Vec<u8> {
+        let mut random = Random::new(key.cast_unsigned());
+        let mut value = Vec::with_capacity(self.bytes);
+        while value.len() < self.bytes {
+            value.extend_from_slice(&random.number().to_le_bytes());
+        }
+        value
+    }
+
+    pub(crate) async fn write(&self, key: i64) -> anyhow::Result<()> {
+        let (values, options) = ((key, self.value(key)), RequestOptions::default());
+        self.client
+            .execute_prepared(&self.insert, values, options)
+            .await?;
+        Ok(())
+    }
+
+    /// Whether a row is there as it was written; an error when there is no answer.
+    pub(crate) async fn has(&self, key: i64) -> anyhow::Result<bool> {
+        let answer = self
+            .client
+            .execute_prepared(&self.select, (key,), RequestOptions::default());
+        Ok(answer
+            .await?
+            .single::<Vec<u8>>()
+            .is_ok_and(|value| value == self.value(key)))
+    }
+
+    pub(crate) async fn expect(&self, keys: impl IntoIterator<Item = i64>) -> anyhow::Result<()> {
+        for key in keys {
+            ensure!(self.has(key).await?, "row {key} is lost");
+        }
+        Ok(())
+    }
+}

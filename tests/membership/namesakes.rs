@@ -1,0 +1,67 @@
+//! What `replace_same_name` may empty, and what not. Names themselves are tried in `tests/kubernetes`.
+
+use crate::load::Load;
+use anyhow::Context;
+use anyhow::ensure;
+use quorate_tests::Cluster;
+use quorate_tests::Setup;
+use quorate_tests::until;
+use quorate_tests::with_cluster;
+use std::time::Duration;
+use uuid::Uuid;
+
+const MINUTE: Duration = Duration::from_mins(1);
+
+async fn host_id(cluster: &Cluster, number: u8) -> anyhow::Result<String> {
+    let address = cluster.internode_address(number)?;
+    let mut nodes = cluster.direct(1)?.status().await?.nodes.into_iter();
+    let node = nodes.find(|node| node.address == address && node.state == "Normal");
+    Ok(Uuid::from_slice(&node.context("it is no member")?.host_id)?.to_string())
+}
+
+async fn is_refused(cluster: &mut Cluster, number: u8, why: &str) -> anyhow::Result<()> {
+    cluster.start(number)?;
+    ensure!(!cluster.wait_for_end(number, MINUTE).await?.success());
+    ensure!(cluster.log(number)?.contains(why));
+    Ok(())
+}
+
+#[test]
+fn a_node_that_has_left_starts_anew_and_one_that_was_taken_for_dead_keeps_its_rows()
+-> anyhow::Result<()> {
+    with_cluster(
+        Setup::nodes(4).secured().set("replace_same_name=true"),
+        async |cluster| {
+            Load::begin(cluster).await?.end().await?;
+            let first = host_id(cluster, 4).await?;
+            cluster
+                .admin(1, &["apply", "leave", &cluster.host(4)])
+                .await?;
+            cluster.stop(4).await?;
+            cluster.start(4)?;
+            cluster.settle().await?;
+            let second = host_id(cluster, 4).await?;
+            assert_ne!(first, second);
+
+            cluster.kill(4)?;
+            until("it is taken out", MINUTE, async || {
+                cluster.admin(1, &["remove", &second]).await
+            })
+            .await?;
+            cluster.start(4)?;
+            until("it hears of it", MINUTE, async || {
+                ensure!(cluster.log(4)?.contains("has left the cluster"));
+                Ok(())
+            })
+            .await?;
+            cluster.kill(4)?;
+            // NS1.
+            is_refused(cluster, 4, "start it with an empty data directory").await?;
+
+            // An address is no name.
+            cluster.kill(3)?;
+            std::fs::remove_dir_all(cluster.data_directory(3)?)?;
+            is_refused(cluster, 3, "--replace").await
+        },
+    )
+}
