@@ -8,7 +8,7 @@ SHELL := bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
 .NOTPARALLEL: # one cargo at a time, and the order of prerequisites matters
-.PHONY: help demo test check build install package verify bench budget compare soak fuzz rocksdb setup setup-test fmt-check tidy clippy doc load-generator
+.PHONY: help demo test check build install package image kubernetes upgrade endurance verify bench budget compare soak fuzz rocksdb setup setup-test fmt-check tidy clippy doc load-generator
 
 IN_ENV := deploy/env.sh
 
@@ -20,7 +20,7 @@ export QUORATE_BIN := $(CURDIR)/target/under-test/quorate
 PREFIX ?= /usr/local
 
 help: ## this list
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "%-8s %s\n", $$1, $$2 }' Makefile
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "%-10s %s\n", $$1, $$2 }' Makefile
 
 demo: build ## build the release binary and show a cluster at work that grows, shrinks and loses nodes
 	@$(IN_ENV) bash -c 'QUORATE_BIN=$$CARGO_TARGET_DIR/dist/quorate exec deploy/demo.sh'
@@ -32,8 +32,26 @@ install: build ## put `quorate` on the PATH: PREFIX/bin, /usr/local by default
 	@$(IN_ENV) bash -c 'install -D "$$CARGO_TARGET_DIR/dist/quorate" "$(PREFIX)/bin/quorate"'
 	@echo "installed $(PREFIX)/bin/quorate"
 
-package: build ## a Debian package of it; prints where
+package: build ## a Debian package of it, and a tarball; prints where
 	@$(IN_ENV) deploy/package.sh
+
+image: ## a container image with the static binary alone, as an OCI layout; prints where
+	@deploy/setup.sh image
+	@$(IN_ENV) deploy/static.sh
+	@$(IN_ENV) bash -c 'deploy/image.sh "$$CARGO_TARGET_DIR/dist/static/quorate" "$$CARGO_TARGET_DIR/dist/image"'
+
+kubernetes: image ## deploy/kubernetes under the original controllers, in containers (root, Go)
+	@deploy/setup.sh kubernetes
+	@$(IN_ENV) bash -c 'tests/kubernetes/run.sh "$$CARGO_TARGET_DIR/dist/image"'
+
+upgrade: setup-test ## the last release beside this build, and back; from then on `make test` runs that too
+	@$(IN_ENV) bash -ec 'QUORATE_LAST_RELEASE=$$(deploy/last-release.sh); export QUORATE_LAST_RELEASE; \
+		cargo test --workspace --no-run --quiet; \
+		QUORATE_BIN=$$CARGO_TARGET_DIR/debug/quorate exec cargo test --workspace --test membership upgrade::'
+
+endurance: build ## ten minutes of load on three nodes of 512 MiB each (root)
+	@$(IN_ENV) bash -c 'QUORATE_BIN=$$CARGO_TARGET_DIR/dist/quorate QUORATE_LOAD_SECONDS=600 exec \
+		cargo test --workspace --test limits three_nodes_of_512 -- --nocapture'
 
 test: setup-test rocksdb fmt-check tidy clippy doc load-generator ## every check and every test
 	@$(IN_ENV) deploy/test.sh
@@ -51,8 +69,8 @@ bench: ## all benchmarks of benches/
 
 budget: ## what a request costs in instructions, allocations and context switches; fails if that is too much
 	@deploy/setup.sh budget
-	@$(IN_ENV) cargo build --release -p quorate
-	@$(IN_ENV) bash -c 'QUORATE_BENCH_BIN=$$CARGO_TARGET_DIR/release/quorate exec \
+	@$(IN_ENV) deploy/static.sh
+	@$(IN_ENV) bash -c 'QUORATE_BENCH_BIN=$$CARGO_TARGET_DIR/dist/static/quorate.full exec \
 		cargo bench --profile dev -p quorate-benches --bench budget'
 
 compare: setup ## one node of Quorate and one of Cassandra, the same requests (half an hour; Cassandra needs Java 17 and Maven)
