@@ -156,14 +156,17 @@ func allKilled(o operator) {
 	})
 }
 
-// Two pods come back at each other's address, with a certificate that fits both. For a while each name leads to the
-// wrong one.
+// Two pods come back at each other's address, with a certificate that fits both. They already serve while the third
+// has heard of only one change: for it, both names lead to quorate-2.
 func crossedAddresses(o operator) {
 	before := o.settled()
 	o.underLoad(func() {
 		o.network.promised.Store("quorate-1", o.addressOf("quorate-2"))
 		o.network.promised.Store("quorate-2", o.addressOf("quorate-1"))
 		o.cutPower("quorate-1", "quorate-2")
+		cached := o.names()
+		cached[o.fullName("quorate-2.quorate")+"."] = []string{o.addressOf("quorate-1")}
+		o.keepNames("quorate-0", cached, 15*time.Second)
 		o.restorePower("quorate-1", "quorate-2")
 		o.expectMembers(before)
 	})

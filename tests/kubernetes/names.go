@@ -24,7 +24,10 @@ const nameLag = 3 * time.Second
 // records are the addresses of full names.
 type records map[string][]string
 
-var published sync.Map // cluster → records
+var (
+	published sync.Map // cluster → records
+	kept      sync.Map // address of a pod → the older records that it is told
+)
 
 // startNameServer also has the runner's own driver ask there.
 func startNameServer() {
@@ -44,19 +47,34 @@ func serveNames(socket net.PacketConn) {
 		check(message.Unpack(packet[:size]))
 		question := message.Questions[0]
 		message.Response, message.Authoritative, message.RCode = true, true, dns.RCodeNameError
-		for _, names := range published.Range {
-			for _, address := range names.(records)[question.Name.String()] {
-				message.RCode = dns.RCodeSuccess
-				if question.Type == dns.TypeA {
-					message.Answers = append(message.Answers, dns.Resource{
-						Header: dns.ResourceHeader{Name: question.Name, Class: dns.ClassINET},
-						Body:   &dns.AResource{A: netip.MustParseAddr(address).As4()},
-					})
-				}
+		for _, address := range lookUp(question.Name.String(), asker.(*net.UDPAddr).IP) {
+			message.RCode = dns.RCodeSuccess
+			if question.Type == dns.TypeA {
+				message.Answers = append(message.Answers, dns.Resource{
+					Header: dns.ResourceHeader{Name: question.Name, Class: dns.ClassINET},
+					Body:   &dns.AResource{A: netip.MustParseAddr(address).As4()},
+				})
 			}
 		}
 		_, _ = socket.WriteTo(must(message.Pack()), asker) // who asked may be gone
 	}
+}
+
+func lookUp(name string, asker net.IP) (addresses []string) {
+	if names, is := kept.Load(asker.String()); is {
+		return names.(records)[name]
+	}
+	for _, names := range published.Range {
+		addresses = append(addresses, names.(records)[name]...)
+	}
+	return addresses
+}
+
+// keepNames tells one pod these names for so long: caches do not expire together.
+func (c *cluster) keepNames(pod string, names records, duration time.Duration) {
+	address := c.containerOf(pod).place.address
+	kept.Store(address, names)
+	time.AfterFunc(duration, func() { kept.Delete(address) })
 }
 
 // publishNames has the name server tell later what is true now.
