@@ -31,6 +31,7 @@ use quorate_internode::Standing;
 use quorate_internode::Wanted;
 use quorate_types::ClusterId;
 use quorate_types::Deadline;
+use quorate_types::Endpoint;
 use quorate_types::Epoch;
 use quorate_types::FailureReason;
 use quorate_types::HostId;
@@ -643,6 +644,10 @@ impl<W: World> Handler for Node<W> {
             // Their state has no room beside that of the frequent ones.
             rare => Box::pin(self.handle_rare(from, timeout, rare)).await,
         }
+    }
+
+    fn address(&self) -> Option<&Endpoint> {
+        Some(&self.identity().internode)
     }
 
     fn cluster(&self) -> ClusterId {

@@ -2,6 +2,7 @@
 
 use crate::message::Introduction;
 use quorate_types::ClusterId;
+use quorate_types::Endpoint;
 use quorate_types::HostId;
 use tonic::Status;
 use tonic::metadata::MetadataMap;
@@ -30,6 +31,22 @@ pub(crate) fn write(introduction: &Introduction, metadata: &mut MetadataMap) {
     };
     put(CLUSTER_NAME_KEY, &introduction.cluster_name);
     put(ADDRESS_KEY, &introduction.address.to_string());
+}
+
+/// Whoever answers says where it is reached.
+pub(crate) fn write_answerer(address: &Endpoint, metadata: &mut MetadataMap) {
+    metadata.insert_bin(
+        ADDRESS_KEY,
+        MetadataValue::from_bytes(address.to_string().as_bytes()),
+    );
+}
+
+/// Whether it has said another address than this one.
+pub(crate) fn answers_for_another(address: &Endpoint, metadata: &MetadataMap) -> bool {
+    let said = metadata
+        .get_bin(ADDRESS_KEY)
+        .and_then(|said| said.to_bytes().ok());
+    said.is_some_and(|said| said != address.to_string())
 }
 
 pub(crate) fn read(metadata: &MetadataMap) -> Result<Introduction, Status> {

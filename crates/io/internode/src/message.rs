@@ -236,6 +236,11 @@ pub trait Handler: Clone + Send + Sync + 'static {
     /// The cluster it belongs to now.
     fn cluster(&self) -> ClusterId;
 
+    /// Where others are told to reach this node.
+    fn address(&self) -> Option<&Endpoint> {
+        None
+    }
+
     /// Answers a request of the admitted peer `from`, which waits for `timeout` more.
     fn handle(
         &self,

@@ -14,6 +14,8 @@
 //!
 //! * **N1** A call ends: with a reply, when the stream breaks, or when its time is up.
 //! * **N2** What queues for a peer is bounded, in count and in bytes.
+//! * **N3** A stream to whoever has a name does not stay with a node of another name: for a while, that of a pod leads to its former
+//!   address.
 
 use crate::codec;
 use crate::data;
@@ -81,6 +83,8 @@ const BATCH_BYTES_MAX: usize = 1 << 20;
 const DOUBTS_MAX: usize = 1_024;
 /// How often it is said that the same peer does not want this node.
 const COMPLAINT_INTERVAL: Duration = Duration::from_secs(10);
+/// After this a name that led to a node of another one is looked up again. It may be a seed's second name.
+const ASTRAY_MAX: Duration = Duration::from_secs(3);
 /// Largest message of a stream.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 64 << 20;
 /// Largest request or reply: with a full batch before it, it still fits a message.
@@ -349,7 +353,7 @@ async fn run_lane(
     outages: Arc<Outages>,
 ) {
     let stream = open_stream(&config, &to).await;
-    let (requests, mut replies) = match stream {
+    let (requests, mut replies, is_astray) = match stream {
         Ok(stream) => stream,
         Err(error) => {
             queued.close();
@@ -374,6 +378,7 @@ async fn run_lane(
     };
     let broken = tokio::select! {
         () = sending => None,
+        () = tokio::time::sleep(ASTRAY_MAX), if is_astray => None,
         broken = receiving => Some(broken),
     };
     // Whoever still waits hears that the stream broke: the senders are dropped with the map.
@@ -386,9 +391,11 @@ async fn run_lane(
     }
 }
 
+/// Both directions, and whether the name has led to a node of another one.
 type Opened = (
     mpsc::Sender<proto::RequestBatch>,
     tonic::Streaming<proto::ReplyBatch>,
+    bool,
 );
 
 async fn open_stream(config: &PeersConfig, to: &Destination) -> Result<Opened, Unopened> {
@@ -432,7 +439,9 @@ async fn open_stream(config: &PeersConfig, to: &Destination) -> Result<Opened, U
         // An error means that the stream broke already.
         let _ = requests.send(first).await;
     }
-    Ok((requests, answer.into_inner()))
+    let is_by_name = to.host.is_none() && to.address.socket_address().is_none();
+    let is_astray = is_by_name && introduction::answers_for_another(&to.address, answer.metadata());
+    Ok((requests, answer.into_inner(), is_astray))
 }
 
 /// Makes sure that the other side knows the secret; gives back the proof that this one does.

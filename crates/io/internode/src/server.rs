@@ -209,9 +209,12 @@ impl<H: Handler> Internode for Service<H> {
         };
         let (replies, outgoing) = mpsc::channel(4);
         let mut response = Response::new(ReceiverStream::new(outgoing));
+        if let Some(address) = self.handler.address() {
+            introduction::write_answerer(address, response.metadata_mut());
+        }
         let mut nonces = None;
         match &self.secret {
-            // Whoever has to prove something is told nothing before.
+            // Whoever has to prove something is told nothing else before.
             Some(secret) => {
                 let both = draw_nonces(request.metadata())?;
                 let proof = secret.proof(Side::Answerer, &caller.stream(both));
