@@ -47,7 +47,7 @@ const BUDGETS: [Budget; KINDS] = [
     },
     Budget {
         request: "read",
-        instructions: 67_000.0,
+        instructions: 68_000.0,
         allocations: 84.0,
         switches: 4.5,
     },

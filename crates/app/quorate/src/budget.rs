@@ -26,8 +26,14 @@ const PART_BYTES_MIN: usize = 8 << 20;
 const WRITE_BUFFER_BYTES_MAX: usize = 256 << 20;
 /// Of cache or memtables, on a machine of which nobody has said how much is this node's.
 const MODEST_BYTES: usize = 64 << 20;
+/// What may wait for the log, for the files of hints, and for each other node.
+const QUEUE_BYTES_MAX: usize = 64 << 20;
+/// What is on its way when refusing begins, with what the kernel holds of sockets.
+const IN_FLIGHT_BYTES: usize = 128 << 20;
 /// Between two looks at what the process takes.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+/// The same when that is more than half of its limit.
+const CLOSE_LOOK_INTERVAL: Duration = Duration::from_millis(20);
 /// How often the log says that memory is short.
 const SAID_EVERY: Duration = Duration::from_secs(10);
 
@@ -59,6 +65,7 @@ impl Budget {
         let engine = MemorySettings {
             block_cache_bytes: cache.unwrap_or(part(rest)),
             write_buffer_bytes,
+            queue_bytes: (limit / 16).min(QUEUE_BYTES_MAX),
         };
         Self {
             limit,
@@ -68,9 +75,9 @@ impl Budget {
     }
 
     /// The next size of a cache that `holds` something of its `size`, when the process has `taken` so much. By small steps: what is
-    /// freed shows seconds later.
+    /// freed shows a second later.
     fn next_cache_bytes(&self, size: usize, holds: usize, taken: usize) -> usize {
-        let next = if taken > self.limit / 4 * 3 {
+        let next = if taken > self.short_from() - self.limit / 10 {
             (size.min(holds) / 64 * 63).max(PART_BYTES_MIN)
         } else {
             size.saturating_add(self.limit / 1_024)
@@ -78,9 +85,9 @@ impl Budget {
         next.min(self.engine.block_cache_bytes)
     }
 
-    /// Whether only small reads are taken.
-    const fn is_short(&self, taken: usize) -> bool {
-        taken > self.limit / 100 * 85
+    /// Over this only small reads are taken: 85 % of a large limit, 75 % of a small one.
+    fn short_from(&self) -> usize {
+        self.limit - IN_FLIGHT_BYTES.clamp(self.limit / 100 * 15, self.limit / 4)
     }
 
     /// Keeps the process under its limit as long as the node is open. On a thread of its own: it is needed when the others have no time.
@@ -90,7 +97,7 @@ impl Budget {
         let mut look = move || {
             let (node, taken) = (monitor.node().ok()?, own_bytes().unwrap_or(0));
             cache_bytes = self.next_cache_bytes(cache_bytes, node.engine().cache_bytes(), taken);
-            let is_short = self.is_short(taken);
+            let is_short = taken > self.short_from();
             node.engine().fit_memory(cache_bytes, is_short);
             if !is_short {
                 had_enough = Instant::now();
@@ -106,13 +113,17 @@ impl Budget {
                 .short_for
                 .store(had_enough.elapsed().as_secs(), Relaxed);
             memory.set_short(is_short);
-            Some(())
+            Some(if taken > self.limit / 2 {
+                CLOSE_LOOK_INTERVAL
+            } else {
+                LOOK_INTERVAL
+            })
         };
         let guard = thread::Builder::new()
             .name("memory".to_owned())
             .spawn(move || {
-                while look().is_some() {
-                    thread::sleep(LOOK_INTERVAL);
+                while let Some(pause) = look() {
+                    thread::sleep(pause);
                 }
             });
         guard.map(drop)
@@ -154,8 +165,8 @@ mod tests {
         let after = |size, taken| {
             (0..1_000).fold(size, |size, _| budget.next_cache_bytes(size, size, taken))
         };
-        assert_eq!(after(80 << 20, 400 << 20), PART_BYTES_MIN);
-        assert!(!budget.is_short(400 << 20) && budget.is_short(450 << 20));
+        assert_eq!(after(80 << 20, 350 << 20), PART_BYTES_MIN);
+        assert_eq!(budget.short_from(), 384 << 20);
         assert_eq!(after(PART_BYTES_MIN, 300 << 20), 80 << 20);
     }
 }

@@ -55,8 +55,6 @@ use uuid::Uuid;
 
 /// The blob with this node's host id.
 const HOST_ID_BLOB: &str = "host-id";
-/// What waits to be sent to one other node.
-const QUEUE_BYTES_MAX: usize = 64 << 20;
 /// What a node says on standard output when nobody else can have its ports any more.
 pub(crate) const LISTENING: &str = "listening at ";
 /// What it says there when it serves clients.
@@ -308,7 +306,7 @@ async fn open(
         cluster_name: settings.cluster_name.clone(),
         connect_timeout: Duration::from_secs(1),
         queue_count_max: 65_536,
-        queue_bytes_max: QUEUE_BYTES_MAX,
+        queue_bytes_max: settings.budget().engine.queue_bytes,
         secret: settings.secret(),
         identity: identities.internode.clone(),
     });

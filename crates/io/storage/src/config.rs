@@ -45,13 +45,15 @@ pub struct LogSettings {
     pub bytes_max: u64,
 }
 
-/// How much memory RocksDB may take.
+/// How much memory the engine may take.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemorySettings {
     /// Uncompressed blocks, indexes and filters of all tables.
     pub block_cache_bytes: usize,
     /// Memtables of all tables together.
     pub write_buffer_bytes: usize,
+    /// Writes that wait for the log; as much again of hints.
+    pub queue_bytes: usize,
 }
 
 /// How hints are kept.
@@ -77,6 +79,7 @@ impl EngineConfig {
             memory: MemorySettings {
                 block_cache_bytes: 64 << 20,
                 write_buffer_bytes: 64 << 20,
+                queue_bytes: 64 << 20,
             },
             read_threads: cores.clamp(2, 16),
             hints: HintSettings {

@@ -119,7 +119,11 @@ impl DiskEngine {
         let trim_signal = Arc::new(TrimSignal::default());
         let rolled = Arc::clone(&trim_signal);
         let sink = ApplySink::new(Arc::clone(&state), dirty, move || rolled.request());
-        let writer = spawn_writer(log, sink, WriterConfig::default());
+        let queue = WriterConfig {
+            queue_bytes_max: state.config.memory.queue_bytes,
+            ..WriterConfig::default()
+        };
+        let writer = spawn_writer(log, sink, queue);
         let readers = Arc::new(Readers::default());
         let (stop_watching, watching) = mpsc::channel();
         let engine = Self {
@@ -231,6 +235,7 @@ impl DiskEngine {
         if bytes > bytes_max {
             return Err(EngineError::TooLarge { bytes, bytes_max });
         }
+        state.health.check_memory(|| bytes)?;
         state.table(mutation.table)
     }
 
@@ -282,11 +287,12 @@ impl DiskEngine {
         self.inner.state.shared.cache_bytes()
     }
 
-    /// Gives the cache another size. While memory `is_short` and flushes are behind, writes are refused as overloaded, until this is
-    /// called again.
+    /// Gives the cache another size. While memory `is_short`, large writes and reads are refused as overloaded, and all writes if
+    /// flushes are behind; until this is called again.
     pub fn fit_memory(&self, cache_bytes: usize, is_short: bool) {
         let state = &self.inner.state;
         state.shared.resize_cache(cache_bytes);
+        state.health.memory_short.store(is_short, Relaxed);
         let is_full = is_short && state.shared.has_too_many_memtables();
         state.health.memtables_full.store(is_full, Relaxed);
     }

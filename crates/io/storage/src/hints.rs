@@ -39,8 +39,6 @@ use worker::HintWorker;
 
 /// Stores that may wait for the hint thread.
 const QUEUE_MAX: usize = 8_192;
-/// Bytes of hints that may wait for it.
-const QUEUE_BYTES_MAX: usize = 64 << 20;
 /// What precedes the mutation in a record.
 const HEADER_BYTES: usize = 12;
 
@@ -96,6 +94,7 @@ type Summaries = Arc<Mutex<BTreeMap<HostId, HintSummary>>>;
 pub(crate) struct Hints {
     jobs: Mutex<Option<mpsc::SyncSender<HintJob>>>,
     queued_bytes: Arc<AtomicUsize>,
+    queue_bytes_max: usize,
     summaries: Summaries,
     thread: Mutex<Option<JoinHandle<()>>>,
 }
@@ -120,6 +119,7 @@ impl Hints {
             .map_err(|error| error::io("start the thread of", &directory, &error))?;
         Ok(Self {
             jobs: Mutex::new(Some(jobs)),
+            queue_bytes_max: config.memory.queue_bytes,
             queued_bytes,
             summaries,
             thread: Mutex::new(Some(thread)),
@@ -220,7 +220,7 @@ impl Hints {
         let jobs = self.jobs.lock().unwrap_or_else(PoisonError::into_inner);
         let jobs = jobs.as_ref().ok_or(EngineError::Closed)?;
         let queued = self.queued_bytes.fetch_add(bytes, Relaxed);
-        let sent = if queued > 0 && queued.saturating_add(bytes) > QUEUE_BYTES_MAX {
+        let sent = if queued > 0 && queued.saturating_add(bytes) > self.queue_bytes_max {
             Err(FULL)
         } else {
             jobs.try_send(job).map_err(|error| match error {

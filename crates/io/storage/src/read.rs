@@ -276,7 +276,7 @@ fn answer_job(state: &State, job: Job) {
         ReadTarget::Partition(_) | ReadTarget::Entries(..)
     );
     let reply = match answer(state, &job.table, &job.command, Tier::Disk { fill_cache }) {
-        Ok(reply) => Ok(reply),
+        Ok(reply) => state.health.check_memory(|| reply.bytes()).map(|()| reply),
         Err(Stop::Failed(error)) => Err(error),
         Err(Stop::WouldBlock) => Err(EngineError::Io(
             "a read that may wait for the disk was told that it would".to_owned(),

@@ -28,6 +28,9 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use tokio::sync::SetOnce;
 
+/// While memory is short, no larger write is taken, and no larger reply kept.
+const SMALL_BYTES_MAX: usize = 16 << 10;
+
 /// One per engine, shared by its threads.
 pub(crate) struct State {
     pub(crate) config: EngineConfig,
@@ -64,7 +67,9 @@ pub(crate) struct Health {
     pub(crate) disk_full: AtomicBool,
     /// How many kinds of writes the disk has no room for.
     lacks_room: AtomicU8,
-    /// Memory is short, and memtables have more of it than is theirs.
+    /// The process is near the limit of its memory,
+    pub(crate) memory_short: AtomicBool,
+    /// and memtables have more of it than is theirs.
     pub(crate) memtables_full: AtomicBool,
 }
 
@@ -190,6 +195,14 @@ impl Health {
             ));
         }
         self.room().check(Room::Deletions)
+    }
+
+    /// Whether so many bytes may wait in a queue. Peers ask too, whose clients this node does not count.
+    pub(crate) fn check_memory(&self, bytes: impl FnOnce() -> usize) -> Result<(), EngineError> {
+        if self.memory_short.load(Relaxed) && bytes() > SMALL_BYTES_MAX {
+            return Err(EngineError::Overloaded("memory is short"));
+        }
+        Ok(())
     }
 
     /// As the marks of the disk say.
