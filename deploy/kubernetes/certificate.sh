@@ -3,13 +3,19 @@
 #
 #   certificate.sh FOLDER [NAMESPACE]
 #
-# The first call also makes an authority, whose key is FOLDER/authority.key; later ones renew the certificate with it.
+# The first call also makes an authority, whose key is FOLDER/authority.key; later ones renew the certificate with it,
+# for the same namespace.
 set -euo pipefail
-folder=${1:?the folder for the authority and the certificate}
-namespace=${2:-quorate}
+if [[ ${1:--} == -* ]]; then
+    echo "usage: certificate.sh FOLDER [NAMESPACE]" >&2
+    exit 2
+fi
+folder=$1
 umask 077
 mkdir -p "$folder/secret"
 cd "$folder"
+namespace=${2:-$(cat namespace 2>/dev/null || echo quorate)}
+echo "$namespace" >namespace
 
 new=(openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes)
 if [[ ! -e authority.key ]]; then

@@ -57,6 +57,14 @@ groups:
         annotations:
           summary: "A node is down by another one's account."
           description: "Start it; if it is lost, replace it: `quorate admin status` names it."
+      - alert: QuorateUnwatched
+        expr: "up{job=\"quorate\"} == 0"
+        for: 15m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.instance }} does not answer Prometheus: nobody would hear of its disk or its certificates."
+          description: "Prometheus' page of targets says why."
       - alert: QuorateMetadataStuck
         expr: "max(quorate_metadata_majority) == 0"
         for: 5m
@@ -87,7 +95,7 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "A node was down for so long that it will not get every write it missed as a hint."
+          summary: "{{ $labels.instance }} has given hints up: a peer was down for too long, or its own disk is full."
           description: "Nothing: repair brings them. Watch RepairOld."
       - alert: QuorateRefusing
         expr: "sum by (instance) (rate(quorate_requests_total{result=~\"overloaded|timeout|failed|unavailable\"}[5m])) > 0.01 * sum by (instance) (rate(quorate_requests_total[5m]))"

@@ -316,6 +316,7 @@ fn nothing_depends_on_a_full_node_and_a_new_one_can_join_beside_it() -> anyhow::
                     .await?;
             }
         }
+        ensure!(cluster.admin(2, &["status"]).await?.contains("out of room"));
         let restarted = cluster.admin(2, &["restart", "--rolling"]).await;
         ensure!(restarted.is_err_and(|why| why.to_string().contains("out of room")));
         cluster.add()?;

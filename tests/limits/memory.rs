@@ -116,7 +116,10 @@ fn three_nodes_of_512_mib_outlast_more_load_than_they_can_take() -> anyhow::Resu
         let refused: u64 = done.iter().map(|(_, done)| done.refused).sum();
         eprintln!("{answered} requests answered, {refused} refused or timed out");
         for number in 1..=3 {
-            let short = cluster.log(number)?.matches("memory is short").count();
+            let short = cluster
+                .log(number)?
+                .matches("memory is short: writes")
+                .count();
             eprintln!(
                 "node {number}: at most {}; said {short} times that memory is short",
                 peak(cluster, number)?

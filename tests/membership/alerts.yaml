@@ -22,6 +22,15 @@ tests:
       - expr: count by (keyspace) (ALERTS{alertname="QuorateNoQuorum",alertstate="firing"})
         eval_time: 30m
         exp_samples: [{labels: '{keyspace="bad"}', value: 1}]
+  - name: Unwatched
+    interval: 30m
+    input_series:
+      - {series: 'up{job="quorate",instance="bad"}', values: 0x1}
+      - {series: 'up{job="quorate",instance="good"}', values: 1x1}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="QuorateUnwatched",alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
   - name: DiskFull
     interval: 30m
     input_series:

@@ -142,6 +142,7 @@ pub(crate) struct Node {
     pub(crate) datacenter: String,
     pub(crate) rack: String,
     pub(crate) build: String,
+    pub(crate) full: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize)]
@@ -320,6 +321,7 @@ impl Report {
             datacenter: node.datacenter,
             rack: node.rack,
             build: node.build,
+            full: node.full,
         });
         let mut nodes: Vec<Node> = nodes.collect();
         nodes.sort_by(|a, b| {

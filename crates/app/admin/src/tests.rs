@@ -425,7 +425,7 @@ async fn the_json_of_each_verb_is_as_documented() {
     let address = serve().await;
     let node = |n: u8| {
         format!(
-            r#"{{"up":true,"state":"Normal","address":"127.0.0.{n}:7000","client_address":"127.0.0.{n}:9160","load_bytes":10,"tokens":16,"owns":0.5,"host_id":"00000000-0000-0000-0000-00000000000{n}","datacenter":"dc1","rack":"r1","build":"0.1.0"}}"#
+            r#"{{"up":true,"state":"Normal","address":"127.0.0.{n}:7000","client_address":"127.0.0.{n}:9160","load_bytes":10,"tokens":16,"owns":0.5,"host_id":"00000000-0000-0000-0000-00000000000{n}","datacenter":"dc1","rack":"r1","build":"0.1.0","full":false}}"#
         )
     };
     let status = format!(

@@ -279,6 +279,13 @@ fn status(nodes: &[Node], is_effective: bool) -> String {
         });
         out.push_str(&columns(head, rows));
     }
+    for node in nodes.iter().filter(|node| node.full) {
+        out.extend([
+            "\n",
+            &node.address,
+            " is out of room on its disk: it takes no new rows\n",
+        ]);
+    }
     out + &mixed_builds(nodes)
 }
 
@@ -440,6 +447,7 @@ mod tests {
             datacenter: datacenter.to_owned(),
             rack: "r1".to_owned(),
             build: "0.1.0".to_owned(),
+            full: false,
         }
     }
 

@@ -160,7 +160,7 @@ mod tests {
                 metric.help
             );
         }
-        text.push_str("\n## Alerts\nThose in bold are worth waking somebody.\n\n| alert | what it means | what to do first |\n|---|---|---|\n");
+        text.push_str("\n## Alerts\nIn Prometheus their names begin with `Quorate`. Those in bold are worth waking somebody.\n\n| alert | what it means | what to do first |\n|---|---|---|\n");
         for alert in ALERTS {
             let bold = if alert.pages { "**" } else { "" };
             let meaning = alert

@@ -233,6 +233,14 @@ pub const ALERTS: &[Alert] = &[
         cure: "Start it; if it is lost, replace it: `quorate admin status` names it.",
     },
     Alert {
+        name: "Unwatched",
+        when: "up{job=\"quorate\"} == 0",
+        lasting: "15m",
+        pages: false,
+        meaning: "{{ $labels.instance }} does not answer Prometheus: nobody would hear of its disk or its certificates.",
+        cure: "Prometheus' page of targets says why.",
+    },
+    Alert {
         name: "MetadataStuck",
         when: "max(quorate_metadata_majority) == 0",
         lasting: "5m",
@@ -261,7 +269,7 @@ pub const ALERTS: &[Alert] = &[
         when: "increase(quorate_hints_total{outcome=~\"expired|refused\"}[10m]) > 0",
         lasting: "0m",
         pages: false,
-        meaning: "A node was down for so long that it will not get every write it missed as a hint.",
+        meaning: "{{ $labels.instance }} has given hints up: a peer was down for too long, or its own disk is full.",
         cure: "Nothing: repair brings them. Watch RepairOld.",
     },
     Alert {
