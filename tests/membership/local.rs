@@ -194,7 +194,8 @@ fn a_node_tells_systemd_how_far_it_is() -> anyhow::Result<()> {
         };
         let mut program = program()?;
         let local = Local::start_as(program.env("NOTIFY_SOCKET", &path), 1, &network.host(1))?;
-        ensure!(hear()?.starts_with("READY=1\nSTATUS="));
+        ensure!(hear()? == "READY=1");
+        ensure!(hear()?.starts_with("STATUS="));
         while hear()? != "STATUS=ready" {}
         drop(local);
         while hear()? != "STOPPING=1" {}
