@@ -26,6 +26,7 @@ use quorate_types::ConsistencyLevel;
 use quorate_types::HostId;
 use quorate_types::RequestError;
 use quorate_types::TableId;
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::Mutex;
@@ -40,6 +41,8 @@ use uuid::Uuid;
 const TALLIES: usize = 16;
 /// Of more tables or keyspaces than this the rest is summed up.
 const NAMED_MAX: usize = 200;
+/// One of so many answers of peers is counted. A prime, so that no order in which they come fits it.
+const PEERS_SAMPLED: u64 = 31;
 /// What the rest is called.
 const OTHERS: &str = "_others";
 
@@ -137,14 +140,13 @@ pub struct Answered {
 }
 
 /// The counters of one thread: no other's cache has a part of them.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 #[repr(align(128))]
 struct Tally {
-    /// By operation, level and outcome.
-    requests: [AtomicU64; Operation::LABELS.len() * LEVELS * Outcome::LABELS.len()],
-    /// Of reads, then of writes.
-    coverages: [AtomicU64; 2 * COVERAGES.len()],
-    verdicts: [AtomicU64; VERDICTS.len()],
+    /// By coverage and verdict.
+    reads: [AtomicU64; COVERAGES.len() * VERDICTS.len()],
+    /// By coverage.
+    writes: [AtomicU64; COVERAGES.len()],
     hints: [AtomicU64; HintFate::LABELS.len()],
     dropped: [AtomicU64; Dropped::LABELS.len()],
     /// Lost, then won.
@@ -157,6 +159,8 @@ struct Tally {
 /// What takes more than one addition. Tables and peers go by their ids as numbers, which are quicker to compare.
 #[derive(Debug, Default)]
 struct Keyed {
+    /// By operation, level and outcome.
+    requests: [[[u64; Outcome::LABELS.len()]; LEVELS]; Operation::LABELS.len()],
     durations: [Distribution; Operation::LABELS.len()],
     tables: BTreeMap<u128, Box<TableTally>>,
     peers: BTreeMap<u128, Distribution>,
@@ -177,23 +181,20 @@ impl Tally {
 }
 
 impl Keyed {
+    fn requests(
+        &mut self,
+        operation: usize,
+        level: ConsistencyLevel,
+        outcome: usize,
+    ) -> Option<&mut u64> {
+        self.requests
+            .get_mut(operation)?
+            .get_mut(usize::from(level.code()))?
+            .get_mut(outcome)
+    }
+
     fn table(&mut self, table: TableId) -> &mut TableTally {
         self.tables.entry(table.0.as_u128()).or_default()
-    }
-}
-
-impl Default for Tally {
-    fn default() -> Self {
-        Self {
-            requests: [const { AtomicU64::new(0) }; _],
-            coverages: Default::default(),
-            verdicts: Default::default(),
-            hints: Default::default(),
-            dropped: Default::default(),
-            speculated: Default::default(),
-            keyed: Mutex::default(),
-            replanned: AtomicU64::new(0),
-        }
     }
 }
 
@@ -224,11 +225,11 @@ impl Metrics {
     pub fn answered(&self, request: Answered, error: Option<&RequestError>) {
         let outcome = error.map_or(Outcome::Ok, Outcome::of);
         let operation = request.operation as usize;
-        let level = usize::from(request.level.code());
-        let index = (operation * LEVELS + level) * Outcome::LABELS.len() + outcome as usize;
         self.count(|tally| {
-            add(&tally.requests, index, 1);
             let mut keyed = tally.keyed();
+            if let Some(count) = keyed.requests(operation, request.level, outcome as usize) {
+                *count += 1;
+            }
             if let Some(durations) = keyed.durations.get_mut(operation) {
                 durations.record(request.took);
             }
@@ -250,15 +251,13 @@ impl Metrics {
             DigestVerdict::Differed => 2,
             DigestVerdict::SingleReplica => 3,
         };
-        self.count(|tally| {
-            add(&tally.coverages, coverage as usize, 1);
-            add(&tally.verdicts, verdict, 1);
-        });
+        let index = coverage as usize * VERDICTS.len() + verdict;
+        self.count(|tally| add(&tally.reads, index, 1));
     }
 
     /// A write was acknowledged.
     pub fn wrote(&self, coverage: Coverage) {
-        self.count(|tally| add(&tally.coverages, COVERAGES.len() + coverage as usize, 1));
+        self.count(|tally| add(&tally.writes, coverage as usize, 1));
     }
 
     pub(crate) fn hints(&self, fate: HintFate, count: u64) {
@@ -274,6 +273,10 @@ impl Metrics {
 
     /// Another node answered a read.
     pub fn heard_peer(&self, host: HostId, took: Duration) {
+        thread_local!(static HEARD: Cell<u64> = const { Cell::new(0) });
+        if !HEARD.replace(HEARD.get() + 1).is_multiple_of(PEERS_SAMPLED) {
+            return;
+        }
         self.count(|tally| {
             tally
                 .keyed()
@@ -378,10 +381,10 @@ impl Metrics {
     fn read_all(&self, samples: &mut Samples) {
         for (operation, name) in Operation::LABELS.iter().enumerate() {
             for level in ConsistencyLevel::EVERY {
-                let first =
-                    (operation * LEVELS + usize::from(level.code())) * Outcome::LABELS.len();
                 for (outcome, result) in Outcome::LABELS.iter().enumerate() {
-                    let count = self.sum(|tally| tally.requests.get(first + outcome));
+                    let of =
+                        |tally: &Tally| tally.keyed().requests(operation, level, outcome).copied();
+                    let count = self.0.iter().filter_map(of).sum::<u64>() as f64;
                     // What never happened is not listed; but that nothing was asked is.
                     if count > 0.0 || (operation, level) == (1, ConsistencyLevel::Quorum) {
                         let labels = [*name, level.name(), result];
@@ -392,15 +395,21 @@ impl Metrics {
             let durations = self.distribution(|keyed| keyed.durations.get(operation));
             samples.put_distribution(&catalogue::REQUEST_DURATION, &[name], &durations);
         }
-        for (index, operation) in ["read", "write"].iter().enumerate() {
-            for (coverage, answered) in COVERAGES.iter().enumerate() {
-                let index = index * COVERAGES.len() + coverage;
-                let count = self.sum(|tally| tally.coverages.get(index));
-                samples.put(&catalogue::RECEIPTS, &[operation, answered], count);
-            }
+        let reads = |coverage: usize, verdict: usize| {
+            self.sum(|tally| tally.reads.get(coverage * VERDICTS.len() + verdict))
+        };
+        for (coverage, answered) in COVERAGES.iter().enumerate() {
+            let count = (0..VERDICTS.len())
+                .map(|verdict| reads(coverage, verdict))
+                .sum();
+            samples.put(&catalogue::RECEIPTS, &["read", answered], count);
+            let count = self.sum(|tally| tally.writes.get(coverage));
+            samples.put(&catalogue::RECEIPTS, &["write", answered], count);
         }
         for (index, verdict) in VERDICTS.iter().enumerate() {
-            let count = self.sum(|tally| tally.verdicts.get(index));
+            let count = (0..COVERAGES.len())
+                .map(|coverage| reads(coverage, index))
+                .sum();
             samples.put(&catalogue::DIGESTS, &[verdict], count);
         }
         for (index, fate) in HintFate::LABELS.iter().enumerate() {

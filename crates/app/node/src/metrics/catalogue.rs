@@ -138,7 +138,7 @@ catalogue! {
     Why {
         REPLICA_DURATION: Histogram "quorate_replica_duration_seconds" ["operation"] "How long this node's own storage took for reads and writes, whoever coordinated them. One in 31 is measured.";
         LOG_SYNC_DURATION: Histogram "quorate_log_sync_duration_seconds" [] "How long the disk took to sync the commit log.";
-        PEER_DURATION: Histogram "quorate_peer_duration_seconds" ["datacenter"] "How long other nodes took to answer reads.";
+        PEER_DURATION: Histogram "quorate_peer_duration_seconds" ["datacenter"] "How long other nodes took to answer reads. One in 31 is counted.";
         SPECULATIVE: Counter "quorate_speculative_reads_total" ["won"] "Reads that asked one more replica since the first ones were slow; won: its answer was used.";
         DROPPED: Counter "quorate_dropped_total" ["reason"] "What was given up between nodes. too_late: it came here after its time; unanswered: a peer let the time pass; queue_full: too much waited to be sent; disk_full: a write for which there is no room here.";
         CACHE: Counter "quorate_cache_total" ["result"] "Short reads of this node's rows that memory had the answer for (hit, estimated by one in 31), and those left to a thread that may wait for the disk (miss).";
