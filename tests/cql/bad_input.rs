@@ -207,8 +207,7 @@ const STATEMENTS: [(&str, u32, &str); 47] = [
 ];
 
 /// What CQL has and this version has not: named, not half done.
-const NOT_YET: [&str; 3] = [
-    "CREATE INDEX ON shop.carts (count)",
+const NOT_YET: [&str; 2] = [
     "CREATE MATERIALIZED VIEW shop.by_item AS SELECT * FROM shop.carts WHERE item IS NOT NULL AND user IS NOT NULL PRIMARY KEY (item, user)",
     "CREATE TABLE shop.lists (user int PRIMARY KEY, items list<list<int>>)",
 ];

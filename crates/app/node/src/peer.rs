@@ -36,7 +36,6 @@ use quorate_types::Epoch;
 use quorate_types::FailureReason;
 use quorate_types::HostId;
 use quorate_types::NowInSeconds;
-use quorate_types::Token;
 use quorate_types::TokenRange;
 use std::fmt::Display;
 use std::future::Future;
@@ -242,7 +241,7 @@ impl<W: World> Node<W> {
 
     /// Reads this node's rows for whoever has planned it.
     pub(crate) async fn read_here(&self, command: ReadCommand) -> Result<DataReply, PeerFailure> {
-        let range = || range_of(&command.target);
+        let range = || command.target.tokens();
         let plan = (command.table, command.epoch);
         let admitted = self.admit_planned(Access::Read, plan, range);
         let admitted = admitted.ok_or_else(PeerFailure::stale)?;
@@ -258,7 +257,7 @@ impl<W: World> Node<W> {
         if command.purge_before_secs > 0 {
             let metadata = self.peek();
             let table = metadata.table_by_id(command.table);
-            let range = range_of(&command.target);
+            let range = command.target.tokens();
             let forgotten = table.map_or(0, |table| self.purge_before(&metadata, table, range));
             command.purge_before_secs = command.purge_before_secs.min(forgotten);
         }
@@ -457,15 +456,6 @@ impl<W: World> Node<W> {
             }
         }
         Ok(())
-    }
-}
-
-fn range_of(target: &ReadTarget) -> TokenRange {
-    match target {
-        ReadTarget::Partition(key) | ReadTarget::Entries(key, _) => {
-            TokenRange::only(Token::of_key(key))
-        }
-        ReadTarget::Range(range) | ReadTarget::Copy(range) | ReadTarget::Registers(range) => *range,
     }
 }
 

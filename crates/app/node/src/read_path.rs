@@ -4,6 +4,8 @@
 //! R1 receive and R2 compile lie behind (`io/grpc`, `core/query`); R6 happens on each replica
 //! (`io/storage`), R7 resolve in the machine (`core/data`).
 
+mod nearest;
+
 use crate::Node;
 use crate::World;
 use crate::in_progress::InProgress;
@@ -33,6 +35,8 @@ use quorate_data::DataReply;
 use quorate_data::Mutation;
 use quorate_data::ReadCommand;
 use quorate_data::ReadTarget;
+use quorate_data::read::Choice;
+use quorate_engine::Engine;
 use quorate_internode::PeerReply;
 use quorate_internode::PeerRequest;
 use quorate_internode::Wanted;
@@ -75,12 +79,33 @@ impl<W: World> Node<W> {
         command: ReadCommand,
     ) -> Result<(DataReply, Option<Receipt>), RequestError> {
         if request.level.is_serial() {
+            if looks_for_nearest(&command) {
+                let message = "Top-K queries cannot be run at a serial consistency level";
+                return Err(RequestError::Invalid(message.to_owned()));
+            }
             return Box::pin(self.read_serially(request, command)).await;
         }
         match self.read_as_planned(request, command).await {
             Ok(read) => Ok(read),
             Err(NotRead::Failed(error)) => Err(error),
             Err(NotRead::Outdated(outdated)) => Box::pin(self.read_again(request, outdated)).await,
+        }
+    }
+
+    /// Lets the test lead that has the fewest entries in this node's indexes: its ranges are a fair sample. Any other finds the same
+    /// rows, so a failure here is none of the read's.
+    pub(crate) async fn choose_lead(&self, table: &TableSchema, choice: &mut Choice) {
+        let everything = ReadTarget::Range(TokenRange::FULL);
+        let now = self.now_in_seconds();
+        let mut command = ReadCommand::all_of((table.id, table.epoch), everything, now, 0);
+        command.limits.tombstones = 0;
+        command.choice = Some(Choice {
+            wanted: quorate_data::read::Wanted::Lead,
+            ..choice.clone()
+        });
+        let reply = self.engine().read(command).await;
+        if let Some(chosen) = reply.ok().and_then(|reply| reply.chosen) {
+            choice.let_lead(chosen.count as usize);
         }
     }
 
@@ -119,6 +144,9 @@ impl<W: World> Node<W> {
             .map_err(|missing| RequestError::Invalid(missing.to_string()))?
             .clone();
         match &command.target {
+            _ if looks_for_nearest(&command) => {
+                Box::pin(self.read_nearest(request, &keyspace, command)).await
+            }
             ReadTarget::Partition(key) => {
                 let replicas = request.metadata.replicas(&keyspace, Token::of_key(key));
                 self.read_part(request, &keyspace, &replicas, command).await
@@ -127,7 +155,10 @@ impl<W: World> Node<W> {
                 let range = *range;
                 Box::pin(self.read_ranges(request, &keyspace, range, command)).await
             }
-            ReadTarget::Entries(..) | ReadTarget::Copy(_) | ReadTarget::Registers(_) => {
+            ReadTarget::Entries(..)
+            | ReadTarget::Copy(_)
+            | ReadTarget::Registers(_)
+            | ReadTarget::Points(..) => {
                 let message = "that is read from one replica alone".to_owned();
                 Err(RequestError::Server(message).into())
             }
@@ -185,7 +216,7 @@ impl<W: World> Node<W> {
         command: ReadCommand,
     ) -> Result<(DataReply, Option<Receipt>), NotRead> {
         // R3 plan: data from one, digests from the rest.
-        let plan = self.plan_read(request, keyspace, replicas)?;
+        let plan = self.plan_read(request, keyspace, replicas, self.who_is_up())?;
         let is_range = matches!(command.target, ReadTarget::Range(_));
         let repair = request.table.options.read_repair == ReadRepair::Blocking;
         let planned_after = self.now().since(request.started);
@@ -208,7 +239,7 @@ impl<W: World> Node<W> {
                 return Err(NotRead::Outdated(Box::new(Outdated {
                     host,
                     too_late,
-                    command: running.lock().machine.command().clone(),
+                    command: running.lock().machine.first_command().clone(),
                 })));
             }
         };
@@ -243,6 +274,7 @@ impl<W: World> Node<W> {
         request: &ReadRequest,
         keyspace: &Keyspace,
         replicas: &ReplicaSet,
+        is_up: impl Fn(HostId) -> bool,
     ) -> Result<ReadPlan, RequestError> {
         let identity = self.identity();
         let latencies = self.latencies();
@@ -251,7 +283,7 @@ impl<W: World> Node<W> {
             &keyspace.replication,
             replicas,
             &identity.datacenter,
-            self.who_is_up(),
+            is_up,
             |replica| {
                 // This node, its rack, its datacenter, others; among equals the faster.
                 let place = if self.is_full(replica.host_id) {
@@ -292,6 +324,11 @@ impl<W: World> Node<W> {
     }
 }
 
+fn looks_for_nearest(command: &ReadCommand) -> bool {
+    let choice = command.choice.as_ref();
+    choice.is_some_and(|choice| choice.nearest().is_some())
+}
+
 /// Why there are no rows.
 enum NotRead {
     Failed(RequestError),
@@ -326,8 +363,8 @@ struct Progress {
     machine: Read,
     /// What peers are asked, once one is.
     encoded: Option<Bytes>,
-    /// Whether what is `encoded` picks rows out.
-    picks: bool,
+    /// Of which round of the machine `encoded` is.
+    round: u8,
     /// Who was asked since the others were slow.
     speculated: Option<HostId>,
     /// For the client, until it is taken.
@@ -346,9 +383,8 @@ impl Progress {
 
     fn encoded(&mut self) -> Bytes {
         let command = self.machine.command();
-        let picks = command.choice.is_some();
-        if self.picks != picks {
-            (self.picks, self.encoded) = (picks, None);
+        if self.round != self.machine.round() {
+            (self.round, self.encoded) = (self.machine.round(), None);
         }
         self.encoded.get_or_insert_with(|| command.encode()).clone()
     }
@@ -369,7 +405,7 @@ impl<W: World> Running<W> {
             progress: Mutex::new(Progress {
                 machine,
                 encoded: None,
-                picks: false,
+                round: 0,
                 speculated: None,
                 answer: None,
                 waiting: None,

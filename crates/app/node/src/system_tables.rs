@@ -17,6 +17,7 @@ use quorate_gossip::EndpointState;
 use quorate_request::Login;
 use quorate_system::GossipFact;
 use quorate_system::GossipView;
+use quorate_system::IndexView;
 use quorate_system::LocalNode;
 use quorate_system::NodeView;
 use quorate_system::PreparedView;
@@ -80,6 +81,7 @@ impl<W: World> Node<W> {
             clients: only_if(name == "clients", || self.inner().clients.views()),
             settings: only_if(name == "settings", || self.config().shown_settings.clone()),
             sizes: only_if(name.ends_with("_estimates"), || self.sizes(metadata)),
+            indexes: only_if(name == "indexes" || name == "IndexInfo", || self.indexes()),
             traces: only_if(keyspace == traces::KEYSPACE, || self.inner().traces.all()),
             gossip: gossip
                 .iter()
@@ -120,6 +122,29 @@ impl<W: World> Node<W> {
                 query: cached.text.clone(),
             })
             .collect()
+    }
+
+    /// All indexes, and how far this node is with each.
+    pub fn indexes(&self) -> Vec<IndexView> {
+        let metadata = self.current_metadata();
+        let tables = metadata
+            .keyspaces
+            .values()
+            .flat_map(|of| of.tables.values());
+        let indexes = tables.flat_map(|table| table.indexes.iter().map(move |one| (table, one)));
+        let views = indexes.filter_map(|(table, index)| {
+            let state = self.engine().index_state(table.id, index.id);
+            Some(IndexView {
+                keyspace: table.keyspace.clone(),
+                name: index.name.clone(),
+                table: table.name.clone(),
+                column: table.column_by_id(index.column)?.name.clone(),
+                is_built: state.is_built,
+                building: state.building,
+                entries_written: state.entries_written,
+            })
+        });
+        views.collect()
     }
 
     fn sizes(&self, metadata: &Metadata) -> Vec<SizeEstimate> {

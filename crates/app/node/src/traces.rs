@@ -206,7 +206,10 @@ fn activity_of(replica: &ReplicaReceipt) -> Option<String> {
 /// `Node::time_uuid` makes them.
 fn may_keep(host: HostId, target: &ReadTarget) -> bool {
     match target {
-        ReadTarget::Range(_) | ReadTarget::Copy(_) | ReadTarget::Registers(_) => true,
+        ReadTarget::Range(_)
+        | ReadTarget::Copy(_)
+        | ReadTarget::Registers(_)
+        | ReadTarget::Points(..) => true,
         ReadTarget::Partition(id) | ReadTarget::Entries(id, _) => {
             id.last_chunk::<6>() == host.0.as_bytes().last_chunk::<6>()
         }

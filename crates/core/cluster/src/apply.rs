@@ -15,6 +15,7 @@
 
 mod alter_table;
 mod create_table;
+mod indexes;
 mod keyspaces;
 mod metadata_replicas;
 mod movements;
@@ -153,6 +154,16 @@ impl Metadata {
                 table,
                 if_exists,
             } => self.drop_table(keyspace, table, *if_exists),
+            SchemaChange::CreateIndex {
+                definition,
+                if_not_exists,
+            } => self.create_index(definition, *if_not_exists),
+            SchemaChange::DropIndex {
+                keyspace,
+                table,
+                name,
+                if_exists,
+            } => self.drop_index((keyspace, table.as_deref()), name, *if_exists),
             SchemaChange::CreateType {
                 keyspace,
                 name,

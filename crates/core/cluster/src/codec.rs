@@ -9,6 +9,7 @@
 //! * **MC1** Decoding never panics and never reserves memory that the bytes do not back.
 //! * **MC2** What decodes satisfies the invariants of the state: ids unique, keys complete.
 
+mod indexes;
 mod roles;
 mod schema;
 mod transformation;
@@ -24,6 +25,7 @@ use crate::Node;
 use crate::NodeChange;
 use crate::NodeState;
 use crate::Place;
+use crate::SchemaChange;
 use crate::Transformation;
 use crate::Waiting;
 use bytes::Bytes;
@@ -59,6 +61,9 @@ impl Metadata {
         self.movement.write(&mut out);
         self.waiting.write(&mut out);
         self.layout.write(&mut out);
+        if self.level >= Level::INDEXES {
+            indexes::write(self, &mut out);
+        }
         out.into()
     }
 
@@ -78,6 +83,9 @@ impl Metadata {
         metadata.movement = Coded::read(reader)?;
         metadata.waiting = Coded::read(reader)?;
         metadata.layout = Coded::read(reader)?;
+        if level >= Level::INDEXES {
+            indexes::read(&mut metadata, reader)?;
+        }
         reader.finish()?;
         check(&metadata)?;
         Ok(metadata.rebuilt())
@@ -108,6 +116,10 @@ impl Transformation {
         match self {
             Self::Nodes(NodeChange::Initialize { first, .. }) => Level::of_build(&first.build),
             Self::Nodes(NodeChange::Finalize { level }) => *level,
+            Self::Schema(SchemaChange::CreateIndex { .. } | SchemaChange::DropIndex { .. }) => {
+                Level::INDEXES
+            }
+            Self::Authored { asked, .. } => asked.level(),
             _ => Level::FIRST,
         }
     }

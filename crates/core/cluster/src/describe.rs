@@ -3,6 +3,7 @@
 use crate::Column;
 use crate::ColumnKind;
 use crate::DroppedColumn;
+use crate::IndexSchema;
 use crate::Keyspace;
 use crate::Property;
 use crate::TableSchema;
@@ -94,6 +95,22 @@ pub fn create_table_cql(table: &TableSchema, with_internals: bool) -> String {
         }
     }
     text
+}
+
+/// The CREATE INDEX statement of a table's index.
+pub fn create_index_cql(table: &TableSchema, index: &IndexSchema) -> String {
+    let custom = index.class.as_ref().map_or("", |_| "CUSTOM ");
+    let using = index.class.as_deref().map(quoted_text);
+    let options = (!index.options.is_empty()).then(|| map_literal(&index.options, false));
+    format!(
+        "CREATE {custom}INDEX {} ON {}.{} ({}){}{};",
+        quoted_name(&index.name),
+        quoted_name(&table.keyspace),
+        quoted_name(&table.name),
+        index.target_cql(table),
+        using.map_or_else(String::new, |class| format!(" USING {class}")),
+        options.map_or_else(String::new, |options| format!(" WITH OPTIONS = {options}")),
+    )
 }
 
 /// What was dropped, the last of each name.

@@ -29,7 +29,10 @@ impl Level {
     /// Of builds that name none.
     pub const FIRST: Self = Self(1);
     /// Of this build.
-    pub const NEWEST: Self = Self(2);
+    pub const NEWEST: Self = Self(3);
+
+    /// From which on tables can have indexes.
+    pub(crate) const INDEXES: Self = Self(3);
 
     /// The name of a build of this level. Every build writes its name into the metadata when it starts, also those that know nothing
     /// of levels: so it is known when a node has gone back.

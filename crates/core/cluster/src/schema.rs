@@ -9,6 +9,7 @@
 //!   regulars by name.
 //! * **S2** A [`ColumnId`] is never given to two columns of one table, dropped ones included.
 
+use crate::IndexSchema;
 use crate::ReplicationStrategy;
 use crate::TableOptions;
 use crate::UserTypes;
@@ -216,6 +217,8 @@ pub struct TableSchema {
     pub next_column_id: ColumnId,
     /// Whether it was made WITH COMPACT STORAGE: rows live by their values alone.
     pub is_compact: bool,
+    /// In the order they were created.
+    pub indexes: Vec<IndexSchema>,
     columns: Vec<Column>,
     partition_key_count: usize,
     clustering_count: usize,
@@ -236,6 +239,7 @@ pub(crate) struct TableHead {
     pub(crate) dropped_columns: Vec<DroppedColumn>,
     pub(crate) next_column_id: ColumnId,
     pub(crate) is_compact: bool,
+    pub(crate) indexes: Vec<IndexSchema>,
 }
 
 impl TableSchema {
@@ -265,6 +269,7 @@ impl TableSchema {
             dropped_columns: head.dropped_columns,
             next_column_id: head.next_column_id,
             is_compact: head.is_compact,
+            indexes: head.indexes,
             columns,
             partition_key_count,
             clustering_count,
@@ -287,6 +292,7 @@ impl TableSchema {
             dropped_columns: self.dropped_columns.clone(),
             next_column_id: self.next_column_id,
             is_compact: self.is_compact,
+            indexes: self.indexes.clone(),
         }
     }
 

@@ -1,6 +1,7 @@
 //! What an entry of the metadata log asks for, and what came of it. Pure data; what may be asked
 //! is decided in `apply`.
 
+use crate::IndexDefinition;
 use crate::Level;
 use crate::Mask;
 use crate::MovementStep;
@@ -208,6 +209,24 @@ pub enum SchemaChange {
         keyspace: String,
         /// The table.
         table: String,
+        /// Whether a missing one is no error.
+        if_exists: bool,
+    },
+    /// CREATE INDEX.
+    CreateIndex {
+        /// What was written.
+        definition: IndexDefinition,
+        /// Whether one of this name, or one like it, is no error.
+        if_not_exists: bool,
+    },
+    /// DROP INDEX.
+    DropIndex {
+        /// The index's keyspace.
+        keyspace: String,
+        /// The table that must have it, since the statement was allowed for that one; `None`: any.
+        table: Option<String>,
+        /// The index.
+        name: String,
         /// Whether a missing one is no error.
         if_exists: bool,
     },

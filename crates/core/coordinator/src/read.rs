@@ -3,14 +3,15 @@
 //! ```text
 //!   plan ──▶ Comparing ──enough replied, digests agree──────────────▶ Done(rows)
 //!               │  └──a replica failed or is slow──▶ ask a spare one
-//!               └──digests differ──▶ Reconciling ──▶ Repairing ──▶ Done(rows)
+//!               └──digests differ──▶ (Gathering) ──▶ Reconciling ──▶ Repairing ──▶ Done(rows)
 //!            any of them ──deadline, too many failed──▶ Done(error)
 //!            any of them ──a replica knows better─────▶ planned again
 //! ```
 //!
 //! A read of one partition asks the nearest replica for data and the others for digests; a read of
 //! a token range asks all of them for data and skips the comparing (semantics 4.2, 4.7), unless replicas pick
-//! rows out: then their candidates are compared, and where those differ the rows are read as they are.
+//! rows out: then their candidates are compared, and where those differ the rows are read as they are. Where an index leads,
+//! only those rows: the keys of all replicas' candidates are gathered first.
 //!
 //! # Invariants
 //!
@@ -34,6 +35,7 @@ use quorate_cluster::ReplicaSet;
 use quorate_cluster::ReplicationStrategy;
 use quorate_data::DataReply;
 use quorate_data::Mutation;
+use quorate_data::Position;
 use quorate_data::ReadCommand;
 use quorate_data::RowDigest;
 use quorate_data::read::merge_replies;
@@ -146,6 +148,8 @@ struct Contact {
 enum Phase {
     /// Waiting for one data reply and digests.
     Comparing,
+    /// Waiting for the keys of candidates.
+    Gathering,
     /// Waiting for data replies only.
     Reconciling,
     /// Waiting for replicas to take what they lacked.
@@ -156,10 +160,22 @@ enum Phase {
     Done,
 }
 
+/// Where candidates differed.
+#[derive(Debug)]
+struct Detour {
+    first: ReadCommand,
+    /// How often the command has changed.
+    round: u8,
+    /// How far keys were gathered, if not to the end.
+    gathered_to: Option<Position>,
+}
+
 /// The machine of one read (step R4).
 #[derive(Debug)]
 pub struct Read {
     command: ReadCommand,
+    /// Once something else is asked than was at first.
+    detour: Option<Box<Detour>>,
     block_for: BlockFor,
     read_repair: bool,
     contacts: Vec<Contact>,
@@ -214,6 +230,7 @@ impl Read {
         let contacts = plan.contacts.into_iter().map(Contact::new).collect();
         Self {
             command,
+            detour: None,
             block_for: plan.block_for,
             read_repair,
             contacts,
@@ -260,10 +277,14 @@ impl Read {
         reply: Reply,
         effects: &mut Vec<Effect>,
     ) {
-        let reconciling = matches!(self.phase, Phase::Reconciling);
+        let reconciling = self.needs_data();
         // What was picked out says nothing of the rest, for which it was asked again.
         let is_out_of_date = match &reply {
-            Reply::Data(reply) => reply.chosen.is_some() != self.command.choice.is_some(),
+            Reply::Data(reply) => {
+                let wants_keys = |_| matches!(self.phase, Phase::Gathering);
+                let has_keys = reply.chosen.as_ref().map(|chosen| chosen.is_keys);
+                has_keys != self.command.choice.as_ref().map(wants_keys)
+            }
             Reply::Digest(_) | Reply::Owing | Reply::Failed(_) => false,
         };
         if is_out_of_date {
@@ -286,9 +307,15 @@ impl Read {
     fn advance(&mut self, effects: &mut Vec<Effect>) {
         match self.phase {
             Phase::Comparing => self.compare(effects),
+            Phase::Gathering => self.gather(effects),
             Phase::Reconciling => self.reconcile(effects),
             Phase::Repairing { .. } | Phase::Done => {}
         }
+    }
+
+    /// Whether digests are of no use any more.
+    const fn needs_data(&self) -> bool {
+        matches!(self.phase, Phase::Gathering | Phase::Reconciling)
     }
 
     /// Replicas that replied, as the level counts them; `data_only` leaves digests out.
@@ -354,14 +381,49 @@ impl Read {
     fn start_reconciling(&mut self, effects: &mut Vec<Effect>) {
         self.phase = Phase::Reconciling;
         self.verdict = DigestVerdict::Differed;
-        let has_picked = self.command.choice.is_some();
-        if has_picked {
-            self.command.read_plainly();
+        let choice = self.command.choice.as_ref();
+        let is_led = choice.map(|choice| choice.lead().is_some());
+        if let Some(is_led) = is_led {
+            self.detour = Some(Box::new(Detour {
+                first: self.command.clone(),
+                round: 1,
+                gathered_to: None,
+            }));
+            if is_led {
+                self.phase = Phase::Gathering;
+                self.command.ask_for_keys();
+            } else {
+                self.command.read_plainly();
+            }
         }
+        self.ask_again(is_led.is_some(), effects);
+    }
+
+    /// Unites the candidates of replicas that satisfy the level: whatever was acknowledged makes its row one on some of them.
+    fn gather(&mut self, effects: &mut Vec<Effect>) {
+        let tally = self.tally(true);
+        self.received = tally.received();
+        if !tally.is_satisfied() {
+            return;
+        }
+        let (_, mut keys) = self.take_data();
+        if cfg!(feature = "planted-skip-gather") {
+            keys.truncate(1);
+        }
+        let (command, gathered_to) = self.command.of_candidates(&keys);
+        (self.command, self.phase) = (command, Phase::Reconciling);
+        if let Some(detour) = &mut self.detour {
+            (detour.round, detour.gathered_to) = (2, gathered_to);
+        }
+        self.ask_again(true, effects);
+    }
+
+    /// Asks for rows: everybody when the command `is_new`, else those who sent a digest.
+    fn ask_again(&mut self, is_new: bool, effects: &mut Vec<Effect>) {
         for contact in &mut self.contacts {
             let is_asked = match contact.reply {
                 Reply::Digest(_) => true,
-                Reply::Data(_) | Reply::Owing => has_picked,
+                Reply::Data(_) | Reply::Owing => is_new,
                 Reply::Failed(_) => false,
             };
             if is_asked {
@@ -369,7 +431,18 @@ impl Read {
                 effects.push(Effect::AskData(contact.replica.host_id));
             }
         }
-        self.reconcile(effects);
+        self.advance(effects);
+    }
+
+    /// Who sent data, and that data.
+    fn take_data(&mut self) -> (Vec<HostId>, Vec<DataReply>) {
+        self.contacts
+            .iter_mut()
+            .filter_map(|contact| match &mut contact.reply {
+                Reply::Data(reply) => Some((contact.replica.host_id, std::mem::take(reply))),
+                Reply::Digest(_) | Reply::Owing | Reply::Failed(_) => None,
+            })
+            .unzip()
     }
 
     fn reconcile(&mut self, effects: &mut Vec<Effect>) {
@@ -378,14 +451,7 @@ impl Read {
         if !tally.is_satisfied() {
             return;
         }
-        let (hosts, replies): (Vec<HostId>, Vec<DataReply>) = self
-            .contacts
-            .iter_mut()
-            .filter_map(|contact| match &mut contact.reply {
-                Reply::Data(reply) => Some((contact.replica.host_id, std::mem::take(reply))),
-                Reply::Digest(_) | Reply::Owing | Reply::Failed(_) => None,
-            })
-            .unzip();
+        let (hosts, replies) = self.take_data();
         if let [_] = replies.as_slice() {
             let only = replies.into_iter().next().unwrap_or_default();
             return self.finish(Ok(only), effects);
@@ -558,7 +624,7 @@ impl Read {
 
     /// Whether even all that still owe a reply would not be enough.
     fn cannot_succeed(&self) -> bool {
-        let mut best = self.tally(matches!(self.phase, Phase::Reconciling));
+        let mut best = self.tally(self.needs_data());
         for contact in &self.contacts {
             if matches!(contact.reply, Reply::Owing) {
                 best.count(&contact.replica);
@@ -618,15 +684,19 @@ impl Read {
     fn numbers(&self) -> (u32, u32) {
         match self.phase {
             Phase::Comparing => self.tally(false).numbers(),
-            Phase::Reconciling => self.tally(true).numbers(),
+            Phase::Gathering | Phase::Reconciling => self.tally(true).numbers(),
             Phase::Repairing { .. } | Phase::Done => (self.received, self.block_for.total()),
         }
     }
 
-    fn finish(&mut self, outcome: Result<DataReply, RequestError>, effects: &mut Vec<Effect>) {
+    fn finish(&mut self, mut outcome: Result<DataReply, RequestError>, effects: &mut Vec<Effect>) {
         assert!(!matches!(self.phase, Phase::Done), "CR1");
-        if outcome.is_ok() {
+        if let Ok(reply) = &mut outcome {
             assert!(self.received >= self.block_for.total(), "CR2");
+            // Points that were read to their end say nothing of what lies behind the keys that were gathered.
+            if let Some(end) = self.detour.as_mut().and_then(|it| it.gathered_to.take()) {
+                reply.stopped_at = reply.stopped_at.take().into_iter().chain([end]).min();
+            }
         }
         self.phase = Phase::Done;
         effects.push(Effect::Answer(outcome));
@@ -663,9 +733,19 @@ impl Read {
         !self.spare.is_empty()
     }
 
-    /// What was asked.
+    /// What replicas are asked now.
     pub const fn command(&self) -> &ReadCommand {
         &self.command
+    }
+
+    /// How often that has changed.
+    pub fn round(&self) -> u8 {
+        self.detour.as_ref().map_or(0, |detour| detour.round)
+    }
+
+    /// What was asked at first, to be planned again.
+    pub fn first_command(&self) -> &ReadCommand {
+        self.detour.as_ref().map_or(&self.command, |it| &it.first)
     }
 
     /// How many of the replicas have answered.

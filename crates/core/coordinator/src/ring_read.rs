@@ -59,7 +59,7 @@ impl RingRead {
         command: ReadCommand,
     ) -> Self {
         Self {
-            pieces: pieces(metadata, keyspace, range, command.after.as_ref()),
+            pieces: ring_pieces(metadata, keyspace, range, command.after.as_ref()),
             range,
             asked: VecDeque::new(),
             is_first_exact: false,
@@ -234,6 +234,7 @@ fn both(first: Option<Box<Chosen>>, second: Option<Box<Chosen>>) -> Chosen {
             rows_read: 0,
             read_to: None,
             is_whole,
+            is_keys: false,
         },
         |second| *second,
     );
@@ -248,7 +249,7 @@ fn both(first: Option<Box<Chosen>>, second: Option<Box<Chosen>>) -> Chosen {
 
 /// The pieces of `range` that still have to be read, in ring order, neighbours with the same replicas
 /// joined.
-fn pieces(
+pub fn ring_pieces(
     metadata: &Metadata,
     keyspace: &Keyspace,
     range: TokenRange,

@@ -6,10 +6,11 @@
 //! files or time: the second by which expiry is judged comes in with each call.
 //!
 //! Start with [`fragment`] (the bytes of a row), then [`reconcile`], then [`partition`]. What conditional requests leave in a
-//! partition is in [`register`].
+//! partition is in [`register`]; how rows are found by what they hold, in [`index`].
 
 pub mod counter;
 pub mod fragment;
+pub mod index;
 pub mod key;
 pub mod memory;
 pub mod mutation;
@@ -17,6 +18,8 @@ pub mod partition;
 pub mod read;
 pub mod reconcile;
 pub mod register;
+pub mod text;
+pub mod vector;
 
 pub use fragment::Cell;
 pub use fragment::CellRef;

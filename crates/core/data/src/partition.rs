@@ -11,6 +11,8 @@
 
 mod choosing;
 mod copying;
+mod indexed;
+mod lists;
 mod range_tombstones;
 mod scan;
 
@@ -21,11 +23,13 @@ use crate::PartitionData;
 use crate::Position;
 use crate::ReadCommand;
 use crate::ReadTarget;
-use crate::Slice;
+use crate::index::Suspect;
 use crate::key::after_partition;
 use crate::key::partition_prefix;
 use crate::key::split_key;
 use crate::key::token_bounds;
+use crate::read::Point;
+use crate::read::Wanted;
 use bytes::Bytes;
 use quorate_types::Token;
 use quorate_types::TokenRange;
@@ -33,6 +37,8 @@ use quorate_value::CorruptKey;
 use scan::PartitionScan;
 use scan::Scan;
 
+pub use indexed::Built;
+pub use indexed::is_stale;
 pub use range_tombstones::RangeTombstones;
 
 /// A sorted store of merged fragments: one table of one replica.
@@ -131,8 +137,10 @@ pub fn read_counting<P: Pairs>(
 ) -> Result<DataReply, ReadError<P::Error>> {
     let mut scan = Scan::new(command);
     let scanned = match &command.target {
+        _ if scan.wants(&Wanted::Lead) => Ok(()),
         ReadTarget::Partition(key) => read_partition(pairs, key, &mut scan),
         ReadTarget::Range(range) => read_range(pairs, *range, &mut scan),
+        ReadTarget::Points(_, points) => read_points(pairs, points, &mut scan),
         ReadTarget::Entries(key, suffixes) => return look_up(pairs, key, suffixes),
         ReadTarget::Copy(range) => return copying::copy(pairs, command, *range),
         ReadTarget::Registers(range) => return copying::registers(pairs, command, *range),
@@ -143,6 +151,34 @@ pub fn read_counting<P: Pairs>(
     let goes_on = reply.stopped_at.is_none() || reply.stopped_at != command.after;
     assert!(goes_on, "PT2");
     Ok(reply)
+}
+
+/// Answers a read as [`read`] does, by these indexes; `None`: none of them is of use. Entries that seemed stale are added to `suspects`.
+pub fn read_indexed<P: Pairs>(
+    pairs: &P,
+    command: &ReadCommand,
+    indexes: &[Built<'_>],
+    suspects: &mut Vec<Suspect>,
+) -> Result<Option<DataReply>, ReadError<P::Error>> {
+    let (ReadTarget::Partition(_) | ReadTarget::Range(_), Some(choice)) =
+        (&command.target, &command.choice)
+    else {
+        return Ok(None);
+    };
+    let mut scan = Scan::new(command);
+    if choice.wanted == Wanted::Lead {
+        let mut reply = scan.finish();
+        if let Some(chosen) = &mut reply.chosen {
+            chosen.count = indexed::best_lead(pairs, choice, indexes)? as u64;
+        }
+        return Ok(Some(reply));
+    }
+    if lists::read_nearest(pairs, &mut scan, indexes, suspects)? {
+        return Ok(Some(scan.finish()));
+    }
+    let mut scan = Scan::new(command);
+    let is_led = indexed::read_led(pairs, &mut scan, indexes, suspects)?;
+    Ok(is_led.then(|| scan.finish()))
 }
 
 /// Entries as they are stored.
@@ -176,25 +212,40 @@ fn read_partition<P: Pairs>(
     key: &Bytes,
     scan: &mut Scan<'_>,
 ) -> Result<(), ReadError<P::Error>> {
-    let token = Token::of_key(key);
-    let Some(window) = scan.command.window(token, key) else {
-        return Ok(());
-    };
-    let prefix = partition_prefix(token, key);
-    let mut partition = PartitionScan::new(token, key.clone(), &prefix, window);
-    let points = partition.window.slices.iter().map(Slice::as_point);
-    if let Some(points) = points.collect::<Option<Vec<Bytes>>>() {
-        partition.look_up(pairs, scan, &points)?;
-    } else {
-        let mut cursor = pairs.cursor(&prefix, Some(&after_partition(&prefix)));
-        cursor.seek(&prefix);
-        partition.scan(&mut cursor, scan)?;
-    }
     // Nothing follows a single partition that was read to its end.
-    if scan.close(partition)? == Some(Position::END) {
+    if read_one(pairs, Token::of_key(key), key, scan)? == Some(Position::END) {
         scan.stopped_at = None;
     }
     Ok(())
+}
+
+fn read_points<P: Pairs>(
+    pairs: &P,
+    points: &[Point],
+    scan: &mut Scan<'_>,
+) -> Result<(), ReadError<P::Error>> {
+    for point in points {
+        if read_one(pairs, point.token, &point.key, scan)?.is_some() {
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// Gives back where in the partition the read stops, when it does.
+fn read_one<P: Pairs>(
+    pairs: &P,
+    token: Token,
+    key: &Bytes,
+    scan: &mut Scan<'_>,
+) -> Result<Option<Bytes>, ReadError<P::Error>> {
+    let Some(window) = scan.command.window(token, key) else {
+        return Ok(None);
+    };
+    let prefix = partition_prefix(token, key);
+    let mut partition = PartitionScan::new(token, key.clone(), &prefix, window);
+    partition.read_alone(pairs, scan)?;
+    scan.close(partition)
 }
 
 fn read_range<P: Pairs>(

@@ -60,6 +60,21 @@ pub enum ReadTarget {
     Copy(TokenRange),
     /// The registers of conditional requests in the range as they are stored, of as many partitions as the limit of rows says.
     Registers(TokenRange),
+    /// Some rows of some partitions of the range, which are in ring order.
+    Points(TokenRange, Vec<Point>),
+}
+
+impl ReadTarget {
+    /// The tokens of all that it may cover.
+    pub fn tokens(&self) -> TokenRange {
+        match self {
+            Self::Partition(key) | Self::Entries(key, _) => TokenRange::only(Token::of_key(key)),
+            Self::Range(range)
+            | Self::Copy(range)
+            | Self::Registers(range)
+            | Self::Points(range, _) => *range,
+        }
+    }
 }
 
 /// When a replica stops. Both count live rows; a partition with only a live static row counts one.
@@ -123,21 +138,30 @@ mod choice;
 mod codec;
 pub(crate) mod digest;
 mod merge;
+mod nearest;
+mod points;
 mod rows;
+mod test;
 pub(crate) mod window;
 
 pub use choice::Choice;
 pub use choice::Chosen;
-pub use choice::Comparison;
-pub use choice::Test;
-pub use choice::TestedPart;
+pub use choice::Nearest;
+pub use choice::Wanted;
 pub use codec::CorruptReadMessage;
 pub(crate) use digest::has_same_content;
 pub(crate) use digest::put_content;
 pub use merge::MergedRead;
 pub use merge::merge_replies;
+pub use nearest::NearestRows;
+pub use nearest::Ranked;
+pub use points::Point;
 pub use rows::LivePartition;
 pub use rows::live_rows;
+pub use test::Comparison;
+pub use test::Source;
+pub use test::Test;
+pub use test::TestedPart;
 
 /// Rows that are read as they are where replicas differ in what they would pick.
 const PLAIN_ROWS: u32 = 1_000;

@@ -15,6 +15,7 @@ use quorate_cluster::TableSchema;
 use quorate_data::DataReply;
 use quorate_data::EncodedMutation;
 use quorate_data::ReadCommand;
+use quorate_types::Epoch;
 use quorate_types::HostId;
 use quorate_types::NowInSeconds;
 use quorate_types::TableId;
@@ -88,6 +89,11 @@ pub trait Engine: Send + Sync + 'static {
 
     /// Numbers of a table.
     fn table_stats(&self, table: TableId) -> TableStats;
+
+    /// How far an index of a table is, by its id. An engine without indexes scans, and answers the same.
+    fn index_state(&self, _table: TableId, _index: Epoch) -> IndexState {
+        IndexState::default()
+    }
 
     /// Keeps a mutation for a node that missed it.
     fn store_hint(
@@ -215,6 +221,17 @@ pub struct TableStats {
     pub sweeps: u64,
     /// Entries that they dropped or made smaller.
     pub swept_entries: u64,
+}
+
+/// An index on this node.
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
+pub struct IndexState {
+    /// Whether it has all entries, so that reads use it.
+    pub is_built: bool,
+    /// The share of the ring that is done, while it is built or built anew, or waits for that.
+    pub building: Option<f64>,
+    /// Entries that were written for it since its last build began.
+    pub entries_written: u64,
 }
 
 /// What may go.

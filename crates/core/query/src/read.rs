@@ -6,6 +6,7 @@ mod execution;
 mod filter;
 mod group;
 mod ids;
+mod nearest;
 mod order;
 mod paging;
 mod rows;
@@ -57,6 +58,8 @@ struct Shape {
     reversed: bool,
     /// Sort the rows of several partitions by these, when ORDER BY goes with IN.
     sort: Vec<SortColumn>,
+    /// ORDER BY … ANN OF: rows come the nearest first.
+    search: Option<nearest::Search>,
     grouping: Grouping,
     /// Of rows whose prefix agrees, this must too.
     group_function: Option<Typed>,

@@ -17,6 +17,7 @@
 
 mod bounds;
 mod conditions;
+mod indexed;
 mod keys;
 mod merge;
 mod named;
@@ -33,6 +34,7 @@ pub(crate) use named::Named;
 use crate::error::invalid;
 use crate::expr::Expr;
 use crate::typing::Compiler;
+use conditions::judge_like;
 use quorate_cluster::Column;
 use quorate_cluster::TableSchema;
 use quorate_cql::ast::Relation;
@@ -118,10 +120,12 @@ pub(crate) struct Where {
     pub(crate) key_columns: usize,
     /// Whether rows are read by it: then values that no row can have are no mistake.
     pub(crate) is_read: bool,
+    /// Whether it needs no ALLOW FILTERING only because there are indexes.
+    pub(crate) relies_on_indexes: bool,
 }
 
 /// The relations of a WHERE, merged by column, not judged yet.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 struct Relations {
     /// By position among the partition key columns.
     partition_key: BTreeMap<usize, Restriction<Expr>>,
@@ -152,8 +156,25 @@ pub(crate) fn compile_where(
 ) -> Result<Where, RequestError> {
     let table = compiler.table;
     let mut merged = Relations::default();
+    let may_rely = clause.kind == StatementKind::Select
+        && !clause.allow_filtering
+        && !table.indexes.is_empty();
+    let lenient = Clause {
+        allow_filtering: clause.allow_filtering || may_rely,
+        ..clause
+    };
     for relation in relations {
-        merged.add(compiler, relation, clause)?;
+        judge_like(table, relation, clause)?;
+        merged.add(compiler, relation, lenient)?;
+    }
+    if may_rely
+        && let Ok(judged) = judge(table, merged.clone(), lenient)
+        && judged.is_served(table)
+    {
+        return Ok(Where {
+            relies_on_indexes: true,
+            ..judged
+        });
     }
     judge(table, merged, clause)
 }
@@ -177,6 +198,9 @@ fn judge(table: &TableSchema, merged: Relations, clause: Clause) -> Result<Where
     let restricts_clustering = !merged.clustering.is_empty() || merged.tests_clustering(table);
     let (clustering, rest) = merged.clustering(table, clause)?;
     let first = table.partition_key().len();
+    if partitions.is_scan() && !table.indexes.is_empty() {
+        filters.extend(indexed::slices_as_filters(table, &clustering));
+    }
     for restriction in rest {
         filters.extend(clustering_filter(first, restriction)?);
     }
@@ -199,6 +223,7 @@ fn judge(table: &TableSchema, merged: Relations, clause: Clause) -> Result<Where
         restricts_clustering,
         key_columns: table.partition_key().len(),
         is_read: clause.kind == StatementKind::Select,
+        relies_on_indexes: false,
     })
 }
 

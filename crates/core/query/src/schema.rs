@@ -2,6 +2,7 @@
 
 mod change;
 mod describe;
+mod index;
 mod listing;
 mod mask;
 mod roles;

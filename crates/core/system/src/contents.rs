@@ -1,5 +1,6 @@
 //! What each table holds for a snapshot.
 
+mod indexes;
 mod nodes;
 mod roles;
 mod schema;
@@ -24,6 +25,9 @@ pub fn contents(table: TableId, snapshot: &Snapshot<'_>) -> Option<MemoryTable> 
         ("system", "local") => nodes::local(&mut rows, snapshot),
         ("system", "peers") => nodes::peers(&mut rows, snapshot),
         ("system", "peers_v2") => nodes::peers_v2(&mut rows, snapshot),
+        ("system", "IndexInfo") => indexes::built(&mut rows, snapshot),
+        ("system_schema", "indexes") => indexes::definitions(&mut rows, snapshot),
+        ("system_views", "indexes") => indexes::states(&mut rows, snapshot),
         ("system", "prepared_statements") => prepared_statements(&mut rows, snapshot),
         ("system", "size_estimates") => sizes::size_estimates(&mut rows, snapshot),
         ("system", "table_estimates") => sizes::table_estimates(&mut rows, snapshot),

@@ -22,6 +22,7 @@ pub use quorate_cluster::is_system_keyspace;
 pub use snapshot::ClientView;
 pub use snapshot::GossipFact;
 pub use snapshot::GossipView;
+pub use snapshot::IndexView;
 pub use snapshot::LocalNode;
 pub use snapshot::NodeView;
 pub use snapshot::PreparedView;

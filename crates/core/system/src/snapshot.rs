@@ -30,6 +30,8 @@ pub struct Snapshot<'a> {
     pub settings: Vec<(String, String)>,
     /// Sizes of tables.
     pub sizes: Vec<SizeEstimate>,
+    /// The indexes of all tables.
+    pub indexes: Vec<IndexView>,
     /// What gossip knows of each node.
     pub gossip: Vec<GossipView>,
     /// The requests that were traced here.
@@ -158,6 +160,25 @@ pub struct SizeEstimate {
     pub partitions: u64,
     /// Bytes of one on average.
     pub partition_bytes_mean: u64,
+}
+
+/// An index on this node.
+#[derive(Debug, Clone, PartialEq)]
+pub struct IndexView {
+    /// The keyspace.
+    pub keyspace: String,
+    /// Its name.
+    pub name: String,
+    /// The table.
+    pub table: String,
+    /// The column.
+    pub column: String,
+    /// Whether reads use it; until then they scan.
+    pub is_built: bool,
+    /// How far it is, 0 to 1, while it is built, or built anew.
+    pub building: Option<f64>,
+    /// Entries that were written for it since its last build began.
+    pub entries_written: u64,
 }
 
 /// What gossip knows of a node.

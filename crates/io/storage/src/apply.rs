@@ -15,6 +15,8 @@
 mod control;
 
 use crate::error;
+use crate::index::Derived;
+use crate::index::put_all;
 use crate::trim::RESUME_PERIOD;
 use crate::trim::resume_after_full_disk;
 pub(crate) use control::Control;
@@ -74,12 +76,22 @@ pub(crate) struct Write {
 pub(crate) struct PreparedEntries {
     prefix: Vec<u8>,
     mutation: EncodedMutation,
+    /// What they add to the table's indexes.
+    derived: Option<Box<Derived>>,
 }
 
 impl PreparedEntries {
-    pub(crate) fn new(mutation: EncodedMutation) -> Self {
+    pub(crate) fn new(table: &Table, mutation: EncodedMutation) -> Self {
         let prefix = partition_prefix(mutation.token(), &mutation.key);
-        Self { prefix, mutation }
+        Self {
+            derived: Derived::of(table, &prefix, &mutation),
+            prefix,
+            mutation,
+        }
+    }
+
+    fn derived_bytes(&self) -> usize {
+        self.derived.as_ref().map_or(0, |it| it.entries.bytes())
     }
 
     /// Adds them to a batch: what replaces all that the table has of a row or register as such, which spares every reader the
@@ -112,6 +124,12 @@ impl PreparedEntries {
             } else {
                 batch.merge_cf(family, key.as_slice(), &entry.fragment);
             }
+        }
+        // IX4: the indexes may be others than when it was prepared.
+        if let Some(derived) = self.derived.as_ref().filter(|it| it.is_current(table)) {
+            put_all(&derived.entries, family, batch);
+        } else if let Some(derived) = Derived::of(table, &self.prefix, &self.mutation) {
+            put_all(&derived.entries, family, batch);
         }
     }
 }
@@ -415,7 +433,8 @@ impl Sink for ApplySink {
         match item {
             Item::Write(write) => {
                 let entries = write.entries.mutation.entries.len();
-                size_of::<Item>() + 2 * write.entries.mutation.bytes().len() + 64 * entries
+                let bytes = write.entries.mutation.bytes().len() + write.entries.derived_bytes();
+                size_of::<Item>() + 2 * bytes + 64 * entries
             }
             Item::Control(_) => size_of::<Item>(),
         }
@@ -423,7 +442,9 @@ impl Sink for ApplySink {
 
     fn is_long(item: &Item) -> bool {
         match item {
-            Item::Write(write) => write.entries.mutation.bytes().len() > QUICK_BYTES_MAX,
+            Item::Write(Write { entries, .. }) => {
+                entries.mutation.bytes().len() + entries.derived_bytes() > QUICK_BYTES_MAX
+            }
             Item::Control(_) => true,
         }
     }

@@ -18,6 +18,8 @@ use crate::clear::compact_soon;
 use crate::clear::drop_files;
 use crate::error;
 use crate::hints::Hints;
+use crate::index;
+use crate::index::spawn_indexer;
 use crate::open::OpenReport;
 use crate::open::Opened;
 use crate::open::open_files;
@@ -25,6 +27,7 @@ use crate::read::Readers;
 use crate::read::read;
 use crate::read::spawn_readers;
 use crate::rocks::changeable_options;
+use crate::signal::Signal;
 use crate::space::check_room_for_tables;
 use crate::space::spawn_watcher;
 use crate::state::State;
@@ -34,7 +37,6 @@ use crate::stats::figures;
 use crate::stats::table_stats;
 use crate::sweep;
 use crate::table::Table;
-use crate::trim::TrimSignal;
 use crate::trim::spawn_trimmer;
 use crate::trim::trim;
 use quorate_cluster::TableSchema;
@@ -49,11 +51,13 @@ use quorate_engine::EngineError;
 use quorate_engine::Hint;
 use quorate_engine::HintPosition;
 use quorate_engine::HintSummary;
+use quorate_engine::IndexState;
 use quorate_engine::PurgePolicy;
 use quorate_engine::Room;
 use quorate_engine::SweepReport;
 use quorate_engine::TableStats;
 use quorate_engine::WriteMark;
+use quorate_types::Epoch;
 use quorate_types::HostId;
 use quorate_types::TableId;
 use quorate_types::TokenRange;
@@ -87,7 +91,7 @@ struct Inner {
     writer: LogWriter<ApplySink>,
     readers: Arc<Readers>,
     hints: Hints,
-    trim_signal: Arc<TrimSignal>,
+    trim_signal: Arc<Signal>,
     /// The disk is watched until this is told, or gone.
     stop_watching: mpsc::Sender<()>,
     threads: Mutex<Vec<JoinHandle<()>>>,
@@ -116,7 +120,7 @@ impl DiskEngine {
         } = open_files(config, tables)?;
         // After the log, whose directory is locked.
         let hints = Hints::open(&state.config)?;
-        let trim_signal = Arc::new(TrimSignal::default());
+        let trim_signal = Arc::new(Signal::default());
         let rolled = Arc::clone(&trim_signal);
         let sink = ApplySink::new(Arc::clone(&state), dirty, move || rolled.request());
         let queue = WriterConfig {
@@ -142,6 +146,7 @@ impl DiskEngine {
         let failed = |error| EngineError::Io(format!("start a thread: {error}"));
         let mut threads = spawn_readers(&state, &readers, read_threads).map_err(failed)?;
         threads.push(spawn_watcher(Arc::clone(&state), watching).map_err(failed)?);
+        threads.push(spawn_indexer(Arc::clone(&state), writer.clone()).map_err(failed)?);
         threads.push(spawn_trimmer(state, writer, Arc::clone(&trim_signal)).map_err(failed)?);
         *engine
             .inner
@@ -215,8 +220,8 @@ impl DiskEngine {
             Err(refused) => return ack.answer(Err(refused)),
         };
         let write = Write {
+            entries: PreparedEntries::new(&table, mutation),
             table,
-            entries: PreparedEntries::new(mutation),
             ack,
         };
         if let Err(Item::Write(write)) = self.inner.writer.submit(Item::Write(write)) {
@@ -441,6 +446,15 @@ impl Engine for DiskEngine {
         )
     }
 
+    fn index_state(&self, table: TableId, index: Epoch) -> IndexState {
+        let indexes = self
+            .inner
+            .state
+            .stored_table(table)
+            .and_then(|it| it.indexes());
+        indexes.map_or_else(IndexState::default, |indexes| indexes.state(index))
+    }
+
     fn store_hint(
         &self,
         target: HostId,
@@ -539,9 +553,13 @@ impl Inner {
             };
             let epoch = schema.truncated;
             if table.truncated() < epoch {
+                let table = Arc::clone(&table);
                 take_turn(state, &self.writer, move |turn| {
                     turn.truncate(&table, epoch)
                 })?;
+            }
+            if index::is_behind(&table) {
+                take_turn(state, &self.writer, move |turn| index::follow(turn, &table))?;
             }
         }
         Ok(())
@@ -601,6 +619,7 @@ impl Inner {
         self.writer.shutdown();
         self.readers.stop();
         self.trim_signal.stop();
+        self.state.indexer.stop();
         // It may have ended already.
         let _ = self.stop_watching.send(());
         if let Err(error) = self.writer.join() {

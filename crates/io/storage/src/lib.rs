@@ -19,7 +19,7 @@
 //!   the log's own thread.
 //! * **E4** Rows are stored as merge operands, but for those that merging would leave as they are
 //!   (`quorate_data::reconcile::Versions`): these are put. Otherwise only a sweep puts or deletes, after reading the
-//!   whole history of the key on the writer thread.
+//!   whole history of the key on the writer thread. Entries of indexes are no rows: they are put and deleted (`index`).
 //! * **E10** What is in the log is applied, however long that has to wait for room, or the engine ends. Were it refused, a node
 //!   could promise that it has not got what its next start replays.
 
@@ -31,10 +31,12 @@ mod config;
 mod engine;
 mod error;
 mod hints;
+mod index;
 mod open;
 mod pairs;
 mod read;
 mod rocks;
+mod signal;
 mod space;
 mod state;
 mod stats;

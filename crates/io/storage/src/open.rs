@@ -11,12 +11,14 @@ use crate::apply::PreparedEntries;
 use crate::apply::note_dirty;
 use crate::config::guarantee;
 use crate::error;
+use crate::index;
 use crate::rocks::Background;
 use crate::rocks::POSITION_KEY;
 use crate::rocks::Shared;
 use crate::rocks::position_value;
 use crate::rocks::recall_contents;
 use crate::rocks::write_options;
+use crate::signal::Signal;
 use crate::space::make_room_for_start;
 use crate::state::Health;
 use crate::state::LogState;
@@ -109,6 +111,9 @@ pub(crate) fn open_files(
     };
     let state = open_rocksdb(config, tables)?;
     finish_truncations(&state, &mut report)?;
+    for table in state.all_tables() {
+        index::recall(&state, &table)?;
+    }
     let mut dirty = Replaying::new(&state)?.run(replay, &mut report)?;
     go_on_after_known_positions(&state, &mut log)?;
     for schema in tables {
@@ -179,6 +184,7 @@ fn open_rocksdb(
         log: LogState::default(),
         counts: Arc::default(),
         sweep_turn: Mutex::new(()),
+        indexer: Signal::default(),
         life: RandomState::new().build_hasher().finish(),
     };
     for (id, truncation) in state.truncations.all() {
@@ -313,7 +319,7 @@ impl<'a> Replaying<'a> {
             return;
         }
         if let Some(family) = table.handle(&self.state.db) {
-            let entries = PreparedEntries::new(mutation);
+            let entries = PreparedEntries::new(&table, mutation);
             entries.stage(&table, &family, &mut self.batch, &mut self.key);
             self.touched.insert(id, position);
             note_dirty(&mut self.dirty, &table, position, after(position));

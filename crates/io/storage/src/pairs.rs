@@ -50,6 +50,7 @@ pub(crate) struct StoredPairs<'db> {
     table: TableId,
     family: Arc<BoundColumnFamily<'db>>,
     tier: Tier,
+    holds_only_rows: bool,
     // Before `snapshot`: refers to it, so it must be dropped first.
     get_options: ReadOptions,
     /// `None`: a single row of a table that holds only rows is looked up.
@@ -70,9 +71,29 @@ impl<'db> StoredPairs<'db> {
             table,
             family,
             tier,
+            holds_only_rows: snapshot.is_none(),
             get_options,
             snapshot,
         }
+    }
+
+    /// For a reader who sees to it that the table holds only rows.
+    pub(crate) const fn of_only_rows(mut self) -> Self {
+        self.holds_only_rows = true;
+        self
+    }
+
+    /// What it reads stays in the cache.
+    pub(crate) fn filling_cache(mut self) -> Self {
+        if let Tier::Disk { fill_cache } = &mut self.tier {
+            *fill_cache = true;
+            self.get_options.fill_cache(true);
+        }
+        self
+    }
+
+    pub(crate) const fn family(&self) -> &Arc<BoundColumnFamily<'db>> {
+        &self.family
     }
 
     /// A cursor over whatever lies between two keys, tokens and partitions alike.
@@ -118,7 +139,7 @@ impl Pairs for StoredPairs<'_> {
         Self: 'a;
 
     fn holds_only_rows(&self) -> bool {
-        self.snapshot.is_none()
+        self.holds_only_rows
     }
 
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Stop> {

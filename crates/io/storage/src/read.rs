@@ -82,7 +82,10 @@ pub(crate) async fn read(
 
 fn is_short(command: &ReadCommand) -> bool {
     match &command.target {
-        ReadTarget::Range(_) | ReadTarget::Copy(_) | ReadTarget::Registers(_) => false,
+        ReadTarget::Range(_)
+        | ReadTarget::Copy(_)
+        | ReadTarget::Registers(_)
+        | ReadTarget::Points(..) => false,
         ReadTarget::Entries(_, suffixes) => suffixes.len() <= INLINE_ROWS_MAX as usize,
         ReadTarget::Partition(_) => {
             let rows = command.limits.rows.min(command.limits.rows_per_partition);
@@ -101,7 +104,7 @@ const fn is_bulk(command: &ReadCommand) -> bool {
     match command.target {
         ReadTarget::Copy(_) | ReadTarget::Registers(_) => true,
         ReadTarget::Range(_) => command.limits.tombstones == u32::MAX,
-        ReadTarget::Partition(_) | ReadTarget::Entries(..) => false,
+        ReadTarget::Partition(_) | ReadTarget::Entries(..) | ReadTarget::Points(..) => false,
     }
 }
 
@@ -127,12 +130,61 @@ fn answer(
         }
         reply.map_err(|error| refused(table.id, error))
     };
+    if wants_indexes(command)
+        && let Some(reply) = answer_by_indexes(state, table, command, tier)?
+    {
+        return Ok(reply);
+    }
     if asks_for_one_row(command)
         && let Some(reply) = table.read_only_rows(|| read(true))
     {
         return reply;
     }
     read(false)
+}
+
+fn wants_indexes(command: &ReadCommand) -> bool {
+    let choice = command.choice.as_ref();
+    choice.is_some_and(|choice| choice.indexed > 0 || choice.nearest().is_some())
+}
+
+/// `None`: a scan has to do.
+fn answer_by_indexes(
+    state: &State,
+    table: &Table,
+    command: &ReadCommand,
+    tier: Tier,
+) -> Result<Option<DataReply>, Stop> {
+    if tier == Tier::Cache && !asks_for_one_row(command) {
+        return Err(Stop::WouldBlock);
+    }
+    let read = |has_only_rows: bool| loop {
+        let Some(indexes) = table.indexes() else {
+            return Ok(None);
+        };
+        let family = table
+            .handle(&state.db)
+            .ok_or(Stop::Failed(EngineError::UnknownTable(table.id)))?;
+        let snapshot = Some(state.db.snapshot());
+        // IX5: then the snapshot has all their entries.
+        if !table.has_indexes(&indexes) {
+            continue;
+        }
+        let mut pairs =
+            StoredPairs::new(&state.db, table.id, family, tier, snapshot).filling_cache();
+        if has_only_rows {
+            pairs = pairs.of_only_rows();
+        }
+        let mut suspects = Vec::new();
+        let reply = partition::read_indexed(&pairs, command, &indexes.built(), &mut suspects);
+        if !suspects.is_empty() {
+            table.suspects.add(suspects);
+        }
+        return reply.map_err(|error| refused(table.id, error));
+    };
+    table
+        .read_only_rows(|| read(true))
+        .unwrap_or_else(|| read(false))
 }
 
 fn asks_for_one_row(command: &ReadCommand) -> bool {
@@ -273,7 +325,7 @@ fn answer_job(state: &State, job: Job) {
     }
     let fill_cache = matches!(
         job.command.target,
-        ReadTarget::Partition(_) | ReadTarget::Entries(..)
+        ReadTarget::Partition(_) | ReadTarget::Entries(..) | ReadTarget::Points(..)
     );
     let reply = match answer(state, &job.table, &job.command, Tier::Disk { fill_cache }) {
         Ok(reply) => state.health.check_memory(|| reply.bytes()).map(|()| reply),

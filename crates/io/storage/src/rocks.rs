@@ -7,6 +7,7 @@
 //! key in a column family                        value
 //! 00                                            log position (12) · 01 if all entries are rows, else 00 ·
 //!                                               versions of rows (16) · of registers (16)
+//! 00 × 8 · index · …                            see `index`
 //! token (8) · 40 · partition key · 38 · suffix  row fragment
 //! ```
 
@@ -142,6 +143,8 @@ impl Shared {
         options.set_arena_block_size(64 << 10);
         options.set_level_compaction_dynamic_level_bytes(true);
         options.set_target_file_size_base(32 << 20);
+        // The entries of an index that is used as a queue: a seek steps over all that were deleted.
+        options.add_compact_on_deletion_collector_factory(32_768, 16_384, 0.0);
         let (compression, bottommost) = compression(schema);
         options.set_compression_type(compression);
         options.set_bottommost_compression_type(bottommost);

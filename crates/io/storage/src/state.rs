@@ -8,6 +8,7 @@ use crate::EngineConfig;
 use crate::error;
 use crate::rocks;
 use crate::rocks::Shared;
+use crate::signal::Signal;
 use crate::table::Table;
 use crate::truncation::Truncations;
 use quorate_commitlog::LogPosition;
@@ -43,6 +44,8 @@ pub(crate) struct State {
     pub(crate) counts: Arc<Counts>,
     /// One sweep at a time.
     pub(crate) sweep_turn: Mutex<()>,
+    /// For the thread that builds and cleans indexes.
+    pub(crate) indexer: Signal,
     /// A random number: see [`quorate_engine::WriteMark`].
     pub(crate) life: u64,
 }
@@ -120,6 +123,10 @@ impl State {
     /// Empties a table: an empty column family in the place of the old one. Only on the writer
     /// thread, or before it runs. Readers at work see the table as it was.
     pub(crate) fn replace_family(&self, table: &Table) -> Result<(), EngineError> {
+        if let Some(indexes) = table.indexes() {
+            table.set_indexes(Arc::new(indexes.emptied()));
+            self.indexer.request();
+        }
         table.replace_family(|| {
             self.db
                 .drop_cf(&table.family)

@@ -94,7 +94,8 @@ pub(crate) fn table_stats(state: &State, table: &Table) -> TableStats {
             value.ok().flatten().unwrap_or(0)
         };
         let files = state.db.get_column_family_metadata_cf(&family);
-        stats.keys_estimated = property(properties::ESTIMATE_NUM_KEYS);
+        let entries_a_row = table.indexes().map_or(0, |it| it.generation_count()) as u64;
+        stats.keys_estimated = property(properties::ESTIMATE_NUM_KEYS) / (1 + entries_a_row);
         stats.memtable_bytes = property(properties::CUR_SIZE_ALL_MEM_TABLES);
         stats.bytes_on_disk = files.size;
         stats.files = u64::try_from(files.file_count).unwrap_or(u64::MAX);

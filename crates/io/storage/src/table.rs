@@ -3,6 +3,8 @@
 //! Decides how a table's column family is found while a truncation replaces it. Knows nothing of
 //! what is stored.
 
+use crate::index::Indexes;
+use crate::index::Suspects;
 use crate::written::Written;
 use quorate_cluster::TableSchema;
 use quorate_data::reconcile::Versions;
@@ -47,6 +49,11 @@ pub(crate) struct Table {
     pub(crate) dirty_segment: AtomicU64,
     pub(crate) counters: Counters,
     pub(crate) written: Written,
+    /// Written in turns of the log.
+    indexes: RwLock<Arc<Indexes>>,
+    /// Whether there are any: tables without take no lock.
+    is_indexed: AtomicBool,
+    pub(crate) suspects: Suspects,
 }
 
 /// All versions of what a table holds, as far as the next ones must know.
@@ -87,7 +94,31 @@ impl Table {
             dirty_segment: AtomicU64::new(CLEAN),
             counters: Counters::default(),
             written: Written::default(),
+            indexes: RwLock::default(),
+            is_indexed: AtomicBool::new(false),
+            suspects: Suspects::default(),
         }
+    }
+
+    /// `None`: it has none.
+    #[inline]
+    pub(crate) fn indexes(&self) -> Option<Arc<Indexes>> {
+        let indexes = || self.indexes.read().unwrap_or_else(PoisonError::into_inner);
+        self.is_indexed
+            .load(Acquire)
+            .then(|| Arc::clone(&indexes()))
+    }
+
+    /// Whether these still are its indexes.
+    pub(crate) fn has_indexes(&self, known: &Arc<Indexes>) -> bool {
+        let indexes = self.indexes.read().unwrap_or_else(PoisonError::into_inner);
+        Arc::ptr_eq(&indexes, known)
+    }
+
+    pub(crate) fn set_indexes(&self, indexes: Arc<Indexes>) {
+        let mut known = self.indexes.write().unwrap_or_else(PoisonError::into_inner);
+        self.is_indexed.store(!indexes.is_empty(), Release);
+        *known = indexes;
     }
 
     /// The column family; `None` once it was dropped.

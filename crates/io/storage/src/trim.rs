@@ -8,6 +8,7 @@ use crate::apply::Turn;
 use crate::apply::publish_segments;
 use crate::apply::take_turn;
 use crate::error;
+use crate::signal::Signal;
 use crate::state::State;
 use crate::table::CLEAN;
 use quorate_commitlog::LogPosition;
@@ -16,10 +17,6 @@ use quorate_engine::EngineError;
 use quorate_engine::Room;
 use quorate_types::TableId;
 use std::sync::Arc;
-use std::sync::Condvar;
-use std::sync::Mutex;
-use std::sync::MutexGuard;
-use std::sync::PoisonError;
 use std::sync::atomic::Ordering::Relaxed;
 use std::thread;
 use std::thread::JoinHandle;
@@ -30,54 +27,11 @@ const PERIOD: Duration = Duration::from_secs(10);
 /// How often it asks RocksDB to go on.
 pub(crate) const RESUME_PERIOD: Duration = Duration::from_secs(1);
 
-/// Wakes and stops the trimmer.
-#[derive(Debug, Default)]
-pub(crate) struct TrimSignal {
-    wanted: Mutex<Wanted>,
-    changed: Condvar,
-}
-
-#[derive(Debug, Default)]
-struct Wanted {
-    trim: bool,
-    stop: bool,
-}
-
-impl TrimSignal {
-    /// Asks for a look at the log.
-    pub(crate) fn request(&self) {
-        self.lock().trim = true;
-        self.changed.notify_one();
-    }
-
-    pub(crate) fn stop(&self) {
-        self.lock().stop = true;
-        self.changed.notify_one();
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Wanted> {
-        self.wanted.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Waits for a request or the time; whether to go on.
-    fn wait(&self, period: Duration) -> bool {
-        let wanted = self.lock();
-        let idle = |wanted: &mut Wanted| !wanted.trim && !wanted.stop;
-        let mut wanted = self
-            .changed
-            .wait_timeout_while(wanted, period, idle)
-            .unwrap_or_else(PoisonError::into_inner)
-            .0;
-        wanted.trim = false;
-        !wanted.stop
-    }
-}
-
 /// Starts the thread.
 pub(crate) fn spawn_trimmer(
     state: Arc<State>,
     writer: LogWriter<ApplySink>,
-    signal: Arc<TrimSignal>,
+    signal: Arc<Signal>,
 ) -> std::io::Result<JoinHandle<()>> {
     let run = move || {
         loop {

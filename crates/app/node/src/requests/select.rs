@@ -61,6 +61,9 @@ impl<W: World> Node<W> {
                 .unwrap_or_default()
         };
         let mut held = nothing();
+        if let Some(choice) = execution.open_choice() {
+            Box::pin(self.choose_lead(plan.table(), choice)).await;
+        }
         loop {
             let commands = execution.next_reads();
             if commands.is_empty() {

@@ -1,6 +1,7 @@
 //! ALTER TABLE: columns added, dropped, renamed; options set. A column that is added again after it was
 //! dropped gets a new id (**S2**), so that no old cell comes back to life.
 
+use super::indexes::check_unindexed;
 use super::invalid;
 use super::keyspaces::check_modifiable;
 use super::keyspaces::missing_table;
@@ -173,6 +174,7 @@ impl Altering<'_> {
             if column.is_primary_key() {
                 return invalid(format!("Cannot drop PRIMARY KEY column {name}"));
             }
+            check_unindexed(self.old, &column, "Cannot drop")?;
             if self.old.is_compact && self.columns.values().all(Column::is_primary_key) {
                 return invalid(format!(
                     "Cannot drop the last column {name} of a COMPACT STORAGE table"
@@ -209,6 +211,7 @@ impl Altering<'_> {
             if !column.is_primary_key() {
                 return invalid(format!("Cannot rename non PRIMARY KEY column {from}"));
             }
+            check_unindexed(self.old, column, "Can't rename")?;
             if self.columns.contains_key(to) {
                 return invalid(format!(
                     "Cannot rename column {from} to {to} in table '{}'; another column with that name already exists",

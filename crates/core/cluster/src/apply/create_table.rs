@@ -130,6 +130,7 @@ impl TableSchema {
             dropped_columns: Vec::new(),
             next_column_id: ColumnId(next_column_id),
             is_compact: definition.is_compact,
+            indexes: Vec::new(),
         };
         Ok(Self::new(head, columns))
     }

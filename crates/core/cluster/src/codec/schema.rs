@@ -113,6 +113,7 @@ impl Coded for Arc<TableSchema> {
             dropped_columns: Coded::read(reader)?,
             options: Coded::read(reader)?,
             is_compact: Coded::read(reader)?,
+            indexes: Vec::new(),
         };
         check_columns(&head, &columns)?;
         Ok(Self::new(TableSchema::new(head, columns)))

@@ -15,6 +15,7 @@ use quorate_data::Slice;
 use quorate_data::key::row_suffix;
 use quorate_data::read::Choice;
 use quorate_data::read::Chosen;
+use quorate_data::read::Wanted;
 use quorate_types::Epoch;
 use quorate_types::NowInSeconds;
 use quorate_types::TableId;
@@ -336,6 +337,7 @@ fn picked(timestamp: i64, candidates: u128) -> DataReply {
             rows_read: 1,
             read_to: None,
             is_whole: true,
+            is_keys: false,
         })),
         ..rows(timestamp)
     }
@@ -345,7 +347,8 @@ fn picking() -> ReadCommand {
     ReadCommand {
         choice: Some(Choice {
             tests: Vec::new(),
-            is_count: false,
+            indexed: 0,
+            wanted: Wanted::Rows,
             has_static_rows: false,
             is_compared: false,
             rows_read_max: 10,

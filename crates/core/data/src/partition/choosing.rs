@@ -1,11 +1,16 @@
 //! A read that picks out rows: what it has picked, and the digest of those it could have.
 
 use crate::CorruptFragment;
+use crate::PartitionData;
 use crate::Position;
 use crate::RowDigest;
 use crate::fragment::bytes_in::put_sized;
+use crate::index::vector_hash;
 use crate::read::Choice;
 use crate::read::Chosen;
+use crate::read::NearestRows;
+use crate::read::Source;
+use crate::read::Wanted;
 use crate::read::digest::murmur3;
 use crate::read::put_content;
 use bytes::Bytes;
@@ -17,15 +22,25 @@ use quorate_types::Token;
 pub(super) struct Choosing<'c> {
     pub(super) choice: &'c Choice,
     now: NowInSeconds,
-    candidates: u128,
-    pub(super) count: u64,
-    rows_read: u32,
-    /// The tests that the partition's static row fulfils.
-    held_by_statics: u64,
+    digest: u128,
+    count: u64,
+    /// Live rows that were candidates,
+    pub(super) candidates: u32,
+    /// and the rows and partitions that were not.
+    passed_over: u32,
+    /// Whether an index names the rows: then what it names in vain must not decide where a reply stops.
+    pub(super) is_by_index: bool,
+    /// Whether the reply ends, however little it has read.
+    pub(super) is_done: bool,
+    /// The tests that the partition's key and static row fulfil.
+    held_by_partition: u64,
     /// Whether the digest has heard of the partition.
     is_partition_told: bool,
     last: Option<(Token, Bytes)>,
     content: Vec<u8>,
+    pub(super) nearest: Option<NearestRows>,
+    /// Of the row that was looked at last.
+    pub(super) vector_hash: Option<[u8; 8]>,
 }
 
 /// A live row, or a static one that stands alone.
@@ -38,71 +53,132 @@ pub(super) struct Candidate<'a> {
 }
 
 impl<'c> Choosing<'c> {
-    pub(super) const fn new(choice: &'c Choice, now: NowInSeconds) -> Self {
-        Self {
+    pub(super) fn new(choice: &'c Choice, now: NowInSeconds) -> Box<Self> {
+        Box::new(Self {
             choice,
             now,
-            candidates: 0,
+            digest: 0,
             count: 0,
-            rows_read: 0,
-            held_by_statics: 0,
+            candidates: 0,
+            passed_over: 0,
+            is_by_index: false,
+            is_done: false,
+            held_by_partition: 0,
             is_partition_told: false,
             last: None,
             content: Vec::new(),
-        }
+            nearest: NearestRows::new(choice),
+            vector_hash: None,
+        })
+    }
+
+    const fn rows_read(&self) -> u32 {
+        let passed_over = if self.is_by_index {
+            0
+        } else {
+            self.passed_over
+        };
+        self.candidates.saturating_add(passed_over)
     }
 
     pub(super) const fn has_read_enough(&self) -> bool {
-        self.rows_read >= self.choice.rows_read_max
+        self.is_done || self.rows_read() >= self.choice.rows_read_max
     }
 
-    /// Takes the live static row of the partition that comes next.
-    pub(super) fn take_static(&mut self, fragment: &[u8]) -> Result<(), CorruptFragment> {
-        self.held_by_statics = self.choice.held(fragment, self.now, true)?;
-        Ok(())
+    /// Goes into a partition with this live static row, or an empty one. Gives back whether its rows are to be read.
+    pub(super) fn enter(&mut self, key: &[u8], statics: &[u8]) -> Result<bool, CorruptFragment> {
+        let choice = self.choice;
+        self.held_by_partition =
+            choice.held(statics, self.now, Source::Static)? | choice.held_by_keys(key, None);
+        match self.lead_holds_of_partition() {
+            None => return Ok(true),
+            Some(false) => self.passed_over = self.passed_over.saturating_add(1),
+            Some(true) if choice.wanted == Wanted::Keys => {
+                self.candidates = self.candidates.saturating_add(1);
+            }
+            Some(true) => {
+                // Another replica may have its rows, and not what makes them candidates.
+                if choice.is_compared && !statics.is_empty() {
+                    self.tell(key, statics, None);
+                }
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// `None`: there is no lead, or it is one of rows.
+    pub(super) fn lead_holds_of_partition(&self) -> Option<bool> {
+        let is_of_partition = self.choice.lead()?.source.is_of_partition();
+        is_of_partition.then_some(self.held_by_partition & 1 != 0)
     }
 
     /// Whether a live row is picked.
     pub(super) fn picks(&mut self, row: Candidate<'_>) -> Result<bool, CorruptFragment> {
-        self.rows_read = self.rows_read.saturating_add(1);
-        let held = self.held_by_statics | self.choice.held(row.fragment, self.now, false)?;
-        if self.choice.is_compared && self.choice.is_candidate(held) {
-            self.tell(row);
+        let choice = self.choice;
+        let held = self.held_by_partition
+            | choice.held(row.fragment, self.now, Source::Row)?
+            | choice.held_by_keys(row.key, Some(row.suffix));
+        if choice.is_candidate(held) {
+            self.candidates = self.candidates.saturating_add(1);
+            if choice.is_compared {
+                self.tell(row.key, row.statics, Some((row.suffix, row.fragment)));
+            }
+        } else {
+            self.passed_over = self.passed_over.saturating_add(1);
         }
-        let is_picked = held == self.choice.all();
+        let is_picked = held == choice.all();
         self.count += u64::from(is_picked);
-        Ok(is_picked)
+        let (Some(nearest), Some(rows)) = (choice.nearest(), &mut self.nearest) else {
+            return Ok(is_picked);
+        };
+        let vector = nearest.vector_in(row.fragment, self.now)?;
+        self.vector_hash = vector.filter(|_| self.is_by_index).map(vector_hash);
+        if let Some(vector) = vector.filter(|_| is_picked) {
+            rows.offer(
+                rows.probe.closeness(vector),
+                (row.key, row.suffix),
+                Vec::new,
+            );
+        }
+        Ok(false)
     }
 
-    fn tell(&mut self, row: Candidate<'_>) {
+    fn tell(&mut self, key: &[u8], statics: &[u8], row: Option<(&[u8], &[u8])>) {
         self.content.clear();
-        self.content
-            .extend_from_slice(&self.candidates.to_be_bytes());
+        self.content.extend_from_slice(&self.digest.to_be_bytes());
         if !self.is_partition_told {
             self.is_partition_told = true;
-            put_sized(row.key, &mut self.content);
-            put_content(row.statics, self.now, &mut self.content);
+            put_sized(key, &mut self.content);
+            put_content(statics, self.now, &mut self.content);
         }
-        put_sized(row.suffix, &mut self.content);
-        put_content(row.fragment, self.now, &mut self.content);
-        self.candidates = murmur3(&self.content);
+        if let Some((suffix, fragment)) = row {
+            put_sized(suffix, &mut self.content);
+            put_content(fragment, self.now, &mut self.content);
+        }
+        self.digest = murmur3(&self.content);
     }
 
     /// The partition was left.
     pub(super) fn leave(&mut self, token: Token, key: &Bytes) {
-        self.held_by_statics = 0;
+        self.held_by_partition = 0;
         self.is_partition_told = false;
         self.last = Some((token, key.clone()));
     }
 
-    pub(super) fn finish(self) -> Chosen {
+    /// Puts the nearest rows among the partitions, if those were wanted.
+    pub(super) fn finish(self, partitions: &mut Vec<PartitionData>) -> Chosen {
         let after = |(token, key)| Position::after_partition(token, key, 0);
+        let is_count = self.choice.wanted == Wanted::Count;
+        let rows_read = self.rows_read();
+        partitions.extend(self.nearest.into_iter().flat_map(NearestRows::into_keys));
         Chosen {
-            count: if self.choice.is_count { self.count } else { 0 },
-            candidates: RowDigest(self.candidates),
-            rows_read: self.rows_read,
+            count: if is_count { self.count } else { 0 },
+            candidates: RowDigest(self.digest),
+            rows_read,
             read_to: self.last.map(after),
             is_whole: true,
+            is_keys: self.choice.wanted == Wanted::Keys,
         }
     }
 }

@@ -21,12 +21,15 @@ use crate::ReadCommand;
 use crate::Row;
 use crate::Slice;
 use crate::Tombstone;
+use crate::key::after_partition;
 use crate::key::header_suffix;
 use crate::key::is_hidden;
 use crate::key::range_tombstone_bounds;
 use crate::key::range_tombstone_suffix;
 use crate::key::split_range_tombstone;
 use crate::key::static_suffix;
+use crate::read::NearestRows;
+use crate::read::Wanted;
 use crate::read::window::Window;
 use crate::reconcile::RowVerdict;
 use crate::reconcile::normalize;
@@ -57,7 +60,7 @@ pub(super) struct Scan<'c> {
     /// Of those that were picked, when some are.
     live_rows: u32,
     pub(super) tombstones: u32,
-    choosing: Option<Choosing<'c>>,
+    choosing: Option<Box<Choosing<'c>>>,
 }
 
 /// The partition that the read is in.
@@ -65,8 +68,8 @@ pub(super) struct Scan<'c> {
 pub(super) struct PartitionScan<'c, 'p> {
     token: Token,
     key: Bytes,
-    prefix: &'p [u8],
-    pub(super) window: Window<'c>,
+    pub(super) prefix: &'p [u8],
+    window: Window<'c>,
     deletion: Option<Tombstone>,
     ranges: RangeTombstones,
     has_live_static: bool,
@@ -95,6 +98,45 @@ impl<'c> Scan<'c> {
                 .as_ref()
                 .map(|choice| Choosing::new(choice, command.now)),
         }
+    }
+
+    /// Whether rows are picked out, and this is told of them.
+    pub(super) fn wants(&self, wanted: &Wanted) -> bool {
+        let choosing = self.choosing.as_ref();
+        choosing.is_some_and(|choosing| choosing.choice.wanted == *wanted)
+    }
+
+    /// An index names the rows from now on.
+    pub(super) fn count_only_candidates(&mut self) {
+        if let Some(choosing) = &mut self.choosing {
+            choosing.is_by_index = true;
+        }
+    }
+
+    /// The reply ends with the partition that it is in.
+    pub(super) fn has_done_enough(&mut self) {
+        if let Some(choosing) = &mut self.choosing {
+            choosing.is_done = true;
+        }
+    }
+
+    /// How many rows were candidates so far.
+    pub(super) fn candidates(&self) -> u32 {
+        self.choosing.as_ref().map_or(0, |it| it.candidates)
+    }
+
+    pub(super) fn lead_holds_of_partition(&self) -> bool {
+        let choosing = self.choosing.as_ref();
+        choosing.is_some_and(|choosing| choosing.lead_holds_of_partition() == Some(true))
+    }
+
+    pub(super) fn nearest(&self) -> Option<&NearestRows> {
+        self.choosing.as_ref()?.nearest.as_ref()
+    }
+
+    /// Of the row that was looked up last, if it had a vector.
+    pub(super) fn take_vector_hash(&mut self) -> Option<[u8; 8]> {
+        self.choosing.as_mut()?.vector_hash.take()
     }
 
     fn has_enough_rows(&self) -> bool {
@@ -183,8 +225,11 @@ impl<'c> Scan<'c> {
             && partition.live_rows == 0
             && partition.window.rows_seen == 0
             && stopped_after.is_none();
+        let is_keys = self.wants(&Wanted::Keys);
+        let is_named = is_keys && self.lead_holds_of_partition();
         let mut is_told = has_rows;
         if is_static_only
+            && !is_keys
             && self
                 .command
                 .choice
@@ -195,14 +240,20 @@ impl<'c> Scan<'c> {
             self.live_rows = self.live_rows.saturating_add(u32::from(is_picked));
             is_told = is_picked;
         }
-        let is_count = self.command.choice.as_ref().is_some_and(|c| c.is_count);
-        if !is_told || is_count {
+        if !is_told || self.wants(&Wanted::Count) {
             // Its static row is the last that was written.
             let start = partition.spans.first().map(|span| span.suffix.start);
             self.buffer.truncate(start.unwrap_or(self.buffer.len()));
             partition.spans.clear();
         }
-        if !partition.spans.is_empty() {
+        if is_named || !partition.spans.is_empty() {
+            if is_keys {
+                let statics = usize::from(partition.has_live_static && !is_named);
+                partition.spans.drain(..statics);
+                self.live_rows = self.live_rows.saturating_add(u32::from(is_named));
+                // Keys are all that such a reply has: they count as its bytes.
+                self.buffer.extend_from_slice(&partition.key);
+            }
             self.partitions
                 .push((partition.key.clone(), partition.spans));
         }
@@ -289,10 +340,11 @@ impl<'c> Scan<'c> {
             key,
             entries: spans.into_iter().map(entry).collect(),
         };
+        let mut partitions = self.partitions.into_iter().map(partition).collect();
         DataReply {
-            partitions: self.partitions.into_iter().map(partition).collect(),
+            chosen: self.choosing.map(|it| Box::new(it.finish(&mut partitions))),
+            partitions,
             stopped_at: self.stopped_at,
-            chosen: self.choosing.map(|choosing| Box::new(choosing.finish())),
         }
     }
 }
@@ -315,61 +367,94 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
         }
     }
 
-    /// Reads single rows by their keys. Range tombstones are looked for only when the header says
-    /// that there are some.
-    pub(super) fn look_up<P: Pairs>(
+    pub(super) const fn has_live_static(&self) -> bool {
+        self.has_live_static
+    }
+
+    /// Reads it without a cursor that others share: points are looked up, everything else is scanned.
+    pub(super) fn read_alone<P: Pairs>(
         &mut self,
         pairs: &P,
         scan: &mut Scan<'_>,
-        points: &[Bytes],
     ) -> Result<(), ReadError<P::Error>> {
-        let point_bytes = points.iter().map(Bytes::len).max().unwrap_or(0);
-        let mut storage_key = Vec::with_capacity(self.prefix.len() + 1 + point_bytes);
-        storage_key.extend_from_slice(self.prefix);
-        let mut get = |suffix: &[u8]| {
-            storage_key.truncate(self.prefix.len());
-            storage_key.extend_from_slice(suffix);
-            pairs.get(&storage_key).map_err(ReadError::Store)
+        let points = self.window.slices.iter().map(Slice::as_point);
+        let Some(points) = points.collect::<Option<Vec<Bytes>>>() else {
+            let mut cursor = pairs.cursor(self.prefix, Some(&after_partition(self.prefix)));
+            cursor.seek(self.prefix);
+            return self.scan(&mut cursor, scan);
         };
-        let (header, static_row) = if pairs.holds_only_rows() {
-            (None, None)
-        } else {
-            (get(&header_suffix())?, get(&static_suffix())?)
-        };
-        if let Some(fragment) = header
-            && self.take_header(scan, &fragment)?
-            && !points.is_empty()
-        {
-            let lower = self.storage_key(&[EntryKind::RangeTombstone.byte()]);
-            let upper = self.storage_key(&static_suffix());
-            let mut cursor = pairs.cursor(&lower, Some(&upper));
-            cursor.seek(&lower);
-            self.scan_range_tombstones(&mut cursor, scan)?;
+        if !self.open(pairs, scan, !points.is_empty())? {
+            return Ok(());
         }
-        if let Some(fragment) = static_row {
-            self.take_static(scan, &fragment)?;
-        }
-        storage_key.truncate(self.prefix.len());
-        storage_key.push(EntryKind::Row.byte());
-        let length = storage_key.len();
         let mut points = points.iter();
         while let Some(point) = if scan.command.reversed {
             points.next_back()
         } else {
             points.next()
         } {
-            storage_key.truncate(length);
-            storage_key.extend_from_slice(point);
-            let Some(fragment) = pairs.get(&storage_key).map_err(ReadError::Store)? else {
-                continue;
-            };
-            let suffix = storage_key.get(self.prefix.len()..).unwrap_or_default();
-            if self.take_row(scan, suffix, &fragment)? {
-                self.stopped_after = Some(Bytes::copy_from_slice(suffix));
-                return Ok(());
+            let storage_key = self.row_key(point);
+            if self.look_up_row(pairs, scan, &storage_key)? {
+                let suffix = Bytes::from(storage_key).slice(self.prefix.len()..);
+                self.stop_after(suffix);
+                break;
             }
         }
         Ok(())
+    }
+
+    /// Looks up what comes before the rows; gives back whether those are to be read. Range tombstones are looked for only when
+    /// the header says that there are some.
+    pub(super) fn open<P: Pairs>(
+        &mut self,
+        pairs: &P,
+        scan: &mut Scan<'_>,
+        reads_rows: bool,
+    ) -> Result<bool, ReadError<P::Error>> {
+        if pairs.holds_only_rows() {
+            return self.enter(scan);
+        }
+        let get = |key: &[u8]| pairs.get(key).map_err(ReadError::Store);
+        let static_key = self.storage_key(&static_suffix());
+        if let Some(fragment) = get(&self.storage_key(&header_suffix()))?
+            && self.take_header(scan, &fragment)?
+            && reads_rows
+        {
+            let lower = self.storage_key(&[EntryKind::RangeTombstone.byte()]);
+            let mut cursor = pairs.cursor(&lower, Some(&static_key));
+            cursor.seek(&lower);
+            self.scan_range_tombstones(&mut cursor, scan)?;
+        }
+        if let Some(fragment) = get(&static_key)? {
+            self.take_static(scan, &fragment)?;
+        }
+        self.enter(scan)
+    }
+
+    /// Whether the row with this suffix lies in the window.
+    pub(super) fn wants<E>(&self, suffix: &[u8]) -> Result<bool, ReadError<E>> {
+        let kind = EntryKind::check_suffix(suffix).map_err(|it| self.corrupt_key(suffix, it))?;
+        let (slices, clustering) = (&self.window.slices, suffix.get(1..).unwrap_or_default());
+        let slice = slices.get(slices.partition_point(|slice| slice.end.0 < clustering));
+        Ok(kind == EntryKind::Row && slice.is_some_and(|slice| slice.contains(clustering)))
+    }
+
+    /// Reads a row after [`Self::open`]; gives back whether a limit says to stop after it.
+    pub(super) fn look_up_row<P: Pairs>(
+        &mut self,
+        pairs: &P,
+        scan: &mut Scan<'_>,
+        storage_key: &[u8],
+    ) -> Result<bool, ReadError<P::Error>> {
+        let Some(fragment) = pairs.get(storage_key).map_err(ReadError::Store)? else {
+            return Ok(false);
+        };
+        let suffix = storage_key.get(self.prefix.len()..).unwrap_or_default();
+        self.take_row(scan, suffix, &fragment)
+    }
+
+    /// No row is read after this place, or after an earlier one at which it has stopped.
+    pub(super) fn stop_after(&mut self, place: Bytes) {
+        self.stopped_after.get_or_insert(place);
     }
 
     /// Reads the partition from a cursor that stands at its first entry, or at the first of the
@@ -393,13 +478,8 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
                 cursor.next();
             }
         }
-        if scan
-            .command
-            .after
-            .as_ref()
-            .is_some_and(|after| after.key == self.key)
-        {
-            scan.repeated_bytes = scan.buffer.len();
+        if !self.enter(scan)? {
+            return Ok(());
         }
         // The window is read from front to back or from back to front.
         let slices = std::mem::take(&mut self.window.slices);
@@ -535,22 +615,30 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
             .keep(&suffix, fragment, self.deletion)
             .map_err(|source| self.corrupt_fragment(&suffix, source))?;
         self.has_live_static = verdict.live;
-        let told = |span: Span| {
-            let Some(choosing) = &mut scan.choosing else {
-                return Ok(Some(span));
-            };
-            if !verdict.live {
+        match span {
+            Some(span) if scan.choosing.is_some() && !verdict.live => {
                 scan.buffer.truncate(span.suffix.start);
-                return Ok(None);
             }
-            let fragment = scan.buffer.get(span.fragment.clone()).unwrap_or_default();
-            choosing.take_static(fragment)?;
-            Ok(Some(span))
-        };
-        let told = span.map(told).transpose();
-        let told = told.map_err(|source| self.corrupt_fragment(&suffix, source))?;
-        self.spans.extend(told.flatten());
+            span => self.spans.extend(span),
+        }
         self.check_tombstones(scan)
+    }
+
+    /// After all that comes before the rows: whether those are to be read.
+    fn enter<E>(&self, scan: &mut Scan<'_>) -> Result<bool, ReadError<E>> {
+        let after = scan.command.after.as_ref();
+        if after.is_some_and(|after| after.key == self.key) {
+            scan.repeated_bytes = scan.buffer.len();
+        }
+        let Some(choosing) = &mut scan.choosing else {
+            return Ok(true);
+        };
+        let statics = self
+            .spans
+            .first()
+            .map_or(0..0, |span| span.fragment.clone());
+        let entered = choosing.enter(&self.key, scan.buffer.get(statics).unwrap_or_default());
+        entered.map_err(|source| self.corrupt_fragment(&static_suffix(), source))
     }
 
     /// Whether a live row is picked: the one whose fragment is there in the buffer.
@@ -591,8 +679,11 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
         let is_picked = is_live && self.picks(scan, suffix, span.fragment.clone())?;
         self.live_rows = self.live_rows.saturating_add(u32::from(is_live));
         scan.live_rows = scan.live_rows.saturating_add(u32::from(is_picked));
-        let is_count = scan.command.choice.as_ref().is_some_and(|c| c.is_count);
-        if is_picked && !is_count {
+        if is_picked && scan.wants(&Wanted::Keys) {
+            scan.buffer.truncate(span.suffix.end);
+            let fragment = span.suffix.end..span.suffix.end;
+            self.spans.push(Span { fragment, ..span });
+        } else if is_picked && !scan.wants(&Wanted::Count) {
             self.spans.push(span);
         } else {
             scan.buffer.truncate(span.suffix.start);
@@ -600,7 +691,7 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
         let has_read_enough = scan
             .choosing
             .as_ref()
-            .is_some_and(Choosing::has_read_enough);
+            .is_some_and(|choosing| choosing.has_read_enough());
         Ok(has_read_enough || scan.has_enough_rows() || scan.has_enough_bytes())
     }
 

@@ -7,6 +7,7 @@ use crate::ColumnId;
 use crate::Limits;
 use crate::Mutation;
 use crate::Row;
+use crate::Slice;
 use crate::fragment::samples::*;
 use crate::key::header_suffix;
 use crate::key::range_tombstone_suffix;
@@ -15,9 +16,11 @@ use crate::key::static_suffix;
 use crate::read::Choice;
 use crate::read::Comparison;
 use crate::read::LivePartition;
+use crate::read::Source;
 use crate::read::Test;
 use crate::read::TestedPart;
 use crate::read::live_rows;
+use crate::text::Folding;
 use proptest::prelude::*;
 use quorate_types::NowInSeconds;
 
@@ -411,6 +414,14 @@ proptest! {
     }
 }
 
+const fn source(column: ColumnId, is_static: bool) -> Source {
+    if is_static {
+        Source::Static(column)
+    } else {
+        Source::Row(column)
+    }
+}
+
 /// Tests of the columns that [`any_mutations`] writes: one with a value, one with an element.
 fn any_choice() -> impl Strategy<Value = Choice> {
     let values = proptest::collection::vec(0u8..2, 0..2).prop_map(Bytes::from);
@@ -423,21 +434,26 @@ fn any_choice() -> impl Strategy<Value = Choice> {
     ];
     let test =
         (0u16..2, any::<bool>(), comparison).prop_map(|(column, is_static, comparison)| Test {
-            column: ColumnId(column),
-            is_static,
+            source: source(ColumnId(column), is_static),
+            folding: Folding::NONE,
             part: if column == 1 {
                 TestedPart::Path(value(b"p"))
             } else {
                 TestedPart::Any
             },
-            cql_type: quorate_value::Scalar::Blob,
+            cql_type: quorate_value::Scalar::Blob.into(),
             comparison,
         });
     (proptest::collection::vec(test, 0..3), any::<bool>()).prop_map(|(tests, is_count)| Choice {
         // As a partition without rows is one only when nothing is asked of rows.
-        has_static_rows: tests.iter().all(|test| test.is_static),
+        has_static_rows: tests.iter().all(|test| test.source.is_of_partition()),
         tests,
-        is_count,
+        indexed: 0,
+        wanted: if is_count {
+            Wanted::Count
+        } else {
+            Wanted::Rows
+        },
         is_compared: true,
         rows_read_max: u32::MAX,
     })
@@ -460,17 +476,18 @@ fn a_replica_with_the_row_and_one_with_the_static_value_differ() {
     };
     let column = live_cell(0).column;
     let test = |is_static| Test {
-        column,
-        is_static,
+        source: source(column, is_static),
+        folding: Folding::NONE,
         part: TestedPart::Any,
-        cql_type: quorate_value::Scalar::Blob,
+        cql_type: quorate_value::Scalar::Blob.into(),
         comparison: Comparison::OneOf(vec![value(b"5")]),
     };
     for tests in [vec![test(true), test(false)], vec![test(true)]] {
         let command = ReadCommand {
             choice: Some(Choice {
                 tests,
-                is_count: false,
+                indexed: 0,
+                wanted: Wanted::Rows,
                 has_static_rows: false,
                 is_compared: true,
                 rows_read_max: u32::MAX,
@@ -494,7 +511,7 @@ fn picked_plainly(store: &Store, command: &ReadCommand, choice: &Choice) -> Vec<
     for partition in store.read(&plain).partitions {
         let live = live_rows(&partition, command.now).unwrap();
         let holds = |test: &Test, row: Option<&Row>| {
-            let source = if test.is_static {
+            let source = if test.source.is_of_partition() {
                 live.static_row.as_ref()
             } else {
                 row
@@ -502,9 +519,9 @@ fn picked_plainly(store: &Store, command: &ReadCommand, choice: &Choice) -> Vec<
             source.is_some_and(|row| {
                 row.cells.iter().any(|cell| match &cell.state {
                     CellState::Live(value) | CellState::Expiring(value, _) => {
-                        cell.column == test.column
+                        Some(cell.column) == test.source.column()
                             && match &test.comparison {
-                                Comparison::Anything => true,
+                                Comparison::Anything | Comparison::Like(_) => true,
                                 Comparison::OneOf(wanted) => wanted.contains(value),
                                 Comparison::Between(from, _) => {
                                     from.as_ref().is_none_or(|(from, _)| value > from)
@@ -563,7 +580,7 @@ proptest! {
     ) {
         let store = Store::of(&mutations);
         let expected = picked_plainly(&store, &command, &choice);
-        let is_count = choice.is_count;
+        let is_count = choice.wanted == Wanted::Count;
         let command = ReadCommand {
             choice: Some(Choice { rows_read_max, ..choice }),
             limits: Limits { rows: if is_count { u32::MAX } else { rows }, ..UNLIMITED },

@@ -11,6 +11,7 @@ use crate::EntryKind;
 use crate::Limits;
 use crate::Mutation;
 use crate::Row;
+use crate::Slice;
 use crate::Tombstone;
 use crate::fragment::samples::*;
 use crate::key::header_suffix;
@@ -48,7 +49,7 @@ pub(crate) fn clustering(components: &[u8]) -> Bytes {
 /// One table of one replica.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Store {
-    pairs: BTreeMap<Vec<u8>, Vec<u8>>,
+    pub(crate) pairs: BTreeMap<Vec<u8>, Vec<u8>>,
 }
 
 impl Store {
@@ -276,7 +277,7 @@ impl Model {
         let is_meant = |token: Token, key: &Bytes| match &command.target {
             ReadTarget::Partition(meant) => meant == key,
             ReadTarget::Range(range) => range.contains(token),
-            ReadTarget::Entries(..) | ReadTarget::Copy(_) | ReadTarget::Registers(_) => false,
+            _ => false,
         };
         let mut found = Vec::new();
         for ((token, key), partition) in &self.partitions {

@@ -2,6 +2,7 @@
 
 use super::Choice;
 use super::Chosen;
+use super::Point;
 use crate::Bound;
 use crate::DataReply;
 use crate::Entry;
@@ -29,12 +30,15 @@ use uuid::Uuid;
 const VERSION: u8 = 1;
 /// Of commands that pick rows out, and of the replies to them.
 const VERSION_OF_CHOICES: u8 = 2;
+/// Of replies that are the keys of candidates.
+const VERSION_OF_KEYS: u8 = 3;
 
 const TARGET_PARTITION: u8 = 0;
 const TARGET_RANGE: u8 = 1;
 const TARGET_ENTRIES: u8 = 2;
 const TARGET_COPY: u8 = 3;
 const TARGET_REGISTERS: u8 = 4;
+const TARGET_POINTS: u8 = 5;
 
 /// A count from a peer reserves no more room than this.
 const RESERVED_MAX: usize = 1024;
@@ -77,6 +81,14 @@ impl ReadCommand {
             ReadTarget::Range(range) => put_range(TARGET_RANGE, *range, &mut out),
             ReadTarget::Copy(range) => put_range(TARGET_COPY, *range, &mut out),
             ReadTarget::Registers(range) => put_range(TARGET_REGISTERS, *range, &mut out),
+            ReadTarget::Points(range, points) => {
+                put_range(TARGET_POINTS, *range, &mut out);
+                put_varint(points.len() as u64, &mut out);
+                for point in points {
+                    put_sized(&point.key, &mut out);
+                    put_slices(&point.slices, &mut out);
+                }
+            }
             ReadTarget::Entries(key, suffixes) => {
                 out.push(TARGET_ENTRIES);
                 put_sized(key, &mut out);
@@ -86,12 +98,7 @@ impl ReadCommand {
                 }
             }
         }
-        let slices = || self.slices.iter().filter(|slice| !slice.is_empty());
-        put_varint(slices().count() as u64, &mut out);
-        for slice in slices() {
-            put_sized(&slice.start.0, &mut out);
-            put_sized(&slice.end.0, &mut out);
-        }
+        put_slices(&self.slices, &mut out);
         out.push(u8::from(self.reversed));
         let limits = self.limits;
         for limit in [
@@ -115,7 +122,7 @@ impl ReadCommand {
         reason = "the command keeps shares of the bytes"
     )]
     pub fn decode(bytes: Bytes) -> Result<Self, CorruptReadMessage> {
-        let (mut input, has_choice) = open_versioned(&bytes)?;
+        let (mut input, has_choice) = open_versioned(&bytes, VERSION_OF_CHOICES)?;
         let table = TableId(Uuid::from_bytes(input.array("a table")?));
         let epoch = Epoch(input.varint("an epoch")?);
         let now = NowInSeconds(u32::from_be_bytes(input.array("the present second")?));
@@ -195,7 +202,10 @@ impl DataReply {
     /// The bytes between nodes.
     pub fn encode(&self) -> Bytes {
         let mut out = Vec::with_capacity(self.room());
-        out.push(version_with(self.chosen.is_some()));
+        out.push(match &self.chosen {
+            Some(chosen) if chosen.is_keys => VERSION_OF_KEYS,
+            chosen => version_with(chosen.is_some()),
+        });
         put_varint(self.partitions.len() as u64, &mut out);
         for partition in &self.partitions {
             put_sized(&partition.key, &mut out);
@@ -222,7 +232,7 @@ impl DataReply {
         reason = "the reply keeps shares of the bytes"
     )]
     pub fn decode(bytes: Bytes) -> Result<Self, CorruptReadMessage> {
-        let (mut input, is_chosen) = open_versioned(&bytes)?;
+        let (mut input, is_chosen) = open_versioned(&bytes, VERSION_OF_KEYS)?;
         let count = input.count("a count of partitions")?;
         let mut partitions = Vec::with_capacity(count.min(RESERVED_MAX));
         for _ in 0..count {
@@ -279,8 +289,9 @@ const fn version_with(is_choice: bool) -> u8 {
 }
 
 /// Whether a choice, or what came of one, follows at the end.
-fn open_versioned(bytes: &[u8]) -> Result<(BytesIn<'_>, bool), Damage> {
-    if bytes.first() != Some(&VERSION_OF_CHOICES) {
+fn open_versioned(bytes: &[u8], last: u8) -> Result<(BytesIn<'_>, bool), Damage> {
+    let version = bytes.first().unwrap_or(&VERSION);
+    if !(VERSION_OF_CHOICES..=last).contains(version) {
         return Ok((open(bytes)?, false));
     }
     let mut input = BytesIn::new(bytes);
@@ -295,6 +306,7 @@ fn read_chosen(input: &mut BytesIn<'_>, bytes: &Bytes) -> Result<Box<Chosen>, Da
         rows_read: input.varint_u32("a count of rows read")?,
         read_to: read_position(input, bytes)?,
         is_whole: true,
+        is_keys: bytes.first() == Some(&VERSION_OF_KEYS),
     }))
 }
 
@@ -316,6 +328,10 @@ fn read_target(input: &mut BytesIn<'_>, bytes: &Bytes) -> Result<ReadTarget, Dam
         TARGET_RANGE => read_range(input).map(ReadTarget::Range),
         TARGET_COPY => read_range(input).map(ReadTarget::Copy),
         TARGET_REGISTERS => read_range(input).map(ReadTarget::Registers),
+        TARGET_POINTS => {
+            let range = read_range(input)?;
+            Ok(ReadTarget::Points(range, read_points(input, bytes, range)?))
+        }
         TARGET_ENTRIES => {
             let key = input.sized_shared(bytes, "a partition key")?;
             let count = input.count("a count of suffixes")?;
@@ -326,6 +342,35 @@ fn read_target(input: &mut BytesIn<'_>, bytes: &Bytes) -> Result<ReadTarget, Dam
             ))
         }
         _ => Err(damage),
+    }
+}
+
+fn read_points(
+    input: &mut BytesIn<'_>,
+    bytes: &Bytes,
+    range: TokenRange,
+) -> Result<Vec<Point>, Damage> {
+    let mut points: Vec<Point> = Vec::new();
+    for _ in 0..input.count("a count of partitions")? {
+        let damage = input.damage("a partition of the range after the one before it");
+        let key = input.sized_shared(bytes, "a partition key")?;
+        let token = Token::of_key(&key);
+        let is_next = |last: &Point| (last.token, &last.key) < (token, &key);
+        if !range.contains(token) || !points.last().is_none_or(is_next) {
+            return Err(damage);
+        }
+        let slices = read_slices(input, bytes)?;
+        points.push(Point { token, key, slices });
+    }
+    Ok(points)
+}
+
+fn put_slices(slices: &[Slice], out: &mut Vec<u8>) {
+    let slices = || slices.iter().filter(|slice| !slice.is_empty());
+    put_varint(slices().count() as u64, out);
+    for slice in slices() {
+        put_sized(&slice.start.0, out);
+        put_sized(&slice.end.0, out);
     }
 }
 

@@ -7,7 +7,9 @@ use crate::Bound;
 use crate::EntryKind;
 use crate::Position;
 use crate::ReadCommand;
+use crate::ReadTarget;
 use crate::Slice;
+use crate::read::Point;
 use quorate_types::Token;
 use std::borrow::Cow;
 use std::cmp::Ordering;
@@ -56,8 +58,12 @@ pub(crate) struct Window<'c> {
 impl ReadCommand {
     /// `None`: nothing is left to do there.
     pub(crate) fn window(&self, token: Token, key: &[u8]) -> Option<Window<'_>> {
+        let slices = match &self.target {
+            ReadTarget::Points(_, points) => self.slices_among(points, token, key)?,
+            _ => &self.slices,
+        };
         let everything = Window {
-            slices: Cow::Borrowed(&self.slices),
+            slices: Cow::Borrowed(slices),
             rows_seen: 0,
         };
         let Some(after) = &self.after else {
@@ -69,13 +75,24 @@ impl ReadCommand {
             Ordering::Equal => {
                 let is_done = after.suffix == Position::END
                     || after.rows_seen >= self.limits.rows_per_partition.max(1);
-                let slices = clip(&self.slices, after_place(self.reversed, &after.suffix));
+                let slices = clip(slices, after_place(self.reversed, &after.suffix));
                 (!is_done).then_some(Window {
                     slices: Cow::Owned(slices),
                     rows_seen: after.rows_seen,
                 })
             }
         }
+    }
+
+    fn slices_among<'c>(
+        &'c self,
+        points: &'c [Point],
+        token: Token,
+        key: &[u8],
+    ) -> Option<&'c [Slice]> {
+        let found = points.binary_search_by(|one| (one.token, &one.key[..]).cmp(&(token, key)));
+        let own = &points.get(found.ok()?)?.slices;
+        Some(if own.is_empty() { &self.slices } else { own })
     }
 }
 

@@ -1,15 +1,18 @@
-//! What of a SELECT's filters replicas can test themselves. What they let through is tested here again.
+//! What of a SELECT's filters replicas can test themselves, and which of those indexes serve. What they let through is tested here again.
 
 use super::Shape;
 use super::filter::BoundFilter;
 use super::filter::Test as FilterTest;
-use crate::restrict::Restriction;
+use crate::error::invalid;
 use bytes::Bytes;
-use quorate_cluster::Column;
 use quorate_data::read::Choice;
 use quorate_data::read::Comparison;
+use quorate_data::read::Nearest;
 use quorate_data::read::Test;
 use quorate_data::read::TestedPart;
+use quorate_data::read::Wanted;
+use quorate_data::text::Folding;
+use quorate_types::RequestError;
 use quorate_value::CqlType;
 use quorate_value::Scalar;
 use quorate_value::ordered::encode_component;
@@ -18,74 +21,103 @@ use quorate_value::ordered::encode_component;
 pub(super) const ROWS_READ_MAX: u32 = 100_000;
 
 /// What replicas are asked to pick out, and whether that is all that is tested; `None`: the rows as they are.
-pub(super) fn of(shape: &Shape, filters: &[BoundFilter]) -> Option<(Choice, bool)> {
-    if shape.distinct || quorate_system::is_system_keyspace(&shape.table.keyspace) {
-        return None;
+pub(super) fn of(
+    shape: &Shape,
+    filters: &[BoundFilter],
+    nearest: Option<Box<Nearest>>,
+) -> Result<Option<(Choice, bool)>, RequestError> {
+    if quorate_system::is_system_keyspace(&shape.table.keyspace) {
+        return Ok(None);
     }
-    let tests = filters.iter().filter_map(|filter| test(shape, filter));
-    let mut tests: Vec<Test> = tests.take(Choice::TESTS_MAX).collect();
+    // Indexes name rows in ascending order.
+    let leads = |filter: &BoundFilter| filter.is_indexed && !shape.reversed;
+    let tests = filters.iter();
+    let mut tests: Vec<(Test, bool)> = tests
+        .filter_map(|filter| Some((test(shape, filter)?, leads(filter))))
+        .collect();
     // The first one says how many rows are compared.
-    tests.sort_by_key(|test| test.is_static);
+    tests.sort_by_key(|(test, leads)| {
+        let is_range = matches!(
+            test.comparison,
+            Comparison::Between(..) | Comparison::Like(_)
+        );
+        (!leads, *leads && is_range, test.source.is_of_partition())
+    });
+    tests.truncate(Choice::TESTS_MAX);
+    let indexed = tests.iter().filter(|(_, leads)| *leads).count() as u8;
     let is_all = tests.len() == filters.len();
-    // Replicas count rows that only dropped columns keep alive, which are none here.
-    let is_count = shape.only_counts() && is_all && shape.table.dropped_columns.is_empty();
-    if tests.is_empty() && !is_count {
-        return None;
-    }
+    let wanted = match nearest {
+        Some(nearest) if is_all => Wanted::Nearest(nearest),
+        Some(_) => {
+            return Err(invalid(
+                "ANN ordering does not go with NOT, with CONTAINS of a frozen collection, or with more than 64 conditions",
+            ));
+        }
+        None if shape.distinct && indexed == 0 => return Ok(None),
+        // Replicas count rows that only dropped columns keep alive, which are none here.
+        None if shape.only_counts()
+            && is_all
+            && !shape.distinct
+            && shape.table.dropped_columns.is_empty() =>
+        {
+            Wanted::Count
+        }
+        None if tests.is_empty() => return Ok(None),
+        None => Wanted::Rows,
+    };
     let choice = Choice {
-        tests,
-        is_count,
+        tests: tests.into_iter().map(|(test, _)| test).collect(),
+        indexed,
+        wanted,
         has_static_rows: shape.shows_static_only,
         is_compared: true,
         rows_read_max: ROWS_READ_MAX,
     };
-    Some((choice, is_all))
+    Ok(Some((choice, is_all)))
 }
 
-/// A filter as replicas test it: of one column that is no key, and of values that are no collections.
+/// A filter as replicas test it.
 fn test(shape: &Shape, filter: &BoundFilter) -> Option<Test> {
     let position = shape.selected.slots.positions().get(filter.slot)?;
     let column = shape.table.columns().get(*position)?;
-    if filter.is_negated || column.is_primary_key() {
+    // What a counter comes to is known when its shards are added up.
+    if filter.is_negated || column.cql_type == Scalar::Counter {
         return None;
     }
+    let blob = Scalar::Blob.into();
     let (part, cql_type, comparison) = match (&filter.test, &column.cql_type) {
-        (FilterTest::Value(restriction), CqlType::Scalar(scalar)) => {
-            (TestedPart::Any, *scalar, comparison(restriction))
-        }
+        (FilterTest::Value(comparison), whole) => (TestedPart::Any, whole, comparison.clone()),
         (FilterTest::Contains(element), CqlType::Set(of))
         | (FilterTest::ContainsKey(element), CqlType::Map(of, _)) => {
-            let path = path_of(of, element);
-            (path, Scalar::Blob, Comparison::Anything)
+            if filter.folding == Folding::NONE {
+                (path_of(of, element), &blob, Comparison::Anything)
+            } else {
+                (TestedPart::Keys, &**of, one(element))
+            }
         }
         (FilterTest::Contains(value), CqlType::List(of) | CqlType::Map(_, of)) => {
-            (TestedPart::Any, of.scalar()?, one(value))
+            (TestedPart::Any, &**of, one(value))
         }
         (FilterTest::Entry(key, value), CqlType::Map(of_key, of)) => {
-            (path_of(of_key, key), of.scalar()?, one(value))
+            (path_of(of_key, key), &**of, one(value))
         }
         _ => return None,
     };
-    // What a counter comes to is known when its shards are added up.
-    (cql_type != Scalar::Counter).then(|| Test {
-        column: column.id,
-        is_static: Column::is_static(column),
+    // Replicas of a table without indexes may be of a build that tests nothing else.
+    let is_plain = cql_type.scalar().is_some()
+        && !column.is_primary_key()
+        && !matches!(comparison, Comparison::Like(_));
+    (is_plain || !shape.table.indexes.is_empty()).then(|| Test {
+        source: shape.table.source_of(column),
         part,
-        cql_type,
+        cql_type: cql_type.clone(),
+        folding: filter.folding,
         comparison,
     })
 }
 
 fn one(value: &Bytes) -> Comparison {
     Comparison::OneOf(vec![value.clone()])
-}
-
-fn comparison(restriction: &Restriction<Bytes>) -> Comparison {
-    match restriction {
-        Restriction::Eq(value) => one(value),
-        Restriction::In(values) => Comparison::OneOf(values.clone()),
-        Restriction::Slice { start, end } => Comparison::Between(start.clone(), end.clone()),
-    }
 }
 
 /// Where an element or key lies.

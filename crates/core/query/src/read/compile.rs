@@ -3,6 +3,7 @@
 use super::Grouping;
 use super::SelectPlan;
 use super::Shape;
+use super::nearest;
 use super::order;
 use crate::error::invalid;
 use crate::expr::Expr;
@@ -60,8 +61,10 @@ pub(crate) fn select(
             "PER PARTITION LIMIT is not allowed with aggregate queries.",
         ));
     }
+    let search = nearest::compile(&mut terms, select, &clause, grouping != Grouping::None)?;
     let ordering = order::compile(table, select, &clause, &mut selected.slots)?;
-    if clause.partitions.is_scan() && clause.restricts_clustering && !select.allow_filtering {
+    let may_filter = select.allow_filtering || clause.relies_on_indexes;
+    if clause.partitions.is_scan() && clause.restricts_clustering && !may_filter {
         // Each partition's slice is read, and still most of the table may have nothing there.
         return Err(invalid(REQUIRES_FILTERING));
     }
@@ -81,7 +84,8 @@ pub(crate) fn select(
         .iter()
         .map(|filter| selected.slots.add(filter.column))
         .collect();
-    let shows_static_only = !clause.restricts_clustering && !filters_regulars(table, &clause);
+    let shows_static_only =
+        !clause.restricts_clustering && !filters_regulars(table, &clause) && search.is_none();
     let (columns, json_names) = columns(table, select.json, &outputs, titles);
     let masked = selected.slots.positions().iter().enumerate();
     let masks: Vec<_> = masked
@@ -90,7 +94,11 @@ pub(crate) fn select(
             Some((slot, mask))
         })
         .collect();
-    let conditions = || select.where_clause.iter().flat_map(ast::Relation::columns);
+    let conditions = || {
+        let searched = select.order_by.iter().filter(|one| one.ann_of.is_some());
+        let tested = select.where_clause.iter().flat_map(ast::Relation::columns);
+        tested.chain(searched.map(|one| &one.column))
+    };
     let masked_columns = table
         .columns()
         .iter()
@@ -112,6 +120,7 @@ pub(crate) fn select(
             condition_slots,
             reversed: ordering.reversed,
             sort: ordering.sort,
+            search,
             masks,
             masked_conditions: masked_conditions.collect(),
             grouping,

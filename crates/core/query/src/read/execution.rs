@@ -35,6 +35,7 @@ use quorate_data::PartitionData;
 use quorate_data::Position;
 use quorate_data::Row;
 use quorate_data::key::row_suffix;
+use quorate_data::read::Choice;
 use quorate_data::read::live_rows;
 use quorate_types::NowInSeconds;
 use quorate_types::RequestError;
@@ -158,14 +159,17 @@ impl SelectExecution {
         };
         let mut limits = shape.limits(&mut scope)?;
         let filters = shape.filters(&mut scope)?;
-        let page_rows = begin::page_rows(page_size);
+        let nearest = shape.nearest(limits.total, &mut scope)?;
+        // The nearest rows are found all at once, and there is no place among them to go on from.
+        let page_rows = begin::page_rows(page_size).filter(|_| nearest.is_none());
+        let paging_state = paging_state.filter(|_| nearest.is_none());
         let is_sorted = !shape.sort.is_empty();
         let mut page_left = page_rows.filter(|_| !is_sorted).unwrap_or(u64::MAX);
         if shape.grouping == Grouping::Everything {
             page_left = u64::MAX;
             limits.total = u64::MAX;
         }
-        let choice = choice::of(&shape, &filters);
+        let choice = choice::of(&shape, &filters, nearest)?;
         let picks_exactly = choice.as_ref().is_some_and(|(_, is_all)| *is_all);
         let choice = choice.map(|(choice, _)| choice);
         let mut reader = Reader::new(&shape, now, choice, &mut scope)?;
@@ -232,6 +236,11 @@ impl SelectExecution {
             page_bytes_max,
             current,
         })
+    }
+
+    /// Until the first read: what replicas pick out, when more than one of its tests could lead.
+    pub fn open_choice(&mut self) -> Option<&mut Choice> {
+        self.reader.choice.as_mut().filter(|it| it.indexed > 1)
     }
 
     /// The reads to make now; they are independent and may run at once. None: the page is ready.

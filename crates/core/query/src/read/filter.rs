@@ -13,25 +13,34 @@ use crate::restrict::listed;
 use crate::term::Bound;
 use bytes::Bytes;
 use quorate_cluster::Column;
+use quorate_cluster::IndexSchema;
+use quorate_data::read::Comparison;
+use quorate_data::text::Folding;
+use quorate_data::text::Pattern;
 use quorate_types::RequestError;
 use quorate_value::CqlType;
 use quorate_value::Part;
 use quorate_value::Scalar;
 use quorate_value::parts;
+use std::borrow::Cow;
 
-/// A filter with its values.
+/// A filter with its values, which are folded as what they are compared with.
 #[derive(Debug)]
 pub(super) struct BoundFilter {
     pub(super) slot: usize,
     cql_type: CqlType,
     pub(super) test: Test,
+    /// As the index of what is tested says.
+    pub(super) folding: Folding,
     /// Whether it must not hold.
     pub(super) is_negated: bool,
+    /// Whether an index finds the rows that it holds of.
+    pub(super) is_indexed: bool,
 }
 
 #[derive(Debug)]
 pub(super) enum Test {
-    Value(Restriction<Bytes>),
+    Value(Comparison),
     /// Some element, or value of a map, is equal.
     Contains(Bytes),
     ContainsKey(Bytes),
@@ -46,54 +55,81 @@ impl Shape {
             let Some(column) = self.table.columns().get(filter.column) else {
                 continue;
             };
+            let index = filter.index(&self.table);
+            let folding = index.map_or(Folding::NONE, IndexSchema::folding);
             let mut value = |expr: &Expr| value_of(column, "value", expr, scope);
+            let fold = |value| folded(value, folding);
             let mut end = |end: &End<Expr>| match end {
                 None => Ok(None),
-                Some((expr, inclusive)) => value(expr).map(|bytes| Some((bytes, *inclusive))),
+                Some((expr, inclusive)) => value(expr).map(|bytes| Some((fold(bytes), *inclusive))),
             };
-            let test = match &filter.restriction {
-                Restriction::Slice { start, end: to } => Restriction::Slice {
-                    start: end(start)?,
-                    end: end(to)?,
-                },
-                Restriction::Eq(expr) => Restriction::Eq(value(expr)?),
-                Restriction::In(exprs) => Restriction::In(listed(exprs, value)?),
+            let comparison = match &filter.restriction {
+                Restriction::Slice { start, end: to } => Comparison::Between(end(start)?, end(to)?),
+                Restriction::Eq(expr) => Comparison::OneOf(vec![fold(value(expr)?)]),
+                Restriction::In(exprs) => one_of(listed(exprs, value)?, folding),
             };
             bound.push(BoundFilter {
                 slot: *slot,
                 cql_type: column.cql_type.clone(),
-                test: Test::Value(test),
+                test: Test::Value(comparison),
+                folding,
                 is_negated: false,
+                is_indexed: index.is_some(),
             });
         }
         for (condition, slot) in self.clause.conditions.iter().zip(&self.condition_slots) {
             let Some(column) = self.table.columns().get(condition.column) else {
                 continue;
             };
+            let index = condition.index(&self.table);
+            let folding = index.map_or(Folding::NONE, IndexSchema::folding);
             let mut value = |what: &str, expr: &Expr| value_of(column, what, expr, scope);
+            let fold = |value| folded(value, folding);
             let test = match &condition.test {
-                ConditionTest::Contains(expr) => Test::Contains(value("value", expr)?),
-                ConditionTest::ContainsKey(expr) => Test::ContainsKey(value("value", expr)?),
+                ConditionTest::Contains(expr) => Test::Contains(fold(value("value", expr)?)),
+                ConditionTest::ContainsKey(expr) => Test::ContainsKey(fold(value("value", expr)?)),
                 ConditionTest::Entry(key, of_key) => {
                     Test::Entry(value("map key", key)?, value("map value", of_key)?)
                 }
                 ConditionTest::In(exprs) => {
-                    Test::Value(Restriction::In(listed(exprs, |expr| value("value", expr))?))
+                    Test::Value(one_of(listed(exprs, |expr| value("value", expr))?, folding))
                 }
+                ConditionTest::Like(expr) => Test::Value(like(&value("value", expr)?, folding)?),
             };
             bound.push(BoundFilter {
                 slot: *slot,
                 cql_type: column.cql_type.clone(),
                 test,
+                folding,
                 is_negated: condition.is_negated,
+                is_indexed: index.is_some() && !condition.is_negated,
             });
         }
         Ok(bound)
     }
 }
 
+fn folded(value: Bytes, folding: Folding) -> Bytes {
+    match folding.apply(&value) {
+        Cow::Owned(folded) => folded.into(),
+        Cow::Borrowed(_) => value,
+    }
+}
+
+fn one_of(values: Vec<Bytes>, folding: Folding) -> Comparison {
+    Comparison::OneOf(values.into_iter().map(|one| folded(one, folding)).collect())
+}
+
+fn like(written: &[u8], folding: Folding) -> Result<Comparison, RequestError> {
+    let written = String::from_utf8_lossy(written);
+    if written.chars().all(|letter| letter == '%') {
+        return Err(invalid("LIKE value can't be empty."));
+    }
+    Ok(Comparison::Like(Pattern::new(&written, folding)))
+}
+
 /// What a column, or a part of it, is compared with.
-fn value_of(
+pub(super) fn value_of(
     column: &Column,
     what: &str,
     value: &Expr,
@@ -125,35 +161,19 @@ impl BoundFilter {
     }
 
     fn holds(&self, value: &Bytes) -> bool {
-        let compare = |other: &Bytes| self.cql_type.compare(value, other);
-        let whole = match &self.test {
-            Test::Value(whole) => whole,
-            elements => return elements.accepts(&self.cql_type, value),
-        };
-        match whole {
-            Restriction::Eq(wanted) => compare(wanted).is_eq(),
-            Restriction::In(wanted) => wanted.iter().any(|wanted| compare(wanted).is_eq()),
-            Restriction::Slice { start, end } => {
-                let above = start.as_ref().is_none_or(|(bound, inclusive)| {
-                    let order = compare(bound);
-                    order.is_gt() || (*inclusive && order.is_eq())
-                });
-                let below = end.as_ref().is_none_or(|(bound, inclusive)| {
-                    let order = compare(bound);
-                    order.is_lt() || (*inclusive && order.is_eq())
-                });
-                above && below
-            }
+        match &self.test {
+            Test::Value(whole) => whole.holds(&self.cql_type, &self.folding.apply(value)),
+            elements => elements.accepts(&self.cql_type, self.folding, value),
         }
     }
 }
 
 impl Test {
     /// Whether an element fits. Bytes that are no collection have none.
-    fn accepts(&self, cql_type: &CqlType, value: &[u8]) -> bool {
+    fn accepts(&self, cql_type: &CqlType, folding: Folding, value: &[u8]) -> bool {
         let parts = parts(cql_type, value).unwrap_or_default();
         let is = |(part_type, part): &Part<'_>, wanted: &Bytes| {
-            part.is_some_and(|part| part_type.compare(part, wanted).is_eq())
+            part.is_some_and(|part| part_type.compare(&folding.apply(part), wanted).is_eq())
         };
         let is_map = matches!(cql_type.unfrozen(), CqlType::Map(..));
         let mut entries = parts.chunks(if is_map { 2 } else { 1 });

@@ -2,7 +2,6 @@
 
 use super::SortColumn;
 use crate::error::invalid;
-use crate::error::unsupported;
 use crate::expr::Slots;
 use crate::restrict::Where;
 use crate::typing::undefined_column;
@@ -30,16 +29,18 @@ pub(super) fn compile(
         reversed: false,
         sort: Vec::new(),
     };
-    if select.order_by.is_empty() {
+    if select.order_by.iter().all(|one| one.ann_of.is_some()) {
         return Ok(compiled);
     }
     for ordering in &select.order_by {
-        if ordering.ann_of.is_some() {
-            return Err(unsupported("ordering", "ANN OF"));
-        }
         if table.column(&ordering.column).is_none() {
             return Err(undefined_column(&ordering.column, table));
         }
+    }
+    if clause.relies_on_indexes {
+        return Err(invalid(
+            "ORDER BY with 2ndary indexes is not supported, except for ANN queries.",
+        ));
     }
     if clause.partitions.is_scan() {
         return Err(invalid(

@@ -1,4 +1,4 @@
-//! Conditions that choose no partition and no slice, only rows: CONTAINS, CONTAINS KEY, `m[k] = v`, and what is
+//! Conditions that choose no partition and no slice, only rows: CONTAINS, CONTAINS KEY, `m[k] = v`, LIKE, and what is
 //! said with NOT.
 
 use super::Clause;
@@ -16,8 +16,10 @@ use quorate_cluster::Column;
 use quorate_cluster::TableSchema;
 use quorate_cql::ast::Expression;
 use quorate_cql::ast::Operator;
+use quorate_cql::ast::Relation;
 use quorate_types::RequestError;
 use quorate_value::CqlType;
+use quorate_value::Scalar;
 
 /// A condition on one column.
 #[derive(Debug, Clone)]
@@ -39,6 +41,37 @@ pub(crate) enum ConditionTest {
     Entry(Expr, Expr),
     /// The whole value is one of these.
     In(Vec<Expr>),
+    /// A text fits this pattern.
+    Like(Expr),
+}
+
+/// LIKE is for texts, that an index of a class has, or that may be filtered.
+pub(super) fn judge_like(
+    table: &TableSchema,
+    relation: &Relation,
+    clause: Clause,
+) -> Result<(), RequestError> {
+    let Relation::Column {
+        column,
+        operator: Operator::Like,
+        ..
+    } = relation
+    else {
+        return Ok(());
+    };
+    let is_legal = |column: &Column| {
+        matches!(column.cql_type.scalar(), Some(Scalar::Text | Scalar::Ascii))
+            && clause.kind == StatementKind::Select
+            && (clause.allow_filtering || table.indexes_of(column).any(|it| it.class.is_some()))
+    };
+    // A column that is not there, and a collection, have refusals of their own.
+    let column = table.column(column);
+    if column.is_none_or(|column| column.cql_type.is_multi_cell() || is_legal(column)) {
+        return Ok(());
+    }
+    Err(invalid(format!(
+        "LIKE restriction is only supported on properly indexed columns. {relation} is not valid."
+    )))
 }
 
 impl Relations {
@@ -130,7 +163,7 @@ impl Relations {
         Ok(())
     }
 
-    fn add_condition(
+    pub(super) fn add_condition(
         &mut self,
         table: &TableSchema,
         column: &Column,
@@ -189,11 +222,14 @@ impl Relations {
         if let Some((column, slice)) = behind {
             return Err(follows_slice(table, column, slice));
         }
-        Err(invalid(if self.tests_clustering(table) {
-            "Clustering columns can only be restricted with CONTAINS with a secondary index or filtering"
-        } else {
-            REQUIRES_FILTERING
-        }))
+        let is_like = |one: &Condition| matches!(one.test, ConditionTest::Like(_));
+        Err(invalid(
+            if self.tests_clustering(table) && !self.conditions.iter().any(is_like) {
+                "Clustering columns can only be restricted with CONTAINS with a secondary index or filtering"
+            } else {
+                REQUIRES_FILTERING
+            },
+        ))
     }
 }
 

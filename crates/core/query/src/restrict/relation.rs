@@ -2,6 +2,7 @@
 //! it is `merge.rs`'s.
 
 use super::Clause;
+use super::ConditionTest;
 use super::Relations;
 use super::Restriction;
 use super::StatementKind;
@@ -50,8 +51,12 @@ impl Relations {
                     judge_contains(clause.kind, *operator)?;
                     return self.add_contains(compiler, column, *operator, value);
                 }
-                judge_operator(relation, column, *operator)?;
+                judge_operator(column, *operator)?;
                 let value = compiler.term(value, receiver(column))?;
+                if *operator == Operator::Like {
+                    self.add_condition(table, column, ConditionTest::Like(value), false);
+                    return Ok(());
+                }
                 self.add_column(table, column, compare(*operator, value), clause)
             }
             Relation::In {
@@ -211,12 +216,8 @@ fn receiver(column: &Column) -> Receiver<'_> {
     }
 }
 
-/// What the operators that only collections and indexes have say of a scalar column.
-fn judge_operator(
-    relation: &Relation,
-    column: &Column,
-    operator: Operator,
-) -> Result<(), RequestError> {
+/// Durations have no order, and collections that are written element by element no value.
+fn judge_operator(column: &Column, operator: Operator) -> Result<(), RequestError> {
     if operator.is_slice() && column.cql_type.contains(Scalar::Duration) {
         let what = match column.cql_type.unfrozen() {
             CqlType::Scalar(_) => "duration columns",
@@ -230,11 +231,6 @@ fn judge_operator(
     }
     if column.cql_type.is_multi_cell() {
         return Err(whole_collection(column, operator.as_str()));
-    }
-    if operator == Operator::Like {
-        return Err(invalid(format!(
-            "LIKE restriction is only supported on properly indexed columns. {relation} is not valid."
-        )));
     }
     Ok(())
 }

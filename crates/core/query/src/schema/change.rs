@@ -5,6 +5,7 @@
 //! primary keys that are missing or declared twice, and ids of system tables. Everything else is judged where it is
 //! applied, against the state that it is applied to.
 
+use super::index;
 use super::mask;
 use crate::error::invalid;
 use crate::error::unsupported;
@@ -185,9 +186,9 @@ pub(crate) fn compile(
             };
             of_type(keyspace, Permission::Drop, template)
         }
-        SchemaStatement::CreateIndex(_)
-        | SchemaStatement::DropIndex(_)
-        | SchemaStatement::CreateMaterializedView(_)
+        SchemaStatement::CreateIndex(create) => of_index(index::create(create, names)?),
+        SchemaStatement::DropIndex(drop) => of_index(index::drop(drop, names)?),
+        SchemaStatement::CreateMaterializedView(_)
         | SchemaStatement::AlterMaterializedView(_)
         | SchemaStatement::DropMaterializedView(_)
         | SchemaStatement::CreateFunction(_)
@@ -199,6 +200,15 @@ pub(crate) fn compile(
             return Err(unsupported("statement", statement.name()));
         }
     })
+}
+
+/// Indexes belong to their tables.
+fn of_index((template, table): (SchemaChange, Resource)) -> SchemaPlan {
+    SchemaPlan {
+        template,
+        needed: (Permission::Alter, table),
+        has_timestamp: false,
+    }
 }
 
 fn of_keyspace(name: &str, permission: Permission, template: SchemaChange) -> SchemaPlan {
@@ -456,7 +466,7 @@ fn alter_table(
     })
 }
 
-fn properties(written: &ast::Properties) -> BTreeMap<String, Property> {
+pub(super) fn properties(written: &ast::Properties) -> BTreeMap<String, Property> {
     let property = |value: &PropertyValue| match value {
         PropertyValue::Literal(literal) if literal.kind == LiteralKind::String => {
             Property::quoted(&literal.text)

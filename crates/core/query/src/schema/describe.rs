@@ -5,8 +5,11 @@ use crate::error::invalid;
 use crate::names::ColumnSpec;
 use crate::names::Names;
 use bytes::Bytes;
+use quorate_cluster::IndexSchema;
 use quorate_cluster::Keyspace;
 use quorate_cluster::Metadata;
+use quorate_cluster::TableSchema;
+use quorate_cluster::create_index_cql;
 use quorate_cluster::create_keyspace_cql;
 use quorate_cluster::create_table_cql;
 use quorate_cluster::create_type_cql;
@@ -124,9 +127,10 @@ impl DescribePlan {
                 None => return Err(self.missing("Table", name, " keyspace")),
             },
             DescribeTarget::Named(name) => self.named(metadata, name)?,
-            DescribeTarget::Index(name) => {
-                return Err(self.missing("Table for existing index", name, ""));
-            }
+            DescribeTarget::Index(name) => match self.index(metadata, name)? {
+                Some(rows) => rows,
+                None => return Err(self.missing("Table for existing index", name, "")),
+            },
             DescribeTarget::MaterializedView(name) => {
                 return Err(self.missing("Materialized view", name, ""));
             }
@@ -171,11 +175,27 @@ impl DescribePlan {
     ) -> Result<Option<Rows>, RequestError> {
         let keyspace = self.keyspace_in(metadata, name)?;
         let table = keyspace.tables.get(&name.name);
-        Ok(table.map(|table| {
-            let text = create_table_cql(table, self.with_internals);
-            let keyspace = quoted_name(&keyspace.name);
-            vec![row(&[&keyspace, "table", &quoted_name(&table.name), &text])]
-        }))
+        Ok(table.map(|table| self.table_rows(table)))
+    }
+
+    /// A table and its indexes.
+    fn table_rows(&self, table: &TableSchema) -> Rows {
+        let text = create_table_cql(table, self.with_internals);
+        let keyspace = quoted_name(&table.keyspace);
+        let mut rows = vec![row(&[&keyspace, "table", &quoted_name(&table.name), &text])];
+        let mut indexes: Vec<&IndexSchema> = table.indexes.iter().collect();
+        indexes.sort_by_key(|index| &index.name);
+        rows.extend(indexes.into_iter().map(|index| index_row(table, index)));
+        rows
+    }
+
+    fn index(
+        &self,
+        metadata: &Metadata,
+        name: &QualifiedName,
+    ) -> Result<Option<Rows>, RequestError> {
+        let found = self.keyspace_in(metadata, name)?.index(&name.name);
+        Ok(found.map(|(table, index)| vec![index_row(table, index)]))
     }
 
     fn user_type(
@@ -204,7 +224,7 @@ impl DescribePlan {
         {
             return Ok(self.keyspace_rows(keyspace, false));
         }
-        let found = match self.table(metadata, name)? {
+        let found = match self.table(metadata, name)?.or(self.index(metadata, name)?) {
             Some(rows) => Some(rows),
             None => self.user_type(metadata, name)?,
         };
@@ -229,14 +249,7 @@ impl DescribePlan {
         if !only {
             rows.extend(keyspace.types_in_order().iter().map(|of| type_row(of)));
             let tables = keyspace.tables.values();
-            rows.extend(tables.map(|table| {
-                row(&[
-                    name,
-                    "table",
-                    &quoted_name(&table.name),
-                    &create_table_cql(table, self.with_internals),
-                ])
-            }));
+            rows.extend(tables.flat_map(|table| self.table_rows(table)));
         }
         rows
     }
@@ -272,6 +285,15 @@ fn keyspace_named<'a>(metadata: &'a Metadata, name: &str) -> Option<&'a Arc<Keys
 
 fn no_keyspace() -> RequestError {
     invalid("No keyspace specified and no current keyspace")
+}
+
+fn index_row(table: &TableSchema, index: &IndexSchema) -> Vec<Option<Bytes>> {
+    row(&[
+        &quoted_name(&table.keyspace),
+        "index",
+        &quoted_name(&index.name),
+        &create_index_cql(table, index),
+    ])
 }
 
 fn type_row(user_type: &UserType) -> Vec<Option<Bytes>> {

@@ -247,5 +247,6 @@ fn insert_where(
         conditions: Vec::new(),
         key_columns: table.partition_key().len(),
         is_read: false,
+        relies_on_indexes: false,
     })
 }

@@ -12,6 +12,7 @@ mod composites;
 mod conditions;
 mod counters;
 mod functions;
+mod indexes;
 mod json;
 mod masks;
 mod paging;

@@ -4,6 +4,7 @@
 //! answered from it), only without a network between.
 
 use bytes::Bytes;
+use quorate_cluster::Level;
 use quorate_cluster::Metadata;
 use quorate_cluster::Node;
 use quorate_cluster::NodeChange;
@@ -20,6 +21,7 @@ use quorate_data::key::partition_prefix;
 use quorate_data::partition::PairCursor;
 use quorate_data::partition::Pairs;
 use quorate_data::partition::read;
+use quorate_data::read::NearestRows;
 use quorate_data::read::merge_replies;
 use quorate_data::reconcile::merge_fragments;
 use quorate_query::BoundValue;
@@ -185,7 +187,7 @@ fn node(number: u8) -> Node {
         rack: "r1".to_owned(),
         state: NodeState::Normal,
         tokens: BTreeSet::new(),
-        build: String::new(),
+        build: Level::NEWEST.build("test"),
     }
 }
 
@@ -478,6 +480,16 @@ impl World {
 
     pub(crate) fn reply(&self, command: &ReadCommand) -> DataReply {
         let mut command = ReadCommand::decode(command.encode()).unwrap();
+        if let Some(choice) = command.choice.take_if(|choice| choice.nearest().is_some()) {
+            let mut nearest = NearestRows::new(&choice).unwrap();
+            nearest
+                .take(&choice, &self.reply(&command), command.now)
+                .unwrap();
+            return DataReply {
+                partitions: nearest.into_rows(),
+                ..DataReply::default()
+            };
+        }
         if self.differs && command.choice.is_some() {
             command.read_plainly();
         }

@@ -179,6 +179,7 @@ fn socket(text: &str) -> SocketAddr {
 /// What node 1 knows: all of node 2, of node 3 only the metadata.
 fn snapshot(metadata: &Metadata) -> Snapshot<'_> {
     Snapshot {
+        indexes: Vec::new(),
         for_superuser: false,
         metadata,
         local: LocalNode {

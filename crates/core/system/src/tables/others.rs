@@ -109,7 +109,7 @@ pub(super) const TRACES: [Definition; 2] = [
     },
 ];
 
-pub(super) const VIEWS: [Definition; 3] = [
+pub(super) const VIEWS: [Definition; 4] = [
     Definition {
         name: "clients",
         comment: "currently connected clients",
@@ -132,6 +132,14 @@ pub(super) const VIEWS: [Definition; 3] = [
             rack_version int; release_version text; release_version_version int; \
             rpc_ready text; rpc_ready_version int; schema text; schema_version int; \
             status_with_port text; status_with_port_version int",
+    },
+    Definition {
+        name: "indexes",
+        comment: "indexes, and how far this node has built them",
+        partition_key: "keyspace_name text",
+        clustering: "index_name text",
+        others: "column_name text; entries_written bigint; is_building boolean; \
+            is_queryable boolean; progress double; table_name text",
     },
     Definition {
         name: "settings",

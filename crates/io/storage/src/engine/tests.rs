@@ -25,6 +25,7 @@ use uuid::Uuid;
 
 mod crash;
 mod failures;
+mod indexes;
 mod model;
 mod sweeps;
 
@@ -119,9 +120,10 @@ fn registers_are_synced_in_every_mode() {
     let place = place();
     let (engine, _) = open(place.path(), &[schema(1, 0)]);
     let must_sync = |mutation| {
+        let table = engine.inner.state.table(table_id(1)).unwrap();
         ApplySink::must_sync(&Item::Write(Write {
-            table: engine.inner.state.table(table_id(1)).unwrap(),
-            entries: PreparedEntries::new(mutation),
+            entries: PreparedEntries::new(&table, mutation),
+            table,
             ack: Ack::One(Told::new(&engine.inner.state.health, drop)),
         }))
     };

@@ -93,15 +93,16 @@ proptest! {
         mutations in any_mutations(), command in any_command(), limits in any_limits(),
     ) {
         let test = crate::read::Test {
-            column: crate::ColumnId(3),
-            is_static: true,
+            source: crate::read::Source::Static(crate::ColumnId(3)),
+            folding: crate::text::Folding::NONE,
             part: crate::read::TestedPart::Path(Bytes::from_static(b"path")),
-            cql_type: quorate_value::Scalar::Int,
+            cql_type: quorate_value::Scalar::Int.into(),
             comparison: crate::read::Comparison::Between(None, Some((Bytes::from_static(b"v"), true))),
         };
         let choice = limits.rows.is_multiple_of(2).then(|| Choice {
             tests: vec![test],
-            is_count: limits.rows > 5,
+            indexed: u8::from(limits.rows > 3),
+            wanted: if limits.rows > 5 { crate::read::Wanted::Count } else { crate::read::Wanted::Keys },
             has_static_rows: true,
             is_compared: true,
             rows_read_max: 300,

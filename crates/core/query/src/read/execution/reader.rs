@@ -13,6 +13,7 @@ use quorate_data::ReadCommand;
 use quorate_data::ReadTarget;
 use quorate_data::Slice;
 use quorate_data::read::Choice;
+use quorate_data::read::Wanted;
 use quorate_types::NowInSeconds;
 use quorate_types::RequestError;
 use quorate_types::Token;
@@ -46,7 +47,7 @@ pub(super) struct Reader {
     /// What the replies at hand take.
     reply_bytes: usize,
     /// What replicas pick out.
-    choice: Option<Choice>,
+    pub(super) choice: Option<Choice>,
 }
 
 #[derive(Debug)]
@@ -110,8 +111,7 @@ impl Reader {
             && match self.targets.get(index) {
                 Some(ReadTarget::Partition(known)) => known == key,
                 Some(ReadTarget::Range(range)) => range.contains(position.token),
-                Some(ReadTarget::Entries(..) | ReadTarget::Copy(_) | ReadTarget::Registers(_))
-                | None => false,
+                _ => false,
             };
         if !is_ours {
             return Err(RequestError::Protocol(
@@ -170,7 +170,7 @@ impl Reader {
         rows_per_partition: u64,
     ) -> Option<ReadCommand> {
         let rows = match &self.choice {
-            Some(choice) if choice.is_count => u32::MAX,
+            Some(choice) if choice.wanted != Wanted::Rows => u32::MAX,
             _ => u32::try_from(rows).map_or(Limits::ROWS_MAX, |rows| rows.min(Limits::ROWS_MAX)),
         };
         Some(ReadCommand {
@@ -230,10 +230,7 @@ impl Reader {
     pub(super) fn partition(&self, index: u32) -> Option<&Bytes> {
         match self.targets.get(index as usize)? {
             ReadTarget::Partition(key) => Some(key),
-            ReadTarget::Range(_)
-            | ReadTarget::Entries(..)
-            | ReadTarget::Copy(_)
-            | ReadTarget::Registers(_) => None,
+            _ => None,
         }
     }
 

@@ -75,9 +75,10 @@ fn what_is_in_the_log_when_the_disk_gets_full_waits_for_room() {
     ));
     // It was taken in a moment earlier.
     let (state, (tell, told)) = (&engine.inner.state, mpsc::channel());
+    let table = state.table(table_id(1)).unwrap();
     let write = Write {
-        table: state.table(table_id(1)).unwrap(),
-        entries: PreparedEntries::new(insert(1, b"k", 2, b"logged", 1)),
+        entries: PreparedEntries::new(&table, insert(1, b"k", 2, b"logged", 1)),
+        table,
         ack: Ack::One(Told::new(&state.health, move |end| drop(tell.send(end)))),
     };
     assert!(engine.inner.writer.submit(Item::Write(write)).is_ok());
@@ -151,9 +152,10 @@ fn a_large_write_is_left_to_the_logs_own_thread() {
     let (engine, _) = open(place.path(), &[schema(1, 0)]);
     let state = &engine.inner.state;
     let is_long = |bytes: usize| {
+        let table = state.table(table_id(1)).unwrap();
         ApplySink::is_long(&Item::Write(Write {
-            table: state.table(table_id(1)).unwrap(),
-            entries: PreparedEntries::new(insert(1, b"k", 1, &vec![7; bytes], 1)),
+            entries: PreparedEntries::new(&table, insert(1, b"k", 1, &vec![7; bytes], 1)),
+            table,
             ack: Ack::One(Told::new(&state.health, drop)),
         }))
     };

@@ -1,0 +1,319 @@
+//! CREATE INDEX and DROP INDEX. What Cassandra refuses is refused in its words.
+
+use super::invalid;
+use super::is_plain_name;
+use super::keyspaces::check_modifiable;
+use crate::Change;
+use crate::Column;
+use crate::ColumnKind;
+use crate::IndexDefinition;
+use crate::IndexSchema;
+use crate::IndexTarget;
+use crate::Keyspace;
+use crate::Level;
+use crate::Metadata;
+use crate::Refused;
+use crate::TableSchema;
+use crate::index::IndexClass;
+use quorate_value::CqlType;
+use quorate_value::Scalar;
+use std::sync::Arc;
+
+/// Of one table: each costs every write something.
+const INDEXES_MAX: usize = 64;
+const NAME_BYTES_MAX: usize = 222;
+
+const TRUTHS: &[&str] = &["true", "false"];
+const NON_TOKENIZING: &str = "org.apache.cassandra.index.sasi.analyzer.NonTokenizingAnalyzer";
+
+/// What an option is for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Of {
+    Anything,
+    Texts,
+    Vectors,
+}
+
+/// The options of each class, and their values where it matters. Those that tune Cassandra's structures are kept and do nothing.
+const OPTIONS: [(IndexClass, &str, Of, &[&str]); 16] = {
+    use IndexClass::{Sai, Sasi};
+    let similarities: &[&str] = &["cosine", "euclidean", "dot_product"];
+    [
+        (Sai, "case_sensitive", Of::Texts, TRUTHS),
+        (Sai, "normalize", Of::Texts, TRUTHS),
+        (Sai, "ascii", Of::Texts, TRUTHS),
+        (Sai, "similarity_function", Of::Vectors, similarities),
+        (Sai, "maximum_node_connections", Of::Vectors, &[]),
+        (Sai, "construction_beam_width", Of::Vectors, &[]),
+        (Sai, "optimize_for", Of::Vectors, &["latency", "recall"]),
+        (Sai, "source_model", Of::Vectors, &[]),
+        (
+            Sasi,
+            "mode",
+            Of::Anything,
+            &["prefix", "contains", "sparse"],
+        ),
+        (Sasi, "is_literal", Of::Anything, TRUTHS),
+        (Sasi, "max_compaction_flush_memory_in_mb", Of::Anything, &[]),
+        (Sasi, "analyzed", Of::Anything, TRUTHS),
+        (Sasi, "analyzer_class", Of::Texts, &[NON_TOKENIZING]),
+        (Sasi, "case_sensitive", Of::Texts, TRUTHS),
+        (Sasi, "normalize_lowercase", Of::Texts, TRUTHS),
+        (Sasi, "normalize_uppercase", Of::Texts, TRUTHS),
+    ]
+};
+
+impl Metadata {
+    pub(super) fn create_index(
+        &mut self,
+        definition: &IndexDefinition,
+        if_not_exists: bool,
+    ) -> Result<Change, Refused> {
+        check_modifiable(&definition.keyspace)?;
+        if self.level < Level::INDEXES {
+            return invalid(
+                "Indexes need every node upgraded, and the upgrade finalized: quorate admin finalize",
+            );
+        }
+        let Some(keyspace) = self.keyspaces.get(&definition.keyspace) else {
+            return invalid(format!("Keyspace '{}' doesn't exist", definition.keyspace));
+        };
+        let Some(table) = keyspace.tables.get(&definition.table) else {
+            return invalid(format!("Table '{}' doesn't exist", definition.table));
+        };
+        let name = match &definition.name {
+            Some(name) if keyspace.index(name).is_none() => name.clone(),
+            Some(_) if if_not_exists => return Ok(Change::None),
+            Some(name) => return invalid(format!("Index '{name}' already exists")),
+            None => free_name(keyspace, definition),
+        };
+        let index = self.index_of(definition, name, table)?;
+        let is_like = |other: &&IndexSchema| {
+            let class = |index: &IndexSchema| IndexClass::of(index.class.as_deref());
+            // Texts are compared in one way, and vectors too.
+            (other.column, other.target) == (index.column, index.target)
+                && (class(other) == class(&index) || other.folding() != index.folding())
+        };
+        match table.indexes.iter().find(is_like) {
+            Some(_) if if_not_exists => return Ok(Change::None),
+            Some(other) => {
+                return invalid(format!(
+                    "Index {} is a duplicate of existing index {}",
+                    index.name, other.name
+                ));
+            }
+            None if table.indexes.len() >= INDEXES_MAX => {
+                return invalid(format!("A table may have {INDEXES_MAX} indexes"));
+            }
+            None => {}
+        }
+        let table = Arc::clone(table);
+        Ok(self.change_indexes(&table, |indexes| indexes.push(index)))
+    }
+
+    fn index_of(
+        &self,
+        definition: &IndexDefinition,
+        name: String,
+        table: &TableSchema,
+    ) -> Result<IndexSchema, Refused> {
+        if table.is_counter() {
+            return invalid("Secondary indexes on counter tables aren't supported");
+        }
+        if !is_plain_name(&name) || name.len() > NAME_BYTES_MAX {
+            return Err(Refused::Config(format!("Illegal index name {name}")));
+        }
+        let Some(column) = table.column(&definition.column) else {
+            return invalid(format!("Column '{}' doesn't exist", definition.column));
+        };
+        let Some(class) = IndexClass::of(definition.class.as_deref()) else {
+            return Err(Refused::Config(format!(
+                "Unable to find custom indexer class '{}': use 'sai'",
+                definition.class.as_deref().unwrap_or_default()
+            )));
+        };
+        check_column(table, column)?;
+        let index = IndexSchema {
+            id: self.epoch,
+            name,
+            column: column.id,
+            target: target_of(column, definition.target)?,
+            class: definition
+                .class
+                .clone()
+                .filter(|_| class != IndexClass::Legacy),
+            options: definition.options.clone(),
+        };
+        if let (Some(_), CqlType::Vector(of, _)) = (index.similarity(table), &column.cql_type)
+            && (**of != Scalar::Float
+                || column.kind != ColumnKind::Regular
+                || class != IndexClass::Sai)
+        {
+            return invalid(
+                "An index of vectors is made USING 'sai', on a regular column of floats",
+            );
+        }
+        check_options(&index, class, table, column)?;
+        Ok(index)
+    }
+
+    /// `table`: the one that had the index when the statement was planned, and whose permission it has.
+    pub(super) fn drop_index(
+        &mut self,
+        (keyspace, table): (&str, Option<&str>),
+        name: &str,
+        if_exists: bool,
+    ) -> Result<Change, Refused> {
+        check_modifiable(keyspace)?;
+        let found = self.keyspaces.get(keyspace).and_then(|of| of.index(name));
+        match found.filter(|(found, _)| table.is_none_or(|table| found.name == table)) {
+            None if if_exists => Ok(Change::None),
+            None => invalid(format!("Index '{keyspace}.{name}' doesn't exist")),
+            Some((table, _)) => {
+                let table = Arc::clone(table);
+                Ok(self.change_indexes(&table, |all| all.retain(|index| index.name != name)))
+            }
+        }
+    }
+
+    fn change_indexes(
+        &mut self,
+        table: &TableSchema,
+        change: impl FnOnce(&mut Vec<IndexSchema>),
+    ) -> Change {
+        let mut changed = table.clone();
+        change(&mut changed.indexes);
+        changed.epoch = self.epoch;
+        self.put_table(changed);
+        Change::TableAltered {
+            keyspace: table.keyspace.clone(),
+            name: table.name.clone(),
+            id: table.id,
+        }
+    }
+}
+
+/// Refuses to do something to a column that indexes depend on.
+pub(super) fn check_unindexed(
+    table: &TableSchema,
+    column: &Column,
+    refusal: &str,
+) -> Result<(), Refused> {
+    let names: Vec<&str> = table.indexes_of(column).map(|one| &*one.name).collect();
+    if names.is_empty() {
+        return Ok(());
+    }
+    invalid(format!(
+        "{refusal} column {} because it has dependent secondary indexes ({})",
+        column.name,
+        names.join(", ")
+    ))
+}
+
+/// `table_column_idx`, with a number when that is taken.
+fn free_name(keyspace: &Keyspace, definition: &IndexDefinition) -> String {
+    let both = format!("{}_{}", definition.table, definition.column);
+    let plain = both
+        .chars()
+        .filter(|it| it.is_ascii_alphanumeric() || *it == '_');
+    let stem: String = plain.take(NAME_BYTES_MAX - 16).collect();
+    let mut name = format!("{stem}_idx");
+    let mut number = 0;
+    while keyspace.index(&name).is_some() {
+        number += 1;
+        name = format!("{stem}_idx_{number}");
+    }
+    name
+}
+
+fn check_column(table: &TableSchema, column: &Column) -> Result<(), Refused> {
+    let name = &column.name;
+    let unsupported = if column.cql_type.contains(Scalar::Duration) {
+        match column.cql_type.unfrozen() {
+            CqlType::Scalar(_) => "duration columns",
+            CqlType::Tuple(_) => "tuples containing durations",
+            CqlType::UserType(_) => "UDTs containing durations",
+            _ => "collections containing durations",
+        }
+    } else if table.is_compact && column.is_primary_key() {
+        "PRIMARY KEY columns in COMPACT STORAGE tables"
+    } else if table.is_compact && !table.clustering().is_empty() {
+        "compact value column of COMPACT STORAGE tables"
+    } else if column.kind == ColumnKind::PartitionKey(0) && !table.has_composite_partition_key() {
+        return invalid(format!(
+            "Cannot create secondary index on the only partition key column {name}"
+        ));
+    } else {
+        return Ok(());
+    };
+    invalid(format!(
+        "Secondary indexes are not supported on {unsupported}"
+    ))
+}
+
+/// What is indexed, when it can be.
+fn target_of(column: &Column, written: IndexTarget) -> Result<IndexTarget, Refused> {
+    let name = &column.name;
+    let is_collection = matches!(
+        column.cql_type.unfrozen(),
+        CqlType::List(_) | CqlType::Set(_) | CqlType::Map(..)
+    );
+    let is_frozen = is_collection && !column.cql_type.is_multi_cell();
+    let target = match written {
+        IndexTarget::Simple if is_collection => IndexTarget::Values,
+        other => other,
+    };
+    let kind = target.name();
+    invalid(match (target, &column.cql_type) {
+        (IndexTarget::Full, _) if is_frozen => return Ok(target),
+        (_, _) if is_frozen => format!(
+            "Cannot create {kind}() index on frozen column {name}. Frozen collections are immutable and must be fully indexed by using the 'full({name})' modifier"
+        ),
+        (IndexTarget::Full, _) => {
+            "full() indexes can only be created on frozen collections".to_owned()
+        }
+        (IndexTarget::Simple, CqlType::UserType(_)) => {
+            format!("Cannot create index on non-frozen UDT column {name}")
+        }
+        (IndexTarget::Simple, _) | (_, CqlType::Map(..)) => return Ok(target),
+        (_, _) if !is_collection => format!(
+            "Cannot create {kind}() index on {name}. Non-collection columns only support simple indexes"
+        ),
+        (IndexTarget::Values, _) => return Ok(target),
+        (IndexTarget::Keys | IndexTarget::Entries, _) => {
+            format!("Cannot create index on {kind} of column {name} with non-map type")
+        }
+    })
+}
+
+fn check_options(
+    index: &IndexSchema,
+    class: IndexClass,
+    table: &TableSchema,
+    column: &Column,
+) -> Result<(), Refused> {
+    for (option, value) in &index.options {
+        let mut known = OPTIONS.iter();
+        let Some((_, _, of, values)) = known.find(|known| (known.0, known.1) == (class, option))
+        else {
+            return Err(Refused::Config(format!(
+                "Properties specified [{option}] are not understood by this index"
+            )));
+        };
+        if !values.is_empty() && !values.iter().any(|one| one.eq_ignore_ascii_case(value)) {
+            return invalid(format!(
+                "Illegal value '{value}' for the index option '{option}': it takes {}",
+                values.join(", ")
+            ));
+        }
+        let needs = match of {
+            Of::Texts if !index.is_of_texts(table) => "texts",
+            // Keys name rows by their bytes.
+            Of::Texts if column.is_primary_key() => "columns outside of the primary key",
+            Of::Vectors if index.similarity(table).is_none() => "vectors",
+            Of::Anything | Of::Texts | Of::Vectors => continue,
+        };
+        return invalid(format!("The index option '{option}' is for {needs}"));
+    }
+    Ok(())
+}

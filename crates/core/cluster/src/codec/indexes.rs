@@ -1,0 +1,83 @@
+//! The bytes of indexes: those of all tables stand together, behind what earlier levels have.
+
+use super::CorruptMetadata;
+use super::corrupt;
+use super::wire::Coded;
+use super::wire::Reader;
+use super::wire::coded_struct;
+use crate::IndexDefinition;
+use crate::IndexSchema;
+use crate::IndexTarget;
+use crate::Metadata;
+use quorate_types::TableId;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+type ByTable = BTreeMap<TableId, Vec<IndexSchema>>;
+
+pub(super) fn write(metadata: &Metadata, out: &mut Vec<u8>) {
+    let tables = metadata
+        .keyspaces
+        .values()
+        .flat_map(|of| of.tables.values());
+    let indexed = tables.filter(|table| !table.indexes.is_empty());
+    let all: ByTable = indexed
+        .map(|table| (table.id, table.indexes.clone()))
+        .collect();
+    all.write(out);
+}
+
+/// Gives the tables their indexes.
+pub(super) fn read(
+    metadata: &mut Metadata,
+    reader: &mut Reader<'_>,
+) -> Result<(), CorruptMetadata> {
+    let mut all = ByTable::read(reader)?;
+    let keyspaces = metadata.keyspaces.values_mut();
+    for table in keyspaces.flat_map(|keyspace| Arc::make_mut(keyspace).tables.values_mut()) {
+        let Some(indexes) = all.remove(&table.id) else {
+            continue;
+        };
+        let has_column = |index: &IndexSchema| table.column_by_id(index.column).is_some();
+        let ascend = indexes.is_sorted_by(|one, next| one.id < next.id);
+        if indexes.is_empty() || !ascend || !indexes.iter().all(has_column) {
+            return corrupt(format!("the indexes of table {}", table.full_name()));
+        }
+        Arc::make_mut(table).indexes = indexes;
+    }
+    match all.keys().next() {
+        Some(table) => corrupt(format!("indexes of {table}, which is no table")),
+        None => Ok(()),
+    }
+}
+
+coded_struct!(IndexSchema {
+    id,
+    name,
+    column,
+    target,
+    class,
+    options,
+});
+
+coded_struct!(IndexDefinition {
+    keyspace,
+    table,
+    name,
+    column,
+    target,
+    class,
+    options,
+});
+
+impl Coded for IndexTarget {
+    fn write(&self, out: &mut Vec<u8>) {
+        (*self as u8).write(out);
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, CorruptMetadata> {
+        let code = u8::read(reader)?;
+        let found = Self::EVERY.into_iter().find(|one| *one as u8 == code);
+        found.map_or_else(|| corrupt(format!("target of an index {code}")), Ok)
+    }
+}

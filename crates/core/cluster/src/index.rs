@@ -1,0 +1,232 @@
+//! Indexes as the schema has them: on what, under which class name, with which options; and what that means for replicas.
+//!
+//! There is one kind of index. Its class only says which options it takes, and which queries need no ALLOW FILTERING.
+
+use crate::Column;
+use crate::ColumnKind;
+use crate::Keyspace;
+use crate::TableSchema;
+use quorate_data::ColumnId;
+use quorate_data::index::Index;
+use quorate_data::index::IndexedPart;
+use quorate_data::read::Source;
+use quorate_data::text::Folding;
+use quorate_data::vector::Similarity;
+use quorate_types::Epoch;
+use quorate_value::CqlType;
+use quorate_value::Scalar;
+use quorate_value::quoted_name;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// An index of a table.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct IndexSchema {
+    /// The epoch that created it.
+    pub id: Epoch,
+    /// Its name, one of a kind in the keyspace.
+    pub name: String,
+    /// The column, which can be neither dropped nor renamed meanwhile.
+    pub column: ColumnId,
+    /// What of it.
+    pub target: IndexTarget,
+    /// USING, as written; `None`: Cassandra's first kind of index.
+    pub class: Option<String>,
+    /// WITH OPTIONS, as written.
+    pub options: BTreeMap<String, String>,
+}
+
+/// A CREATE INDEX as written.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct IndexDefinition {
+    /// The table's keyspace.
+    pub keyspace: String,
+    /// The table.
+    pub table: String,
+    /// `None`: one is made of those of table and column.
+    pub name: Option<String>,
+    /// The column.
+    pub column: String,
+    /// What of it.
+    pub target: IndexTarget,
+    /// USING.
+    pub class: Option<String>,
+    /// WITH OPTIONS.
+    pub options: BTreeMap<String, String>,
+}
+
+/// What of a column is indexed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[repr(u8)]
+pub enum IndexTarget {
+    /// Its value.
+    Simple = 1,
+    /// The elements of a list or set, the values of a map.
+    Values = 2,
+    /// The keys of a map.
+    Keys = 3,
+    /// Its pairs.
+    Entries = 4,
+    /// A frozen collection as a whole.
+    Full = 5,
+}
+
+impl IndexTarget {
+    pub(crate) const EVERY: [Self; 5] = [
+        Self::Simple,
+        Self::Values,
+        Self::Keys,
+        Self::Entries,
+        Self::Full,
+    ];
+
+    /// As CQL writes it before the column.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Simple => "",
+            Self::Values => "values",
+            Self::Keys => "keys",
+            Self::Entries => "entries",
+            Self::Full => "full",
+        }
+    }
+}
+
+/// Which of Cassandra's indexes a class name means.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum IndexClass {
+    Legacy,
+    Sai,
+    Sasi,
+}
+
+impl IndexClass {
+    /// `None`: it is none of them.
+    pub(crate) fn of(class: Option<&str>) -> Option<Self> {
+        let class = class.map(str::to_ascii_lowercase);
+        match class.as_deref() {
+            None | Some("legacy_local_table") => Some(Self::Legacy),
+            Some(
+                "sai"
+                | "storageattachedindex"
+                | "org.apache.cassandra.index.sai.storageattachedindex",
+            ) => Some(Self::Sai),
+            Some("sasiindex" | "org.apache.cassandra.index.sasi.sasiindex") => Some(Self::Sasi),
+            Some(_) => None,
+        }
+    }
+}
+
+impl IndexSchema {
+    /// Whether one of its options is this, in whatever case.
+    fn says(&self, option: &str, value: &str) -> bool {
+        let written = self.options.get(option);
+        written.is_some_and(|written| written.eq_ignore_ascii_case(value))
+    }
+
+    /// What is done to texts before they are compared.
+    pub fn folding(&self) -> Folding {
+        Folding {
+            lowers: self.says("case_sensitive", "false")
+                || self.says("normalize_lowercase", "true")
+                || self.says("normalize_uppercase", "true"),
+            normalizes: self.says("normalize", "true"),
+            to_ascii: self.says("ascii", "true"),
+        }
+    }
+
+    /// What makes vectors near; `None`: it is no index of vectors.
+    pub fn similarity(&self, table: &TableSchema) -> Option<Similarity> {
+        let column = table.column_by_id(self.column)?;
+        let is_of_vectors = matches!(column.cql_type, CqlType::Vector(..)) && self.class.is_some();
+        is_of_vectors.then(|| {
+            if self.says("similarity_function", "euclidean") {
+                Similarity::Euclidean
+            } else if self.says("similarity_function", "dot_product") {
+                Similarity::DotProduct
+            } else {
+                Similarity::Cosine
+            }
+        })
+    }
+
+    /// Its column, as CREATE INDEX names it.
+    pub fn target_cql(&self, table: &TableSchema) -> String {
+        let column = table.column_by_id(self.column);
+        let name = column.map_or_else(String::new, |column| quoted_name(&column.name));
+        match self.target {
+            IndexTarget::Simple => name,
+            target => format!("{}({name})", target.name()),
+        }
+    }
+
+    /// What replicas hold for it.
+    pub fn held(&self, table: &TableSchema) -> Option<Index> {
+        let column = table.column_by_id(self.column)?;
+        let (part, cql_type) = match (self.target, &column.cql_type) {
+            (IndexTarget::Values, CqlType::Set(of)) | (IndexTarget::Keys, CqlType::Map(of, _)) => {
+                (IndexedPart::Keys, &**of)
+            }
+            (IndexTarget::Values, CqlType::List(of) | CqlType::Map(_, of)) => {
+                (IndexedPart::Values, &**of)
+            }
+            (IndexTarget::Entries, CqlType::Map(_, of)) => (IndexedPart::Entries, &**of),
+            (_, whole) => {
+                let similarity = self.similarity(table);
+                (
+                    similarity.map_or(IndexedPart::Values, IndexedPart::Vector),
+                    whole,
+                )
+            }
+        };
+        Some(Index {
+            id: self.id,
+            source: table.source_of(column),
+            part,
+            cql_type: cql_type.clone(),
+            folding: self.folding(),
+        })
+    }
+
+    /// Whether its terms are texts.
+    pub(crate) fn is_of_texts(&self, table: &TableSchema) -> bool {
+        self.held(table).is_some_and(|index| {
+            let is_text = matches!(index.cql_type.scalar(), Some(Scalar::Text | Scalar::Ascii));
+            is_text && index.part != IndexedPart::Entries
+        })
+    }
+}
+
+impl TableSchema {
+    /// Where replicas find the values of one of its columns.
+    pub fn source_of(&self, column: &Column) -> Source {
+        match column.kind {
+            ColumnKind::Regular => Source::Row(column.id),
+            ColumnKind::Static => Source::Static(column.id),
+            ColumnKind::PartitionKey(index) => {
+                Source::PartitionKey(index as u16, self.partition_key().len() as u16)
+            }
+            ColumnKind::Clustering { index, .. } => {
+                let columns = self.clustering().iter().take(index + 1);
+                let columns = columns.map(|one| (one.cql_type.clone(), one.is_descending()));
+                Source::Clustering(columns.collect())
+            }
+        }
+    }
+
+    /// The indexes of one of its columns.
+    pub fn indexes_of(&self, column: &Column) -> impl Iterator<Item = &IndexSchema> + use<'_> {
+        let id = column.id;
+        self.indexes.iter().filter(move |index| index.column == id)
+    }
+}
+
+impl Keyspace {
+    /// The index with this name, and its table.
+    pub fn index(&self, name: &str) -> Option<(&Arc<TableSchema>, &IndexSchema)> {
+        self.tables.values().find_map(|table| {
+            let index = table.indexes.iter().find(|index| index.name == name)?;
+            Some((table, index))
+        })
+    }
+}

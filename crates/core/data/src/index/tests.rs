@@ -1,0 +1,428 @@
+//! An index changes no answer: random writes, read by their entries and by a scan.
+
+use super::*;
+use crate::Cell;
+use crate::CellState;
+use crate::ColumnId;
+use crate::DataReply;
+use crate::Limits;
+use crate::Mutation;
+use crate::ReadCommand;
+use crate::ReadTarget;
+use crate::Row;
+use crate::fragment::samples::live;
+use crate::key::partition_prefix;
+use crate::key::row_suffix;
+use crate::partition::Built;
+use crate::partition::is_stale;
+use crate::partition::read_indexed;
+use crate::partition::world::*;
+use crate::read::Choice;
+use crate::read::Nearest;
+use crate::read::NearestRows;
+use crate::read::Wanted;
+use crate::read::live_rows;
+use crate::read::merge_replies;
+use crate::vector::Sample;
+use bytes::Bytes;
+use proptest::collection::vec;
+use proptest::prelude::*;
+
+/// A store with indexes.
+struct Replica {
+    store: Store,
+    indexes: Vec<(Index, Generation)>,
+}
+
+impl Replica {
+    fn of(indexes: Vec<Index>, centres: &Centres, mutations: &[Mutation]) -> Self {
+        let generation = |index: Index| {
+            let generation = Generation::new(index.id, 0, centres.clone());
+            (index, generation)
+        };
+        let indexes: Vec<_> = indexes.into_iter().map(generation).collect();
+        let (mut store, mut entries) = (Store::of(mutations), Entries::default());
+        for (mutation, entry) in mutations
+            .iter()
+            .flat_map(|m| m.entries.iter().map(move |e| (m, e)))
+        {
+            let row = IndexedRow {
+                key: &mutation.key,
+                prefix: &partition_prefix(mutation.token(), &mutation.key),
+                suffix: &entry.suffix,
+                fragment: &entry.fragment,
+            };
+            for (index, generation) in &indexes {
+                index.add_entries(generation, row, NowInSeconds(0), &mut entries);
+            }
+        }
+        let entries = entries
+            .iter()
+            .map(|(key, value)| (key.to_vec(), value.to_vec()));
+        store.pairs.extend(entries);
+        Self { store, indexes }
+    }
+
+    fn built(&self) -> Vec<Built<'_>> {
+        let built = self.indexes.iter().map(|(index, generation)| Built {
+            index,
+            generation,
+            entries: 0,
+        });
+        built.collect()
+    }
+
+    /// By the indexes if they are of use; what it finds stale is deleted.
+    fn read(&mut self, command: &ReadCommand) -> (DataReply, bool) {
+        let command = &ReadCommand::decode(command.encode()).unwrap();
+        let mut suspects = Vec::new();
+        let reply = read_indexed(&self.store, command, &self.built(), &mut suspects).unwrap();
+        for suspect in suspects {
+            let mut built = self.built().into_iter();
+            let built = built.find(|it| suspect.key.starts_with(&it.generation.prefix));
+            if is_stale(&self.store, built.unwrap(), &suspect, command.now).unwrap() {
+                self.store.pairs.remove(&suspect.key);
+            }
+        }
+        let is_indexed = reply.is_some();
+        let reply = reply.unwrap_or_else(|| self.store.read(command));
+        (DataReply::decode(reply.encode()).unwrap(), is_indexed)
+    }
+}
+
+fn index(id: u64, source: Source, part: IndexedPart) -> Index {
+    Index {
+        id: Epoch(id),
+        source,
+        part,
+        cql_type: Scalar::Blob.into(),
+        folding: Folding::NONE,
+    }
+}
+
+/// Of all that [`any_mutations`] writes.
+fn all_indexes() -> Vec<Index> {
+    let clustering = Source::Clustering(vec![(Scalar::Blob.into(), false); 2]);
+    vec![
+        index(1, Source::Row(ColumnId(0)), IndexedPart::Values),
+        index(2, Source::Row(ColumnId(1)), IndexedPart::Keys),
+        index(3, Source::Row(ColumnId(1)), IndexedPart::Entries),
+        index(4, Source::Static(ColumnId(0)), IndexedPart::Values),
+        index(5, clustering, IndexedPart::Values),
+        index(6, Source::PartitionKey(0, 1), IndexedPart::Values),
+    ]
+}
+
+fn any_test() -> impl Strategy<Value = Test> {
+    let values: Vec<Bytes> = [&[][..], &[0], &[1], &[2], b"a", b"b"]
+        .map(Bytes::from_static)
+        .into();
+    let value = || proptest::sample::select(values.clone());
+    let end = || proptest::option::of((value(), any::<bool>()));
+    let comparison = prop_oneof![
+        vec(value(), 1..4).prop_map(Comparison::OneOf),
+        (end(), end()).prop_map(|(from, to)| Comparison::Between(from, to)),
+    ];
+    let index = proptest::sample::select(all_indexes());
+    (index, comparison, value()).prop_map(|(index, comparison, value)| {
+        let path = TestedPart::Path(Bytes::from_static(b"p"));
+        let (part, comparison) = match index.part {
+            IndexedPart::Keys => (path, Comparison::Anything),
+            IndexedPart::Entries => (path, Comparison::OneOf(vec![value])),
+            _ => (TestedPart::Any, comparison),
+        };
+        Test {
+            source: index.source,
+            part,
+            cql_type: index.cql_type,
+            folding: Folding::NONE,
+            comparison,
+        }
+    })
+}
+
+fn choice(tests: Vec<Test>) -> Choice {
+    Choice {
+        indexed: tests.len() as u8,
+        has_static_rows: tests.iter().all(|test| test.source.is_of_partition()),
+        tests,
+        wanted: Wanted::Rows,
+        is_compared: true,
+        rows_read_max: u32::MAX,
+    }
+}
+
+fn any_led() -> impl Strategy<Value = ReadCommand> {
+    let rows = prop_oneof![1u32..5, Just(u32::MAX)];
+    (any_command(), vec(any_test(), 1..3), rows).prop_map(|(command, tests, rows)| ReadCommand {
+        choice: Some(choice(tests)),
+        reversed: false,
+        limits: Limits { rows, ..UNLIMITED },
+        ..command
+    })
+}
+
+/// The partitions of all pages.
+fn in_pages(command: &ReadCommand, mut read: impl FnMut(&ReadCommand) -> DataReply) -> DataReply {
+    let (mut all, mut next) = (DataReply::default(), command.clone());
+    for _ in 0..200 {
+        let reply = read(&next);
+        all.partitions.extend(reply.partitions);
+        assert!(
+            reply.stopped_at.is_none() || reply.stopped_at > next.after,
+            "PT2"
+        );
+        next.after = reply.stopped_at;
+        if next.after.is_none() {
+            return all;
+        }
+    }
+    panic!("a read that does not end");
+}
+
+/// The keys of the live rows of a reply.
+fn rows_of(reply: &DataReply, command: &ReadCommand) -> Vec<(Bytes, Bytes)> {
+    let partitions = reply.partitions.iter();
+    let partitions = partitions.map(|one| live_rows(one, command.now).unwrap());
+    let rows = partitions.flat_map(|one| {
+        let rows = one.rows.into_iter();
+        rows.map(move |(row, _)| (one.key.clone(), row))
+    });
+    rows.collect()
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(1024))]
+
+    #[test]
+    fn a_reply_by_an_index_is_that_of_a_scan_before_and_after_cleaning(
+        mutations in any_mutations(), command in any_led(),
+    ) {
+        let mut replica = Replica::of(all_indexes(), &Centres::default(), &mutations);
+        let scanned = Store::of(&mutations);
+        for _ in 0..2 {
+            in_pages(&command, |command| {
+                let (found, expected) = (replica.read(command).0, scanned.read(command));
+                assert_eq!(found.partitions, expected.partitions, "IX3");
+                assert_eq!(found.digest(command), expected.digest(command), "IX3");
+                found
+            });
+        }
+    }
+
+    #[test]
+    fn a_replica_alone_finds_the_same_rows_wherever_it_stops(
+        mutations in any_mutations(), commands in vec(any_led(), 1..4), rows_read_max in 1u32..4,
+    ) {
+        let mut replica = Replica::of(all_indexes(), &Centres::default(), &mutations);
+        for mut command in commands {
+            command.now = NowInSeconds(100);
+            let expected = in_pages(&command, |command| Store::of(&mutations).read(command));
+            let choice = command.choice.as_mut().unwrap();
+            (choice.is_compared, choice.rows_read_max) = (false, rows_read_max);
+            let found = in_pages(&command, |command| replica.read(command).0);
+            prop_assert_eq!(rows_of(&found, &command), rows_of(&expected, &command));
+        }
+    }
+
+    #[test]
+    fn no_row_that_passes_on_two_replicas_together_is_missed_by_digests_or_keys(
+        both in any_mutations(), one in vec(any_mutation(), 0..3), other in vec(any_mutation(), 0..3),
+        command in any_led(),
+    ) {
+        let all = |more: &[Mutation]| [&both, more].concat();
+        let mut one_replica = Replica::of(all_indexes(), &Centres::default(), &all(&one));
+        let mut other_replica = Replica::of(Vec::new(), &Centres::default(), &all(&other));
+        let mut read = |command: &ReadCommand| [one_replica.read(command).0, other_replica.read(command).0];
+        let found = in_pages(&command, |command| {
+            let [first, second] = read(command);
+            if first.digest(command) == second.digest(command) {
+                return first;
+            }
+            let mut keys = command.clone();
+            keys.ask_for_keys();
+            let (points, stop) = keys.of_candidates(&read(&keys));
+            let mut merged = merge_replies(&points, &read(&points)).unwrap().reply;
+            merged.stopped_at = merged.stopped_at.into_iter().chain(stop).min();
+            merged
+        });
+        let merged = Store::of(&all(&[one, other].concat()));
+        let found = rows_of(&found, &command);
+        let plain = ReadCommand { choice: None, limits: UNLIMITED, ..command.clone() };
+        let live = rows_of(&merged.read(&plain), &command);
+        prop_assert!(found.is_sorted_by_key(|row| live.iter().position(|live| live == row).unwrap()));
+        for row in rows_of(&in_pages(&command, |command| merged.read(command)), &command) {
+            prop_assert!(found.contains(&row), "{:?}", row);
+        }
+    }
+
+    #[test]
+    fn texts_are_found_however_long_and_however_folded(
+        texts in vec(any_text(), 1..12), wanted in any_text(), other in any_text(),
+        folding in 0u8..8, kind in 0..5,
+    ) {
+        let folding = Folding::from_byte(folding);
+        let fold = |text: &str| Bytes::from(folding.apply(text.as_bytes()).into_owned());
+        let like = |written: String| Comparison::Like(Pattern::new(&written, folding));
+        let comparison = match kind {
+            0 => Comparison::OneOf(vec![fold(&wanted)]),
+            1 => Comparison::Between(Some((fold(&wanted), false)), Some((fold(&other), false))),
+            2 => Comparison::Between(Some((fold(&wanted), true)), Some((fold(&other), true))),
+            3 => like(format!("{wanted}%")),
+            _ => like(format!("%{}", wanted.trim_start_matches('x'))),
+        };
+        let index = Index { folding, cql_type: Scalar::Text.into(), ..all_indexes().remove(0) };
+        let test = Test {
+            source: index.source.clone(),
+            part: TestedPart::Any,
+            cql_type: index.cql_type.clone(),
+            folding,
+            comparison,
+        };
+        let mutations: Vec<_> = (0..).zip(texts).map(|(key, text)| write(key, 1, text.into())).collect();
+        let command = ReadCommand { choice: Some(choice(vec![test])), ..everything() };
+        let (found, is_indexed) = Replica::of(vec![index], &Centres::default(), &mutations).read(&command);
+        prop_assert!(is_indexed);
+        prop_assert_eq!(found.partitions, Store::of(&mutations).read(&command).partitions, "IX1");
+    }
+}
+
+/// Short ones, and some that end around the place where terms are cut.
+fn any_text() -> impl Strategy<Value = String> {
+    let length = prop_oneof![Just(0), 251usize..256];
+    let letters = vec(
+        proptest::sample::select(vec!['a', 'A', 'Ä', '8', '\0']),
+        0..4,
+    );
+    (length, letters).prop_map(|(length, letters)| "x".repeat(length) + &String::from_iter(letters))
+}
+
+fn write_cells(key: u32, cells: Vec<Cell>) -> Mutation {
+    let mut write = mutation(&Bytes::copy_from_slice(&key.to_be_bytes()));
+    let row = Row {
+        cells,
+        ..Row::default()
+    };
+    write.insert(row_suffix(&clustering(&[1, 1])), &row);
+    write
+}
+
+fn write(key: u32, timestamp: i64, value: Bytes) -> Mutation {
+    let cell = Cell {
+        state: CellState::Live(value),
+        ..live(0, timestamp, b"")
+    };
+    write_cells(key, vec![cell])
+}
+
+#[test]
+fn a_row_with_too_many_elements_has_one_entry_and_is_found() {
+    let element = |number: u16| Cell {
+        path: Some(Bytes::from([&[0x40], &number.to_be_bytes()[..]].concat())),
+        ..live(1, 1, b"")
+    };
+    let mut large = write_cells(0, (0..1_000).map(element).collect());
+    large.key = vec![7; 10_000].into();
+    let index = all_indexes().remove(1);
+    let test = |number| Test {
+        source: index.source.clone(),
+        part: TestedPart::Path(element(number).path.unwrap()),
+        cql_type: Scalar::Blob.into(),
+        folding: Folding::NONE,
+        comparison: Comparison::Anything,
+    };
+    let mut replica = Replica::of(vec![index.clone()], &Centres::default(), &[large]);
+    assert_eq!(replica.store.pairs.len(), 2, "IX2");
+    for (number, rows) in [(5_000, 0), (999, 1)] {
+        let choice = Some(choice(vec![test(number)]));
+        let (found, _) = replica.read(&ReadCommand {
+            choice,
+            ..everything()
+        });
+        assert_eq!(found.partitions.len(), rows);
+    }
+}
+
+#[test]
+fn the_test_with_the_fewest_entries_is_named_as_the_lead() {
+    let value = |key: u32| Bytes::from(vec![u8::from(key.is_multiple_of(5)) + u8::from(key == 0)]);
+    let mutations: Vec<_> = (0..3_000).map(|key| write(key, 1, value(key))).collect();
+    let mut replica = Replica::of(all_indexes(), &Centres::default(), &mutations);
+    let test = |value: u8| Test {
+        source: Source::Row(ColumnId(0)),
+        part: TestedPart::Any,
+        cql_type: Scalar::Blob.into(),
+        folding: Folding::NONE,
+        comparison: Comparison::OneOf(vec![vec![value].into()]),
+    };
+    for (values, best) in [(&[0, 1][..], 1), (&[1, 0], 0), (&[0, 2, 1], 1)] {
+        let choice = Some(Choice {
+            wanted: Wanted::Lead,
+            ..choice(values.iter().copied().map(test).collect())
+        });
+        let (reply, _) = replica.read(&ReadCommand {
+            choice,
+            ..everything()
+        });
+        assert_eq!(reply.chosen.unwrap().count, best, "{values:?}");
+    }
+}
+
+fn vector(seed: u32) -> Bytes {
+    let number = |at: u32| (seed.wrapping_mul(2_654_435_761).rotate_left(at * 7) % 1_000) as f32;
+    (0..4)
+        .flat_map(|at| (number(at) - 400.0).to_be_bytes())
+        .collect()
+}
+
+#[test]
+fn the_nearest_rows_are_those_of_a_scan_whatever_was_overwritten_in_whatever_order() {
+    let fresh = (0..600).map(|key| write(key, 2, vector(key)));
+    let newer = (0..200).map(|key| write(key, 3, vector(key + 1_000)));
+    let late = (100..400).map(|key| write(key, 1, vector(key + 2_000)));
+    let mutations: Vec<_> = fresh.chain(newer).chain(late).collect();
+    for similarity in [
+        Similarity::Cosine,
+        Similarity::Euclidean,
+        Similarity::DotProduct,
+    ] {
+        let mut sample = Sample::default();
+        for seed in 0..600 {
+            let mut short = Vec::new();
+            Probe::new(&vector(seed), similarity).shorten(&mut short);
+            sample.offer(&short);
+        }
+        let centres = sample.centres(similarity, || Ok::<_, ()>(())).unwrap();
+        let index = index(1, Source::Row(ColumnId(0)), IndexedPart::Vector(similarity));
+        let mut replica = Replica::of(vec![index], &centres, &mutations);
+        let entries = replica.store.pairs.len();
+        for seed in 5_000..5_020 {
+            let nearest = Nearest {
+                column: ColumnId(0),
+                similarity,
+                vector: vector(seed),
+                count: 10,
+            };
+            let choice = Choice {
+                wanted: Wanted::Nearest(Box::new(nearest)),
+                is_compared: false,
+                has_static_rows: false,
+                ..choice(Vec::new())
+            };
+            let command = ReadCommand {
+                choice: Some(choice),
+                target: ReadTarget::Range(quorate_types::TokenRange::FULL),
+                ..everything()
+            };
+            let (found, is_indexed) = replica.read(&command);
+            let expected = replica.store.read(&command);
+            assert!(is_indexed && found.chosen.as_ref().unwrap().rows_read < 100);
+            assert_eq!(NearestRows::keys_of(&found).count(), 10);
+            assert_eq!(found.partitions, expected.partitions);
+        }
+        assert!(
+            replica.store.pairs.len() < entries,
+            "stale ones were cleaned"
+        );
+    }
+}

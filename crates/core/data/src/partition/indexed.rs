@@ -1,0 +1,477 @@
+//! Reads that an index leads: it names rows in the order of the ring, and each is read as a scan would have read it.
+//!
+//! # Invariants
+//!
+//! * **IX3** A reply has the rows and the candidates that a scan has before the place where it stops.
+
+use super::PairCursor;
+use super::Pairs;
+use super::ReadError;
+use super::read;
+use super::scan::PartitionScan;
+use super::scan::Scan;
+use crate::EntryKind;
+use crate::Position;
+use crate::ReadCommand;
+use crate::ReadTarget;
+use crate::Slice;
+use crate::index::AFTER_TERM;
+use crate::index::Entries;
+use crate::index::Generation;
+use crate::index::Index;
+use crate::index::IndexedRow;
+use crate::index::Suspect;
+use crate::index::TERM_END;
+use crate::index::Terms;
+use crate::key::after_partition;
+use crate::key::partition_prefix;
+use crate::key::split_key;
+use crate::key::token_bounds;
+use crate::read::Choice;
+use crate::read::Source;
+use crate::read::Test;
+use bytes::Bytes;
+use quorate_types::Epoch;
+use quorate_types::NowInSeconds;
+use quorate_types::TableId;
+use quorate_types::Token;
+use quorate_value::CorruptKey;
+use std::collections::BTreeMap;
+use uuid::Uuid;
+
+/// Entries that one reply may step over.
+const STEPS_MAX: u64 = 1_000_000;
+/// Keys of rows that are found at once.
+const BATCH_MAX: usize = 16_384;
+const BATCH_BYTES_MAX: usize = 4 << 20;
+/// Stale entries that one read tells of.
+pub(super) const SUSPECTS_MAX: usize = 16_384;
+/// Entries of a term from which their number in the whole ring is guessed.
+const SAMPLED: u64 = 256;
+/// So many steps cost what a seek does.
+const STEPS_PER_SEEK: usize = 4;
+
+/// An index of which a store has all entries.
+#[derive(Debug, Clone, Copy)]
+pub struct Built<'a> {
+    /// What it holds.
+    pub index: &'a Index,
+    /// Where.
+    pub generation: &'a Generation,
+    /// About how many entries.
+    pub entries: u64,
+}
+
+/// The entries that a test looks at.
+#[derive(Debug)]
+pub(super) struct Served<'a> {
+    built: Built<'a>,
+    terms: Vec<Terms<'a>>,
+}
+
+impl<'a> Served<'a> {
+    pub(super) fn of(test: &'a Test, indexes: &[Built<'a>]) -> Option<Self> {
+        let built = *indexes.iter().find(|built| built.index.serves(test))?;
+        let terms = built.index.terms(test);
+        Some(Self { built, terms })
+    }
+
+    fn cursor<'p, P: Pairs>(&self, pairs: &'p P, terms: &Terms<'_>, row: &[u8]) -> P::Cursor<'p> {
+        let key = |parts: &[&[u8]]| self.built.generation.key(parts);
+        let from = key(&[&terms.from, if terms.is_run { row } else { &[] }]);
+        let mut cursor = pairs.cursor(&from, Some(&key(&[&terms.to])));
+        cursor.seek(&from);
+        cursor
+    }
+
+    /// About how many there are; `None`: counting them takes more than so many steps.
+    pub(super) fn count<P: Pairs>(
+        &self,
+        pairs: &P,
+        mut steps_left: u64,
+    ) -> Result<Option<u64>, ReadError<P::Error>> {
+        let mut count = 0_u64;
+        for terms in &self.terms {
+            let (mut cursor, mut seen) = (self.cursor(pairs, terms, &[]), 0);
+            while let Some((key, value)) = cursor.item().map_err(ReadError::Store)? {
+                let (term, row) = split_entry(key, value)?;
+                seen += u64::from(terms.admit(term));
+                if terms.is_run && seen == SAMPLED {
+                    // They are spread as evenly as tokens are.
+                    let reached = row.first_chunk().copied().map_or(0, u64::from_be_bytes);
+                    seen = (u64::MAX / (reached / SAMPLED).max(1)).max(SAMPLED);
+                    break;
+                }
+                let Some(left) = steps_left.checked_sub(1) else {
+                    return Ok(None);
+                };
+                steps_left = left;
+                cursor.next();
+            }
+            count = count.saturating_add(seen);
+        }
+        Ok(Some(count))
+    }
+}
+
+/// Which of the tests that an index serves has the fewest entries; the first of those that have as few.
+pub(super) fn best_lead<P: Pairs>(
+    pairs: &P,
+    choice: &Choice,
+    indexes: &[Built<'_>],
+) -> Result<usize, ReadError<P::Error>> {
+    let (mut best, mut fewest) = (0, u64::MAX);
+    for (at, test) in choice.tests.iter().take(choice.indexed.into()).enumerate() {
+        let Some(served) = Served::of(test, indexes) else {
+            continue;
+        };
+        let count = served.count(pairs, fewest.min(16 * SAMPLED))?;
+        if let Some(count) = count.filter(|count| *count < fewest) {
+            (best, fewest) = (at, count);
+        }
+    }
+    Ok(best)
+}
+
+/// The term of an entry, and the key of its row.
+fn split_entry<'k, E>(key: &'k [u8], value: &[u8]) -> Result<(&'k [u8], &'k [u8]), ReadError<E>> {
+    let length = value.first_chunk().copied().map(u16::from_be_bytes);
+    split_term(key, length.map_or(usize::MAX, usize::from))
+}
+
+pub(super) fn split_term<E>(key: &[u8], length: usize) -> Result<(&[u8], &[u8]), ReadError<E>> {
+    let rest = key.get(Generation::PREFIX_BYTES..).unwrap_or_default();
+    match rest.split_at_checked(length) {
+        Some((term, [TERM_END, row @ ..])) => Ok((term, row)),
+        _ => Err(ReadError::CorruptKey {
+            key: Bytes::copy_from_slice(key),
+            source: CorruptKey {
+                offset: Generation::PREFIX_BYTES,
+                what: "the term of an index",
+            },
+        }),
+    }
+}
+
+/// Token, key and prefix of the partition in a storage key.
+pub(super) fn partition_of<E>(row: &[u8]) -> Result<(Token, Bytes, &[u8]), ReadError<E>> {
+    let (token, key, suffix) = split_key(row).map_err(|source| ReadError::CorruptKey {
+        key: Bytes::copy_from_slice(row),
+        source,
+    })?;
+    let prefix = row.get(..row.len() - suffix.len()).unwrap_or_default();
+    Ok((token, key, prefix))
+}
+
+/// Moves a cursor on to the first key at or after this one.
+fn advance<C: PairCursor>(cursor: &mut C, to: &[u8]) -> Result<(), ReadError<C::Error>> {
+    for _ in 0..STEPS_PER_SEEK {
+        match cursor.item().map_err(ReadError::Store)? {
+            Some((key, _)) if key < to => cursor.next(),
+            Some(_) | None => return Ok(()),
+        }
+    }
+    cursor.seek(to);
+    Ok(())
+}
+
+/// The rows that the lead's entries name, in order and each once. Terms lie in the order of the column, so each batch is the smallest
+/// keys of a walk over all of them.
+struct Keys<'a, P> {
+    pairs: &'a P,
+    lead: Served<'a>,
+    /// Single terms that a row must have too. Only where nobody compares candidates.
+    others: Vec<Served<'a>>,
+    /// Where the next batch begins; `None`: there is none.
+    from: Option<Vec<u8>>,
+    to: Option<Vec<u8>>,
+    /// Each with its term.
+    batch: BTreeMap<Vec<u8>, Vec<u8>>,
+    batch_max: usize,
+    steps: u64,
+    taken: u64,
+}
+
+impl<P: Pairs> Keys<'_, P> {
+    /// Finds the next batch; `false`: more than so many terms are to be looked at.
+    fn fill(&mut self, terms_max: u64) -> Result<bool, ReadError<P::Error>> {
+        let Some(from) = self.from.take() else {
+            return Ok(true);
+        };
+        let (mut bytes, mut terms_seen, mut is_cut) = (0, 0, false);
+        let mut to = self.to.clone();
+        for terms in &self.lead.terms {
+            let mut cursor = self.lead.cursor(self.pairs, terms, &from);
+            let (mut last, mut is_admitted) = (Vec::new(), false);
+            while let Some((key, value)) = cursor.item().map_err(ReadError::Store)? {
+                let (term, row) = split_entry(key, value)?;
+                self.steps += 1;
+                if term != last {
+                    term.clone_into(&mut last);
+                    is_admitted = terms.admit(term);
+                    terms_seen += u64::from(is_admitted && !terms.is_run);
+                    if terms_max < u64::MAX && (terms_seen > terms_max || self.steps > STEPS_MAX) {
+                        return Ok(false);
+                    }
+                }
+                let key = |parts: &[&[u8]]| self.lead.built.generation.key(parts);
+                if !is_admitted || to.as_deref().is_some_and(|to| row >= to) {
+                    if terms.is_run {
+                        break;
+                    }
+                    advance(&mut cursor, &key(&[&last, &[AFTER_TERM]]))?;
+                } else if row < &from[..] {
+                    advance(&mut cursor, &key(&[&last, &[TERM_END], &from]))?;
+                } else {
+                    if self.batch.insert(row.to_vec(), last.clone()).is_none() {
+                        bytes += row.len();
+                    }
+                    while self.batch.len() > self.batch_max
+                        || bytes > BATCH_BYTES_MAX && self.batch.len() > 1
+                    {
+                        to = self.batch.pop_last().map(|(row, _)| row);
+                        bytes -= to.as_ref().map_or(0, Vec::len);
+                        is_cut = true;
+                    }
+                    cursor.next();
+                }
+            }
+        }
+        self.from = to.filter(|_| is_cut);
+        self.batch_max = BATCH_MAX.min(4 * self.batch_max);
+        self.intersect()?;
+        Ok(true)
+    }
+
+    /// Lets go of the keys that other indexes do not have; but for the last, at which a reply can stop.
+    fn intersect(&mut self) -> Result<(), ReadError<P::Error>> {
+        let last = self.batch.pop_last();
+        for other in &self.others {
+            let mut kept = BTreeMap::new();
+            for terms in &other.terms {
+                let Some((first, _)) = self.batch.first_key_value() else {
+                    break;
+                };
+                let mut cursor = other.cursor(self.pairs, terms, first);
+                for (row, term) in &self.batch {
+                    let wanted = other.built.generation.key(&[&terms.from, row]);
+                    advance(&mut cursor, &wanted)?;
+                    self.steps += 1;
+                    match cursor.item().map_err(ReadError::Store)? {
+                        None => break,
+                        Some((key, _)) if key == wanted => kept.insert(row.clone(), term.clone()),
+                        Some(_) => None,
+                    };
+                }
+            }
+            self.batch = kept;
+        }
+        self.batch.extend(last);
+        Ok(())
+    }
+
+    fn peek(&mut self) -> Result<Option<&[u8]>, ReadError<P::Error>> {
+        if self.batch.is_empty() {
+            self.fill(u64::MAX)?;
+        }
+        Ok(self.batch.keys().next().map(Vec::as_slice))
+    }
+
+    /// The next key and its term, if it lies in this partition.
+    fn next_in(&mut self, prefix: &[u8]) -> Result<Option<[Vec<u8>; 2]>, ReadError<P::Error>> {
+        if !self.peek()?.is_some_and(|row| row.starts_with(prefix)) {
+            return Ok(None);
+        }
+        self.taken += 1;
+        Ok(self.batch.pop_first().map(<[_; 2]>::from))
+    }
+
+    /// Whether this reply has taken long enough. Replicas whose stale entries differ stop at different places then.
+    fn is_spent(&self, choice: &Choice) -> bool {
+        self.batch.is_empty() && self.steps > STEPS_MAX
+            || self.taken > 2 * u64::from(choice.rows_read_max)
+    }
+
+    fn suspect(&self, [row, term]: &[Vec<u8>; 2], suspects: &mut Vec<Suspect>) {
+        if suspects.len() < SUSPECTS_MAX {
+            let key = self.lead.built.generation.key(&[term, &[TERM_END], row]);
+            let row_at = key.len() - row.len();
+            suspects.extend(Suspect::of(key, row_at));
+        }
+    }
+}
+
+/// The storage keys that a read has yet to look at: from (inclusive), to (exclusive).
+fn bounds(command: &ReadCommand, by_partition: bool) -> (Vec<u8>, Option<Vec<u8>>) {
+    let (mut from, mut to) = token_bounds(command.target.tokens());
+    if let ReadTarget::Partition(key) = &command.target {
+        from = partition_prefix(Token::of_key(key), key);
+        to = Some(after_partition(&from));
+    }
+    if let Some(after) = &command.after {
+        let mut next = partition_prefix(after.token, &after.key);
+        if !by_partition || after.suffix == Position::END {
+            next.extend_from_slice(&after.suffix);
+            next.push(0);
+        }
+        from = from.max(next);
+    }
+    (from, to)
+}
+
+/// Reads what the lead finds; `false`: nothing was read, since a scan costs less.
+pub(super) fn read_led<P: Pairs>(
+    pairs: &P,
+    scan: &mut Scan<'_>,
+    indexes: &[Built<'_>],
+    suspects: &mut Vec<Suspect>,
+) -> Result<bool, ReadError<P::Error>> {
+    let command = scan.command;
+    let Some((choice, test)) = command.choice.as_ref().and_then(|c| Some((c, c.lead()?))) else {
+        return Ok(false);
+    };
+    let Some(lead) = Served::of(test, indexes).filter(|_| !command.reversed) else {
+        return Ok(false);
+    };
+    let by_partition = test.source.is_of_partition();
+    let is_partition = matches!(command.target, ReadTarget::Partition(_));
+    let are_points = || command.slices.iter().all(|one| one.as_point().is_some());
+    let is_by_term = lead.terms.iter().any(|terms| !terms.is_run);
+    if is_partition && (by_partition || is_by_term || are_points()) {
+        return Ok(false);
+    }
+    let others = choice.tests.iter().skip(1);
+    let others = others.filter(|other| other.source.is_of_partition() == by_partition);
+    let others = others.filter_map(|other| Served::of(other, indexes));
+    let is_few =
+        |other: &Served<'_>| other.terms.len() <= 8 && other.terms.iter().all(|t| t.is_run);
+    let rows = command.limits.rows.clamp(1, 1_000);
+    // Where more terms fit, so many rows do that a scan finds those that are wanted sooner.
+    let terms_max = (7 * u64::from(rows)).saturating_mul(lead.built.entries);
+    let (from, to) = bounds(command, by_partition);
+    let mut keys = Keys {
+        pairs,
+        others: others
+            .filter(|one| !choice.is_compared && is_few(one))
+            .collect(),
+        lead,
+        from: Some(from),
+        to,
+        batch: BTreeMap::new(),
+        batch_max: (command.limits.rows as usize)
+            .saturating_add(8)
+            .min(BATCH_MAX),
+        steps: 0,
+        taken: 0,
+    };
+    if !keys.fill(terms_max.isqrt().max(10_000))? {
+        return Ok(false);
+    }
+    scan.count_only_candidates();
+    while let Some(first) = keys.peek()?.map(<[u8]>::to_vec) {
+        let (token, key, prefix) = partition_of(&first)?;
+        let Some(window) = command.window(token, &key) else {
+            keys.batch.retain(|row, _| !row.starts_with(prefix));
+            keys.from = keys.from.map(|from| from.max(after_partition(prefix)));
+            continue;
+        };
+        let mut partition = PartitionScan::new(token, key, prefix, window);
+        if by_partition {
+            let found = keys.next_in(prefix)?;
+            let candidates = scan.candidates();
+            partition.read_alone(pairs, scan)?;
+            let is_dead = !partition.has_live_static() && scan.candidates() == candidates;
+            if let Some(found) = found.filter(|_| is_dead || !scan.lead_holds_of_partition()) {
+                keys.suspect(&found, suspects);
+            }
+            if keys.is_spent(choice) {
+                scan.has_done_enough();
+            }
+        } else {
+            read_rows(&mut keys, &mut partition, scan, choice, suspects)?;
+        }
+        // Those of rows that have moved on are no fault of the query.
+        scan.tombstones = 0;
+        if let Some(place) = scan.close(partition)? {
+            if is_partition && place == Position::END {
+                scan.stopped_at = None;
+            }
+            break;
+        }
+    }
+    Ok(true)
+}
+
+/// Reads the rows of one partition that the keys name.
+fn read_rows<P: Pairs>(
+    keys: &mut Keys<'_, P>,
+    partition: &mut PartitionScan<'_, '_>,
+    scan: &mut Scan<'_>,
+    choice: &Choice,
+    suspects: &mut Vec<Suspect>,
+) -> Result<(), ReadError<P::Error>> {
+    let (pairs, prefix, mut is_open) = (keys.pairs, partition.prefix, false);
+    while let Some(found) = keys.next_in(prefix)? {
+        let [row, _] = &found;
+        let suffix = row.get(prefix.len()..).unwrap_or_default();
+        let mut is_full = false;
+        if partition.wants(suffix)? {
+            if !std::mem::replace(&mut is_open, true) {
+                partition.open(pairs, scan, true)?;
+            }
+            let candidates = scan.candidates();
+            is_full = partition.look_up_row(pairs, scan, row)?;
+            scan.tombstones = 0;
+            if scan.candidates() == candidates {
+                keys.suspect(&found, suspects);
+            }
+        }
+        if is_full || keys.is_spent(choice) {
+            partition.stop_after(Bytes::copy_from_slice(suffix));
+            scan.has_done_enough();
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// Whether nothing that the row of an entry has by `now` needs that entry. Who deletes it must see to it that nothing is written between.
+pub fn is_stale<P: Pairs>(
+    pairs: &P,
+    built: Built<'_>,
+    suspect: &Suspect,
+    now: NowInSeconds,
+) -> Result<bool, ReadError<P::Error>> {
+    let row = suspect.key.get(suspect.row_at..).unwrap_or_default();
+    let (_, key, prefix) = partition_of(row)?;
+    let target = ReadTarget::Partition(key.clone());
+    let mut command =
+        ReadCommand::all_of((TableId(Uuid::nil()), Epoch::NONE), target, now, u32::MAX);
+    command.slices = match (&built.index.source, row.split_at(prefix.len()).1) {
+        (Source::Static(_), _) => Vec::new(),
+        (_, [kind, clustering @ ..]) if *kind == EntryKind::Row.byte() => {
+            vec![Slice::point(clustering)]
+        }
+        _ => vec![Slice::everything()],
+    };
+    // One live row is enough, and a long search for it too much.
+    (command.limits.rows, command.limits.tombstones) = (1, 1_000);
+    command.purge_before_secs = 0;
+    let mut entries = Entries::default();
+    for entry in read(pairs, &command)?
+        .partitions
+        .iter()
+        .flat_map(|one| &one.entries)
+    {
+        let row = IndexedRow {
+            key: &key,
+            prefix,
+            suffix: &entry.suffix,
+            fragment: &entry.fragment,
+        };
+        built
+            .index
+            .add_entries(built.generation, row, now, &mut entries);
+    }
+    Ok(!suspect.is_among(&entries))
+}

@@ -1,0 +1,161 @@
+//! The search in a vector index: the short copies in the most promising lists say how near their rows can be at most, and rows are
+//! read, the most promising first, until none that is left can be among the nearest.
+//!
+//! So the answer is exact for the lists that were read. More are read while too few rows pass the tests.
+
+use super::PairCursor;
+use super::Pairs;
+use super::ReadError;
+use super::indexed::Built;
+use super::indexed::SUSPECTS_MAX;
+use super::indexed::Served;
+use super::indexed::partition_of;
+use super::indexed::split_term;
+use super::scan::PartitionScan;
+use super::scan::Scan;
+use crate::ReadTarget;
+use crate::index::Generation;
+use crate::index::IndexedPart;
+use crate::index::Suspect;
+use crate::index::VECTOR_TERM_BYTES;
+use crate::index::VECTORS_EXACT_MAX;
+use crate::index::list_start;
+use crate::key::token_bounds;
+use crate::read::Source;
+use crate::vector::Closeness;
+use std::collections::BinaryHeap;
+
+/// Of all entries, one in so many is looked at.
+const SHARE: u64 = 20;
+/// Keys of entries that are kept before their rows are read.
+const PENDING_BYTES_MAX: usize = 4 << 20;
+
+/// Entries whose rows may be among the nearest.
+#[derive(Debug, Default)]
+struct Pending {
+    keys: Vec<u8>,
+    /// How near at most, and where the key stands.
+    entries: Vec<(Closeness, usize, usize)>,
+}
+
+/// Looks for the nearest rows in their index. `false`: there is none, the lead finds few enough rows to measure them all, or so few
+/// pass the tests that a scan costs less; what was read counts for nothing then.
+pub(super) fn read_nearest<P: Pairs>(
+    pairs: &P,
+    scan: &mut Scan<'_>,
+    indexes: &[Built<'_>],
+    suspects: &mut Vec<Suspect>,
+) -> Result<bool, ReadError<P::Error>> {
+    let command = scan.command;
+    let (ReadTarget::Range(range), Some(choice), None) =
+        (&command.target, &command.choice, &command.after)
+    else {
+        return Ok(false);
+    };
+    let built = choice.nearest().and_then(|nearest| {
+        indexes.iter().find(|built| {
+            built.index.source == Source::Row(nearest.column)
+                && built.index.part == IndexedPart::Vector(nearest.similarity)
+        })
+    });
+    let (Some(built), Some(probe)) = (built, scan.nearest().map(|rows| rows.probe.clone())) else {
+        return Ok(false);
+    };
+    if let Some(lead) = choice.lead().and_then(|lead| Served::of(lead, indexes))
+        && lead
+            .count(pairs, VECTORS_EXACT_MAX)?
+            .is_some_and(|count| count <= VECTORS_EXACT_MAX)
+    {
+        return Ok(false);
+    }
+    scan.count_only_candidates();
+    let (from, to) = token_bounds(*range);
+    let enough = VECTORS_EXACT_MAX.max(built.entries / SHARE);
+    let (mut pending, mut seen) = (Pending::default(), 0);
+    let mut rows_left = choice.rows_read_max;
+    for list in built.generation.centres.lists_for(&probe) {
+        let start = built.generation.key(&[&list_start(list)]);
+        let end = built.generation.key(&[&list_start(list), &[0xFF; 9]]);
+        let mut cursor = pairs.cursor(&start, Some(&end));
+        cursor.seek(&start);
+        while let Some((key, short)) = cursor.item().map_err(ReadError::Store)? {
+            let (_, row) = split_term(key, VECTOR_TERM_BYTES)?;
+            if row >= &from[..] && to.as_deref().is_none_or(|to| row < to) {
+                seen += 1;
+                pending.add(key, probe.at_most(short), scan);
+            }
+            cursor.next();
+            if pending.keys.len() > PENDING_BYTES_MAX
+                && !pending.read(pairs, scan, &mut rows_left, suspects)?
+            {
+                return Ok(false);
+            }
+        }
+        if seen >= enough {
+            if !pending.read(pairs, scan, &mut rows_left, suspects)? {
+                return Ok(false);
+            }
+            if farthest(scan).is_some() {
+                break;
+            }
+        }
+    }
+    pending.read(pairs, scan, &mut rows_left, suspects)
+}
+
+fn farthest(scan: &Scan<'_>) -> Option<Closeness> {
+    scan.nearest()?.farthest()
+}
+
+impl Pending {
+    fn add(&mut self, key: &[u8], at_most: Closeness, scan: &Scan<'_>) {
+        if Some(at_most) > farthest(scan) {
+            let start = self.keys.len();
+            self.keys.extend_from_slice(key);
+            self.entries.push((at_most, start, self.keys.len()));
+        }
+    }
+
+    /// Reads their rows as long as it is worth it; `false`: more than are left would have to be.
+    fn read<P: Pairs>(
+        &mut self,
+        pairs: &P,
+        scan: &mut Scan<'_>,
+        rows_left: &mut u32,
+        suspects: &mut Vec<Suspect>,
+    ) -> Result<bool, ReadError<P::Error>> {
+        let Self { keys, entries } = std::mem::take(self);
+        let mut entries = BinaryHeap::from(entries);
+        while let Some((at_most, start, end)) = entries.pop()
+            && Some(at_most) > farthest(scan)
+        {
+            let Some(left) = rows_left.checked_sub(1) else {
+                return Ok(false);
+            };
+            *rows_left = left;
+            let entry = keys.get(start..end).unwrap_or_default();
+            let (term, row) = split_term(entry, VECTOR_TERM_BYTES)?;
+            let (token, key, prefix) = partition_of(row)?;
+            let Some(window) = scan.command.window(token, &key) else {
+                continue;
+            };
+            let mut partition = PartitionScan::new(token, key, prefix, window);
+            if !partition.wants(row.split_at(prefix.len()).1)? {
+                continue;
+            }
+            partition.open(pairs, scan, true)?;
+            partition.look_up_row(pairs, scan, row)?;
+            let is_stale = !scan
+                .take_vector_hash()
+                .is_some_and(|hash| term.ends_with(&hash));
+            if is_stale && suspects.len() < SUSPECTS_MAX {
+                let row_at = Generation::PREFIX_BYTES + VECTOR_TERM_BYTES + 1;
+                suspects.extend(Suspect::of(entry.to_vec(), row_at));
+            }
+            scan.close(partition)?;
+            // Rows are read in no order: there is no place to go on from.
+            (scan.tombstones, scan.stopped_at) = (0, None);
+        }
+        Ok(true)
+    }
+}

@@ -1,0 +1,135 @@
+//! The nearest rows so far: on a replica their keys, at the coordinator the rows, tested and measured as the level read them.
+
+use super::Choice;
+use super::Source;
+use crate::CorruptFragment;
+use crate::DataReply;
+use crate::Entry;
+use crate::EntryKind;
+use crate::PartitionData;
+use crate::vector::Closeness;
+use crate::vector::Probe;
+use bytes::Bytes;
+use quorate_types::NowInSeconds;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+/// A row by how near it is, then by its partition key and suffix: the nearest sorts first.
+pub type Ranked = (Reverse<Closeness>, Bytes, Bytes);
+
+/// The nearest of the rows that were offered.
+#[derive(Debug)]
+pub struct NearestRows {
+    pub(crate) probe: Probe,
+    count: usize,
+    rows: BTreeMap<Ranked, Vec<Entry>>,
+}
+
+impl NearestRows {
+    /// For what a choice looks for; `None`: it is not the nearest rows.
+    pub fn new(choice: &Choice) -> Option<Self> {
+        choice.nearest().map(|nearest| Self {
+            probe: Probe::new(&nearest.vector, nearest.similarity),
+            count: nearest.count.max(1) as usize,
+            rows: BTreeMap::new(),
+        })
+    }
+
+    /// How near the farthest of them is, once there are as many as are wanted.
+    pub fn farthest(&self) -> Option<Closeness> {
+        let ((Reverse(closeness), ..), _) = self.rows.last_key_value()?;
+        (self.rows.len() >= self.count).then_some(*closeness)
+    }
+
+    /// Takes a row in, if it is among the nearest.
+    pub(crate) fn offer(
+        &mut self,
+        closeness: Closeness,
+        (key, suffix): (&[u8], &[u8]),
+        entries: impl FnOnce() -> Vec<Entry>,
+    ) {
+        if self.farthest().is_some_and(|farthest| closeness < farthest) {
+            return;
+        }
+        let [key, suffix] = [key, suffix].map(Bytes::copy_from_slice);
+        self.rows
+            .insert((Reverse(closeness), key, suffix), entries());
+        if self.rows.len() > self.count {
+            self.rows.pop_last();
+        }
+    }
+
+    /// Takes in those rows of a reply that the choice's tests hold of.
+    pub fn take(
+        &mut self,
+        choice: &Choice,
+        reply: &DataReply,
+        now: NowInSeconds,
+    ) -> Result<(), CorruptFragment> {
+        let Some(nearest) = choice.nearest() else {
+            return Ok(());
+        };
+        // Of their own, or a few rows would keep many replies in memory.
+        let copy = |entry: &Entry| Entry {
+            suffix: Bytes::copy_from_slice(&entry.suffix),
+            fragment: Bytes::copy_from_slice(&entry.fragment),
+        };
+        for PartitionData { key, entries } in &reply.partitions {
+            let of_kind = |kind| {
+                let entries = entries.iter();
+                entries.filter(move |entry| EntryKind::of_suffix(&entry.suffix) == Some(kind))
+            };
+            let statics = of_kind(EntryKind::Static).next().map(copy);
+            let shared = statics.as_ref().map_or(&[][..], |entry| &entry.fragment);
+            let shared = choice.held(shared, now, Source::Static)? | choice.held_by_keys(key, None);
+            for row in of_kind(EntryKind::Row) {
+                let held = choice.held(&row.fragment, now, Source::Row)?
+                    | choice.held_by_keys(key, Some(&row.suffix));
+                if let Some(vector) = nearest.vector_in(&row.fragment, now)?
+                    && shared | held == choice.all()
+                {
+                    let entries = || statics.iter().cloned().chain([copy(row)]).collect();
+                    self.offer(self.probe.closeness(vector), (key, &row.suffix), entries);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Forgets them.
+    pub fn clear(&mut self) {
+        self.rows.clear();
+    }
+
+    /// What they take in memory.
+    pub fn bytes(&self) -> usize {
+        let entries = self.rows.values().flatten();
+        entries.map(|entry| entry.fragment.len()).sum()
+    }
+
+    /// The rows, the nearest first, each as a partition of its own.
+    pub fn into_rows(self) -> Vec<PartitionData> {
+        let rows = self.rows.into_iter();
+        rows.map(|((_, key, _), entries)| PartitionData { key, entries })
+            .collect()
+    }
+
+    /// The same, with their closeness in the place of what they hold.
+    pub(crate) fn into_keys(self) -> Vec<PartitionData> {
+        let key = |(Reverse(closeness), key, suffix): Ranked| {
+            let fragment = Bytes::copy_from_slice(&closeness.0.to_be_bytes());
+            let entries = vec![Entry { suffix, fragment }];
+            PartitionData { key, entries }
+        };
+        self.rows.into_keys().map(key).collect()
+    }
+
+    /// Reads the keys that a replica sent.
+    pub fn keys_of(reply: &DataReply) -> impl Iterator<Item = Ranked> {
+        reply.partitions.iter().filter_map(|partition| {
+            let Entry { suffix, fragment } = partition.entries.first()?;
+            let closeness = Closeness(u64::from_be_bytes(*fragment.first_chunk()?));
+            Some((Reverse(closeness), partition.key.clone(), suffix.clone()))
+        })
+    }
+}

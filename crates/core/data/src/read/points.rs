@@ -1,0 +1,89 @@
+//! Rows that are read by their keys, in many partitions at once: those that replicas have named.
+
+use crate::DataReply;
+use crate::EntryKind;
+use crate::Position;
+use crate::ReadCommand;
+use crate::ReadTarget;
+use crate::Slice;
+use crate::read::Wanted;
+use bytes::Bytes;
+use quorate_types::Token;
+use quorate_types::TokenRange;
+use std::collections::BTreeMap;
+use std::collections::BTreeSet;
+
+/// Candidates whose keys one replica sends at once.
+const KEYS_MAX: u32 = 2_000;
+
+/// What is read of one partition.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Point {
+    /// The token of its key.
+    pub token: Token,
+    /// Its key.
+    pub key: Bytes,
+    /// Its rows, in storage order; none: those of the command.
+    pub slices: Vec<Slice>,
+}
+
+impl ReadCommand {
+    /// Asks for the keys of the lead's candidates, instead of what was picked out of them.
+    pub fn ask_for_keys(&mut self) {
+        let Some(choice) = &mut self.choice else {
+            return;
+        };
+        let is_all_wanted = choice.tests.len() == 1;
+        self.limits.rows = self.limits.rows.clamp(1, KEYS_MAX);
+        if !is_all_wanted {
+            self.limits.rows = KEYS_MAX;
+        }
+        (choice.wanted, choice.is_compared, choice.indexed) = (Wanted::Keys, false, 1);
+        choice.tests.truncate(1);
+    }
+
+    /// The plain read of the candidates of all these replies, as far as each of them has come; and how far that is.
+    pub fn of_candidates(&self, replies: &[DataReply]) -> (Self, Option<Position>) {
+        let stops = replies.iter().filter_map(|reply| reply.stopped_at.as_ref());
+        let stop = stops.min().cloned();
+        let mut keys = Vec::new();
+        for partition in replies.iter().flat_map(|reply| &reply.partitions) {
+            let place = (Token::of_key(&partition.key), &partition.key);
+            let rows = partition.entries.iter().map(|entry| entry.suffix.clone());
+            let whole = partition.entries.is_empty().then(Bytes::new);
+            let known = rows.chain(whole).filter(|suffix| {
+                let stop = stop.as_ref();
+                stop.is_none_or(|stop| (place, suffix) <= ((stop.token, &stop.key), &stop.suffix))
+            });
+            keys.extend(known.map(|suffix| (partition.key.clone(), suffix)));
+        }
+        (self.of_points(self.target.tokens(), keys), stop)
+    }
+
+    /// The plain read of these rows, which lie in the range, by partition key and suffix. What is no row's suffix stands for all
+    /// that the command reads of the partition.
+    #[must_use]
+    pub fn of_points(
+        &self,
+        range: TokenRange,
+        keys: impl IntoIterator<Item = (Bytes, Bytes)>,
+    ) -> Self {
+        let mut partitions = BTreeMap::<_, BTreeSet<Bytes>>::new();
+        let mut count = 0_u32;
+        for (key, suffix) in keys {
+            let rows = partitions.entry((Token::of_key(&key), key)).or_default();
+            if EntryKind::of_suffix(&suffix) == Some(EntryKind::Row) {
+                count += u32::from(rows.insert(suffix.slice(1..)));
+            }
+        }
+        let points = partitions.into_iter().map(|((token, key), rows)| {
+            let slices = rows.iter().map(|row| Slice::point(row)).collect();
+            Point { token, key, slices }
+        });
+        let mut command = self.clone();
+        command.read_plainly();
+        command.limits.rows = command.limits.rows.max(count + 1);
+        command.target = ReadTarget::Points(range, points.collect());
+        command
+    }
+}

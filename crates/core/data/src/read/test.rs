@@ -1,0 +1,342 @@
+//! One condition on one column, as replicas test it; and its bytes.
+
+use super::codec::read_bool;
+use crate::ColumnId;
+use crate::EntryKind;
+use crate::fragment::bytes_in::BytesIn;
+use crate::fragment::bytes_in::Damage;
+use crate::fragment::bytes_in::put_sized;
+use crate::fragment::bytes_in::put_varint;
+use crate::text::Folding;
+use crate::text::Pattern;
+use bytes::Bytes;
+use quorate_value::CqlType;
+use quorate_value::Scalar;
+use quorate_value::ordered::decode_component;
+use quorate_value::partition_key_components;
+
+/// One test of one column that rows or partitions have.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Test {
+    /// The column.
+    pub source: Source,
+    /// Which of its cells.
+    pub part: TestedPart,
+    /// The type of what is compared, without names of user types.
+    pub cql_type: CqlType,
+    /// What is done to a text before; the values of the comparison have that behind them.
+    pub folding: Folding,
+    /// What it must be.
+    pub comparison: Comparison,
+}
+
+/// Where the values of a column stand.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Source {
+    /// In cells of the row.
+    Row(ColumnId),
+    /// In cells of the partition.
+    Static(ColumnId),
+    /// In the clustering, as the last of these columns: their types, and whether they descend.
+    Clustering(Vec<(CqlType, bool)>),
+    /// In the partition key, as this one of so many components.
+    PartitionKey(u16, u16),
+}
+
+/// Which cells of a column are looked at: one that fits is enough.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum TestedPart {
+    /// All that there are.
+    Any,
+    /// The one with this path.
+    Path(Bytes),
+    /// All, by their paths instead of their values.
+    Keys,
+}
+
+/// What a value must be.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Comparison {
+    /// Whatever it likes.
+    Anything,
+    /// One of these.
+    OneOf(Vec<Bytes>),
+    /// Between these; each says whether it belongs to the range itself.
+    Between(Option<(Bytes, bool)>, Option<(Bytes, bool)>),
+    /// A text like this.
+    Like(Pattern),
+}
+
+impl Source {
+    /// Whether all rows of a partition share it.
+    pub const fn is_of_partition(&self) -> bool {
+        matches!(self, Self::Static(_) | Self::PartitionKey(..))
+    }
+
+    /// The column, when it has cells.
+    pub(crate) const fn column(&self) -> Option<ColumnId> {
+        match self {
+            Self::Row(column) | Self::Static(column) => Some(*column),
+            Self::Clustering(_) | Self::PartitionKey(..) => None,
+        }
+    }
+
+    /// Whether it is the same column: user types may have got more fields for one of the two.
+    pub(crate) fn is(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Clustering(one), Self::Clustering(other)) => one.len() == other.len(),
+            _ => self == other,
+        }
+    }
+
+    /// The value of a key column.
+    pub(crate) fn of_keys(&self, key: &[u8], suffix: &[u8]) -> Option<Bytes> {
+        match self {
+            Self::Row(_) | Self::Static(_) => None,
+            Self::PartitionKey(index, count) => {
+                let components = partition_key_components(key, usize::from(*count)).ok()?;
+                components.into_iter().nth(usize::from(*index))
+            }
+            Self::Clustering(columns) => {
+                let mut rest = suffix.strip_prefix(&[EntryKind::Row.byte()])?;
+                columns.iter().try_fold(None, |_, (cql_type, descends)| {
+                    decode_component(cql_type, *descends, &mut rest)
+                        .ok()
+                        .map(Some)
+                })?
+            }
+        }
+    }
+}
+
+impl Comparison {
+    /// Whether a value of this type is so.
+    pub fn holds(&self, cql_type: &CqlType, value: &[u8]) -> bool {
+        let compare = |other: &Bytes| cql_type.compare(value, other);
+        match self {
+            Self::Anything => true,
+            Self::OneOf(wanted) => wanted.iter().any(|wanted| compare(wanted).is_eq()),
+            Self::Between(from, to) => {
+                let is_after = from.as_ref().is_none_or(|(from, is_inside)| {
+                    let order = compare(from);
+                    order.is_gt() || *is_inside && order.is_eq()
+                });
+                let is_before = to.as_ref().is_none_or(|(to, is_inside)| {
+                    let order = compare(to);
+                    order.is_lt() || *is_inside && order.is_eq()
+                });
+                is_after && is_before
+            }
+            Self::Like(pattern) => pattern.fits(value),
+        }
+    }
+}
+
+const ROW: u8 = 0;
+const STATIC: u8 = 1;
+const CLUSTERING: u8 = 2;
+const PARTITION_KEY: u8 = 3;
+
+const ANY: u8 = 0;
+const PATH: u8 = 1;
+const KEYS: u8 = 2;
+
+const ANYTHING: u8 = 0;
+const ONE_OF: u8 = 1;
+const BETWEEN: u8 = 2;
+const LIKE: u8 = 3;
+/// The folding stands in the upper half of the comparison's byte.
+const FOLDING_SHIFT: u8 = 4;
+
+// As in the metadata.
+const LIST: u16 = 0x20;
+const MAP: u16 = 0x21;
+const SET: u16 = 0x22;
+const TUPLE: u16 = 0x31;
+const VECTOR: u16 = 0x40;
+const FROZEN: u16 = 0x41;
+const TYPE_DEPTH_MAX: usize = 128;
+
+impl Test {
+    /// Whether it holds of a cell, or of the value of a key column.
+    pub(crate) fn fits(&self, path: Option<&[u8]>, value: &[u8]) -> bool {
+        let holds = |wire: &[u8]| {
+            let folded = self.folding.apply(wire);
+            self.comparison.holds(&self.cql_type, &folded)
+        };
+        match (&self.part, path) {
+            (TestedPart::Any, _) => holds(value),
+            (TestedPart::Path(wanted), Some(path)) => wanted == path && holds(value),
+            (TestedPart::Keys, Some(mut path)) => {
+                decode_component(&self.cql_type, false, &mut path).is_ok_and(|key| holds(&key))
+            }
+            (TestedPart::Path(_) | TestedPart::Keys, None) => false,
+        }
+    }
+
+    pub(super) fn put(&self, out: &mut Vec<u8>) {
+        let (number, kind) = match &self.source {
+            Source::Row(column) => (column.0.into(), ROW),
+            Source::Static(column) => (column.0.into(), STATIC),
+            Source::Clustering(columns) => (columns.len() as u64, CLUSTERING),
+            Source::PartitionKey(index, _) => ((*index).into(), PARTITION_KEY),
+        };
+        put_varint(number, out);
+        out.push(kind);
+        match &self.source {
+            Source::Row(_) | Source::Static(_) => {}
+            Source::PartitionKey(_, count) => put_varint((*count).into(), out),
+            Source::Clustering(columns) => {
+                for (cql_type, descends) in columns {
+                    put_type(cql_type, out);
+                    out.push(u8::from(*descends));
+                }
+            }
+        }
+        put_type(&self.cql_type, out);
+        match &self.part {
+            TestedPart::Any => out.push(ANY),
+            TestedPart::Keys => out.push(KEYS),
+            TestedPart::Path(path) => {
+                out.push(PATH);
+                put_sized(path, out);
+            }
+        }
+        let folding = self.folding.to_byte() << FOLDING_SHIFT;
+        match &self.comparison {
+            Comparison::Anything => out.push(folding | ANYTHING),
+            Comparison::OneOf(values) => put_all(folding | ONE_OF, values, out),
+            Comparison::Like(pattern) => put_all(folding | LIKE, &pattern.pieces, out),
+            Comparison::Between(from, to) => {
+                out.push(folding | BETWEEN);
+                for end in [from, to] {
+                    out.push(u8::from(end.is_some()));
+                    if let Some((value, is_inside)) = end {
+                        put_sized(value, out);
+                        out.push(u8::from(*is_inside));
+                    }
+                }
+            }
+        }
+    }
+
+    pub(super) fn read(input: &mut BytesIn<'_>, bytes: &Bytes) -> Result<Self, Damage> {
+        let source = read_source(input)?;
+        let cql_type = read_type(input, TYPE_DEPTH_MAX)?;
+        let wrong_part = input.damage("which cells are tested");
+        let part = match input.byte("which cells are tested")? {
+            ANY => TestedPart::Any,
+            KEYS => TestedPart::Keys,
+            PATH => TestedPart::Path(input.sized_shared(bytes, "a path")?),
+            _ => return Err(wrong_part),
+        };
+        let wrong = input.damage("a comparison");
+        let byte = input.byte("a comparison")?;
+        let folding = Folding::from_byte(byte >> FOLDING_SHIFT);
+        let comparison = match byte ^ folding.to_byte() << FOLDING_SHIFT {
+            ANYTHING => Comparison::Anything,
+            ONE_OF => Comparison::OneOf(read_all(input, bytes)?),
+            LIKE => {
+                let pieces = read_all(input, bytes)?.into_iter();
+                let pieces = pieces.map(|piece| String::from_utf8(piece.into()).map_err(|_| wrong));
+                Comparison::Like(Pattern {
+                    pieces: pieces.collect::<Result<_, _>>()?,
+                })
+            }
+            BETWEEN => {
+                let mut end = || {
+                    if !read_bool(input, "whether an end follows")? {
+                        return Ok(None);
+                    }
+                    let value = input.sized_shared(bytes, "a value")?;
+                    Ok::<_, Damage>(Some((value, read_bool(input, "whether it is inside")?)))
+                };
+                Comparison::Between(end()?, end()?)
+            }
+            _ => return Err(wrong),
+        };
+        Ok(Self {
+            source,
+            part,
+            cql_type,
+            folding,
+            comparison,
+        })
+    }
+}
+
+fn put_all(kind: u8, values: &[impl AsRef<[u8]>], out: &mut Vec<u8>) {
+    out.push(kind);
+    put_varint(values.len() as u64, out);
+    for value in values {
+        put_sized(value.as_ref(), out);
+    }
+}
+
+fn read_all(input: &mut BytesIn<'_>, bytes: &Bytes) -> Result<Vec<Bytes>, Damage> {
+    let count = input.count("a count of values")?;
+    (0..count)
+        .map(|_| input.sized_shared(bytes, "a value"))
+        .collect()
+}
+
+fn read_source(input: &mut BytesIn<'_>) -> Result<Source, Damage> {
+    let number = input.varint_u16("a column")?;
+    let wrong = input.damage("the kind of a column");
+    Ok(match input.byte("the kind of a column")? {
+        ROW => Source::Row(ColumnId(number)),
+        STATIC => Source::Static(ColumnId(number)),
+        PARTITION_KEY => Source::PartitionKey(number, input.varint_u16("a count of columns")?),
+        CLUSTERING => {
+            let columns = (0..number).map(|_| {
+                let cql_type = read_type(input, TYPE_DEPTH_MAX)?;
+                Ok((cql_type, read_bool(input, "an order")?))
+            });
+            Source::Clustering(columns.collect::<Result<_, Damage>>()?)
+        }
+        _ => return Err(wrong),
+    })
+}
+
+fn put_type(cql_type: &CqlType, out: &mut Vec<u8>) {
+    let (code, number, parts): (u16, _, Vec<&CqlType>) = match cql_type {
+        CqlType::Scalar(scalar) => return put_varint(scalar.code().into(), out),
+        CqlType::UserType(_) => return put_type(&cql_type.without_names(), out),
+        CqlType::List(of) => (LIST, None, vec![of]),
+        CqlType::Set(of) => (SET, None, vec![of]),
+        CqlType::Frozen(of) => (FROZEN, None, vec![of]),
+        CqlType::Map(key, value) => (MAP, None, vec![key, value]),
+        CqlType::Vector(of, count) => (VECTOR, Some(usize::from(*count)), vec![of]),
+        CqlType::Tuple(parts) => (TUPLE, Some(parts.len()), parts.iter().collect()),
+    };
+    put_varint(code.into(), out);
+    if let Some(number) = number {
+        put_varint(number as u64, out);
+    }
+    for part in parts {
+        put_type(part, out);
+    }
+}
+
+fn read_type(input: &mut BytesIn<'_>, depth_left: usize) -> Result<CqlType, Damage> {
+    let wrong = input.damage("a type");
+    let code = input.varint_u16("a type")?;
+    if let Some(scalar) = Scalar::from_code(code) {
+        return Ok(scalar.into());
+    }
+    let depth_left = depth_left.checked_sub(1).ok_or(wrong)?;
+    let number = match code {
+        VECTOR | TUPLE => input.varint_u16("a count of parts")?,
+        _ => 0,
+    };
+    let mut part = || read_type(input, depth_left);
+    Ok(match code {
+        LIST => CqlType::list(part()?),
+        SET => CqlType::set(part()?),
+        FROZEN => part()?.frozen(),
+        MAP => CqlType::map(part()?, part()?),
+        VECTOR => CqlType::vector(part()?, number),
+        TUPLE => CqlType::tuple((0..number).map(|_| part()).collect::<Result<Vec<_>, _>>()?),
+        _ => return Err(wrong),
+    })
+}

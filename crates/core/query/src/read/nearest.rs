@@ -1,0 +1,140 @@
+//! `ORDER BY v ANN OF ?`: what goes with it, and what replicas are asked for.
+
+use super::Shape;
+use super::filter::value_of;
+use crate::error::invalid;
+use crate::expr::Expr;
+use crate::expr::Scope;
+use crate::restrict::Where;
+use crate::typing::Compiler;
+use crate::typing::Receiver;
+use crate::typing::undefined_column;
+use quorate_cluster::Column;
+use quorate_cql::ast;
+use quorate_cql::ast::Direction;
+use quorate_data::read::Nearest;
+use quorate_data::vector::Similarity;
+use quorate_types::RequestError;
+use quorate_value::CqlType;
+use quorate_value::Scalar;
+
+/// Rows that one search may ask for; all come in one page.
+const LIMIT_MAX: u64 = 1_000;
+
+/// A planned search.
+#[derive(Debug)]
+pub(super) struct Search {
+    column: Column,
+    similarity: Similarity,
+    vector: Expr,
+}
+
+/// The search of a SELECT, if it is one.
+pub(super) fn compile(
+    compiler: &mut Compiler<'_>,
+    select: &ast::Select,
+    clause: &Where,
+    is_grouped: bool,
+) -> Result<Option<Search>, RequestError> {
+    let searches = select.order_by.iter();
+    let mut searches = searches.filter_map(|one| Some((one, one.ann_of.as_ref()?)));
+    let Some((ordering, vector)) = searches.next() else {
+        return Ok(None);
+    };
+    let table = compiler.table;
+    let column = table.column(&ordering.column);
+    let column = column.ok_or_else(|| undefined_column(&ordering.column, table))?;
+    let is_of_floats = matches!(&column.cql_type, CqlType::Vector(of, _) if **of == Scalar::Float);
+    let rules = [
+        (
+            searches.next().is_some(),
+            "Cannot specify more than one ANN ordering",
+        ),
+        (
+            select.order_by.len() > 1,
+            "ANN ordering does not support any other ordering",
+        ),
+        (
+            ordering.direction == Direction::Descending,
+            "Descending ANN ordering is not supported",
+        ),
+        (
+            !is_of_floats,
+            "ANN ordering is only supported on float vector indexes",
+        ),
+        (
+            is_grouped || select.distinct,
+            "Top-K queries can not be run with aggregation",
+        ),
+        (
+            select.limit.is_none(),
+            "Top-K queries must have a limit specified",
+        ),
+        (
+            select.per_partition_limit.is_some(),
+            "Top-K queries do not support per-partition limits",
+        ),
+        (
+            clause.partitions.has_in(),
+            "ANN ordering does not support IN on the partition key",
+        ),
+    ];
+    if let Some((_, broken)) = rules.into_iter().find(|(is_broken, _)| *is_broken) {
+        return Err(invalid(broken));
+    }
+    let similarity = table
+        .indexes_of(column)
+        .find_map(|one| one.similarity(table));
+    let similarity = similarity.ok_or_else(|| {
+        invalid("ANN ordering by vector requires the column to be indexed, USING 'sai'")
+    })?;
+    let receiver = Receiver {
+        name: &column.name,
+        cql_type: &column.cql_type,
+    };
+    Ok(Some(Search {
+        column: column.clone(),
+        similarity,
+        vector: compiler.term(vector, receiver)?,
+    }))
+}
+
+impl Shape {
+    /// The nearest so many rows, if those are looked for.
+    pub(super) fn nearest(
+        &self,
+        limit: u64,
+        scope: &mut Scope<'_>,
+    ) -> Result<Option<Box<Nearest>>, RequestError> {
+        let Some(search) = &self.search else {
+            return Ok(None);
+        };
+        if limit > LIMIT_MAX {
+            return Err(invalid(format!(
+                "Use of ANN OF in an ORDER BY clause requires a LIMIT that is not greater than {LIMIT_MAX}"
+            )));
+        }
+        let vector = value_of(&search.column, "value", &search.vector, scope)?;
+        let numbers = || {
+            vector
+                .as_chunks()
+                .0
+                .iter()
+                .map(|one| f32::from_be_bytes(*one))
+        };
+        if vector.is_empty() || !numbers().all(f32::is_finite) {
+            return Err(invalid("ANN OF needs a vector of finite numbers"));
+        }
+        if search.similarity == Similarity::Cosine && numbers().all(|number| number == 0.0) {
+            return Err(invalid(
+                "Zero vectors cannot be queried with cosine similarity",
+            ));
+        }
+        Ok(Some(Box::new(Nearest {
+            column: search.column.id,
+            similarity: search.similarity,
+            vector,
+            count: limit as u32,
+        })))
+    }
+}

@@ -1,0 +1,248 @@
+//! Indexes beside writes, crashes and truncations: a read by an index is a scan's, and uses the index once that is whole.
+
+use super::*;
+use quorate_cluster::IndexSchema;
+use quorate_cluster::IndexTarget;
+use quorate_data::ColumnId;
+use quorate_data::index::INDEXES_START;
+use quorate_data::read::Choice;
+use quorate_data::read::Comparison;
+use quorate_data::read::Source;
+use quorate_data::read::Test;
+use quorate_data::read::TestedPart;
+use quorate_data::read::Wanted;
+use quorate_data::text::Folding;
+use quorate_value::Scalar;
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::atomic::AtomicBool;
+
+const INDEX: Epoch = Epoch(2);
+
+/// Table 1 with an index of what [`insert`] writes.
+fn indexed() -> Arc<TableSchema> {
+    let mut table = TableSchema::clone(&schema(1, 0));
+    table.indexes.push(IndexSchema {
+        id: INDEX,
+        name: "i".to_owned(),
+        column: ColumnId(3),
+        target: IndexTarget::Simple,
+        class: None,
+        options: BTreeMap::new(),
+    });
+    table.into()
+}
+
+fn write(engine: &DiskEngine, keys: Range<u32>, value: impl Fn(u32) -> u8, timestamp: i64) {
+    let keys: Vec<u32> = keys.collect();
+    for keys in keys.chunks(2_000) {
+        let row = |key: &u32| insert(1, &key.to_be_bytes(), 0, &[value(*key)], timestamp);
+        block_on(engine.apply_many(keys.iter().map(row).collect())).unwrap();
+    }
+}
+
+fn state(engine: &DiskEngine) -> IndexState {
+    engine.index_state(table_id(1), INDEX)
+}
+
+fn until(what: &str, holds: impl Fn() -> bool) {
+    let begun = Instant::now();
+    while !holds() {
+        assert!(begun.elapsed() < Duration::from_mins(2), "{what}");
+        thread::sleep(Duration::from_millis(1));
+    }
+}
+
+fn until_built(engine: &DiskEngine) {
+    until("it is built", || state(engine).building.is_none());
+}
+
+/// How many rows have the value, by the index and by a scan alike; and whether no others were read for them.
+fn find(engine: &DiskEngine, value: u8) -> (usize, bool) {
+    let read = |indexed| {
+        let test = Test {
+            source: Source::Row(ColumnId(3)),
+            part: TestedPart::Any,
+            cql_type: Scalar::Blob.into(),
+            folding: Folding::NONE,
+            comparison: Comparison::OneOf(vec![vec![value].into()]),
+        };
+        let choice = Some(Choice {
+            tests: vec![test],
+            indexed,
+            wanted: Wanted::Rows,
+            has_static_rows: false,
+            is_compared: true,
+            rows_read_max: u32::MAX,
+        });
+        block_on(engine.read(ReadCommand {
+            choice,
+            ..whole_table(1)
+        }))
+        .unwrap()
+    };
+    let (found, scanned) = (read(1), read(0));
+    let rows = found.partitions.len();
+    assert_eq!(rows, scanned.partitions.len(), "rows with {value}");
+    assert!(found.partitions == scanned.partitions);
+    (rows, found.chosen.unwrap().rows_read as usize == rows)
+}
+
+/// Keys of indexes that the table has.
+fn entries(engine: &DiskEngine) -> usize {
+    let state = &engine.inner.state;
+    let table = state.table(table_id(1)).unwrap();
+    let all = state.db.full_iterator_cf(
+        &table.handle(&state.db).unwrap(),
+        rocksdb::IteratorMode::Start,
+    );
+    let keys = all.map(|pair| pair.unwrap().0);
+    keys.filter(|key| key.starts_with(&INDEXES_START)).count()
+}
+
+#[test]
+fn a_build_misses_no_write_beside_it() {
+    let place = place();
+    let (engine, _) = open(place.path(), &[schema(1, 0)]);
+    write(&engine, 0..20_000, |key| (key % 3) as u8, 1);
+    let is_built = AtomicBool::new(false);
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            for round in (0..400).take_while(|_| !is_built.load(Relaxed)) {
+                write(&engine, round * 100..round * 100 + 50, |_| 7, 2);
+            }
+        });
+        block_on(engine.set_tables(vec![indexed()])).unwrap();
+        until_built(&engine);
+        is_built.store(true, Relaxed);
+    });
+    assert!([0, 1, 2, 7].iter().all(|value| find(&engine, *value).1));
+}
+
+#[test]
+fn what_was_prepared_before_an_index_was_begun_gets_its_entries() {
+    let place = place();
+    let (engine, _) = open(place.path(), &[schema(1, 0)]);
+    write(&engine, 0..10, |_| 0, 1);
+    let table = engine.inner.state.table(table_id(1)).unwrap();
+    let entries = PreparedEntries::new(&table, insert(1, b"late", 0, &[1], 1));
+    block_on(engine.set_tables(vec![indexed()])).unwrap();
+    until_built(&engine);
+    let (tell, told) = mpsc::channel();
+    let told_then = Told::new(&engine.inner.state.health, move |end| drop(tell.send(end)));
+    let ack = Ack::One(told_then);
+    assert!(
+        engine
+            .inner
+            .writer
+            .submit(Item::Write(Write {
+                table,
+                entries,
+                ack
+            }))
+            .is_ok()
+    );
+    told.recv().unwrap().unwrap();
+    assert_eq!(find(&engine, 1), (1, true), "IX4");
+}
+
+#[test]
+fn a_build_goes_on_where_its_files_say_after_each_crash() {
+    let place = place();
+    let (mut engine, _) = open(place.path(), &[schema(1, 0)]);
+    write(&engine, 0..30_000, |key| (key % 3) as u8, 1);
+    block_on(engine.set_tables(vec![indexed()])).unwrap();
+    let progress = |engine: &DiskEngine| state(engine).building.unwrap_or(1.0);
+    for (round, share) in (0..).zip([0.2, 0.4, 0.6]) {
+        until("it gets on", || progress(&engine) >= share);
+        block_on(engine.flush(None)).unwrap();
+        write(&engine, 40_000 + round..40_001 + round, |_| 9, 1);
+        drop(engine);
+        engine = open(place.path(), &[indexed()]).0;
+        assert!(progress(&engine) >= share);
+    }
+    until_built(&engine);
+    assert_eq!(
+        [0, 1, 2].map(|value| find(&engine, value)),
+        [(10_000, true); 3],
+        "IX6"
+    );
+    assert_eq!(find(&engine, 9), (3, true));
+}
+
+#[test]
+fn an_index_that_a_start_did_not_know_of_is_built_anew() {
+    let place = place();
+    let (engine, _) = open(place.path(), &[indexed()]);
+    write(&engine, 0..10, |_| 0, 1);
+    until_built(&engine);
+    block_on(engine.flush(None)).unwrap();
+    write(&engine, 10..15, |_| 1, 1);
+    drop(engine);
+    let (engine, _) = open(place.path(), &[schema(1, 0)]);
+    block_on(engine.close()).unwrap();
+    drop(engine);
+    let (engine, _) = open(place.path(), &[indexed()]);
+    until_built(&engine);
+    assert_eq!(find(&engine, 1), (5, true));
+}
+
+#[test]
+fn readers_clean_what_has_moved_on_and_nothing_that_came_back() {
+    let place = place();
+    let (engine, _) = open(place.path(), &[indexed()]);
+    until_built(&engine);
+    let empty = entries(&engine);
+    write(&engine, 0..300, |_| 0, 1);
+    write(&engine, 0..300, |_| 1, 2);
+    // They come back after they were judged, before the writer thread comes to them.
+    let (go, wait) = mpsc::channel::<()>();
+    let (state, writer) = (&engine.inner.state, &engine.inner.writer);
+    let held_up = crate::apply::Control::new(move |_| Ok(wait.recv()), drop);
+    crate::apply::submit_control(state, writer, held_up).unwrap();
+    let back = (0..300_u32)
+        .step_by(3)
+        .map(|key| insert(1, &key.to_be_bytes(), 0, &[0], 3));
+    let back = engine.apply_many(back.collect());
+    assert_eq!(find(&engine, 0), (0, true));
+    state.indexer.request();
+    thread::sleep(Duration::from_millis(500));
+    drop(go);
+    block_on(back).unwrap();
+    until("200 are cleaned", || {
+        find(&engine, 0);
+        entries(&engine) <= empty + 400
+    });
+    assert_eq!(find(&engine, 0), (100, true));
+}
+
+#[test]
+fn an_index_of_mostly_stale_entries_is_built_anew_and_a_dropped_one_leaves_nothing() {
+    let place = place();
+    let (engine, _) = open(place.path(), &[indexed()]);
+    until_built(&engine);
+    for value in 0..60 {
+        write(&engine, 0..1_000, |_| value, value.into());
+    }
+    until("it is small again", || entries(&engine) < 20_000);
+    until_built(&engine);
+    assert_eq!([58, 59].map(|value| find(&engine, value).0), [0, 1_000]);
+    block_on(engine.set_tables(vec![schema(1, 0)])).unwrap();
+    assert_eq!(entries(&engine), 0);
+}
+
+#[test]
+fn a_truncation_in_the_middle_of_a_build_leaves_a_whole_index() {
+    let place = place();
+    let (engine, _) = open(place.path(), &[schema(1, 0)]);
+    write(&engine, 0..20_000, |_| 0, 1);
+    block_on(engine.set_tables(vec![indexed()])).unwrap();
+    until("it gets on", || {
+        state(&engine).building.is_none_or(|share| share > 0.1)
+    });
+    truncate(&engine, 1);
+    write(&engine, 0..2_000, |key| (key % 2) as u8, 1);
+    assert_eq!(find(&engine, 0).0, 1_000);
+    until_built(&engine);
+    assert_eq!([0, 1].map(|value| find(&engine, value)), [(1_000, true); 2]);
+}
