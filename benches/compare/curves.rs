@@ -4,7 +4,6 @@
 use crate::Server;
 use crate::joined;
 use crate::pictures;
-use crate::workloads::number;
 use anyhow::Context;
 use quorate_benches::Table;
 use quorate_benches::cpu;
@@ -12,6 +11,7 @@ use quorate_benches::micros;
 use quorate_benches::native::Connection;
 use quorate_benches::native::Seen;
 use quorate_benches::native::Statement;
+use quorate_benches::native::number;
 use quorate_benches::native::until;
 use quorate_benches::native::up_to;
 use quorate_benches::nodes::Cluster;

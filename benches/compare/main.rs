@@ -6,7 +6,6 @@
 
 mod curves;
 mod pictures;
-mod server;
 mod slow_disk;
 mod workloads;
 
@@ -14,6 +13,7 @@ use anyhow::Context;
 use pictures::Bar;
 use quorate_benches::Run;
 use quorate_benches::Table;
+use quorate_benches::cassandra::Cassandra;
 use quorate_benches::cpu;
 use quorate_benches::native::Connection;
 use quorate_benches::native::Storm;
@@ -21,7 +21,6 @@ use quorate_benches::native::until;
 use quorate_benches::nodes::Cluster;
 use quorate_benches::per_second;
 use quorate_types::ConsistencyLevel;
-use server::Cassandra;
 use slow_disk::SlowDisk;
 use std::path::Path;
 use std::process::Command;

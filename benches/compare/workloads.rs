@@ -3,6 +3,7 @@
 use quorate_benches::Run;
 use quorate_benches::native::Connection;
 use quorate_benches::native::Statement;
+use quorate_benches::native::number;
 use quorate_benches::native::up_to;
 use quorate_benches::native::value;
 use quorate_benches::random::Random;
@@ -135,10 +136,6 @@ pub(crate) struct Client {
     read_large: Statement,
     write_hot: Statement,
     read_hot: Statement,
-}
-
-pub(crate) fn number(number: u64) -> quorate_frame::WireValue {
-    value(&number.to_be_bytes())
 }
 
 impl Client {

@@ -360,6 +360,11 @@ pub fn value(bytes: &[u8]) -> WireValue {
     WireValue::Bytes(Bytes::copy_from_slice(bytes))
 }
 
+/// A `bigint` as it is sent.
+pub fn number(number: u64) -> WireValue {
+    value(&number.to_be_bytes())
+}
+
 /// One microsecond to ten minutes, three digits.
 fn histogram() -> anyhow::Result<Histogram<u64>> {
     Ok(Histogram::new_with_bounds(1, 600_000_000, 3)?)

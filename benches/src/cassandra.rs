@@ -53,16 +53,20 @@ const OPENED: [&str; 25] = [
 ];
 
 /// A process, in a folder that goes with it.
-pub(crate) struct Cassandra {
+#[derive(Debug)]
+pub struct Cassandra {
     process: Child,
     /// From the start of the process until it took connections.
-    pub(crate) started_after: Duration,
+    pub started_after: Duration,
     folder: TempDir,
 }
 
 impl Cassandra {
     /// Starts it with its defaults, by this program if there is one, and waits until it takes connections.
-    pub(crate) fn start(launcher: &[String]) -> anyhow::Result<Self> {
+    ///
+    /// # Errors
+    /// When Java or Maven is lacking, or it does not start.
+    pub fn start(launcher: &[String]) -> anyhow::Result<Self> {
         let jars = jars()?;
         let folder = tempfile::Builder::new()
             .prefix("cassandra-bench-")
@@ -137,16 +141,18 @@ impl Cassandra {
         Ok(cassandra)
     }
 
-    pub(crate) fn address() -> String {
+    /// Where it speaks the native protocol.
+    pub fn address() -> String {
         format!("{HOST}:{NATIVE_PORT}")
     }
 
-    pub(crate) fn process(&self) -> u32 {
+    /// Its process id.
+    pub fn process(&self) -> u32 {
         self.process.id()
     }
 
     /// Where its data is.
-    pub(crate) fn folder(&self) -> &Path {
+    pub fn folder(&self) -> &Path {
         self.folder.path()
     }
 }
