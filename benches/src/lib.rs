@@ -16,6 +16,7 @@ pub mod random;
 mod report;
 pub mod samples;
 pub mod switches;
+pub mod vectors;
 
 pub use report::Run;
 pub use report::Table;

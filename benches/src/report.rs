@@ -59,6 +59,11 @@ impl Run {
         let asks = |word: &String| name.contains(word.as_str()) || begins(word);
         self.wanted.is_empty() || self.wanted.iter().any(asks)
     }
+
+    /// Whether a section is to be run that takes too long to run unasked.
+    pub fn names(&self, name: &str) -> bool {
+        !self.wanted.is_empty() && self.wants(name)
+    }
 }
 
 fn said_by(program: &str, arguments: &[&str]) -> String {
@@ -177,6 +182,12 @@ mod tests {
         };
         assert!(run.wants("three") && run.wants("three read ONE 16"));
         assert!(!run.wants("one") && !run.wants("three read ONE 1"));
+    }
+
+    #[test]
+    fn without_words_everything_is_wanted_and_nothing_named() {
+        let run = Run { wanted: Vec::new() };
+        assert!(run.wants("large") && !run.names("large"));
     }
 
     #[test]

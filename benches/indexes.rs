@@ -1,0 +1,508 @@
+//! What indexes cost, and how well vectors are found: real processes, asked through the native protocol.
+//!
+//! | section | what |
+//! |---|---|
+//! | `matches` | 100 of 100,000 rows by equality, beside Apache Cassandra's SAI |
+//! | `writes` | a write with one index against none, beside the same |
+//! | `quorum` | the 100 rows from three nodes, at ONE and at QUORUM |
+//! | `building` | an index of a table that has rows |
+//! | `nearest` | the best 10 of 10,000 vectors of 128 dimensions |
+//! | `large` | only when named: of `QUORATE_BENCH_VECTORS` vectors of 768 dimensions, or else a million |
+//!
+//! CPU time is counted until the servers are quiet again, and over all rounds: an index leaves work for later, which
+//! medians would hide. Where Cassandra cannot run, Quorate is measured alone.
+
+use anyhow::Context;
+use anyhow::bail;
+use anyhow::ensure;
+use bytes::Bytes;
+use hdrhistogram::Histogram;
+use quorate_benches::Run;
+use quorate_benches::Table;
+use quorate_benches::cassandra::Cassandra;
+use quorate_benches::cpu;
+use quorate_benches::micros;
+use quorate_benches::native::Connection;
+use quorate_benches::native::Statement;
+use quorate_benches::native::number;
+use quorate_benches::native::until;
+use quorate_benches::native::up_to;
+use quorate_benches::nodes::Cluster;
+use quorate_benches::per_second;
+use quorate_benches::random::Random;
+use quorate_benches::vectors::Space;
+use quorate_benches::vectors::point;
+use quorate_benches::vectors::product;
+use quorate_frame::Request;
+use quorate_frame::Response;
+use quorate_frame::WireValue;
+use quorate_types::ConsistencyLevel;
+use std::collections::BTreeSet;
+use std::thread;
+use std::time::Duration;
+use std::time::Instant;
+use tokio::runtime::Runtime;
+
+/// How long each kind of request is measured in each round, unless `QUORATE_BENCH_SECONDS` says otherwise.
+const SECONDS: u64 = 2;
+const ROUNDS: usize = 3;
+/// How long each kind of request runs before it is measured; Cassandra compiles what it runs.
+const WARM_UP: Duration = Duration::from_millis(500);
+const WARM_UP_CASSANDRA: Duration = Duration::from_secs(5);
+/// Servers are quiet when they work for a tenth of this time at most.
+const QUIET: Duration = Duration::from_millis(200);
+const QUIET_WITHIN: Duration = Duration::from_secs(20);
+/// How long a build may take,
+const BUILT_WITHIN: Duration = Duration::from_hours(1);
+/// and how long it may take after that until queries are accepted.
+const ACCEPTED_WITHIN: Duration = Duration::from_secs(30);
+const WRITES_IN_FLIGHT: usize = 128;
+
+/// With key and indexed column, a row has 300 bytes.
+const VALUE_BYTES: usize = 284;
+/// Rows that are searched,
+const ROWS: u64 = 100_000;
+/// and how many of them have the same value in the indexed column.
+const MATCHES: u64 = 100;
+/// Rows that an index is built of.
+const ROWS_BUILT: u64 = 500_000;
+
+const BEST: usize = 10;
+/// Searches whose answers are compared with the exact ones.
+const SEARCHES: usize = 100;
+/// Cosines that differ by less are equal but for rounding.
+const ROUNDING: f32 = 1e-6;
+
+fn main() -> anyhow::Result<()> {
+    let Some(run) = Run::begin("indexes") else {
+        return Ok(());
+    };
+    let time = run.seconds(SECONDS)?;
+    if run.wants("matches") || run.wants("writes") {
+        side_by_side(&run, time)?;
+    }
+    if run.wants("quorum") {
+        quorum(time)?;
+    }
+    if run.wants("building") {
+        building()?;
+    }
+    if run.wants("nearest") {
+        nearest(10_000, 128, time)?;
+    }
+    if run.names("large") {
+        let count = std::env::var("QUORATE_BENCH_VECTORS").ok();
+        nearest(count.map_or(Ok(1_000_000), |text| text.parse())?, 768, time)?;
+    }
+    Ok(())
+}
+
+fn side_by_side(run: &Run, time: Duration) -> anyhow::Result<()> {
+    let (_cluster, ours) = Server::quorate(1)?;
+    let mut servers = vec![ours];
+    let theirs = Cassandra::start(&[]);
+    match &theirs {
+        Ok(theirs) => servers.push(Server::cassandra(theirs)?),
+        Err(error) => eprintln!("    without Cassandra: {error:#}"),
+    }
+    if run.wants("matches") {
+        let title = "100 of 100,000 rows of 300 bytes by equality, just written, one node";
+        matches(title, &servers, &[ConsistencyLevel::One], time)?;
+    }
+    if run.wants("writes") {
+        writes(&servers, time)?;
+    }
+    Ok(())
+}
+
+fn quorum(time: Duration) -> anyhow::Result<()> {
+    let (_cluster, server) = Server::quorate(3)?;
+    let title = "100 of 100,000 rows by equality, three replicas that agree; CPU of all three";
+    let levels = [ConsistencyLevel::One, ConsistencyLevel::Quorum];
+    matches(title, &[server], &levels, time)
+}
+
+fn matches(
+    title: &str,
+    servers: &[Server],
+    levels: &[ConsistencyLevel],
+    time: Duration,
+) -> anyhow::Result<()> {
+    let (mut names, mut loads) = (Vec::new(), Vec::new());
+    for server in servers {
+        let mut connection = server.connect(ConsistencyLevel::All)?;
+        let insert = create_table(&mut connection, "searched")?;
+        create_index(&mut connection, "searched")?;
+        fill(&mut connection, &insert, ROWS)?;
+        for &level in levels {
+            for in_flight in [1, 16] {
+                let mut connection = server.connect(level)?;
+                let select = select_matches(&mut connection, "searched")?;
+                let mut random = Random::new(1);
+                let next = move || select.execute(vec![number(random.below(ROWS / MATCHES))]);
+                loads.push(Load::new(server, connection, in_flight, next)?);
+                names.push([
+                    server.name.to_owned(),
+                    level.to_string(),
+                    in_flight.to_string(),
+                ]);
+            }
+        }
+    }
+    alternate(&mut loads, time)?;
+    let columns = ["server", "level", "in flight", "CPU ms", "p50 ms", "p99 ms"];
+    let mut table = Table::new(title, &columns);
+    for (name, load) in names.into_iter().zip(&loads) {
+        table.row(name.into_iter().chain(load.milliseconds()));
+    }
+    table.print();
+    Ok(())
+}
+
+fn writes(servers: &[Server], time: Duration) -> anyhow::Result<()> {
+    let mut table = Table::new(
+        "A write of 300 bytes, one node: CPU µs",
+        &["rows", "server", "no index", "one index", "more"],
+    );
+    // Each write to an old row leaves a stale entry.
+    let kinds = [("new", u64::MAX), ("old", ROWS)];
+    for (kind, keys) in kinds {
+        let mut loads = Vec::new();
+        for server in servers {
+            for is_indexed in [false, true] {
+                let name = format!("{kind}_{is_indexed}");
+                let mut connection = server.connect(ConsistencyLevel::One)?;
+                let insert = create_table(&mut connection, &name)?;
+                if is_indexed {
+                    create_index(&mut connection, &name)?;
+                }
+                let mut random = Random::new(2);
+                let next = move || {
+                    let (key, group) = (random.below(keys), random.below(ROWS / MATCHES));
+                    insert.execute(row(key, group, &mut random))
+                };
+                loads.push(Load::new(server, connection, WRITES_IN_FLIGHT, next)?);
+            }
+        }
+        alternate(&mut loads, time)?;
+        for [plain, indexed] in loads.as_chunks().0 {
+            let (without, with) = (plain.micros(), indexed.micros());
+            let figures = [without, with, with - without].map(|figure| format!("{figure:.1}"));
+            let name = [kind, plain.server.name].map(str::to_owned);
+            table.row(name.into_iter().chain(figures));
+        }
+    }
+    table.print();
+    Ok(())
+}
+
+fn building() -> anyhow::Result<()> {
+    let (cluster, server) = Server::quorate(1)?;
+    let mut connection = server.connect(ConsistencyLevel::One)?;
+    let insert = create_table(&mut connection, "built")?;
+    fill(&mut connection, &insert, ROWS_BUILT)?;
+    cluster.flush()?;
+    let (elapsed, cpu) = server.build("built")?;
+    select_matches(&mut connection, "built")?;
+    let mut table = Table::new(
+        "Building an index of rows of 300 bytes, from files",
+        &["rows", "s", "rows/s", "rows/s of CPU"],
+    );
+    table.row([
+        ROWS_BUILT.to_string(),
+        format!("{:.1}", elapsed.as_secs_f64()),
+        per_second(ROWS_BUILT, elapsed),
+        per_second(ROWS_BUILT, cpu),
+    ]);
+    table.print();
+    Ok(())
+}
+
+fn nearest(count: usize, dimensions: usize, time: Duration) -> anyhow::Result<()> {
+    let (cluster, server) = Server::quorate(1)?;
+    let mut connection = server.connect(ConsistencyLevel::One)?;
+    connection.query(&format!(
+        "CREATE TABLE bench.vectors (k bigint PRIMARY KEY, indexed vector<float, {dimensions}>)"
+    ))?;
+    let insert = connection.prepare("INSERT INTO bench.vectors (k, indexed) VALUES (?, ?)")?;
+    let mut random = Random::new(3);
+    let space = Space::new(dimensions, &mut random);
+    let points: Vec<Vec<f32>> = (0..count).map(|_| point(&mut random)).collect();
+    let mut rows = (0..)
+        .zip(&points)
+        .map(|(key, point)| vec![number(key), space.vector(point)]);
+    connection.drive(32, up_to(count), || {
+        insert.execute(rows.next().unwrap_or_default())
+    })?;
+    cluster.flush()?;
+    let (built_in, _) = server.build("vectors")?;
+
+    let text = format!("SELECT k FROM bench.vectors ORDER BY indexed ANN OF ? LIMIT {BEST}");
+    let any = space.vector(&point(&mut random));
+    let select = accepted(&mut connection, &text, &any, BEST)?;
+    let mut hits = 0;
+    for _ in 0..SEARCHES {
+        let wanted = point(&mut random);
+        let found = ask(&mut connection, select.execute(vec![space.vector(&wanted)]))?;
+        hits += among_the_best(&found, &wanted, &points)?;
+    }
+    let next = move || select.execute(vec![space.vector(&point(&mut random))]);
+    let mut loads = [Load::new(&server, connection, 1, next)?];
+    alternate(&mut loads, time)?;
+    let [load] = loads;
+
+    let mut table = Table::new(
+        "The best 10 by cosine, one search at a time; vectors spread evenly over 24 dimensions",
+        &[
+            "vectors",
+            "built in s",
+            "recall",
+            "CPU ms",
+            "p50 ms",
+            "p99 ms",
+        ],
+    );
+    let first = [
+        format!("{count} x {dimensions}"),
+        format!("{:.1}", built_in.as_secs_f64()),
+        format!("{:.3}", hits as f64 / (SEARCHES * BEST) as f64),
+    ];
+    table.row(first.into_iter().chain(load.milliseconds()));
+    table.print();
+    Ok(())
+}
+
+/// Makes a table; gives how a [`row`] is written to it.
+fn create_table(connection: &mut Connection, table: &str) -> anyhow::Result<Statement> {
+    connection.query(&format!(
+        "CREATE TABLE bench.{table} (k bigint PRIMARY KEY, indexed bigint, v blob)"
+    ))?;
+    connection.prepare(&format!(
+        "INSERT INTO bench.{table} (k, indexed, v) VALUES (?, ?, ?)"
+    ))
+}
+
+fn create_index(connection: &mut Connection, table: &str) -> anyhow::Result<()> {
+    connection.query(&format!(
+        "CREATE INDEX ON bench.{table} (indexed) USING 'sai'"
+    ))
+}
+
+fn row(key: u64, group: u64, random: &mut Random) -> Vec<WireValue> {
+    let value = WireValue::Bytes(random.bytes(VALUE_BYTES));
+    vec![number(key), number(group), value]
+}
+
+/// Writes so many rows, in groups of [`MATCHES`].
+fn fill(connection: &mut Connection, insert: &Statement, rows: u64) -> anyhow::Result<()> {
+    let (mut key, mut random) = (0, Random::new(0));
+    connection.drive(WRITES_IN_FLIGHT, up_to(usize::try_from(rows)?), || {
+        key += 1;
+        insert.execute(row(key, key % (rows / MATCHES), &mut random))
+    })?;
+    Ok(())
+}
+
+fn select_matches(connection: &mut Connection, table: &str) -> anyhow::Result<Statement> {
+    let text = format!("SELECT k, v FROM bench.{table} WHERE indexed = ?");
+    accepted(connection, &text, &number(0), usize::try_from(MATCHES)?)
+}
+
+/// Prepares a query as soon as its index may be used, and sees that it finds so many rows for this value.
+fn accepted(
+    connection: &mut Connection,
+    text: &str,
+    value: &WireValue,
+    rows: usize,
+) -> anyhow::Result<Statement> {
+    let begun = Instant::now();
+    loop {
+        let tried = connection.prepare(text).and_then(|select| {
+            let found = ask(connection, select.execute(vec![value.clone()]))?;
+            Ok((select, found.len()))
+        });
+        if tried.is_ok() || begun.elapsed() > ACCEPTED_WITHIN {
+            let (select, found) = tried?;
+            ensure!(found == rows, "{found} rows instead of {rows}: {text}");
+            return Ok(select);
+        }
+        thread::sleep(QUIET);
+    }
+}
+
+/// The rows of an answer.
+fn ask(connection: &mut Connection, request: Request) -> anyhow::Result<Vec<Vec<Option<Bytes>>>> {
+    connection.send(request)?;
+    match connection.answer()? {
+        Response::Rows(rows) => Ok(rows.rows),
+        other => bail!("no rows: {other:?}"),
+    }
+}
+
+/// Whoever is asked: a node or several, each with a replica of the keyspace `bench`.
+struct Server {
+    name: &'static str,
+    address: String,
+    processes: Vec<u32>,
+    warm_up: Duration,
+}
+
+impl Server {
+    fn quorate(nodes: u8) -> anyhow::Result<(Cluster, Self)> {
+        let cluster = Cluster::start(nodes, &[])?;
+        Runtime::new()?.block_on(async { cluster.settled().await.map(drop) })?;
+        let server = Self {
+            name: "Quorate",
+            address: cluster.native_address(1),
+            processes: cluster.pids(),
+            warm_up: WARM_UP,
+        };
+        Ok((cluster, server.with_keyspace()?))
+    }
+
+    fn cassandra(cassandra: &Cassandra) -> anyhow::Result<Self> {
+        let server = Self {
+            name: "Cassandra",
+            address: Cassandra::address(),
+            processes: vec![cassandra.process()],
+            warm_up: WARM_UP_CASSANDRA,
+        };
+        server.with_keyspace()
+    }
+
+    fn with_keyspace(self) -> anyhow::Result<Self> {
+        self.connect(ConsistencyLevel::One)?.query(&format!(
+            "CREATE KEYSPACE bench WITH replication = {{'class': 'SimpleStrategy', 'replication_factor': {}}}",
+            self.processes.len()
+        ))?;
+        Ok(self)
+    }
+
+    fn connect(&self, level: ConsistencyLevel) -> anyhow::Result<Connection> {
+        Connection::open(&self.address, level)
+    }
+
+    fn cpu(&self) -> anyhow::Result<Duration> {
+        self.processes.iter().copied().map(cpu::of_process).sum()
+    }
+
+    /// CPU time when what earlier requests left to do is done, or has been waited for long enough.
+    fn cpu_when_quiet(&self) -> anyhow::Result<Duration> {
+        let begun = Instant::now();
+        loop {
+            let before = self.cpu()?;
+            thread::sleep(QUIET);
+            let after = self.cpu()?;
+            if after <= before + QUIET / 10 || begun.elapsed() > QUIET_WITHIN {
+                return Ok(after);
+            }
+        }
+    }
+
+    /// Builds the only index of a single node of Quorate; gives the time that took, and the CPU time.
+    fn build(&self, table: &str) -> anyhow::Result<(Duration, Duration)> {
+        let mut connection = self.connect(ConsistencyLevel::One)?;
+        let state =
+            connection.prepare("SELECT is_queryable, is_building FROM system_views.indexes")?;
+        let built = [[1, 0].map(|truth| Some(Bytes::from(vec![truth])))];
+        let (before, begun) = (self.cpu_when_quiet()?, Instant::now());
+        create_index(&mut connection, table)?;
+        let mut is_built = || anyhow::Ok(ask(&mut connection, state.execute(Vec::new()))? == built);
+        while begun.elapsed() < BUILT_WITHIN {
+            if is_built()? {
+                let (elapsed, after) = (begun.elapsed(), self.cpu_when_quiet()?);
+                // An index of vectors may have begun again, with new centres.
+                if is_built()? {
+                    return Ok((elapsed, after.saturating_sub(before)));
+                }
+            }
+            thread::sleep(Duration::from_millis(50));
+        }
+        bail!("the index of {table} is not built within {BUILT_WITHIN:?}")
+    }
+}
+
+/// Requests of one kind to one server, and what they have cost so far.
+struct Load<'a> {
+    server: &'a Server,
+    connection: Connection,
+    in_flight: usize,
+    next: Box<dyn FnMut() -> Request>,
+    cpu: Duration,
+    latencies: Histogram<u64>,
+}
+
+impl<'a> Load<'a> {
+    fn new(
+        server: &'a Server,
+        connection: Connection,
+        in_flight: usize,
+        next: impl FnMut() -> Request + 'static,
+    ) -> anyhow::Result<Self> {
+        Ok(Self {
+            server,
+            connection,
+            in_flight,
+            next: Box::new(next),
+            cpu: Duration::ZERO,
+            latencies: Histogram::new(3)?,
+        })
+    }
+
+    /// Asks for so long, and waits until the server is quiet; gives the latencies and the CPU time.
+    fn run(&mut self, time: Duration) -> anyhow::Result<(Histogram<u64>, Duration)> {
+        let before = self.server.cpu()?;
+        let seen = self
+            .connection
+            .drive(self.in_flight, until(time), &mut self.next);
+        let seen = seen.context(self.server.name)?;
+        let cpu = self.server.cpu_when_quiet()?.saturating_sub(before);
+        Ok((seen.latencies, cpu))
+    }
+
+    /// CPU µs for each request.
+    fn micros(&self) -> f64 {
+        micros(self.cpu, self.latencies.len())
+    }
+
+    /// CPU time for each request, p50 and p99, as a table shows them.
+    fn milliseconds(&self) -> [String; 3] {
+        let at = |quantile| self.latencies.value_at_quantile(quantile) as f64;
+        [self.micros(), at(0.5), at(0.99)].map(|micros| format!("{:.2}", micros / 1e3))
+    }
+}
+
+/// Measures them in turn, so that the machine's moods hit all alike.
+fn alternate(loads: &mut [Load], time: Duration) -> anyhow::Result<()> {
+    for load in &mut *loads {
+        load.run(load.server.warm_up)?;
+    }
+    for _ in 0..ROUNDS {
+        for load in &mut *loads {
+            let (latencies, cpu) = load.run(time)?;
+            load.latencies.add(latencies)?;
+            load.cpu += cpu;
+        }
+    }
+    Ok(())
+}
+
+/// How many of the rows, each the number of a point, are among the [`BEST`] for `wanted`.
+fn among_the_best(
+    rows: &[Vec<Option<Bytes>>],
+    wanted: &[f32],
+    points: &[Vec<f32>],
+) -> anyhow::Result<usize> {
+    ensure!(rows.len() == BEST, "{} rows instead of {BEST}", rows.len());
+    let cosines: Vec<f32> = points.iter().map(|point| product(point, wanted)).collect();
+    let mut ranked = cosines.clone();
+    let (_, least, _) = ranked.select_nth_unstable_by(BEST - 1, |one, other| other.total_cmp(one));
+    let mut hits = BTreeSet::new();
+    for key in rows.iter().flatten().flatten() {
+        let key = usize::try_from(u64::from_be_bytes(key.as_ref().try_into()?))?;
+        if *cosines.get(key).context("a key that nobody wrote")? >= *least - ROUNDING {
+            hits.insert(key);
+        }
+    }
+    Ok(hits.len())
+}
