@@ -32,7 +32,17 @@ fn conditional_statements_do_what_the_rust_example_says() -> anyhow::Result<()> 
 
 #[test]
 fn a_seat_is_reserved_once_with_the_python_driver() -> anyhow::Result<()> {
-    let mut command = match program("../../../docs/examples/reserve.py")? {
+    in_python("../../../docs/examples/reserve.py")
+}
+
+#[test]
+fn the_search_example_finds_the_flights_that_a_look_at_all_of_them_finds() -> anyhow::Result<()> {
+    in_python("search_flights.py")
+}
+
+/// Runs a script against three nodes, of which it is told one.
+fn in_python(script: &str) -> anyhow::Result<()> {
+    let mut command = match program(script)? {
         Ok(command) => command,
         Err(reason) => return skipped("the Python example", &reason),
     };
