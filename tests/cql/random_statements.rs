@@ -41,12 +41,12 @@ const PATIENCE: Duration = Duration::from_secs(30);
 
 /// A node that is out of reach: how, and who.
 #[derive(Debug, Clone, Copy)]
-enum Cut {
+pub(crate) enum Cut {
     Paused(u8),
     Killed(u8),
 }
 
-fn cut_one(cluster: &mut Cluster, random: &mut Random) -> anyhow::Result<Cut> {
+pub(crate) fn cut_one(cluster: &mut Cluster, random: &mut Random) -> anyhow::Result<Cut> {
     let number = u8::try_from(random.below(3))? + 1;
     if random.one_in(2) {
         cluster.pause(number)?;
@@ -57,7 +57,7 @@ fn cut_one(cluster: &mut Cluster, random: &mut Random) -> anyhow::Result<Cut> {
     }
 }
 
-async fn restore(cluster: &mut Cluster, cut: Cut) -> anyhow::Result<()> {
+pub(crate) async fn restore(cluster: &mut Cluster, cut: Cut) -> anyhow::Result<()> {
     match cut {
         Cut::Paused(number) => cluster.resume(number)?,
         Cut::Killed(number) => cluster.start(number)?,
@@ -66,7 +66,7 @@ async fn restore(cluster: &mut Cluster, cut: Cut) -> anyhow::Result<()> {
 }
 
 /// The nodes that can be asked.
-fn reachable(cluster: &Cluster, cut: Cut) -> anyhow::Result<Vec<Direct>> {
+pub(crate) fn reachable(cluster: &Cluster, cut: Cut) -> anyhow::Result<Vec<Direct>> {
     let (Cut::Paused(out) | Cut::Killed(out)) = cut;
     (1..=3)
         .filter(|number| *number != out)

@@ -203,6 +203,17 @@ pub(crate) struct Table {
     pub(crate) writes: u64,
     pub(crate) sweeps: u64,
     pub(crate) swept_entries: u64,
+    pub(crate) indexes: Vec<Index>,
+}
+
+/// An index on the asked node.
+#[derive(Debug, Clone, PartialEq, Serialize)]
+pub(crate) struct Index {
+    pub(crate) name: String,
+    pub(crate) column: String,
+    pub(crate) is_built: bool,
+    pub(crate) building: Option<f64>,
+    pub(crate) entries_written: u64,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize)]
@@ -401,6 +412,13 @@ impl Report {
     }
 
     pub(crate) fn tables(answer: proto::TableStatsResponse) -> Self {
+        let index = |index: proto::table_stats_response::Index| Index {
+            name: index.name,
+            column: index.column,
+            is_built: index.is_built,
+            building: index.building,
+            entries_written: index.entries_written,
+        };
         let tables = answer.tables.into_iter().map(|table| Table {
             keyspace: table.keyspace,
             table: table.table,
@@ -412,6 +430,7 @@ impl Report {
             writes: table.writes,
             sweeps: table.sweeps,
             swept_entries: table.swept_entries,
+            indexes: table.indexes.into_iter().map(index).collect(),
         });
         let mut tables: Vec<Table> = tables.collect();
         tables.sort_by(|a, b| (&a.keyspace, &a.table).cmp(&(&b.keyspace, &b.table)));

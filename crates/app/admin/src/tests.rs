@@ -204,6 +204,7 @@ impl Admin for Node {
             writes: 6,
             sweeps: 7,
             swept_entries: 8,
+            indexes: Vec::new(),
         };
         let tables = vec![table];
         Ok(Response::new(proto::TableStatsResponse { tables }))
@@ -460,7 +461,7 @@ async fn the_json_of_each_verb_is_as_documented() {
         ),
         (
             "tablestats shop.carts",
-            r#"{"tables":[{"keyspace":"shop","table":"carts","keys_estimated":1,"bytes_on_disk":2,"memtable_bytes":3,"files":4,"reads":5,"writes":6,"sweeps":7,"swept_entries":8}]}"#,
+            r#"{"tables":[{"keyspace":"shop","table":"carts","keys_estimated":1,"bytes_on_disk":2,"memtable_bytes":3,"files":4,"reads":5,"writes":6,"sweeps":7,"swept_entries":8,"indexes":[]}]}"#,
         ),
         ("flush", r#"{"tables":3}"#),
         (

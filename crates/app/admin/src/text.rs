@@ -395,6 +395,35 @@ fn stats(tables: &[Table]) -> String {
             table.swept_entries.to_string(),
         ]
     });
+    let text = columns(head, rows);
+    if tables.iter().all(|table| table.indexes.is_empty()) {
+        return text;
+    }
+    format!("{text}\n\n{}", indexes(tables))
+}
+
+fn indexes(tables: &[Table]) -> String {
+    let head = [
+        ("Index", Side::Left),
+        ("On", Side::Left),
+        ("State", Side::Left),
+        ("Entries written", Side::Right),
+    ];
+    let rows = tables.iter().flat_map(|table| {
+        table.indexes.iter().map(move |index| {
+            let state = match (index.is_built, index.building.map(|share| share * 100.0)) {
+                (true, None) => "built".to_owned(),
+                (true, Some(done)) => format!("built, and {done:.0} % anew"),
+                (false, done) => format!("{:.0} % built: reads scan", done.unwrap_or(0.0)),
+            };
+            [
+                index.name.clone(),
+                format!("{}.{} ({})", table.keyspace, table.table, index.column),
+                state,
+                index.entries_written.to_string(),
+            ]
+        })
+    });
     columns(head, rows)
 }
 

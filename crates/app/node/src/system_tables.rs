@@ -81,7 +81,9 @@ impl<W: World> Node<W> {
             clients: only_if(name == "clients", || self.inner().clients.views()),
             settings: only_if(name == "settings", || self.config().shown_settings.clone()),
             sizes: only_if(name.ends_with("_estimates"), || self.sizes(metadata)),
-            indexes: only_if(name == "indexes" || name == "IndexInfo", || self.indexes()),
+            indexes: only_if(name == "indexes" || name == "IndexInfo", || {
+                self.indexes(metadata)
+            }),
             traces: only_if(keyspace == traces::KEYSPACE, || self.inner().traces.all()),
             gossip: gossip
                 .iter()
@@ -124,15 +126,17 @@ impl<W: World> Node<W> {
             .collect()
     }
 
-    /// All indexes, and how far this node is with each.
-    pub fn indexes(&self) -> Vec<IndexView> {
-        let metadata = self.current_metadata();
+    fn indexes(&self, metadata: &Metadata) -> Vec<IndexView> {
         let tables = metadata
             .keyspaces
             .values()
             .flat_map(|of| of.tables.values());
-        let indexes = tables.flat_map(|table| table.indexes.iter().map(move |one| (table, one)));
-        let views = indexes.filter_map(|(table, index)| {
+        tables.flat_map(|table| self.indexes_of(table)).collect()
+    }
+
+    /// The indexes of a table, and how far this node is with each.
+    pub fn indexes_of(&self, table: &TableSchema) -> Vec<IndexView> {
+        let views = table.indexes.iter().filter_map(|index| {
             let state = self.engine().index_state(table.id, index.id);
             Some(IndexView {
                 keyspace: table.keyspace.clone(),

@@ -295,6 +295,14 @@ impl Operator for NodeOperator {
         let tables = self.tables(&request.keyspace, &request.table)?;
         let tables = tables.iter().map(|table| {
             let stats = self.0.table_stats(table);
+            let indexes = self.0.indexes_of(table).into_iter();
+            let indexes = indexes.map(|index| proto::table_stats_response::Index {
+                name: index.name,
+                column: index.column,
+                is_built: index.is_built,
+                building: index.building,
+                entries_written: index.entries_written,
+            });
             proto::table_stats_response::Table {
                 keyspace: table.keyspace.clone(),
                 table: table.name.clone(),
@@ -306,6 +314,7 @@ impl Operator for NodeOperator {
                 writes: stats.writes,
                 sweeps: stats.sweeps,
                 swept_entries: stats.swept_entries,
+                indexes: indexes.collect(),
             }
         });
         Ok(proto::TableStatsResponse {

@@ -3,7 +3,7 @@
 use crate::format::width;
 
 /// Topics with what they show: the shell's commands first, then CQL's statements.
-const TOPICS: [(&str, &str); 44] = [
+const TOPICS: [(&str, &str); 45] = [
     (
         "CAPTURE",
         "CAPTURE 'file' | CAPTURE OFF | CAPTURE\n\
@@ -99,6 +99,11 @@ const TOPICS: [(&str, &str); 44] = [
         "BEGIN [UNLOGGED | COUNTER] BATCH [USING TIMESTAMP n] statement; … APPLY BATCH;",
     ),
     (
+        "CREATE_INDEX",
+        "CREATE INDEX [IF NOT EXISTS] [name] ON table (column | keys(c) | values(c) | entries(c) | full(c))\n  \
+         [USING 'sai' [WITH OPTIONS = {'case_sensitive': 'false'}]];    DROP INDEX [IF EXISTS] name;",
+    ),
+    (
         "CREATE_KEYSPACE",
         "CREATE KEYSPACE [IF NOT EXISTS] name\n  WITH replication = {'class': 'NetworkTopologyStrategy', 'dc1': 3};",
     ),
@@ -141,7 +146,7 @@ const TOPICS: [(&str, &str); 44] = [
     ),
     (
         "SELECT",
-        "SELECT [JSON] [DISTINCT] column, … | * FROM table [WHERE …] [GROUP BY …] [ORDER BY … [DESC]]\n  \
+        "SELECT [JSON] [DISTINCT] column, … | * FROM table [WHERE …] [GROUP BY …] [ORDER BY … [DESC | ANN OF vector]]\n  \
          [PER PARTITION LIMIT n] [LIMIT n] [ALLOW FILTERING];",
     ),
     (

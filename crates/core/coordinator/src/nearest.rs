@@ -129,7 +129,8 @@ impl NearestRead {
     /// Takes a node's reply to [`NearestStep::Ask`].
     pub fn take_keys(&mut self, reply: &DataReply) {
         let keys: Vec<Ranked> = NearestRows::keys_of(reply).collect();
-        if keys.len() >= self.asked as usize {
+        let is_cut = reply.chosen.as_ref().is_some_and(|it| it.count > 0);
+        if is_cut || keys.len() >= self.asked as usize {
             self.unnamed = self.unnamed.max(keys.last().map(|(last, ..)| last.0));
         }
         self.offered.extend(keys);
@@ -147,7 +148,7 @@ impl NearestRead {
     }
 
     /// What the rows take in memory.
-    pub fn bytes(&self) -> usize {
+    pub const fn bytes(&self) -> usize {
         self.found.bytes()
     }
 

@@ -406,10 +406,7 @@ impl Read {
         if !tally.is_satisfied() {
             return;
         }
-        let (_, mut keys) = self.take_data();
-        if cfg!(feature = "planted-skip-gather") {
-            keys.truncate(1);
-        }
+        let (_, keys) = self.take_data();
         let (command, gathered_to) = self.command.of_candidates(&keys);
         (self.command, self.phase) = (command, Phase::Reconciling);
         if let Some(detour) = &mut self.detour {

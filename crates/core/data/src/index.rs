@@ -9,7 +9,7 @@
 //! # Invariants
 //!
 //! * **IX1** Whatever a test holds of in a fragment, one of that fragment's entries lies among the terms of the test.
-//! * **IX2** The entries of a fragment take a bounded multiple of its own bytes.
+//! * **IX2** Beyond one for each row, the entries of a mutation take a bounded multiple of its own bytes.
 
 use crate::CellStateRef;
 use crate::CorruptFragment;
@@ -41,6 +41,8 @@ pub const VECTORS_EXACT_MAX: u64 = 20_000;
 
 /// Terms are cut here: their order stays, and the row decides.
 const TERM_BYTES_MAX: usize = 256;
+/// What the entries of a mutation may take, however small it is: each repeats the key of its row.
+const FREE_BYTES: usize = 4 << 20;
 /// Between a term and its row; no term is another one followed by this,
 pub(crate) const TERM_END: u8 = 0x38;
 /// or by this.
@@ -306,8 +308,9 @@ impl Index {
         now: NowInSeconds,
         out: &mut Entries,
     ) -> Result<bool, CorruptFragment> {
-        let own_bytes = row.prefix.len() + row.suffix.len() + row.fragment.len();
-        let bytes_max = out.bytes() + 16 * own_bytes + (64 << 10);
+        let own_bytes = row.suffix.len() + row.fragment.len();
+        let bytes_max = out.bytes().max(FREE_BYTES) + 16 * own_bytes;
+        let first = out.count() + 1;
         let (head, mut items) = codec::open(row.fragment)?;
         let mut is_live = head.liveness.is_some_and(|liveness| {
             let expiring = liveness.expiring;
@@ -326,7 +329,7 @@ impl Index {
             if self.source.column() == Some(cell.column) {
                 self.add_cell(place, cell.path.unwrap_or_default(), value, out);
             }
-            if out.bytes() > bytes_max {
+            if out.bytes() > bytes_max && out.count() > first {
                 return Ok(false);
             }
         }

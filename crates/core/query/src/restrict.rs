@@ -167,14 +167,18 @@ pub(crate) fn compile_where(
         judge_like(table, relation, clause)?;
         merged.add(compiler, relation, lenient)?;
     }
-    if may_rely
-        && let Ok(judged) = judge(table, merged.clone(), lenient)
-        && judged.is_served(table)
-    {
-        return Ok(Where {
-            relies_on_indexes: true,
-            ..judged
-        });
+    if may_rely && let Ok(judged) = judge(table, merged.clone(), lenient) {
+        if judged.is_served(table) {
+            return Ok(Where {
+                relies_on_indexes: true,
+                ..judged
+            });
+        }
+        if judged.is_partly_served(table) {
+            return Err(invalid(format!(
+                "{REQUIRES_FILTERING}. Ranges, IN and several conditions need none when each has an index USING 'sai'"
+            )));
+        }
     }
     judge(table, merged, clause)
 }

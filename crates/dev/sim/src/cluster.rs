@@ -315,7 +315,7 @@ impl Cluster {
             },
             datacenter: Arc::from("dc1"),
             rack: Arc::from(if index.is_multiple_of(2) { "r1" } else { "r2" }),
-            build: "sim".to_owned(),
+            build: quorate_cluster::Level::NEWEST.build("sim"),
         };
         let config = NodeConfig {
             replaces: self.with(index, |station| station.replaces).flatten(),

@@ -225,7 +225,9 @@ impl SimEngine {
         let table = tables
             .get(&command.table)
             .ok_or(EngineError::UnknownTable(command.table))?;
-        partition::read(table, command).map_err(|error| match error {
+        let reply = partition::read(table, command);
+        let reply = reply.map(|reply| with_planted(self.0.planted, reply, command));
+        reply.map_err(|error| match error {
             ReadError::TooManyTombstones {
                 tombstones,
                 live_rows,
@@ -262,6 +264,26 @@ impl SimEngine {
         }
         true
     }
+}
+
+/// What a replica with a planted bug makes of its reply to a read that an index leads.
+fn with_planted(bug: Option<PlantedBug>, mut reply: DataReply, command: &ReadCommand) -> DataReply {
+    let is_led = command
+        .choice
+        .as_ref()
+        .is_some_and(|it| it.lead().is_some());
+    let Some(mut chosen) = reply.chosen.take_if(|_| is_led) else {
+        return reply;
+    };
+    match bug {
+        Some(PlantedBug::TwoTestsSelect) => chosen.candidates = reply.digest(command),
+        Some(PlantedBug::SkipGather) if chosen.is_keys && chosen.rows_read % 2 == 0 => {
+            reply.partitions.clear();
+        }
+        _ => {}
+    }
+    reply.chosen = Some(chosen);
+    reply
 }
 
 impl Engine for SimEngine {

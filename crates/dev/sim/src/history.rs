@@ -1,5 +1,6 @@
 //! What clients asked and what they got, and what was seen of the nodes: all that checkers judge.
 
+use crate::plan::COLUMNS;
 use bytes::Bytes;
 use quorate_cluster::Metadata;
 use quorate_data::Mutation;
@@ -8,6 +9,7 @@ use quorate_types::ConsistencyLevel;
 use quorate_types::HostId;
 use quorate_types::Token;
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 /// One cell that clients write and read.
@@ -138,6 +140,27 @@ pub struct Read {
     pub is_final: bool,
     /// The statement, for people.
     pub text: String,
+}
+
+/// A read of the rows of a table whose values fulfil conditions.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Search {
+    /// Of all cells of the table, row by row; those of rows that it did not show have nothing.
+    pub read: Read,
+    /// By column: where the value must lie, if that is tested.
+    pub wanted: [Option<RangeInclusive<i64>>; COLUMNS.len()],
+}
+
+impl Search {
+    /// The cells of each row.
+    pub fn rows(&self) -> impl Iterator<Item = &[(Register, Option<Seen>)]> {
+        self.read.cells.chunks(self.wanted.len())
+    }
+
+    /// Whether one of [`Self::rows`] was among the result.
+    pub fn shows(&self, row: &[(Register, Option<Seen>)]) -> bool {
+        row.iter().any(|(_, seen)| seen.is_some())
+    }
 }
 
 /// A node's state of the cluster at some moment.
@@ -358,6 +381,8 @@ pub struct History {
     pub stored: Vec<Stored>,
     /// Reads that were answered, as they were.
     pub reads: Vec<Read>,
+    /// Reads by indexes. The rows that they showed are among the reads too.
+    pub searches: Vec<Search>,
     /// What was added to counters, as it was invoked.
     pub increments: Vec<Write>,
     /// Reads of counters that were answered; their timestamps mean nothing.

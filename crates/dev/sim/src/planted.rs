@@ -51,6 +51,10 @@ pub enum PlantedBug {
     TakeLateRepairs,
     /// Hints are taken however old they are.
     TakeLateHints,
+    /// Replicas take for candidates only the rows that pass all tests.
+    TwoTestsSelect,
+    /// Where candidates differ, not those of all replicas are read: some name none.
+    SkipGather,
 }
 
 impl PlantedBug {

@@ -35,6 +35,7 @@ use crate::workload::deciding;
 use crate::workload::emptying;
 use crate::workload::execute;
 use crate::workload::read_finally;
+use crate::workload::searching;
 use crate::workload::summary;
 use crate::world::WALL_BEGIN_MICROS;
 use quorate_cluster::Metadata;
@@ -176,6 +177,9 @@ async fn form(cluster: &Cluster, planted: Option<PlantedBug>) -> Result<(), Stri
     let statements = Statements::new(cluster.plan());
     for table in &cluster.plan().tables {
         everywhere(cluster, &statements.create_table(table, read_repair)).await?;
+        for index in searching::create_indexes(table) {
+            everywhere(cluster, &index).await?;
+        }
     }
     everywhere(cluster, &statements.create_ledger()).await?;
     everywhere(cluster, counting::CREATE).await?;

@@ -4,6 +4,7 @@
 pub(crate) mod counting;
 pub(crate) mod deciding;
 pub(crate) mod emptying;
+pub(crate) mod searching;
 
 use crate::cluster::Cluster;
 use crate::cluster::NoAnswer;
@@ -88,6 +89,8 @@ impl Client {
                 self.count().await;
             } else if self.rng.chance(self.cluster.plan().write_share) {
                 self.write().await;
+            } else if self.rng.chance(0.25) {
+                self.search().await;
             } else {
                 self.read().await;
             }

@@ -51,6 +51,8 @@ pub(crate) struct StoredPairs<'db> {
     family: Arc<BoundColumnFamily<'db>>,
     tier: Tier,
     holds_only_rows: bool,
+    /// Of each cursor; `None`: as many as it takes.
+    steps_max: Option<u32>,
     // Before `snapshot`: refers to it, so it must be dropped first.
     get_options: ReadOptions,
     /// `None`: a single row of a table that holds only rows is looked up.
@@ -72,6 +74,7 @@ impl<'db> StoredPairs<'db> {
             family,
             tier,
             holds_only_rows: snapshot.is_none(),
+            steps_max: (tier == Tier::Cache).then_some(INLINE_STEPS_MAX),
             get_options,
             snapshot,
         }
@@ -80,6 +83,12 @@ impl<'db> StoredPairs<'db> {
     /// For a reader who sees to it that the table holds only rows.
     pub(crate) const fn of_only_rows(mut self) -> Self {
         self.holds_only_rows = true;
+        self
+    }
+
+    /// Its cursors stop with [`Stop::WouldBlock`] after so many steps.
+    pub(crate) const fn within(mut self, steps: u32) -> Self {
+        self.steps_max = Some(steps);
         self
     }
 
@@ -111,10 +120,7 @@ impl<'db> StoredPairs<'db> {
         StoredCursor {
             table: self.table,
             raw: self.db.raw_iterator_cf_opt(&self.family, options),
-            steps_left: match self.tier {
-                Tier::Cache => Some(INLINE_STEPS_MAX),
-                Tier::Disk { .. } => None,
-            },
+            steps_left: self.steps_max,
         }
     }
 }

@@ -344,6 +344,27 @@ fn a_row_with_too_many_elements_has_one_entry_and_is_found() {
 }
 
 #[test]
+fn many_small_rows_under_a_long_key_share_what_is_free() {
+    let element = |number: u8| Cell {
+        path: Some(vec![0x40, number].into()),
+        ..live(1, 1, b"")
+    };
+    let one = write_cells(0, (0..64).map(element).collect());
+    let (index, mut entries) = (all_indexes().remove(1), Entries::default());
+    let generation = Generation::new(index.id, 0, Centres::default());
+    for number in 0..1_000_u16 {
+        let row = IndexedRow {
+            key: b"k",
+            prefix: &[7; 1_000],
+            suffix: &row_suffix(&clustering(&number.to_be_bytes())),
+            fragment: &one.entries[0].fragment,
+        };
+        index.add_entries(&generation, row, NowInSeconds(0), &mut entries);
+    }
+    assert!(entries.bytes() < 6 << 20, "IX2");
+}
+
+#[test]
 fn the_test_with_the_fewest_entries_is_named_as_the_lead() {
     let value = |key: u32| Bytes::from(vec![u8::from(key.is_multiple_of(5)) + u8::from(key == 0)]);
     let mutations: Vec<_> = (0..3_000).map(|key| write(key, 1, value(key))).collect();

@@ -17,6 +17,9 @@ use bytes::Bytes;
 use quorate_types::NowInSeconds;
 use quorate_types::Token;
 
+/// Of the keys of the nearest rows in one reply.
+const NEAREST_BYTES_MAX: usize = 4 << 20;
+
 /// What is known of a read under way beside its rows.
 #[derive(Debug)]
 pub(super) struct Choosing<'c> {
@@ -140,6 +143,7 @@ impl<'c> Choosing<'c> {
                 (row.key, row.suffix),
                 Vec::new,
             );
+            rows.keep_within(NEAREST_BYTES_MAX);
         }
         Ok(false)
     }
@@ -171,9 +175,10 @@ impl<'c> Choosing<'c> {
         let after = |(token, key)| Position::after_partition(token, key, 0);
         let is_count = self.choice.wanted == Wanted::Count;
         let rows_read = self.rows_read();
+        let is_cut = self.nearest.as_ref().is_some_and(|rows| rows.is_cut);
         partitions.extend(self.nearest.into_iter().flat_map(NearestRows::into_keys));
         Chosen {
-            count: if is_count { self.count } else { 0 },
+            count: if is_count { self.count } else { is_cut.into() },
             candidates: RowDigest(self.digest),
             rows_read,
             read_to: self.last.map(after),

@@ -129,7 +129,9 @@ impl Pending {
         while let Some((at_most, start, end)) = entries.pop()
             && Some(at_most) > farthest(scan)
         {
-            let Some(left) = rows_left.checked_sub(1) else {
+            // Each row of a partition pays for its deletions of ranges again; a scan would once.
+            let cost = 1 + std::mem::take(&mut scan.ranges_read) / 8;
+            let Some(left) = rows_left.checked_sub(cost) else {
                 return Ok(false);
             };
             *rows_left = left;

@@ -60,6 +60,8 @@ pub(super) struct Scan<'c> {
     /// Of those that were picked, when some are.
     live_rows: u32,
     pub(super) tombstones: u32,
+    /// Deletions of ranges that were stepped over, whether they matter or not.
+    pub(super) ranges_read: u32,
     choosing: Option<Box<Choosing<'c>>>,
 }
 
@@ -93,6 +95,7 @@ impl<'c> Scan<'c> {
             partitions: Vec::new(),
             live_rows: 0,
             tombstones: 0,
+            ranges_read: 0,
             choosing: command
                 .choice
                 .as_ref()
@@ -564,6 +567,7 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
                     return Err(damaged(CorruptKey { offset: 0, what }));
                 }
             }
+            scan.ranges_read = scan.ranges_read.saturating_add(1);
             let (start, _) = range_tombstone_bounds(suffix).map_err(damaged)?;
             if window_end.as_ref().is_none_or(|end| start >= &end.0[..]) {
                 // They ascend by their starts: no other reaches the window.

@@ -51,7 +51,8 @@ pub enum Wanted {
     Count,
     /// The keys of the lead's candidates, with empty fragments; of a lead that partitions have, these without entries.
     Keys,
-    /// The keys of the nearest, the nearest first, each as a partition of its own, with its closeness for a fragment.
+    /// The keys of the nearest, the nearest first, each as a partition of its own, with its closeness for a fragment. The count
+    /// is one when they are fewer than were asked for only because their keys are long.
     Nearest(Box<Nearest>),
     /// Nothing but, as their count, which of the tests that an index serves has the fewest entries.
     Lead,
@@ -205,9 +206,6 @@ impl Choice {
     /// Whether a row that fulfils these tests is a candidate. What the partition has is no property of the row:
     /// one replica may have it, and another the row. Only as a lead it chooses, and then whole partitions are candidates.
     pub(crate) fn is_candidate(&self, held: u64) -> bool {
-        if cfg!(feature = "planted-two-tests-select") {
-            return held == self.all();
-        }
         let first = self.tests.first();
         held & 1 != 0 || first.is_none_or(|test| self.indexed == 0 && test.source.is_of_partition())
     }

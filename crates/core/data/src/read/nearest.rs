@@ -23,6 +23,14 @@ pub struct NearestRows {
     pub(crate) probe: Probe,
     count: usize,
     rows: BTreeMap<Ranked, Vec<Entry>>,
+    bytes: usize,
+    /// Whether fewer are kept than were wanted, for their bytes.
+    pub(crate) is_cut: bool,
+}
+
+fn bytes_of(((_, key, suffix), entries): &(Ranked, Vec<Entry>)) -> usize {
+    let fragments = entries.iter().map(|entry| entry.fragment.len());
+    key.len() + suffix.len() + fragments.sum::<usize>()
 }
 
 impl NearestRows {
@@ -32,6 +40,8 @@ impl NearestRows {
             probe: Probe::new(&nearest.vector, nearest.similarity),
             count: nearest.count.max(1) as usize,
             rows: BTreeMap::new(),
+            bytes: 0,
+            is_cut: false,
         })
     }
 
@@ -52,10 +62,25 @@ impl NearestRows {
             return;
         }
         let [key, suffix] = [key, suffix].map(Bytes::copy_from_slice);
-        self.rows
-            .insert((Reverse(closeness), key, suffix), entries());
+        let row = ((Reverse(closeness), key, suffix), entries());
+        if !self.rows.contains_key(&row.0) {
+            self.bytes += bytes_of(&row);
+            self.rows.insert(row.0, row.1);
+        }
         if self.rows.len() > self.count {
-            self.rows.pop_last();
+            self.drop_farthest();
+        }
+    }
+
+    fn drop_farthest(&mut self) {
+        self.bytes -= self.rows.pop_last().as_ref().map_or(0, bytes_of);
+    }
+
+    /// Wants no more of them than fit into so many bytes, and one.
+    pub(crate) fn keep_within(&mut self, bytes_max: usize) {
+        while self.bytes > bytes_max && self.rows.len() > 1 {
+            self.drop_farthest();
+            (self.count, self.is_cut) = (self.rows.len(), true);
         }
     }
 
@@ -99,12 +124,12 @@ impl NearestRows {
     /// Forgets them.
     pub fn clear(&mut self) {
         self.rows.clear();
+        self.bytes = 0;
     }
 
     /// What they take in memory.
-    pub fn bytes(&self) -> usize {
-        let entries = self.rows.values().flatten();
-        entries.map(|entry| entry.fragment.len()).sum()
+    pub const fn bytes(&self) -> usize {
+        self.bytes
     }
 
     /// The rows, the nearest first, each as a partition of its own.

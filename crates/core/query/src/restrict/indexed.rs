@@ -64,6 +64,13 @@ pub(super) fn slices_as_filters(
 }
 
 impl Where {
+    /// Whether an index serves any of its conditions.
+    pub(super) fn is_partly_served(&self, table: &TableSchema) -> bool {
+        let mut conditions = self.conditions.iter().filter(|one| !one.is_negated);
+        self.filters.iter().any(|one| one.index(table).is_some())
+            || conditions.any(|one| one.index(table).is_some())
+    }
+
     /// Whether indexes find the rows, so that no others are read in vain.
     pub(super) fn is_served(&self, table: &TableSchema) -> bool {
         let is_equality = |filter: &Filter| matches!(filter.restriction, Restriction::Eq(_));

@@ -7,6 +7,7 @@ use crate::history::Seen;
 use crate::history::Write;
 use crate::history::WriteOutcome;
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 /// A version of a cell, in the order in which versions win.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -82,6 +83,23 @@ impl<'a> Timeline<'a> {
     pub(super) fn value_floor(&self, register: Register, read: &Read) -> Option<Version> {
         let floor = self.floor(register, read)?;
         (floor.state != State::Deleted).then_some(floor)
+    }
+
+    /// Whether a read must find a value in a cell, and whichever of those that may have won lies in the range.
+    pub(super) fn must_lie_in(
+        &self,
+        register: Register,
+        read: &Read,
+        range: &RangeInclusive<i64>,
+    ) -> bool {
+        self.floor(register, read).is_some_and(|floor| {
+            self.writes(register).all(|(write, value)| {
+                write.outcome == WriteOutcome::Refused
+                    || write.invoked > read.completed
+                    || write.stamp.high < floor.timestamp
+                    || value.is_some_and(|value| range.contains(&value))
+            })
+        })
     }
 
     /// Whether a deletion that began before `before` may be newer than `version`.

@@ -3,11 +3,13 @@
 use crate::history::History;
 use crate::history::Read;
 use crate::history::Register;
+use crate::history::Search;
 use crate::history::Seen;
 use crate::history::Stamp;
 use crate::history::Write;
 use crate::history::WriteOutcome;
 use quorate_types::ConsistencyLevel;
+use std::ops::RangeInclusive;
 
 const CELL: Register = Register {
     table: 0,
@@ -80,5 +82,13 @@ pub(super) fn final_read(invoked: u64, completed: u64, seen: Option<(i64, i64)>)
         level: ConsistencyLevel::All,
         is_final: true,
         ..quorum_read(invoked, completed, seen)
+    }
+}
+
+/// The read, of the rows whose first column lies in the range.
+pub(super) const fn search(wanted: RangeInclusive<i64>, read: Read) -> Search {
+    Search {
+        read,
+        wanted: [Some(wanted), None],
     }
 }

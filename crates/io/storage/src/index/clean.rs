@@ -2,12 +2,12 @@
 
 use super::END;
 use super::Held;
-use super::failed;
 use super::pairs_of;
 use super::write;
 use crate::apply::ApplySink;
 use crate::apply::Turn;
 use crate::apply::take_turn;
+use crate::pairs::Stop;
 use crate::pairs::StoredPairs;
 use crate::state::State;
 use crate::table::Table;
@@ -29,6 +29,8 @@ use std::time::SystemTime;
 
 /// Entries that the writer thread judges in one turn.
 const CHUNK_ENTRIES: usize = 128;
+/// Dead rows and deletions of ranges that are stepped over for one of them: all writes wait meanwhile.
+const STEPS_MAX: u32 = 128;
 /// Of the keys that wait; the next read finds the others again.
 const WAITING_BYTES_MAX: usize = 2 << 20;
 /// By so much a coordinator's clock may be behind this node's, and it still finds what has not expired for it.
@@ -93,7 +95,7 @@ pub(super) fn clean(
     let mut entries = waiting.entries.into_iter().peekable();
     while entries.peek().is_some() && state.health.room() >= Room::Deletions {
         // Here first: the writer thread is spared those that stay, and the wait for the disk.
-        let pairs = pairs_of(state, table)?.filling_cache();
+        let pairs = pairs_of(state, table)?.filling_cache().within(STEPS_MAX);
         let chunk = stale(&pairs, table, entries.by_ref().take(CHUNK_ENTRIES))?;
         if !chunk.is_empty() {
             let table = Arc::clone(table);
@@ -116,8 +118,8 @@ pub(super) fn stale(
         let judged = built.iter().find(is_its);
         match judged.map(|built| is_stale(pairs, *built, &suspect, now)) {
             Some(Ok(true)) => stale.push(suspect),
-            Some(Err(ReadError::Store(stop))) => return Err(failed(stop)),
-            // What cannot be read may need it.
+            Some(Err(ReadError::Store(Stop::Failed(error)))) => return Err(error),
+            // What cannot be read, or not quickly, may need it.
             Some(Ok(false) | Err(_)) | None => {}
         }
     }
@@ -130,7 +132,7 @@ pub(super) fn delete(
     table: &Table,
     mut suspects: Vec<Suspect>,
 ) -> Result<(), EngineError> {
-    let pairs = pairs_of(turn.state, table)?;
+    let pairs = pairs_of(turn.state, table)?.within(STEPS_MAX);
     if !cfg!(feature = "planted-clean-unjudged") {
         suspects = stale(&pairs, table, suspects.into_iter())?;
     }

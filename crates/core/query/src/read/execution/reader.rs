@@ -204,8 +204,8 @@ impl Reader {
         self.asked = 0;
         let waiting = self.pending.iter_mut().filter(|p| p.reply.is_none());
         for (pending, reply) in waiting.zip(replies) {
-            if let Some(choice) = &mut self.choice {
-                // Where replicas differ, what they looked at was for nothing: less at once, then.
+            if let Some(choice) = self.choice.as_mut().filter(|it| it.lead().is_none()) {
+                // Where replicas differ and nothing leads, what they looked at was for nothing: less at once, then.
                 let agreed = reply.chosen.as_ref().is_some_and(|chosen| chosen.is_whole);
                 choice.rows_read_max = if agreed {
                     choice.rows_read_max.saturating_mul(10).min(ROWS_READ_MAX)
