@@ -143,6 +143,8 @@ pub(crate) fn query_result(response: proto::ExecuteResponse) -> Result<QueryResu
                 keyspace: change.keyspace,
                 table: (!change.table.is_empty()).then_some(change.table),
                 user_type: (!change.user_type.is_empty()).then_some(change.user_type),
+                function: (!change.function.is_empty()).then_some(change.function),
+                aggregate: (!change.aggregate.is_empty()).then_some(change.aggregate),
                 epoch: change.epoch,
             });
         }

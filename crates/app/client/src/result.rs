@@ -32,6 +32,10 @@ pub struct SchemaChange {
     pub table: Option<String>,
     /// The user type, if it is one that changed.
     pub user_type: Option<String>,
+    /// The function with the types of its arguments, if it is one that changed.
+    pub function: Option<String>,
+    /// The same of an aggregate.
+    pub aggregate: Option<String>,
     /// The epoch that has the change.
     pub epoch: u64,
 }

@@ -1,6 +1,6 @@
 //! Who clients are and what they may do: logging in, checking plans, changing roles.
 //!
-//! One authorizer for every protocol: [`Plan::authorize`](quorate_query::Plan::authorize) over the
+//! One authorizer for every protocol: [`Prepared::authorize`] over the
 //! metadata, which this node has whoever else is down. What is revoked is gone with the next request.
 
 use crate::CommitError;
@@ -13,6 +13,7 @@ use quorate_cluster::Metadata;
 use quorate_cluster::SaltedHash;
 use quorate_cluster::Transformation;
 use quorate_query::Plan;
+use quorate_query::Prepared;
 use quorate_query::RolePlan;
 use quorate_request::Login;
 use quorate_request::Options;
@@ -34,9 +35,9 @@ impl<W: World> Node<W> {
         &self,
         metadata: &Metadata,
         options: &Options,
-        plan: &Plan,
+        prepared: &Prepared,
     ) -> Result<(), RequestError> {
-        self.authorize_login(metadata, options.login.as_ref(), plan)
+        self.authorize_login(metadata, options.login.as_ref(), prepared)
     }
 
     /// Whether whoever has logged in may run the plan. Without authentication everybody may run
@@ -46,10 +47,10 @@ impl<W: World> Node<W> {
         &self,
         metadata: &Metadata,
         login: Option<&Login>,
-        plan: &Plan,
+        prepared: &Prepared,
     ) -> Result<(), RequestError> {
         match login {
-            Some(login) if metadata.has_role_of(login) => plan.authorize(metadata, &login.role),
+            Some(login) if metadata.has_role_of(login) => prepared.authorize(metadata, &login.role),
             None if !self.config().authentication => Ok(()),
             Some(login) => Err(RequestError::Unauthorized(format!(
                 "The role {} that you logged in as has been dropped",

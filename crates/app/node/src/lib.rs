@@ -15,6 +15,7 @@ mod comparing;
 mod conditional;
 mod config;
 mod counters;
+mod functions;
 mod gossiping;
 mod hints;
 mod in_progress;

@@ -7,6 +7,7 @@ use crate::clients::Clients;
 use crate::clocks::PeerClocks;
 use crate::conditional::home::Homes;
 use crate::counters::Counters;
+use crate::functions::Functions;
 use crate::hints::HintBook;
 use crate::in_progress::Requests;
 use crate::metadata_log::ENGINE_RETRY_PAUSE;
@@ -15,6 +16,7 @@ use crate::metadata_log::engine_tables;
 use crate::metrics::Metrics;
 use crate::movement::Copied;
 use crate::passwords::Passwords;
+use crate::passwords::at_once_max;
 use crate::prepared::PreparedStatements;
 use crate::proving::RangeKnowledge;
 use crate::readiness::Readiness;
@@ -89,6 +91,7 @@ pub(crate) struct Inner<W: World> {
     latencies: Mutex<LatencyTracker>,
     pub(crate) prepared: PreparedStatements,
     pub(crate) passwords: Passwords,
+    pub(crate) functions: Functions,
     pub(crate) clients: Clients,
     pub(crate) traces: Traces,
     pub(crate) hints: HintBook,
@@ -145,6 +148,7 @@ impl<W: World> Node<W> {
             prepared,
             clients: Clients::default(),
             passwords: Passwords::new(&secret),
+            functions: Functions::new(at_once_max()),
             hints: HintBook::default(),
             counters,
             requests: Requests::default(),

@@ -12,6 +12,8 @@
 
 mod turns;
 
+pub(crate) use turns::at_once_max;
+
 use quorate_cluster::SaltedHash;
 use quorate_types::RequestError;
 use ring::hmac;
@@ -66,7 +68,7 @@ impl Passwords {
     pub(crate) fn new(secret: &[u8]) -> Self {
         Self {
             key: hmac::Key::new(hmac::HMAC_SHA256, secret),
-            turns: Turns::new(turns::at_once_max()),
+            turns: Turns::new(at_once_max()),
             known: Mutex::default(),
         }
     }

@@ -9,9 +9,10 @@
 //!                                                  └──▶ roles                     access.rs
 //! ```
 //!
-//! What plans are bound with is in `context.rs`. Nothing is decided here about replicas: that is for
-//! `write_path.rs` and `read_path.rs`.
+//! What plans are bound with is in `context.rs`, what calls user functions in `calls.rs`. Nothing is decided here about
+//! replicas: that is for `write_path.rs` and `read_path.rs`.
 
+mod calls;
 mod change;
 mod conditional;
 mod context;
@@ -103,7 +104,13 @@ impl<W: World> Node<W> {
         asked.operation = operation_of(plan);
         asked.table = table_of(plan);
         request.wants_receipt |= matches!(plan, Plan::ExplainConsistency(_));
-        self.authorize(&request.metadata, &execute.options, plan)?;
+        self.authorize(&request.metadata, &execute.options, &cached.prepared)?;
+        let _computed = if cached.prepared.computes_values() {
+            let (values, names) = (&mut execute.values, execute.names.take());
+            Some(Box::pin(self.compute_values(&request, &cached, values, names)).await?)
+        } else {
+            None
+        };
         let names = execute.names.as_deref();
         let mut response = self.run(&request, &cached, &execute.values, names).await?;
         let is_conditional = is_conditional(plan);
@@ -134,7 +141,7 @@ impl<W: World> Node<W> {
         let (keyspace, login) = (options.keyspace, options.login);
         let metadata = self.current_metadata();
         let prepared = quorate_query::prepare(&text, &metadata, keyspace.as_deref())?;
-        self.authorize_login(&metadata, login.as_ref(), &prepared.plan)?;
+        self.authorize_login(&metadata, login.as_ref(), &prepared)?;
         let schema_epoch = metadata.schema_epoch;
         let before = self.inner().prepared.get(&prepared.id);
         let cached = CachedStatement {
@@ -181,9 +188,14 @@ impl<W: World> Node<W> {
         let _planned = hold_plans(share, batch.statements.iter().map(|(one, _)| one))?;
         let request = self.begin(&batch.options, asked)?;
         let mut prepared = Vec::with_capacity(batch.statements.len());
+        let mut computed: Vec<Held> = Vec::new();
         for (statement, values) in &mut batch.statements {
             let cached = self.plan_of(statement, &request)?;
-            self.authorize(&request.metadata, &batch.options, &cached.prepared.plan)?;
+            self.authorize(&request.metadata, &batch.options, &cached.prepared)?;
+            if cached.prepared.computes_values() {
+                computed
+                    .push(Box::pin(self.compute_values(&request, &cached, values, None)).await?);
+            }
             prepared.push((cached, values.as_slice()));
         }
         let statements = prepared.iter().map(|(cached, values)| {

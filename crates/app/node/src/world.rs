@@ -13,8 +13,10 @@ use quorate_internode::Destination;
 use quorate_internode::PeerRequest;
 use quorate_internode::Standing;
 use quorate_internode::Wanted;
+use quorate_query::Sandbox;
 use quorate_types::Monotonic;
 use std::future::Future;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The outside of one node. A clone is a handle to the same outside.
@@ -80,6 +82,11 @@ pub trait World: Clone + Send + Sync + 'static {
 
     /// How many more bytes of rows this node's disk takes, if that is known.
     fn free_bytes(&self) -> Option<u64> {
+        None
+    }
+
+    /// Where user functions run; `None`: nowhere.
+    fn sandbox(&self) -> Option<Arc<dyn Sandbox>> {
         None
     }
 

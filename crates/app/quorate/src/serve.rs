@@ -36,6 +36,7 @@ use quorate_storage::DiskEngine;
 use quorate_storage::OpenReport;
 use quorate_types::Endpoint;
 use quorate_types::HostId;
+use quorate_wasm::Interpreter;
 use std::fmt::Display;
 use std::io::Write;
 use std::net::SocketAddr;
@@ -316,7 +317,8 @@ async fn open(
     }
     let engine = open_engine(settings, files, &blobs)?;
     let mut doubts = peers.doubts();
-    let world = RealWorld::new(engine, blobs, peers);
+    let sandbox = settings.user_functions.then(Interpreter::default);
+    let world = RealWorld::new(engine, blobs, peers, sandbox);
     let seeds = config.seeds.clone();
     let node = Node::open(world, identity, config).await?;
     let watching = monitor.watch_node(&node);

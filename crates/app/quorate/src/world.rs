@@ -11,10 +11,13 @@ use quorate_internode::Peers;
 use quorate_internode::Standing;
 use quorate_internode::Wanted;
 use quorate_node::World;
+use quorate_query::Sandbox;
 use quorate_storage::BlobStore;
 use quorate_storage::DiskEngine;
 use quorate_types::Monotonic;
+use quorate_wasm::Interpreter;
 use std::future::Future;
+use std::sync::Arc;
 use std::time::Duration;
 use std::time::Instant;
 use std::time::SystemTime;
@@ -29,17 +32,24 @@ pub(crate) struct RealWorld {
     blobs: BlobStore,
     peers: Peers,
     runtime: Handle,
+    sandbox: Option<Arc<dyn Sandbox>>,
 }
 
 impl RealWorld {
     /// In the runtime of the program's own thread.
-    pub(crate) fn new(engine: DiskEngine, blobs: BlobStore, peers: Peers) -> Self {
+    pub(crate) fn new(
+        engine: DiskEngine,
+        blobs: BlobStore,
+        peers: Peers,
+        sandbox: Option<Interpreter>,
+    ) -> Self {
         Self {
             started: Instant::now(),
             engine,
             blobs,
             peers,
             runtime: Handle::current(),
+            sandbox: sandbox.map(|sandbox| Arc::new(sandbox) as _),
         }
     }
 }
@@ -123,6 +133,10 @@ impl World for RealWorld {
 
     fn free_bytes(&self) -> Option<u64> {
         self.engine.free_bytes()
+    }
+
+    fn sandbox(&self) -> Option<Arc<dyn Sandbox>> {
+        self.sandbox.clone()
     }
 
     fn load_blob(&self, name: &str) -> Result<Option<Bytes>, String> {

@@ -21,6 +21,7 @@ mod metadata_replicas;
 mod movements;
 mod nodes;
 mod roles;
+mod routines;
 mod types;
 
 use crate::Change;
@@ -64,6 +65,9 @@ impl Metadata {
             | Change::TableCreated { .. }
             | Change::TableAltered { .. }
             | Change::TableDropped { .. }
+            | Change::RoutineCreated(..)
+            | Change::RoutineReplaced(..)
+            | Change::RoutineDropped(..)
             | Change::TypeCreated { .. }
             | Change::TypeAltered { .. }
             | Change::TypeDropped { .. } => next.schema_epoch = next.epoch,
@@ -181,6 +185,16 @@ impl Metadata {
                 name,
                 if_exists,
             } => self.drop_type(keyspace, name, *if_exists),
+            SchemaChange::CreateRoutine {
+                routine,
+                or_replace,
+                if_not_exists,
+            } => self.create_routine(routine, *or_replace, *if_not_exists),
+            SchemaChange::DropRoutine {
+                kind,
+                name,
+                if_exists,
+            } => self.drop_routine(*kind, name, *if_exists),
             SchemaChange::Truncate { table } => self.truncate(*table),
         }
     }
@@ -193,11 +207,12 @@ fn invalid<T>(message: impl Into<String>) -> Result<T, Refused> {
 
 /// The first few tables by name, as a refusal on their account lists them; `None`: there are none.
 fn first_names<'a>(tables: impl Iterator<Item = &'a Arc<TableSchema>>) -> Option<String> {
+    first_few(tables.map(|table| table.full_name()))
+}
+
+fn first_few(names: impl Iterator<Item = String>) -> Option<String> {
     const NAMES_MAX: usize = 3;
-    let mut names: Vec<String> = tables
-        .take(NAMES_MAX + 1)
-        .map(|table| table.full_name())
-        .collect();
+    let mut names: Vec<String> = names.take(NAMES_MAX + 1).collect();
     if let Some(more) = names.get_mut(NAMES_MAX) {
         "…".clone_into(more);
     }

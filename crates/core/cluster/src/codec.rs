@@ -11,6 +11,7 @@
 
 mod indexes;
 mod roles;
+mod routines;
 mod schema;
 mod transformation;
 mod types;
@@ -25,6 +26,7 @@ use crate::Node;
 use crate::NodeChange;
 use crate::NodeState;
 use crate::Place;
+use crate::RoleChange;
 use crate::SchemaChange;
 use crate::Transformation;
 use crate::Waiting;
@@ -64,6 +66,9 @@ impl Metadata {
         if self.level >= Level::INDEXES {
             indexes::write(self, &mut out);
         }
+        if self.level >= Level::ROUTINES {
+            wire::write_all(self.routines.values(), &mut out);
+        }
         out.into()
     }
 
@@ -85,6 +90,9 @@ impl Metadata {
         metadata.layout = Coded::read(reader)?;
         if level >= Level::INDEXES {
             indexes::read(&mut metadata, reader)?;
+        }
+        if level >= Level::ROUTINES {
+            routines::read_into(&mut metadata, reader)?;
         }
         reader.finish()?;
         check(&metadata)?;
@@ -116,6 +124,13 @@ impl Transformation {
         match self {
             Self::Nodes(NodeChange::Initialize { first, .. }) => Level::of_build(&first.build),
             Self::Nodes(NodeChange::Finalize { level }) => *level,
+            Self::Schema(SchemaChange::CreateRoutine { .. } | SchemaChange::DropRoutine { .. }) => {
+                Level::ROUTINES
+            }
+            Self::Role(
+                RoleChange::GrantPermissions { resource, .. }
+                | RoleChange::RevokePermissions { resource, .. },
+            ) if resource.is_of_functions() => Level::ROUTINES,
             Self::Schema(SchemaChange::CreateIndex { .. } | SchemaChange::DropIndex { .. }) => {
                 Level::INDEXES
             }

@@ -7,6 +7,7 @@
 //! |---|---|---|
 //! | 1 | 0.1.0 | |
 //! | 2 | 0.2.0 | version 10 of the metadata: the entry that finalizes, and that builds which are too old are refused |
+//! | 3 | 0.3.0 | version 11 of the metadata: indexes; functions and aggregates, and permissions on them |
 //!
 //! # Invariants
 //!
@@ -33,6 +34,8 @@ impl Level {
 
     /// From which on tables can have indexes.
     pub(crate) const INDEXES: Self = Self(3);
+    /// From which on there are functions and aggregates of users, and permissions on them.
+    pub(crate) const ROUTINES: Self = Self(3);
 
     /// The name of a build of this level. Every build writes its name into the metadata when it starts, also those that know nothing
     /// of levels: so it is known when a node has gone back.
@@ -115,22 +118,24 @@ mod tests {
 
     #[test]
     fn the_level_rises_when_all_can_read_it_and_somebody_says_so() {
-        let new = Level::NEWEST.build("0.2.0");
+        let new = Level::NEWEST.build("0.3.0");
         let old = cluster_of("c", vec![node(1, "dc1", "r1"), node(2, "dc1", "r1")]);
         let mixed = started(&old, 1, &new).unwrap();
         assert!(mixed.apply(&FINALIZE).is_err());
         let upgraded = started(&mixed, 2, &new).unwrap();
         assert_eq!(upgraded.encode()[0], 9, "LV1");
-        let back = started(&upgraded, 1, "0.1.0").unwrap();
-        assert!(back.apply(&FINALIZE).is_err());
+        for old in ["0.1.0", "0.2.0+level.2"] {
+            let back = started(&upgraded, 1, old).unwrap();
+            assert!(back.apply(&FINALIZE).is_err());
+        }
 
         let (finalized, _) = upgraded.apply(&FINALIZE).unwrap();
         assert_eq!(finalized.level, Level::NEWEST);
-        assert_eq!((finalized.encode()[0], FINALIZE.encode()[0]), (10, 10));
+        assert_eq!((finalized.encode()[0], FINALIZE.encode()[0]), (11, 11));
         assert_eq!(Metadata::decode(&finalized.encode()).unwrap(), finalized);
         assert_eq!(Transformation::decode(&FINALIZE.encode()), Ok(FINALIZE));
         assert_eq!(finalized.apply(&FINALIZE).unwrap().1, Change::None);
-        assert!(started(&finalized, 1, "0.1.0").is_err(), "LV2");
+        assert!(started(&finalized, 1, "0.2.0+level.2").is_err(), "LV2");
         let join = NodeChange::Join {
             node: node(3, "dc1", "r1"),
             num_tokens: 1,
@@ -144,7 +149,7 @@ mod tests {
     #[test]
     fn a_new_cluster_has_the_level_of_its_founder() {
         let founder = Node {
-            build: Level::NEWEST.build("0.2.0"),
+            build: Level::NEWEST.build("0.3.0"),
             ..node(1, "dc1", "r1")
         };
         assert_eq!(cluster_of("c", vec![founder]).level, Level::NEWEST);

@@ -18,6 +18,7 @@ use crate::Replica;
 use crate::ReplicaSet;
 use crate::ReplicationStrategy;
 use crate::Role;
+use crate::Routines;
 use crate::TableSchema;
 use crate::TokenRing;
 use crate::Waiting;
@@ -62,6 +63,8 @@ pub struct Metadata {
     pub layout: LayoutEpochs,
     /// Which formats its nodes write.
     pub level: Level,
+    /// The users' functions and aggregates.
+    pub routines: Routines,
     derived: Arc<Derived>,
 }
 
@@ -120,6 +123,7 @@ impl PartialEq for Metadata {
             && self.waiting == other.waiting
             && self.layout == other.layout
             && self.level == other.level
+            && self.routines == other.routines
     }
 }
 
@@ -139,6 +143,7 @@ impl Metadata {
             waiting: BTreeMap::new(),
             layout: LayoutEpochs::default(),
             level: Level::FIRST,
+            routines: Routines::new(),
             derived: Arc::default(),
         }
     }

@@ -1,6 +1,7 @@
 //! Roles, what they may do and on what. Pure data; who may do a thing is decided in `authorize`,
 //! how roles change in `apply`.
 
+use crate::RoutineName;
 use quorate_types::Epoch;
 use quorate_types::Permission;
 use std::collections::BTreeMap;
@@ -76,7 +77,7 @@ impl fmt::Debug for SaltedHash {
     }
 }
 
-/// What a permission is about. Each but the two roots has a parent, whose permissions hold for it.
+/// What a permission is about. Each but the three roots has a parent, whose permissions hold for it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Resource {
     /// Every keyspace of users; the system's are not among them.
@@ -96,6 +97,12 @@ pub enum Resource {
     AllRoles,
     /// A role.
     Role(String),
+    /// Every function and aggregate of users.
+    AllFunctions,
+    /// Those of a keyspace.
+    Functions(String),
+    /// A function or an aggregate.
+    Function(RoutineName),
 }
 
 impl Resource {
@@ -111,24 +118,35 @@ impl Resource {
     #[must_use]
     pub fn parent(&self) -> Option<Self> {
         match self {
-            Self::AllKeyspaces | Self::AllRoles => None,
+            Self::AllKeyspaces | Self::AllRoles | Self::AllFunctions => None,
             // System keyspaces are outside ALL KEYSPACES: nobody is given them by accident.
             Self::Keyspace(name) if crate::is_system_keyspace(name) => None,
             Self::Keyspace(_) => Some(Self::AllKeyspaces),
             Self::AllTables(keyspace) => Some(Self::Keyspace(keyspace.clone())),
             Self::Table { keyspace, .. } => Some(Self::AllTables(keyspace.clone())),
             Self::Role(_) => Some(Self::AllRoles),
+            Self::Functions(_) => Some(Self::AllFunctions),
+            Self::Function(name) => Some(Self::Functions(name.keyspace.clone())),
         }
     }
 
     /// The keyspace that it is or lies in.
     pub fn keyspace(&self) -> Option<&str> {
         match self {
-            Self::AllKeyspaces | Self::AllRoles | Self::Role(_) => None,
-            Self::Keyspace(keyspace) | Self::AllTables(keyspace) | Self::Table { keyspace, .. } => {
-                Some(keyspace)
-            }
+            Self::AllKeyspaces | Self::AllRoles | Self::Role(_) | Self::AllFunctions => None,
+            Self::Keyspace(keyspace)
+            | Self::AllTables(keyspace)
+            | Self::Table { keyspace, .. }
+            | Self::Functions(keyspace)
+            | Self::Function(RoutineName { keyspace, .. }) => Some(keyspace),
         }
+    }
+
+    pub(crate) const fn is_of_functions(&self) -> bool {
+        matches!(
+            self,
+            Self::AllFunctions | Self::Functions(_) | Self::Function(_)
+        )
     }
 
     /// The permissions that mean something for it.
@@ -138,6 +156,7 @@ impl Resource {
         use Permission::Create;
         use Permission::Describe;
         use Permission::Drop;
+        use Permission::Execute;
         use Permission::Modify;
         use Permission::Select;
         use Permission::SelectMasked;
@@ -156,6 +175,8 @@ impl Resource {
             Self::Table { .. } => &[Alter, Drop, Select, Modify, Authorize, Unmask, SelectMasked],
             Self::AllRoles => &[Create, Alter, Drop, Authorize, Describe],
             Self::Role(_) => &[Alter, Drop, Authorize, Describe],
+            Self::AllFunctions | Self::Functions(_) => &[Create, Alter, Drop, Authorize, Execute],
+            Self::Function(_) => &[Alter, Drop, Authorize, Execute],
         }
     }
 
@@ -168,6 +189,12 @@ impl Resource {
             Self::Table { keyspace, name } => format!("data/{keyspace}/{name}"),
             Self::AllRoles => "roles".to_owned(),
             Self::Role(name) => format!("roles/{name}"),
+            Self::AllFunctions => "functions".to_owned(),
+            Self::Functions(keyspace) => format!("functions/{keyspace}"),
+            Self::Function(of) => {
+                let types = of.argument_types.join("^");
+                format!("functions/{}/{}[{types}]", of.keyspace, of.name)
+            }
         }
     }
 }
@@ -181,6 +208,9 @@ impl fmt::Display for Resource {
             Self::Table { keyspace, name } => write!(out, "<table {keyspace}.{name}>"),
             Self::AllRoles => out.write_str("<all roles>"),
             Self::Role(name) => write!(out, "<role {name}>"),
+            Self::AllFunctions => out.write_str("<all functions>"),
+            Self::Functions(keyspace) => write!(out, "<all functions in {keyspace}>"),
+            Self::Function(name) => write!(out, "<function {name}>"),
         }
     }
 }

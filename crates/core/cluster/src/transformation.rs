@@ -10,6 +10,9 @@ use crate::Place;
 use crate::Property;
 use crate::Refused;
 use crate::Resource;
+use crate::Routine;
+use crate::RoutineKind;
+use crate::RoutineName;
 use crate::SaltedHash;
 use quorate_types::ClusterId;
 use quorate_types::Endpoint;
@@ -261,6 +264,24 @@ pub enum SchemaChange {
         /// Whether a missing one is no error.
         if_exists: bool,
     },
+    /// CREATE FUNCTION or AGGREGATE.
+    CreateRoutine {
+        /// What was written, its types resolved.
+        routine: Routine,
+        /// Whether it takes the place of an existing one.
+        or_replace: bool,
+        /// Whether an existing one is no error.
+        if_not_exists: bool,
+    },
+    /// DROP FUNCTION or AGGREGATE.
+    DropRoutine {
+        /// Which of the two.
+        kind: RoutineKind,
+        /// Which.
+        name: RoutineName,
+        /// Whether a missing one is no error.
+        if_exists: bool,
+    },
     /// TRUNCATE.
     Truncate {
         /// Which table: not another one that got its name meanwhile.
@@ -490,6 +511,12 @@ pub enum Change {
         /// Its id.
         id: TableId,
     },
+    /// A function or aggregate.
+    RoutineCreated(RoutineKind, RoutineName),
+    /// What a function or aggregate does.
+    RoutineReplaced(RoutineKind, RoutineName),
+    /// A function or aggregate.
+    RoutineDropped(RoutineKind, RoutineName),
     /// A user type.
     TypeCreated {
         /// Its keyspace.

@@ -9,7 +9,8 @@ use quorate_types::Permission;
 use quorate_types::RequestError;
 
 impl Plan {
-    /// Whether `actor`, a role that somebody logged in as, may run it.
+    /// Whether `actor`, a role that somebody logged in as, may run it. The user functions that it calls are known to
+    /// [`Prepared::authorize`](crate::Prepared::authorize).
     pub fn authorize(&self, metadata: &Metadata, actor: &str) -> Result<(), RequestError> {
         if !metadata.may_log_in(actor) {
             let message = "You have not logged in".to_owned();
@@ -37,7 +38,7 @@ impl Plan {
     pub fn required_permissions(&self) -> Vec<(Permission, Resource)> {
         match self {
             Self::Rows(rows) | Self::ExplainConsistency(rows) => rows.required_permissions(),
-            Self::Schema(schema) => vec![schema.required_permission()],
+            Self::Schema(schema) => schema.required_permissions(),
             Self::Truncate { table } | Self::Settle { table, .. } => {
                 vec![(Permission::Modify, of_table(table))]
             }

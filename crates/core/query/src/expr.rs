@@ -17,7 +17,10 @@ use crate::error::invalid;
 use crate::error::of_value;
 use crate::function::Accumulator;
 use crate::function::AggregateKind;
+use crate::function::Folded;
 use crate::function::Function;
+use crate::function::Runner;
+use crate::function::UserAggregate;
 use crate::term::Bound;
 use crate::term::IdSource;
 use bytes::Bytes;
@@ -33,6 +36,7 @@ use quorate_value::encode_parts;
 use quorate_value::in_order;
 use quorate_value::negate;
 use quorate_value::parts;
+use std::sync::Arc;
 
 /// An expression and the type of its values.
 #[derive(Debug, Clone)]
@@ -93,10 +97,17 @@ pub(crate) enum Expr {
     Aggregate(usize),
 }
 
+/// Which aggregate.
+#[derive(Debug, Clone)]
+pub(crate) enum Gathering {
+    Native(AggregateKind),
+    User(Arc<UserAggregate>),
+}
+
 /// One aggregate of a selection.
 #[derive(Debug, Clone)]
 pub(crate) struct AggregateSpec {
-    pub(crate) kind: AggregateKind,
+    pub(crate) kind: Gathering,
     /// What it gathers; `None` for `count(*)`.
     pub(crate) argument: Option<Typed>,
 }
@@ -110,7 +121,10 @@ impl AggregateSpec {
     /// Nothing gathered yet.
     pub(crate) fn start(&self) -> Result<Accumulator, RequestError> {
         let argument = self.argument.as_ref();
-        self.kind.start(argument.map(|typed| &typed.cql_type))
+        match &self.kind {
+            Gathering::Native(kind) => kind.start(argument.map(|typed| &typed.cql_type)),
+            Gathering::User(aggregate) => Ok(Accumulator::User(Folded::new(aggregate))),
+        }
     }
 }
 
@@ -121,6 +135,8 @@ pub(crate) struct Scope<'a> {
     pub(crate) json: &'a [Bound],
     pub(crate) now_millis: i64,
     pub(crate) ids: &'a mut dyn IdSource,
+    /// `None` where no user function is called: on the threads of requests.
+    pub(crate) runner: Option<&'a mut Runner>,
 }
 
 /// The values of one row that the expressions of a statement need, by slot.
@@ -177,7 +193,12 @@ impl Expr {
                         },
                     )
                     .collect::<Result<Vec<_>, _>>()?;
-                function.call(name, &arguments, scope.now_millis, scope.ids)?
+                match function {
+                    Function::User(routine) => {
+                        Runner::lent(scope.runner.as_deref_mut())?.call(routine, &arguments)?
+                    }
+                    native => native.call(name, &arguments, scope.now_millis, scope.ids)?,
+                }
             }
             Self::Cast { of, target } => match of.expr.value(scope, row, aggregates)? {
                 Some(wire) => Some(cast(of.scalar()?, *target, &wire).map_err(of_value)?),

@@ -1,18 +1,21 @@
 //! Native scalar functions: their names, their signatures, which one a call means.
 //!
 //! What reads cells (`writetime`, `ttl`) is no function in this sense; see `expr`. What the functions
-//! compute is in the submodules, aggregates too.
+//! compute is in the submodules, aggregates too, and how those of users are called.
 
 mod aggregate;
 mod generic;
 mod ids;
 mod math;
+mod sandbox;
 mod time;
+mod user;
 
 use crate::error::invalid;
 use crate::error::of_value;
 use crate::term::IdSource;
 use bytes::Bytes;
+use quorate_cluster::Routine;
 use quorate_cluster::TableSchema;
 use quorate_types::RequestError;
 use quorate_types::Token;
@@ -21,12 +24,19 @@ use quorate_value::Scalar;
 use quorate_value::floor;
 use quorate_value::partition_key;
 use quorate_value::text::Hex;
+use std::sync::Arc;
 
 pub(crate) use aggregate::Accumulator;
 pub(crate) use aggregate::AggregateKind;
 pub(crate) use generic::Generic;
 pub(crate) use generic::GenericCall;
 pub(crate) use math::MathFunction;
+pub use sandbox::Instance;
+pub use sandbox::Sandbox;
+pub(crate) use user::Folded;
+pub(crate) use user::Runner;
+pub(crate) use user::UserAggregate;
+pub(crate) use user::user_signatures;
 
 /// A scalar function with its types settled.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -48,6 +58,8 @@ pub(crate) enum Function {
     Floor(Scalar),
     Math(MathFunction, Scalar),
     Generic(Box<GenericCall>),
+    /// Called by a [`Runner`].
+    User(Arc<Routine>),
 }
 
 /// What a function takes and gives.
@@ -64,6 +76,13 @@ fn signature(function: Function, arguments: &[Scalar], returns: Scalar) -> Signa
         arguments: arguments.iter().copied().map(CqlType::Scalar).collect(),
         returns: returns.into(),
     }
+}
+
+/// Whether a function or aggregate of the system has this name.
+pub(crate) fn is_native(name: &str, table: &TableSchema) -> bool {
+    AggregateKind::from_name(name).is_some()
+        || Generic::from_name(name).is_some()
+        || !signatures(name, table).is_empty()
 }
 
 /// Every form of the function with this name; none when there is no such function.
@@ -170,7 +189,8 @@ impl Signature {
     pub(crate) fn shown(&self, name: &str) -> String {
         let arguments: Vec<_> = self.arguments.iter().map(ToString::to_string).collect();
         format!(
-            "system.{name} : ({}) -> {}",
+            "{}.{name} : ({}) -> {}",
+            self.function.keyspace(),
             arguments.join(", "),
             self.returns
         )
@@ -178,6 +198,14 @@ impl Signature {
 }
 
 impl Function {
+    /// Whose it is.
+    pub(crate) fn keyspace(&self) -> &str {
+        match self {
+            Self::User(routine) => &routine.keyspace,
+            _ => "system",
+        }
+    }
+
     /// Whether equal arguments give equal results at any time.
     pub(crate) const fn is_pure(&self) -> bool {
         !matches!(
@@ -265,7 +293,7 @@ impl Function {
                 floor(of, &moment, duration, start).map_err(of_value)?
             }
             Self::Math(function, cql_type) => math::compute(*function, *cql_type, argument)?,
-            Self::Generic(_) => return Ok(None),
+            Self::Generic(_) | Self::User(_) => return Ok(None),
         };
         Ok(Some(result))
     }

@@ -21,7 +21,7 @@
 //! |---|---|
 //! | `names` | what a name means: keyspaces, tables, types |
 //! | `term` | values as they are written and sent |
-//! | `function` | native functions and aggregates |
+//! | `function` | functions and aggregates, native and of users |
 //! | `expr` | expressions with settled types: evaluates them, knows rows, no syntax |
 //! | `typing` | from syntax to expressions |
 //! | `restrict` | from WHERE to keys, slices and filters |
@@ -38,6 +38,7 @@
 //! Start with [`prepare`], then [`ModifyPlan`] and [`SelectPlan`].
 
 mod authorize;
+mod calls;
 mod digest;
 mod error;
 mod explanation;
@@ -55,6 +56,8 @@ mod typing;
 mod write;
 
 pub use explanation::explanation;
+pub use function::Instance;
+pub use function::Sandbox;
 pub use names::ColumnSpec;
 pub use plan::Plan;
 pub use plan::Prepared;

@@ -9,6 +9,7 @@ mod spec;
 pub use spec::ColumnSpec;
 pub(crate) use spec::Markers;
 
+use crate::calls::Calls;
 use crate::digest::murmur3;
 use crate::error::invalid;
 use crate::error::unsupported;
@@ -22,6 +23,7 @@ use quorate_types::RequestError;
 use quorate_value::CqlType;
 use quorate_value::Scalar;
 use std::cell::Cell;
+use std::cell::RefCell;
 use std::sync::Arc;
 
 /// Where the names of one statement are looked up.
@@ -30,15 +32,18 @@ pub(crate) struct Names<'a> {
     session: Option<&'a str>,
     /// Whether the session's keyspace was asked for.
     used_session: Cell<bool>,
+    /// The user functions that were named.
+    pub(crate) calls: RefCell<Calls>,
 }
 
 impl<'a> Names<'a> {
     /// `session`: the keyspace in use.
-    pub(crate) const fn new(metadata: &'a Metadata, session: Option<&'a str>) -> Self {
+    pub(crate) fn new(metadata: &'a Metadata, session: Option<&'a str>) -> Self {
         Self {
             metadata,
             session,
             used_session: Cell::new(false),
+            calls: RefCell::default(),
         }
     }
 

@@ -1,5 +1,6 @@
 //! From text to plan: which family the statement is of, and what drivers are told of its plan.
 
+use crate::calls::Calls;
 use crate::digest::murmur3;
 use crate::error::invalid;
 use crate::explanation;
@@ -48,6 +49,8 @@ pub struct Prepared {
     pub id: [u8; 16],
     /// Whether executing it twice with the same values and timestamp does no harm.
     pub is_idempotent: bool,
+    /// The user functions that it calls, if any.
+    pub(crate) calls: Option<Arc<Calls>>,
 }
 
 impl Prepared {
@@ -138,10 +141,21 @@ fn prepare_with(
     keyspace: Option<&str>,
 ) -> Result<Prepared, RequestError> {
     let names = Names::new(metadata, keyspace);
+    let given = statement.bind_markers().len();
+    if let Statement::Rows(_) | Statement::ExplainConsistency(_) = statement {
+        names.calls.replace(Calls::behind(given));
+    }
     let plan = Plan::new(statement, &names)?;
-    let summary = Summary::of(&plan);
-    if summary.markers.len() != statement.bind_markers().len() {
+    let (mut summary, calls) = (Summary::of(&plan), names.calls.take());
+    if summary.markers.len() != given + calls.computed() {
         return Err(invalid("Bind markers are not allowed here"));
+    }
+    if calls.computed() > 0 {
+        // Clients know nothing of the markers that stand for calls.
+        summary.markers = summary.markers.iter().take(given).cloned().collect();
+        let key = &mut summary.partition_key_markers;
+        key.take_if(|key| key.iter().any(|marker| *marker >= given));
+        summary.is_idempotent &= calls.is_pure();
     }
     Ok(Prepared {
         result_metadata_id: result_metadata_id(&summary.columns),
@@ -151,6 +165,7 @@ fn prepare_with(
         epoch: summary.epoch,
         is_idempotent: summary.is_idempotent,
         id: names.statement_id(text),
+        calls: calls.finish(),
         plan,
     })
 }

@@ -43,6 +43,8 @@ pub struct SelectPlan {
 struct Shape {
     table: Arc<TableSchema>,
     markers: Arc<[ColumnSpec]>,
+    /// How many of the last markers stand for calls of user functions.
+    computed_markers: usize,
     columns: Arc<[ColumnSpec]>,
     /// The keys of SELECT JSON's text.
     json_names: Option<Vec<String>>,
@@ -186,6 +188,11 @@ impl Shape {
     /// Whether anything beside aggregates is shown, which then comes from a group's first row.
     fn shows_first_row(&self) -> bool {
         self.outputs.iter().any(|output| output.expr.reads_row())
+    }
+
+    /// Whether all that was gathered of the rows so far fits into a paging state.
+    fn carries_sums(&self) -> bool {
+        self.grouping == Grouping::Everything && self.sort.is_empty() && !self.shows_first_row()
     }
 
     /// Whether nothing but the number of rows is asked for.

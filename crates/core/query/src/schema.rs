@@ -6,6 +6,7 @@ mod index;
 mod listing;
 mod mask;
 mod roles;
+mod routines;
 
 pub use change::SchemaPlan;
 pub(crate) use change::compile as change;

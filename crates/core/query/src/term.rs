@@ -3,7 +3,6 @@
 
 pub(crate) mod bind;
 pub(crate) mod literal;
-mod title;
 
 pub(crate) use bind::Bound;
 pub use bind::BoundValue;
@@ -11,4 +10,3 @@ pub use bind::Context;
 pub(crate) use bind::IdSource;
 pub use bind::TimestampLimits;
 pub(crate) use bind::bind_markers;
-pub(crate) use title::Title;

@@ -7,6 +7,8 @@ mod call;
 mod composite;
 mod generic;
 mod infer;
+mod title;
+mod user;
 
 pub(crate) use infer::Judged;
 
@@ -33,7 +35,6 @@ use infer::element_of;
 use infer::is_assignable;
 use infer::operand_types;
 use quorate_cluster::TableSchema;
-use quorate_cluster::UserTypes;
 use quorate_cql::ast::ArithmeticOperator;
 use quorate_cql::ast::BindMarker;
 use quorate_cql::ast::CellMetadata;
@@ -51,7 +52,7 @@ const ELEMENTS_MAX: usize = 256;
 /// Compiles the expressions of one statement over one table.
 pub(crate) struct Compiler<'a> {
     pub(crate) table: &'a TableSchema,
-    user_types: &'a UserTypes,
+    names: &'a Names<'a>,
     pub(crate) markers: &'a mut Markers,
     /// Where columns may be read: in selections. `None`: in terms.
     selection: Option<Selected>,
@@ -67,6 +68,8 @@ pub(crate) struct Selected {
     /// Whether anybody asks when elements were written.
     pub(crate) element_times: bool,
     pub(crate) aggregates: Vec<AggregateSpec>,
+    /// How many calls of users' functions and aggregates there are.
+    pub(crate) user_calls: usize,
 }
 
 /// What a value is for: its name and type.
@@ -79,12 +82,12 @@ pub(crate) struct Receiver<'a> {
 impl<'a> Compiler<'a> {
     /// For terms: no columns.
     pub(crate) fn for_terms(
-        names: &Names<'a>,
+        names: &'a Names<'a>,
         table: &'a TableSchema,
         markers: &'a mut Markers,
     ) -> Self {
         Self {
-            user_types: names.user_types(&table.keyspace),
+            names,
             table,
             markers,
             selection: None,
@@ -94,7 +97,7 @@ impl<'a> Compiler<'a> {
 
     /// For selections: columns and aggregates.
     pub(crate) fn for_selection(
-        names: &Names<'a>,
+        names: &'a Names<'a>,
         table: &'a TableSchema,
         markers: &'a mut Markers,
     ) -> Self {
@@ -107,7 +110,7 @@ impl<'a> Compiler<'a> {
     /// What an expression is by itself.
     pub(crate) fn judge<'e>(&self, written: &'e Expression) -> Result<Judged<'e>, RequestError> {
         let reads_columns = self.selection.is_some();
-        Judged::new(written, self.table, self.user_types, reads_columns)
+        Judged::new(written, self.table, self.names, reads_columns)
     }
 
     /// What the expressions compiled so far read.
@@ -582,7 +585,7 @@ fn no_signature(
 fn cannot_assign(node: &Judged<'_>, typed: &Typed, receiver: Receiver<'_>) -> RequestError {
     let what = match node.ungrouped() {
         Expression::Function { name, .. } => {
-            let keyspace = name.keyspace.as_deref().unwrap_or("system");
+            let keyspace = node.user_keyspace.as_deref().unwrap_or("system");
             format!("result of function {keyspace}.{}", name.name)
         }
         Expression::Binary { .. } | Expression::Negate(_) => format!("result of operation {node}"),

@@ -180,6 +180,7 @@ impl ModifyPlan {
             json: &json,
             now_millis: context.now_millis,
             ids: context,
+            runner: None,
         })
     }
 

@@ -23,6 +23,8 @@ pub use quorate_system::SslView;
 
 use bytes::Bytes;
 use quorate_cluster::Metadata;
+use quorate_cluster::RoutineKind;
+use quorate_cluster::RoutineName;
 use quorate_coordinator::Receipt;
 use quorate_query::BatchKind;
 use quorate_query::BoundValue;
@@ -200,6 +202,8 @@ pub enum SchemaTarget {
     Table(String),
     /// A user type, by name.
     Type(String),
+    /// A function or an aggregate.
+    Routine(RoutineKind, RoutineName),
 }
 
 /// What happened to it.

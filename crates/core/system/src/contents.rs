@@ -3,6 +3,7 @@
 mod indexes;
 mod nodes;
 mod roles;
+mod routines;
 mod schema;
 mod sizes;
 mod traces;
@@ -36,6 +37,8 @@ pub fn contents(table: TableId, snapshot: &Snapshot<'_>) -> Option<MemoryTable> 
         ("system_schema", "columns") => schema::columns(&mut rows, snapshot),
         ("system_schema", "column_masks") => schema::column_masks(&mut rows, snapshot),
         ("system_schema", "types") => schema::types(&mut rows, snapshot),
+        ("system_schema", "functions") => routines::functions(&mut rows, snapshot),
+        ("system_schema", "aggregates") => routines::aggregates(&mut rows, snapshot),
         ("system_schema", "dropped_columns") => schema::dropped_columns(&mut rows, snapshot),
         ("system_virtual_schema", "keyspaces") => schema::virtual_keyspaces(&mut rows),
         ("system_virtual_schema", "tables") => schema::virtual_tables(&mut rows),

@@ -88,6 +88,7 @@ pub const ARROWS: &[(&str, &[&str])] = &[
     ("quorate-grpc", &["core/*", "quorate-proto", "quorate-tls"]),
     ("quorate-native", &["core/*", "quorate-tls"]),
     ("quorate-http", &["quorate-tls"]),
+    ("quorate-wasm", &["quorate-query"]),
     // app: wiring and programs; the node meets the engine only through a trait
     ("quorate-node", &["core/*", "quorate-internode"]),
     (

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use proto::Consistency;
 use proto::execute_response::Result as ResultKind;
 use proto::value::Kind;
+use quorate_cluster::RoutineKind;
 use quorate_query::BatchKind;
 use quorate_query::BoundValue;
 use quorate_query::ColumnSpec;
@@ -143,18 +144,24 @@ pub(crate) fn response(response: Response, receipt_wanted: bool) -> proto::Execu
         Outcome::Rows(rows) => ResultKind::Rows(rows_to_proto(rows)),
         Outcome::SetKeyspace(keyspace) => ResultKind::Keyspace(keyspace),
         Outcome::SchemaChange(change) => {
-            let (table, user_type) = match change.target {
-                SchemaTarget::Keyspace => (String::new(), String::new()),
-                SchemaTarget::Table(name) => (name, String::new()),
-                SchemaTarget::Type(name) => (String::new(), name),
-            };
-            ResultKind::SchemaChange(proto::SchemaChange {
+            let mut told = proto::SchemaChange {
                 change: change.change.name().to_owned(),
                 keyspace: change.keyspace,
-                table,
                 epoch: change.epoch.0,
-                user_type,
-            })
+                ..proto::SchemaChange::default()
+            };
+            match change.target {
+                SchemaTarget::Keyspace => {}
+                SchemaTarget::Table(name) => told.table = name,
+                SchemaTarget::Type(name) => told.user_type = name,
+                SchemaTarget::Routine(RoutineKind::Function, name) => {
+                    told.function = name.signature()
+                }
+                SchemaTarget::Routine(RoutineKind::Aggregate, name) => {
+                    told.aggregate = name.signature()
+                }
+            }
+            ResultKind::SchemaChange(told)
         }
     };
     let receipt = response.receipt.filter(|_| receipt_wanted);

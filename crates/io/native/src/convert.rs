@@ -1,6 +1,8 @@
 //! Between the protocol's words and the node's.
 
 use bytes::Bytes;
+use quorate_cluster::RoutineKind;
+use quorate_cluster::RoutineName;
 use quorate_frame::Compression;
 use quorate_frame::ErrorBody;
 use quorate_frame::Prepared;
@@ -90,6 +92,27 @@ pub(crate) fn schema_change(change: &quorate_request::SchemaChange) -> SchemaCha
                 keyspace,
                 name: name.clone(),
             },
+            Target::Routine(kind, name) => routine_target(*kind, name),
+        },
+    }
+}
+
+pub(crate) fn routine_target(kind: RoutineKind, name: &RoutineName) -> SchemaTarget {
+    let RoutineName {
+        keyspace,
+        name,
+        argument_types,
+    } = name.clone();
+    match kind {
+        RoutineKind::Function => SchemaTarget::Function {
+            keyspace,
+            name,
+            argument_types,
+        },
+        RoutineKind::Aggregate => SchemaTarget::Aggregate {
+            keyspace,
+            name,
+            argument_types,
         },
     }
 }

@@ -3,7 +3,9 @@
 //! Decides which events a change of the cluster is, by comparing what was with what is. A node is
 //! announced when it serves clients, not before (semantics 10.10).
 
+use crate::convert::routine_target;
 use quorate_cluster::Metadata;
+use quorate_cluster::Routines;
 use quorate_cluster::UserTypes;
 use quorate_frame::Event;
 use quorate_frame::SchemaChange;
@@ -43,6 +45,7 @@ struct View {
     /// Their racks and tokens.
     places: BTreeMap<HostId, (String, BTreeSet<Token>)>,
     keyspaces: BTreeMap<String, KeyspaceView>,
+    routines: Routines,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -71,6 +74,7 @@ impl View {
             places: places.collect(),
             nodes,
             keyspaces: keyspaces(&metadata),
+            routines: metadata.routines.clone(),
         }
     }
 
@@ -99,6 +103,31 @@ impl View {
             }
         }
         events.extend(self.schema_since(before));
+        events.extend(self.routines_since(before));
+        events
+    }
+
+    fn routines_since(&self, before: &Self) -> Vec<Event> {
+        let mut events = Vec::new();
+        let mut add = |change, target| events.push(Event::Schema(SchemaChange { change, target }));
+        for (name, known) in &before.routines {
+            let now = self.routines.get(name);
+            let is_gone = now.is_none_or(|now| now.kind() != known.kind());
+            if is_gone && self.keyspaces.contains_key(&name.keyspace) {
+                add(
+                    SchemaChangeKind::Dropped,
+                    routine_target(known.kind(), name),
+                );
+            }
+        }
+        for (name, now) in &self.routines {
+            let change = match before.routines.get(name) {
+                Some(known) if known == now => continue,
+                Some(known) if known.kind() == now.kind() => SchemaChangeKind::Updated,
+                Some(_) | None => SchemaChangeKind::Created,
+            };
+            add(change, routine_target(now.kind(), name));
+        }
         events
     }
 
@@ -189,7 +218,10 @@ fn keyspaces(metadata: &Metadata) -> BTreeMap<String, KeyspaceView> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use quorate_cluster::Routine;
+    use quorate_cluster::RoutineBody;
     use quorate_types::TableId;
+    use quorate_value::Scalar;
     use uuid::Uuid;
 
     fn host(number: u128) -> HostId {
@@ -217,6 +249,7 @@ mod tests {
                 .collect(),
             places: BTreeMap::new(),
             keyspaces: BTreeMap::from([("shop".to_owned(), keyspace)]),
+            routines: Routines::new(),
         }
     }
 
@@ -262,5 +295,39 @@ mod tests {
         assert_eq!(altered.since(&first), [updated]);
         assert_eq!(other.since(&altered), [dropped.clone(), created]);
         assert_eq!(none.since(&other), [dropped]);
+    }
+
+    #[test]
+    fn a_function_is_created_updated_and_dropped() {
+        let with = |module: &str| {
+            let routine = Routine {
+                keyspace: "shop".to_owned(),
+                name: "f".to_owned(),
+                arguments: vec![Scalar::Int.into()],
+                returns: Scalar::Int.into(),
+                body: RoutineBody::Function {
+                    argument_names: vec!["a".to_owned()],
+                    called_on_null_input: true,
+                    module: module.into(),
+                },
+            };
+            View {
+                routines: Routines::from([(routine.full_name(), routine.into())]),
+                ..view(&[], &[])
+            }
+        };
+        let told = |change| {
+            let target = SchemaTarget::Function {
+                keyspace: "shop".to_owned(),
+                name: "f".to_owned(),
+                argument_types: vec!["int".to_owned()],
+            };
+            [Event::Schema(SchemaChange { change, target })]
+        };
+        let (none, first, second) = (view(&[], &[]), with("a"), with("b"));
+        assert_eq!(first.since(&none), told(SchemaChangeKind::Created));
+        assert_eq!(second.since(&first), told(SchemaChangeKind::Updated));
+        assert_eq!(none.since(&second), told(SchemaChangeKind::Dropped));
+        assert_eq!(first.since(&with("a")), []);
     }
 }

@@ -20,7 +20,7 @@ const OF_ADDRESS_MAX: usize = 256;
 const AT_ONCE_MAX: usize = 4;
 
 /// Fewer than there are cores: whoever has logged in is served meanwhile.
-pub(super) fn at_once_max() -> usize {
+pub(crate) fn at_once_max() -> usize {
     let cores = thread::available_parallelism().map_or(1, usize::from);
     cores.saturating_sub(1).clamp(1, AT_ONCE_MAX)
 }

@@ -8,6 +8,8 @@ use crate::metadata_log::CommitError;
 use crate::world::random_bytes;
 use quorate_cluster::Change;
 use quorate_cluster::Metadata;
+use quorate_cluster::RoutineKind;
+use quorate_cluster::RoutineName;
 use quorate_cluster::TableSchema;
 use quorate_cluster::Transformation;
 use quorate_coordinator::write::WritePlan;
@@ -35,6 +37,7 @@ impl<W: World> Node<W> {
         request: &Request<'_>,
         plan: &SchemaPlan,
     ) -> Result<Response, RequestError> {
+        self.check_routine(request, plan).await?;
         let id = uuid::Builder::from_random_bytes(random_bytes(self.world())).into_uuid();
         let transformation = plan.transformation(id, self.world().unix_micros());
         let moves_rows = matches!(
@@ -127,6 +130,8 @@ fn schema_change(change: &Change) -> Option<(SchemaChangeKind, &str, SchemaTarge
     use SchemaChangeKind::Updated;
     let table = |name: &String| SchemaTarget::Table(name.clone());
     let user_type = |name: &String| SchemaTarget::Type(name.clone());
+    let routine =
+        |kind: &RoutineKind, name: &RoutineName| SchemaTarget::Routine(*kind, name.clone());
     Some(match change {
         // Nothing that drivers keep has changed with a table's rows.
         Change::None | Change::Nodes | Change::Roles | Change::TableTruncated { .. } => {
@@ -138,6 +143,9 @@ fn schema_change(change: &Change) -> Option<(SchemaChangeKind, &str, SchemaTarge
         Change::TableCreated { keyspace, name, .. } => (Created, keyspace, table(name)),
         Change::TableAltered { keyspace, name, .. } => (Updated, keyspace, table(name)),
         Change::TableDropped { keyspace, name, .. } => (Dropped, keyspace, table(name)),
+        Change::RoutineCreated(kind, name) => (Created, &name.keyspace, routine(kind, name)),
+        Change::RoutineReplaced(kind, name) => (Updated, &name.keyspace, routine(kind, name)),
+        Change::RoutineDropped(kind, name) => (Dropped, &name.keyspace, routine(kind, name)),
         Change::TypeCreated { keyspace, name } => (Created, keyspace, user_type(name)),
         Change::TypeAltered { keyspace, name } => (Updated, keyspace, user_type(name)),
         Change::TypeDropped { keyspace, name } => (Dropped, keyspace, user_type(name)),

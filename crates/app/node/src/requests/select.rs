@@ -77,7 +77,13 @@ impl<W: World> Node<W> {
                     self.gather_traces(plan.table(), &commands, &request.metadata, table)
                         .await;
                 }
-                execution.feed(read_system_table(table, &commands)?)?;
+                let replies = read_system_table(table, &commands)?;
+                if execution.calls_functions() {
+                    execution =
+                        Box::pin(self.feed_calling(execution, replies, read.deadline)).await?;
+                } else {
+                    execution.feed(replies)?;
+                }
                 held.resize(execution.bytes())?;
                 continue;
             }
@@ -99,7 +105,11 @@ impl<W: World> Node<W> {
                 arrived.push(held);
                 receipt = Receipt::sum(receipt, part);
             }
-            execution.feed(replies)?;
+            if execution.calls_functions() {
+                execution = Box::pin(self.feed_calling(execution, replies, read.deadline)).await?;
+            } else {
+                execution.feed(replies)?;
+            }
             drop(arrived);
             held.resize(execution.bytes())?;
             let elapsed = self.now().since(request.started);
@@ -112,7 +122,11 @@ impl<W: World> Node<W> {
                 break;
             }
         }
-        let mut rows = execution.finish()?;
+        let mut rows = if execution.calls_functions() {
+            Box::pin(self.finish_calling(execution)).await?
+        } else {
+            execution.finish()?
+        };
         Ok(Response {
             warnings: std::mem::take(&mut rows.warnings),
             outcome: Outcome::Rows(rows),

@@ -147,6 +147,7 @@ impl Metadata {
             .values()
             .map(|table| (table.name.clone(), table.id))
             .collect();
+        self.routines.retain(|routine, _| routine.keyspace != name);
         self.forget_grants(|resource| resource.keyspace() == Some(name));
         Ok(Change::KeyspaceDropped {
             name: name.to_owned(),

@@ -3,11 +3,12 @@
 //! # Invariants
 //!
 //! * **RL1** No role is a member of itself, directly or not.
-//! * **RL2** What is granted exists: dropping a role, table or keyspace takes every grant of it and
+//! * **RL2** What is granted exists: dropping a role, routine, table or keyspace takes every grant of it and
 //!   on it along.
 
 use super::invalid;
 use crate::Change;
+use crate::Level;
 use crate::Metadata;
 use crate::Refused;
 use crate::Resource;
@@ -242,7 +243,22 @@ impl Metadata {
     ) -> Result<Change, Refused> {
         let change = self.change(asked)?;
         let created = match (&change, asked) {
-            (Change::KeyspaceCreated(name), _) => Resource::Keyspace(name.clone()),
+            (Change::KeyspaceCreated(name), _) => {
+                if self.level >= Level::ROUTINES {
+                    let functions = Resource::Functions(name.clone());
+                    self.grant_all(author, &functions);
+                }
+                Resource::Keyspace(name.clone())
+            }
+            (Change::RoutineCreated(_, name), _) => Resource::Function(name.clone()),
+            // It may have been made since the author was allowed to create it.
+            (Change::RoutineReplaced(_, name), _) => {
+                let replaced = Resource::Function(name.clone());
+                return match self.authorize(author, Permission::Alter, &replaced) {
+                    Ok(()) => Ok(change),
+                    Err(denied) => Err(Refused::Unauthorized(denied.to_string())),
+                };
+            }
             (Change::TableCreated { keyspace, name, .. }, _) => Resource::table(keyspace, name),
             (Change::Roles, Transformation::Role(RoleChange::Create { name, .. })) => {
                 Resource::Role(name.clone())
@@ -256,14 +272,19 @@ impl Metadata {
                 | Change::TableAltered { .. }
                 | Change::TableDropped { .. }
                 | Change::TableTruncated { .. }
+                | Change::RoutineDropped(..)
                 | Change::TypeCreated { .. }
                 | Change::TypeAltered { .. }
                 | Change::TypeDropped { .. },
                 _,
             ) => return Ok(change),
         };
-        self.grant_unchecked(author, &created, created.applicable().iter().copied());
+        self.grant_all(author, &created);
         Ok(change)
+    }
+
+    fn grant_all(&mut self, role: &str, resource: &Resource) {
+        self.grant_unchecked(role, resource, resource.applicable().iter().copied());
     }
 
     /// Takes back what was granted on resources that have gone (**RL2**).
@@ -291,6 +312,9 @@ impl Metadata {
         if !self.roles.contains_key(role) {
             return invalid(format!("Role {role} doesn't exist"));
         }
+        if resource.is_of_functions() {
+            self.check_routines_level()?;
+        }
         if !self.exists(resource) {
             return invalid(format!("Resource {resource} doesn't exist"));
         }
@@ -306,8 +330,11 @@ impl Metadata {
 
     fn exists(&self, resource: &Resource) -> bool {
         match resource {
-            Resource::AllKeyspaces | Resource::AllRoles => true,
-            Resource::Keyspace(keyspace) | Resource::AllTables(keyspace) => {
+            Resource::AllKeyspaces | Resource::AllRoles | Resource::AllFunctions => true,
+            Resource::Function(name) => self.routines.contains_key(name),
+            Resource::Keyspace(keyspace)
+            | Resource::AllTables(keyspace)
+            | Resource::Functions(keyspace) => {
                 is_system_keyspace(keyspace) || self.keyspaces.contains_key(keyspace)
             }
             Resource::Table { keyspace, name } => {

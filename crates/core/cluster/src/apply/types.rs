@@ -1,11 +1,12 @@
 //! CREATE, ALTER and DROP TYPE, and what the types in other statements mean.
 //!
 //! A column's type holds all that it is made of, so that nobody who reads a value has to look anything up.
-//! When a user type changes, the types and tables that use it, however deeply, are therefore made anew.
+//! When a user type changes, the types, tables and routines that use it, however deeply, are therefore made anew.
 
 use super::first_names;
 use super::invalid;
 use super::keyspaces::check_modifiable;
+use super::routines::first_routines;
 use crate::Change;
 use crate::ColumnDefinition;
 use crate::Keyspace;
@@ -132,6 +133,7 @@ impl Metadata {
         found.types.insert(name.to_owned(), Arc::new(altered));
         found.renew(Some(epoch)).map_err(|name| unknown(&name))?;
         found.types.values().try_for_each(|of| check_size(of))?;
+        self.renew_routines().map_err(|name| unknown(&name))?;
         Ok(Change::TypeAltered {
             keyspace: keyspace.to_owned(),
             name: name.to_owned(),
@@ -145,6 +147,10 @@ impl Metadata {
         if_exists: bool,
     ) -> Result<Change, Refused> {
         check_modifiable(keyspace)?;
+        let routines = first_routines(self.routines_in(keyspace).filter(|routine| {
+            let mut types = routine.types();
+            types.any(|of| of.any(&|of| is_named(of, name)))
+        }));
         let found = self.keyspaces.get_mut(keyspace).map(Arc::make_mut);
         let found = found.filter(|found| found.types.contains_key(name));
         let Some(found) = found else {
@@ -155,6 +161,9 @@ impl Metadata {
                 "Cannot drop user type '{keyspace}.{name}' as it is still used by {by} {users}"
             ))
         };
+        if let Some(routines) = routines {
+            return in_use("functions", &routines);
+        }
         let types = found.types.values().filter(|other| other.name != name);
         let users: Vec<&str> = types
             .filter(|other| {
@@ -254,7 +263,7 @@ fn is_named(cql_type: &CqlType, name: &str) -> bool {
 }
 
 /// A type that nobody has made.
-fn unknown(name: &str) -> Refused {
+pub(super) fn unknown(name: &str) -> Refused {
     Refused::Invalid(format!("Unknown type {name}"))
 }
 

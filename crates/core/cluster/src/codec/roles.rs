@@ -92,6 +92,12 @@ impl Coded for Resource {
             Self::Table { keyspace, name } => (4, &[keyspace, name]),
             Self::AllRoles => (5, &[]),
             Self::Role(name) => (6, &[name]),
+            Self::AllFunctions => (7, &[]),
+            Self::Functions(keyspace) => (8, &[keyspace]),
+            Self::Function(name) => {
+                9u8.write(out);
+                return name.write(out);
+            }
         };
         code.write(out);
         for text in texts {
@@ -110,6 +116,9 @@ impl Coded for Resource {
             },
             5 => Self::AllRoles,
             6 => Self::Role(Coded::read(reader)?),
+            7 => Self::AllFunctions,
+            8 => Self::Functions(Coded::read(reader)?),
+            9 => Self::Function(Coded::read(reader)?),
             code => return corrupt(format!("resource {code}")),
         })
     }

@@ -55,7 +55,7 @@ macro_rules! coded_enum {
 coded_enum!(Transformation, "transformation" {
     10 => CreateFirstSuperuser { name, salted_hash },
     18 => Authored { author, asked },
-} 1..=3 | 23 | 27 | 30 => Nodes, 4..=9 | 19..=22 | 40..=41 => Schema, 11..=17 => Role, 24..=26 | 28..=29 => Movement);
+} 1..=3 | 23 | 27 | 30 => Nodes, 4..=9 | 19..=22 | 31..=32 | 40..=41 => Schema, 11..=17 => Role, 24..=26 | 28..=29 => Movement);
 
 coded_enum!(NodeChange, "change of nodes" {
     1 => Initialize { cluster_id, cluster_name, first, num_tokens },
@@ -85,6 +85,8 @@ coded_enum!(SchemaChange, "change of the schema" {
     20 => AlterType { keyspace, name, change, if_exists },
     21 => DropType { keyspace, name, if_exists },
     22 => Truncate { table },
+    31 => CreateRoutine { routine, or_replace, if_not_exists },
+    32 => DropRoutine { kind, name, if_exists },
     40 => CreateIndex { definition, if_not_exists },
     41 => DropIndex { keyspace, table, name, if_exists },
 });

@@ -1,5 +1,7 @@
 //! `count`, `min`, `max`, `sum`, `avg`: what they gather row by row.
 
+use super::Folded;
+use super::Runner;
 use crate::error::invalid;
 use bytes::Bytes;
 use quorate_types::RequestError;
@@ -71,11 +73,16 @@ pub(crate) enum Accumulator {
     Extreme(Extreme),
     Sum(Sum),
     Average(Average),
+    User(Folded),
 }
 
 impl Accumulator {
     /// Takes one more value that is not null; for `count(*)` one more row.
-    pub(crate) fn add(&mut self, wire: &[u8]) -> Result<(), RequestError> {
+    pub(crate) fn add(
+        &mut self,
+        wire: &[u8],
+        runner: Option<&mut Runner>,
+    ) -> Result<(), RequestError> {
         match self {
             Self::Count(count) => {
                 *count = count.saturating_add(1);
@@ -85,6 +92,7 @@ impl Accumulator {
                 extreme.add(wire);
                 Ok(())
             }
+            Self::User(folded) => folded.add(wire, Runner::lent(runner)?),
             Self::Sum(sum) => sum.add(wire).map_err(|error| invalid(error.to_string())),
             Self::Average(average) => average
                 .add(wire)
@@ -106,6 +114,7 @@ impl Accumulator {
             Self::Extreme(extreme) => extreme.state(),
             Self::Sum(sum) => sum.state(),
             Self::Average(average) => average.state(),
+            Self::User(folded) => folded.state(),
         }
     }
 
@@ -116,16 +125,21 @@ impl Accumulator {
             Self::Extreme(extreme) => Self::Extreme(extreme.resume(state)?),
             Self::Sum(sum) => Self::Sum(sum.resume(state)?),
             Self::Average(average) => Self::Average(average.resume(state)?),
+            Self::User(folded) => Self::User(folded.resume(state)?),
         })
     }
 
     /// The result over all that was added.
-    pub(crate) fn finish(&self) -> Option<Bytes> {
-        match self {
+    pub(crate) fn finish(
+        &self,
+        runner: Option<&mut Runner>,
+    ) -> Result<Option<Bytes>, RequestError> {
+        Ok(match self {
             Self::Count(count) => Some(Bytes::copy_from_slice(&count.to_be_bytes())),
             Self::Extreme(extreme) => extreme.finish(),
             Self::Sum(sum) => Some(sum.finish()),
             Self::Average(average) => Some(average.finish()),
-        }
+            Self::User(folded) => folded.finish(Runner::lent(runner)?)?,
+        })
     }
 }

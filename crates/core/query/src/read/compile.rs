@@ -110,6 +110,7 @@ pub(crate) fn select(
         shape: Arc::new(Shape {
             table: Arc::clone(table),
             markers: markers.finish(),
+            computed_markers: names.calls.borrow().computed(),
             columns,
             json_names,
             distinct: select.distinct,
@@ -344,12 +345,19 @@ fn group_function(
     };
     let mut markers = Markers::default();
     let mut compiler = Compiler::for_selection(names, table, &mut markers);
+    let user_calls = selected.user_calls;
     std::mem::swap(compiler.selected(), selected);
     let typed = compiler
         .judge(function)
         .and_then(|node| compiler.typed(&node, None));
     std::mem::swap(compiler.selected(), selected);
     let typed = typed?;
+    // Nobody knows them to be monotonic, and they would see what masks hide.
+    if selected.user_calls > user_calls {
+        return Err(invalid(
+            "User functions are not supported in the GROUP BY clause",
+        ));
+    }
     let mut expr = &typed.expr;
     while let Expr::Call {
         function,

@@ -27,6 +27,8 @@ use super::rows::corrupt_fragment;
 use crate::ResultSet;
 use crate::expr::RowValues;
 use crate::expr::Scope;
+use crate::function::Runner;
+use crate::function::Sandbox;
 use crate::term::Bound;
 use crate::term::Context;
 use bytes::Bytes;
@@ -156,6 +158,7 @@ impl SelectExecution {
             json: &[],
             now_millis,
             ids: context,
+            runner: None,
         };
         let mut limits = shape.limits(&mut scope)?;
         let filters = shape.filters(&mut scope)?;
@@ -269,6 +272,17 @@ impl SelectExecution {
         Ok(())
     }
 
+    /// Whether [`Self::feed`] and [`Self::finish`] call user functions: they need a sandbox then, and take as long as
+    /// those do.
+    pub fn calls_functions(&self) -> bool {
+        self.shape.selected.user_calls > 0
+    }
+
+    /// Has user functions run in this sandbox from now on, with fresh memory and fuel; or nowhere.
+    pub fn lend(&mut self, sandbox: Option<Arc<dyn Sandbox>>) {
+        self.collector.runner = sandbox.map(|sandbox| Box::new(Runner::new(sandbox)));
+    }
+
     /// What replies and rows take in memory.
     pub const fn bytes(&self) -> usize {
         self.reader.reply_bytes() + self.collector.bytes()
@@ -288,11 +302,10 @@ impl SelectExecution {
             Grouping::Everything => true,
             Grouping::ByPrefix(_) => self.collector.has_open_group(),
         };
-        let can_sum = shape.grouping == Grouping::Everything && !shape.shows_first_row();
         let can_pause = self.state == State::Reading
             && self.is_paged
             && shape.sort.is_empty()
-            && (!is_summing || can_sum);
+            && (!is_summing || shape.carries_sums());
         let Some((index, position)) = self.reader.place().filter(|_| can_pause) else {
             return false;
         };
@@ -574,6 +587,9 @@ impl SelectExecution {
             Grouping::Everything | Grouping::ByPrefix(_) => {
                 let sorted_in = sorted_suffix.map(|_| current.index);
                 self.collector.gather(prefix, values, sorted_in)?;
+                if self.collector.is_tired() && self.is_paged && self.shape.carries_sums() {
+                    self.state = State::PageFull;
+                }
             }
         }
         Ok(())
@@ -613,7 +629,7 @@ impl SelectExecution {
     fn count_row(&mut self) {
         if self.page_left != u64::MAX {
             self.page_left -= 1;
-            if self.collector.bytes() >= self.page_bytes_max {
+            if self.collector.bytes() >= self.page_bytes_max || self.collector.is_tired() {
                 self.page_left = 0;
             }
         }

@@ -9,6 +9,7 @@ use crate::expr::Expr;
 use crate::expr::RowValues;
 use crate::expr::Scope;
 use crate::function::Accumulator;
+use crate::function::Runner;
 use crate::term::Bound;
 use bytes::Bytes;
 use quorate_cluster::Column;
@@ -32,6 +33,8 @@ pub(super) struct Collector {
     markers: Vec<Bound>,
     now_millis: i64,
     ids: DerivedIds,
+    /// While user functions may be called.
+    pub(super) runner: Option<Box<Runner>>,
     open: Option<Group>,
     rows: Vec<Collected>,
     /// What `rows` take.
@@ -99,6 +102,7 @@ impl Collector {
             markers,
             now_millis,
             ids,
+            runner: None,
             open: None,
             rows: Vec::new(),
             bytes: 0,
@@ -120,6 +124,11 @@ impl Collector {
     /// What the rows take in memory.
     pub(super) const fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    /// Whether user functions have done enough for a page.
+    pub(super) fn is_tired(&self) -> bool {
+        self.runner.as_deref().is_some_and(Runner::is_tired)
     }
 
     /// Adds a row that is a row of the result by itself.
@@ -288,12 +297,12 @@ impl Collector {
         let values = &*self.shown(values)?;
         for (spec, gathered) in shape.selected.aggregates.iter().zip(&mut group.gathered) {
             let Some(argument) = spec.argument() else {
-                gathered.add(&[])?;
+                gathered.add(&[], None)?;
                 continue;
             };
             let mut scope = self.scope();
             if let Bound::Value(value) = argument.evaluate(&mut scope, values, &[])? {
-                gathered.add(&value)?;
+                gathered.add(&value, scope.runner)?;
             }
         }
         self.open = Some(group);
@@ -305,7 +314,9 @@ impl Collector {
         let Some(group) = self.open.take() else {
             return Ok(false);
         };
-        let results: Vec<Option<Bytes>> = group.gathered.iter().map(Accumulator::finish).collect();
+        let gathered = group.gathered.iter();
+        let results = gathered.map(|one| one.finish(self.runner.as_deref_mut()));
+        let results = results.collect::<Result<Vec<_>, _>>()?;
         match group.place {
             Some(place) => self.put(&group.first, &results, place),
             None => self.output(&group.first, &results, None).map(|()| false),
@@ -351,6 +362,7 @@ impl Collector {
             json: &[],
             now_millis: self.now_millis,
             ids: &mut self.ids,
+            runner: self.runner.as_deref_mut(),
         }
     }
 

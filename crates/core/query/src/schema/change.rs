@@ -7,14 +7,18 @@
 
 use super::index;
 use super::mask;
+use super::routines;
 use crate::error::invalid;
 use crate::error::unsupported;
+use crate::function::Runner;
+use crate::function::Sandbox;
 use crate::names::Names;
 use quorate_cluster::Column;
 use quorate_cluster::ColumnDefinition;
 use quorate_cluster::Property;
 use quorate_cluster::Refused;
 use quorate_cluster::Resource;
+use quorate_cluster::RoutineKind;
 use quorate_cluster::SchemaChange;
 use quorate_cluster::TableChange;
 use quorate_cluster::TableDefinition;
@@ -34,6 +38,7 @@ use quorate_types::Permission;
 use quorate_types::RequestError;
 use quorate_types::TableId;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use uuid::Uuid;
 
 /// A planned change of the schema.
@@ -65,8 +70,31 @@ impl SchemaPlan {
     }
 
     /// What whoever runs it must have.
-    pub(crate) fn required_permission(&self) -> (Permission, Resource) {
-        self.needed.clone()
+    pub(crate) fn required_permissions(&self) -> Vec<(Permission, Resource)> {
+        let mut needed = vec![self.needed.clone()];
+        if let SchemaChange::CreateRoutine { routine, .. } = &self.template {
+            let called = routine.called().into_iter();
+            needed.extend(called.map(|name| (Permission::Execute, Resource::Function(name))));
+        }
+        needed
+    }
+
+    /// Whether it makes a function or an aggregate: it is proposed only after [`Self::check_module`].
+    pub const fn creates_routine(&self) -> bool {
+        matches!(self.template, SchemaChange::CreateRoutine { .. })
+    }
+
+    /// Refuses a function whose module does not start. Takes as long as a call may.
+    pub fn check_module(&self, sandbox: Arc<dyn Sandbox>) -> Result<(), RequestError> {
+        match &self.template {
+            SchemaChange::CreateRoutine { routine, .. } if routine.module().is_some() => {
+                let started = Runner::new(sandbox).start(routine);
+                let refused =
+                    |why| invalid(format!("Function '{}' cannot be run: {why}", routine.name));
+                started.map(drop).map_err(refused)
+            }
+            _ => Ok(()),
+        }
     }
 }
 
@@ -152,6 +180,18 @@ pub(crate) fn compile(
             };
             of_table(keyspace, &drop.name, Permission::Drop, template)
         }
+        SchemaStatement::CreateFunction(create) => {
+            of_routine(routines::create_function(create, names)?)
+        }
+        SchemaStatement::CreateAggregate(create) => {
+            of_routine(routines::create_aggregate(create, names)?)
+        }
+        SchemaStatement::DropFunction(drop) => {
+            of_routine(routines::drop_routine(RoutineKind::Function, drop, names)?)
+        }
+        SchemaStatement::DropAggregate(drop) => {
+            of_routine(routines::drop_routine(RoutineKind::Aggregate, drop, names)?)
+        }
         SchemaStatement::CreateType(create) => {
             let keyspace = keyspace_of(&create.name)?;
             let fields = create.fields.iter().map(|(field, type_name)| {
@@ -191,10 +231,6 @@ pub(crate) fn compile(
         SchemaStatement::CreateMaterializedView(_)
         | SchemaStatement::AlterMaterializedView(_)
         | SchemaStatement::DropMaterializedView(_)
-        | SchemaStatement::CreateFunction(_)
-        | SchemaStatement::DropFunction(_)
-        | SchemaStatement::CreateAggregate(_)
-        | SchemaStatement::DropAggregate(_)
         | SchemaStatement::CreateTrigger(_)
         | SchemaStatement::DropTrigger(_) => {
             return Err(unsupported("statement", statement.name()));
@@ -245,6 +281,14 @@ fn of_type(keyspace: String, permission: Permission, template: SchemaChange) -> 
     SchemaPlan {
         template,
         needed: (permission, Resource::AllTables(keyspace)),
+        has_timestamp: false,
+    }
+}
+
+fn of_routine((template, needed): routines::Planned) -> SchemaPlan {
+    SchemaPlan {
+        template,
+        needed,
         has_timestamp: false,
     }
 }

@@ -8,6 +8,8 @@ use bytes::Bytes;
 use quorate_cluster::IndexSchema;
 use quorate_cluster::Keyspace;
 use quorate_cluster::Metadata;
+use quorate_cluster::Routine;
+use quorate_cluster::RoutineKind;
 use quorate_cluster::TableSchema;
 use quorate_cluster::create_index_cql;
 use quorate_cluster::create_keyspace_cql;
@@ -105,22 +107,22 @@ impl DescribePlan {
             DescribeTarget::Types => {
                 self.listed(metadata, "type", |keyspace| keyspace.types.keys().collect())
             }
-            // None of these can be created yet.
-            DescribeTarget::Functions | DescribeTarget::Aggregates => Vec::new(),
+            DescribeTarget::Functions => self.listed_routines(metadata, RoutineKind::Function),
+            DescribeTarget::Aggregates => self.listed_routines(metadata, RoutineKind::Aggregate),
             DescribeTarget::Schema { full: true } => all_keyspaces(metadata)
-                .flat_map(|keyspace| self.keyspace_rows(keyspace, false))
+                .flat_map(|keyspace| self.keyspace_rows(metadata, keyspace, false))
                 .collect(),
             DescribeTarget::Schema { full: false } => metadata
                 .keyspaces
                 .values()
-                .flat_map(|keyspace| self.keyspace_rows(keyspace, false))
+                .flat_map(|keyspace| self.keyspace_rows(metadata, keyspace, false))
                 .collect(),
             DescribeTarget::Keyspace { name, only } => {
                 let name = name.as_ref().or(self.keyspace.as_ref());
                 let name = name.ok_or_else(no_keyspace)?;
                 let keyspace = keyspace_named(metadata, name)
                     .ok_or_else(|| invalid(format!("'{name}' not found in keyspaces")))?;
-                self.keyspace_rows(keyspace, *only)
+                self.keyspace_rows(metadata, keyspace, *only)
             }
             DescribeTarget::Table(name) => match self.table(metadata, name)? {
                 Some(rows) => rows,
@@ -139,10 +141,10 @@ impl DescribePlan {
                 None => return Err(self.missing("User defined type", name, "")),
             },
             DescribeTarget::Function(name) => {
-                return Err(self.missing("User defined function", name, ""));
+                self.routines(metadata, name, RoutineKind::Function)?
             }
             DescribeTarget::Aggregate(name) => {
-                return Err(self.missing("User defined aggregate", name, ""));
+                self.routines(metadata, name, RoutineKind::Aggregate)?
             }
         })
     }
@@ -166,6 +168,31 @@ impl DescribePlan {
                 names.map(move |thing| row(&[&name, kind, &quoted_name(thing)]))
             })
             .collect()
+    }
+
+    /// As [`Self::listed`], with the types of their arguments.
+    fn listed_routines(&self, metadata: &Metadata, kind: RoutineKind) -> Rows {
+        let used = self.keyspace.as_ref();
+        let listed = metadata.routines.iter().filter(|(name, routine)| {
+            routine.kind() == kind && used.is_none_or(|used| *used == name.keyspace)
+        });
+        listed
+            .map(|(name, _)| row(&[&quoted_name(&name.keyspace), kind.name(), &name.signature()]))
+            .collect()
+    }
+
+    /// All of one kind that have a name.
+    fn routines(
+        &self,
+        metadata: &Metadata,
+        name: &QualifiedName,
+        kind: RoutineKind,
+    ) -> Result<Rows, RequestError> {
+        let rows = routine_rows(metadata.overloads(self.keyspace_of(name), &name.name), kind);
+        if rows.is_empty() {
+            return Err(self.missing(&format!("User defined {}", kind.name()), name, ""));
+        }
+        Ok(rows)
     }
 
     fn table(
@@ -222,12 +249,15 @@ impl DescribePlan {
         if name.keyspace.is_none()
             && let Some(keyspace) = keyspace_named(metadata, &name.name)
         {
-            return Ok(self.keyspace_rows(keyspace, false));
+            return Ok(self.keyspace_rows(metadata, keyspace, false));
         }
         let found = match self.table(metadata, name)?.or(self.index(metadata, name)?) {
             Some(rows) => Some(rows),
             None => self.user_type(metadata, name)?,
         };
+        let found = found
+            .or_else(|| self.routines(metadata, name, RoutineKind::Function).ok())
+            .or_else(|| self.routines(metadata, name, RoutineKind::Aggregate).ok());
         match found {
             Some(rows) => Ok(rows),
             None => Err(invalid(format!(
@@ -238,7 +268,7 @@ impl DescribePlan {
         }
     }
 
-    fn keyspace_rows(&self, keyspace: &Keyspace, only: bool) -> Rows {
+    fn keyspace_rows(&self, metadata: &Metadata, keyspace: &Keyspace, only: bool) -> Rows {
         let name = &quoted_name(&keyspace.name);
         let mut rows = vec![row(&[
             name,
@@ -248,6 +278,9 @@ impl DescribePlan {
         ])];
         if !only {
             rows.extend(keyspace.types_in_order().iter().map(|of| type_row(of)));
+            for kind in [RoutineKind::Function, RoutineKind::Aggregate] {
+                rows.extend(routine_rows(metadata.routines_in(&keyspace.name), kind));
+            }
             let tables = keyspace.tables.values();
             rows.extend(tables.flat_map(|table| self.table_rows(table)));
         }
@@ -303,6 +336,22 @@ fn type_row(user_type: &UserType) -> Vec<Option<Bytes>> {
         &quoted_name(&user_type.name),
         &create_type_cql(user_type),
     ])
+}
+
+fn routine_rows<'a>(routines: impl Iterator<Item = &'a Arc<Routine>>, kind: RoutineKind) -> Rows {
+    let described = |routine: &Arc<Routine>| {
+        let (keyspace, name) = (quoted_name(&routine.keyspace), routine.full_name());
+        row(&[
+            &keyspace,
+            kind.name(),
+            &name.signature(),
+            &routine.create_cql(),
+        ])
+    };
+    routines
+        .filter(|routine| routine.kind() == kind)
+        .map(described)
+        .collect()
 }
 
 fn row(values: &[&str]) -> Vec<Option<Bytes>> {

@@ -1,16 +1,18 @@
-//! MASKED WITH: which function masks a column, with what beside the column's value.
+//! MASKED WITH: which function masks a column, with what beside the column's value; and other constants of the schema.
 
 use crate::error::invalid;
 use crate::expr::Expr;
 use crate::expr::Scope;
 use crate::function::AggregateKind;
 use crate::function::Generic;
-use crate::function::signatures;
+use crate::function::is_native;
 use crate::names::Markers;
 use crate::names::Names;
 use crate::term::Bound;
 use crate::term::IdSource;
 use crate::typing::Compiler;
+use crate::typing::Receiver;
+use bytes::Bytes;
 use quorate_cluster::ColumnDefinition;
 use quorate_cluster::Mask;
 use quorate_cluster::TableDefinition;
@@ -65,25 +67,46 @@ pub(super) fn compile(
     let Expr::Call { arguments, .. } = typed.expr else {
         return Err(invalid(format!("{shown} is no call")));
     };
-    let mut scope = Scope {
-        markers: &[],
-        json: &[],
-        now_millis: 0,
-        ids: &mut NoIds,
-    };
     let others = arguments.iter().skip(1);
     if !others.clone().all(Expr::is_pure) {
         return Err(invalid(format!(
             "The arguments of masking function {shown} must be constants"
         )));
     }
-    let values = others.map(|argument| match argument.term(&mut scope)? {
-        Bound::Value(value) => Ok(Some(value)),
-        Bound::Null | Bound::Unset => Ok::<_, RequestError>(None),
-    });
     Ok(Mask {
         function: name.name.clone(),
-        arguments: values.collect::<Result<_, _>>()?,
+        arguments: others.map(value_of).collect::<Result<_, _>>()?,
+    })
+}
+
+/// The value of a term that is part of the schema, written for something of this name and type.
+pub(super) fn constant(
+    written: &Expression,
+    (name, cql_type): (&str, &CqlType),
+    keyspace: &str,
+    names: &Names<'_>,
+) -> Result<Option<Bytes>, RequestError> {
+    let table = table_of(name, &Scalar::Int.into(), keyspace)?;
+    let mut markers = Markers::default();
+    let mut compiler = Compiler::for_terms(names, &table, &mut markers);
+    let term = compiler.term(written, Receiver { name, cql_type })?;
+    if !term.is_pure() {
+        return Err(invalid(format!("{name} must be a constant")));
+    }
+    value_of(&term)
+}
+
+fn value_of(constant: &Expr) -> Result<Option<Bytes>, RequestError> {
+    let mut scope = Scope {
+        markers: &[],
+        json: &[],
+        now_millis: 0,
+        ids: &mut NoIds,
+        runner: None,
+    };
+    Ok(match constant.term(&mut scope)? {
+        Bound::Value(value) => Some(value),
+        Bound::Null | Bound::Unset => None,
     })
 }
 
@@ -120,12 +143,10 @@ fn no_mask(
     column: &str,
     table: &TableSchema,
 ) -> RequestError {
-    let is_native =
-        |name: &str| Generic::from_name(name).is_some() || !signatures(name, table).is_empty();
     invalid(
         if is_system && AggregateKind::from_name(&name.name).is_some() {
             format!("Aggregate function {shown} cannot be used for masking table columns")
-        } else if is_system && is_native(&name.name) {
+        } else if is_system && is_native(&name.name, table) {
             format!("Not-masking function {shown} cannot be used for masking table columns")
         } else {
             format!(

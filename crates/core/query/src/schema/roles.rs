@@ -4,6 +4,7 @@
 //! Knows no hash function and nothing random: a password in plain goes to whoever runs the plan, or is
 //! made there, which comes back with its hash.
 
+use super::routines::full_name;
 use crate::ResultSet;
 use crate::error::invalid;
 use crate::error::unsupported;
@@ -253,9 +254,11 @@ pub(crate) fn resource(
         ast::Resource::Table(name) => Ok(Resource::table(names.keyspace(name)?, &name.name)),
         ast::Resource::AllRoles => Ok(Resource::AllRoles),
         ast::Resource::Role(name) => Ok(Resource::Role(name.clone())),
-        ast::Resource::AllFunctions
-        | ast::Resource::AllFunctionsIn(_)
-        | ast::Resource::Function { .. } => Err(unsupported("resource", "FUNCTION")),
+        ast::Resource::AllFunctions => Ok(Resource::AllFunctions),
+        ast::Resource::AllFunctionsIn(keyspace) => Ok(Resource::Functions(keyspace.clone())),
+        ast::Resource::Function { name, arguments } => {
+            full_name(name, arguments, names).map(Resource::Function)
+        }
         ast::Resource::AllMbeans | ast::Resource::Mbean(_) | ast::Resource::Mbeans(_) => {
             Err(unsupported("resource", "MBEAN"))
         }

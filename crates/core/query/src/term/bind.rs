@@ -127,6 +127,16 @@ impl From<Option<Bytes>> for Bound {
     }
 }
 
+impl From<&Bound> for BoundValue {
+    fn from(bound: &Bound) -> Self {
+        match bound {
+            Bound::Unset => Self::Unset,
+            Bound::Null => Self::Null,
+            Bound::Value(bytes) => Self::Wire(bytes.clone()),
+        }
+    }
+}
+
 /// The values of all markers, converted and validated.
 pub(crate) fn bind_markers(
     markers: &[ColumnSpec],

@@ -1,4 +1,4 @@
-//! Calls: aggregates, and the one signature of a native function that the arguments mean.
+//! Calls: aggregates, and the one signature of a function that the arguments mean.
 
 use super::Compiler;
 use super::Receiver;
@@ -6,15 +6,18 @@ use super::generic;
 use super::infer::Fit;
 use super::infer::Judged;
 use super::infer::choose;
+use super::infer::user_keyspace;
 use crate::error::invalid;
-use crate::error::unsupported;
 use crate::expr::AggregateSpec;
 use crate::expr::Expr;
+use crate::expr::Gathering;
 use crate::expr::Typed;
 use crate::function::AggregateKind;
+use crate::function::Function;
 use crate::function::Generic;
 use crate::function::Signature;
 use crate::function::signatures;
+use crate::function::user_signatures;
 use quorate_cql::ast::Expression;
 use quorate_cql::ast::QualifiedName;
 use quorate_types::RequestError;
@@ -23,7 +26,11 @@ use quorate_value::Scalar;
 
 impl Compiler<'_> {
     pub(super) fn count_rows(&mut self) -> Result<Typed, RequestError> {
-        self.aggregate(AggregateKind::CountRows, None, Scalar::Bigint.into())
+        self.aggregate(
+            Gathering::Native(AggregateKind::CountRows),
+            None,
+            Scalar::Bigint.into(),
+        )
     }
 
     pub(super) fn call(
@@ -32,57 +39,71 @@ impl Compiler<'_> {
         arguments: &[Judged<'_>],
         receiver: Option<Receiver<'_>>,
     ) -> Result<Typed, RequestError> {
-        if let Some(keyspace) = &name.keyspace
-            && keyspace != "system"
-        {
-            return Err(unsupported(
-                "function",
-                format_args!("{keyspace}.{}", name.name),
-            ));
-        }
-        if let Some(kind) = AggregateKind::from_name(&name.name) {
+        let is_system = name.keyspace.as_ref().is_none_or(|of| of == "system");
+        let known = if let Some(keyspace) = user_keyspace(name, self.table, self.names) {
+            user_signatures(self.names.metadata, keyspace, &name.name)
+        } else if !is_system {
+            Vec::new()
+        } else if let Some(kind) = AggregateKind::from_name(&name.name) {
             return self.aggregate_call(kind, &name.name, arguments);
-        }
-        if let Some(function) = Generic::from_name(&name.name) {
+        } else if let Some(function) = Generic::from_name(&name.name) {
             let signature = generic::signature(function, &name.name, arguments, receiver)?;
             return self.call_with(&name.name, &signature, arguments);
-        }
-        let known = signatures(&name.name, self.table);
+        } else {
+            signatures(&name.name, self.table)
+        };
         if known.is_empty() {
+            let shown = match &name.keyspace {
+                Some(keyspace) if !is_system => format!("{keyspace}.{}", name.name),
+                _ => name.name.clone(),
+            };
             return Err(invalid(if self.selection.is_some() {
-                format!("Unknown function '{}'", name.name)
+                format!("Unknown function '{shown}'")
             } else {
-                format!("Unknown function {} called", name.name)
+                format!("Unknown function {shown} called")
             }));
         }
         let signature = resolve(&name.name, &known, arguments, receiver)?;
-        self.call_with(&name.name, signature, arguments)
+        match &signature.function {
+            Function::User(routine) => self.user_call(routine, signature, arguments, receiver),
+            _ => self.call_with(&name.name, signature, arguments),
+        }
     }
 
-    fn call_with(
+    pub(super) fn call_with(
         &mut self,
         name: &str,
         signature: &Signature,
         arguments: &[Judged<'_>],
     ) -> Result<Typed, RequestError> {
+        Ok(Typed {
+            expr: Expr::Call {
+                function: signature.function.clone(),
+                name: name.to_owned(),
+                arguments: self.arguments(name, signature, arguments)?,
+            },
+            cql_type: signature.returns.clone(),
+        })
+    }
+
+    pub(super) fn arguments(
+        &mut self,
+        name: &str,
+        signature: &Signature,
+        arguments: &[Judged<'_>],
+    ) -> Result<Vec<Expr>, RequestError> {
+        let keyspace = signature.function.keyspace();
         let mut compiled = Vec::with_capacity(arguments.len());
         for (index, (argument, cql_type)) in arguments.iter().zip(&signature.arguments).enumerate()
         {
-            let parameter = format!("arg{index}(system.{name})");
+            let parameter = format!("arg{index}({keyspace}.{name})");
             let receiver = Receiver {
                 name: &parameter,
                 cql_type,
             };
             compiled.push(self.receive(argument, receiver)?);
         }
-        Ok(Typed {
-            expr: Expr::Call {
-                function: signature.function.clone(),
-                name: name.to_owned(),
-                arguments: compiled,
-            },
-            cql_type: signature.returns.clone(),
-        })
+        Ok(compiled)
     }
 
     fn aggregate_call(
@@ -114,22 +135,30 @@ impl Compiler<'_> {
             // A constant is never null: every row counts.
             return self.count_rows();
         }
+        let argument = self.inside_aggregate(|compiler| compiler.typed(argument, None))?;
+        let Some(returns) = kind.returns(&argument.cql_type) else {
+            return Err(without_signature(name));
+        };
+        self.aggregate(Gathering::Native(kind), Some(argument), returns)
+    }
+
+    /// Compiles what an aggregate gathers.
+    pub(super) fn inside_aggregate<T>(
+        &mut self,
+        compile: impl FnOnce(&mut Self) -> Result<T, RequestError>,
+    ) -> Result<T, RequestError> {
         if self.inside_aggregate {
             return Err(nested());
         }
         self.inside_aggregate = true;
-        let argument = self.typed(argument, None);
+        let compiled = compile(self);
         self.inside_aggregate = false;
-        let argument = argument?;
-        let Some(returns) = kind.returns(&argument.cql_type) else {
-            return Err(without_signature(name));
-        };
-        self.aggregate(kind, Some(argument), returns)
+        compiled
     }
 
-    fn aggregate(
+    pub(super) fn aggregate(
         &mut self,
-        kind: AggregateKind,
+        kind: Gathering,
         argument: Option<Typed>,
         cql_type: CqlType,
     ) -> Result<Typed, RequestError> {
@@ -184,12 +213,13 @@ fn resolve<'s>(
 fn unsuitable(name: &str, only: &Signature, arguments: &[Judged<'_>]) -> RequestError {
     let mut pairs = arguments.iter().zip(&only.arguments).enumerate();
     let wrong = pairs.find(|(_, (argument, wanted))| argument.fit(wanted) == Fit::No);
+    let keyspace = only.function.keyspace();
     invalid(match wrong {
         Some((index, (argument, wanted))) if arguments.len() == only.arguments.len() => format!(
-            "Type error: {argument} cannot be passed as argument {index} of function system.{name} of type {wanted}"
+            "Type error: {argument} cannot be passed as argument {index} of function {keyspace}.{name} of type {wanted}"
         ),
         _ => format!(
-            "Invalid number of arguments in call to function system.{name}: {} required but {} provided",
+            "Invalid number of arguments in call to function {keyspace}.{name}: {} required but {} provided",
             only.arguments.len(),
             arguments.len()
         ),

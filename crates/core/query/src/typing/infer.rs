@@ -5,18 +5,19 @@
 //! and never has to try a part out.
 
 use super::generic;
+use super::title::Title;
 use super::undefined_column;
 use crate::function::AggregateKind;
 use crate::function::Generic;
 use crate::function::Signature;
+use crate::function::is_native;
 use crate::function::signatures;
-use crate::names::cql_type;
+use crate::function::user_signatures;
+use crate::names::Names;
 use crate::names::native_type;
 use crate::steps;
-use crate::term::Title;
 use crate::term::literal;
 use quorate_cluster::TableSchema;
-use quorate_cluster::UserTypes;
 use quorate_cql::ast::ArithmeticOperator;
 use quorate_cql::ast::CellMetadata;
 use quorate_cql::ast::Expression;
@@ -214,15 +215,17 @@ pub(crate) struct Judged<'a> {
     pub(crate) own: OwnType,
     /// What it is made of, in the order in which that is written.
     pub(crate) parts: Vec<Self>,
+    /// Of a call of a user's function: where that is.
+    pub(super) user_keyspace: Option<String>,
 }
 
 impl<'a> Judged<'a> {
-    /// Judges an expression over the rows of a table, in whose keyspace there are these types.
+    /// Judges an expression over the rows of a table.
     /// `reads_columns`: whether the table must have the columns that it names.
     pub(super) fn new(
         written: &'a Expression,
         table: &TableSchema,
-        user_types: &UserTypes,
+        names: &Names<'_>,
         reads_columns: bool,
     ) -> Result<Self, RequestError> {
         if let Expression::Column(name) = written
@@ -265,11 +268,16 @@ impl<'a> Judged<'a> {
         };
         let parts = parts
             .into_iter()
-            .map(|part| Self::new(part, table, user_types, reads_columns))
+            .map(|part| Self::new(part, table, names, reads_columns))
             .collect::<Result<Vec<_>, _>>()?;
         steps::count();
+        let user_keyspace = match written {
+            Expression::Function { name, .. } => user_keyspace(name, table, names),
+            _ => None,
+        };
         Ok(Self {
-            own: own_type(written, &parts, table, user_types)?,
+            own: own_type(written, &parts, table, names)?,
+            user_keyspace: user_keyspace.map(str::to_owned),
             written,
             parts,
         })
@@ -327,7 +335,7 @@ impl fmt::Display for Judged<'_> {
             {
                 of.fmt(f)
             }
-            _ => Title(self.written).fmt(f),
+            _ => Title(self).fmt(f),
         }
     }
 }
@@ -354,7 +362,7 @@ fn own_type(
     written: &Expression,
     parts: &[Judged<'_>],
     table: &TableSchema,
-    user_types: &UserTypes,
+    names: &Names<'_>,
 ) -> Result<OwnType, RequestError> {
     Ok(match (written, parts) {
         (Expression::Literal(literal), _) => {
@@ -364,7 +372,9 @@ fn own_type(
             settled(table.column(name).map(|column| column.cql_type.clone()))
         }
         (Expression::CountRows, _) => OwnType::Settled(Scalar::Bigint.into()),
-        (Expression::Function { name, .. }, arguments) => settled(returned(name, arguments, table)),
+        (Expression::Function { name, .. }, arguments) => {
+            settled(returned(name, arguments, table, names))
+        }
         (Expression::CellMetadata { kind, .. }, [of]) => {
             let one = CqlType::from(metadata_type(*kind));
             settled(of.own.cql_type().map(|of| {
@@ -377,7 +387,7 @@ fn own_type(
         }
         (Expression::Cast { target, .. }, _) => OwnType::Settled(native_type(*target).into()),
         (Expression::TypeHint { type_name, .. }, _) => {
-            OwnType::Settled(cql_type(type_name, &table.keyspace, user_types)?)
+            OwnType::Settled(names.cql_type(type_name, &table.keyspace)?)
         }
         (Expression::Negate(_) | Expression::Tuple(_), [of])
         | (Expression::Slice { .. }, [of, ..]) => of.own.clone(),
@@ -438,12 +448,36 @@ const fn metadata_type(kind: CellMetadata) -> Scalar {
     }
 }
 
+/// Where the user's function is that a name means; `None`: it means none. A name alone is the system's if that has it,
+/// so that no function that somebody makes changes what a statement means; else it is of the table's keyspace.
+pub(super) fn user_keyspace<'n>(
+    name: &'n QualifiedName,
+    table: &'n TableSchema,
+    names: &Names<'_>,
+) -> Option<&'n str> {
+    if names.metadata.routines.is_empty() {
+        return None;
+    }
+    let keyspace = name.keyspace.as_ref().unwrap_or(&table.keyspace);
+    let is_there = names
+        .metadata
+        .overloads(keyspace, &name.name)
+        .next()
+        .is_some();
+    (is_there && (name.keyspace.is_some() || !is_native(&name.name, table))).then_some(keyspace)
+}
+
 /// What a call returns, when its arguments settle it.
 fn returned(
     name: &QualifiedName,
     arguments: &[Judged<'_>],
     table: &TableSchema,
+    names: &Names<'_>,
 ) -> Option<CqlType> {
+    if let Some(keyspace) = user_keyspace(name, table, names) {
+        let known = user_signatures(names.metadata, keyspace, &name.name);
+        return Some(choose(&known, arguments, None).ok()?.returns.clone());
+    }
     if let Some(kind) = AggregateKind::from_name(&name.name) {
         return kind.returns(&arguments.first()?.own.cql_type()?);
     }

@@ -196,6 +196,7 @@ impl BatchPlan {
                 json: &[],
                 now_millis: context.now_millis,
                 ids: &mut *context,
+                runner: None,
             };
             if let Some(timestamp) = super::timestamp(term, &mut scope)? {
                 context.timestamp = timestamp;

@@ -166,14 +166,9 @@ impl<'p> Conditional<'p> {
 
     /// The values of each statement, as another node can bind them.
     pub fn values(&self) -> Vec<Vec<BoundValue>> {
-        let value = |bound: &Bound| match bound {
-            Bound::Unset => BoundValue::Unset,
-            Bound::Null => BoundValue::Null,
-            Bound::Value(bytes) => BoundValue::Wire(bytes.clone()),
-        };
         let firsts = self.first_parts.iter().filter_map(|at| self.parts.get(*at));
         firsts
-            .map(|part| part.markers.iter().map(value).collect())
+            .map(|part| part.markers.iter().map(BoundValue::from).collect())
             .collect()
     }
 
@@ -250,6 +245,7 @@ impl<'p> Conditional<'p> {
                 json: &[],
                 now_millis: context.now_millis,
                 ids: &mut *context,
+                runner: None,
             };
             holds &= condition.wants.holds(row, exists, &mut scope)?;
         }

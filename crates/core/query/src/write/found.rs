@@ -84,6 +84,7 @@ impl ModifyPlan {
             json: &[],
             now_millis: context.now_millis,
             ids: context,
+            runner: None,
         };
         let keys = self.clause.partitions.keys(&self.table, &mut scope)?;
         let rows = self.row_places(&mut scope)?;

@@ -20,4 +20,5 @@ mod refusals;
 mod rows;
 mod select;
 mod support;
+mod user_functions;
 mod user_types;

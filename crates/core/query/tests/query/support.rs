@@ -3,6 +3,7 @@
 //! Statements go the way they go in a node (prepare, bind, mutations merged into the store, reads
 //! answered from it), only without a network between.
 
+use crate::user_functions::Words;
 use bytes::Bytes;
 use quorate_cluster::Level;
 use quorate_cluster::Metadata;
@@ -48,6 +49,7 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 use std::convert::Infallible;
+use std::sync::Arc;
 use uuid::Uuid;
 
 /// One table's entries.
@@ -297,7 +299,13 @@ impl World {
         values: &[BoundValue],
     ) -> Result<Option<ResultSet>, RequestError> {
         let prepared = self.prepare(text)?;
-        self.execute(&prepared.plan, values)
+        if !prepared.computes_values() {
+            return self.execute(&prepared.plan, values);
+        }
+        let values = self.in_context(values, |context| {
+            prepared.compute_values(context, Arc::new(Words))
+        })?;
+        self.execute(&prepared.plan, &values)
     }
 
     pub(crate) fn execute(
@@ -309,6 +317,7 @@ impl World {
         match plan {
             Plan::Rows(rows) | Plan::ExplainConsistency(rows) => self.rows_of(rows, values),
             Plan::Schema(schema) => {
+                schema.check_module(Arc::new(Words))?;
                 let id = Uuid::from_u128(self.next_id());
                 let transformation = schema.transformation(id, self.micros);
                 self.transform(&transformation)?;
@@ -458,6 +467,7 @@ impl World {
             |context: &mut Context<'_>| plan.bind(&self.metadata, context, self.page_size, state);
         let mut execution = self.in_context(values, bind)?;
         for _ in 0..10_000 {
+            execution.lend(Some(Arc::new(Words)));
             let reads = execution.next_reads();
             if reads.is_empty() {
                 let result = execution.finish()?;

@@ -44,6 +44,9 @@ pub(super) fn ids(shape: &Shape, context: &mut Context<'_>) -> DerivedIds {
 
 /// Of the query: its table, text and values.
 pub(super) fn fingerprint(shape: &Shape, markers: &[Bound]) -> u64 {
+    // What is computed may differ from page to page, as `now()` does.
+    let given = markers.len().saturating_sub(shape.computed_markers);
+    let markers = markers.get(..given).unwrap_or_default();
     let value_bytes = markers.iter().map(|marker| match marker {
         Bound::Unset | Bound::Null => 1,
         Bound::Value(bytes) => 9 + bytes.len(),

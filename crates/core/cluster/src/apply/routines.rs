@@ -1,0 +1,227 @@
+//! CREATE and DROP of functions and aggregates.
+//!
+//! # Invariants
+//!
+//! * **RT1** The functions that an aggregate names exist and suit it: none is dropped before it, and whatever
+//!   replaces one takes and gives the same.
+//! * **RT2** Routines are made of their keyspace's user types as those are now.
+
+use super::invalid;
+use super::is_plain_name;
+use super::keyspaces::check_modifiable;
+use super::types::unknown;
+use crate::Change;
+use crate::Level;
+use crate::Metadata;
+use crate::Refused;
+use crate::Resource;
+use crate::Routine;
+use crate::RoutineBody;
+use crate::RoutineKind;
+use crate::RoutineName;
+use quorate_value::CqlType;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// Of a name with the types of the arguments: events and system tables carry it.
+const SIGNATURE_BYTES_MAX: usize = 4 << 10;
+/// Routines of one name: each call is compared with all of them.
+const OVERLOADS_MAX: usize = 32;
+/// Of all modules together, as they are written.
+const MODULES_BYTES_MAX: usize = 8 << 20;
+
+impl Metadata {
+    pub(super) fn create_routine(
+        &mut self,
+        written: &Routine,
+        or_replace: bool,
+        if_not_exists: bool,
+    ) -> Result<Change, Refused> {
+        self.check_routines_level()?;
+        check_modifiable(&written.keyspace)?;
+        let Some(keyspace) = self.keyspaces.get(&written.keyspace) else {
+            return invalid(format!("Keyspace '{}' doesn't exist", written.keyspace));
+        };
+        let renewed = written.renewed(&keyspace.types);
+        let mut routine = renewed.map_err(|name| unknown(&name))?;
+        check_declaration(&routine)?;
+        routine.returns = self.returned_by(&routine)?;
+        let (name, kind) = (routine.full_name(), routine.kind());
+        let (title, short) = (kind.title(), &routine.name);
+        let change = match self.routines.get(&name) {
+            None if self.overloads(&name.keyspace, short).count() >= OVERLOADS_MAX => {
+                return invalid(format!(
+                    "At most {OVERLOADS_MAX} functions and aggregates may be called '{short}'"
+                ));
+            }
+            None => Change::RoutineCreated(kind, name.clone()),
+            Some(old) if old.kind() != kind => {
+                return invalid(match kind {
+                    RoutineKind::Function => {
+                        format!("Function '{short}' cannot replace an aggregate")
+                    }
+                    RoutineKind::Aggregate => {
+                        format!("Aggregate '{short}' cannot replace a function")
+                    }
+                });
+            }
+            Some(_) if if_not_exists => return Ok(Change::None),
+            Some(_) if !or_replace => return invalid(format!("{title} '{short}' already exists")),
+            Some(old) if **old == routine => return Ok(Change::None),
+            Some(old) => {
+                check_replacement(old, &routine)?;
+                Change::RoutineReplaced(kind, name.clone())
+            }
+        };
+        self.routines.insert(name, Arc::new(routine));
+        let modules = self.routines.values().filter_map(|one| one.module());
+        let bytes: usize = modules.map(|module| module.len()).sum();
+        if bytes > MODULES_BYTES_MAX {
+            return invalid(format!(
+                "The bodies of all functions would take {bytes} bytes, at most {MODULES_BYTES_MAX} are allowed"
+            ));
+        }
+        Ok(change)
+    }
+
+    pub(super) fn drop_routine(
+        &mut self,
+        kind: RoutineKind,
+        name: &RoutineName,
+        if_exists: bool,
+    ) -> Result<Change, Refused> {
+        check_modifiable(&name.keyspace)?;
+        if self.routines.get(name).is_none_or(|old| old.kind() != kind) {
+            if if_exists {
+                return Ok(Change::None);
+            }
+            return invalid(format!("{} '{name}' doesn't exist", kind.title()));
+        }
+        // RT1.
+        let routines = self.routines_in(&name.keyspace);
+        if let Some(users) = first_routines(routines.filter(|one| one.called().contains(name))) {
+            return invalid(format!(
+                "Function '{name}' is still referenced by aggregates {users}"
+            ));
+        }
+        self.routines.remove(name);
+        self.forget_grants(|resource| matches!(resource, Resource::Function(of) if of == name));
+        Ok(Change::RoutineDropped(kind, name.clone()))
+    }
+
+    pub(super) fn check_routines_level(&self) -> Result<(), Refused> {
+        if self.level >= Level::ROUTINES {
+            return Ok(());
+        }
+        invalid(format!(
+            "User functions need level {}, the cluster is at level {}: upgrade all nodes, then `quorate admin finalize`",
+            Level::ROUTINES,
+            self.level
+        ))
+    }
+
+    /// What a routine gives, if the functions that it calls suit it (**RT1**).
+    pub(crate) fn returned_by(&self, routine: &Routine) -> Result<CqlType, Refused> {
+        let RoutineBody::Aggregate {
+            state_type,
+            initial_state,
+            ..
+        } = &routine.body
+        else {
+            return Ok(routine.returns.clone());
+        };
+        let mut returns = state_type;
+        for (index, name) in routine.called().iter().enumerate() {
+            let is_state = index == 0;
+            let role = if is_state { "State" } else { "Final" };
+            let Some(function) = self.routines.get(name) else {
+                return invalid(format!("{role} function {name} doesn't exist"));
+            };
+            if function.kind() != RoutineKind::Function {
+                return invalid(format!("{role} function {name} isn't a scalar function"));
+            }
+            returns = &function.returns;
+            if is_state && returns != state_type {
+                return invalid(format!(
+                    "State function {name} return type must be the same as the first argument type - check STYPE, argument and return types"
+                ));
+            }
+            if is_state && initial_state.is_none() && !function.takes_null() {
+                return invalid(format!(
+                    "Cannot create aggregate '{}' without INITCOND because state function {} does not accept 'null' arguments",
+                    routine.name, function.name
+                ));
+            }
+        }
+        let first = initial_state.as_ref();
+        if first.is_some_and(|state| state_type.validate(state).is_err()) {
+            return invalid(format!("Invalid value for INITCOND of type {state_type}"));
+        }
+        Ok(returns.clone())
+    }
+
+    /// **RT2**. An error is the name of a keyspace or type that there is not.
+    pub(crate) fn renew_routines(&mut self) -> Result<(), String> {
+        for routine in self.routines.values_mut() {
+            let keyspace = self.keyspaces.get(&routine.keyspace);
+            let renewed = routine.renewed(&keyspace.ok_or(&routine.keyspace)?.types)?;
+            if renewed != **routine {
+                *routine = Arc::new(renewed);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The first few by name, as a refusal on their account lists them; `None`: there are none.
+pub(super) fn first_routines<'a>(
+    routines: impl Iterator<Item = &'a Arc<Routine>>,
+) -> Option<String> {
+    super::first_few(routines.map(|routine| routine.full_name().to_string()))
+}
+
+fn check_declaration(routine: &Routine) -> Result<(), Refused> {
+    let (title, name) = (routine.kind().title(), &routine.name);
+    if routine.types().any(CqlType::is_too_large) {
+        return invalid(format!("{title} '{name}' has a type of too many others"));
+    }
+    if routine.full_name().signature().len() > SIGNATURE_BYTES_MAX {
+        return invalid(format!(
+            "A name and the types of its arguments may take at most {SIGNATURE_BYTES_MAX} bytes"
+        ));
+    }
+    if !is_plain_name(name) {
+        return invalid(format!("{title} name '{name}' is invalid"));
+    }
+    if let RoutineBody::Function { argument_names, .. } = &routine.body
+        && BTreeSet::from_iter(argument_names).len() != routine.arguments.len()
+    {
+        return invalid(format!(
+            "Duplicate argument names for given function {name} with argument names [{}]",
+            argument_names.join(", ")
+        ));
+    }
+    Ok(())
+}
+
+/// **RT1**.
+fn check_replacement(old: &Routine, new: &Routine) -> Result<(), Refused> {
+    let name = &new.name;
+    if old.takes_null() != new.takes_null() {
+        let directive = if old.takes_null() {
+            "CALLED ON NULL INPUT"
+        } else {
+            "RETURNS NULL ON NULL INPUT"
+        };
+        return invalid(format!("Function '{name}' must have {directive} directive"));
+    }
+    if old.returns != new.returns {
+        return invalid(format!(
+            "Cannot replace {} '{name}', the new return type {} is not compatible with the return type {} of existing function",
+            new.kind().name(),
+            new.returns,
+            old.returns
+        ));
+    }
+    Ok(())
+}

@@ -1,0 +1,118 @@
+//! The bytes of functions and aggregates.
+
+use super::CorruptMetadata;
+use super::corrupt;
+use super::wire::Coded;
+use super::wire::Reader;
+use super::wire::coded_struct;
+use super::wire::read_keyed;
+use crate::Metadata;
+use crate::Routine;
+use crate::RoutineBody;
+use crate::RoutineKind;
+use crate::RoutineName;
+use std::sync::Arc;
+
+coded_struct!(RoutineName {
+    keyspace,
+    name,
+    argument_types,
+});
+
+coded_struct!(Routine {
+    keyspace,
+    name,
+    arguments,
+    returns,
+    body,
+});
+
+/// The routines of a snapshot whose keyspaces have been read.
+pub(super) fn read_into(
+    metadata: &mut Metadata,
+    reader: &mut Reader<'_>,
+) -> Result<(), CorruptMetadata> {
+    metadata.routines = read_keyed(reader, |routine: &Arc<Routine>| routine.full_name())?;
+    if let Err(name) = metadata.renew_routines() {
+        return corrupt(format!("a routine needs {name}"));
+    }
+    for (name, routine) in &metadata.routines {
+        if metadata.returned_by(routine).as_ref() != Ok(&routine.returns) {
+            return corrupt(format!("aggregate {name} does not suit its functions"));
+        }
+    }
+    Ok(())
+}
+
+impl Coded for Arc<Routine> {
+    fn write(&self, out: &mut Vec<u8>) {
+        Routine::write(self, out);
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, CorruptMetadata> {
+        Routine::read(reader).map(Self::new)
+    }
+}
+
+impl Coded for RoutineKind {
+    fn write(&self, out: &mut Vec<u8>) {
+        let code: u8 = match self {
+            Self::Function => 1,
+            Self::Aggregate => 2,
+        };
+        code.write(out);
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, CorruptMetadata> {
+        match u8::read(reader)? {
+            1 => Ok(Self::Function),
+            2 => Ok(Self::Aggregate),
+            code => corrupt(format!("kind of routine {code}")),
+        }
+    }
+}
+
+impl Coded for RoutineBody {
+    fn write(&self, out: &mut Vec<u8>) {
+        match self {
+            Self::Function {
+                argument_names,
+                called_on_null_input,
+                module,
+            } => {
+                RoutineKind::Function.write(out);
+                argument_names.write(out);
+                called_on_null_input.write(out);
+                module.to_string().write(out);
+            }
+            Self::Aggregate {
+                state_function,
+                state_type,
+                final_function,
+                initial_state,
+            } => {
+                RoutineKind::Aggregate.write(out);
+                state_function.write(out);
+                state_type.write(out);
+                final_function.write(out);
+                initial_state.write(out);
+            }
+        }
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, CorruptMetadata> {
+        Ok(match RoutineKind::read(reader)? {
+            RoutineKind::Function => Self::Function {
+                argument_names: Coded::read(reader)?,
+                called_on_null_input: Coded::read(reader)?,
+                module: String::read(reader)?.into(),
+            },
+            RoutineKind::Aggregate => Self::Aggregate {
+                state_function: Coded::read(reader)?,
+                state_type: Coded::read(reader)?,
+                final_function: Coded::read(reader)?,
+                initial_state: Coded::read(reader)?,
+            },
+        })
+    }
+}

@@ -1,0 +1,521 @@
+//! Functions and aggregates of users, with a sandbox that runs no module: what a function does is its body's word.
+
+use crate::support::World;
+use crate::support::play;
+use quorate_cluster::Level;
+use quorate_cluster::Metadata;
+use quorate_cluster::Transformation;
+use quorate_query::BoundValue;
+use quorate_query::Instance;
+use quorate_query::Plan;
+use quorate_query::RowPlan;
+use quorate_query::Sandbox;
+use quorate_types::RequestError;
+use std::sync::Arc;
+use uuid::Uuid;
+
+/// Knows a few words.
+#[derive(Debug)]
+pub(crate) struct Words;
+
+#[derive(Debug)]
+struct Word(Arc<str>, Vec<u8>);
+
+impl Sandbox for Words {
+    fn start(&self, module: &Arc<str>, _: &str, _: &mut u64) -> Result<Box<dyn Instance>, String> {
+        match &**module {
+            "nonsense" => Err("it is nonsense".to_owned()),
+            _ => Ok(Box::new(Word(Arc::clone(module), Vec::new()))),
+        }
+    }
+}
+
+fn framed(value: &[u8]) -> Vec<u8> {
+    [&(value.len() as i32).to_be_bytes(), value].concat()
+}
+
+impl Instance for Word {
+    fn call(&mut self, input: &[u8], fuel: &mut u64) -> Result<&[u8], String> {
+        // Of ints; a null counts as its length, -1.
+        let words = input
+            .chunks(4)
+            .map(|word| i32::from_be_bytes(word.try_into().unwrap()));
+        let sum = || {
+            let (mut words, mut sum) = (words.clone(), 0);
+            while let Some(length) = words.next() {
+                sum += if length < 0 {
+                    length
+                } else {
+                    words.next().unwrap()
+                };
+            }
+            sum
+        };
+        self.1 = match &*self.0 {
+            "echo" => input.to_vec(),
+            "sum" => framed(&sum().to_be_bytes()),
+            "slow sum" => {
+                *fuel = 0;
+                framed(&sum().to_be_bytes())
+            }
+            "negated" => framed(&(-sum()).to_be_bytes()),
+            "all" => framed(input),
+            "huge" => framed(&vec![0; (1 << 20) + 1]),
+            "large" => framed(&vec![0; 1 << 20]),
+            "unframed" => vec![0, 0, 0, 9, 1],
+            _ => return Err("it trapped".to_owned()),
+        };
+        Ok(&self.1)
+    }
+
+    fn bytes(&self) -> usize {
+        0
+    }
+}
+
+/// `f(a int) int = sum` as a statement.
+fn function(short: &str) -> String {
+    let (head, body) = short.split_once(" = ").unwrap();
+    let (signature, returns) = head.rsplit_once(") ").unwrap();
+    format!(
+        "CREATE OR REPLACE FUNCTION {signature}) RETURNS NULL ON NULL INPUT RETURNS {returns} LANGUAGE wasm AS '{body}'"
+    )
+}
+
+fn world(functions: &[&str]) -> World {
+    let mut world = World::with(&[
+        "CREATE TYPE u (a int)",
+        "CREATE TABLE t (k int, c int, v int, w text, l list<int>, f frozen<u>, PRIMARY KEY (k, c))",
+    ]);
+    world.metadata.level = Level::NEWEST;
+    for short in ["plus(a int, b int) int = sum"].iter().chain(functions) {
+        world.ok(&function(short));
+    }
+    world.ok("CREATE AGGREGATE total(int) SFUNC plus STYPE int INITCOND 0");
+    world
+}
+
+fn fill(world: &mut World, partitions: i32, rows: i32) {
+    for (k, c) in (0..partitions).flat_map(|k| (0..rows).map(move |c| (k, c))) {
+        world.ok(&format!("INSERT INTO t (k, c, v) VALUES ({k}, {c}, {c})"));
+    }
+}
+
+/// Each line: a statement, and a part of why it is refused.
+#[track_caller]
+fn refuse(world: &mut World, script: &str) {
+    for line in script.trim().lines() {
+        let (statement, why) = line.trim().split_once(" => ").unwrap();
+        let statement = match statement.strip_prefix("fn ") {
+            Some(short) => function(short),
+            None => statement.to_owned(),
+        };
+        let said = world.error(&statement);
+        assert!(said.contains(why), "{statement}: {said}");
+    }
+}
+
+#[test]
+fn functions_stand_wherever_values_and_selections_do() {
+    let mut world = world(&[
+        "id(x text) text = echo",
+        "id(x list<int>) list<int> = echo",
+        "id(x u) u = echo",
+    ]);
+    play(
+        &mut world,
+        "INSERT INTO t (k, c, v, w, l, f) VALUES (plus(0, 1), 1, plus(plus(1, 2), 4), id('a'), id([1]), id({a: 3})) USING TTL 100
+         UPDATE t SET l = l + id([plus(1, 1)]) WHERE k = 1 AND c = ks.plus(1, 0)
+         UPDATE t SET l[plus(0, 0)] = plus(2, 3) WHERE k = 1 AND c = 1
+         SELECT v, id(w), id(l), id(f).a, ttl(v), plus(v, c) * 2, abs(plus(v, -9)) FROM t => 7 a [5, 2] 3 100 16 2
+         SELECT c FROM t WHERE k IN (plus(1, 0), 9) AND v > plus(3, 3) ALLOW FILTERING => 1
+         BEGIN BATCH INSERT INTO t (k, c, v) VALUES (2, 1, plus(1, 1)); INSERT INTO t (k, c) VALUES (2, plus(1, 1)); APPLY BATCH
+         SELECT plus(v, 1), id(w) FROM t WHERE k = 2 => 3 null / null null
+         UPDATE t SET v = plus(4, 5) WHERE k = plus(1, 1) AND c = 1 IF v = plus(1, 1) => true
+         DELETE FROM t WHERE k = 2 AND c = plus(1, 1)
+         SELECT JSON plus(v, 1), abs(plus(v, 1)) FROM t WHERE k = 2 => {\"ks.plus(v, 1)\": 10, \"system.abs(ks.plus(v, 1))\": 10}",
+    );
+    world.ok(&function("nulls(a int) int = sum").replace("RETURNS NULL", "CALLED"));
+    world.ok(&function("abs(a int) int = negated"));
+    play(
+        &mut world,
+        "SELECT nulls(null), abs(v), ks.abs(v) FROM t WHERE k = 2 => -1 9 -9",
+    );
+}
+
+#[test]
+fn clients_see_their_own_markers_only() {
+    let mut world = world(&["id(x uuid) uuid = echo"]);
+    let text = "INSERT INTO t (k, c, v) VALUES (?, plus(?, 1), ?)";
+    let insert = world.prepare(text).unwrap();
+    let names: Vec<&str> = insert.markers.iter().map(|one| &*one.name).collect();
+    assert_eq!(names, ["k", "arg0(ks.plus)", "v"]);
+    assert_eq!(insert.partition_key_markers, Some(vec![0]));
+    assert!(insert.is_idempotent);
+    let values = [1, 2, 4, 5].map(BoundValue::Integer);
+    assert!(world.run_with(text, &values).is_err());
+    world.run_with(text, &values[..3]).unwrap();
+    assert_eq!(world.rows("SELECT k, c, v FROM t"), "1 3 4");
+    let select = world
+        .prepare("SELECT v FROM t WHERE k = plus(?, 1)")
+        .unwrap();
+    assert_eq!(select.partition_key_markers, None);
+    world.ok("CREATE TABLE ids (k uuid PRIMARY KEY)");
+    let drawn = world.prepare("INSERT INTO ids (k) VALUES (id(uuid()))");
+    assert!(!drawn.unwrap().is_idempotent);
+}
+
+#[test]
+fn a_page_follows_one_for_which_a_function_gave_something_else() {
+    let mut world = world(&[]);
+    fill(&mut world, 1, 3);
+    world.page_size = Some(2);
+    let prepared = world.prepare("SELECT c FROM t WHERE k = 0 AND c < plus(1, 1)");
+    let Plan::Rows(RowPlan::Select(plan)) = prepared.unwrap().plan else {
+        panic!("no SELECT");
+    };
+    let first = world.page(&plan, &[BoundValue::Integer(8)], None).unwrap();
+    let next = world.page(
+        &plan,
+        &[BoundValue::Integer(9)],
+        first.paging_state.as_deref(),
+    );
+    assert_eq!(next.unwrap().rows.len(), 1);
+}
+
+#[test]
+fn aggregates_do_not_depend_on_pages() {
+    let mut world = world(&[
+        "negated(a int) int = negated",
+        "plus(s int, a int, b int) int = sum",
+    ]);
+    world.ok("CREATE AGGREGATE debt(int, int) SFUNC plus STYPE int FINALFUNC negated INITCOND 100");
+    world.ok(&function("less(s int) int = sum").replace("RETURNS NULL", "CALLED"));
+    world.ok("CREATE AGGREGATE nothing() SFUNC less STYPE int");
+    play(
+        &mut world,
+        "SELECT total(v), debt(v, c), nothing() FROM t => 0 -100 null",
+    );
+    fill(&mut world, 3, 5);
+    world.ok("INSERT INTO t (k, c) VALUES (1, 5)");
+    for (page_size, reply_rows, pauses) in [
+        (None, u32::MAX, false),
+        (Some(1), 2, true),
+        (Some(2), 1, true),
+    ] {
+        (world.page_size, world.reply_rows, world.pauses) = (page_size, reply_rows, pauses);
+        play(
+            &mut world,
+            "SELECT total(v), debt(v, c), count(*), plus(total(plus(v, 1)), 1), sum(plus(v, 1)) FROM t => 30 -160 16 46 45
+             SELECT nothing() FROM t => -1
+             SELECT k, total(v) FROM t WHERE k IN (0, 1, 2) GROUP BY k => 0 10 / 1 10 / 2 10",
+        );
+    }
+}
+
+#[test]
+fn slow_functions_end_the_page_or_else_the_statement() {
+    let mut world = world(&["plus(a int, b int) int = slow sum"]);
+    fill(&mut world, 9, 5);
+    let statements = [
+        ("SELECT total(v) FROM t", 1),
+        ("SELECT plus(v, 1) FROM t", 45),
+        ("SELECT total(v) FROM t GROUP BY k", 9),
+    ];
+    for (statement, _) in statements {
+        assert!(
+            world.error(statement).contains("all the time they may"),
+            "UF2"
+        );
+    }
+    world.page_size = Some(1_000);
+    for (statement, rows) in statements {
+        assert_eq!(world.run(statement).unwrap().unwrap().rows.len(), rows);
+    }
+    assert_eq!(world.rows("SELECT total(v), count(*) FROM t"), "90 45");
+    let many = vec!["plus(1, 1)"; 50].join(", ");
+    let said = world.error(&format!("SELECT v FROM t WHERE k IN ({many})"));
+    assert!(said.contains("all the time they may"), "UF2");
+    assert!(
+        world
+            .error(&format!("SELECT {many} FROM t"))
+            .contains("at most 32 times")
+    );
+}
+
+#[test]
+fn what_functions_give_is_not_believed() {
+    let mut world = world(&[
+        "short(x text) int = echo",
+        "unframed() int = unframed",
+        "huge() blob = huge",
+        "large() blob = large",
+        "trap(a int) int = trap",
+        "grow(s blob, a int) blob = large",
+        "unsorted(x list<int>) set<int> = echo",
+    ]);
+    world.ok("CREATE AGGREGATE grown(int) SFUNC grow STYPE blob INITCOND 0x");
+    fill(&mut world, 1, 1);
+    refuse(
+        &mut world,
+        "SELECT short('abc') FROM t => execution of 'ks.short(text)' failed: it gave no value of type int
+         SELECT unframed() FROM t => not one value behind its length
+         SELECT huge() FROM t => more than 1048576 bytes
+         SELECT grown(v) FROM t => its state takes more than 65536 bytes
+         UPDATE t SET v = trap(1) WHERE k = 0 AND c = 0 => it trapped",
+    );
+    assert_eq!(
+        world.rows("SELECT unsorted([2, 1, 2]) FROM t"),
+        "{1, 2}",
+        "UF1"
+    );
+    let failed = world.run("SELECT trap(v) FROM t").unwrap_err();
+    assert!(matches!(failed, RequestError::FunctionFailure { function, .. } if function == "trap"));
+    let many = vec!["blob_as_int(large())"; 17].join(", ");
+    let said = world.error(&format!("SELECT v FROM t WHERE k IN ({many})"));
+    assert!(said.contains("at most 16777216 bytes"), "{said}");
+}
+
+#[test]
+fn what_makes_no_sense_is_refused() {
+    let mut world = world(&["plus(a text, b text) text = all", "id(x u) u = echo"]);
+    refuse(
+        &mut world,
+        "CREATE FUNCTION f() CALLED ON NULL INPUT RETURNS int LANGUAGE javascript AS '1' => LANGUAGE wasm
+         CREATE FUNCTION plus(a int, b int) RETURNS NULL ON NULL INPUT RETURNS int LANGUAGE wasm AS '' => Function 'plus' already exists
+         CREATE OR REPLACE FUNCTION plus(a int, b int) CALLED ON NULL INPUT RETURNS int LANGUAGE wasm AS '' => must have RETURNS NULL ON NULL INPUT directive
+         fn IF NOT EXISTS f() int = sum => Cannot use both
+         fn plus(a int, b int) text = sum => the new return type text is not compatible
+         fn total(a int) int = sum => cannot replace an aggregate
+         fn f() int = nonsense => Function 'f' cannot be run: it is nonsense
+         fn f(a int, a int) int = sum => Duplicate argument names
+         fn f(a frozen<u>) int = sum => cannot be frozen
+         fn f(a nope) int = sum => Unknown type ks.nope
+         fn \"a b\"() int = sum => name 'a b' is invalid
+         fn nope.f() int = sum => Keyspace 'nope' doesn't exist
+         fn system.f() int = sum => not user-modifiable
+         CREATE AGGREGATE a(text) SFUNC plus STYPE int => State function ks.plus(int, text) doesn't exist
+         CREATE AGGREGATE a() SFUNC total STYPE int INITCOND 0 => isn't a scalar function
+         CREATE AGGREGATE a(int) SFUNC plus STYPE int => without INITCOND
+         CREATE AGGREGATE a(int) SFUNC plus STYPE int FINALFUNC f INITCOND 0 => Final function ks.f(int) doesn't exist
+         CREATE AGGREGATE a(int) SFUNC plus STYPE int INITCOND 'x' => Invalid STRING constant
+         CREATE AGGREGATE a(int) SFUNC plus STYPE int INITCOND plus(1, 1) => SELECT, INSERT, UPDATE and DELETE only
+         CREATE OR REPLACE AGGREGATE plus(int, int) SFUNC plus STYPE int => doesn't exist
+         DROP FUNCTION plus => matches multiple function definitions
+         DROP FUNCTION plus(int, int) => still referenced by aggregates ks.total(int)
+         DROP FUNCTION total(int) => Function 'ks.total(int)' doesn't exist
+         DROP AGGREGATE plus => Aggregate 'ks.plus' doesn't exist
+         DROP TYPE u => still used by functions ks.id(u)
+         ALTER TABLE t ALTER v MASKED WITH plus(1) => Unable to find masking function
+         ALTER TABLE t ALTER v MASKED WITH mask_replace(plus(1, 1)) => SELECT, INSERT, UPDATE and DELETE only
+         SELECT plus(?, ?) FROM t => Ambiguous call to function plus
+         SELECT plus(v, w) FROM t => ks.plus : (int, int) -> int
+         SELECT id(v) FROM t => argument 0 of function ks.id of type u
+         SELECT total(total(v)) FROM t => cannot be used as arguments of aggregate functions
+         SELECT v FROM t WHERE k = total(1) => not supported in the where clause
+         SELECT v FROM t GROUP BY k, plus(c, 1) => not supported in the GROUP BY clause",
+    );
+    for count in 0..30 {
+        world.ok(&function(&format!(
+            "plus(a vector<int, {}>) int = sum",
+            count + 1
+        )));
+    }
+    refuse(&mut world, "fn plus() int = sum => At most 32");
+    let body = "x".repeat(1_000_000);
+    let mut made = (0..9).map(|number| world.run(&function(&format!("f{number}() int = {body}"))));
+    assert_eq!(made.position(|made| made.is_err()), Some(8));
+}
+
+#[test]
+fn nothing_of_them_is_written_before_the_level_has_them() {
+    let mut world = World::with(&["CREATE ROLE r"]);
+    world.metadata.level = Level(2);
+    refuse(
+        &mut world,
+        "fn f() int = sum => need level 3
+         GRANT EXECUTE ON ALL FUNCTIONS TO r => need level 3",
+    );
+    authored(&mut world, "r", KEYSPACE).unwrap();
+    assert!(
+        !world
+            .rows("LIST ALL PERMISSIONS OF r")
+            .contains("functions"),
+        "LV1"
+    );
+}
+
+#[test]
+fn they_follow_their_types_and_go_with_their_keyspace() {
+    let mut world = world(&[
+        "id(x u) u = echo",
+        "keep(s map<int, frozen<u>>) map<int, frozen<u>> = echo",
+    ]);
+    play(
+        &mut world,
+        "CREATE AGGREGATE kept() SFUNC keep STYPE map<int, frozen<u>> INITCOND {1: {a: 2}}
+         ALTER TYPE u ADD b text
+         INSERT INTO t (k, c, f) VALUES (1, 1, id({a: 1, b: 'x'}))
+         SELECT id(f).b, kept() FROM t => x {1: {a: 2, b: null}}
+         DROP AGGREGATE total
+         DROP FUNCTION plus
+         DROP FUNCTION IF EXISTS plus(nope)
+         DESCRIBE FUNCTIONS => ks function id(u) / ks function keep(map<int, frozen<u>>)
+         DESCRIBE AGGREGATES => ks aggregate kept()",
+    );
+    assert_eq!(
+        Metadata::decode(&world.metadata.encode()).unwrap(),
+        world.metadata,
+        "RT2"
+    );
+    assert_eq!(
+        world.error("SELECT plus(1, 1) FROM t"),
+        "Unknown function 'plus'"
+    );
+    world.ok("DROP KEYSPACE ks");
+    assert!(world.metadata.routines.is_empty());
+}
+
+#[test]
+fn what_is_described_makes_them_again() {
+    let mut world = world(&[
+        "\"Id\"(\"X\" tuple<int, u>) tuple<int, u> = it''s",
+        "last(a int) u = all",
+    ]);
+    world.ok("CREATE AGGREGATE a(int) SFUNC plus STYPE int FINALFUNC last INITCOND -4");
+    assert_eq!(
+        world.rows("DESCRIBE AGGREGATE a"),
+        "ks aggregate a(int) CREATE AGGREGATE ks.a(int)\n    SFUNC plus\n    STYPE int\n    FINALFUNC last\n    INITCOND -4;"
+    );
+    assert_eq!(
+        world.rows("DESCRIBE plus"),
+        world.rows("DESCRIBE FUNCTION ks.plus")
+    );
+    let before = world.metadata.routines.clone();
+    let described = world.run("DESCRIBE KEYSPACE ks").unwrap().unwrap();
+    world.ok("DROP KEYSPACE ks");
+    for row in described.rows {
+        world.ok(str::from_utf8(row[3].as_ref().unwrap()).unwrap());
+    }
+    assert_eq!(world.metadata.routines, before);
+}
+
+const KEYSPACE: &str =
+    "CREATE KEYSPACE own WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}";
+
+/// Applies a change of the schema as a role's, unasked whether that may.
+fn authored(world: &mut World, author: &str, text: &str) -> Result<(), String> {
+    let Plan::Schema(plan) = world.prepare(text).unwrap().plan else {
+        panic!("{text}");
+    };
+    let entry = Transformation::Authored {
+        author: author.to_owned(),
+        asked: Box::new(plan.transformation(Uuid::nil(), 0)),
+    };
+    assert_eq!(Transformation::decode(&entry.encode()).unwrap(), entry);
+    assert_eq!(
+        entry.encode()[0],
+        if text == KEYSPACE { 9 } else { 11 },
+        "LV1"
+    );
+    world.metadata = world
+        .metadata
+        .apply(&entry)
+        .map_err(|why| why.to_string())?
+        .0;
+    Ok(())
+}
+
+#[test]
+fn each_statement_takes_its_permissions() {
+    let create = function("f() int = sum");
+    let replace = function("plus(a int, b int) int = negated");
+    let plus = "EXECUTE ON FUNCTION plus(int, int)";
+    for (statement, needed) in [
+        ("SELECT plus(v, 1) FROM t", &["SELECT ON t", plus][..]),
+        (
+            "DELETE FROM t WHERE k = plus(1, 1)",
+            &["MODIFY ON t", "EXECUTE ON ALL FUNCTIONS"],
+        ),
+        (
+            "EXPLAIN CONSISTENCY SELECT v FROM t WHERE k = plus(1, 1)",
+            &["SELECT ON t", plus],
+        ),
+        (
+            "SELECT total(v) FROM t",
+            &["SELECT ON t", "EXECUTE ON FUNCTION total(int)", plus],
+        ),
+        (&create, &["CREATE ON ALL FUNCTIONS IN KEYSPACE ks"]),
+        (&replace, &["ALTER ON FUNCTION plus(int, int)"]),
+        (
+            "CREATE AGGREGATE a(int) SFUNC plus STYPE int INITCOND 1",
+            &["CREATE ON ALL FUNCTIONS", plus],
+        ),
+        ("DROP AGGREGATE total", &["DROP ON FUNCTION total(int)"]),
+        (
+            "GRANT EXECUTE ON FUNCTION plus(int, int) TO r",
+            &["AUTHORIZE ON ALL FUNCTIONS", plus],
+        ),
+    ] {
+        for missing in 0..=needed.len() {
+            let mut world = world(&[]);
+            world.ok("CREATE ROLE r WITH LOGIN = true");
+            world.ok("GRANT CREATE ON ALL KEYSPACES TO r");
+            for (_, grant) in needed
+                .iter()
+                .enumerate()
+                .filter(|(index, _)| *index != missing)
+            {
+                world.ok(&format!("GRANT {grant} TO r"));
+            }
+            let may = world
+                .prepare(statement)
+                .unwrap()
+                .authorize(&world.metadata, "r");
+            assert_eq!(may.is_ok(), missing == needed.len(), "{statement}: {may:?}");
+        }
+    }
+}
+
+#[test]
+fn permissions_come_and_go_with_what_they_are_on() {
+    let mut world = world(&[]);
+    play(
+        &mut world,
+        "CREATE ROLE r WITH LOGIN = true \n CREATE ROLE other WITH LOGIN = true",
+    );
+    authored(&mut world, "r", &function("f() int = sum")).unwrap();
+    let said = authored(&mut world, "other", &function("f() int = echo")).unwrap_err();
+    assert!(
+        said.contains("no ALTER permission on <function ks.f()>"),
+        "{said}"
+    );
+    authored(&mut world, "r", &function("f() int = echo")).unwrap();
+    authored(&mut world, "r", KEYSPACE).unwrap();
+    assert_eq!(
+        Metadata::decode(&world.metadata.encode()).unwrap(),
+        world.metadata
+    );
+    play(
+        &mut world,
+        "LIST EXECUTE OF r => r r <all functions in own> EXECUTE / r r <function ks.f()> EXECUTE
+         DROP FUNCTION f
+         DROP KEYSPACE own
+         LIST ALL PERMISSIONS OF r =>",
+    );
+    refuse(
+        &mut world,
+        "GRANT EXECUTE ON FUNCTION f() TO r => Resource <function ks.f()> doesn't exist
+         GRANT SELECT ON ALL FUNCTIONS TO r => does not support the permission SELECT",
+    );
+}
+
+#[test]
+fn functions_get_what_their_caller_may_see() {
+    let mut world = world(&[]);
+    fill(&mut world, 1, 3);
+    world.ok("ALTER TABLE t ALTER v MASKED WITH mask_replace(7)");
+    world.ok("CREATE ROLE clerk WITH LOGIN = true");
+    world.actor = Some("clerk");
+    play(&mut world, "SELECT plus(v, 1), total(v) FROM t => 8 21");
+}

@@ -1,0 +1,60 @@
+//! `system_schema.functions` and `aggregates`.
+
+use crate::Snapshot;
+use crate::rows::Rows;
+use crate::rows::boolean;
+use crate::rows::text;
+use crate::rows::text_list;
+use crate::rows::text_or_null;
+use quorate_cluster::Routine;
+use quorate_cluster::RoutineBody;
+use quorate_value::text::format_literal;
+
+pub(super) fn functions(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
+    for (name, routine) in &snapshot.metadata.routines {
+        let RoutineBody::Function {
+            argument_names,
+            called_on_null_input,
+            module,
+        } = &routine.body
+        else {
+            continue;
+        };
+        rows.put(&[
+            ("keyspace_name", text(&name.keyspace)),
+            ("function_name", text(&name.name)),
+            ("argument_types", text_list(&name.argument_types)),
+            ("argument_names", text_list(argument_names)),
+            ("body", text(module)),
+            ("called_on_null_input", boolean(*called_on_null_input)),
+            ("language", text(Routine::LANGUAGE)),
+            ("return_type", text(&routine.returns.to_string())),
+        ]);
+    }
+}
+
+pub(super) fn aggregates(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
+    for (name, routine) in &snapshot.metadata.routines {
+        let RoutineBody::Aggregate {
+            state_function,
+            state_type,
+            final_function,
+            initial_state,
+        } = &routine.body
+        else {
+            continue;
+        };
+        let first = initial_state.as_ref();
+        let first = first.map(|state| format_literal(state_type, state));
+        rows.put(&[
+            ("keyspace_name", text(&name.keyspace)),
+            ("aggregate_name", text(&name.name)),
+            ("argument_types", text_list(&name.argument_types)),
+            ("final_func", text_or_null(final_function.as_ref())),
+            ("initcond", text_or_null(first.as_ref())),
+            ("return_type", text(&routine.returns.to_string())),
+            ("state_func", text(state_function)),
+            ("state_type", text(&state_type.to_string())),
+        ]);
+    }
+}

@@ -1,0 +1,198 @@
+//! User functions in real nodes: modules are run, by those who may, and harm nobody.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use futures_util::future::join_all;
+use quorate_client::proto::Consistency;
+use quorate_tests::Cluster;
+use quorate_tests::SUPERUSER;
+use quorate_tests::SUPERUSER_PASSWORD;
+use quorate_tests::Setup;
+use quorate_tests::integer;
+use quorate_tests::rows_of;
+use quorate_tests::with_cluster;
+use scylla::client::session::Session;
+use scylla::client::session_builder::SessionBuilder;
+use scylla::statement::batch::Batch;
+use std::cell::Cell;
+
+const ENABLED: &str = "user_functions=true";
+const KEYSPACE: &str =
+    "CREATE KEYSPACE shop WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}";
+const TABLE: &str = "CREATE TABLE shop.t (k int, c int, v int, PRIMARY KEY (k, c))";
+const ADDS: &str = "(i32.add (local.get $a) (local.get $b))";
+const MULTIPLIES: &str = "(i32.mul (local.get $a) (local.get $b))";
+
+/// The statement that makes `shop.f(a int, b int)` of some instructions.
+fn function(code: &str) -> anyhow::Result<String> {
+    let module = wat::parse_str(format!(
+        r#"(module (memory (export "memory") 1)
+          (func (export "alloc") (param i32) (result i32) i32.const 0)
+          (func $swap (param i32) (result i32)
+            (i32.or (i32.and (i32.rotl (local.get 0) (i32.const 8)) (i32.const 0x00ff00ff))
+                    (i32.and (i32.rotr (local.get 0) (i32.const 8)) (i32.const 0xff00ff00))))
+          (func $f (param $a i32) (param $b i32) (result i32) {code})
+          (func (export "f") (param i32 i32) (result i64)
+            (i32.store (i32.const 4)
+              (call $swap (call $f (call $swap (i32.load (i32.const 4))) (call $swap (i32.load (i32.const 12))))))
+            i64.const 8))"#
+    ))?;
+    Ok(format!(
+        "CREATE OR REPLACE FUNCTION shop.f (a int, b int) RETURNS NULL ON NULL INPUT RETURNS int LANGUAGE wasm AS '{}'",
+        STANDARD.encode(module)
+    ))
+}
+
+async fn session(cluster: &Cluster, role: &str, password: &str) -> anyhow::Result<Session> {
+    let builder = SessionBuilder::new().known_node(format!("{}:9042", cluster.host(1)));
+    Ok(Box::pin(builder.user(role, password).build()).await?)
+}
+
+#[track_caller]
+fn is_refused<T, E: std::fmt::Display>(answer: Result<T, E>, why: &str) {
+    let said = answer.err().map(|error| error.to_string());
+    assert!(
+        said.as_ref().is_some_and(|said| said.contains(why)),
+        "{said:?}"
+    );
+}
+
+#[test]
+fn functions_run_on_the_node_that_is_asked_also_after_a_restart() -> anyhow::Result<()> {
+    with_cluster(Setup::nodes(2).set(ENABLED), async |cluster| {
+        let client = cluster.client().await?;
+        client.execute(KEYSPACE, ()).await?;
+        client.execute(TABLE, ()).await?;
+        let created = client.execute(&function(ADDS)?, ()).await?.schema_change;
+        assert_eq!(
+            created.and_then(|change| change.function).as_deref(),
+            Some("f(int, int)")
+        );
+        let aggregate = "CREATE AGGREGATE shop.total (int) SFUNC f STYPE int INITCOND 0";
+        client.execute(aggregate, ()).await?;
+        let listed = "SELECT initcond FROM system_schema.aggregates WHERE keyspace_name = 'shop'";
+        assert_eq!(client.execute(listed, ()).await?.single::<String>()?, "0");
+
+        // The second node has none: it keeps them, and is the home of conditional writes that call them.
+        cluster.kill_all()?;
+        cluster.set(2, "user_functions=false")?;
+        cluster.start(1)?;
+        cluster.start(2)?;
+        cluster.settle().await?;
+        let ask = async |number, text: &str| {
+            let direct = cluster.direct(number)?;
+            anyhow::Ok(direct.execute(text, Vec::new(), Consistency::One).await?)
+        };
+        for k in 0..20 {
+            let text = format!(
+                "INSERT INTO shop.t (k, c, v) VALUES (f({k}, 0), 0, f({k}, 1)) IF NOT EXISTS"
+            );
+            ask(1, &text).await?;
+        }
+        ask(1, "INSERT INTO shop.t (k, c, v) VALUES (-1, 0, f(40, 2))").await?;
+        let own = ask(1, "SELECT total(v) FROM shop.t").await?;
+        assert_eq!(rows_of(own), [[integer(252)]]);
+        for text in [
+            "SELECT total(v) FROM shop.t",
+            "DELETE FROM shop.t WHERE k = f(1, 1)",
+            &function(ADDS)?,
+        ] {
+            is_refused(ask(2, text).await, "user_functions = true");
+        }
+        ask(2, "DROP AGGREGATE shop.total").await?;
+        Ok(())
+    })
+}
+
+#[test]
+fn a_driver_calls_what_it_may_and_what_is_there_now() -> anyhow::Result<()> {
+    with_cluster(Setup::nodes(1).with_roles().set(ENABLED), async |cluster| {
+        let root = session(cluster, SUPERUSER, SUPERUSER_PASSWORD).await?;
+        for text in [
+            KEYSPACE,
+            TABLE,
+            &function(ADDS)?,
+            "CREATE ROLE ann WITH LOGIN = true AND PASSWORD = 'of ann'",
+            "GRANT ALL ON KEYSPACE shop TO ann",
+            "GRANT EXECUTE ON FUNCTION shop.f (int, int) TO ann",
+        ] {
+            root.query_unpaged(text, ()).await?;
+        }
+        let ann = session(cluster, "ann", "of ann").await?;
+        let insert = "INSERT INTO shop.t (k, c, v) VALUES (0, ?, f(?, 1))";
+        let mut batch = Batch::default();
+        batch.append_statement(ann.prepare(insert).await?);
+        batch.append_statement(ann.prepare(insert).await?);
+        ann.batch(&batch, ((1, 2), (2, 4))).await?;
+        let select = "SELECT f(v, ?) FROM shop.t WHERE k = 0 AND c = f(?, 1)";
+        let select = ann.prepare(select).await?;
+        let ask = async || {
+            let rows = ann.execute_unpaged(&select, (10, 1)).await?;
+            anyhow::Ok(rows.into_rows_result()?.single_row::<(i32,)>()?.0)
+        };
+        assert_eq!(ask().await?, 15);
+        is_refused(
+            ann.query_unpaged(function(MULTIPLIES)?, ()).await,
+            "no ALTER permission",
+        );
+        root.query_unpaged(function(MULTIPLIES)?, ()).await?;
+        assert_eq!(ask().await?, 30);
+        let local = "SELECT shop.f(6, 7) FROM system.local";
+        let rows = ann.query_unpaged(local, ()).await?.into_rows_result()?;
+        assert_eq!(rows.single_row::<(i32,)>()?, (42,));
+
+        root.query_unpaged("REVOKE EXECUTE ON FUNCTION shop.f (int, int) FROM ann", ())
+            .await?;
+        is_refused(ask().await, "no EXECUTE permission");
+        is_refused(
+            ann.batch(&batch, ((1, 2), (2, 4))).await,
+            "no EXECUTE permission",
+        );
+        root.query_unpaged("DROP FUNCTION shop.f", ()).await?;
+        is_refused(ask().await, "Unknown function");
+        Ok(())
+    })
+}
+
+#[test]
+fn functions_that_never_end_fail_and_keep_nobody_waiting() -> anyhow::Result<()> {
+    let setup = Setup::nodes(1).set(ENABLED).set("worker_threads=1");
+    with_cluster(setup, async |cluster| {
+        let client = cluster.client().await?;
+        let insert = "INSERT INTO shop.t (k, c, v) VALUES (1, 1, 1)";
+        for text in [
+            KEYSPACE,
+            TABLE,
+            insert,
+            &function("(loop (br 0)) unreachable")?,
+        ] {
+            client.execute(text, ()).await?;
+        }
+        let broken = function(ADDS)?.replace("shop.f ", "shop.g ");
+        is_refused(client.execute(&broken, ()).await, "does not export `g(");
+        let direct = cluster.direct(1)?;
+        let ask = async |text: &str| direct.execute(text, Vec::new(), Consistency::One).await;
+        let endless = "SELECT f(v, v) FROM shop.t WHERE k = 1";
+        is_refused(ask(endless).await, "more instructions");
+
+        // On the thread of requests, the plain ones would get one answer for each round of all the others.
+        let (failed, mut plain) = (Cell::new(0), 0);
+        let flood = join_all((0..16).map(async |_| {
+            assert!(ask(endless).await.is_err());
+            failed.set(failed.get() + 1);
+        }));
+        let meanwhile = async {
+            while failed.get() < 16 {
+                ask(insert).await?;
+                plain += u32::from((1..16).contains(&failed.get()));
+            }
+            anyhow::Ok(())
+        };
+        tokio::join!(flood, meanwhile).1?;
+        assert!(plain > 16, "{plain} plain requests were answered");
+
+        client.execute(&function(ADDS)?, ()).await?;
+        assert_eq!(client.execute(endless, ()).await?.single::<i32>()?, 2);
+        Ok(())
+    })
+}
