@@ -3,7 +3,7 @@
 # The test of upgrades runs it beside this build. Called inside deploy/env.sh.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-readonly version=0.1.0 commit=89b6537132a4a3f8109db893cfe62833d943fa08
+readonly version=0.2.0 commit=efcb19d413eda0c51c276e14afd1777ab66f6a97
 program=$QUORATE_CACHE/releases/$version/quorate
 
 if [[ ${1:-} != --path && ! -x $program ]]; then
