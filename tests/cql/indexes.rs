@@ -223,7 +223,7 @@ impl Tables {
 fn with_tables(
     nodes: u8,
     level: Consistency,
-    round: impl AsyncFn(&mut Cluster, &mut Tables) -> anyhow::Result<usize>,
+    mut round: impl AsyncFnMut(&mut Cluster, &mut Tables) -> anyhow::Result<usize>,
 ) -> anyhow::Result<()> {
     let given = std::env::var("MODEL_SEED").ok();
     let seed = given.and_then(|seed| seed.parse().ok());

@@ -394,9 +394,11 @@ impl Index {
         };
         fits && self.source.is(&test.source) && self.folding == test.folding
     }
+}
 
-    /// The terms of a test that it serves (**IX1**).
-    pub(crate) fn terms<'t>(&self, test: &'t Test) -> Vec<Terms<'t>> {
+impl<'t> Terms<'t> {
+    /// Those of a test, in an index that serves it (**IX1**).
+    pub(crate) fn of(test: &'t Test) -> Vec<Self> {
         let path = match &test.part {
             TestedPart::Path(path) => &path[..],
             TestedPart::Any | TestedPart::Keys => &[],

@@ -301,9 +301,10 @@ pub(crate) fn recall(state: &State, table: &Table) -> Result<(), EngineError> {
         if let (Some(kept), Some(record), Some(number)) = (kept, record, key.last_chunk()) {
             let centres = pairs.get(&[&prefix, CENTRES].concat()).map_err(failed)?;
             let centres = Centres(centres.unwrap_or_else(Bytes::new));
-            let place = match record.goes_on_at.is_empty() {
-                true => &mut kept.whole,
-                false => &mut kept.next,
+            let place = if record.goes_on_at.is_empty() {
+                &mut kept.whole
+            } else {
+                &mut kept.next
             };
             let number = u32::from_be_bytes(*number);
             *place = Some(Held::new(kept.index.id, number, centres, record));
@@ -366,7 +367,7 @@ pub(crate) fn is_behind(table: &Table) -> bool {
 pub(crate) fn follow(turn: &Turn<'_>, table: &Table) -> Result<(), EngineError> {
     let schema = table.schema();
     let gone = change(turn, table, |all, _, _| {
-        *all = all.following(schema.as_deref())
+        *all = all.following(schema.as_deref());
     })?;
     table.suspects.note_deleted(gone);
     turn.state.indexer.request();

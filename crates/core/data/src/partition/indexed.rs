@@ -72,7 +72,7 @@ pub(super) struct Served<'a> {
 impl<'a> Served<'a> {
     pub(super) fn of(test: &'a Test, indexes: &[Built<'a>]) -> Option<Self> {
         let built = *indexes.iter().find(|built| built.index.serves(test))?;
-        let terms = built.index.terms(test);
+        let terms = Terms::of(test);
         Some(Self { built, terms })
     }
 

@@ -85,13 +85,19 @@ impl Where {
             .clustering
             .iter()
             .flat_map(|one| one.first..one.first + one.count);
-        let mut sliced = sliced.filter(|_| self.partitions.is_scan());
         let is_filtered = |at| {
             self.filters
                 .iter()
                 .any(|one| one.column == self.key_columns + at)
         };
-        sliced.all(is_filtered)
+        // Slices are conditions like the others, unless they alone choose the rows of named partitions.
+        let are_conditions =
+            self.partitions.is_scan() || (0..table.clustering().len()).any(is_filtered);
+        let is_indexed = |at| {
+            let index = index_for(table, self.key_columns + at, WHOLE);
+            is_filtered(at) || index.is_some_and(|it| it.class.is_some())
+        };
+        sliced.filter(|_| are_conditions).all(is_indexed)
             && match tests.as_slice() {
                 [] => false,
                 [(Some(_), true)] => true,

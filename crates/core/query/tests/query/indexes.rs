@@ -65,6 +65,7 @@ fn a_plain_index_spares_one_equality_its_filtering() {
         "SELECT * FROM t WHERE v > 1 => ALLOW FILTERING
          SELECT * FROM t WHERE v = 1 AND d = 1 => ALLOW FILTERING
          SELECT * FROM t WHERE v = 1 AND c = 1 => ALLOW FILTERING
+         SELECT * FROM t WHERE a = 1 AND b = 1 AND c > 1 AND d = 2 => ALLOW FILTERING
          SELECT * FROM t WHERE m CONTAINS 1 => ALLOW FILTERING
          SELECT * FROM t WHERE tags NOT CONTAINS 'x' => ALLOW FILTERING
          SELECT * FROM t WHERE a = 1 AND b = 1 AND v = 1 ORDER BY c DESC => ORDER BY with 2ndary indexes
