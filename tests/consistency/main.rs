@@ -7,6 +7,7 @@ mod hints;
 mod levels;
 mod read_repair;
 mod repair;
+mod views;
 
 use quorate_tests::Cluster;
 use quorate_tests::Random;

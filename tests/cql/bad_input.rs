@@ -207,10 +207,8 @@ const STATEMENTS: [(&str, u32, &str); 47] = [
 ];
 
 /// What CQL has and this version has not: named, not half done.
-const NOT_YET: [&str; 2] = [
-    "CREATE MATERIALIZED VIEW shop.by_item AS SELECT * FROM shop.carts WHERE item IS NOT NULL AND user IS NOT NULL PRIMARY KEY (item, user)",
-    "CREATE TABLE shop.lists (user int PRIMARY KEY, items list<list<int>>)",
-];
+const NOT_YET: [&str; 1] =
+    ["CREATE TABLE shop.lists (user int PRIMARY KEY, items list<list<int>>)"];
 
 async fn set_up(cluster: &mut Cluster) -> anyhow::Result<Direct> {
     let node = cluster.direct(1)?;

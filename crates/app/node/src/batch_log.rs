@@ -15,6 +15,7 @@
 use crate::Node;
 use crate::World;
 use crate::in_progress::Unanswered;
+use crate::views::is_pointer;
 use crate::write_path::Planned;
 use crate::write_path::WriteRequest;
 use crate::write_path::sum_up;
@@ -67,11 +68,16 @@ impl<W: World> Node<W> {
     ) -> Result<Option<Receipt>, RequestError> {
         let planned = self.plan_writes(request, mutations)?; // BL1
         let mut written = self.write_logged_as_planned(request, planned.clone()).await;
-        let mut request = request.clone();
+        let (first, mut request) = (&request.metadata, request.clone());
         loop {
             let (host, too_late) = match written {
                 Ok(receipt) => return Ok(receipt),
-                Err(Unanswered::Failed(error)) => return Err(error),
+                Err(Unanswered::Failed(error)) => {
+                    if !self.has_lost_view(&request.metadata, &error).await {
+                        return Err(error);
+                    }
+                    (self.me(), error)
+                }
                 Err(Unanswered::Outdated(host, too_late)) => (host, too_late),
             };
             if !self.replan(&mut request, host).await {
@@ -79,7 +85,15 @@ impl<W: World> Node<W> {
             }
             // BL3
             let mutations = planned.iter().map(|one| Mutation::clone(&one.mutation));
-            let planned = match self.plan_writes(&request, mutations.collect()) {
+            // Pointers are made anew: views may have come and gone.
+            let mut mutations = mutations.filter(|one| !is_pointer(first, one)).collect();
+            if self
+                .add_pointers(&request.metadata, &mut mutations)
+                .is_err()
+            {
+                return Err(too_late);
+            }
+            let planned = match self.plan_writes(&request, mutations) {
                 Ok(planned) => planned,
                 Err(gone @ RequestError::Invalid(_)) => return Err(gone),
                 // Something was sent before: nobody can say that nothing was done.
@@ -167,7 +181,12 @@ impl<W: World> Node<W> {
         })
     }
 
-    async fn send_batch(&self, host: HostId, stored: &EncodedMutation, deadline: Deadline) -> bool {
+    pub(crate) async fn send_batch(
+        &self,
+        host: HostId,
+        stored: &EncodedMutation,
+        deadline: Deadline,
+    ) -> bool {
         if host == self.me() {
             return self.apply_here(stored.clone()).await.is_ok();
         }
@@ -311,7 +330,7 @@ fn batch_record<'a>(
     record
 }
 
-fn batch_tombstone(key: &Bytes, timestamp: i64, now_secs: u32) -> Mutation {
+pub(crate) fn batch_tombstone(key: &Bytes, timestamp: i64, now_secs: u32) -> Mutation {
     let deletion = Tombstone {
         deleted_at: timestamp,
         local_deletion_secs: now_secs,

@@ -43,6 +43,7 @@ mod system_tables;
 mod testing;
 mod traces;
 mod unbroken;
+mod views;
 mod world;
 mod write_path;
 

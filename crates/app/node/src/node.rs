@@ -22,6 +22,7 @@ use crate::proving::RangeKnowledge;
 use crate::readiness::Readiness;
 use crate::registers::Registers;
 use crate::traces::Traces;
+use crate::views::CLEANERS_MAX;
 use crate::world::random_bytes;
 use arc_swap::ArcSwap;
 use arc_swap::ArcSwapOption;
@@ -46,6 +47,7 @@ use std::sync::PoisonError;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering;
+use tokio::sync::Semaphore;
 use tokio::sync::watch;
 
 /// Who a node is and where it is reached.
@@ -106,6 +108,8 @@ pub(crate) struct Inner<W: World> {
     /// Where peers are reached, as far as it was looked up since something may have changed that.
     ways: ArcSwap<BTreeMap<HostId, Arc<Destination>>>,
     pub(crate) in_flight: AtomicUsize,
+    /// A permit for each task that deletes stale pointers which a reader of a view has found.
+    pub(crate) cleaners: Semaphore,
     pub(crate) serving: AtomicBool,
     /// What keeps a node that starts from serving clients; `None` once it does.
     pub(crate) waits_for: ArcSwapOption<String>,
@@ -160,6 +164,7 @@ impl<W: World> Node<W> {
             readiness: Readiness::default(),
             ways: ArcSwap::default(),
             in_flight: AtomicUsize::new(0),
+            cleaners: Semaphore::new(CLEANERS_MAX),
             serving: AtomicBool::new(false),
             has_retired: AtomicBool::new(false),
             waits_for: ArcSwapOption::from_pointee("it has just been started".to_owned()),

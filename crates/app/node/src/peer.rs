@@ -364,6 +364,9 @@ impl<W: World> Node<W> {
         let Some(schema) = metadata.table_by_id(mutation.table) else {
             return Ok(());
         };
+        if self.lacks_pointers(&mutation) {
+            self.point_to_late(&metadata, &mutation).await?;
+        }
         let range = || TokenRange::only(mutation.token());
         let admitted = self.admit_planned(Access::Write, (mutation.table, epoch), range);
         let admitted = admitted.ok_or_else(PeerFailure::stale)?;

@@ -318,6 +318,8 @@ impl Registers {
                     Ballot::NONE
                 } else {
                     let (_, register) = stored(&node, &place).await?;
+                    // Nothing is waited for between admitting and applying: the build of a view relies on it.
+                    admit(&node, &place, mutation.epoch)?;
                     promised.0 = promised.0.max(register.promised);
                     register.accepted_ballot()
                 };

@@ -101,7 +101,7 @@ impl<W: World> Node<W> {
     }
 
     /// Whether this node is the first replica of a range that is up.
-    fn is_first_of(&self, table: &TableSchema, range: TokenRange) -> bool {
+    pub(crate) fn is_first_of(&self, table: &TableSchema, range: TokenRange) -> bool {
         let set = self.peek().replicas_in(table.id, range.end());
         let is_up = self.who_is_up();
         let mut replicas = set.iter().flat_map(|set| set.natural.iter());

@@ -231,6 +231,8 @@ impl<W: World> Node<W> {
         self.world().spawn(self.clone().replay_batches());
         self.world().spawn(self.clone().sweep_rounds());
         self.world().spawn(self.clone().repair_rounds());
+        self.world().spawn(self.clone().build_views());
+        self.world().spawn(self.clone().clean_views());
         if self.config().authentication {
             // Until it is there nobody can log in.
             self.clone().create_initial_superuser().await;

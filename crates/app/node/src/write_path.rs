@@ -143,10 +143,23 @@ impl<W: World> Node<W> {
             if !self.replan(&mut request, host).await {
                 return Err(too_late);
             }
-            let planned = running.mutation().and_then(|mutation| {
-                let mut planned = self.plan_writes(&request, vec![mutation])?;
-                planned.pop().ok_or_else(|| too_late.clone())
-            });
+            let Ok(mut mutations) = running.mutation().map(|mutation| vec![mutation]) else {
+                return Err(too_late);
+            };
+            match self.add_pointers(&request.metadata, &mut mutations) {
+                Ok(false) => {}
+                // Its table has got a view meanwhile.
+                Ok(true) => {
+                    return match self.write_logged(&request, mutations).await {
+                        Ok(receipt) => Ok(receipt),
+                        Err(_) => Err(too_late),
+                    };
+                }
+                Err(_) => return Err(too_late),
+            }
+            let planned = self.plan_writes(&request, mutations);
+            let planned =
+                planned.and_then(|mut planned| planned.pop().ok_or_else(|| too_late.clone()));
             let planned = match planned {
                 Ok(planned) => planned,
                 Err(gone @ RequestError::Invalid(_)) => return Err(gone),
@@ -570,7 +583,7 @@ impl<W: World> Running<W> {
             (Errand::New, Some(own)) => {
                 node.apply_planned_then(Access::Write, own, sent);
             }
-            (Errand::Decided(_), Some(own)) => {
+            (Errand::Decided(_), Some(own)) if !node.lacks_pointers(&own) => {
                 node.apply_here_then(own, Room::Everything, move |applied| {
                     sent(match applied {
                         // It was decided before its table was truncated: nothing is left of it.
@@ -586,7 +599,7 @@ impl<W: World> Running<W> {
                 sent(admitted.map(drop).ok_or_else(PeerFailure::stale));
             }
             (Errand::New | Errand::Counted, None) => self.mutate(host),
-            (Errand::Late, _) | (Errand::Decided(_), None) => self.send_late(host),
+            (Errand::Late | Errand::Decided(_), _) => self.send_late(host),
         }
     }
 

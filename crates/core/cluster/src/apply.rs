@@ -23,6 +23,7 @@ mod nodes;
 mod roles;
 mod routines;
 mod types;
+mod views;
 
 use crate::Change;
 use crate::Metadata;
@@ -58,7 +59,7 @@ impl Metadata {
             }
             Change::Nodes => return Ok((next.rebuilt(), change)),
             // What drivers know as the schema stays as it was.
-            Change::Roles | Change::TableTruncated { .. } => {}
+            Change::Roles | Change::TableTruncated { .. } | Change::ViewBuilt => {}
             Change::KeyspaceCreated(_)
             | Change::KeyspaceAltered(_)
             | Change::KeyspaceDropped { .. }
@@ -87,6 +88,7 @@ impl Metadata {
             Transformation::Schema(change) => self.change_schema(change),
             Transformation::Role(change) => self.change_roles(change),
             Transformation::Movement(change) => self.change_movement(change),
+            Transformation::View(change) => self.change_views(change),
             Transformation::CreateFirstSuperuser { name, salted_hash } => {
                 self.create_first_superuser(name, salted_hash)
             }

@@ -15,6 +15,7 @@ mod routines;
 mod schema;
 mod transformation;
 mod types;
+mod views;
 mod wire;
 
 use crate::LayoutEpochs;
@@ -69,6 +70,9 @@ impl Metadata {
         if self.level >= Level::ROUTINES {
             wire::write_all(self.routines.values(), &mut out);
         }
+        if self.level >= Level::VIEWS {
+            views::write(self, &mut out);
+        }
         out.into()
     }
 
@@ -93,6 +97,9 @@ impl Metadata {
         }
         if level >= Level::ROUTINES {
             routines::read_into(&mut metadata, reader)?;
+        }
+        if level >= Level::VIEWS {
+            views::read(&mut metadata, reader)?;
         }
         reader.finish()?;
         check(&metadata)?;
@@ -134,6 +141,7 @@ impl Transformation {
             Self::Schema(SchemaChange::CreateIndex { .. } | SchemaChange::DropIndex { .. }) => {
                 Level::INDEXES
             }
+            Self::View(_) => Level::VIEWS,
             Self::Authored { asked, .. } => asked.level(),
             _ => Level::FIRST,
         }

@@ -7,6 +7,10 @@ use crate::IndexSchema;
 use crate::Keyspace;
 use crate::Property;
 use crate::TableSchema;
+use crate::View;
+use crate::ViewCondition;
+use crate::ViewTest;
+use bytes::Bytes;
 use quorate_value::CqlType;
 use quorate_value::UserType;
 use quorate_value::quoted_name;
@@ -111,6 +115,66 @@ pub fn create_index_cql(table: &TableSchema, index: &IndexSchema) -> String {
         using.map_or_else(String::new, |class| format!(" USING {class}")),
         options.map_or_else(String::new, |options| format!(" WITH OPTIONS = {options}")),
     )
+}
+
+/// The CREATE MATERIALIZED VIEW statement of a table that is this view of `base`. `with_internals`: its id too.
+pub fn create_view_cql(
+    table: &TableSchema,
+    view: &View,
+    base: &TableSchema,
+    with_internals: bool,
+) -> String {
+    let keyspace = quoted_name(&table.keyspace);
+    let selected = if view.has_all_columns {
+        "*".to_owned()
+    } else {
+        let names = table.columns().iter();
+        let names: Vec<String> = names.map(|column| quoted_name(&column.name)).collect();
+        names.join(", ")
+    };
+    let mut clauses = clauses(table, with_internals);
+    clauses.retain(|clause| !clause.starts_with("default_time_to_live"));
+    format!(
+        "CREATE MATERIALIZED VIEW {keyspace}.{} AS\n    SELECT {selected}\n    FROM {keyspace}.{}\n    WHERE {}\n    PRIMARY KEY ({})\n WITH {};",
+        quoted_name(&table.name),
+        quoted_name(&base.name),
+        view_where_cql(view, base),
+        primary_key(table),
+        clauses.join("\n    AND ")
+    )
+}
+
+/// What follows WHERE in the definition of a view, in the names that the columns of its base have now.
+pub fn view_where_cql(view: &View, base: &TableSchema) -> String {
+    let conditions = view.conditions.iter();
+    let relations: Vec<String> = conditions.map(|one| relation(one, base)).collect();
+    relations.join(" AND ")
+}
+
+fn relation(condition: &ViewCondition, base: &TableSchema) -> String {
+    let columns = condition.columns.iter();
+    let columns: Vec<&Column> = columns.filter_map(|id| base.column_by_id(*id)).collect();
+    let together = |parts: Vec<String>| match &parts[..] {
+        [only] => only.clone(),
+        several => format!("({})", several.join(", ")),
+    };
+    let tuple = |values: &Vec<Bytes>| {
+        let values = columns.iter().zip(values);
+        let values = values.map(|(column, value)| format_literal(&column.cql_type, value));
+        together(values.collect())
+    };
+    let names = together(columns.iter().map(|one| quoted_name(&one.name)).collect());
+    let tuples: Vec<String> = condition.tuples.iter().map(tuple).collect();
+    let (test, tuples) = (condition.test.as_str(), tuples.join(", "));
+    match condition.test {
+        ViewTest::NotNull => format!("{names} {test}"),
+        ViewTest::In | ViewTest::NotIn => format!("{names} {test} ({tuples})"),
+        ViewTest::Equal
+        | ViewTest::Less
+        | ViewTest::LessOrEqual
+        | ViewTest::Greater
+        | ViewTest::GreaterOrEqual => format!("{names} {test} {tuples}"),
+    }
 }
 
 /// What was dropped, the last of each name.

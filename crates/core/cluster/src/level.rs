@@ -36,6 +36,8 @@ impl Level {
     pub(crate) const INDEXES: Self = Self(3);
     /// From which on there are functions and aggregates of users, and permissions on them.
     pub(crate) const ROUTINES: Self = Self(3);
+    /// From which on there can be materialized views.
+    pub(crate) const VIEWS: Self = Self(3);
 
     /// The name of a build of this level. Every build writes its name into the metadata when it starts, also those that know nothing
     /// of levels: so it is known when a node has gone back.

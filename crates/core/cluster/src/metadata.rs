@@ -79,6 +79,8 @@ struct Derived {
     single: BTreeSet<String>,
     moving: Option<Moving>,
     tables: BTreeMap<TableId, Arc<TableSchema>>,
+    /// By their base.
+    views: BTreeMap<TableId, Vec<Arc<TableSchema>>>,
 }
 
 /// Who replicates what while ranges move.
@@ -173,6 +175,10 @@ impl Metadata {
             .flat_map(|keyspace| keyspace.tables.values())
             .map(|table| (table.id, Arc::clone(table)))
             .collect();
+        let mut views: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for (table, view) in self.views() {
+            views.entry(view.base).or_default().push(Arc::clone(table));
+        }
         let is_single = |keyspace: &&Arc<Keyspace>| {
             let placement = placements.get(&keyspace.replication);
             placement.is_some_and(|placement| placement.replica_count_max() <= 1)
@@ -188,6 +194,7 @@ impl Metadata {
             single,
             moving,
             tables,
+            views,
         });
         self
     }
@@ -308,6 +315,17 @@ impl Metadata {
     /// The table with this id; `None` when it was dropped or is not known yet.
     pub fn table_by_id(&self, id: TableId) -> Option<&Arc<TableSchema>> {
         self.derived.tables.get(&id)
+    }
+
+    /// Whether there is any materialized view.
+    #[inline]
+    pub fn has_views(&self) -> bool {
+        !self.derived.views.is_empty()
+    }
+
+    /// The materialized views of a table, by name.
+    pub fn views_of(&self, base: TableId) -> &[Arc<TableSchema>] {
+        self.derived.views.get(&base).map_or(&[], Vec::as_slice)
     }
 
     /// The epoch of the last TRUNCATE of any table that is there.

@@ -168,6 +168,9 @@ impl Metadata {
         if epoch < table.truncated {
             return true;
         }
+        if access == Access::Write && self.views_since(table.id, epoch).next().is_some() {
+            return true; // VW2
+        }
         let layout = &self.layout;
         let is_old = match access {
             _ if epoch >= layout.changed => return false,

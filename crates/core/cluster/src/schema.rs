@@ -13,6 +13,7 @@ use crate::IndexSchema;
 use crate::ReplicationStrategy;
 use crate::TableOptions;
 use crate::UserTypes;
+use crate::View;
 use bytes::Bytes;
 use quorate_data::ColumnId;
 use quorate_types::Epoch;
@@ -219,6 +220,8 @@ pub struct TableSchema {
     pub is_compact: bool,
     /// In the order they were created.
     pub indexes: Vec<IndexSchema>,
+    /// Of a materialized view: it holds pointers to the rows of another table.
+    pub view: Option<Arc<View>>,
     columns: Vec<Column>,
     partition_key_count: usize,
     clustering_count: usize,
@@ -240,6 +243,7 @@ pub(crate) struct TableHead {
     pub(crate) next_column_id: ColumnId,
     pub(crate) is_compact: bool,
     pub(crate) indexes: Vec<IndexSchema>,
+    pub(crate) view: Option<Arc<View>>,
 }
 
 impl TableSchema {
@@ -270,6 +274,7 @@ impl TableSchema {
             next_column_id: head.next_column_id,
             is_compact: head.is_compact,
             indexes: head.indexes,
+            view: head.view,
             columns,
             partition_key_count,
             clustering_count,
@@ -293,6 +298,7 @@ impl TableSchema {
             next_column_id: self.next_column_id,
             is_compact: self.is_compact,
             indexes: self.indexes.clone(),
+            view: self.view.clone(),
         }
     }
 

@@ -14,6 +14,7 @@ use crate::Routine;
 use crate::RoutineKind;
 use crate::RoutineName;
 use crate::SaltedHash;
+use crate::ViewChange;
 use quorate_types::ClusterId;
 use quorate_types::Endpoint;
 use quorate_types::Epoch;
@@ -36,6 +37,8 @@ pub enum Transformation {
     Role(RoleChange),
     /// Who replicates what.
     Movement(MovementChange),
+    /// CREATE, ALTER or DROP of materialized views, and how far they are built.
+    View(ViewChange),
     /// The role that the others are made with, from the configuration. No change as soon as there
     /// is any role.
     CreateFirstSuperuser {
@@ -517,6 +520,8 @@ pub enum Change {
     RoutineReplaced(RoutineKind, RoutineName),
     /// A function or aggregate.
     RoutineDropped(RoutineKind, RoutineName),
+    /// More of a materialized view is built.
+    ViewBuilt,
     /// A user type.
     TypeCreated {
         /// Its keyspace.

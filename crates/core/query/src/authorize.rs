@@ -61,8 +61,10 @@ impl RowPlan {
     }
 }
 
+/// Whose permissions count: those of a view are its base's.
 pub(crate) fn of_table(table: &TableSchema) -> Resource {
-    Resource::table(&table.keyspace, &table.name)
+    let base = table.view.as_ref().map(|view| &view.base_name);
+    Resource::table(&table.keyspace, base.unwrap_or(&table.name))
 }
 
 /// The authorizer's answer as the error that clients see.

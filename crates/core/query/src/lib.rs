@@ -29,6 +29,8 @@
 //! | `write` | INSERT, UPDATE, DELETE, BATCH; IF judges rows as SELECT shows them |
 //! | `schema` | what changes or shows schema and roles |
 //!
+//! Beside them, [`view`] says which pointers the rows of a table have in its materialized views.
+//!
 //! # Invariants
 //!
 //! * **QY1** A plan holds no value of a marker: one plan serves any number of executions at once.
@@ -53,6 +55,7 @@ mod schema;
 mod steps;
 mod term;
 mod typing;
+pub mod view;
 mod write;
 
 pub use explanation::explanation;

@@ -69,12 +69,29 @@ impl<'a> Names<'a> {
     pub(crate) fn readable(&self, name: &QualifiedName) -> Result<Arc<TableSchema>, RequestError> {
         match quorate_system::table(self.keyspace(name)?, &name.name) {
             Some(table) => Ok(Arc::clone(table)),
-            None => self.table(name),
+            None => self.table_or_view(name),
         }
     }
 
     /// A user's table.
     pub(crate) fn table(&self, name: &QualifiedName) -> Result<Arc<TableSchema>, RequestError> {
+        self.no_view(name, "Cannot directly modify a materialized view")
+    }
+
+    /// A user's table; a materialized view is refused with these words.
+    pub(crate) fn no_view(
+        &self,
+        name: &QualifiedName,
+        refusal: &str,
+    ) -> Result<Arc<TableSchema>, RequestError> {
+        let table = self.table_or_view(name)?;
+        match table.view {
+            Some(_) => Err(invalid(refusal)),
+            None => Ok(table),
+        }
+    }
+
+    fn table_or_view(&self, name: &QualifiedName) -> Result<Arc<TableSchema>, RequestError> {
         let keyspace = self.keyspace(name)?;
         if quorate_system::table(keyspace, &name.name).is_some() {
             return Err(RequestError::Unauthorized(format!(

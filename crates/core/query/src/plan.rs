@@ -199,7 +199,10 @@ impl Plan {
             }
             Statement::Settle(ticket) => settle(ticket, names)?,
             Statement::Truncate(name) => Self::Truncate {
-                table: names.table(name)?,
+                table: names.no_view(
+                    name,
+                    "Cannot TRUNCATE materialized view directly; must truncate base table instead",
+                )?,
             },
             Statement::ExplainConsistency(explained) => match explained.as_ref() {
                 Statement::Rows(rows) => Self::ExplainConsistency(RowPlan::new(rows, names)?),

@@ -7,6 +7,7 @@ mod listing;
 mod mask;
 mod roles;
 mod routines;
+mod view;
 
 pub use change::SchemaPlan;
 pub(crate) use change::compile as change;

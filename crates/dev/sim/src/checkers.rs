@@ -23,6 +23,7 @@ pub mod proofs_hold;
 pub mod replicas_equal_after_healing;
 pub mod stored_hints_arrive;
 pub mod truncations_are_final;
+pub mod views_follow_their_base;
 
 #[cfg(test)]
 mod samples;
@@ -61,6 +62,7 @@ pub fn check_history(history: &History) -> Vec<Violation> {
     violations.extend(counters_add_up::check(history));
     violations.extend(linearizable::check(history));
     violations.extend(truncations_are_final::check(history));
+    violations.extend(views_follow_their_base::check(history));
     violations.extend(metadata_log_agreement::check(&history.metadata));
     violations.extend(no_lost_schema_change::check(history));
     violations

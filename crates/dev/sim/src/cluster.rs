@@ -25,6 +25,7 @@ use crate::world::WallClock;
 use bytes::Bytes;
 use futures_util::future::Either;
 use futures_util::future::select;
+use quorate_cluster::Level;
 use quorate_coordinator::HintPolicy;
 use quorate_node::Identity;
 use quorate_node::Node;
@@ -315,7 +316,7 @@ impl Cluster {
             },
             datacenter: Arc::from("dc1"),
             rack: Arc::from(if index.is_multiple_of(2) { "r1" } else { "r2" }),
-            build: quorate_cluster::Level::NEWEST.build("sim"),
+            build: Level::NEWEST.build("sim"),
         };
         let config = NodeConfig {
             replaces: self.with(index, |station| station.replaces).flatten(),

@@ -366,6 +366,39 @@ pub struct FilledRow {
     pub outcome: WriteOutcome,
 }
 
+/// A write of the table that has a view.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Move {
+    /// Its key.
+    pub row: i64,
+    /// The partition of the view that it puts the row into; `None`: it deletes it.
+    pub group: Option<i64>,
+    /// A value that no other write has.
+    pub mark: i64,
+    /// Its timestamp; of a conditional write, which is its row's only one, any.
+    pub timestamp: i64,
+    /// When it left the client.
+    pub invoked: u64,
+    /// How it ended.
+    pub outcome: WriteOutcome,
+}
+
+/// A read of a partition of the view that was answered, at QUORUM as all writes of its base.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ViewRead {
+    /// Which partition.
+    pub group: i64,
+    /// When it left the client.
+    pub invoked: u64,
+    /// When it was answered.
+    pub completed: u64,
+    /// The rows that it shows, with their marks.
+    pub rows: BTreeMap<i64, i64>,
+}
+
+/// Rows of numbers, sorted.
+pub type Table = Vec<Vec<i64>>;
+
 /// Everything that was recorded.
 #[derive(Debug, Clone, Default)]
 pub struct History {
@@ -395,6 +428,12 @@ pub struct History {
     pub refilled: Vec<Read>,
     /// Its truncations that were acknowledged: when each was asked for, and answered.
     pub truncated: Vec<(u64, u64)>,
+    /// Writes of the table that has a view, as they were invoked.
+    pub moves_of_rows: Vec<Move>,
+    /// Reads of the view.
+    pub view_reads: Vec<ViewRead>,
+    /// What the view showed in the end, and what its base.
+    pub view_and_base: Option<(Table, Table)>,
     /// When a replica lost writes that it had acknowledged: at most once.
     pub log_lost_at: Option<u64>,
     /// What the nodes knew of the cluster, in order of time.

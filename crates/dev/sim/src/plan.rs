@@ -142,6 +142,8 @@ pub struct Plan {
     pub read_levels: Vec<ConsistencyLevel>,
     /// Whether a table is truncated again and again.
     pub truncations: bool,
+    /// The share of requests that move rows in a view or read it; none: there is no view.
+    pub view_share: f64,
     /// Whether the schema changes meanwhile.
     pub schema_changes: bool,
     /// Whether nodes may come back under another address.
@@ -243,6 +245,11 @@ impl Plan {
             write_levels: write_levels(rng),
             read_levels: read_levels(rng),
             truncations: Rng::stream(seed, "truncations", 0).chance(0.5),
+            view_share: if Rng::stream(seed, "views", 0).chance(0.3) {
+                0.4
+            } else {
+                0.0
+            },
             schema_changes: rng.chance(0.5),
             addresses_change: rng.chance(0.3),
             gossip_interval: millis(rng, 200, 1_000),

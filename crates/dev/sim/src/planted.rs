@@ -55,6 +55,10 @@ pub enum PlantedBug {
     TwoTestsSelect,
     /// Where candidates differ, not those of all replicas are read: some name none.
     SkipGather,
+    /// A stale pointer of a view is deleted at the present time, not at its own timestamp.
+    CleanPointersNow,
+    /// Writes that were planned before a view was made are taken without pointers, late ones too.
+    OverlookViews,
 }
 
 impl PlantedBug {

@@ -37,6 +37,7 @@ use crate::workload::execute;
 use crate::workload::read_finally;
 use crate::workload::searching;
 use crate::workload::summary;
+use crate::workload::viewing;
 use crate::world::WALL_BEGIN_MICROS;
 use quorate_cluster::Metadata;
 use quorate_data::EncodedMutation;
@@ -185,6 +186,9 @@ async fn form(cluster: &Cluster, planted: Option<PlantedBug>) -> Result<(), Stri
     everywhere(cluster, counting::CREATE).await?;
     everywhere(cluster, deciding::CREATE).await?;
     everywhere(cluster, emptying::CREATE).await?;
+    if cluster.plan().view_share > 0.0 {
+        everywhere(cluster, viewing::CREATE).await?;
+    }
     truncate_all(cluster).await;
     let formed = cluster.node(0).map(|node| node.current_metadata());
     lock(cluster.history()).formed = formed;
@@ -231,6 +235,9 @@ async fn work_under_faults(cluster: &Cluster) {
             Group::WORLD,
             emptying::empty(cluster.clone(), stopped.clone()),
         );
+    }
+    if cluster.plan().view_share > 0.0 {
+        executor.spawn(Group::WORLD, viewing::make_view(cluster.clone()));
     }
     let moving = cluster.plan().late;
     let moving = moving.map(|_| {
@@ -487,6 +494,11 @@ async fn look(cluster: &Cluster) -> Result<(), String> {
         let node = rng.pick(&members).copied().unwrap_or_default();
         let read = emptying::read_rows_finally(cluster, node).await;
         read.map_err(|why| format!("without faults, a truncated table was read as {why}"))?;
+    }
+    if cluster.plan().view_share > 0.0 {
+        let node = rng.pick(&members).copied().unwrap_or_default();
+        let read = viewing::read_view_finally(cluster, node).await;
+        read.map_err(|why| format!("without faults, a view was read as {why}"))?;
     }
     let mut a_node = || rng.pick(&members).copied().unwrap_or_default();
     let settled = deciding::settle_finally(cluster, &mut a_node).await;

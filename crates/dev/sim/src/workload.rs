@@ -5,6 +5,7 @@ pub(crate) mod counting;
 pub(crate) mod deciding;
 pub(crate) mod emptying;
 pub(crate) mod searching;
+pub(crate) mod viewing;
 
 use crate::cluster::Cluster;
 use crate::cluster::NoAnswer;
@@ -81,7 +82,10 @@ impl Client {
             let pause = 1 + self.rng.exponential(mean) as u64;
             let executor = self.cluster.executor();
             executor.sleep(Duration::from_micros(pause)).await;
-            if self.rng.chance(self.cluster.plan().conditional_share) {
+            let view_share = self.cluster.plan().view_share;
+            if view_share > 0.0 && self.rng.chance(view_share) {
+                self.view().await;
+            } else if self.rng.chance(self.cluster.plan().conditional_share) {
                 self.decide().await;
             } else if self.cluster.plan().truncations && self.rng.chance(0.25) {
                 self.fill().await;

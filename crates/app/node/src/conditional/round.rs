@@ -560,6 +560,17 @@ impl<W: World> Rounds<W> {
         if bytes > node.config().mutation_bytes_max && !items.is_empty() {
             return Err(self.too_large(items, bytes, !proposal.carried.is_empty()));
         }
+        let first = items.iter().find(|item| item.conditional.is_some());
+        let ask = first.map(|item| &item.waiting.ask);
+        let level = ask.map_or(ConsistencyLevel::One, |ask| ask.level);
+        let is_pointed_to = if scene.metadata.views_of(scene.table.id).is_empty() {
+            true
+        } else {
+            let pointed =
+                node.point_to_proposed(&scene.metadata, &self.place, &proposal.rows, level);
+            let pointed = Box::pin(pointed).await;
+            pointed.map_err(|error| Obstacle::Failed(error.to_string()))?
+        };
         let fates = proposal.judged.iter().chain(&proposal.carried);
         let named: BTreeSet<RequestId> = fates.map(|(id, _)| *id).collect();
         let mut written = items
@@ -627,12 +638,10 @@ impl<W: World> Rounds<W> {
             // They have accepted what they have not applied.
             accepting.clear();
         }
-        let first = items.iter().find(|item| item.conditional.is_some());
-        let ask = first.map(|item| &item.waiting.ask);
         let datacenter = ask.map(|ask| String::from_utf8_lossy(&ask.datacenter).into_owned());
         let request = WriteRequest {
             metadata: scene.metadata.clone(),
-            level: ask.map_or(ConsistencyLevel::One, |ask| ask.level),
+            level,
             write_type: WriteType::Cas,
             timestamp: WriteTimestamp::saturating(i64::try_from(ballot.micros).unwrap_or(i64::MAX)),
             started: node.now(),
@@ -643,7 +652,9 @@ impl<W: World> Rounds<W> {
         let datacenter = Arc::from(datacenter);
         let (table, since) = (&scene.table, scene.since_millis);
         let running = node.write_decided(&request, table, decided, since, &datacenter, accepting);
-        running.map_err(|error| Obstacle::Failed(error.to_string()))
+        let (running, is_level_up) =
+            running.map_err(|error| Obstacle::Failed(error.to_string()))?;
+        Ok((running, is_level_up && is_pointed_to))
     }
 
     /// Counts answers until a majority has accepted.

@@ -134,7 +134,11 @@ fn schema_change(change: &Change) -> Option<(SchemaChangeKind, &str, SchemaTarge
         |kind: &RoutineKind, name: &RoutineName| SchemaTarget::Routine(*kind, name.clone());
     Some(match change {
         // Nothing that drivers keep has changed with a table's rows.
-        Change::None | Change::Nodes | Change::Roles | Change::TableTruncated { .. } => {
+        Change::None
+        | Change::Nodes
+        | Change::Roles
+        | Change::TableTruncated { .. }
+        | Change::ViewBuilt => {
             return None;
         }
         Change::KeyspaceCreated(name) => (Created, name, SchemaTarget::Keyspace),

@@ -68,14 +68,15 @@ impl<W: World> Node<W> {
         self.write_bound(request, bound).await
     }
 
-    /// Writes what a statement or batch came to. Only a logged one of several mutations needs the batch log.
+    /// Writes what a statement or batch came to. Only a logged one of several mutations needs the batch log, and what
+    /// has pointers in views.
     pub(super) async fn write_bound(
         &self,
         request: &Request<'_>,
         bound: Writes,
     ) -> Result<Response, RequestError> {
         let Writes {
-            mutations,
+            mut mutations,
             increments,
             logged,
             warnings,
@@ -102,6 +103,7 @@ impl<W: World> Node<W> {
         };
         let write = self.write_request(request, write_type);
         let write = self.heard_by_next_leaders(write, &mutations);
+        let has_pointers = self.add_pointers(&request.metadata, &mut mutations)?;
         let receipt = if !increments.is_empty() {
             let counting = self.write_request(request, WriteType::Counter);
             let counters = &self.inner().counters;
@@ -112,7 +114,7 @@ impl<W: World> Node<W> {
             } else {
                 Receipt::sum(counted, self.write(&write, mutations).await?)
             }
-        } else if logged && !single {
+        } else if has_pointers || logged && !single {
             Box::pin(self.write_logged(&write, mutations)).await?
         } else {
             self.write(&write, mutations).await?

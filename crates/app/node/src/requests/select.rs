@@ -88,7 +88,11 @@ impl<W: World> Node<W> {
                 continue;
             }
             let read_one = async |command| {
-                let (reply, part) = self.read(&read, command).await?;
+                let (reply, part) = if read.table.view.is_some() {
+                    Box::pin(self.read_view(&read, command, &nothing)).await?
+                } else {
+                    self.read(&read, command).await?
+                };
                 let mut held = nothing();
                 held.resize(reply.bytes())?;
                 Ok::<_, RequestError>((reply, part, held))

@@ -36,6 +36,11 @@ impl Metadata {
         let Some((within, old)) = found else {
             return missing_table(keyspace, table, if_exists);
         };
+        if old.view.is_some() {
+            return invalid(
+                "Cannot use ALTER TABLE on a materialized view; use ALTER MATERIALIZED VIEW instead",
+            );
+        }
         let old = Arc::clone(old);
         let mut altering = Altering {
             head: old.head(),
@@ -84,13 +89,14 @@ impl Metadata {
             return Ok(Change::None);
         }
         altered.epoch = self.epoch;
-        let change = Change::TableAltered {
+        let altered_table = Change::TableAltered {
             keyspace: keyspace.to_owned(),
             name: table.to_owned(),
             id: altered.id,
         };
+        self.alter_views_of(&altered, change)?;
         self.put_table(altered);
-        Ok(change)
+        Ok(altered_table)
     }
 }
 

@@ -49,11 +49,7 @@ impl Metadata {
                 table: Some(definition.name.clone()),
             });
         }
-        if self.table_count() >= TABLES_MAX {
-            return invalid(format!(
-                "The cluster has {TABLES_MAX} tables, and may have no more"
-            ));
-        }
+        self.check_room_for_table()?;
         let definition = TableDefinition {
             columns: keyspace.typed(&definition.columns)?,
             ..definition.clone()
@@ -69,8 +65,17 @@ impl Metadata {
         Ok(change)
     }
 
+    pub(super) fn check_room_for_table(&self) -> Result<(), Refused> {
+        if self.table_count() >= TABLES_MAX {
+            return invalid(format!(
+                "The cluster has {TABLES_MAX} tables, and may have no more"
+            ));
+        }
+        Ok(())
+    }
+
     /// Two tables of one id would share their rows.
-    fn check_id_is_free(&self, id: TableId) -> Result<(), Refused> {
+    pub(super) fn check_id_is_free(&self, id: TableId) -> Result<(), Refused> {
         let own = system_tables();
         let mut others = own.iter().chain(self.table_by_id(id));
         match others.find(|other| other.id == id) {
@@ -131,6 +136,7 @@ impl TableSchema {
             next_column_id: ColumnId(next_column_id),
             is_compact: definition.is_compact,
             indexes: Vec::new(),
+            view: None,
         };
         Ok(Self::new(head, columns))
     }

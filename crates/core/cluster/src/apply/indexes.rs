@@ -117,6 +117,9 @@ impl Metadata {
         name: String,
         table: &TableSchema,
     ) -> Result<IndexSchema, Refused> {
+        if table.view.is_some() {
+            return invalid("Secondary indexes on materialized views aren't supported");
+        }
         if table.is_counter() {
             return invalid("Secondary indexes on counter tables aren't supported");
         }

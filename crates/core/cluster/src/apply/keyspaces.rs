@@ -162,6 +162,19 @@ impl Metadata {
         if_exists: bool,
     ) -> Result<Change, Refused> {
         check_modifiable(keyspace)?;
+        if let Ok(found) = self.table(keyspace, table) {
+            self.check_no_views(found)?;
+        }
+        self.remove_table(keyspace, table, if_exists)
+    }
+
+    /// Takes a table or view out of its keyspace.
+    pub(super) fn remove_table(
+        &mut self,
+        keyspace: &str,
+        table: &str,
+        if_exists: bool,
+    ) -> Result<Change, Refused> {
         let dropped = self
             .keyspaces
             .get_mut(keyspace)
@@ -186,11 +199,10 @@ impl Metadata {
             return invalid(format!("The table {id} has been dropped"));
         };
         let (keyspace, name) = (table.keyspace.clone(), table.name.clone());
-        let mut emptied = TableSchema::clone(&table);
-        emptied.truncated = self.epoch;
-        if let Some(of_table) = self.keyspaces.get_mut(&keyspace) {
-            let tables = &mut Arc::make_mut(of_table).tables;
-            tables.insert(name.clone(), Arc::new(emptied));
+        for table in [&[table], self.views_of(id)].concat() {
+            let mut emptied = TableSchema::clone(&table);
+            emptied.truncated = self.epoch;
+            self.put_table(emptied);
         }
         Ok(Change::TableTruncated { keyspace, name, id })
     }

@@ -259,6 +259,8 @@ impl Metadata {
                     Err(denied) => Err(Refused::Unauthorized(denied.to_string())),
                 };
             }
+            // A view has the permissions of its base.
+            (_, Transformation::View(_)) => return Ok(change),
             (Change::TableCreated { keyspace, name, .. }, _) => Resource::table(keyspace, name),
             (Change::Roles, Transformation::Role(RoleChange::Create { name, .. })) => {
                 Resource::Role(name.clone())
@@ -273,6 +275,7 @@ impl Metadata {
                 | Change::TableDropped { .. }
                 | Change::TableTruncated { .. }
                 | Change::RoutineDropped(..)
+                | Change::ViewBuilt
                 | Change::TypeCreated { .. }
                 | Change::TypeAltered { .. }
                 | Change::TypeDropped { .. },

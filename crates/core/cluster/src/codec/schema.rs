@@ -114,6 +114,7 @@ impl Coded for Arc<TableSchema> {
             options: Coded::read(reader)?,
             is_compact: Coded::read(reader)?,
             indexes: Vec::new(),
+            view: None,
         };
         check_columns(&head, &columns)?;
         Ok(Self::new(TableSchema::new(head, columns)))

@@ -15,6 +15,7 @@ use crate::TableChange;
 use crate::TableDefinition;
 use crate::Transformation;
 use crate::TypeChange;
+use crate::ViewChange;
 
 /// The code of [`Transformation::Authored`].
 const AUTHORED: u8 = 18;
@@ -55,7 +56,7 @@ macro_rules! coded_enum {
 coded_enum!(Transformation, "transformation" {
     10 => CreateFirstSuperuser { name, salted_hash },
     18 => Authored { author, asked },
-} 1..=3 | 23 | 27 | 30 => Nodes, 4..=9 | 19..=22 | 31..=32 | 40..=41 => Schema, 11..=17 => Role, 24..=26 | 28..=29 => Movement);
+} 1..=3 | 23 | 27 | 30 => Nodes, 4..=9 | 19..=22 | 31..=32 | 40..=41 => Schema, 11..=17 => Role, 24..=26 | 28..=29 => Movement, 45..=48 => View);
 
 coded_enum!(NodeChange, "change of nodes" {
     1 => Initialize { cluster_id, cluster_name, first, num_tokens },
@@ -99,6 +100,13 @@ coded_enum!(RoleChange, "change of roles" {
     15 => RevokeRole { role, grantee },
     16 => GrantPermissions { role, resource, permissions },
     17 => RevokePermissions { role, resource, permissions },
+});
+
+coded_enum!(ViewChange, "change of views" {
+    45 => Create { definition, if_not_exists },
+    46 => Alter { keyspace, name, options, if_exists },
+    47 => Drop { keyspace, name, if_exists },
+    48 => Built { view, through },
 });
 
 coded_enum!(TypeChange, "type change" {

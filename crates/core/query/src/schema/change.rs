@@ -8,6 +8,7 @@
 use super::index;
 use super::mask;
 use super::routines;
+use super::view;
 use crate::error::invalid;
 use crate::error::unsupported;
 use crate::function::Runner;
@@ -25,6 +26,7 @@ use quorate_cluster::TableDefinition;
 use quorate_cluster::TableSchema;
 use quorate_cluster::Transformation;
 use quorate_cluster::TypeChange;
+use quorate_cluster::ViewChange;
 use quorate_cluster::keyspace_properties;
 use quorate_cql::ast;
 use quorate_cql::ast::AlterTableOperation;
@@ -44,7 +46,7 @@ use uuid::Uuid;
 /// A planned change of the schema.
 #[derive(Debug, Clone)]
 pub struct SchemaPlan {
-    template: SchemaChange,
+    template: Transformation,
     /// What whoever runs it must be allowed to do, and where.
     needed: (Permission, Resource),
     /// Whether a dropped column's time was written: USING TIMESTAMP.
@@ -57,16 +59,19 @@ impl SchemaPlan {
     pub fn transformation(&self, new_table_id: Uuid, now_micros: i64) -> Transformation {
         let mut change = self.template.clone();
         match &mut change {
-            SchemaChange::CreateTable { definition, .. } => {
+            Transformation::Schema(SchemaChange::CreateTable { definition, .. }) => {
                 definition.id = TableId(new_table_id);
             }
-            SchemaChange::AlterTable {
+            Transformation::View(ViewChange::Create { definition, .. }) => {
+                definition.id = TableId(new_table_id);
+            }
+            Transformation::Schema(SchemaChange::AlterTable {
                 change: TableChange::DropColumns { at_micros, .. },
                 ..
-            } if !self.has_timestamp => *at_micros = now_micros,
+            }) if !self.has_timestamp => *at_micros = now_micros,
             _ => {}
         }
-        Transformation::Schema(change)
+        change
     }
 
     /// What whoever runs it must have.
@@ -164,8 +169,10 @@ pub(crate) fn compile(
         }
         SchemaStatement::CopyTable(copy) => {
             let keyspace = keyspace_of(&copy.name)?;
+            let refusal = "Cannot use CREATE TABLE LIKE on a materialized view";
+            let source = names.no_view(&copy.source, refusal)?;
             let template = SchemaChange::CreateTable {
-                definition: copied(&keyspace, copy, names.table(&copy.source)?.as_ref())?,
+                definition: copied(&keyspace, copy, &source)?,
                 if_not_exists: copy.if_not_exists,
             };
             of_table(keyspace, &copy.name, Permission::Create, template)
@@ -228,10 +235,10 @@ pub(crate) fn compile(
         }
         SchemaStatement::CreateIndex(create) => of_index(index::create(create, names)?),
         SchemaStatement::DropIndex(drop) => of_index(index::drop(drop, names)?),
-        SchemaStatement::CreateMaterializedView(_)
-        | SchemaStatement::AlterMaterializedView(_)
-        | SchemaStatement::DropMaterializedView(_)
-        | SchemaStatement::CreateTrigger(_)
+        SchemaStatement::CreateMaterializedView(create) => of_view(view::create(create, names)?),
+        SchemaStatement::AlterMaterializedView(alter) => of_view(view::alter(alter, names)?),
+        SchemaStatement::DropMaterializedView(drop) => of_view(view::drop(drop, names)?),
+        SchemaStatement::CreateTrigger(_)
         | SchemaStatement::DropTrigger(_) => {
             return Err(unsupported("statement", statement.name()));
         }
@@ -241,7 +248,7 @@ pub(crate) fn compile(
 /// Indexes belong to their tables.
 fn of_index((template, table): (SchemaChange, Resource)) -> SchemaPlan {
     SchemaPlan {
-        template,
+        template: Transformation::Schema(template),
         needed: (Permission::Alter, table),
         has_timestamp: false,
     }
@@ -253,7 +260,7 @@ fn of_keyspace(name: &str, permission: Permission, template: SchemaChange) -> Sc
         _ => Resource::Keyspace(name.to_owned()),
     };
     SchemaPlan {
-        template,
+        template: Transformation::Schema(template),
         needed: (permission, place),
         has_timestamp: false,
     }
@@ -270,7 +277,7 @@ fn of_table(
         _ => Resource::table(keyspace, &name.name),
     };
     SchemaPlan {
-        template,
+        template: Transformation::Schema(template),
         needed: (permission, place),
         has_timestamp: false,
     }
@@ -279,7 +286,7 @@ fn of_table(
 /// Types have no permissions of their own: whoever may do it to all tables may do it to them.
 fn of_type(keyspace: String, permission: Permission, template: SchemaChange) -> SchemaPlan {
     SchemaPlan {
-        template,
+        template: Transformation::Schema(template),
         needed: (permission, Resource::AllTables(keyspace)),
         has_timestamp: false,
     }
@@ -289,6 +296,15 @@ fn of_routine((template, needed): routines::Planned) -> SchemaPlan {
     SchemaPlan {
         template,
         needed,
+        has_timestamp: false,
+    }
+}
+
+/// Whoever may alter a table may do everything to its views.
+fn of_view((change, base): (ViewChange, Resource)) -> SchemaPlan {
+    SchemaPlan {
+        template: Transformation::View(change),
+        needed: (Permission::Alter, base),
         has_timestamp: false,
     }
 }
@@ -407,7 +423,7 @@ fn copied(
 
 /// The ids of system tables are known here; whether another table has the id is known where the
 /// transformation is applied.
-fn check_id(id: TableId) -> Result<(), RequestError> {
+pub(super) fn check_id(id: TableId) -> Result<(), RequestError> {
     match quorate_system::table_by_id(id) {
         None => Ok(()),
         Some(other) => Err(invalid(format!(

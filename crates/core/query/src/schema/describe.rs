@@ -15,6 +15,7 @@ use quorate_cluster::create_index_cql;
 use quorate_cluster::create_keyspace_cql;
 use quorate_cluster::create_table_cql;
 use quorate_cluster::create_type_cql;
+use quorate_cluster::create_view_cql;
 use quorate_cql::ast;
 use quorate_cql::ast::DescribeTarget;
 use quorate_cql::ast::QualifiedName;
@@ -102,7 +103,7 @@ impl DescribePlan {
                 })
                 .collect(),
             DescribeTarget::Tables => self.listed(metadata, "table", |keyspace| {
-                keyspace.tables.keys().collect()
+                tables_of(keyspace).map(|table| &table.name).collect()
             }),
             DescribeTarget::Types => {
                 self.listed(metadata, "type", |keyspace| keyspace.types.keys().collect())
@@ -133,9 +134,10 @@ impl DescribePlan {
                 Some(rows) => rows,
                 None => return Err(self.missing("Table for existing index", name, "")),
             },
-            DescribeTarget::MaterializedView(name) => {
-                return Err(self.missing("Materialized view", name, ""));
-            }
+            DescribeTarget::MaterializedView(name) => match self.view(metadata, name)? {
+                Some(rows) => rows,
+                None => return Err(self.missing("Materialized view", name, "")),
+            },
             DescribeTarget::Type(name) => match self.user_type(metadata, name)? {
                 Some(rows) => rows,
                 None => return Err(self.missing("User defined type", name, "")),
@@ -202,17 +204,20 @@ impl DescribePlan {
     ) -> Result<Option<Rows>, RequestError> {
         let keyspace = self.keyspace_in(metadata, name)?;
         let table = keyspace.tables.get(&name.name);
-        Ok(table.map(|table| self.table_rows(table)))
+        let table = table.filter(|table| table.view.is_none());
+        Ok(table.map(|table| self.table_rows(keyspace, table)))
     }
 
-    /// A table and its indexes.
-    fn table_rows(&self, table: &TableSchema) -> Rows {
+    /// A table and its indexes and views.
+    fn table_rows(&self, within: &Keyspace, table: &TableSchema) -> Rows {
         let text = create_table_cql(table, self.with_internals);
         let keyspace = quoted_name(&table.keyspace);
         let mut rows = vec![row(&[&keyspace, "table", &quoted_name(&table.name), &text])];
         let mut indexes: Vec<&IndexSchema> = table.indexes.iter().collect();
         indexes.sort_by_key(|index| &index.name);
         rows.extend(indexes.into_iter().map(|index| index_row(table, index)));
+        let others = within.tables.values();
+        rows.extend(others.filter_map(|other| self.view_row(other, table)));
         rows
     }
 
@@ -223,6 +228,29 @@ impl DescribePlan {
     ) -> Result<Option<Rows>, RequestError> {
         let found = self.keyspace_in(metadata, name)?.index(&name.name);
         Ok(found.map(|(table, index)| vec![index_row(table, index)]))
+    }
+
+    fn view(
+        &self,
+        metadata: &Metadata,
+        name: &QualifiedName,
+    ) -> Result<Option<Rows>, RequestError> {
+        let table = self.keyspace_in(metadata, name)?.tables.get(&name.name);
+        Ok(table.and_then(|table| {
+            let base = metadata.table_by_id(table.view.as_ref()?.base)?;
+            Some(vec![self.view_row(table, base)?])
+        }))
+    }
+
+    /// `None`: it is no view of that base.
+    fn view_row(&self, table: &TableSchema, base: &TableSchema) -> Option<Vec<Option<Bytes>>> {
+        let view = table.view.as_ref().filter(|view| view.base == base.id)?;
+        Some(row(&[
+            &quoted_name(&table.keyspace),
+            "materialized_view",
+            &quoted_name(&table.name),
+            &create_view_cql(table, view, base, self.with_internals),
+        ]))
     }
 
     fn user_type(
@@ -251,7 +279,8 @@ impl DescribePlan {
         {
             return Ok(self.keyspace_rows(metadata, keyspace, false));
         }
-        let found = match self.table(metadata, name)?.or(self.index(metadata, name)?) {
+        let found = self.table(metadata, name)?.or(self.view(metadata, name)?);
+        let found = match found.or(self.index(metadata, name)?) {
             Some(rows) => Some(rows),
             None => self.user_type(metadata, name)?,
         };
@@ -281,8 +310,7 @@ impl DescribePlan {
             for kind in [RoutineKind::Function, RoutineKind::Aggregate] {
                 rows.extend(routine_rows(metadata.routines_in(&keyspace.name), kind));
             }
-            let tables = keyspace.tables.values();
-            rows.extend(tables.flat_map(|table| self.table_rows(table)));
+            rows.extend(tables_of(keyspace).flat_map(|table| self.table_rows(keyspace, table)));
         }
         rows
     }
@@ -310,6 +338,12 @@ fn all_keyspaces(metadata: &Metadata) -> impl Iterator<Item = &Arc<Keyspace>> {
     let mut all: Vec<&Arc<Keyspace>> = metadata.keyspaces.values().chain(own).collect();
     all.sort_by(|a, b| a.name.cmp(&b.name));
     all.into_iter()
+}
+
+/// The tables of a keyspace that are no views.
+fn tables_of(keyspace: &Keyspace) -> impl Iterator<Item = &Arc<TableSchema>> {
+    let tables = keyspace.tables.values();
+    tables.filter(|table| table.view.is_none())
 }
 
 fn keyspace_named<'a>(metadata: &'a Metadata, name: &str) -> Option<&'a Arc<Keyspace>> {

@@ -157,7 +157,7 @@ fn no_mask(
 }
 
 /// Constants ask for no ids.
-struct NoIds;
+pub(super) struct NoIds;
 
 impl IdSource for NoIds {
     fn uuid(&mut self) -> Uuid {

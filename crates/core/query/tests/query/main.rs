@@ -22,3 +22,4 @@ mod select;
 mod support;
 mod user_functions;
 mod user_types;
+mod views;

@@ -18,6 +18,7 @@ use crate::tables::VIRTUAL_KEYSPACES;
 use quorate_cluster::ColumnKind;
 use quorate_cluster::Keyspace;
 use quorate_cluster::TableSchema;
+use quorate_cluster::view_where_cql;
 use quorate_value::text::format_text;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -56,7 +57,7 @@ pub(super) fn keyspaces(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
 }
 
 pub(super) fn tables(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
-    for table in replicated_tables(snapshot) {
+    for table in replicated_tables(snapshot).filter(|table| table.view.is_none()) {
         let mut values = vec![
             ("keyspace_name", text(&table.keyspace)),
             ("table_name", text(&table.name)),
@@ -65,6 +66,66 @@ pub(super) fn tables(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
         ];
         values.extend(options(table));
         rows.put(&values);
+    }
+}
+
+pub(super) fn views(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
+    for (table, view) in snapshot.metadata.views() {
+        let Some(base) = snapshot.metadata.table_by_id(view.base) else {
+            continue;
+        };
+        let mut values = vec![
+            ("keyspace_name", text(&table.keyspace)),
+            ("view_name", text(&table.name)),
+            ("id", uuid(table.id.0)),
+            ("base_table_id", uuid(base.id.0)),
+            ("base_table_name", text(&base.name)),
+            ("include_all_columns", boolean(view.has_all_columns)),
+            ("where_clause", text(&view_where_cql(view, base))),
+        ];
+        values.extend(options(table));
+        rows.put(&values);
+    }
+}
+
+pub(super) fn built_views(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
+    let views = snapshot.metadata.views();
+    for (table, _) in views.filter(|(_, view)| view.unbuilt().is_none()) {
+        rows.put(&[
+            ("keyspace_name", text(&table.keyspace)),
+            ("view_name", text(&table.name)),
+            ("status_replicated", boolean(true)),
+        ]);
+    }
+}
+
+/// A view is built once for the whole ring, in the order of its base's tokens.
+pub(super) fn view_builds(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
+    for (table, view) in snapshot.metadata.views() {
+        if let Some(left) = view.unbuilt() {
+            rows.put(&[
+                ("keyspace_name", text(&table.keyspace)),
+                ("view_name", text(&table.name)),
+                ("start_token", text(&i64::MIN.to_string())),
+                ("end_token", text(&i64::MAX.to_string())),
+                ("last_token", text(&left.start().to_string())),
+            ]);
+        }
+    }
+}
+
+/// Tools wait until it says SUCCESS for every node.
+pub(super) fn view_status(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
+    for (table, view) in snapshot.metadata.views() {
+        let status = view.unbuilt().map_or("SUCCESS", |_| "STARTED");
+        for node in snapshot.metadata.present_nodes() {
+            rows.put(&[
+                ("keyspace_name", text(&table.keyspace)),
+                ("view_name", text(&table.name)),
+                ("host_id", uuid(node.host_id.0)),
+                ("status", text(status)),
+            ]);
+        }
     }
 }
 

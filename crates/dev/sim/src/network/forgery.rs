@@ -3,7 +3,9 @@
 use crate::planted::PlantedBug;
 use crate::world::SimWorld;
 use quorate_data::EncodedMutation;
+use quorate_data::Mutation;
 use quorate_data::ReadCommand;
+use quorate_data::Row;
 use quorate_internode::PeerRequest;
 use quorate_internode::ProofMessage;
 use quorate_internode::RangeErrand;
@@ -40,6 +42,35 @@ pub(super) fn forge(
         }
         (PlantedBug::TakeLateHints, PeerRequest::Hint { created_millis, .. }) => {
             *created_millis = now_millis;
+        }
+        (PlantedBug::CleanPointersNow, PeerRequest::Mutate(bytes)) => {
+            let metadata = asked.current_metadata();
+            if let Ok(mut mutation) = Mutation::decode(bytes.clone())
+                && metadata.views().any(|(view, _)| view.id == mutation.table)
+                && mutation.only_deletes()
+            {
+                for entry in &mut mutation.entries {
+                    let mut row = Row::decode(&entry.fragment).unwrap_or_default();
+                    for cell in &mut row.cells {
+                        cell.timestamp = asked.world().unix_micros();
+                    }
+                    entry.fragment = row.encode();
+                }
+                *bytes = mutation.encode();
+            }
+        }
+        (
+            PlantedBug::OverlookViews,
+            PeerRequest::Mutate(bytes)
+            | PeerRequest::Hint {
+                mutation: bytes, ..
+            },
+        ) => {
+            if let Ok(mutation) = EncodedMutation::decode(bytes.clone())
+                && !asked.current_metadata().views_of(mutation.table).is_empty()
+            {
+                *bytes = mutation.planned_under(epoch).bytes().clone();
+            }
         }
         (_, PeerRequest::Range { errand, .. }) => match (bug, errand) {
             (PlantedBug::ProveWithoutAll, errand @ RangeErrand::Look) => {

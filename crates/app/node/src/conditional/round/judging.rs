@@ -161,7 +161,11 @@ impl<W: World> Judging<'_, W> {
             if !conditional.holds(&seen, metadata, context)? {
                 return Ok(None);
             }
-            conditional.write(&rows, context).map(Some)
+            let written = conditional.write(&rows, context)?;
+            // What a view has no place for is refused here, where it harms no other request.
+            let node = &self.rounds.node;
+            node.pointers_of(metadata, std::slice::from_ref(&written))?;
+            Ok(Some(written))
         });
         match written {
             Err(error) => {

@@ -1,0 +1,163 @@
+//! Clients of a table whose rows move between the partitions of a view, which is made while they do.
+
+use super::Client;
+use super::PATIENCE;
+use super::execute;
+use super::outcome_of;
+use super::rows_of;
+use super::summary;
+use crate::cluster::Cluster;
+use crate::executor::lock;
+use crate::history::Move;
+use crate::history::ViewRead;
+use crate::history::WriteOutcome;
+use crate::history::integer;
+use crate::network::NodeIndex;
+use crate::rng::Rng;
+use crate::schema_work;
+use quorate_request::Options;
+use quorate_types::ConsistencyLevel;
+use std::time::Duration;
+
+/// How the table is created.
+pub(crate) const CREATE: &str =
+    "CREATE TABLE IF NOT EXISTS ks.viewed (pk bigint PRIMARY KEY, g int, mark bigint)";
+const CREATE_VIEW: &str = "CREATE MATERIALIZED VIEW IF NOT EXISTS ks.grouped AS SELECT * FROM ks.viewed \
+    WHERE g IS NOT NULL AND pk IS NOT NULL PRIMARY KEY (g, pk)";
+/// Rows that are written again and again.
+const ROWS: u64 = 6;
+const GROUPS: u64 = 3;
+/// How long deletions of stale pointers take at most, without faults.
+const CLEANING: Duration = Duration::from_secs(10);
+
+impl Client {
+    /// Moves a row, deletes it, or adds one that nobody writes again; or reads a partition of the view.
+    pub(super) async fn view(&mut self) {
+        let (node, group) = (self.a_node(), self.rng.below(GROUPS) as i64);
+        if self.rng.chance(0.4) {
+            return read_group(&self.cluster, node, group).await;
+        }
+        self.values += 1;
+        let mark = (self.values << 8 | self.number) as i64;
+        let (timestamp, kind) = (self.client_clock(), self.rng.below(8));
+        let row = if kind < 3 {
+            mark
+        } else {
+            self.rng.below(ROWS) as i64
+        };
+        let insert = format!("INSERT INTO ks.viewed (pk, g, mark) VALUES ({row}, {group}, {mark})");
+        let (text, group) = match kind {
+            0 if self.cluster.plan().conditional_share > 0.0 => {
+                (format!("{insert} IF NOT EXISTS"), Some(group))
+            }
+            7 => (
+                format!("DELETE FROM ks.viewed USING TIMESTAMP {timestamp} WHERE pk = {row}"),
+                None,
+            ),
+            _ => (format!("{insert} USING TIMESTAMP {timestamp}"), Some(group)),
+        };
+        let index = {
+            let moves = &mut lock(self.cluster.history()).moves_of_rows;
+            moves.push(Move {
+                row,
+                group,
+                mark,
+                timestamp,
+                invoked: self.now(),
+                outcome: WriteOutcome::Unknown,
+            });
+            moves.len() - 1
+        };
+        let options = at(ConsistencyLevel::Quorum);
+        let answer = self.ask(node, text.clone(), Vec::new(), options).await;
+        let (client, said) = (self.number, summary(&answer));
+        let executor = self.cluster.executor();
+        executor.note(format_args!("c{client} n{node} {text}: {said}"));
+        if let Some(one) = lock(self.cluster.history()).moves_of_rows.get_mut(index) {
+            one.outcome = outcome_of(&answer, self.now());
+        }
+    }
+}
+
+fn at(level: ConsistencyLevel) -> Options {
+    Options {
+        consistency: Some(level),
+        ..Options::default()
+    }
+}
+
+async fn select(
+    cluster: &Cluster,
+    node: NodeIndex,
+    level: ConsistencyLevel,
+    text: &str,
+) -> Result<Vec<Vec<i64>>, String> {
+    let sent = text.to_owned();
+    let asked = |node| execute(node, false, sent, Vec::new(), at(level));
+    let page = rows_of(cluster.request(node, PATIENCE, asked).await);
+    let rows = page.map(|page| {
+        let rows = page.rows.iter();
+        let rows = rows.map(|row| {
+            row.iter()
+                .flatten()
+                .filter_map(|one| integer(one))
+                .collect()
+        });
+        let mut rows: Vec<Vec<i64>> = rows.collect();
+        rows.sort();
+        rows
+    });
+    let executor = cluster.executor();
+    executor.note(format_args!("n{node} {level:?} {text}: {rows:x?}"));
+    rows
+}
+
+/// Reads a partition of the view and writes down which rows it shows, if it is answered.
+async fn read_group(cluster: &Cluster, node: NodeIndex, group: i64) {
+    let text = format!("SELECT pk, mark FROM ks.grouped WHERE g = {group}");
+    let invoked = cluster.executor().now_micros();
+    if let Ok(rows) = select(cluster, node, ConsistencyLevel::Quorum, &text).await {
+        let rows = rows.iter();
+        let rows = rows.filter_map(|row| Some((*row.first()?, *row.get(1)?)));
+        lock(cluster.history()).view_reads.push(ViewRead {
+            group,
+            invoked,
+            completed: cluster.executor().now_micros(),
+            rows: rows.collect(),
+        });
+    }
+}
+
+/// Makes the view some time after the work has begun, however often that has to be asked for.
+pub(crate) async fn make_view(cluster: Cluster) {
+    let mut rng = Rng::stream(cluster.plan().seed, "viewing", 0);
+    let mut pause = rng.below(cluster.plan().fault_time.as_micros() as u64 / 2);
+    loop {
+        cluster.executor().sleep(Duration::from_micros(pause)).await;
+        let (node, text) = (rng.index(cluster.plan().nodes), CREATE_VIEW.to_owned());
+        let made = schema_work::statement(&cluster, node, schema_work::PATIENCE, text);
+        if let WriteOutcome::Acknowledged(_) = made.await {
+            return;
+        }
+        pause = 200_000;
+    }
+}
+
+/// Reads view and base from all that is left, through a node that is up. Without one of its replicas a view is not built.
+pub(crate) async fn read_view_finally(cluster: &Cluster, node: NodeIndex) -> Result<(), String> {
+    let level = cluster.level_of_all();
+    let base = select(cluster, node, level, "SELECT pk, g, mark FROM ks.viewed").await?;
+    let view = match select(cluster, node, level, "SELECT pk, g, mark FROM ks.grouped").await {
+        Err(why) if why.contains("being built") && level != ConsistencyLevel::All => return Ok(()),
+        read => read?,
+    };
+    for group in 0..GROUPS as i64 {
+        read_group(cluster, node, group).await;
+    }
+    // Replicas are compared next.
+    cluster.executor().sleep(CLEANING).await;
+    if level == ConsistencyLevel::All {
+        lock(cluster.history()).view_and_base = Some((view, base));
+    }
+    Ok(())
+}

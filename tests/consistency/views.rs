@@ -1,0 +1,118 @@
+//! A materialized view shows the rows of its base, all of them and no others, or says why it cannot.
+
+use anyhow::ensure;
+use quorate_client::proto::Consistency;
+use quorate_tests::Direct;
+use quorate_tests::Setup;
+use quorate_tests::integer;
+use quorate_tests::text;
+use quorate_tests::until;
+use quorate_tests::with_cluster;
+use std::time::Duration;
+
+const SCHEMA: [&str; 2] = [
+    "CREATE KEYSPACE shop WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}",
+    "CREATE TABLE shop.orders (id int PRIMARY KEY, status text, note text)",
+];
+const VIEW: &str = "CREATE MATERIALIZED VIEW shop.by_status AS SELECT * FROM shop.orders \
+    WHERE status IS NOT NULL AND id IS NOT NULL PRIMARY KEY (status, id)";
+const SET: &str = "UPDATE shop.orders SET status = ? WHERE id = ?";
+const PATIENCE: Duration = Duration::from_mins(1);
+
+async fn run(node: &Direct, cql: &str) -> anyhow::Result<()> {
+    node.execute(cql, Vec::new(), Consistency::Quorum).await?;
+    Ok(())
+}
+
+async fn set(node: &Direct, status: &str, ids: std::ops::Range<i32>) -> anyhow::Result<()> {
+    for id in ids {
+        let values = vec![text(status), integer(id)];
+        node.execute(SET, values, Consistency::Quorum).await?;
+    }
+    Ok(())
+}
+
+async fn count(node: &Direct, rest: &str, level: Consistency) -> anyhow::Result<usize> {
+    let select = format!("SELECT id FROM shop.by_status {rest}");
+    Ok(node.every_row(&select, level, 70).await?.len())
+}
+
+#[test]
+fn a_view_is_built_through_crashes_and_refuses_reads_until_it_is() -> anyhow::Result<()> {
+    with_cluster(Setup::nodes(3), async |cluster| {
+        let node = cluster.direct(1)?;
+        for cql in SCHEMA {
+            run(&node, cql).await?;
+        }
+        set(&node, "open", 0..300).await?;
+        // Rows that the third node lacks, and hints that have no pointers.
+        cluster.kill(3)?;
+        cluster.settle().await?;
+        set(&node, "open", 300..320).await?;
+        run(&node, VIEW).await?;
+        set(&node, "paid", 0..50).await?;
+        let refused = count(&node, "", Consistency::Quorum).await.unwrap_err();
+        ensure!(refused.to_string().contains("being built"), "{refused}");
+
+        cluster.kill_all()?;
+        for number in 1..=3 {
+            cluster.start(number)?;
+        }
+        cluster.settle().await?;
+        for number in 1..=3 {
+            let node = cluster.direct(number)?;
+            let open = async || count(&node, "WHERE status = 'open'", Consistency::Quorum).await;
+            let open = until("the view is built", PATIENCE, open).await?;
+            let paid = count(&node, "WHERE status = 'paid'", Consistency::Quorum).await?;
+            ensure!((open, paid) == (270, 50), "{open} open, {paid} paid");
+            let built = "SELECT view_name FROM system.built_views";
+            ensure!(node.every_row(built, Consistency::One, 9).await?.len() == 1);
+        }
+        Ok(())
+    })
+}
+
+#[test]
+fn a_view_follows_batches_conditions_and_truncation_and_its_end_fails_no_write()
+-> anyhow::Result<()> {
+    with_cluster(Setup::nodes(3), async |cluster| {
+        let (node, other) = (cluster.direct(1)?, cluster.direct(2)?);
+        for cql in SCHEMA.into_iter().chain([
+            VIEW,
+            "BEGIN UNLOGGED BATCH UPDATE shop.orders SET status = 'open' WHERE id IN (1, 2); \
+             INSERT INTO shop.orders (id, status) VALUES (3, ''); APPLY BATCH",
+            "INSERT INTO shop.orders (id, status) VALUES (4, 'open') IF NOT EXISTS",
+            "UPDATE shop.orders SET status = 'paid' WHERE id = 1 IF status = 'open'",
+        ]) {
+            run(&node, cql).await?;
+        }
+        ensure!(count(&other, "WHERE status = 'open'", Consistency::Quorum).await? == 2);
+        ensure!(count(&other, "WHERE status = 'paid'", Consistency::Serial).await? == 1);
+        ensure!(count(&other, "", Consistency::All).await? == 4);
+
+        for condition in ["", " IF EXISTS"] {
+            let (cql, long) = (format!("{SET}{condition}"), "x".repeat(70_000));
+            let refused = node.execute(&cql, vec![text(long), integer(1)], Consistency::Quorum);
+            let refused = refused.await.expect_err("no key is that long");
+            ensure!(refused.code() == Some(0x2200), "{refused}");
+            ensure!(refused.message.contains("shop.by_status"), "{refused}");
+        }
+
+        run(&node, "TRUNCATE shop.orders").await?;
+        ensure!(count(&other, "", Consistency::All).await? == 0);
+
+        // Views come and go under a writer.
+        let changes = async {
+            for _ in 0..5 {
+                run(&node, "DROP MATERIALIZED VIEW shop.by_status").await?;
+                run(&node, VIEW).await?;
+            }
+            Ok(())
+        };
+        let writes = (0..4).map(|part| set(&other, "late", part * 100..(part + 1) * 100));
+        tokio::try_join!(changes, futures_util::future::try_join_all(writes))?;
+        let late = async || count(&node, "WHERE status = 'late'", Consistency::Quorum).await;
+        ensure!(until("the view is built", PATIENCE, late).await? == 400);
+        run(&node, "DROP KEYSPACE shop").await
+    })
+}
