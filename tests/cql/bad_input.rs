@@ -207,8 +207,10 @@ const STATEMENTS: [(&str, u32, &str); 47] = [
 ];
 
 /// What CQL has and this version has not: named, not half done.
-const NOT_YET: [&str; 1] =
-    ["CREATE TABLE shop.lists (user int PRIMARY KEY, items list<list<int>>)"];
+const NOT_YET: [&str; 2] = [
+    "CREATE TABLE shop.lists (user int PRIMARY KEY, items list<list<int>>)",
+    "CREATE TRIGGER audit ON shop.carts USING 'Audit'",
+];
 
 async fn set_up(cluster: &mut Cluster) -> anyhow::Result<Direct> {
     let node = cluster.direct(1)?;

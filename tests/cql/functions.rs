@@ -3,6 +3,9 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use futures_util::future::join_all;
+use quorate_client::Operation;
+use quorate_client::Query;
+use quorate_client::RequestOptions;
 use quorate_client::proto::Consistency;
 use quorate_tests::Cluster;
 use quorate_tests::SUPERUSER;
@@ -100,6 +103,38 @@ fn functions_run_on_the_node_that_is_asked_also_after_a_restart() -> anyhow::Res
             is_refused(ask(2, text).await, "user_functions = true");
         }
         ask(2, "DROP AGGREGATE shop.total").await?;
+        Ok(())
+    })
+}
+
+#[test]
+fn a_named_write_happens_once_whatever_its_functions_give_the_second_time() -> anyhow::Result<()> {
+    with_cluster(Setup::nodes(1).set(ENABLED), async |cluster| {
+        let client = cluster.client().await?;
+        client.execute(KEYSPACE, ()).await?;
+        client.execute(TABLE, ()).await?;
+        let options = RequestOptions {
+            operation: Some(Operation::new()),
+            ..RequestOptions::default()
+        };
+        for code in [ADDS, MULTIPLIES] {
+            client.execute(&function(code)?, ()).await?;
+            let insert =
+                Query::new("INSERT INTO shop.t (k, c, v) VALUES (0, 0, f(3, 4)) IF NOT EXISTS");
+            assert!(
+                client
+                    .query(insert.options(options.clone()))
+                    .await?
+                    .was_applied()?
+            );
+        }
+        assert_eq!(
+            client
+                .execute("SELECT v FROM shop.t", ())
+                .await?
+                .single::<i32>()?,
+            7
+        );
         Ok(())
     })
 }

@@ -87,7 +87,7 @@ impl PreparedStatements {
         &self,
         statement: CachedStatement,
     ) -> Result<Arc<CachedStatement>, RequestError> {
-        let bytes = plan_bytes(&statement.text);
+        let bytes = plan_bytes(&statement.text) + statement.prepared.routine_bytes();
         if bytes > self.bytes_max {
             return Err(RequestError::Invalid(format!(
                 "The prepared statement takes {bytes} bytes of memory, more than all may take together, {}: send long lists and values for markers",

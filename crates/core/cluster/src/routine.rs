@@ -123,6 +123,19 @@ impl fmt::Display for RoutineName {
 }
 
 impl Routine {
+    /// The largest state of an aggregate, its first one too.
+    pub const STATE_BYTES_MAX: usize = 64 << 10;
+
+    /// Of a function's module, or an aggregate's first state.
+    pub fn body_bytes(&self) -> usize {
+        match &self.body {
+            RoutineBody::Function { module, .. } => module.len(),
+            RoutineBody::Aggregate { initial_state, .. } => {
+                initial_state.as_ref().map_or(0, Bytes::len)
+            }
+        }
+    }
+
     /// The one language that functions are written in.
     pub const LANGUAGE: &'static str = "wasm";
 

@@ -127,6 +127,8 @@ pub enum ViewChange {
     Built {
         /// Which view.
         view: TableId,
+        /// [`View::created`]: another view may have got its id since.
+        created: Epoch,
         /// Rows of the base up to this token have their pointers.
         through: Token,
     },

@@ -21,7 +21,7 @@ use quorate_cluster::Routine;
 use quorate_cluster::RoutineName;
 use quorate_types::Permission;
 use quorate_types::RequestError;
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// What the calls in the terms of one statement may give together.
@@ -34,7 +34,8 @@ pub(crate) struct Calls {
     given: Option<usize>,
     /// What the markers behind those stand for. Each may read those before it.
     computed: Vec<Expr>,
-    used: BTreeSet<RoutineName>,
+    /// With the bytes of each.
+    used: BTreeMap<RoutineName, usize>,
 }
 
 impl Calls {
@@ -47,15 +48,23 @@ impl Calls {
     }
 
     /// Takes note that a routine is called, with all that it calls.
-    pub(crate) fn note(&mut self, routine: &Routine) -> Result<(), RequestError> {
+    pub(crate) fn note(
+        &mut self,
+        routine: &Routine,
+        metadata: &Metadata,
+    ) -> Result<(), RequestError> {
         if self.given.is_none() {
             return Err(invalid(format!(
                 "User functions can be called by SELECT, INSERT, UPDATE and DELETE only, got {}",
                 routine.full_name()
             )));
         }
-        self.used.insert(routine.full_name());
-        self.used.extend(routine.called());
+        self.used.insert(routine.full_name(), routine.body_bytes());
+        for name in routine.called() {
+            let called = metadata.routines.get(&name);
+            self.used
+                .insert(name, called.map_or(0, |called| called.body_bytes()));
+        }
         Ok(())
     }
 
@@ -85,11 +94,19 @@ impl Prepared {
     /// Whether `actor`, a role that somebody logged in as, may run its plan and call its functions.
     pub fn authorize(&self, metadata: &Metadata, actor: &str) -> Result<(), RequestError> {
         self.plan.authorize(metadata, actor)?;
-        let mut used = self.calls.iter().flat_map(|calls| &calls.used);
+        let mut used = self.calls.iter().flat_map(|calls| calls.used.keys());
         used.try_for_each(|name| {
             let function = Resource::Function(name.clone());
             require(metadata, actor, Permission::Execute, &function)
         })
+    }
+
+    /// What the functions that it calls take: it keeps them, also when they have been replaced.
+    pub fn routine_bytes(&self) -> usize {
+        self.calls
+            .iter()
+            .flat_map(|calls| calls.used.values())
+            .sum()
     }
 
     /// Whether its plan must be bound with what [`Self::compute_values`] makes of the client's values.

@@ -130,6 +130,28 @@ impl<'a> Pointing<'a> {
         self.base
     }
 
+    /// The column of the view's key that is none of the base's.
+    pub(crate) const fn moving(&self) -> Option<ColumnId> {
+        self.moving
+    }
+
+    /// Under which partition key the pointers of one lie: what is a clustering column of the base is spelled as the base gives it back
+    /// (1.5 for 1.50).
+    pub(crate) fn stored_key(&self, key: &Bytes) -> Result<Bytes, RequestError> {
+        let columns = self.table.partition_key();
+        let mut values = partition_key_components(key, columns.len()).map_err(of_value)?;
+        for (column, value) in columns.iter().zip(&mut values) {
+            if self.base.clustering().iter().any(|one| one.id == column.id) {
+                let mut framed = Vec::new();
+                encode_component(&column.cql_type, value, false, &mut framed);
+                let decoded = decode_component(&column.cql_type, false, &mut &framed[..]);
+                *value = decoded.map_err(damaged)?;
+            }
+        }
+        let values: Vec<&[u8]> = values.iter().map(|value| &value[..]).collect();
+        partition_key(&values).map_err(of_value)
+    }
+
     /// The pointers that a write of the base needs, row by row; an error for each whose values are too long for the view's key.
     pub fn pointers(
         self,

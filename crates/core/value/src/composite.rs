@@ -8,6 +8,7 @@
 use crate::CqlType;
 use crate::InvalidValue;
 use crate::Scalar;
+use crate::ordered::encode_component;
 use crate::vint;
 use bytes::BufMut;
 use bytes::Bytes;
@@ -92,9 +93,27 @@ pub fn in_order(cql_type: &CqlType, values: Vec<Option<Bytes>>) -> Vec<Option<By
     };
     let mut entries: Vec<&[Option<Bytes>]> = values.chunks(width).collect();
     entries.reverse();
-    entries.sort_by(|a, b| compare(a, b));
-    entries.dedup_by(|a, b| compare(a, b).is_eq());
-    entries.concat()
+    if by.scalar().is_some() {
+        entries.sort_by(|a, b| compare(a, b));
+        entries.dedup_by(|a, b| compare(a, b).is_eq());
+        return entries.concat();
+    }
+    // Each comparison would take its two values apart, and one long value may be compared with all others.
+    let sorted = |entry: &[Option<Bytes>]| {
+        let mut bytes = Vec::new();
+        if let [Some(wire), ..] = entry {
+            encode_component(by, wire, false, &mut bytes);
+        }
+        bytes
+    };
+    let mut entries: Vec<_> = entries.into_iter().map(|one| (sorted(one), one)).collect();
+    entries.sort_by(|a, b| a.0.cmp(&b.0));
+    entries.dedup_by(|a, b| a.0 == b.0);
+    entries
+        .into_iter()
+        .flat_map(|(_, one)| one)
+        .cloned()
+        .collect()
 }
 
 /// The wire bytes of a value of the type with these parts, which may come in any order.

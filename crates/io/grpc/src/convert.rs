@@ -155,10 +155,10 @@ pub(crate) fn response(response: Response, receipt_wanted: bool) -> proto::Execu
                 SchemaTarget::Table(name) => told.table = name,
                 SchemaTarget::Type(name) => told.user_type = name,
                 SchemaTarget::Routine(RoutineKind::Function, name) => {
-                    told.function = name.signature()
+                    told.function = name.signature();
                 }
                 SchemaTarget::Routine(RoutineKind::Aggregate, name) => {
-                    told.aggregate = name.signature()
+                    told.aggregate = name.signature();
                 }
             }
             ResultKind::SchemaChange(told)

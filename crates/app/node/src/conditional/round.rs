@@ -566,6 +566,13 @@ impl<W: World> Rounds<W> {
         let is_pointed_to = if scene.metadata.views_of(scene.table.id).is_empty() {
             true
         } else {
+            // What is local to its client need not be local here.
+            let here = node.identity().datacenter.as_bytes();
+            let is_far = ask.is_some_and(|ask| ask.datacenter != here);
+            let level = match level {
+                ConsistencyLevel::LocalQuorum if is_far => ConsistencyLevel::EachQuorum,
+                level => level,
+            };
             let pointed =
                 node.point_to_proposed(&scene.metadata, &self.place, &proposal.rows, level);
             let pointed = Box::pin(pointed).await;

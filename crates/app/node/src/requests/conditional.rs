@@ -6,6 +6,7 @@ use crate::World;
 use crate::conditional::Name;
 use crate::conditional::Outcome as Decided;
 use crate::conditional::SerialRequest;
+use crate::conditional::Statements;
 use crate::conditional::written_down;
 use crate::prepared::CachedStatement;
 use crate::registers::unix_micros;
@@ -15,7 +16,6 @@ use quorate_data::counter::operation::BadOperation;
 use quorate_data::counter::operation::judge;
 use quorate_data::register::Place;
 use quorate_data::register::RequestId;
-use quorate_data::register::Statement;
 use quorate_data::register::Wish;
 use quorate_data::register::name_of_statements;
 use quorate_query::BoundValue;
@@ -69,7 +69,7 @@ impl<W: World> Node<W> {
             wants_receipt: request.wants_receipt,
         };
         let statements = written_down(&own);
-        let name = self.name_of(request, &serial.place, &statements)?;
+        let name = self.name_of(request, &serial.place, &own)?;
         let wish = Wish::Write {
             now: request.now,
             now_millis: request.now_millis,
@@ -107,17 +107,22 @@ impl<W: World> Node<W> {
         &self,
         request: &Request<'_>,
         place: &Place,
-        statements: &[Statement],
+        own: &Statements,
     ) -> Result<Option<Name>, RequestError> {
         let Some(operation) = request.options.operation else {
             return Ok(None);
         };
         let refused = |why: BadOperation| RequestError::Invalid(why.to_string());
         let micros = judge(operation.id, self.world().unix_micros()).map_err(refused)?;
+        // What user functions have made of the client's values may differ when it asks again.
+        let mut statements = written_down(own);
+        for (statement, (cached, _)) in statements.iter_mut().zip(own) {
+            statement.values.truncate(cached.prepared.markers.len());
+        }
         Ok(Some(Name {
             id: RequestId {
                 micros: u64::try_from(micros).unwrap_or(0),
-                unique: name_of_statements(operation.id, place, statements),
+                unique: name_of_statements(operation.id, place, &statements),
             },
             was_sent: operation.is_repeated || operation.may_repeat_silently,
         }))

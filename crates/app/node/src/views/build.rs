@@ -34,6 +34,7 @@ use quorate_data::read::live_rows;
 use quorate_query::view::Pointing;
 use quorate_query::view::RowKey;
 use quorate_types::Deadline;
+use quorate_types::Epoch;
 use quorate_types::HostId;
 use quorate_types::RequestError;
 use quorate_types::TableId;
@@ -54,7 +55,8 @@ const PAGE_BYTES: u32 = 1 << 20;
 /// How far a build has come, to the row. Its node keeps that while it is interrupted.
 #[derive(Debug, Default)]
 struct Progress {
-    view: Option<TableId>,
+    /// Of the view that this epoch made: ids can be given again.
+    created: Option<Epoch>,
     after: Option<Position>,
 }
 
@@ -97,27 +99,29 @@ impl<W: World> Node<W> {
             return Ok(());
         };
         self.drain_replicas(&metadata, pointing.base()).await?;
-        let after = progress
+        let created = pointing.view().created;
+        let is_own = progress.created.replace(created) == Some(created);
+        progress
             .after
-            .take()
-            .filter(|_| progress.view == Some(view));
-        (progress.view, progress.after) = (Some(view), after.filter(|at| left.contains(at.token)));
+            .take_if(|at| !is_own || !left.contains(at.token));
+        let note = |through| {
+            self.commit(Transformation::View(ViewChange::Built {
+                view,
+                created,
+                through,
+            }))
+        };
         let mut noted = self.now();
         while let Some(reached) = self.build_page(view, left, progress.after.clone()).await? {
             // Other partitions may have the same token.
             let through = reached.token.value() - 1;
             progress.after = Some(reached);
             if self.now().since(noted) >= NOTE_INTERVAL && through > left.start() {
-                self.note_built(view, Token::new(through)).await?;
+                note(Token::new(through)).await?;
                 noted = self.now();
             }
         }
-        self.note_built(view, Token::MAX).await
-    }
-
-    async fn note_built(&self, view: TableId, through: Token) -> Result<(), RequestError> {
-        let built = Transformation::View(ViewChange::Built { view, through });
-        self.commit(built).await?;
+        note(Token::MAX).await?;
         Ok(())
     }
 

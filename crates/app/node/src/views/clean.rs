@@ -47,8 +47,10 @@ impl<W: World> Node<W> {
         // gc_grace counts as at least the hints' window whenever ranges move.
         let age = grace + self.config().hints.window + AGE_MARGIN;
         let age = i64::try_from(age.as_micros()).unwrap_or(i64::MAX);
-        let settled = self.world().unix_micros().saturating_sub(age);
-        let until = closed.map_or(settled, |closed| closed.max(settled));
+        let now = self.world().unix_micros();
+        let settled = now.saturating_sub(age);
+        // A deletion in the future could outlast that of the row, and hide the pointers of writes that win then.
+        let until = closed.map_or(settled, |closed| closed.max(settled).min(now));
         pointer.deleted(until, self.now_in_seconds())
     }
 

@@ -45,10 +45,17 @@ fn with_base<T>(test: impl AsyncFnOnce(&Town) -> T) -> T {
 /// The state with one more view, which is taken for built.
 fn with_view(town: &Town, text: &str) -> Metadata {
     let metadata = town.changed(text);
-    let (table, _) = metadata.views().max_by_key(|(_, of)| of.created).unwrap();
-    let (view, through) = (table.id, Token::MAX);
-    let built = Transformation::View(ViewChange::Built { view, through });
-    metadata.apply(&built).unwrap().0
+    metadata.apply(&built(&metadata)).unwrap().0
+}
+
+/// What says that the newest view is built.
+fn built(metadata: &Metadata) -> Transformation {
+    let (table, of) = metadata.views().max_by_key(|(_, of)| of.created).unwrap();
+    Transformation::View(ViewChange::Built {
+        view: table.id,
+        created: of.created,
+        through: Token::MAX,
+    })
 }
 
 async fn run(town: &Town, text: &str) {
@@ -212,7 +219,9 @@ fn a_view_shows_what_a_scan_of_its_base_does_whatever_was_written_and_cleaned() 
             let mut turned = read("SELECT v, c, k FROM ks.by_c").await;
             turned.sort();
             let mut wanted = with(&|row| row[1] > Some(0) && row[2] != Some(1));
-            wanted.iter_mut().for_each(|row| row.truncate(3));
+            for row in &mut wanted {
+                row.truncate(3);
+            }
             assert_eq!(turned, wanted, "after {write}");
         }
         assert!(shown > 800, "{shown}");
@@ -317,5 +326,57 @@ fn a_view_that_is_not_built_gives_no_rows() {
             message.contains("still being built (0 % done)"),
             "{message}"
         );
+    });
+}
+
+#[test]
+fn the_build_of_a_dropped_view_says_nothing_of_one_that_has_its_id() {
+    with_base(async |town| {
+        let first = town.changed(BY_V);
+        let id = first.table("ks", "by_v").unwrap().id;
+        town.tell(&first);
+        town.tell(&town.changed("DROP MATERIALIZED VIEW ks.by_v"));
+        let second = town.changed(&format!("{BY_V} WITH ID = {}", id.0));
+        let late = second.apply(&built(&first)).unwrap().0;
+        assert!(late.views().all(|(_, of)| of.unbuilt().is_some()));
+    });
+}
+
+#[test]
+fn no_pointer_is_deleted_in_the_future() {
+    with_base(async |town| {
+        town.tell(&with_view(town, BY_V));
+        let ahead = town.node(1).world().unix_micros() + 3_600_000_000;
+        let row = "WHERE k = 7 AND c = 0";
+        run(
+            town,
+            &format!("UPDATE ks.r USING TIMESTAMP {ahead} SET v = 1 {row}"),
+        )
+        .await;
+        run(
+            town,
+            &format!("DELETE FROM ks.r USING TIMESTAMP {ahead} {row}"),
+        )
+        .await;
+        assert_eq!((under(town, 1).await, pointers(town).await), (vec![], 1));
+        town.sleep(Duration::from_hours(2)).await;
+        assert_eq!((under(town, 1).await, pointers(town).await), (vec![], 0));
+    });
+}
+
+#[test]
+fn a_clustering_column_is_found_in_a_partition_key_however_it_is_spelled() {
+    with_base(async |town| {
+        town.tell(
+            &town.changed("CREATE TABLE ks.p (k int, price decimal, PRIMARY KEY (k, price))"),
+        );
+        let view = "CREATE MATERIALIZED VIEW ks.by_price AS SELECT * FROM ks.p \
+            WHERE k IS NOT NULL AND price IS NOT NULL PRIMARY KEY (price, k)";
+        town.tell(&with_view(town, view));
+        run(town, "INSERT INTO ks.p (k, price) VALUES (7, 1.50)").await;
+        for prices in ["1.5", "1.50", "1.5, 1.500"] {
+            let select = format!("SELECT k FROM ks.by_price WHERE price IN ({prices})");
+            assert_eq!(pages(town, &select, Quorum, 9).await, [[Some(7)]]);
+        }
     });
 }

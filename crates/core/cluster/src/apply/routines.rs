@@ -74,8 +74,7 @@ impl Metadata {
             }
         };
         self.routines.insert(name, Arc::new(routine));
-        let modules = self.routines.values().filter_map(|one| one.module());
-        let bytes: usize = modules.map(|module| module.len()).sum();
+        let bytes: usize = self.routines.values().map(|one| one.body_bytes()).sum();
         if bytes > MODULES_BYTES_MAX {
             return invalid(format!(
                 "The bodies of all functions would take {bytes} bytes, at most {MODULES_BYTES_MAX} are allowed"
@@ -152,6 +151,12 @@ impl Metadata {
                     routine.name, function.name
                 ));
             }
+        }
+        if routine.body_bytes() > Routine::STATE_BYTES_MAX {
+            return invalid(format!(
+                "INITCOND may take at most {} bytes",
+                Routine::STATE_BYTES_MAX
+            ));
         }
         let first = initial_state.as_ref();
         if first.is_some_and(|state| state_type.validate(state).is_err()) {

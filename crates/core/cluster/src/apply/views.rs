@@ -16,6 +16,7 @@ use crate::View;
 use crate::ViewChange;
 use crate::ViewDefinition;
 use crate::ViewTest;
+use quorate_types::Epoch;
 use quorate_types::TableId;
 use quorate_types::Token;
 use quorate_value::CqlType;
@@ -61,7 +62,11 @@ impl Metadata {
                 Some(_) => self.remove_table(keyspace, name, false),
                 None => missing_view(keyspace, name, *if_exists),
             },
-            ViewChange::Built { view, through } => Ok(self.note_built(*view, *through)),
+            ViewChange::Built {
+                view,
+                created,
+                through,
+            } => Ok(self.note_built(*view, *created, *through)),
         }
     }
 
@@ -177,15 +182,17 @@ impl Metadata {
     }
 
     /// Two nodes may build side by side: whoever has come further counts.
-    fn note_built(&mut self, id: TableId, through: Token) -> Change {
-        let mut table = self.table_by_id(id).map(|table| TableSchema::clone(table));
-        match table.as_mut().and_then(|table| table.view.as_mut()) {
-            Some(view) if view.built_through < Some(through) => {
+    fn note_built(&mut self, id: TableId, created: Epoch, through: Token) -> Change {
+        let Some(mut table) = self.table_by_id(id).map(|table| TableSchema::clone(table)) else {
+            return Change::None;
+        };
+        match &mut table.view {
+            Some(view) if view.created == created && view.built_through < Some(through) => {
                 Arc::make_mut(view).built_through = Some(through);
             }
             Some(_) | None => return Change::None,
         }
-        table.into_iter().for_each(|table| self.put_table(table));
+        self.put_table(table);
         Change::ViewBuilt
     }
 

@@ -106,7 +106,7 @@ coded_enum!(ViewChange, "change of views" {
     45 => Create { definition, if_not_exists },
     46 => Alter { keyspace, name, options, if_exists },
     47 => Drop { keyspace, name, if_exists },
-    48 => Built { view, through },
+    48 => Built { view, created, through },
 });
 
 coded_enum!(TypeChange, "type change" {

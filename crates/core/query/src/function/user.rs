@@ -38,7 +38,7 @@ const INSTANCES_MAX: usize = 32;
 /// Of what a function gives.
 const RESULT_BYTES_MAX: usize = 1 << 20;
 /// Of an aggregate's state, which travels with pages.
-const STATE_BYTES_MAX: usize = 64 << 10;
+const STATE_BYTES_MAX: usize = Routine::STATE_BYTES_MAX;
 
 /// Calls functions for one statement, during one turn on a thread.
 #[derive(Debug)]
@@ -240,7 +240,9 @@ impl Folded {
         let state_type = &self.of.state_function.returns;
         let state = match kept {
             [] => None,
-            [1, state @ ..] if state_type.validate(state).is_ok() => {
+            [1, state @ ..]
+                if state.len() <= STATE_BYTES_MAX && state_type.validate(state).is_ok() =>
+            {
                 Some(state_type.canonical(&Bytes::copy_from_slice(state)).ok()?)
             }
             _ => return None,

@@ -25,6 +25,7 @@ use crate::typing::Compiler;
 use crate::typing::Receiver;
 use crate::typing::Selected;
 use crate::typing::undefined_column;
+use crate::view::Pointing;
 use quorate_cluster::Column;
 use quorate_cluster::ColumnKind;
 use quorate_cluster::TableSchema;
@@ -103,9 +104,11 @@ pub(crate) fn select(
         .columns()
         .iter()
         .filter(|column| column.mask.is_some());
+    // The order of a view, and its paging states, tell what its base does not.
+    let moving = Pointing::of(names.metadata, table.id).and_then(|view| view.moving());
     let masked_conditions = masked_columns
-        .map(|column| column.name.clone())
-        .filter(|name| conditions().any(|condition| condition == name));
+        .filter(|column| Some(column.id) == moving || conditions().any(|name| *name == column.name))
+        .map(|column| column.name.clone());
     Ok(SelectPlan {
         shape: Arc::new(Shape {
             table: Arc::clone(table),

@@ -175,7 +175,7 @@ impl SelectExecution {
         let choice = choice::of(&shape, &filters, nearest)?;
         let picks_exactly = choice.as_ref().is_some_and(|(_, is_all)| *is_all);
         let choice = choice.map(|(choice, _)| choice);
-        let mut reader = Reader::new(&shape, now, choice, &mut scope)?;
+        let mut reader = Reader::new(&shape, metadata, now, choice, &mut scope)?;
         let resumed = paging_state
             .filter(|state| !state.is_empty())
             .map(|state| PagingState::decode(state, fingerprint))

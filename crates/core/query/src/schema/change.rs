@@ -19,6 +19,7 @@ use quorate_cluster::ColumnDefinition;
 use quorate_cluster::Property;
 use quorate_cluster::Refused;
 use quorate_cluster::Resource;
+use quorate_cluster::Routine;
 use quorate_cluster::RoutineKind;
 use quorate_cluster::SchemaChange;
 use quorate_cluster::TableChange;
@@ -77,7 +78,7 @@ impl SchemaPlan {
     /// What whoever runs it must have.
     pub(crate) fn required_permissions(&self) -> Vec<(Permission, Resource)> {
         let mut needed = vec![self.needed.clone()];
-        if let SchemaChange::CreateRoutine { routine, .. } = &self.template {
+        if let Some(routine) = self.routine() {
             let called = routine.called().into_iter();
             needed.extend(called.map(|name| (Permission::Execute, Resource::Function(name))));
         }
@@ -86,13 +87,20 @@ impl SchemaPlan {
 
     /// Whether it makes a function or an aggregate: it is proposed only after [`Self::check_module`].
     pub const fn creates_routine(&self) -> bool {
-        matches!(self.template, SchemaChange::CreateRoutine { .. })
+        self.routine().is_some()
+    }
+
+    const fn routine(&self) -> Option<&Routine> {
+        match &self.template {
+            Transformation::Schema(SchemaChange::CreateRoutine { routine, .. }) => Some(routine),
+            _ => None,
+        }
     }
 
     /// Refuses a function whose module does not start. Takes as long as a call may.
     pub fn check_module(&self, sandbox: Arc<dyn Sandbox>) -> Result<(), RequestError> {
-        match &self.template {
-            SchemaChange::CreateRoutine { routine, .. } if routine.module().is_some() => {
+        match self.routine() {
+            Some(routine) if routine.module().is_some() => {
                 let started = Runner::new(sandbox).start(routine);
                 let refused =
                     |why| invalid(format!("Function '{}' cannot be run: {why}", routine.name));
@@ -238,8 +246,7 @@ pub(crate) fn compile(
         SchemaStatement::CreateMaterializedView(create) => of_view(view::create(create, names)?),
         SchemaStatement::AlterMaterializedView(alter) => of_view(view::alter(alter, names)?),
         SchemaStatement::DropMaterializedView(drop) => of_view(view::drop(drop, names)?),
-        SchemaStatement::CreateTrigger(_)
-        | SchemaStatement::DropTrigger(_) => {
+        SchemaStatement::CreateTrigger(_) | SchemaStatement::DropTrigger(_) => {
             return Err(unsupported("statement", statement.name()));
         }
     })
@@ -294,7 +301,7 @@ fn of_type(keyspace: String, permission: Permission, template: SchemaChange) -> 
 
 fn of_routine((template, needed): routines::Planned) -> SchemaPlan {
     SchemaPlan {
-        template,
+        template: Transformation::Schema(template),
         needed,
         has_timestamp: false,
     }

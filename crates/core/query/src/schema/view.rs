@@ -258,6 +258,7 @@ fn constant(
         json: &[],
         now_millis: 0,
         ids: &mut NoIds,
+        runner: None,
     };
     match expr.term(&mut scope)? {
         Bound::Value(value) => Ok(value),

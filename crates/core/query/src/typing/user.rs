@@ -25,7 +25,10 @@ impl Compiler<'_> {
         arguments: &[Judged<'_>],
         receiver: Option<Receiver<'_>>,
     ) -> Result<Typed, RequestError> {
-        self.names.calls.borrow_mut().note(routine)?;
+        self.names
+            .calls
+            .borrow_mut()
+            .note(routine, self.names.metadata)?;
         if let Some(selected) = &mut self.selection {
             selected.user_calls += 1;
             if selected.user_calls > SELECTED_CALLS_MAX {

@@ -322,6 +322,14 @@ fn what_makes_no_sense_is_refused() {
         )));
     }
     refuse(&mut world, "fn plus() int = sum => At most 32");
+    let (same, long) = ("same(a text) text = echo", "x".repeat(70_000));
+    world.ok(&function(same));
+    let said = world.error(&format!(
+        "CREATE AGGREGATE a() SFUNC same STYPE text INITCOND '{long}'"
+    ));
+    assert!(said.contains("INITCOND may take at most"), "{said}");
+    let kept = world.prepare("SELECT total(v), same(w) FROM t").unwrap();
+    assert_eq!(kept.routine_bytes(), "sum".len() + 4 + "echo".len());
     let body = "x".repeat(1_000_000);
     let mut made = (0..9).map(|number| world.run(&function(&format!("f{number}() int = {body}"))));
     assert_eq!(made.position(|made| made.is_err()), Some(8));

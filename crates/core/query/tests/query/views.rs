@@ -254,6 +254,7 @@ fn permissions_and_masks_are_those_of_the_base() {
         "GRANT ALTER ON t TO of_base",
         "GRANT ALL ON by_v TO of_view",
         "ALTER TABLE t ALTER l MASKED WITH DEFAULT",
+        "CREATE MATERIALIZED VIEW by_w AS SELECT * FROM t WHERE w IS NOT NULL AND k = 1 AND c = 1 AND d = '' PRIMARY KEY (w, k, c, d)",
     ] {
         world.ok(statement);
     }
@@ -270,6 +271,7 @@ fn permissions_and_masks_are_those_of_the_base() {
         assert!(may(statement, "of_base"), "{statement}");
         assert!(!may(statement, "of_view"), "{statement}");
     }
+    assert!(!may("SELECT k FROM by_w", "of_base"));
     for masked in ["w = 'a'", "l CONTAINS 1"] {
         let statement = format!("SELECT k FROM by_v WHERE {masked} ALLOW FILTERING");
         assert!(!may(&statement, "of_base"), "{statement}");

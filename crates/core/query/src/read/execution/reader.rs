@@ -5,7 +5,9 @@ use super::super::Shape;
 use super::super::choice::ROWS_READ_MAX;
 use crate::error::invalid;
 use crate::expr::Scope;
+use crate::view::Pointing;
 use bytes::Bytes;
+use quorate_cluster::Metadata;
 use quorate_data::DataReply;
 use quorate_data::Limits;
 use quorate_data::Position;
@@ -60,6 +62,7 @@ struct Pending {
 impl Reader {
     pub(super) fn new(
         shape: &Shape,
+        metadata: &Metadata,
         now: NowInSeconds,
         choice: Option<Choice>,
         scope: &mut Scope<'_>,
@@ -71,13 +74,16 @@ impl Reader {
         } else {
             clause.slices(&shape.table, scope)?
         };
-        let mut targets: Vec<ReadTarget> = shape
-            .clause
-            .partitions
-            .keys(&shape.table, scope)?
-            .into_iter()
-            .map(ReadTarget::Partition)
-            .collect();
+        let mut keys = clause.partitions.keys(&shape.table, scope)?;
+        if shape.table.view.is_some()
+            && let Some(view) = Pointing::of(metadata, shape.table.id)
+        {
+            for key in &mut keys {
+                *key = view.stored_key(key)?;
+            }
+            keys.dedup();
+        }
+        let mut targets: Vec<ReadTarget> = keys.into_iter().map(ReadTarget::Partition).collect();
         if let Some(range) = shape.clause.partitions.range(scope)? {
             targets.push(ReadTarget::Range(range));
         }
