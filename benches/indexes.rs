@@ -8,6 +8,7 @@
 //! | `building` | an index of a table that has rows |
 //! | `nearest` | the best 10 of 10,000 vectors of 128 dimensions |
 //! | `large` | only when named: of `QUORATE_BENCH_VECTORS` vectors of 768 dimensions, or else a million |
+//! | `counting` | only when named: `COUNT(*)` of `QUORATE_BENCH_ROWS` rows, or else ten million, at ONE and at QUORUM |
 //!
 //! CPU time is counted until the servers are quiet again, and over all rounds: an index leaves work for later, which
 //! medians would hide. Where Cassandra cannot run, Quorate is measured alone.
@@ -33,6 +34,7 @@ use quorate_benches::random::Random;
 use quorate_benches::vectors::Space;
 use quorate_benches::vectors::point;
 use quorate_benches::vectors::product;
+use quorate_frame::QueryParameters;
 use quorate_frame::Request;
 use quorate_frame::Response;
 use quorate_frame::WireValue;
@@ -94,6 +96,49 @@ fn main() -> anyhow::Result<()> {
         let count = std::env::var("QUORATE_BENCH_VECTORS").ok();
         nearest(count.map_or(Ok(1_000_000), |text| text.parse())?, 768, time)?;
     }
+    if run.names("counting") {
+        let rows = std::env::var("QUORATE_BENCH_ROWS").ok();
+        counting(rows.map_or(Ok(10_000_000), |text| text.parse())?)?;
+    }
+    Ok(())
+}
+
+fn counting(rows: u64) -> anyhow::Result<()> {
+    let (cluster, server) = Server::quorate(3)?;
+    let mut connection = server.connect(ConsistencyLevel::All)?;
+    let insert = create_table(&mut connection, "counted")?;
+    fill(&mut connection, &insert, rows)?;
+    cluster.flush()?;
+    let title = format!("COUNT(*) of {rows} rows of 300 bytes, from files; three replicas");
+    let mut table = Table::new(&title, &["level", "s", "CPU s of all nodes"]);
+    for level in [ConsistencyLevel::One, ConsistencyLevel::Quorum] {
+        let (before, begun) = (server.cpu_when_quiet()?, Instant::now());
+        let mut paging_state = None;
+        let counted = loop {
+            connection.send(Request::Query {
+                text: "SELECT count(*) FROM bench.counted".to_owned(),
+                parameters: QueryParameters {
+                    page_size: Some(5_000),
+                    paging_state,
+                    ..QueryParameters::at(level)
+                },
+            })?;
+            let page = match connection.answer()? {
+                Response::Rows(page) => page,
+                other => bail!("no rows: {other:?}"),
+            };
+            paging_state = page.metadata.paging_state;
+            if paging_state.is_none() {
+                break page.rows;
+            }
+        };
+        let wanted = Bytes::copy_from_slice(&rows.to_be_bytes());
+        ensure!(counted == [[Some(wanted)]], "{counted:?}");
+        let times = [begun.elapsed(), server.cpu()?.saturating_sub(before)];
+        let [elapsed, cpu] = times.map(|time| format!("{:.2}", time.as_secs_f64()));
+        table.row([level.to_string(), elapsed, cpu]);
+    }
+    table.print();
     Ok(())
 }
 

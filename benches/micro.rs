@@ -80,7 +80,7 @@ impl Bench {
         if !self.run.wants(name) {
             return Ok(());
         }
-        let mut count = 64_u64;
+        let mut count = 4_u64;
         while nanos(&mut operation, count)?.0 < SAMPLE_CPU_MIN {
             count *= 2;
         }
@@ -245,6 +245,33 @@ fn statements(bench: &mut Bench) -> anyhow::Result<()> {
     bench.measure("prepare a SELECT of 7 expressions", || {
         prepare(black_box(SELECT), &metadata, None)
     })?;
+    let nested = format!("{}delay{}, ", "abs(1 + ".repeat(8), ")".repeat(8));
+    for (name, before, repeated, after) in [
+        (
+            "nested calls",
+            "SELECT ",
+            &*nested,
+            "day FROM bench.flights",
+        ),
+        (
+            "an IN",
+            "SELECT * FROM bench.flights WHERE day IN (",
+            "1, ",
+            "1)",
+        ),
+        (
+            "a batch",
+            "BEGIN BATCH ",
+            "DELETE FROM bench.flights WHERE day = ?; ",
+            "APPLY BATCH",
+        ),
+    ] {
+        let text = [before, &repeated.repeat((64 << 10) / repeated.len()), after].concat();
+        prepare(&text, &metadata, None)?;
+        bench.measure(&format!("prepare 64 KiB of {name}"), || {
+            prepare(black_box(&text), &metadata, None)
+        })?;
+    }
     let (Plan::Rows(RowPlan::Modify(insert)), Plan::Rows(RowPlan::Select(select))) = (
         prepare(INSERT, &metadata, None)?.plan,
         prepare(SELECT, &metadata, None)?.plan,
