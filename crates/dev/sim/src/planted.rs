@@ -57,8 +57,6 @@ pub enum PlantedBug {
     SkipGather,
     /// A stale pointer of a view is deleted at the present time, not at its own timestamp.
     CleanPointersNow,
-    /// Writes that were planned before a view was made are taken without pointers, late ones too.
-    OverlookViews,
 }
 
 impl PlantedBug {

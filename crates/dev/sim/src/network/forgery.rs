@@ -59,19 +59,6 @@ pub(super) fn forge(
                 *bytes = mutation.encode();
             }
         }
-        (
-            PlantedBug::OverlookViews,
-            PeerRequest::Mutate(bytes)
-            | PeerRequest::Hint {
-                mutation: bytes, ..
-            },
-        ) => {
-            if let Ok(mutation) = EncodedMutation::decode(bytes.clone())
-                && !asked.current_metadata().views_of(mutation.table).is_empty()
-            {
-                *bytes = mutation.planned_under(epoch).bytes().clone();
-            }
-        }
         (_, PeerRequest::Range { errand, .. }) => match (bug, errand) {
             (PlantedBug::ProveWithoutAll, errand @ RangeErrand::Look) => {
                 *errand = RangeErrand::Note(ProofMessage {
