@@ -13,11 +13,10 @@ TABLE = """CREATE TABLE flights (
     origin text, day date, departure int, carrier text, flight int, dest text, delay int,
     PRIMARY KEY ((origin, day), departure, carrier, flight))"""
 INSERT = "INSERT INTO flights (origin, day, departure, carrier, flight, dest, delay) VALUES (?, ?, ?, ?, ?, ?, ?)"
-ANY_CASE = "WITH OPTIONS = {'case_sensitive': 'false'}"
 INDEXES = [
-    f"CREATE INDEX ON flights (origin) USING 'sai' {ANY_CASE}",
-    f"CREATE INDEX ON flights (dest) USING 'sai' {ANY_CASE}",
-    f"CREATE INDEX ON flights (carrier) USING 'sai' {ANY_CASE}",
+    "CREATE INDEX ON flights (origin) USING 'sai'",
+    "CREATE INDEX ON flights (dest) USING 'sai' WITH OPTIONS = {'case_sensitive': 'false'}",
+    "CREATE INDEX ON flights (carrier) USING 'sai'",
     "CREATE INDEX ON flights (delay) USING 'sai'",
 ]
 
@@ -43,6 +42,7 @@ def load(session, count):
 
 def find(session, origin=None, dest=None, carrier=None, late=None):
     """The flights of which all is true that is given; `late` is the least delay of the arrival, in minutes."""
+    origin, carrier = origin and origin.upper(), carrier and carrier.upper()  # keys are compared as they are
     tests = {"origin = ?": origin, "dest = ?": dest, "carrier = ?": carrier, "delay >= ?": late}
     tests = {test: value for test, value in tests.items() if value is not None}
     where = " WHERE " + " AND ".join(tests) if tests else ""
