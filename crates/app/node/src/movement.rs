@@ -286,8 +286,10 @@ impl<W: World> Node<W> {
 
     /// Completes when this node has left the cluster: drivers had better be elsewhere soon.
     pub async fn left(&self) {
-        let mut changes = self.subscribe_changes();
-        while !self.has_left(self.me()) && changes.changed().await.is_ok() {}
+        let mut seen = self.last_change();
+        while !self.has_left(self.me()) {
+            seen = self.change_after(seen).await;
+        }
     }
 
     /// Takes no more clients after a while, and waits until nothing is owed to the others.

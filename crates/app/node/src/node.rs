@@ -45,10 +45,11 @@ use std::sync::Mutex;
 use std::sync::MutexGuard;
 use std::sync::PoisonError;
 use std::sync::atomic::AtomicBool;
+use std::sync::atomic::AtomicU64;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering;
+use tokio::sync::Notify;
 use tokio::sync::Semaphore;
-use tokio::sync::watch;
 
 /// Who a node is and where it is reached.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -119,7 +120,8 @@ pub(crate) struct Inner<W: World> {
     pub(crate) own_names: ArcSwap<Vec<Endpoint>>,
     /// Whether a member of the cluster has called this node in this life.
     pub(crate) was_called: AtomicBool,
-    changes: watch::Sender<u64>,
+    /// Counts changes. No `watch`: that wakes its receivers in a random order, and a seed of the simulator must be one run.
+    changes: (AtomicU64, Notify),
 }
 
 impl<W: World> Node<W> {
@@ -170,7 +172,7 @@ impl<W: World> Node<W> {
             waits_for: ArcSwapOption::from_pointee("it has just been started".to_owned()),
             own_names: ArcSwap::default(),
             was_called: AtomicBool::new(false),
-            changes: watch::Sender::new(1),
+            changes: (AtomicU64::new(1), Notify::new()),
             config,
         }))
     }
@@ -254,11 +256,26 @@ impl<W: World> Node<W> {
     }
 
     pub(crate) fn notify_change(&self) {
-        self.0.changes.send_modify(|number| *number += 1);
+        self.0.changes.0.fetch_add(1, Ordering::SeqCst);
+        self.0.changes.1.notify_waiters();
     }
 
-    pub(crate) fn subscribe_changes(&self) -> watch::Receiver<u64> {
-        self.0.changes.subscribe()
+    /// The number of the last change.
+    pub(crate) fn last_change(&self) -> u64 {
+        self.0.changes.0.load(Ordering::SeqCst)
+    }
+
+    /// Waits for a change after that one, and gives its number.
+    pub(crate) async fn change_after(&self, seen: u64) -> u64 {
+        loop {
+            // Made first: it hears whatever is notified from now on.
+            let notified = self.0.changes.1.notified();
+            let last = self.last_change();
+            if last > seen {
+                return last;
+            }
+            notified.await;
+        }
     }
 
     // A panic while one of these locks is held cannot leave its data half changed in a way that

@@ -310,19 +310,7 @@ impl<W: World> Frontend for Node<W> {
     }
 
     fn changed(&self, seen: u64) -> impl Future<Output = u64> + Send {
-        let mut changes = self.subscribe_changes();
-        async move {
-            // The sender lives as long as the node: waiting ends only with news.
-            loop {
-                let current = *changes.borrow_and_update();
-                if current > seen {
-                    return current;
-                }
-                if changes.changed().await.is_err() {
-                    std::future::pending::<()>().await;
-                }
-            }
-        }
+        self.change_after(seen)
     }
 }
 

@@ -63,14 +63,14 @@ struct Progress {
 impl<W: World> Node<W> {
     /// Builds the views that need it while this node is the first that is up, until it stops.
     pub(crate) async fn build_views(self) {
-        let (mut changes, mut progress) = (self.subscribe_changes(), Progress::default());
+        let mut progress = Progress::default();
         while !self.inner().requests.is_stopping() {
-            changes.mark_unchanged();
+            let seen = self.last_change();
             let metadata = self.current_metadata();
             let unbuilt = metadata.views().filter(|(_, of)| of.unbuilt().is_some());
             let unbuilt: Vec<_> = unbuilt.map(|(table, _)| Arc::clone(table)).collect();
             if unbuilt.is_empty() {
-                drop(changes.changed().await);
+                self.change_after(seen).await;
                 continue;
             }
             for table in unbuilt.iter().filter(|_| self.builds(&metadata)) {
@@ -81,7 +81,7 @@ impl<W: World> Node<W> {
                 }
             }
             let pause = pin!(self.world().sleep(RETRY_PAUSE));
-            select(pin!(changes.changed()), pause).await;
+            select(pin!(self.change_after(seen)), pause).await;
         }
     }
 

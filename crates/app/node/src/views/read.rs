@@ -88,7 +88,7 @@ impl<W: World> Node<W> {
         let patience = request.deadline.remaining(self.now()) / 2;
         let until = self.now().after(patience);
         loop {
-            let mut changes = self.subscribe_changes();
+            let seen = self.last_change();
             let metadata = self.current_metadata();
             let pointing = Pointing::of(&metadata, request.table.id).ok_or_else(dropped)?;
             let Some(left) = pointing.view().unbuilt() else {
@@ -105,7 +105,7 @@ impl<W: World> Node<W> {
                 )));
             }
             let late = pin!(self.world().sleep(until.since(self.now())));
-            select(pin!(changes.changed()), late).await;
+            select(pin!(self.change_after(seen)), late).await;
         }
     }
 
