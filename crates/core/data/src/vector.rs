@@ -2,7 +2,7 @@
 //!
 //! # Invariants
 //!
-//! * **VE1** What [`Probe::at_most`] makes of a vector's short copy is never less than its exact closeness.
+//! * **VE1** What `Probe::at_most` makes of a vector's short copy is never less than its exact closeness.
 
 use bytes::Bytes;
 
