@@ -71,8 +71,10 @@ const IDLE: Duration = Duration::from_secs(5);
 const PER_SECOND: f64 = 1_500.0;
 const PACED: Duration = Duration::from_secs(4);
 /// Each node has one thread for requests, however many cores this machine has.
-const SETTINGS: [&str; 3] = [
+const SETTINGS: [&str; 4] = [
     "worker_threads=1",
+    // Under callgrind, code that runs for the first time can take seconds.
+    "write_timeout_ms=60000",
     // Who decides about how many partitions is then nearly the same in each run: a conditional write costs more where that is
     // another node.
     "num_tokens=256",
