@@ -186,6 +186,10 @@ const COLUMNS: &[(&str, &str)] = &[
         "system_views.gossip_info",
         "(address inet), port int, hostname text; dc text, dc_version int, generation int, heartbeat int, host_id text, host_id_version int, internal_address_and_port text, internal_address_and_port_version int, load text, load_version int, native_address_and_port text, native_address_and_port_version int, rack text, rack_version int, release_version text, release_version_version int, rpc_ready text, rpc_ready_version int, schema text, schema_version int, status_with_port text, status_with_port_version int",
     ),
+    (
+        "system_views.indexes",
+        "(keyspace_name text), index_name text; column_name text, entries_written bigint, is_building boolean, is_queryable boolean, progress double, table_name text",
+    ),
     ("system_views.settings", "(name text); value text"),
 ];
 
