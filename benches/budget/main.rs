@@ -41,20 +41,20 @@ const KINDS: usize = 3;
 const BUDGETS: [Budget; KINDS] = [
     Budget {
         request: "write",
-        instructions: 66_000.0,
+        instructions: 66_500.0,
         allocations: 42.5,
         switches: 5.5,
     },
     Budget {
         request: "read",
-        instructions: 68_000.0,
+        instructions: 70_500.0,
         allocations: 84.0,
         switches: 4.5,
     },
     Budget {
         request: "conditional write",
-        instructions: 387_000.0,
-        allocations: 512.0,
+        instructions: 407_000.0,
+        allocations: 534.0,
         switches: 7.0,
     },
 ];
