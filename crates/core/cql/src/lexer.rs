@@ -76,11 +76,6 @@ pub fn tokenize(text: &str) -> Vec<Token> {
     tokens(text).collect()
 }
 
-/// How many tokens a text has.
-pub fn count_tokens(text: &str) -> usize {
-    tokens(text).count()
-}
-
 /// As [`tokenize`], one after another.
 pub(crate) fn tokens(text: &str) -> impl Iterator<Item = Token> {
     Lexer {

@@ -45,6 +45,16 @@ pub const OPERATORS_MAX: u32 = 128;
 /// How many tokens a text may have, comments aside.
 pub const TOKENS_MAX: usize = 200_000;
 
+/// How many tokens of a text are looked at when it is parsed: one more than [`TOKENS_MAX`] at most.
+pub fn count_tokens(text: &str) -> usize {
+    tokens_read(text).count()
+}
+
+fn tokens_read(text: &str) -> impl Iterator<Item = Token> {
+    let tokens = tokens(text).filter(|token| token.kind != TokenKind::Comment);
+    tokens.take(TOKENS_MAX + 1)
+}
+
 /// Parses exactly one statement; semicolons may follow it.
 pub fn parse_statement(text: &str) -> Result<Statement, SyntaxError> {
     parse(text, |parser| {
@@ -118,8 +128,7 @@ struct Parser<'a> {
 /// Looking at tokens and taking them.
 impl<'a> Parser<'a> {
     fn new(text: &'a str) -> Self {
-        let tokens = tokens(text).filter(|token| token.kind != TokenKind::Comment);
-        let tokens = tokens.take(TOKENS_MAX + 1).collect();
+        let tokens = tokens_read(text).collect();
         let (position, depth, operators, markers) = (0, 0, 0, 0);
         Self {
             text,

@@ -392,3 +392,9 @@ proptest! {
         survives(&format!("{before} {} {after}", pieces.join(" ")));
     }
 }
+
+#[test]
+fn tokens_are_counted_no_further_than_they_are_parsed() {
+    assert_eq!(count_tokens("SELECT /* all */ * FROM t"), 4);
+    assert_eq!(count_tokens(&"a,".repeat(TOKENS_MAX)), TOKENS_MAX + 1);
+}
