@@ -1,6 +1,6 @@
 //! Orders of events that chance hardly ever finds, played on purpose: a message is kept back while ranges change hands, or while a
-//! deletion is forgotten, and arrives afterwards. Each is what one rule of movements or proofs is there for, and loses or revives rows
-//! without it.
+//! deletion is forgotten, and arrives afterwards. Each is what one rule of movements, proofs or indexes is there for, and loses or
+//! revives rows without it.
 
 use crate::cluster::Cluster;
 use crate::network::NodeIndex;
@@ -58,6 +58,8 @@ pub enum Drill {
     RepairOutlastsDeletion,
     /// So does a hint.
     HintOutlastsDeletion,
+    /// Rows are looked for by two cells, and no replica has both.
+    CellsLieApart,
 }
 
 impl Drill {
@@ -71,6 +73,7 @@ impl Drill {
             PlantedBug::ProveAtOnce => Self::ReadOutlastsComparison,
             PlantedBug::TakeLateRepairs => Self::RepairOutlastsDeletion,
             PlantedBug::TakeLateHints => Self::HintOutlastsDeletion,
+            PlantedBug::TwoTestsSelect => Self::CellsLieApart,
             _ => return None,
         })
     }
@@ -104,6 +107,7 @@ impl Drill {
             Self::ReadOutlastsComparison => stage.read_outlasts_comparison().await,
             Self::RepairOutlastsDeletion => stage.repair_outlasts_deletion().await,
             Self::HintOutlastsDeletion => stage.hint_outlasts_deletion().await,
+            Self::CellsLieApart => stage.cells_lie_apart().await,
         }
     }
 }
@@ -181,6 +185,29 @@ impl Stage {
         self.without_laggard(INSERT).await?;
         self.sleep(REQUEST_TIMEOUT).await;
         self.delete_before_arrival().await
+    }
+
+    async fn cells_lie_apart(&self) -> Result<usize, String> {
+        self.found(NODES as u64).await?;
+        for column in ["a", "b"] {
+            self.ask(0, format!("ALTER TABLE ks.t ADD {column} int"), One)
+                .await?;
+            self.ask(0, format!("CREATE INDEX ON ks.t ({column})"), One)
+                .await?;
+        }
+        // The others are the only quorum.
+        self.0.crash(LAGGARD);
+        self.sleep(REQUEST_TIMEOUT).await;
+        let network = self.0.network();
+        network.keep_back(|_, request| matches!(request, PeerRequest::Mutate(_)));
+        self.each(0, "UPDATE ks.t SET a = 1 WHERE k = ?", One)
+            .await?;
+        self.each(1, "UPDATE ks.t SET b = 2 WHERE k = ?", One)
+            .await?;
+        let search = "SELECT k FROM ks.t WHERE a = 1 AND b = 2 ALLOW FILTERING";
+        let found = self.ask(2, search.to_owned(), Quorum).await?;
+        self.let_go()?;
+        Ok(ROWS - found)
     }
 
     /// The rows that are there when what was kept back has arrived after all were deleted, and that was forgotten.

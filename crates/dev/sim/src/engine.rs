@@ -30,7 +30,6 @@ use quorate_data::ReadTarget;
 use quorate_data::memory::MemoryTable;
 use quorate_data::partition;
 use quorate_data::partition::ReadError;
-use quorate_data::read::Chosen;
 use quorate_engine::Engine;
 use quorate_engine::EngineError;
 use quorate_engine::Hint;
@@ -273,13 +272,17 @@ fn with_planted(bug: Option<PlantedBug>, mut reply: DataReply, command: &ReadCom
         .choice
         .as_ref()
         .is_some_and(|it| it.lead().is_some());
-    let is_skipped = |chosen: &Chosen| chosen.is_keys && chosen.rows_read.is_multiple_of(2);
-    if bug == Some(PlantedBug::SkipGather)
-        && is_led
-        && reply.chosen.as_deref().is_some_and(is_skipped)
-    {
-        reply.partitions.clear();
+    let Some(mut chosen) = reply.chosen.take_if(|_| is_led) else {
+        return reply;
+    };
+    match bug {
+        Some(PlantedBug::TwoTestsSelect) => chosen.candidates = reply.digest(command),
+        Some(PlantedBug::SkipGather) if chosen.is_keys && chosen.rows_read % 2 == 0 => {
+            reply.partitions.clear();
+        }
+        _ => {}
     }
+    reply.chosen = Some(chosen);
     reply
 }
 

@@ -51,6 +51,8 @@ pub enum PlantedBug {
     TakeLateRepairs,
     /// Hints are taken however old they are.
     TakeLateHints,
+    /// Replicas take for candidates only the rows that pass all tests.
+    TwoTestsSelect,
     /// Where candidates differ, not those of all replicas are read: some name none.
     SkipGather,
     /// A stale pointer of a view is deleted at the present time, not at its own timestamp.
