@@ -106,7 +106,7 @@ fn main() -> anyhow::Result<()> {
 fn counting(rows: u64) -> anyhow::Result<()> {
     let (cluster, server) = Server::quorate(3)?;
     let mut connection = server.connect(ConsistencyLevel::All)?;
-    let insert = create_table(&mut connection, "counted")?;
+    let insert = create_table(&mut connection, "counted", false)?;
     fill(&mut connection, &insert, rows)?;
     cluster.flush()?;
     let title = format!("COUNT(*) of {rows} rows of 300 bytes, from files; three replicas");
@@ -176,8 +176,7 @@ fn matches(
     let (mut names, mut loads) = (Vec::new(), Vec::new());
     for server in servers {
         let mut connection = server.connect(ConsistencyLevel::All)?;
-        let insert = create_table(&mut connection, "searched")?;
-        create_index(&mut connection, "searched")?;
+        let insert = create_table(&mut connection, "searched", true)?;
         fill(&mut connection, &insert, ROWS)?;
         for &level in levels {
             for in_flight in [1, 16] {
@@ -217,10 +216,7 @@ fn writes(servers: &[Server], time: Duration) -> anyhow::Result<()> {
             for is_indexed in [false, true] {
                 let name = format!("{kind}_{is_indexed}");
                 let mut connection = server.connect(ConsistencyLevel::One)?;
-                let insert = create_table(&mut connection, &name)?;
-                if is_indexed {
-                    create_index(&mut connection, &name)?;
-                }
+                let insert = create_table(&mut connection, &name, is_indexed)?;
                 let mut random = Random::new(2);
                 let next = move || {
                     let (key, group) = (random.below(keys), random.below(ROWS / MATCHES));
@@ -244,7 +240,7 @@ fn writes(servers: &[Server], time: Duration) -> anyhow::Result<()> {
 fn building() -> anyhow::Result<()> {
     let (cluster, server) = Server::quorate(1)?;
     let mut connection = server.connect(ConsistencyLevel::One)?;
-    let insert = create_table(&mut connection, "built")?;
+    let insert = create_table(&mut connection, "built", false)?;
     fill(&mut connection, &insert, ROWS_BUILT)?;
     cluster.flush()?;
     let (elapsed, cpu) = server.build("built")?;
@@ -318,10 +314,18 @@ fn nearest(count: usize, dimensions: usize, time: Duration) -> anyhow::Result<()
 }
 
 /// Makes a table; gives how a [`row`] is written to it.
-fn create_table(connection: &mut Connection, table: &str) -> anyhow::Result<Statement> {
+fn create_table(
+    connection: &mut Connection,
+    table: &str,
+    is_indexed: bool,
+) -> anyhow::Result<Statement> {
     connection.query(&format!(
         "CREATE TABLE bench.{table} (k bigint PRIMARY KEY, indexed bigint, v blob)"
     ))?;
+    // First: with each change of a table Cassandra forgets what was prepared for it.
+    if is_indexed {
+        create_index(connection, table)?;
+    }
     connection.prepare(&format!(
         "INSERT INTO bench.{table} (k, indexed, v) VALUES (?, ?, ?)"
     ))
