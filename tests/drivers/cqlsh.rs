@@ -22,8 +22,8 @@ use std::time::Duration;
 use tempfile::TempDir;
 use tokio::process::Command;
 
-/// How long a call of the shell may take.
-const CALL_MAX: Duration = Duration::from_mins(4);
+/// After so long a call of the shell is taken to hang: copying all flights takes minutes beside other tests.
+const CALL_MAX: Duration = Duration::from_mins(12);
 /// Flights that are copied: all there are.
 const FLIGHTS: usize = 336_776;
 /// The table they are copied into; its columns stand as in the file.

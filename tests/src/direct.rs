@@ -13,8 +13,8 @@ use std::time::Duration;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 
-/// How long a call may take.
-const TIMEOUT: Duration = Duration::from_secs(15);
+/// After so long a call is taken to hang. Tests run side by side: a node may have a tenth of a processor.
+const TIMEOUT: Duration = Duration::from_mins(1);
 /// As much as nodes take.
 const MESSAGE_BYTES_MAX: usize = 64 << 20;
 
