@@ -53,6 +53,8 @@ endurance: build ## ten minutes of load on three nodes of 512 MiB each (root)
 	@$(IN_ENV) bash -c 'QUORATE_BIN=$$CARGO_TARGET_DIR/dist/quorate QUORATE_LOAD_SECONDS=600 exec \
 		cargo test --workspace --test limits three_nodes_of_512 -- --nocapture'
 
+# All is compiled once: keeping it in pieces would take longer, and many gigabytes.
+test: export CARGO_INCREMENTAL ?= 0
 test: setup-test rocksdb fmt-check tidy clippy doc load-generator ## every check and every test
 	@$(IN_ENV) deploy/test.sh
 
