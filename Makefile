@@ -73,7 +73,7 @@ budget: ## what a request costs in instructions, allocations and context switche
 	@deploy/setup.sh budget
 	@$(IN_ENV) deploy/static.sh
 	@$(IN_ENV) bash -c 'QUORATE_BENCH_BIN=$$CARGO_TARGET_DIR/dist/static/quorate.full exec \
-		cargo bench --profile dev -p quorate-benches --bench budget'
+		cargo bench --profile dev --workspace --bench budget'
 
 compare: setup ## one node of Quorate and one of Cassandra, the same requests (half an hour; Cassandra needs Java 17 and Maven)
 	@$(IN_ENV) cargo build --release -p quorate
