@@ -21,9 +21,9 @@ export QUORATE_LAST_RELEASE
 run() { # what cargo test takes, a word for each runner
     local what log
     for what in "$@"; do
-        log=$logs/${what##* }
+        log=$(mktemp -p "$logs")
         # shellcheck disable=SC2086 # several words
-        cargo test --workspace --no-fail-fast $what >"$log" 2>&1 || echo "${what##* }" >>"$logs/failed"
+        cargo test --workspace --no-fail-fast $what >"$log" 2>&1 || echo "$log" >>"$logs/failed"
         summary "$log"
     done
 }
@@ -42,16 +42,17 @@ for test in crates/*/*/tests/*; do
     inside+=(--test "$(basename "$test" .rs)")
 done
 run "${inside[*]}" --doc
-run "--test drivers" &
-run "--test strangers" "--test consistency" &
-run "--test membership" "--test cql" "--test durability" &
+run "--test drivers -- --skip copies_flights" &
+run "--test consistency" "--test durability" &
+run "--test membership" "--test cql" &
 wait
-# These take all that the machine has.
+# These take all that the machine has, and fail when somebody has to wait for long.
+run "--test drivers copies_flights" "--test strangers"
 RUST_TEST_THREADS=1 run "--test limits"
 
 if [[ -e $logs/failed ]]; then
     while read -r failed; do
-        cat "$logs/$failed"
+        cat "$failed"
     done <"$logs/failed"
 fi
 echo

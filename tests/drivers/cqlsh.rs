@@ -22,7 +22,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 use tokio::process::Command;
 
-/// After so long a call of the shell is taken to hang: copying all flights takes minutes beside other tests.
+/// After so long a call of the shell is taken to hang: copying all flights takes minutes.
 const CALL_MAX: Duration = Duration::from_mins(12);
 /// Flights that are copied: all there are.
 const FLIGHTS: usize = 336_776;
@@ -127,9 +127,15 @@ impl Shell {
     /// Runs statements none of which may fail; gives what was printed.
     async fn succeed(&self, host: &str, statements: &str) -> anyhow::Result<String> {
         let said = self.run(host, statements).await?;
-        ensure!(said.success, "{statements}: {}{}", said.out, said.err);
+        let out: Vec<&str> = said.out.lines().filter(is_no_progress).collect();
+        ensure!(said.success, "{}{statements}: {}", said.err, out.join("\n"));
         Ok(said.out)
     }
+}
+
+/// COPY tells how far it is several times a second.
+fn is_no_progress(line: &&str) -> bool {
+    !line.starts_with("Processed: ")
 }
 
 /// Runs a test with the shell against a cluster, or says why not.
@@ -293,9 +299,10 @@ fn cqlsh_copies_flights_in_and_out_unchanged() -> anyhow::Result<()> {
         let said = shell.succeed(&host(cluster, 1)?, &load).await?;
         let imported = format!("{FLIGHTS} rows imported from 1 files");
         ensure!(said.contains(&imported), "{said}");
+        // The shell's ten seconds for a page run on while it formats the pages of other ranges.
         let store = format!(
             "CONSISTENCY QUORUM;
-             COPY demo.flights ({columns}) TO '{}' {options};",
+             COPY demo.flights ({columns}) TO '{}' {options} AND PAGETIMEOUT = 120;",
             taken.display()
         );
         let said = shell.succeed(&host(cluster, 2)?, &store).await?;

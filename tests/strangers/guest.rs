@@ -32,6 +32,8 @@ const KEPT_BYTES: u64 = 128 * MIB;
 const BACK_WITHIN: Duration = Duration::from_secs(90);
 /// Between two requests of the guest.
 const PAUSE: Duration = Duration::from_millis(20);
+/// How long the guest waits for an answer.
+const PATIENCE: Duration = Duration::from_secs(15);
 /// Requests that the guest makes while the siege lasts, at least.
 const SERVED_MIN: u32 = 20;
 
@@ -96,8 +98,9 @@ impl Guest {
         let stay = tokio::spawn(async move {
             while !ends.load(Ordering::Relaxed) {
                 let number = counts.load(Ordering::Relaxed);
-                write_and_read(&node, i32::try_from(number)?)
+                tokio::time::timeout(PATIENCE, write_and_read(&node, i32::try_from(number)?))
                     .await
+                    .unwrap_or_else(|late| Err(late.into()))
                     .with_context(|| format!("request {number} of the guest"))?;
                 if number % 10 == 0 {
                     drive_by(&host)
