@@ -70,6 +70,7 @@ fn long_texts_of_short_words_are_refused() -> anyhow::Result<()> {
             let mut eve = Native::log_in(&host, EVE, EVES_PASSWORD).await?;
             for text in [
                 ",".repeat(15 << 20),
+                "/**/".repeat(15 << 18),
                 format!("SELECT {}", "a,".repeat(7 << 20)),
             ] {
                 let refused = eve.ask(&query(1, &text)).await?;

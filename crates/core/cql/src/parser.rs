@@ -42,7 +42,7 @@ pub const NESTING_MAX: u32 = 64;
 /// How many operators, fields and elements one expression may have, parts included.
 pub const OPERATORS_MAX: u32 = 128;
 
-/// How many tokens a text may have, comments aside.
+/// How many tokens a text may have; a comment is one.
 pub const TOKENS_MAX: usize = 200_000;
 
 /// How many tokens of a text are looked at when it is parsed: one more than [`TOKENS_MAX`] at most.
@@ -51,8 +51,7 @@ pub fn count_tokens(text: &str) -> usize {
 }
 
 fn tokens_read(text: &str) -> impl Iterator<Item = Token> {
-    let tokens = tokens(text).filter(|token| token.kind != TokenKind::Comment);
-    tokens.take(TOKENS_MAX + 1)
+    tokens(text).take(TOKENS_MAX + 1)
 }
 
 /// Parses exactly one statement; semicolons may follow it.
@@ -81,6 +80,7 @@ fn parse<'a, T>(
         parser.position = TOKENS_MAX;
         return Err(parser.explain(&parser.refuse(message)));
     }
+    parser.tokens.retain(|it| it.kind != TokenKind::Comment);
     let parsed = rule(&mut parser).and_then(|node| {
         if parser.position < parser.tokens.len() {
             return Err(parser.mismatch("EOF"));
@@ -112,7 +112,7 @@ enum Reason {
 
 struct Parser<'a> {
     text: &'a str,
-    /// Without comments.
+    /// Without comments, once they are counted.
     tokens: Vec<Token>,
     position: usize,
     depth: u32,

@@ -395,6 +395,11 @@ proptest! {
 
 #[test]
 fn tokens_are_counted_no_further_than_they_are_parsed() {
-    assert_eq!(count_tokens("SELECT /* all */ * FROM t"), 4);
-    assert_eq!(count_tokens(&"a,".repeat(TOKENS_MAX)), TOKENS_MAX + 1);
+    assert_eq!(count_tokens("SELECT /* all */ * FROM t"), 5);
+    for piece in ["a,", "/**/ /**/"] {
+        let text = format!("SELECT * FROM t {}", piece.repeat(TOKENS_MAX));
+        assert_eq!(count_tokens(&text), TOKENS_MAX + 1);
+        let refusal = parse_statement(&text).unwrap_err().to_string();
+        assert!(refusal.contains("words and signs"), "{refusal}");
+    }
 }
