@@ -10,7 +10,8 @@ if [[ ${1:-} != --path && ! -x $program ]]; then
     sources=$(mktemp -d)
     trap 'rm -rf "$sources"' EXIT
     git archive "$commit" | tar -x -m -C "$sources"
-    (cd "$sources" && env -u ROCKSDB_LIB_DIR deploy/env.sh cargo build --locked -p quorate) >&2
+    # Without debug information, as here: the libraries that were compiled for this build serve it too.
+    (cd "$sources" && env -u ROCKSDB_LIB_DIR CARGO_PROFILE_DEV_DEBUG=false deploy/env.sh cargo build --locked -p quorate) >&2
     install -D --strip "$CARGO_TARGET_DIR/debug/quorate" "$program.partial"
     mv "$program.partial" "$program"
 fi
