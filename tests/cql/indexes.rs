@@ -322,11 +322,17 @@ fn the_nearest_rows_of_a_quorum_are_found_although_each_replica_has_missed_somet
         let stats = cluster.admin(1, &["tablestats", "ks.t"]).await?;
         ensure!(stats.contains("nearness"), "{stats}");
         cluster.kill(3)?;
-        for (condition, expected) in [
-            ("WHERE colour = 'red'", &[50, 200][..]),
-            ("", &[30, 32, 33]),
+        for (condition, level, expected) in [
+            ("WHERE colour = 'red'", level, &[50, 200][..]),
+            ("WHERE colour NOT IN ('grey')", level, &[50, 200]),
+            ("WHERE k IN (1, 2, 31, 35, 99, 200)", level, &[35, 99, 1]),
+            ("WHERE k = 3", Consistency::Serial, &[3]),
+            ("WHERE k = 3 AND colour = 'red'", Consistency::Serial, &[]),
+            ("", level, &[30, 32, 33]),
         ] {
-            let cql = format!("SELECT k FROM ks.t {condition} ORDER BY e ANN OF [0, 0] LIMIT 3");
+            let cql = format!(
+                "SELECT k FROM ks.t {condition} ORDER BY e ANN OF [0, 0] LIMIT 3 ALLOW FILTERING"
+            );
             let node = cluster.direct(1)?;
             let ask = async || Ok(node.every_row(&cql, level, 100).await?);
             let found = until(&cql, PATIENCE, ask).await?.concat();

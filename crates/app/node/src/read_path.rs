@@ -40,6 +40,7 @@ use quorate_engine::Engine;
 use quorate_internode::PeerReply;
 use quorate_internode::PeerRequest;
 use quorate_internode::Wanted;
+use quorate_query::Filters;
 use quorate_types::ConsistencyLevel;
 use quorate_types::Deadline;
 use quorate_types::FailureReason;
@@ -69,6 +70,8 @@ pub(crate) struct ReadRequest {
     pub(crate) started: Monotonic,
     pub(crate) deadline: Deadline,
     pub(crate) wants_receipt: bool,
+    /// What the nearest rows must pass, if those are looked for.
+    pub(crate) filters: Option<Arc<Filters>>,
 }
 
 impl<W: World> Node<W> {
@@ -79,10 +82,6 @@ impl<W: World> Node<W> {
         command: ReadCommand,
     ) -> Result<(DataReply, Option<Receipt>), RequestError> {
         if request.level.is_serial() {
-            if looks_for_nearest(&command) {
-                let message = "Top-K queries cannot be run at a serial consistency level";
-                return Err(RequestError::Invalid(message.to_owned()));
-            }
             return Box::pin(self.read_serially(request, command)).await;
         }
         match self.read_as_planned(request, command).await {

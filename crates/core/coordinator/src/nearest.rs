@@ -7,16 +7,16 @@
 //! ```
 //!
 //! Lists differ from node to node, so nothing is compared by digest. What a replica says of a row is a hint: the row is tested and
-//! measured as the level reads it, and a stale vector falls out.
+//! measured as the level reads it, and a stale vector falls out, as does a row that fails a condition which replicas cannot test.
 //!
 //! # Invariants
 //!
 //! * **NR1** No row is left out for which a replica that was asked has a nearer vector in the lists that it read.
 
 use bytes::Bytes;
-use quorate_data::CorruptFragment;
 use quorate_data::DataReply;
 use quorate_data::Limits;
+use quorate_data::PartitionData;
 use quorate_data::ReadCommand;
 use quorate_data::read::Choice;
 use quorate_data::read::Nearest;
@@ -24,8 +24,12 @@ use quorate_data::read::NearestRows;
 use quorate_data::read::Ranked;
 use quorate_data::read::Wanted;
 use quorate_data::vector::Closeness;
+use quorate_types::RequestError;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
+
+/// Rows that are read in one step, unless more are wanted.
+const READ_AT_ONCE_MAX: usize = 1_000;
 
 /// What to do next.
 #[derive(Debug, PartialEq, Eq)]
@@ -67,7 +71,7 @@ impl NearestRead {
         Some(Self {
             command: command.clone(),
             wanted: choice.nearest()?.clone(),
-            found: NearestRows::new(&choice)?,
+            found: NearestRows::new(choice.nearest()?),
             choice,
             is_merged,
             asked: 0,
@@ -82,7 +86,9 @@ impl NearestRead {
     pub fn next_step(&mut self) -> NearestStep {
         let farthest = self.found.farthest();
         let mut keys = Vec::new();
-        while keys.len() < self.wanted.count as usize
+        // The more rows were read in vain, the more at once.
+        let at_once = self.read.len().min(READ_AT_ONCE_MAX);
+        while keys.len() < at_once.max(self.wanted.count as usize)
             && let Some((Reverse(closeness), key, suffix)) = self.offered.pop_first()
             && Some(closeness) > farthest
         {
@@ -142,14 +148,13 @@ impl NearestRead {
         }
     }
 
-    /// Takes rows as the level has read them.
-    pub fn take_rows(&mut self, reply: &DataReply) -> Result<(), CorruptFragment> {
-        self.found.take(&self.choice, reply, self.command.now)
-    }
-
-    /// What the rows take in memory.
-    pub const fn bytes(&self) -> usize {
-        self.found.bytes()
+    /// Takes those of the rows, as the level has read them, that pass all conditions: also those that replicas cannot test.
+    pub fn take_rows(
+        &mut self,
+        reply: &DataReply,
+        passes: impl Fn(&PartitionData) -> bool,
+    ) -> Result<(), RequestError> {
+        self.found.take(reply, self.command.now, passes)
     }
 
     /// The rows, the nearest first, each as a partition of its own.

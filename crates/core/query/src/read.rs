@@ -13,6 +13,7 @@ mod rows;
 
 pub(crate) use compile::select;
 pub use execution::SelectExecution;
+pub use nearest::Filters;
 
 use crate::authorize::of_table;
 use crate::error::invalid;

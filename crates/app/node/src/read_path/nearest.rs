@@ -20,6 +20,7 @@ use quorate_coordinator::ring_pieces;
 use quorate_data::DataReply;
 use quorate_data::ReadCommand;
 use quorate_data::ReadTarget;
+use quorate_query::Filters;
 use quorate_types::FailureReason;
 use quorate_types::HostId;
 use quorate_types::RequestError;
@@ -34,8 +35,6 @@ use std::sync::PoisonError;
 
 /// Pieces of the ring whose rows are read side by side.
 const AT_ONCE: usize = 16;
-/// What the rows that were found may take.
-const FOUND_BYTES_MAX: usize = 64 << 20;
 
 /// One search.
 struct Search<'a, W: World> {
@@ -43,6 +42,7 @@ struct Search<'a, W: World> {
     request: &'a ReadRequest,
     keyspace: &'a Keyspace,
     command: &'a ReadCommand,
+    filters: &'a Filters,
     pieces: Vec<(TokenRange, ReplicaSet)>,
     /// How many replicas of a range the level waits for.
     block_for: u32,
@@ -65,12 +65,15 @@ impl<W: World> Node<W> {
             block_for = block_for.max(plan.contacts.len() as u32);
         }
         let read = NearestRead::new(&command, block_for > 1);
-        let read = read.ok_or_else(|| RequestError::Server("nothing is searched".to_owned()))?;
+        let (read, filters) = read
+            .zip(request.filters.as_deref())
+            .ok_or_else(|| RequestError::Server("nothing is searched".to_owned()))?;
         let search = Search {
             node: self,
             request,
             keyspace,
             command: &command,
+            filters,
             pieces,
             block_for,
             found: Mutex::new((read, None)),
@@ -220,16 +223,8 @@ impl<W: World> Search<'_, W> {
                 .read_part(self.request, self.keyspace, replicas, command.clone());
             let (reply, part) = read.await?;
             let (found, receipt) = &mut *self.found();
-            found.take_rows(&reply).map_err(|damage| {
-                RequestError::Server(format!("a replica sent a damaged row: {damage}"))
-            })?;
+            found.take_rows(&reply, |row| self.filters.accept(row))?;
             *receipt = Receipt::sum(receipt.take(), part);
-            if found.bytes() > FOUND_BYTES_MAX {
-                let message = format!(
-                    "The nearest rows take more than {FOUND_BYTES_MAX} bytes: ask for fewer"
-                );
-                return Err(RequestError::Invalid(message).into());
-            }
             command.after = reply.stopped_at;
             if command.after.is_none() {
                 return Ok(());

@@ -48,6 +48,7 @@ impl<W: World> Node<W> {
             started: request.started,
             deadline: request.deadline(timeout),
             wants_receipt: request.wants_receipt,
+            filters: execution.filters_of_nearest(),
         };
         let login = request.options.login.as_ref();
         let mut system_table = self.system_table(plan.table(), &request.metadata, login);

@@ -70,7 +70,7 @@ impl<'c> Choosing<'c> {
             is_partition_told: false,
             last: None,
             content: Vec::new(),
-            nearest: NearestRows::new(choice),
+            nearest: choice.nearest().map(NearestRows::new),
             vector_hash: None,
         })
     }
@@ -138,11 +138,9 @@ impl<'c> Choosing<'c> {
         let vector = nearest.vector_in(row.fragment, self.now)?;
         self.vector_hash = vector.filter(|_| self.is_by_index).map(vector_hash);
         if let Some(vector) = vector.filter(|_| is_picked) {
-            rows.offer(
-                rows.probe.closeness(vector),
-                (row.key, row.suffix),
-                Vec::new,
-            );
+            rows.offer(rows.probe.closeness(vector), (row.key, row.suffix), || {
+                Some(Vec::new())
+            });
             rows.keep_within(NEAREST_BYTES_MAX);
         }
         Ok(false)

@@ -1,8 +1,6 @@
 //! The nearest rows so far: on a replica their keys, at the coordinator the rows, tested and measured as the level read them.
 
-use super::Choice;
-use super::Source;
-use crate::CorruptFragment;
+use super::Nearest;
 use crate::DataReply;
 use crate::Entry;
 use crate::EntryKind;
@@ -11,8 +9,12 @@ use crate::vector::Closeness;
 use crate::vector::Probe;
 use bytes::Bytes;
 use quorate_types::NowInSeconds;
+use quorate_types::RequestError;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+
+/// What the rows that were found may take.
+const FOUND_BYTES_MAX: usize = 64 << 20;
 
 /// A row by how near it is, then by its partition key and suffix: the nearest sorts first.
 pub type Ranked = (Reverse<Closeness>, Bytes, Bytes);
@@ -20,6 +22,7 @@ pub type Ranked = (Reverse<Closeness>, Bytes, Bytes);
 /// The nearest of the rows that were offered.
 #[derive(Debug)]
 pub struct NearestRows {
+    wanted: Nearest,
     pub(crate) probe: Probe,
     count: usize,
     rows: BTreeMap<Ranked, Vec<Entry>>,
@@ -34,15 +37,16 @@ fn bytes_of(((_, key, suffix), entries): &(Ranked, Vec<Entry>)) -> usize {
 }
 
 impl NearestRows {
-    /// For what a choice looks for; `None`: it is not the nearest rows.
-    pub fn new(choice: &Choice) -> Option<Self> {
-        choice.nearest().map(|nearest| Self {
-            probe: Probe::new(&nearest.vector, nearest.similarity),
-            count: nearest.count.max(1) as usize,
+    /// None so far.
+    pub fn new(wanted: &Nearest) -> Self {
+        Self {
+            wanted: wanted.clone(),
+            probe: Probe::new(&wanted.vector, wanted.similarity),
+            count: wanted.count.max(1) as usize,
             rows: BTreeMap::new(),
             bytes: 0,
             is_cut: false,
-        })
+        }
     }
 
     /// How near the farthest of them is, once there are as many as are wanted.
@@ -51,18 +55,21 @@ impl NearestRows {
         (self.rows.len() >= self.count).then_some(*closeness)
     }
 
-    /// Takes a row in, if it is among the nearest.
+    /// Takes a row in, if it is among the nearest, and `entries` gives some for it.
     pub(crate) fn offer(
         &mut self,
         closeness: Closeness,
         (key, suffix): (&[u8], &[u8]),
-        entries: impl FnOnce() -> Vec<Entry>,
+        entries: impl FnOnce() -> Option<Vec<Entry>>,
     ) {
         if self.farthest().is_some_and(|farthest| closeness < farthest) {
             return;
         }
+        let Some(entries) = entries() else {
+            return;
+        };
         let [key, suffix] = [key, suffix].map(Bytes::copy_from_slice);
-        let row = ((Reverse(closeness), key, suffix), entries());
+        let row = ((Reverse(closeness), key, suffix), entries);
         if !self.rows.contains_key(&row.0) {
             self.bytes += bytes_of(&row);
             self.rows.insert(row.0, row.1);
@@ -84,16 +91,18 @@ impl NearestRows {
         }
     }
 
-    /// Takes in those rows of a reply that the choice's tests hold of.
+    /// Takes in those rows of a reply that pass; each is shown to `passes` as a partition of its own.
+    ///
+    /// # Errors
+    /// A row is damaged, or the nearest take too much memory.
     pub fn take(
         &mut self,
-        choice: &Choice,
         reply: &DataReply,
         now: NowInSeconds,
-    ) -> Result<(), CorruptFragment> {
-        let Some(nearest) = choice.nearest() else {
-            return Ok(());
-        };
+        passes: impl Fn(&PartitionData) -> bool,
+    ) -> Result<(), RequestError> {
+        let damaged =
+            |damage| RequestError::Server(format!("a replica sent a damaged row: {damage}"));
         // Of their own, or a few rows would keep many replies in memory.
         let copy = |entry: &Entry| Entry {
             suffix: Bytes::copy_from_slice(&entry.suffix),
@@ -105,16 +114,22 @@ impl NearestRows {
                 entries.filter(move |entry| EntryKind::of_suffix(&entry.suffix) == Some(kind))
             };
             let statics = of_kind(EntryKind::Static).next().map(copy);
-            let shared = statics.as_ref().map_or(&[][..], |entry| &entry.fragment);
-            let shared = choice.held(shared, now, Source::Static)? | choice.held_by_keys(key, None);
             for row in of_kind(EntryKind::Row) {
-                let held = choice.held(&row.fragment, now, Source::Row)?
-                    | choice.held_by_keys(key, Some(&row.suffix));
-                if let Some(vector) = nearest.vector_in(&row.fragment, now)?
-                    && shared | held == choice.all()
-                {
-                    let entries = || statics.iter().cloned().chain([copy(row)]).collect();
-                    self.offer(self.probe.closeness(vector), (key, &row.suffix), entries);
+                let Some(vector) = self.wanted.vector_in(&row.fragment, now).map_err(damaged)?
+                else {
+                    continue;
+                };
+                self.offer(self.probe.closeness(vector), (key, &row.suffix), || {
+                    let alone = PartitionData {
+                        key: key.clone(),
+                        entries: statics.iter().cloned().chain([copy(row)]).collect(),
+                    };
+                    passes(&alone).then_some(alone.entries)
+                });
+                if self.bytes > FOUND_BYTES_MAX {
+                    return Err(RequestError::Invalid(format!(
+                        "The nearest rows take more than {FOUND_BYTES_MAX} bytes: ask for fewer"
+                    )));
                 }
             }
         }

@@ -3,7 +3,6 @@
 use super::Shape;
 use super::filter::BoundFilter;
 use super::filter::Test as FilterTest;
-use crate::error::invalid;
 use bytes::Bytes;
 use quorate_data::read::Choice;
 use quorate_data::read::Comparison;
@@ -12,7 +11,6 @@ use quorate_data::read::Test;
 use quorate_data::read::TestedPart;
 use quorate_data::read::Wanted;
 use quorate_data::text::Folding;
-use quorate_types::RequestError;
 use quorate_value::CqlType;
 use quorate_value::Scalar;
 use quorate_value::ordered::encode_component;
@@ -25,9 +23,9 @@ pub(super) fn of(
     shape: &Shape,
     filters: &[BoundFilter],
     nearest: Option<Box<Nearest>>,
-) -> Result<Option<(Choice, bool)>, RequestError> {
+) -> Option<(Choice, bool)> {
     if quorate_system::is_system_keyspace(&shape.table.keyspace) {
-        return Ok(None);
+        return None;
     }
     // Indexes name rows in ascending order.
     let leads = |filter: &BoundFilter| filter.is_indexed && !shape.reversed;
@@ -47,13 +45,8 @@ pub(super) fn of(
     let indexed = tests.iter().filter(|(_, leads)| *leads).count() as u8;
     let is_all = tests.len() == filters.len();
     let wanted = match nearest {
-        Some(nearest) if is_all => Wanted::Nearest(nearest),
-        Some(_) => {
-            return Err(invalid(
-                "ANN ordering does not go with NOT, with CONTAINS of a frozen collection, or with more than 64 conditions",
-            ));
-        }
-        None if shape.distinct && indexed == 0 => return Ok(None),
+        Some(nearest) => Wanted::Nearest(nearest),
+        None if shape.distinct && indexed == 0 => return None,
         // Replicas count rows that only dropped columns keep alive, which are none here.
         None if shape.only_counts()
             && is_all
@@ -62,7 +55,7 @@ pub(super) fn of(
         {
             Wanted::Count
         }
-        None if tests.is_empty() => return Ok(None),
+        None if tests.is_empty() => return None,
         None => Wanted::Rows,
     };
     let choice = Choice {
@@ -73,7 +66,7 @@ pub(super) fn of(
         is_compared: true,
         rows_read_max: ROWS_READ_MAX,
     };
-    Ok(Some((choice, is_all)))
+    Some((choice, is_all))
 }
 
 /// A filter as replicas test it.

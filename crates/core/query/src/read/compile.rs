@@ -62,7 +62,7 @@ pub(crate) fn select(
             "PER PARTITION LIMIT is not allowed with aggregate queries.",
         ));
     }
-    let search = nearest::compile(&mut terms, select, &clause, grouping != Grouping::None)?;
+    let search = nearest::compile(&mut terms, select, grouping != Grouping::None)?;
     let ordering = order::compile(table, select, &clause, &mut selected.slots)?;
     let may_filter = select.allow_filtering || clause.relies_on_indexes;
     if clause.partitions.is_scan() && clause.restricts_clustering && !may_filter {

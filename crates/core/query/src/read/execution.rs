@@ -22,6 +22,8 @@ use super::group::Collector;
 use super::group::OutputRow;
 use super::group::SortPlace;
 use super::group::SortedPage;
+use super::nearest::Filters;
+use super::nearest::Found;
 use super::paging::PagingState;
 use super::rows::corrupt_fragment;
 use crate::ResultSet;
@@ -52,6 +54,8 @@ pub struct SelectExecution {
     reader: Reader,
     collector: Collector,
     filters: Vec<BoundFilter>,
+    /// Of a search, until all is read; it has the filters then.
+    found: Option<Box<Found>>,
     values: RowValues,
     now: NowInSeconds,
     fingerprint: u64,
@@ -161,7 +165,7 @@ impl SelectExecution {
             runner: None,
         };
         let mut limits = shape.limits(&mut scope)?;
-        let filters = shape.filters(&mut scope)?;
+        let mut filters = shape.filters(&mut scope)?;
         let nearest = shape.nearest(limits.total, &mut scope)?;
         // The nearest rows are found all at once, and there is no place among them to go on from.
         let page_rows = begin::page_rows(page_size).filter(|_| nearest.is_none());
@@ -172,9 +176,11 @@ impl SelectExecution {
             page_left = u64::MAX;
             limits.total = u64::MAX;
         }
-        let choice = choice::of(&shape, &filters, nearest)?;
+        let choice = choice::of(&shape, &filters, nearest);
         let picks_exactly = choice.as_ref().is_some_and(|(_, is_all)| *is_all);
         let choice = choice.map(|(choice, _)| choice);
+        let wanted = choice.as_ref().and_then(Choice::nearest);
+        let found = wanted.map(|it| Found::new(&shape, it, std::mem::take(&mut filters), now));
         let mut reader = Reader::new(&shape, metadata, now, choice, &mut scope)?;
         let resumed = paging_state
             .filter(|state| !state.is_empty())
@@ -231,6 +237,7 @@ impl SelectExecution {
             shape,
             reader,
             filters,
+            found,
             values: RowValues::default(),
             now,
             fingerprint,
@@ -244,6 +251,11 @@ impl SelectExecution {
     /// Until the first read: what replicas pick out, when more than one of its tests could lead.
     pub fn open_choice(&mut self) -> Option<&mut Choice> {
         self.reader.choice.as_mut().filter(|it| it.indexed > 1)
+    }
+
+    /// What rows must pass to be among the nearest, if those are looked for: whoever makes the reads needs it.
+    pub fn filters_of_nearest(&self) -> Option<Arc<Filters>> {
+        self.found.as_ref().map(|found| Arc::clone(&found.filters))
     }
 
     /// The reads to make now; they are independent and may run at once. None: the page is ready.
@@ -267,7 +279,11 @@ impl SelectExecution {
             let Some((index, reply)) = self.reader.take_reply() else {
                 return Ok(());
             };
-            self.consume(index, reply)?;
+            if self.found.is_some() {
+                self.consume_nearest(reply)?;
+            } else {
+                self.consume(index, reply)?;
+            }
         }
         Ok(())
     }
@@ -284,8 +300,9 @@ impl SelectExecution {
     }
 
     /// What replies and rows take in memory.
-    pub const fn bytes(&self) -> usize {
-        self.reader.reply_bytes() + self.collector.bytes()
+    pub fn bytes(&self) -> usize {
+        let found = self.found.as_ref().map_or(0, |found| found.rows.bytes());
+        self.reader.reply_bytes() + self.collector.bytes() + found
     }
 
     /// Whether there are rows to show already.
@@ -446,6 +463,24 @@ impl SelectExecution {
             self.current = Some(Current::at(&self.shape, index, &position)?);
         }
         self.reader.go_on_after(position);
+        self.end_if_read();
+        Ok(())
+    }
+
+    /// Keeps the nearest rows of a reply; after the last one, makes rows of them.
+    fn consume_nearest(&mut self, reply: quorate_data::DataReply) -> Result<(), RequestError> {
+        if let Some(found) = &mut self.found {
+            found.take(&reply)?;
+        }
+        match reply.stopped_at {
+            Some(position) => self.reader.go_on_after(position),
+            None => self.reader.complete(),
+        }
+        if let Some(found) = self.found.take_if(|_| self.reader.is_finished()) {
+            for row in found.rows.into_rows() {
+                self.partition(0, &row)?;
+            }
+        }
         self.end_if_read();
         Ok(())
     }

@@ -1,22 +1,29 @@
-//! `ORDER BY v ANN OF ?`: what goes with it, and what replicas are asked for.
+//! `ORDER BY v ANN OF ?`: what goes with it, what replicas are asked for, and the nearest of their replies.
 
 use super::Shape;
+use super::filter::BoundFilter;
 use super::filter::value_of;
+use super::rows::corrupt_fragment;
 use crate::error::invalid;
 use crate::expr::Expr;
 use crate::expr::Scope;
-use crate::restrict::Where;
 use crate::typing::Compiler;
 use crate::typing::Receiver;
 use crate::typing::undefined_column;
 use quorate_cluster::Column;
 use quorate_cql::ast;
 use quorate_cql::ast::Direction;
+use quorate_data::DataReply;
+use quorate_data::PartitionData;
 use quorate_data::read::Nearest;
+use quorate_data::read::NearestRows;
+use quorate_data::read::live_rows;
 use quorate_data::vector::Similarity;
+use quorate_types::NowInSeconds;
 use quorate_types::RequestError;
 use quorate_value::CqlType;
 use quorate_value::Scalar;
+use std::sync::Arc;
 
 /// Rows that one search may ask for; all come in one page.
 const LIMIT_MAX: u64 = 1_000;
@@ -33,7 +40,6 @@ pub(super) struct Search {
 pub(super) fn compile(
     compiler: &mut Compiler<'_>,
     select: &ast::Select,
-    clause: &Where,
     is_grouped: bool,
 ) -> Result<Option<Search>, RequestError> {
     let searches = select.order_by.iter();
@@ -73,10 +79,6 @@ pub(super) fn compile(
         (
             select.per_partition_limit.is_some(),
             "Top-K queries do not support per-partition limits",
-        ),
-        (
-            clause.partitions.has_in(),
-            "ANN ordering does not support IN on the partition key",
         ),
     ];
     if let Some((_, broken)) = rules.into_iter().find(|(is_broken, _)| *is_broken) {
@@ -136,5 +138,65 @@ impl Shape {
             vector,
             count: limit as u32,
         })))
+    }
+}
+
+/// All conditions of a search. A row that fails one must not take the place of another among the nearest.
+#[derive(Debug)]
+pub struct Filters {
+    shape: Arc<Shape>,
+    filters: Vec<BoundFilter>,
+    now: NowInSeconds,
+}
+
+impl Filters {
+    /// Whether they hold of a row, given as a partition of its own. A damaged row passes: showing it reports the damage.
+    pub fn accept(&self, row: &PartitionData) -> bool {
+        self.filters.is_empty() || self.hold_of(row).unwrap_or(true)
+    }
+
+    fn hold_of(&self, row: &PartitionData) -> Result<bool, RequestError> {
+        let Self { shape, now, .. } = self;
+        let live = live_rows(row, *now).map_err(|error| corrupt_fragment(&error))?;
+        let mut values = shape.partition_values(&live.key)?;
+        if let Some(statics) = &live.static_row {
+            shape.add_cells(statics, *now, &mut values)?;
+        }
+        for (framed, row) in &live.rows {
+            shape.add_clustering(framed, 0, &mut values)?;
+            shape.add_cells(row, *now, &mut values)?;
+        }
+        Ok(self.filters.iter().all(|filter| filter.accepts(&values)))
+    }
+}
+
+/// The nearest rows of the replies so far. There are several where IN names partitions, and a serial read gives all rows of its own.
+#[derive(Debug)]
+pub(super) struct Found {
+    pub(super) filters: Arc<Filters>,
+    pub(super) rows: NearestRows,
+}
+
+impl Found {
+    pub(super) fn new(
+        shape: &Arc<Shape>,
+        wanted: &Nearest,
+        filters: Vec<BoundFilter>,
+        now: NowInSeconds,
+    ) -> Box<Self> {
+        let shape = Arc::clone(shape);
+        Box::new(Self {
+            filters: Arc::new(Filters {
+                shape,
+                filters,
+                now,
+            }),
+            rows: NearestRows::new(wanted),
+        })
+    }
+
+    pub(super) fn take(&mut self, reply: &DataReply) -> Result<(), RequestError> {
+        let Self { filters, rows } = self;
+        rows.take(reply, filters.now, |row| filters.accept(row))
     }
 }

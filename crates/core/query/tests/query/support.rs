@@ -22,7 +22,6 @@ use quorate_data::key::partition_prefix;
 use quorate_data::partition::PairCursor;
 use quorate_data::partition::Pairs;
 use quorate_data::partition::read;
-use quorate_data::read::NearestRows;
 use quorate_data::read::merge_replies;
 use quorate_data::reconcile::merge_fragments;
 use quorate_query::BoundValue;
@@ -490,16 +489,8 @@ impl World {
 
     pub(crate) fn reply(&self, command: &ReadCommand) -> DataReply {
         let mut command = ReadCommand::decode(command.encode()).unwrap();
-        if let Some(choice) = command.choice.take_if(|choice| choice.nearest().is_some()) {
-            let mut nearest = NearestRows::new(&choice).unwrap();
-            nearest
-                .take(&choice, &self.reply(&command), command.now)
-                .unwrap();
-            return DataReply {
-                partitions: nearest.into_rows(),
-                ..DataReply::default()
-            };
-        }
+        // As at SERIAL: the rows as they are.
+        command.choice.take_if(|choice| choice.nearest().is_some());
         if self.differs && command.choice.is_some() {
             command.read_plainly();
         }

@@ -23,6 +23,8 @@ use std::collections::VecDeque;
 
 /// Partitions that are read at the same time.
 const PARTITIONS_AT_ONCE: u64 = 32;
+/// The same when the nearest rows are looked for, which do not come in replies of a fixed size.
+const SEARCHES_AT_ONCE: u64 = 4;
 /// Slices of all partitions that are read at the same time: each read carries its own.
 const SLICES_AT_ONCE: u64 = 32_768;
 /// Rows that all IN restrictions may name together.
@@ -149,7 +151,11 @@ impl Reader {
     ) -> Vec<ReadCommand> {
         if self.pending.is_empty() {
             let with_slices = SLICES_AT_ONCE / self.slices.len().max(1) as u64;
-            let at_once = PARTITIONS_AT_ONCE.min(rows).min(with_slices).max(1) as usize;
+            let most = match shape.search {
+                Some(_) => SEARCHES_AT_ONCE,
+                None => PARTITIONS_AT_ONCE.min(rows),
+            };
+            let at_once = most.min(with_slices).max(1) as usize;
             let end = self.targets.len().min(self.next + at_once);
             self.pending.extend((self.next..end).map(|index| Pending {
                 index,
