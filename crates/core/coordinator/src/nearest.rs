@@ -148,13 +148,13 @@ impl NearestRead {
         }
     }
 
-    /// Takes those of the rows, as the level has read them, that pass all conditions: also those that replicas cannot test.
+    /// Takes rows as the level has read them, but for those that are `failing` some condition: also one that replicas cannot test.
     pub fn take_rows(
         &mut self,
         reply: &DataReply,
-        passes: impl Fn(&PartitionData) -> bool,
+        failing: impl Fn(&PartitionData) -> Result<BTreeSet<Bytes>, RequestError>,
     ) -> Result<(), RequestError> {
-        self.found.take(reply, self.command.now, passes)
+        self.found.take(reply, self.command.now, failing)
     }
 
     /// The rows, the nearest first, each as a partition of its own.

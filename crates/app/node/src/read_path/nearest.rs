@@ -223,7 +223,7 @@ impl<W: World> Search<'_, W> {
                 .read_part(self.request, self.keyspace, replicas, command.clone());
             let (reply, part) = read.await?;
             let (found, receipt) = &mut *self.found();
-            found.take_rows(&reply, |row| self.filters.accept(row))?;
+            found.take_rows(&reply, |rows| self.filters.failing(rows))?;
             *receipt = Receipt::sum(receipt.take(), part);
             command.after = reply.stopped_at;
             if command.after.is_none() {

@@ -138,9 +138,11 @@ impl<'c> Choosing<'c> {
         let vector = nearest.vector_in(row.fragment, self.now)?;
         self.vector_hash = vector.filter(|_| self.is_by_index).map(vector_hash);
         if let Some(vector) = vector.filter(|_| is_picked) {
-            rows.offer(rows.probe.closeness(vector), (row.key, row.suffix), || {
-                Some(Vec::new())
-            });
+            rows.offer(
+                rows.probe.closeness(vector),
+                (row.key, row.suffix),
+                Vec::new,
+            );
             rows.keep_within(NEAREST_BYTES_MAX);
         }
         Ok(false)

@@ -12,6 +12,7 @@ use quorate_types::NowInSeconds;
 use quorate_types::RequestError;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 /// What the rows that were found may take.
 const FOUND_BYTES_MAX: usize = 64 << 20;
@@ -55,21 +56,18 @@ impl NearestRows {
         (self.rows.len() >= self.count).then_some(*closeness)
     }
 
-    /// Takes a row in, if it is among the nearest, and `entries` gives some for it.
+    /// Takes a row in, if it is among the nearest.
     pub(crate) fn offer(
         &mut self,
         closeness: Closeness,
         (key, suffix): (&[u8], &[u8]),
-        entries: impl FnOnce() -> Option<Vec<Entry>>,
+        entries: impl FnOnce() -> Vec<Entry>,
     ) {
         if self.farthest().is_some_and(|farthest| closeness < farthest) {
             return;
         }
-        let Some(entries) = entries() else {
-            return;
-        };
         let [key, suffix] = [key, suffix].map(Bytes::copy_from_slice);
-        let row = ((Reverse(closeness), key, suffix), entries);
+        let row = ((Reverse(closeness), key, suffix), entries());
         if !self.rows.contains_key(&row.0) {
             self.bytes += bytes_of(&row);
             self.rows.insert(row.0, row.1);
@@ -91,7 +89,7 @@ impl NearestRows {
         }
     }
 
-    /// Takes in those rows of a reply that pass; each is shown to `passes` as a partition of its own.
+    /// Takes in those rows of a reply that are not `failing`, which names those of a partition by suffix.
     ///
     /// # Errors
     /// A row is damaged, or the nearest take too much memory.
@@ -99,7 +97,7 @@ impl NearestRows {
         &mut self,
         reply: &DataReply,
         now: NowInSeconds,
-        passes: impl Fn(&PartitionData) -> bool,
+        failing: impl Fn(&PartitionData) -> Result<BTreeSet<Bytes>, RequestError>,
     ) -> Result<(), RequestError> {
         let damaged =
             |damage| RequestError::Server(format!("a replica sent a damaged row: {damage}"));
@@ -108,24 +106,21 @@ impl NearestRows {
             suffix: Bytes::copy_from_slice(&entry.suffix),
             fragment: Bytes::copy_from_slice(&entry.fragment),
         };
-        for PartitionData { key, entries } in &reply.partitions {
+        for partition in &reply.partitions {
+            let PartitionData { key, entries } = partition;
+            let failing = failing(partition)?;
             let of_kind = |kind| {
                 let entries = entries.iter();
                 entries.filter(move |entry| EntryKind::of_suffix(&entry.suffix) == Some(kind))
             };
             let statics = of_kind(EntryKind::Static).next().map(copy);
-            for row in of_kind(EntryKind::Row) {
+            for row in of_kind(EntryKind::Row).filter(|row| !failing.contains(&row.suffix)) {
                 let Some(vector) = self.wanted.vector_in(&row.fragment, now).map_err(damaged)?
                 else {
                     continue;
                 };
-                self.offer(self.probe.closeness(vector), (key, &row.suffix), || {
-                    let alone = PartitionData {
-                        key: key.clone(),
-                        entries: statics.iter().cloned().chain([copy(row)]).collect(),
-                    };
-                    passes(&alone).then_some(alone.entries)
-                });
+                let entries = || statics.iter().cloned().chain([copy(row)]).collect();
+                self.offer(self.probe.closeness(vector), (key, &row.suffix), entries);
                 if self.bytes > FOUND_BYTES_MAX {
                     return Err(RequestError::Invalid(format!(
                         "The nearest rows take more than {FOUND_BYTES_MAX} bytes: ask for fewer"

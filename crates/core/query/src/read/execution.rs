@@ -18,6 +18,8 @@ use super::RowLimits;
 use super::Shape;
 use super::choice;
 use super::filter::BoundFilter;
+use super::filter::accept_partition;
+use super::filter::accept_row;
 use super::group::Collector;
 use super::group::OutputRow;
 use super::group::SortPlace;
@@ -93,6 +95,8 @@ struct Current {
     /// The values that all its rows share.
     base: RowValues,
     has_static: bool,
+    /// Whether the filters hold of those.
+    is_accepted: bool,
     /// Live rows, before filters.
     rows_seen: u64,
     /// Rows or groups given, for PER PARTITION LIMIT.
@@ -119,6 +123,7 @@ impl Current {
             token: position.token,
             key: position.key.clone(),
             has_static: false,
+            is_accepted: false,
             rows_seen: u64::from(position.rows_seen),
             taken: 0,
             beyond: 0,
@@ -280,7 +285,7 @@ impl SelectExecution {
                 return Ok(());
             };
             if self.found.is_some() {
-                self.consume_nearest(reply)?;
+                self.consume_nearest(&reply)?;
             } else {
                 self.consume(index, reply)?;
             }
@@ -468,14 +473,11 @@ impl SelectExecution {
     }
 
     /// Keeps the nearest rows of a reply; after the last one, makes rows of them.
-    fn consume_nearest(&mut self, reply: quorate_data::DataReply) -> Result<(), RequestError> {
+    fn consume_nearest(&mut self, reply: &quorate_data::DataReply) -> Result<(), RequestError> {
         if let Some(found) = &mut self.found {
-            found.take(&reply)?;
+            found.take(reply)?;
         }
-        match reply.stopped_at {
-            Some(position) => self.reader.go_on_after(position),
-            None => self.reader.complete(),
-        }
+        self.reader.complete();
         if let Some(found) = self.found.take_if(|_| self.reader.is_finished()) {
             for row in found.rows.into_rows() {
                 self.partition(0, &row)?;
@@ -509,6 +511,7 @@ impl SelectExecution {
                 base: self.shape.partition_values(&live.key)?,
                 key: live.key,
                 has_static: false,
+                is_accepted: false,
                 rows_seen: 0,
                 taken: 0,
                 beyond: 0,
@@ -522,6 +525,7 @@ impl SelectExecution {
             current.has_static = true;
             self.shape.add_cells(&row, self.now, &mut current.base)?;
         }
+        current.is_accepted = accept_partition(&self.filters, &current.base);
         for (framed, row) in &live.rows {
             if self.shape.is_visible(row) {
                 self.row(framed, row)?;
@@ -587,7 +591,8 @@ impl SelectExecution {
         prefix: &[u8],
         values: &RowValues,
     ) -> Result<(), RequestError> {
-        let is_wanted = self.filters.iter().all(|filter| filter.accepts(values));
+        let is_accepted = self.current.as_ref().is_some_and(|it| it.is_accepted);
+        let is_wanted = is_accepted && accept_row(&self.filters, values);
         if is_wanted && !self.make_room(prefix)? {
             return Ok(());
         }

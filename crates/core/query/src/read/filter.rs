@@ -13,6 +13,7 @@ use crate::restrict::listed;
 use crate::term::Bound;
 use bytes::Bytes;
 use quorate_cluster::Column;
+use quorate_cluster::ColumnKind;
 use quorate_cluster::IndexSchema;
 use quorate_data::read::Comparison;
 use quorate_data::text::Folding;
@@ -36,6 +37,8 @@ pub(super) struct BoundFilter {
     pub(super) is_negated: bool,
     /// Whether an index finds the rows that it holds of.
     pub(super) is_indexed: bool,
+    /// Whether all rows of a partition share what it tests.
+    is_of_partition: bool,
 }
 
 #[derive(Debug)]
@@ -75,6 +78,7 @@ impl Shape {
                 folding,
                 is_negated: false,
                 is_indexed: index.is_some(),
+                is_of_partition: is_of_partition(column),
             });
         }
         for (condition, slot) in self.clause.conditions.iter().zip(&self.condition_slots) {
@@ -103,10 +107,32 @@ impl Shape {
                 folding,
                 is_negated: condition.is_negated,
                 is_indexed: index.is_some() && !condition.is_negated,
+                is_of_partition: is_of_partition(column),
             });
         }
         Ok(bound)
     }
+}
+
+const fn is_of_partition(column: &Column) -> bool {
+    matches!(
+        column.kind,
+        ColumnKind::PartitionKey(_) | ColumnKind::Static
+    )
+}
+
+/// Whether the filters of the partition key and of static columns hold: asked once, since those values may be large, and the rows many.
+pub(super) fn accept_partition(filters: &[BoundFilter], values: &RowValues) -> bool {
+    filters
+        .iter()
+        .all(|filter| !filter.is_of_partition || filter.accepts(values))
+}
+
+/// Whether the other filters hold.
+pub(super) fn accept_row(filters: &[BoundFilter], values: &RowValues) -> bool {
+    filters
+        .iter()
+        .all(|filter| filter.is_of_partition || filter.accepts(values))
 }
 
 fn folded(value: Bytes, folding: Folding) -> Bytes {
@@ -152,7 +178,7 @@ pub(super) fn value_of(
 }
 
 impl BoundFilter {
-    pub(super) fn accepts(&self, row: &RowValues) -> bool {
+    fn accepts(&self, row: &RowValues) -> bool {
         match row.value(self.slot) {
             Some(value) => self.holds(value) != self.is_negated,
             // A collection without elements contains nothing; of null nothing is true otherwise.

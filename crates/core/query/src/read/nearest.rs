@@ -2,19 +2,24 @@
 
 use super::Shape;
 use super::filter::BoundFilter;
+use super::filter::accept_partition;
+use super::filter::accept_row;
 use super::filter::value_of;
 use super::rows::corrupt_fragment;
 use crate::error::invalid;
 use crate::expr::Expr;
+use crate::expr::RowValues;
 use crate::expr::Scope;
 use crate::typing::Compiler;
 use crate::typing::Receiver;
 use crate::typing::undefined_column;
+use bytes::Bytes;
 use quorate_cluster::Column;
 use quorate_cql::ast;
 use quorate_cql::ast::Direction;
 use quorate_data::DataReply;
 use quorate_data::PartitionData;
+use quorate_data::key::row_suffix;
 use quorate_data::read::Nearest;
 use quorate_data::read::NearestRows;
 use quorate_data::read::live_rows;
@@ -23,6 +28,7 @@ use quorate_types::NowInSeconds;
 use quorate_types::RequestError;
 use quorate_value::CqlType;
 use quorate_value::Scalar;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Rows that one search may ask for; all come in one page.
@@ -150,23 +156,32 @@ pub struct Filters {
 }
 
 impl Filters {
-    /// Whether they hold of a row, given as a partition of its own. A damaged row passes: showing it reports the damage.
-    pub fn accept(&self, row: &PartitionData) -> bool {
-        self.filters.is_empty() || self.hold_of(row).unwrap_or(true)
-    }
-
-    fn hold_of(&self, row: &PartitionData) -> Result<bool, RequestError> {
-        let Self { shape, now, .. } = self;
-        let live = live_rows(row, *now).map_err(|error| corrupt_fragment(&error))?;
-        let mut values = shape.partition_values(&live.key)?;
+    /// The suffixes of the live rows of which some does not hold.
+    ///
+    /// # Errors
+    /// A row is damaged.
+    pub fn failing(&self, partition: &PartitionData) -> Result<BTreeSet<Bytes>, RequestError> {
+        let (shape, filters, now) = (&self.shape, &self.filters, self.now);
+        let mut failing = BTreeSet::new();
+        if filters.is_empty() {
+            return Ok(failing);
+        }
+        let live = live_rows(partition, now).map_err(|error| corrupt_fragment(&error))?;
+        let mut shared = shape.partition_values(&live.key)?;
         if let Some(statics) = &live.static_row {
-            shape.add_cells(statics, *now, &mut values)?;
+            shape.add_cells(statics, now, &mut shared)?;
         }
+        let is_accepted = accept_partition(filters, &shared);
+        let mut values = RowValues::default();
         for (framed, row) in &live.rows {
+            values.cells.clone_from(&shared.cells);
             shape.add_clustering(framed, 0, &mut values)?;
-            shape.add_cells(row, *now, &mut values)?;
+            shape.add_cells(row, now, &mut values)?;
+            if !(is_accepted && accept_row(filters, &values)) {
+                failing.insert(row_suffix(framed));
+            }
         }
-        Ok(self.filters.iter().all(|filter| filter.accepts(&values)))
+        Ok(failing)
     }
 }
 
@@ -197,6 +212,12 @@ impl Found {
 
     pub(super) fn take(&mut self, reply: &DataReply) -> Result<(), RequestError> {
         let Self { filters, rows } = self;
-        rows.take(reply, filters.now, |row| filters.accept(row))
+        // Only a serial read stops. The rest would be of another moment, and the nearest of both those of none.
+        if reply.stopped_at.is_some() {
+            return Err(invalid(
+                "A Top-K query at a serial consistency level cannot read so many rows at one moment: restrict the clustering columns, or use QUORUM",
+            ));
+        }
+        rows.take(reply, filters.now, |rows| filters.failing(rows))
     }
 }

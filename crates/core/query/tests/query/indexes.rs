@@ -174,18 +174,18 @@ fn the_nearest_rows_come_first() {
          SELECT d FROM t WHERE a = 1 AND b = 1 ORDER BY e ANN OF [0, 1] LIMIT 9 => 2 / 1
          SELECT d FROM t WHERE d < 3 ORDER BY e ANN OF [0, 1] LIMIT 1 ALLOW FILTERING => 2",
     );
-    for reply_rows in [1, 100] {
-        world.reply_rows = reply_rows;
-        play(
+    play(
             &mut world,
             "SELECT d FROM t WHERE a IN (1, 2) AND b IN (1, 2) ORDER BY e ANN OF [0.4, 1] LIMIT 2 => 3 / 2
-             SELECT d, s FROM t WHERE a = 1 AND b IN (1, 2) ORDER BY e ANN OF [0.5, 1] LIMIT 3 => 2 7 / 3 null / 1 7
-             SELECT d FROM t WHERE a = 1 AND b IN () ORDER BY e ANN OF [0, 1] LIMIT 2 =>
-             SELECT d FROM t WHERE v NOT IN (1) ORDER BY e ANN OF [1, 0] LIMIT 1 ALLOW FILTERING => 2
-             SELECT d FROM t WHERE s = 7 AND f CONTAINS 1 ORDER BY e ANN OF [0, 1] LIMIT 1 ALLOW FILTERING => 1
-             SELECT d FROM t WHERE tags NOT CONTAINS 'blau' ORDER BY e ANN OF [1, 0.9] LIMIT 2 ALLOW FILTERING => 1 / 3",
+         SELECT d, s FROM t WHERE a = 1 AND b IN (1, 2) ORDER BY e ANN OF [0.5, 1] LIMIT 3 => 2 7 / 3 null / 1 7
+         SELECT d FROM t WHERE a = 1 AND b IN () ORDER BY e ANN OF [0, 1] LIMIT 2 =>
+         SELECT d FROM t WHERE v NOT IN (1) ORDER BY e ANN OF [1, 0] LIMIT 1 ALLOW FILTERING => 2
+         SELECT d FROM t WHERE s = 7 AND f CONTAINS 1 ORDER BY e ANN OF [0, 1] LIMIT 1 ALLOW FILTERING => 1
+         SELECT d FROM t WHERE tags NOT CONTAINS 'blau' ORDER BY e ANN OF [1, 0.9] LIMIT 2 ALLOW FILTERING => 1 / 3",
         );
-    }
+    // Replies of two moments.
+    world.reply_rows = 1;
+    refuse(&mut world, &format!("{search} => at one moment"));
     refuse(
         &mut world,
         "SELECT d FROM t ORDER BY e ANN OF [1, 0] => must have a limit
