@@ -306,8 +306,8 @@ fn a_text_of_too_many_tokens_is_refused_before_it_is_a_tree() {
         message.contains("more than 200000 words and signs"),
         "{message}"
     );
-    // Comments and white space are free.
-    parsed(&format!("{}USE k", "/* c */ ".repeat(300_000)));
+    // White space is free, and a comment is one token however long it is.
+    parsed(&format!("/* {0} */{0}USE k", " \n".repeat(300_000)));
 }
 
 #[test]
