@@ -180,16 +180,28 @@ async fn repair(service: &mut Service, request: proto::RepairRequest) -> Result<
     Ok(Report::repaired(&last))
 }
 
+/// A node finalizes to the level of its own build: one that is not upgraded yet finds nothing to do, and says that it is done.
 async fn finalize(service: &mut Service) -> Result<Report, Status> {
-    match service.finalize(proto::FinalizeRequest {}).await {
-        Ok(answer) => Ok(Report::Finalized {
-            level: answer.get_ref().level,
-        }),
-        Err(status) if status.code() == Code::Unimplemented => Err(Status::failed_precondition(
-            "the asked node runs a build of level 1: upgrade it first",
-        )),
-        Err(status) => Err(status),
+    let is_older = |level| {
+        Status::failed_precondition(format!(
+            "the asked node runs a build of level {level}: upgrade it first"
+        ))
+    };
+    let level = match service.finalize(proto::FinalizeRequest {}).await {
+        Ok(answer) => answer.get_ref().level,
+        Err(status) if status.code() == Code::Unimplemented => return Err(is_older(1)),
+        Err(status) => return Err(status),
+    };
+    let known = service.status(proto::StatusRequest::default()).await?;
+    let nodes = known.get_ref().nodes.iter();
+    let newest = nodes
+        .filter(|node| node.state != "Left")
+        .filter_map(|node| node.build.split_once("+level.")?.1.parse::<u32>().ok())
+        .max();
+    if newest > Some(level) {
+        return Err(is_older(level));
     }
+    Ok(Report::Finalized { level })
 }
 
 /// Asks the node of a name, which the one of `service` knows.
