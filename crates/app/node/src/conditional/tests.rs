@@ -4,9 +4,11 @@
 use crate::testing::Faults;
 use crate::testing::Town;
 use crate::testing::host;
+use crate::testing::with_datacenters;
 use crate::testing::with_nodes;
 use bytes::Bytes;
 use futures_util::future::join_all;
+use quorate_cluster::Level;
 use quorate_cluster::Metadata;
 use quorate_coordinator::Receipt;
 use quorate_data::register::Answer;
@@ -24,6 +26,7 @@ use quorate_request::Outcome;
 use quorate_request::Response;
 use quorate_types::ConsistencyLevel;
 use quorate_types::ConsistencyLevel::All;
+use quorate_types::ConsistencyLevel::LocalQuorum;
 use quorate_types::ConsistencyLevel::LocalSerial;
 use quorate_types::ConsistencyLevel::One;
 use quorate_types::ConsistencyLevel::Quorum;
@@ -313,6 +316,30 @@ fn another_replica_decides_when_the_home_is_lost() {
         let read = ask(town, home, "SELECT v FROM ks.t WHERE k = 1", Serial).await;
         assert_eq!(shown(&read.unwrap()), "2");
     });
+}
+
+#[test]
+fn a_silent_replica_is_waited_for_briefly_unless_the_table_names_a_longer_time() {
+    for (retry, millis) in [("99p", 20), ("NEVER", 20), ("1ms", 20), ("300ms", 300)] {
+        with_nodes(3, async |town| {
+            town.create_table(3, DAY);
+            let alter = format!("ALTER TABLE ks.t WITH speculative_retry = '{retry}'");
+            town.tell(&town.changed(&alter));
+            let replicas = replicas(town, 1);
+            let home = town.node(replicas[0]);
+            let mut longest = Duration::ZERO;
+            // One of the two is asked first.
+            for silent in &replicas[1..] {
+                town.silence(*silent, true);
+                let begun = home.now();
+                let text = "UPDATE ks.t SET v = 1 WHERE k = 1 IF v = 2";
+                assert_eq!(said(town, replicas[0], text).await, "false");
+                longest = longest.max(home.now().since(begun));
+                town.silence(*silent, false);
+            }
+            assert_eq!(longest, Duration::from_millis(millis), "{retry}");
+        });
+    }
 }
 
 #[test]
@@ -658,6 +685,49 @@ fn what_makes_no_sense_any_more_may_have_been_applied() {
             assert!(matches!(answer, Answer::Invalid(_)), "{answer:?}");
             let answer = node.serve_as_home(asked(town, text, 0, true)).await;
             assert!(matches!(answer, Answer::Unknown(_)), "{answer:?}");
+        }
+    });
+}
+
+/// Its client will look into the view at LOCAL_QUORUM, in its own datacenter.
+#[test]
+fn a_home_far_from_the_client_waits_for_the_pointers_near_it() {
+    with_datacenters(3, 4, async |town| {
+        for text in [
+            "CREATE KEYSPACE ks WITH replication = {'class': 'NetworkTopologyStrategy', 'dc1': 3, 'dc2': 3}",
+            "CREATE TABLE ks.t (k int PRIMARY KEY, v int)",
+            "CREATE MATERIALIZED VIEW ks.by_v AS SELECT * FROM ks.t \
+             WHERE v IS NOT NULL AND k IS NOT NULL PRIMARY KEY (v, k)",
+        ] {
+            let mut metadata = town.changed(text);
+            metadata.level = Level::NEWEST;
+            town.tell(&metadata);
+        }
+        // In dc2 the row will have two replicas that answer, and its pointer one.
+        let of_row = replicas(town, 1);
+        let other = (4..=7).find(|number| !of_row.contains(number)).unwrap();
+        let value = (2..100)
+            .find(|v| replicas(town, *v).contains(&other))
+            .unwrap();
+        let mut of_pointer = replicas(town, value).into_iter();
+        let both = of_pointer.find(|number| *number > 3 && *number != other);
+        town.silence(other, true);
+        town.silence(both.unwrap(), true);
+        let home = town.node(1);
+        let text = format!("UPDATE ks.t SET v = {value} WHERE k = 1 IF v != 0");
+        for datacenter in ["dc1", "dc2"] {
+            town.sleep(Duration::from_secs(20)).await;
+            let ask = Ask {
+                level: LocalQuorum,
+                datacenter: Bytes::from_static(datacenter.as_bytes()),
+                patience: 10_000_000,
+                ..asked(town, &text, home.now_in_seconds().0, false)
+            };
+            let answer = home.serve_as_home(ask).await;
+            match (datacenter, &answer) {
+                ("dc1", Answer::Applied(_)) | ("dc2", Answer::AppliedLate(_)) => {}
+                _ => panic!("{datacenter}: {answer:?}"),
+            }
         }
     });
 }

@@ -16,6 +16,7 @@ use futures_util::future::Either;
 use futures_util::future::join_all;
 use futures_util::future::select;
 use futures_util::stream::FuturesUnordered;
+use quorate_cluster::SpeculativeRetryPolicy;
 use quorate_coordinator::conditional::Known;
 use quorate_coordinator::conditional::Promised;
 use quorate_coordinator::conditional::Promises;
@@ -105,7 +106,11 @@ impl<W: World> Rounds<W> {
         let missing = needed.saturating_sub(promises.len());
         let mut asked: FuturesUnordered<_> = left.by_ref().take(missing).map(ask).collect();
         let (mut outbid, mut unreadable): (Option<Ballot>, _) = (None, None);
-        let mut patience = pin!(node.world().sleep(PATIENCE).fuse());
+        let patience = match scene.table.options.speculative_retry.policy() {
+            SpeculativeRetryPolicy::Fixed(fixed) => fixed.max(PATIENCE),
+            _ => PATIENCE,
+        };
+        let mut patience = pin!(node.world().sleep(patience).fuse());
         while !is_enough(&promises) {
             let next = if left.len() == 0 {
                 Some(asked.next().await)
