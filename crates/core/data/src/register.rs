@@ -110,7 +110,8 @@ impl Accepted {
     }
 
     fn value(&self) -> Bytes {
-        let mut out = Vec::new();
+        // Enough for one request and the name of one row.
+        let mut out = Vec::with_capacity(128);
         self.ballot.proposer.put(&mut out);
         // Of two values the greater one stays.
         self.is_decided.put(&mut out);

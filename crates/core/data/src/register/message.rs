@@ -478,9 +478,12 @@ variants! {
 
 /// The version byte of what we write.
 const VERSION: u8 = 1;
+/// Room for a message about one small row: growing to that from nothing takes six allocations.
+const USUAL_BYTES: usize = 512;
 
 fn encode(message: &impl Field) -> Bytes {
-    let mut out = vec![VERSION];
+    let mut out = Vec::with_capacity(USUAL_BYTES);
+    out.push(VERSION);
     message.put(&mut out);
     out.into()
 }
