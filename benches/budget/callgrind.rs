@@ -21,6 +21,9 @@ pub(crate) struct Counted {
 pub(crate) fn launcher(folder: &Path) -> Vec<String> {
     let profile = folder.join("node.%p").display().to_string();
     vec![
+        "env".to_owned(),
+        // The allocator sweeps its caches every 10 ms. Here that is every few requests, and more often the slower the machine is.
+        "MALLOC_CONF=tcache_gc_incr_bytes:1073741824".to_owned(),
         "valgrind".to_owned(),
         "--tool=callgrind".to_owned(),
         "--instr-atstart=no".to_owned(),

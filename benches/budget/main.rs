@@ -41,20 +41,20 @@ const KINDS: usize = 3;
 const BUDGETS: [Budget; KINDS] = [
     Budget {
         request: "write",
-        instructions: 66_500.0,
+        instructions: 64_500.0,
         allocations: 42.5,
         switches: 5.5,
     },
     Budget {
         request: "read",
-        instructions: 70_500.0,
+        instructions: 68_500.0,
         allocations: 84.0,
         switches: 4.5,
     },
     Budget {
         request: "conditional write",
-        instructions: 407_000.0,
-        allocations: 534.0,
+        instructions: 358_000.0,
+        allocations: 480.0,
         switches: 7.0,
     },
 ];
@@ -149,7 +149,10 @@ impl Requests {
         connection.query(
             "CREATE KEYSPACE budget WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}",
         )?;
-        connection.query("CREATE TABLE budget.kv (k bigint PRIMARY KEY, v blob)")?;
+        // How often a third replica is asked would depend on the machine's speed.
+        connection.query(
+            "CREATE TABLE budget.kv (k bigint PRIMARY KEY, v blob) WITH speculative_retry = '1000ms'",
+        )?;
         let write = connection.prepare("INSERT INTO budget.kv (k, v) VALUES (?, ?)")?;
         let read = connection.prepare("SELECT v FROM budget.kv WHERE k = ?")?;
         let conditional = "UPDATE budget.kv SET v = ? WHERE k = ? IF v != null";
