@@ -1,5 +1,6 @@
 //! User functions in real nodes: modules are run, by those who may, and harm nobody.
 
+use anyhow::Context as _;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use futures_util::future::join_all;
@@ -13,11 +14,14 @@ use quorate_tests::SUPERUSER_PASSWORD;
 use quorate_tests::Setup;
 use quorate_tests::integer;
 use quorate_tests::rows_of;
+use quorate_tests::skipped;
 use quorate_tests::with_cluster;
 use scylla::client::session::Session;
 use scylla::client::session_builder::SessionBuilder;
 use scylla::statement::batch::Batch;
 use std::cell::Cell;
+use std::path::Path;
+use std::process::Command;
 
 const ENABLED: &str = "user_functions=true";
 const KEYSPACE: &str =
@@ -230,4 +234,71 @@ fn functions_that_never_end_fail_and_keep_nobody_waiting() -> anyhow::Result<()>
         assert_eq!(client.execute(endless, ()).await?.single::<i32>()?, 2);
         Ok(())
     })
+}
+
+/// The page's commands and statements as they stand, in the section of this title. `tools` succeeds where they can be run.
+fn follow_the_page(title: &str, tools: &str, last_says: &[&str]) -> anyhow::Result<()> {
+    if !Command::new("sh")
+        .args(["-c", tools])
+        .output()?
+        .status
+        .success()
+    {
+        return skipped(
+            title,
+            "there is no compiler for WebAssembly: see docs/functions.md",
+        );
+    }
+    let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs");
+    let page = std::fs::read_to_string(docs.join("functions.md"))?;
+    let section = page.split("\n## ").find(|one| one.starts_with(title));
+    let block = |language: &str| {
+        let (_, rest) = section?.split_once(&format!("```{language}\n"))?;
+        Some(rest.split_once("```")?.0.to_owned())
+    };
+    let (commands, statements) = block("sh")
+        .zip(block("sql"))
+        .context("the page has changed")?;
+    let folder = tempfile::tempdir()?;
+    for source in std::fs::read_dir(docs.join("examples/functions"))? {
+        let source = source?;
+        std::fs::copy(source.path(), folder.path().join(source.file_name()))?;
+    }
+    with_cluster(Setup::nodes(1).set(ENABLED), async |cluster| {
+        cluster.client().await?.execute(KEYSPACE, ()).await?;
+        // The target is there, and the node has another address.
+        let script = format!(
+            "rustup() {{ :; }}\nquorate() {{ \"$BIN\" \"$@\" --host \"$HOST\"; }}\n{commands}quorate shell -e \"$STATEMENTS\""
+        );
+        let mut shell = Command::new("sh");
+        for (name, _) in quorate_tests::program()?.get_envs() {
+            // What the tests are configured with is not meant for the shell.
+            shell.env_remove(name);
+        }
+        shell.args(["-ec", &script]).current_dir(folder.path());
+        shell.env("BIN", quorate_tests::binary()?);
+        shell.env("HOST", cluster.host(1));
+        shell.env("STATEMENTS", &statements);
+        let ran = tokio::task::spawn_blocking(move || shell.output()).await??;
+        let said = String::from_utf8_lossy(&ran.stdout);
+        let words: Vec<_> = said.split_whitespace().collect();
+        assert!(
+            ran.status.success() && words.windows(last_says.len()).any(|row| row == last_says),
+            "{said}{}",
+            String::from_utf8_lossy(&ran.stderr)
+        );
+        Ok(())
+    })
+}
+
+#[test]
+fn the_example_in_rust_is_built_and_runs() -> anyhow::Result<()> {
+    let tools = "test -d \"$(rustc --print target-libdir --target wasm32-unknown-unknown)\"";
+    follow_the_page("A function in Rust", tools, &["hello-world"])
+}
+
+#[test]
+fn the_example_in_c_is_built_and_runs() -> anyhow::Result<()> {
+    let tools = "command -v clang && command -v wasm-ld";
+    follow_the_page("An aggregate in C", tools, &["tea", "|", "1"])
 }

@@ -342,3 +342,42 @@ fn the_nearest_rows_of_a_quorum_are_found_although_each_replica_has_missed_somet
         Ok(())
     })
 }
+
+/// Testing them once for each row takes minutes, and no try is answered.
+#[test]
+fn large_static_values_beside_many_rows_do_not_stall_a_read() -> anyhow::Result<()> {
+    const COUNT: i64 = 20_000;
+    with_cluster(Setup::nodes(1), async |cluster| {
+        let (node, level) = (cluster.direct(1)?, Consistency::One);
+        let elements: Vec<_> = (0..COUNT).map(|number| number.to_string()).collect();
+        for cql in [
+            "CREATE KEYSPACE ks WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}",
+            "CREATE TABLE ks.t (k int, c int, s frozen<set<int>> STATIC, e vector<float, 2>, PRIMARY KEY (k, c))",
+            "CREATE INDEX ON ks.t (e) USING 'sai' WITH OPTIONS = {'similarity_function': 'euclidean'}",
+            &format!("UPDATE ks.t SET s = {{{}}} WHERE k = 0", elements.join(",")),
+        ] {
+            run(&node, cql, level).await?;
+        }
+        for some in elements.chunks(500) {
+            let rows = some.iter();
+            let rows =
+                rows.map(|c| format!("UPDATE ks.t SET e = [{c}, 0] WHERE k = 0 AND c = {c};"));
+            let rows: String = rows.collect();
+            run(&node, &format!("BEGIN BATCH {rows} APPLY BATCH"), level).await?;
+        }
+        for (cql, expected) in [
+            (
+                "SELECT count(*) FROM ks.t WHERE s NOT CONTAINS -1 ALLOW FILTERING",
+                vec![integer(COUNT)],
+            ),
+            (
+                "SELECT c FROM ks.t WHERE s CONTAINS -1 ORDER BY e ANN OF [0, 0] LIMIT 1 ALLOW FILTERING",
+                Vec::new(),
+            ),
+        ] {
+            let ask = async || Ok(node.every_row(cql, level, 5_000).await?);
+            assert_eq!(until(cql, PATIENCE, ask).await?.concat(), expected, "{cql}");
+        }
+        Ok(())
+    })
+}

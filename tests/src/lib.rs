@@ -33,6 +33,7 @@ pub use direct::wire;
 pub use files::paths_below;
 pub use process::SUPERUSER;
 pub use process::SUPERUSER_PASSWORD;
+pub use process::binary;
 pub use process::program;
 pub use process::signal;
 pub use process::skipped;

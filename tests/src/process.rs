@@ -317,7 +317,10 @@ fn command(program: &Path, signal: &str, prelude: &str) -> Command {
 }
 
 /// The program under test.
-fn binary() -> anyhow::Result<PathBuf> {
+///
+/// # Errors
+/// When it is not there.
+pub fn binary() -> anyhow::Result<PathBuf> {
     let checkout = Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/under-test/quorate");
     let path = std::env::var_os("QUORATE_BIN").map_or(checkout, PathBuf::from);
     ensure!(

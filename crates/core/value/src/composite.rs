@@ -303,7 +303,32 @@ fn width(element: &CqlType) -> Option<usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::strategies;
     use crate::text::format_literal;
+    use proptest::prelude::*;
+
+    proptest! {
+        #[test]
+        fn keys_are_put_into_the_order_of_their_type_and_of_equal_ones_the_last_counts(
+            (key_type, keys) in strategies::any_tree()
+                .prop_filter("durations are no keys", |it| !it.to_string().contains("duration"))
+                .prop_flat_map(|it| (Just(it.clone()), prop::collection::vec(strategies::of_tree(&it), 0..6))),
+        ) {
+            // Each key twice; its value is its place.
+            let given: Vec<_> = keys.iter().chain(&keys).zip(0_u8..).collect();
+            let mut expected = given.clone();
+            expected.retain(|(key, at)| {
+                !given.iter().any(|(other, later)| later > at && key_type.compare(key, other).is_eq())
+            });
+            expected.sort_by(|a, b| key_type.compare(a.0, b.0));
+            let parts = |entries: Vec<(&Vec<u8>, u8)>| -> Vec<_> {
+                let parts = entries.into_iter().flat_map(|(key, at)| [key.clone(), vec![at]]);
+                parts.map(|part| Some(Bytes::from(part))).collect()
+            };
+            let map = CqlType::map(key_type.clone(), Scalar::Blob);
+            prop_assert_eq!(in_order(&map, parts(given)), parts(expected));
+        }
+    }
 
     #[test]
     fn collections_are_read_as_they_were_written() {
