@@ -10,7 +10,7 @@ if [[ ${1:-} != --path && ! -x $program ]]; then
     sources=$(mktemp -d)
     trap 'rm -rf "$sources"' EXIT
     git archive "$commit" | tar -x -m -C "$sources"
-    # Without debug information, as here: the libraries that were compiled for this build serve it too.
+    # Without debug information, as here: libraries that have the same features in both are not compiled again.
     (cd "$sources" && env -u ROCKSDB_LIB_DIR CARGO_PROFILE_DEV_DEBUG=false deploy/env.sh cargo build --locked -p quorate) >&2
     install -D --strip "$CARGO_TARGET_DIR/debug/quorate" "$program.partial"
     mv "$program.partial" "$program"
