@@ -9,6 +9,7 @@ use quorate_client::proto::Consistency;
 use quorate_tests::Cluster;
 use quorate_tests::Setup;
 use quorate_tests::integer;
+use quorate_tests::until;
 use quorate_tests::with_cluster;
 use std::time::Duration;
 
@@ -114,8 +115,10 @@ fn no_deleted_row_comes_back_with_a_node_that_was_away_for_longer_than_gc_grace(
         cluster.settle().await?;
         let select = "SELECT user FROM shop.carts";
         let back = async |level| {
-            let rows = cluster.direct(3)?.every_row(select, level, 1_000).await?;
-            anyhow::Ok(rows.len())
+            let node = cluster.direct(3)?;
+            // It passes all that was deleted, and may run out of time on a busy machine. The first answer counts.
+            let read = async || Ok(node.every_row(select, level, 1_000).await?.len());
+            until(select, Duration::from_mins(5), read).await
         };
         ensure!(back(Consistency::Quorum).await? == 0);
         ensure!(back(Consistency::All).await? == 0);

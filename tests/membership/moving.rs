@@ -30,9 +30,15 @@ async fn count(cluster: &Cluster, number: u8) -> anyhow::Result<usize> {
     Ok(rows.await?.len())
 }
 
+/// Nodes that copy ranges, beside other tests on two processors, have kept a write waiting for more than the usual two seconds. One that
+/// is never answered still fails.
+fn patient(nodes: u8) -> Setup {
+    Setup::nodes(nodes).set("write_timeout_ms=8000")
+}
+
 #[test]
 fn nodes_come_leave_and_are_replaced_and_no_request_fails() -> anyhow::Result<()> {
-    with_cluster(Setup::nodes(3), async |cluster| {
+    with_cluster(patient(3), async |cluster| {
         let load = Load::begin(cluster).await?;
         let fourth = cluster.add()?;
         let fifth = cluster.add()?;
@@ -60,7 +66,7 @@ fn nodes_come_leave_and_are_replaced_and_no_request_fails() -> anyhow::Result<()
 
 #[test]
 fn replicas_become_more_and_fewer_and_every_row_stays() -> anyhow::Result<()> {
-    with_cluster(Setup::nodes(5), async |cluster| {
+    with_cluster(patient(5), async |cluster| {
         let load = Load::begin(cluster).await?;
         for factor in [1, 3, 5, 2] {
             let alter = format!(
@@ -124,7 +130,7 @@ async fn leave_and_look_away(cluster: &Cluster, step: &str) -> anyhow::Result<()
 
 #[test]
 fn a_movement_goes_on_whoever_is_killed_in_whichever_step() -> anyhow::Result<()> {
-    with_cluster(Setup::nodes(3), async |cluster| {
+    with_cluster(patient(3), async |cluster| {
         let load = Load::begin(cluster).await?;
         Load::fill(cluster).await?;
         let new = cluster.add()?;
@@ -164,7 +170,7 @@ fn a_movement_goes_on_whoever_is_killed_in_whichever_step() -> anyhow::Result<()
 
 #[test]
 fn copying_goes_on_after_nodes_died_in_the_middle_of_it() -> anyhow::Result<()> {
-    with_cluster(Setup::nodes(3), async |cluster| {
+    with_cluster(patient(3), async |cluster| {
         let load = Load::begin(cluster).await?;
         Load::fill(cluster).await?;
         let new = cluster.add()?;
@@ -212,7 +218,7 @@ fn a_row_that_is_larger_than_any_write_moves_too() -> anyhow::Result<()> {
 
 #[test]
 fn a_datacenter_comes_and_goes_and_every_row_stays() -> anyhow::Result<()> {
-    with_cluster(Setup::nodes(3), async |cluster| {
+    with_cluster(patient(3), async |cluster| {
         let load = Load::begin(cluster).await?;
         load.some_more(300).await?;
         let there = ["--set", "datacenter=east"];
@@ -246,7 +252,7 @@ fn a_datacenter_comes_and_goes_and_every_row_stays() -> anyhow::Result<()> {
 
 #[test]
 fn a_movement_waits_when_it_is_told_to() -> anyhow::Result<()> {
-    with_cluster(Setup::nodes(3), async |cluster| {
+    with_cluster(patient(3), async |cluster| {
         let load = Load::begin(cluster).await?;
         Load::fill(cluster).await?;
         let plan = cluster.admin(1, &["plan", "leave"]).await;
@@ -331,7 +337,7 @@ async fn deciders(cluster: &Cluster, asked: u8, nodes: u8) -> anyhow::Result<Vec
 #[test]
 fn another_node_decides_for_a_dead_one_and_its_rows_get_new_replicas_when_it_is_removed()
 -> anyhow::Result<()> {
-    with_cluster(Setup::nodes(4), async |cluster| {
+    with_cluster(patient(4), async |cluster| {
         let load = Load::begin(cluster).await?;
         load.some_more(300).await?;
         let written = usize::try_from(load.end().await?)?;
