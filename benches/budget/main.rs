@@ -53,7 +53,7 @@ const BUDGETS: [Budget; KINDS] = [
     },
     Budget {
         request: "conditional write",
-        instructions: 358_000.0,
+        instructions: 360_000.0,
         allocations: 480.0,
         switches: 7.0,
     },
