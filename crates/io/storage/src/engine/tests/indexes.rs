@@ -221,12 +221,19 @@ fn an_index_of_mostly_stale_entries_is_built_anew_and_a_dropped_one_leaves_nothi
     let place = place();
     let (engine, _) = open(place.path(), &[indexed()]);
     until_built(&engine);
-    for value in 0..60 {
-        write(&engine, 0..1_000, |_| value, value.into());
-    }
-    until("it is small again", || entries(&engine) < 20_000);
-    until_built(&engine);
-    assert_eq!([58, 59].map(|value| find(&engine, value).0), [0, 1_000]);
+    let empty = entries(&engine);
+    // It is looked at after every 50,000 entries: with the last write of these, however fast they come.
+    let entries_after = |values: Range<u8>| {
+        for value in values {
+            write(&engine, 0..1_000, |_| value, value.into());
+        }
+        until_built(&engine);
+        entries(&engine) - empty
+    };
+    assert_eq!(entries_after(0..50), 50_000, "too few are stale");
+    // The last write may come after the build has read its rows.
+    assert!(entries_after(50..100) <= 2_000);
+    assert_eq!([98, 99].map(|value| find(&engine, value).0), [0, 1_000]);
     block_on(engine.set_tables(vec![schema(1, 0)])).unwrap();
     assert_eq!(entries(&engine), 0);
 }
