@@ -41,6 +41,7 @@ use quorate_internode::PeerReply;
 use quorate_internode::PeerRequest;
 use quorate_internode::Wanted;
 use quorate_query::Filters;
+use quorate_request::Share;
 use quorate_types::ConsistencyLevel;
 use quorate_types::Deadline;
 use quorate_types::FailureReason;
@@ -70,8 +71,17 @@ pub(crate) struct ReadRequest {
     pub(crate) started: Monotonic,
     pub(crate) deadline: Deadline,
     pub(crate) wants_receipt: bool,
-    /// What the nearest rows must pass, if those are looked for.
-    pub(crate) filters: Option<Arc<Filters>>,
+    /// If the nearest rows are looked for.
+    pub(crate) nearest: Option<NearestRequest>,
+}
+
+/// What a search for the nearest rows needs besides.
+#[derive(Debug, Clone)]
+pub(crate) struct NearestRequest {
+    /// What the rows must pass.
+    pub(crate) filters: Arc<Filters>,
+    /// Whose memory they take while the search goes on.
+    pub(crate) share: Option<Share>,
 }
 
 impl<W: World> Node<W> {

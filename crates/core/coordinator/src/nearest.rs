@@ -157,6 +157,11 @@ impl NearestRead {
         self.found.take(reply, self.command.now, failing)
     }
 
+    /// What the rows that were found so far take in memory.
+    pub const fn bytes(&self) -> usize {
+        self.found.bytes()
+    }
+
     /// The rows, the nearest first, each as a partition of its own.
     pub fn finish(self) -> DataReply {
         DataReply {

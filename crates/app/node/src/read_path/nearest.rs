@@ -21,6 +21,8 @@ use quorate_data::DataReply;
 use quorate_data::ReadCommand;
 use quorate_data::ReadTarget;
 use quorate_query::Filters;
+use quorate_request::Held;
+use quorate_request::Share;
 use quorate_types::FailureReason;
 use quorate_types::HostId;
 use quorate_types::RequestError;
@@ -46,7 +48,8 @@ struct Search<'a, W: World> {
     pieces: Vec<(TokenRange, ReplicaSet)>,
     /// How many replicas of a range the level waits for.
     block_for: u32,
-    found: Mutex<(NearestRead, Option<Receipt>)>,
+    /// With the memory that its rows take.
+    found: Mutex<(NearestRead, Option<Receipt>, Held)>,
 }
 
 impl<W: World> Node<W> {
@@ -65,23 +68,24 @@ impl<W: World> Node<W> {
             block_for = block_for.max(plan.contacts.len() as u32);
         }
         let read = NearestRead::new(&command, block_for > 1);
-        let (read, filters) = read
-            .zip(request.filters.as_deref())
+        let (read, nearest) = read
+            .zip(request.nearest.as_ref())
             .ok_or_else(|| RequestError::Server("nothing is searched".to_owned()))?;
+        let held = nearest.share.as_ref().map(Share::nothing);
         let search = Search {
             node: self,
             request,
             keyspace,
             command: &command,
-            filters,
+            filters: &nearest.filters,
             pieces,
             block_for,
-            found: Mutex::new((read, None)),
+            found: Mutex::new((read, None, held.unwrap_or_default())),
         };
         match search.run().await {
             Ok(()) => {
                 let found = search.found.into_inner();
-                let (read, receipt) = found.unwrap_or_else(PoisonError::into_inner);
+                let (read, receipt, _) = found.unwrap_or_else(PoisonError::into_inner);
                 Ok((read.finish(), receipt))
             }
             Err(NotRead::Outdated(mut outdated)) => {
@@ -94,7 +98,7 @@ impl<W: World> Node<W> {
 }
 
 impl<W: World> Search<'_, W> {
-    fn found(&self) -> MutexGuard<'_, (NearestRead, Option<Receipt>)> {
+    fn found(&self) -> MutexGuard<'_, (NearestRead, Option<Receipt>, Held)> {
         self.found.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -222,8 +226,9 @@ impl<W: World> Search<'_, W> {
                 .node
                 .read_part(self.request, self.keyspace, replicas, command.clone());
             let (reply, part) = read.await?;
-            let (found, receipt) = &mut *self.found();
+            let (found, receipt, held) = &mut *self.found();
             found.take_rows(&reply, |rows| self.filters.failing(rows))?;
+            held.resize(found.bytes()).map_err(RequestError::from)?;
             *receipt = Receipt::sum(receipt.take(), part);
             command.after = reply.stopped_at;
             if command.after.is_none() {

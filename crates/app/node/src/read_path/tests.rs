@@ -3,14 +3,18 @@
 use crate::testing::Town;
 use crate::testing::with_nodes;
 use bytes::Bytes;
+use quorate_cluster::Level;
 use quorate_query::ResultSet;
 use quorate_request::Execute;
 use quorate_request::Frontend;
+use quorate_request::Memory;
 use quorate_request::Options;
 use quorate_request::Outcome;
 use quorate_request::Statement;
 use quorate_types::ConsistencyLevel;
 use std::collections::BTreeSet;
+use std::future::poll_fn;
+use std::pin::pin;
 use std::time::Duration;
 
 const DAY: u32 = 86_400;
@@ -152,5 +156,44 @@ fn a_ring_in_many_pieces_is_read_in_order_and_nothing_twice() {
                 [Some(Bytes::copy_from_slice(&200_i64.to_be_bytes()))]
             );
         }
+    });
+}
+
+#[test]
+fn the_nearest_rows_count_as_the_clients_memory_while_others_are_still_awaited() {
+    with_nodes(3, async |town| {
+        town.create_table(1, DAY);
+        let table = "CREATE TABLE ks.near (k int PRIMARY KEY, v vector<float, 2>, t text)";
+        let mut metadata = town.changed(table);
+        metadata.level = Level::NEWEST;
+        town.tell(&metadata);
+        town.tell(&town.changed("CREATE INDEX ON ks.near (v) USING 'sai'"));
+        let long = "x".repeat(10_000);
+        for key in 0..30 {
+            let text =
+                format!("INSERT INTO ks.near (k, v, t) VALUES ({key}, [1, {key}], '{long}')");
+            let written = town.execute(1, &text, ConsistencyLevel::One).await;
+            written.unwrap();
+        }
+        let share = Memory::new(64 << 20).share();
+        let text = "SELECT t FROM ks.near ORDER BY v ANN OF [1, 0] LIMIT 30";
+        let request = Execute {
+            statement: Statement::Text(text.to_owned()),
+            values: Vec::new(),
+            names: None,
+            options: Options {
+                share: Some(share.clone()),
+                ..Options::default()
+            },
+        };
+        let (node, mut most) = (town.node(1), 0);
+        let mut search = pin!(node.execute(request));
+        let watched = poll_fn(|context| {
+            most = most.max(share.used());
+            search.as_mut().poll(context)
+        });
+        drop(watched.await.unwrap());
+        assert!(most >= long.len(), "{most}");
+        assert_eq!(share.used(), 0);
     });
 }

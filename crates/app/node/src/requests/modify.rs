@@ -164,7 +164,7 @@ impl<W: World> Node<W> {
                 started: request.started,
                 deadline: request.deadline(self.config().read_timeout),
                 wants_receipt: false,
-                filters: None,
+                nearest: None,
             };
             let (reply, _) = self.read(&read, command.clone()).await?;
             held.resize(held.bytes() + reply.bytes())?;

@@ -3,6 +3,7 @@
 use super::Request;
 use crate::Node;
 use crate::World;
+use crate::read_path::NearestRequest;
 use crate::read_path::ReadRequest;
 use crate::system_tables::read_system_table;
 use crate::traces;
@@ -48,7 +49,12 @@ impl<W: World> Node<W> {
             started: request.started,
             deadline: request.deadline(timeout),
             wants_receipt: request.wants_receipt,
-            filters: execution.filters_of_nearest(),
+            nearest: execution
+                .filters_of_nearest()
+                .map(|filters| NearestRequest {
+                    filters,
+                    share: request.options.share.clone(),
+                }),
         };
         let login = request.options.login.as_ref();
         let mut system_table = self.system_table(plan.table(), &request.metadata, login);

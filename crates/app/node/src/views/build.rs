@@ -218,7 +218,7 @@ impl<W: World> Node<W> {
             started,
             deadline: Deadline(started.after(self.config().range_timeout)),
             wants_receipt: false,
-            filters: None,
+            nearest: None,
         }
     }
 }
