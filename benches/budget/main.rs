@@ -71,10 +71,12 @@ const IDLE: Duration = Duration::from_secs(5);
 const PER_SECOND: f64 = 1_500.0;
 const PACED: Duration = Duration::from_secs(4);
 /// Each node has one thread for requests, however many cores this machine has.
-const SETTINGS: [&str; 4] = [
+const SETTINGS: [&str; 5] = [
     "worker_threads=1",
-    // Under callgrind, code that runs for the first time can take seconds.
+    // Under callgrind, code that runs for the first time can take seconds. And a hundredth of these is how long promises are
+    // waited for, before a third replica is asked.
     "write_timeout_ms=60000",
+    "read_timeout_ms=60000",
     // Who decides about how many partitions is then nearly the same in each run: a conditional write costs more where that is
     // another node.
     "num_tokens=256",
@@ -149,7 +151,7 @@ impl Requests {
         connection.query(
             "CREATE KEYSPACE budget WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}",
         )?;
-        // How often a third replica is asked would depend on the machine's speed.
+        // How often a read asks a third replica would depend on the machine's speed.
         connection.query(
             "CREATE TABLE budget.kv (k bigint PRIMARY KEY, v blob) WITH speculative_retry = '1000ms'",
         )?;

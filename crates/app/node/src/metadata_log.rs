@@ -467,9 +467,11 @@ impl<W: World> Node<W> {
         });
     }
 
-    /// Waits until this node knows `epoch`, as the node `from` does, for no longer than that may take. Gives whether it does.
+    /// Waits until this node knows `epoch`, as the node `from` does: for a round, or half of a request's time if that is longer. Gives
+    /// whether it does.
     pub(crate) async fn follow_to(&self, from: HostId, epoch: Epoch) -> bool {
-        let mut late = pin!(self.world().sleep(ROUND_TIMEOUT));
+        let patience = ROUND_TIMEOUT.max(self.config().request_timeout() / 2);
+        let mut late = pin!(self.world().sleep(patience));
         loop {
             let moved = pin!(self.inner().log.moved.notified());
             if self.epoch() >= epoch {

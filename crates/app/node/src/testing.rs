@@ -113,6 +113,16 @@ pub(crate) fn with_nodes<T>(count: u32, test: impl AsyncFnOnce(&Town) -> T) -> T
 
 /// As [`with_nodes`]: the first ones stand in `dc1`, the others in `dc2`.
 pub(crate) fn with_datacenters<T>(near: u32, far: u32, test: impl AsyncFnOnce(&Town) -> T) -> T {
+    with_config(near, far, &NodeConfig::default(), test)
+}
+
+/// As [`with_datacenters`], with other settings.
+pub(crate) fn with_config<T>(
+    near: u32,
+    far: u32,
+    config: &NodeConfig,
+    test: impl AsyncFnOnce(&Town) -> T,
+) -> T {
     let (town, count) = (Town::default(), near + far);
     town.run(async {
         let mut metadata = Metadata::empty("test");
@@ -121,7 +131,7 @@ pub(crate) fn with_datacenters<T>(near: u32, far: u32, test: impl AsyncFnOnce(&T
             let node = Node::open(
                 TestWorld::new(town.clone(), identity.host_id),
                 identity,
-                NodeConfig::default(),
+                config.clone(),
             );
             let node = node.await.unwrap();
             metadata = metadata.apply(&joining(&node, number)).unwrap().0;

@@ -62,8 +62,8 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Replicas beyond a majority are asked for a promise when the nearest take longer than this, or than the fixed
-/// `speculative_retry` of their table if that is longer.
+/// Replicas beyond a majority are asked for a promise when the nearest take longer than this, or than a hundredth of the timeouts of
+/// requests if that is longer. While one is silent each round waits anew, and a request may have many rounds before its own.
 const PATIENCE: Duration = Duration::from_millis(20);
 /// How long a home waits at most before it tries again.
 const PAUSE_MAX: Duration = Duration::from_millis(100);

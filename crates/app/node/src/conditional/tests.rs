@@ -1,9 +1,11 @@
 //! Conditional requests between a few nodes: who decides, how many round trips it takes, and what is left when somebody does
 //! not answer.
 
+use crate::NodeConfig;
 use crate::testing::Faults;
 use crate::testing::Town;
 use crate::testing::host;
+use crate::testing::with_config;
 use crate::testing::with_datacenters;
 use crate::testing::with_nodes;
 use bytes::Bytes;
@@ -319,25 +321,35 @@ fn another_replica_decides_when_the_home_is_lost() {
 }
 
 #[test]
-fn a_silent_replica_is_waited_for_briefly_unless_the_table_names_a_longer_time() {
-    for (retry, millis) in [("99p", 20), ("NEVER", 20), ("1ms", 20), ("300ms", 300)] {
-        with_nodes(3, async |town| {
+fn a_silent_replica_is_waited_for_so_briefly_that_a_line_of_rounds_is_answered() {
+    for (seconds, millis) in [((2, 5), 20), ((1, 1), 20), ((60, 5), 50), ((60, 60), 600)] {
+        let config = NodeConfig {
+            write_timeout: Duration::from_secs(seconds.0),
+            read_timeout: Duration::from_secs(seconds.1),
+            ..NodeConfig::default()
+        };
+        with_config(3, 0, &config, async |town| {
             town.create_table(3, DAY);
-            let alter = format!("ALTER TABLE ks.t WITH speculative_retry = '{retry}'");
-            town.tell(&town.changed(&alter));
+            town.tell(&town.changed("ALTER TABLE ks.t WITH speculative_retry = '5000ms'"));
             let replicas = replicas(town, 1);
             let home = town.node(replicas[0]);
+            let text = "UPDATE ks.t SET v = 1 WHERE k = 1 IF v = 2";
             let mut longest = Duration::ZERO;
             // One of the two is asked first.
             for silent in &replicas[1..] {
                 town.silence(*silent, true);
                 let begun = home.now();
-                let text = "UPDATE ks.t SET v = 1 WHERE k = 1 IF v = 2";
                 assert_eq!(said(town, replicas[0], text).await, "false");
                 longest = longest.max(home.now().since(begun));
+                // A round has writes of one level.
+                let levels = [Quorum, One].into_iter().cycle().take(20);
+                let line = levels.map(|level| ask(town, replicas[0], text, level));
+                for answer in join_all(line).await {
+                    assert_eq!(shown(&answer.unwrap()), "false");
+                }
                 town.silence(*silent, false);
             }
-            assert_eq!(longest, Duration::from_millis(millis), "{retry}");
+            assert_eq!(longest, Duration::from_millis(millis), "{seconds:?}");
         });
     }
 }

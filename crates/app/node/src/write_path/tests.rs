@@ -1,14 +1,17 @@
 //! What a write leaves behind when its client has the answer.
 
 use super::*;
+use crate::NodeConfig;
 use crate::testing::Faults;
 use crate::testing::Town;
 use crate::testing::host;
+use crate::testing::with_config;
 use crate::testing::with_nodes;
 use quorate_request::Execute;
 use quorate_request::Frontend;
 use quorate_request::Options;
 use quorate_request::Statement;
+use std::time::Duration;
 
 const WEEK: u32 = 7 * 86_400;
 
@@ -111,4 +114,28 @@ fn a_write_by_an_old_plan_is_planned_again() {
             assert_eq!(node.engine().count(table), 1);
         }
     });
+}
+
+#[test]
+fn a_replica_has_half_of_the_timeout_to_learn_what_a_write_was_planned_by() {
+    let config = NodeConfig {
+        write_timeout: Duration::from_secs(8),
+        read_timeout: Duration::from_secs(8),
+        ..NodeConfig::default()
+    };
+    for (seconds, is_written) in [(3, true), (5, false)] {
+        with_config(2, 0, &config, async |town| {
+            town.create_table(2, WEEK);
+            let newer = town.changed("ALTER TABLE ks.t ADD w int");
+            Town::tell_one(&town.node(1), &newer);
+            let learning = async {
+                town.sleep(Duration::from_secs(seconds)).await;
+                Town::tell_one(&town.node(2), &newer);
+            };
+            let text = "INSERT INTO ks.t (k, w) VALUES (1, 1)";
+            let writing = town.execute(1, text, ConsistencyLevel::All);
+            let (written, ()) = futures_util::future::join(writing, learning).await;
+            assert_eq!(written.is_ok(), is_written, "{written:?}");
+        });
+    }
 }

@@ -16,7 +16,6 @@ use futures_util::future::Either;
 use futures_util::future::join_all;
 use futures_util::future::select;
 use futures_util::stream::FuturesUnordered;
-use quorate_cluster::SpeculativeRetryPolicy;
 use quorate_coordinator::conditional::Known;
 use quorate_coordinator::conditional::Promised;
 use quorate_coordinator::conditional::Promises;
@@ -106,10 +105,7 @@ impl<W: World> Rounds<W> {
         let missing = needed.saturating_sub(promises.len());
         let mut asked: FuturesUnordered<_> = left.by_ref().take(missing).map(ask).collect();
         let (mut outbid, mut unreadable): (Option<Ballot>, _) = (None, None);
-        let patience = match scene.table.options.speculative_retry.policy() {
-            SpeculativeRetryPolicy::Fixed(fixed) => fixed.max(PATIENCE),
-            _ => PATIENCE,
-        };
+        let patience = PATIENCE.max(node.config().request_timeout() / 100);
         let mut patience = pin!(node.world().sleep(patience).fuse());
         while !is_enough(&promises) {
             let next = if left.len() == 0 {
