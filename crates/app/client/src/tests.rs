@@ -83,8 +83,15 @@ fn answer(request: &Request) -> Action {
     }
 }
 
+/// No node is passed over because a busy machine has made its handshake slow.
+fn builder(cluster: &MockCluster) -> crate::ClientBuilder {
+    Client::builder()
+        .contact_points([cluster.address(0)])
+        .connect_timeout(Duration::from_mins(1))
+}
+
 async fn client(cluster: &MockCluster) -> Client {
-    Client::connect(&cluster.address(0)).await.unwrap()
+    builder(cluster).build().await.unwrap()
 }
 
 async fn insert(client: &Client) -> PreparedStatement {
@@ -296,8 +303,7 @@ async fn a_node_that_boots_is_passed_over() {
 #[tokio::test]
 async fn a_request_ends_at_its_timeout() {
     let cluster = MockCluster::start(1, |_, _| Action::Hang);
-    let client = Client::builder()
-        .contact_points([cluster.address(0)])
+    let client = builder(&cluster)
         .request_timeout(Duration::from_millis(80))
         .build()
         .await
@@ -561,8 +567,7 @@ async fn a_repeated_write_carries_the_timestamp_of_its_first_try() {
 #[tokio::test]
 async fn options_are_the_requests_own_then_the_clients() {
     let cluster = MockCluster::start(1, |_, request| answer(request));
-    let client = Client::builder()
-        .contact_points([cluster.address(0)])
+    let client = builder(&cluster)
         .consistency(ConsistencyLevel::Quorum)
         .page_size(50)
         .keyspace("shop")
@@ -641,12 +646,7 @@ async fn many_requests_share_a_connection_and_only_so_many_are_in_flight() {
             }),
         )
     });
-    let client = Client::builder()
-        .contact_points([cluster.address(0)])
-        .in_flight_max(32)
-        .build()
-        .await
-        .unwrap();
+    let client = builder(&cluster).in_flight_max(32).build().await.unwrap();
     let tasks: Vec<_> = (0..2_000_i64)
         .map(|number| {
             let client = client.clone();
@@ -675,7 +675,7 @@ async fn a_request_too_large_to_send_is_refused_alone() {
 #[tokio::test]
 async fn a_datacenter_that_no_node_is_in_is_refused() {
     let cluster = MockCluster::start(1, |_, request| answer(request));
-    let builder = Client::builder().contact_points([cluster.address(0)]);
+    let builder = builder(&cluster);
     let error = builder.datacenter("dc9").build().await.unwrap_err();
     assert_eq!(
         error.to_string(),

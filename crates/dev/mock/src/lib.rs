@@ -144,11 +144,9 @@ impl MockCluster {
 
     /// Ends a node and its connections.
     pub fn kill(&mut self, index: usize) {
-        self.nodes[index]
-            .runtime
-            .take()
-            .unwrap()
-            .shutdown_background();
+        let runtime = self.nodes[index].runtime.take().unwrap();
+        // Waits until its address is free again, which the thread of another runtime may not do itself.
+        std::thread::spawn(move || drop(runtime)).join().unwrap();
     }
 
     /// Where a node listens.

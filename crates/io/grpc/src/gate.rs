@@ -650,8 +650,7 @@ mod tests {
         assert!(body.frame().await.unwrap().is_ok());
         body.waited = ARRIVES_WITHIN - 1;
         sleep(more_than_a_second).await;
-        let soon = tokio::time::timeout(Duration::from_millis(100), body.frame());
-        assert!(soon.await.is_err());
+        assert!(futures_util::FutureExt::now_or_never(body.frame()).is_none());
         let refusal = body.frame().await.unwrap().unwrap_err();
         assert_eq!(refusal.code(), tonic::Code::DeadlineExceeded);
     }

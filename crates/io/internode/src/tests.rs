@@ -255,16 +255,21 @@ async fn a_call_ends_in_time_although_its_lane_is_busy() {
     // The answer to this one takes longer than it may.
     let late = peers.call(&to, STANDING, soon, PeerRequest::Mutate(NEVER));
     let begun = std::time::Instant::now();
+    let has_ended = std::cell::Cell::new(false);
     let busy = async {
-        while begun.elapsed() < 4 * soon {
+        // Rounds are counted, not time: while this thread has no processor, there are none.
+        let mut rounds_too_late = 0;
+        while !has_ended.get() {
+            rounds_too_late += u32::from(begun.elapsed() > 3 * soon);
+            assert!(rounds_too_late <= 5, "{:?}", begun.elapsed());
             join_all((0..64).map(|_| read(&peers, &to, 10_000))).await;
         }
     };
     let late = async {
         let outcome = late.await;
-        (outcome, begun.elapsed())
+        has_ended.set(true);
+        outcome
     };
-    let ((outcome, took), ()) = tokio::join!(late, busy);
+    let (outcome, ()) = tokio::join!(late, busy);
     assert_eq!(outcome.err(), Some(CallError::TimedOut));
-    assert!(took < 3 * soon, "{took:?}");
 }

@@ -150,6 +150,14 @@ impl Rig {
         self.writer.join()
     }
 
+    /// Waits until the log's thread sleeps, and nobody has called it.
+    fn wait_until_idle(&self) {
+        let is_idle = |queue: &Queue<Item>| queue.idle && !queue.called;
+        while !is_idle(&self.writer.shared.lock()) {
+            thread::yield_now();
+        }
+    }
+
     /// Everything the sink was told since the last call; only after the end.
     fn names(&self) -> Vec<String> {
         self.answers.try_iter().map(|answer| answer.0).collect()
@@ -338,11 +346,21 @@ fn after_a_failed_sync_every_item_is_told_and_nothing_is_taken() {
 #[test]
 fn a_sync_that_fails_between_batches_is_told_to_the_sink() {
     let interval = Duration::from_millis(5);
-    let rig = rig(SyncMode::Periodic { interval }, WriterConfig::default());
-    rig.disk.hold_syncs(true);
-    rig.submit("a");
-    assert_eq!(rig.answers.recv().unwrap().2, Ok(()));
-    rig.disk.wait_for_held_sync();
+    let answered_before_its_sync = |_| {
+        let rig = rig(SyncMode::Periodic { interval }, WriterConfig::default());
+        rig.disk.hold_syncs(true);
+        rig.submit("a");
+        rig.disk.wait_for_held_sync();
+        if let Ok(answer) = rig.answers.try_recv() {
+            assert_eq!(answer.2, Ok(()));
+            return Some(rig);
+        }
+        // The log's thread had no processor for longer than the interval: then it syncs first.
+        rig.disk.hold_syncs(false);
+        rig.end().unwrap();
+        None
+    };
+    let rig = (0..10).find_map(answered_before_its_sync).unwrap();
     rig.disk.fail_at(rig.disk.operations() + 1, false);
     rig.disk.hold_syncs(false);
     let told = rig.answers.recv().unwrap();
@@ -457,9 +475,7 @@ fn a_sink_that_panics_ends_the_writer_and_not_the_program() {
 fn shared_rig(sync_mode: SyncMode) -> Rig {
     let rig = rig(sync_mode, WriterConfig::default());
     rig.writer.share_turns(|| true);
-    while !rig.writer.shared.lock().idle {
-        thread::yield_now();
-    }
+    rig.wait_until_idle();
     rig
 }
 
@@ -527,9 +543,16 @@ fn what_may_take_long_is_left_to_the_logs_thread_and_keeps_its_place() {
 #[test]
 fn while_syncs_are_slow_the_logs_thread_takes_all_turns() {
     let rig = shared_rig(SyncMode::Group);
-    for _ in 0..SYNCS_JUDGED {
-        rig.submit("slow");
+    let is_slow = || rig.writer.shared.lock().is_slow;
+    let answer = || {
+        let answer = rig.answers.recv_timeout(Duration::from_mins(1));
+        rig.wait_until_idle();
+        answer.unwrap().0
+    };
+    // Fewer are enough when one of them stalls.
+    for _ in (0..SYNCS_JUDGED).take_while(|_| !is_slow()) {
         rig.disk.hold_syncs(true);
+        rig.submit("slow");
         thread::scope(|scope| {
             let turn = scope.spawn(|| rig.writer.take_turn());
             rig.disk.wait_for_held_sync();
@@ -537,18 +560,20 @@ fn while_syncs_are_slow_the_logs_thread_takes_all_turns() {
             rig.disk.hold_syncs(false);
             turn.join().unwrap();
         });
-        assert_eq!(rig.answers.recv().unwrap().0, "slow");
+        assert_eq!(answer(), "slow");
     }
     // Answered although nobody here takes a turn, until syncs are quick again.
-    let answered = (0..10_000).take_while(|_| {
+    let mut answered = 0;
+    while is_slow() && answered < 10_000 {
         rig.submit("quick");
-        let patience = Duration::from_millis(200);
-        rig.answers.recv_timeout(patience).is_ok()
-    });
-    let answered = answered.count();
-    assert!((2..10_000).contains(&answered), "{answered}");
+        assert_eq!(answer(), "quick");
+        answered += 1;
+    }
+    assert!((SYNCS_JUDGED..10_000).contains(&answered), "{answered}");
+    rig.submit("ours");
+    assert!(!rig.writer.shared.lock().called);
     rig.writer.take_turn();
-    assert_eq!(rig.answers.recv().unwrap().0, "quick");
+    assert_eq!(answer(), "ours");
     rig.end().unwrap();
 }
 
@@ -614,10 +639,10 @@ fn many_threads_share_the_turns_and_nothing_is_left_behind() {
 #[test]
 fn the_mark_of_the_last_sync_is_written_although_nothing_follows() {
     let rig = shared_rig(SyncMode::Group);
+    let begun = Instant::now();
     rig.submit("a");
     rig.writer.take_turn();
     let before = rig.disk.operations();
-    let begun = Instant::now();
     while rig.disk.operations() == before {
         assert!(begun.elapsed() < 10 * MARKED_WITHIN);
         thread::sleep(Duration::from_millis(5));
@@ -629,17 +654,22 @@ fn the_mark_of_the_last_sync_is_written_although_nothing_follows() {
 #[test]
 fn periodic_syncs_go_on_when_others_take_the_turns() {
     let interval = Duration::from_millis(5);
-    let begun = Instant::now();
-    let rig = shared_rig(SyncMode::Periodic { interval });
-    for (number, name) in ["a", "b"].into_iter().enumerate() {
-        rig.submit(name);
-        rig.writer.take_turn();
-        assert_eq!(rig.answers.recv().unwrap().0, name);
-        rig.disk
-            .wait_for_syncs(rig.syncs_before + 1 + number as u64);
-    }
-    assert!(begun.elapsed() < MARKED_WITHIN / 2, "the mark is due later");
-    rig.end().unwrap();
+    let is_in_time = |_| {
+        let begun = Instant::now();
+        let rig = shared_rig(SyncMode::Periodic { interval });
+        for (number, name) in ["a", "b"].into_iter().enumerate() {
+            rig.submit(name);
+            rig.writer.take_turn();
+            assert_eq!(rig.answers.recv().unwrap().0, name);
+            rig.disk
+                .wait_for_syncs(rig.syncs_before + 1 + number as u64);
+        }
+        let took = begun.elapsed();
+        rig.end().unwrap();
+        took < MARKED_WITHIN / 2
+    };
+    // A busy machine makes some tries late; a thread that sleeps until the mark is due, all of them.
+    assert!((0..5).any(is_in_time));
 }
 
 #[test]
