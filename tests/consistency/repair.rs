@@ -20,7 +20,7 @@ const DELETED: i32 = 100_000;
 #[test]
 fn a_replica_that_missed_writes_has_them_after_repair() -> anyhow::Result<()> {
     with_cluster(
-        Setup::nodes(3).set("hinted_handoff=false"),
+        Setup::nodes(3).patient().set("hinted_handoff=false"),
         async |cluster| {
             let node = cluster.direct(1)?;
             for statement in [
@@ -84,6 +84,7 @@ async fn purged(cluster: &Cluster, number: u8) -> anyhow::Result<u64> {
 fn no_deleted_row_comes_back_with_a_node_that_was_away_for_longer_than_gc_grace()
 -> anyhow::Result<()> {
     let setup = Setup::nodes(3)
+        .patient()
         .set("hinted_handoff=false")
         .set("hint_window_ms=1000");
     with_cluster(setup, async |cluster| {
@@ -122,8 +123,6 @@ fn no_deleted_row_comes_back_with_a_node_that_was_away_for_longer_than_gc_grace(
         };
         ensure!(back(Consistency::Quorum).await? == 0);
         ensure!(back(Consistency::All).await? == 0);
-        // Whatever gc_grace says, a deletion has a minute to come to all.
-        tokio::time::sleep(Duration::from_mins(1)).await;
         cluster.admin(2, &["repair", "shop"]).await?;
         // Only now does it go, a minute later.
         tokio::time::sleep(Duration::from_secs(62)).await;

@@ -222,7 +222,8 @@ fn functions_that_never_end_fail_and_keep_nobody_waiting() -> anyhow::Result<()>
         }));
         let meanwhile = async {
             while failed.get() < 16 {
-                ask(insert).await?;
+                // It waits for no disk.
+                ask("SELECT v FROM shop.t WHERE k = 1").await?;
                 plain += u32::from((1..16).contains(&failed.get()));
             }
             anyhow::Ok(())

@@ -67,7 +67,7 @@ fn drivers_of_three_languages_see_no_error_while_nodes_come_and_go() -> anyhow::
     let measured = std::env::var("QUORATE_MOVED_MB").ok();
     let megabytes = measured.as_deref().map_or(Ok(MOVED_MB), str::parse)?;
     let quiet = QUIET_PER_MB * u32::try_from(megabytes)?;
-    with_cluster(Setup::nodes(3).of_usual_size(), async |cluster| {
+    with_cluster(Setup::nodes(3).patient().of_usual_size(), async |cluster| {
         listening(cluster, 3).await?;
         fill(cluster, megabytes).await?;
         let mut all = Vec::new();

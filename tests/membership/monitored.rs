@@ -277,7 +277,10 @@ fn every_panel_shows_something() -> anyhow::Result<()> {
         );
     }
     with_cluster(
-        Setup::nodes(3).secured().set("metrics_login=true"),
+        Setup::nodes(3)
+            .patient()
+            .secured()
+            .set("metrics_login=true"),
         async |cluster| {
             let load = Load::begin(cluster).await?;
             cluster.admin(1, &["repair"]).await?;

@@ -30,15 +30,9 @@ async fn count(cluster: &Cluster, number: u8) -> anyhow::Result<usize> {
     Ok(rows.await?.len())
 }
 
-/// Nodes that copy ranges, beside other tests on two processors, have kept a write waiting for more than the usual two seconds. One that
-/// is never answered still fails.
-fn patient(nodes: u8) -> Setup {
-    Setup::nodes(nodes).set("write_timeout_ms=8000")
-}
-
 #[test]
 fn nodes_come_leave_and_are_replaced_and_no_request_fails() -> anyhow::Result<()> {
-    with_cluster(patient(3), async |cluster| {
+    with_cluster(Setup::nodes(3).patient(), async |cluster| {
         let load = Load::begin(cluster).await?;
         let fourth = cluster.add()?;
         let fifth = cluster.add()?;
@@ -66,7 +60,7 @@ fn nodes_come_leave_and_are_replaced_and_no_request_fails() -> anyhow::Result<()
 
 #[test]
 fn replicas_become_more_and_fewer_and_every_row_stays() -> anyhow::Result<()> {
-    with_cluster(patient(5), async |cluster| {
+    with_cluster(Setup::nodes(5).patient(), async |cluster| {
         let load = Load::begin(cluster).await?;
         for factor in [1, 3, 5, 2] {
             let alter = format!(
@@ -75,7 +69,7 @@ fn replicas_become_more_and_fewer_and_every_row_stays() -> anyhow::Result<()> {
             let node = cluster.direct(1)?;
             node.execute(&alter, Vec::new(), Consistency::Quorum)
                 .await?;
-            while cluster.admin(1, &["movement"]).await?.trim() != "Nothing moves" {}
+            until_nothing_moves(cluster).await?;
             load.some_more(100).await?;
         }
         let written = usize::try_from(load.end().await?)?;
@@ -89,6 +83,26 @@ async fn until_said(cluster: &Cluster, what: &str) -> anyhow::Result<()> {
     until(what, Duration::from_mins(4), async || {
         let said = cluster.admin(2, &["movement"]).await?;
         ensure!(said.contains(what), "{said}");
+        Ok(())
+    })
+    .await
+}
+
+/// Asks the node that has begun a movement: another one may not know of it yet.
+async fn until_nothing_moves(cluster: &Cluster) -> anyhow::Result<()> {
+    until("nothing moves", Duration::from_mins(10), async || {
+        let said = cluster.admin(1, &["movement"]).await?;
+        ensure!(said.trim() == "Nothing moves", "{said}");
+        Ok(())
+    })
+    .await
+}
+
+/// Pauses a movement as soon as there is one: until then that is refused.
+async fn pause_at_once(cluster: &Cluster, asked: u8) -> anyhow::Result<()> {
+    until("a movement is paused", Duration::from_mins(4), async || {
+        let said = cluster.admin(asked, &["movement", "pause"]).await?;
+        ensure!(said.contains("paused"), "{said}");
         Ok(())
     })
     .await
@@ -130,12 +144,11 @@ async fn leave_and_look_away(cluster: &Cluster, step: &str) -> anyhow::Result<()
 
 #[test]
 fn a_movement_goes_on_whoever_is_killed_in_whichever_step() -> anyhow::Result<()> {
-    with_cluster(patient(3), async |cluster| {
+    with_cluster(Setup::nodes(3).patient(), async |cluster| {
         let load = Load::begin(cluster).await?;
         Load::fill(cluster).await?;
         let new = cluster.add()?;
-        // Refused until something moves.
-        while cluster.admin(2, &["movement", "pause"]).await.is_err() {}
+        pause_at_once(cluster, 2).await?;
         until_said(cluster, "copying, paused").await?;
         kill_and_start(cluster, &load, new).await?;
         kill_and_start(cluster, &load, 1).await?;
@@ -170,7 +183,7 @@ fn a_movement_goes_on_whoever_is_killed_in_whichever_step() -> anyhow::Result<()
 
 #[test]
 fn copying_goes_on_after_nodes_died_in_the_middle_of_it() -> anyhow::Result<()> {
-    with_cluster(patient(3), async |cluster| {
+    with_cluster(Setup::nodes(3).patient(), async |cluster| {
         let load = Load::begin(cluster).await?;
         Load::fill(cluster).await?;
         let new = cluster.add()?;
@@ -194,7 +207,7 @@ fn copying_goes_on_after_nodes_died_in_the_middle_of_it() -> anyhow::Result<()> 
 
 #[test]
 fn a_row_that_is_larger_than_any_write_moves_too() -> anyhow::Result<()> {
-    with_cluster(Setup::nodes(1), async |cluster| {
+    with_cluster(Setup::nodes(1).patient(), async |cluster| {
         let (node, one) = (cluster.direct(1)?, Consistency::One);
         for statement in [
             KEYSPACE,
@@ -218,7 +231,7 @@ fn a_row_that_is_larger_than_any_write_moves_too() -> anyhow::Result<()> {
 
 #[test]
 fn a_datacenter_comes_and_goes_and_every_row_stays() -> anyhow::Result<()> {
-    with_cluster(patient(3), async |cluster| {
+    with_cluster(Setup::nodes(3).patient(), async |cluster| {
         let load = Load::begin(cluster).await?;
         load.some_more(300).await?;
         let there = ["--set", "datacenter=east"];
@@ -231,7 +244,7 @@ fn a_datacenter_comes_and_goes_and_every_row_stays() -> anyhow::Result<()> {
             let node = cluster.direct(1)?;
             node.execute(&alter, Vec::new(), Consistency::Quorum)
                 .await?;
-            while cluster.admin(1, &["movement"]).await?.trim() != "Nothing moves" {}
+            until_nothing_moves(cluster).await?;
             load.some_more(100).await
         };
         replicate("'dc1': 3, 'east': 2").await?;
@@ -252,20 +265,13 @@ fn a_datacenter_comes_and_goes_and_every_row_stays() -> anyhow::Result<()> {
 
 #[test]
 fn a_movement_waits_when_it_is_told_to() -> anyhow::Result<()> {
-    with_cluster(patient(3), async |cluster| {
+    with_cluster(Setup::nodes(3).patient(), async |cluster| {
         let load = Load::begin(cluster).await?;
         Load::fill(cluster).await?;
         let plan = cluster.admin(1, &["plan", "leave"]).await;
         ensure!(plan.is_err(), "three replicas need three nodes");
         let new = cluster.add()?;
-        let mut said = String::new();
-        while !said.contains("paused") {
-            // Refused until something moves.
-            said = cluster
-                .admin(1, &["movement", "pause"])
-                .await
-                .unwrap_or_default();
-        }
+        pause_at_once(cluster, 1).await?;
         load.some_more(300).await?;
         let said = cluster.admin(2, &["movement"]).await?;
         ensure!(said.contains("paused"), "{said}");
@@ -281,7 +287,7 @@ fn a_movement_waits_when_it_is_told_to() -> anyhow::Result<()> {
 
 #[test]
 fn the_ring_is_evened_out_and_a_node_changes_its_rack_under_load() -> anyhow::Result<()> {
-    with_cluster(Setup::nodes(1), async |cluster| {
+    with_cluster(Setup::nodes(1).patient(), async |cluster| {
         // One after the other: when the last two that came leave again, the ring is as even as it was before them.
         for _ in 2..=5 {
             cluster.add()?;
@@ -337,7 +343,7 @@ async fn deciders(cluster: &Cluster, asked: u8, nodes: u8) -> anyhow::Result<Vec
 #[test]
 fn another_node_decides_for_a_dead_one_and_its_rows_get_new_replicas_when_it_is_removed()
 -> anyhow::Result<()> {
-    with_cluster(patient(4), async |cluster| {
+    with_cluster(Setup::nodes(4).patient(), async |cluster| {
         let load = Load::begin(cluster).await?;
         load.some_more(300).await?;
         let written = usize::try_from(load.end().await?)?;
@@ -385,10 +391,15 @@ fn when_most_of_those_that_decide_are_lost_the_others_go_on() -> anyhow::Result<
             asked.execute(&create, Vec::new(), Consistency::One).await
         };
         ensure!(create("before").await.is_err(), "nobody can decide");
-        while cluster.admin(left, &recover).await.is_err() {
-            // Until they are thought dead.
-            tokio::time::sleep(Duration::from_millis(500)).await;
-        }
+        until(
+            "they are thought dead",
+            Duration::from_mins(4),
+            async || {
+                tokio::time::sleep(Duration::from_millis(500)).await;
+                cluster.admin(left, &recover).await
+            },
+        )
+        .await?;
         create("after").await?;
         until("they are silent", Duration::from_mins(1), async || {
             cluster.admin(left, &["remove", &ids[0], &ids[1]]).await

@@ -136,6 +136,13 @@ impl Setup {
         self.with_roles()
     }
 
+    /// For tests in which no request may fail and no node is paused. Beside other clusters on two processors a node can stand still for
+    /// seconds: it is waited for, and not taken for down before 11 s (18 s is the default). What is never answered still fails.
+    #[must_use]
+    pub fn patient(self) -> Self {
+        self.set("write_timeout_ms=8000").set("phi_threshold=50")
+    }
+
     /// A setting for every node, as `page_size=100`.
     #[must_use]
     pub fn set(mut self, setting: &str) -> Self {
