@@ -137,7 +137,8 @@ impl Setup {
     }
 
     /// For tests in which no request may fail and no node is paused. Beside other clusters on two processors a node can stand still for
-    /// seconds: it is waited for, and not taken for down before 11 s (18 s is the default). What is never answered still fails.
+    /// seconds: it is waited for, and not taken for down before 11 s (18 s is the default). What is never answered still fails; a stall
+    /// of the product's own of less than 8 s does not, and the waits that follow the timeouts are longer than by default.
     #[must_use]
     pub fn patient(self) -> Self {
         self.set("write_timeout_ms=8000").set("phi_threshold=50")

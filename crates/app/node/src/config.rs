@@ -92,7 +92,7 @@ impl fmt::Debug for InitialSuperuser {
 }
 
 impl NodeConfig {
-    /// The shorter of the times that a read of one partition and a write may take. Waits inside of either are parts of it.
+    /// The shorter of the times that a read of one partition and a write may take.
     pub(crate) fn request_timeout(&self) -> Duration {
         self.read_timeout.min(self.write_timeout)
     }

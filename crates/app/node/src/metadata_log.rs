@@ -467,11 +467,19 @@ impl<W: World> Node<W> {
         });
     }
 
-    /// Waits until this node knows `epoch`, as the node `from` does: for a round, or half of a request's time if that is longer. Gives
-    /// whether it does.
+    /// Waits until this node knows `epoch`, as the node `from` does, for no longer than that may take. Gives whether it does.
     pub(crate) async fn follow_to(&self, from: HostId, epoch: Epoch) -> bool {
-        let patience = ROUND_TIMEOUT.max(self.config().request_timeout() / 2);
-        let mut late = pin!(self.world().sleep(patience));
+        self.follow_within(from, epoch, Duration::ZERO).await
+    }
+
+    /// As [`Node::follow_to`], but waits for `patience` if that is longer.
+    pub(crate) async fn follow_within(
+        &self,
+        from: HostId,
+        epoch: Epoch,
+        patience: Duration,
+    ) -> bool {
+        let mut late = pin!(self.world().sleep(ROUND_TIMEOUT.max(patience)));
         loop {
             let moved = pin!(self.inner().log.moved.notified());
             if self.epoch() >= epoch {

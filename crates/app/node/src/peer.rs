@@ -141,7 +141,12 @@ impl<W: World> Node<W> {
 
     /// Before anything is done that a peer has planned: this node must know the state of that plan.
     pub(crate) async fn know_plan(&self, from: HostId, epoch: Epoch) -> Result<(), PeerFailure> {
-        if epoch <= self.epoch() || Box::pin(self.follow_to(from, epoch)).await {
+        if epoch <= self.epoch() {
+            return Ok(());
+        }
+        // No client is kept by this: the peer gives up when its request's time is over.
+        let patience = self.config().request_timeout() / 2;
+        if Box::pin(self.follow_within(from, epoch, patience)).await {
             return Ok(());
         }
         let message = format!("it is of epoch {epoch}, known is {}", self.epoch());

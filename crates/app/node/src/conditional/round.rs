@@ -62,8 +62,9 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Replicas beyond a majority are asked for a promise when the nearest take longer than this, or than a hundredth of the timeouts of
-/// requests if that is longer. While one is silent each round waits anew, and a request may have many rounds before its own.
+/// Replicas beyond a majority are asked for a promise when the nearest take longer than this, or than a hundredth of the shortest timeout,
+/// the node's or a request's, if that is longer. While one is silent each round waits anew, and a request may have many rounds before
+/// its own.
 const PATIENCE: Duration = Duration::from_millis(20);
 /// How long a home waits at most before it tries again.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
@@ -466,7 +467,7 @@ impl<W: World> Rounds<W> {
         // C4 prepare.
         let ids: Vec<RequestId> = items.iter().map(|item| item.waiting.ask.id).collect();
         let promises = self
-            .prepare(&scene, ballot, &ids, &commands, before)
+            .prepare(&scene, ballot, &ids, &commands, before, requests)
             .await?;
         let asked = u32::from(promises.len() > 1);
         for Item { waiting, .. } in &items {

@@ -341,6 +341,16 @@ fn a_silent_replica_is_waited_for_so_briefly_that_a_line_of_rounds_is_answered()
                 let begun = home.now();
                 assert_eq!(said(town, replicas[0], text).await, "false");
                 longest = longest.max(home.now().since(begun));
+                let hurried = Execute {
+                    statement: quorate_request::Statement::Text(text.to_owned()),
+                    values: Vec::new(),
+                    names: None,
+                    options: Options {
+                        timeout: Some(Duration::from_millis(40)),
+                        ..Options::default()
+                    },
+                };
+                assert_eq!(shown(&home.execute(hurried).await.unwrap()), "false");
                 // A round has writes of one level.
                 let levels = [Quorum, One].into_iter().cycle().take(20);
                 let line = levels.map(|level| ask(town, replicas[0], text, level));

@@ -311,8 +311,7 @@ fn the_log_stays_below_its_cap() {
             .filter(|name| name.to_string_lossy().contains("segment"))
             .count()
     };
-    // Less than the ten seconds after which the log is trimmed unasked.
-    for _ in 0..180 {
+    for _ in 0..100 {
         if engine.inner.state.log.bytes.load(Relaxed) <= 5 << 20 {
             break;
         }

@@ -5,6 +5,7 @@ use super::Obstacle;
 use super::PATIENCE;
 use super::Rounds;
 use super::Scene;
+use super::Waiting;
 use crate::World;
 use crate::registers::Given;
 use crate::registers::Prepare;
@@ -42,6 +43,8 @@ use quorate_types::FailureReason;
 use quorate_types::HostId;
 use std::collections::BTreeMap;
 use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
 
 /// Fates of earlier requests that a change takes along.
 const FATES_MAX: usize = 4_096;
@@ -55,6 +58,7 @@ impl<W: World> Rounds<W> {
         ids: &[RequestId],
         commands: &[ReadCommand],
         before: u64,
+        requests: &[Arc<Waiting>],
     ) -> Result<Vec<Promised>, Obstacle> {
         let node = &self.node;
         let prepare = Prepare {
@@ -105,7 +109,11 @@ impl<W: World> Rounds<W> {
         let missing = needed.saturating_sub(promises.len());
         let mut asked: FuturesUnordered<_> = left.by_ref().take(missing).map(ask).collect();
         let (mut outbid, mut unreadable): (Option<Ballot>, _) = (None, None);
-        let patience = PATIENCE.max(node.config().request_timeout() / 100);
+        let timeouts = requests
+            .iter()
+            .map(|one| Duration::from_micros(one.ask.patience));
+        let timeout = timeouts.fold(node.config().request_timeout(), Duration::min);
+        let patience = PATIENCE.max(timeout / 100);
         let mut patience = pin!(node.world().sleep(patience).fuse());
         while !is_enough(&promises) {
             let next = if left.len() == 0 {
