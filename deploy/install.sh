@@ -3,7 +3,7 @@
 #
 #   install.sh PROGRAM [ROOT]
 #
-# The configuration stays if there is one. Nothing is started. deploy/package.sh makes a Debian package and a tarball of the same.
+# The configuration stays if there is one. Nothing is started. scripts/package.sh makes a Debian package and a tarball of the same.
 set -euo pipefail
 program=${1:?the path of the quorate binary}
 root=${2:-}

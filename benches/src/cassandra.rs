@@ -167,7 +167,7 @@ impl Drop for Cassandra {
 
 /// The folder with Cassandra and what it needs, fetched if the cache does not have it.
 fn jars() -> anyhow::Result<PathBuf> {
-    let cache = std::env::var_os("QUORATE_CACHE").context("run this through deploy/env.sh")?;
+    let cache = std::env::var_os("QUORATE_CACHE").context("run this through scripts/env.sh")?;
     let project = Path::new(env!("CARGO_MANIFEST_DIR")).join("compare");
     let (jars, partial) = (
         Path::new(&cache).join("cassandra"),

@@ -1,4 +1,4 @@
-//! The flights of the demo (`deploy/demo`): 336,776 rows of 19 columns.
+//! The flights of the demo (`scripts/demo`): 336,776 rows of 19 columns.
 
 use anyhow::Context;
 use quorate_client::Value;
@@ -33,7 +33,7 @@ impl Flights {
     /// # Errors
     /// When `gzip` cannot be run.
     pub fn open() -> anyhow::Result<Self> {
-        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/demo/flights.csv.gz");
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scripts/demo/flights.csv.gz");
         let mut unpacking = Command::new("gzip")
             .arg("-dc")
             .arg(path)

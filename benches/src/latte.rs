@@ -70,7 +70,7 @@ impl Latte {
     /// It cannot be had.
     pub fn new(host: String) -> anyhow::Result<Self> {
         let here = Path::new(env!("CARGO_MANIFEST_DIR"));
-        let made = Command::new(here.join("../deploy/latte.sh")).output()?;
+        let made = Command::new(here.join("../scripts/latte.sh")).output()?;
         ensure!(
             made.status.success(),
             "latte cannot be had: {}",

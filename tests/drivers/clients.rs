@@ -40,7 +40,7 @@ const LISTEN_MAX: Duration = Duration::from_secs(10);
 /// Lines that are shown of what a failing tool said.
 const LINES_MAX: usize = 12;
 
-/// Where things that outlast a test run are kept, as in deploy/env.sh.
+/// Where things that outlast a test run are kept, as in scripts/env.sh.
 pub(crate) fn cache() -> anyhow::Result<PathBuf> {
     let named = std::env::var_os("QUORATE_CACHE").map(PathBuf::from);
     let general = std::env::var_os("XDG_CACHE_HOME").map(|cache| Path::new(&cache).join("quorate"));

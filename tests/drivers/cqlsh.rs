@@ -267,7 +267,7 @@ fn what_cqlsh_describes_makes_the_same_schema_elsewhere() -> anyhow::Result<()> 
 
 /// The flights of the demo's file, its header line first.
 fn flights() -> anyhow::Result<Vec<String>> {
-    let packed = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/demo/flights.csv.gz");
+    let packed = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scripts/demo/flights.csv.gz");
     let unpacked = std::process::Command::new("gzip")
         .arg("-dc")
         .arg(packed)

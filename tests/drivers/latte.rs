@@ -19,7 +19,7 @@ const ROWS: &str = "rows=5000";
 /// The program, compiled at the first run; or why there is none.
 fn program() -> anyhow::Result<Result<PathBuf, String>> {
     alone("latte-tool", |_| {
-        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/latte.sh");
+        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scripts/latte.sh");
         let made = run(&mut Command::new(script));
         Ok(made.map(|made| String::from_utf8_lossy(&made.stdout).trim().into()))
     })

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs deploy/kubernetes without a Kubernetes cluster; cluster.go says how.
 #
-#   run.sh IMAGE_FOLDER [CASES]   with the image of deploy/image.sh; all cases, or those that match an expression
+#   run.sh IMAGE_FOLDER [CASES]   with the image of scripts/image.sh; all cases, or those that match an expression
 #   run.sh --build                only compiles
 #
 # Where the machine cannot run them, the cases are named as skipped; with QUORATE_KUBERNETES=required that fails.
@@ -29,7 +29,7 @@ go list -m >/dev/null 2>&1 || skip "there is no Go $(sed -n 's/^go //p' go.mod) 
 if [[ $1 != --build ]]; then
     [[ $(id -u) == 0 ]] || skip "only root can run the containers"
     for tool in runc umoci ip openssl; do
-        command -v "$tool" >/dev/null || skip "there is no $tool (deploy/setup.sh kubernetes)"
+        command -v "$tool" >/dev/null || skip "there is no $tool (scripts/setup.sh kubernetes)"
     done
     "${apart[@]}" sh -c 'ip link add type bridge && ip link add type veth' 2>/dev/null ||
         skip "namespaces with a network cannot be made here"

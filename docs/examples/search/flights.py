@@ -8,7 +8,7 @@ from pathlib import Path
 
 import database
 
-FILE = Path(__file__).resolve().parents[3] / "deploy/demo/flights.csv.gz"
+FILE = Path(__file__).resolve().parents[3] / "scripts/demo/flights.csv.gz"
 TABLE = """CREATE TABLE flights (
     origin text, day date, departure int, carrier text, flight int, dest text, delay int,
     PRIMARY KEY ((origin, day), departure, carrier, flight))"""

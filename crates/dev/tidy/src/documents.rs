@@ -7,7 +7,7 @@ pub const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// Data that is meant to be big: path and why. Git keeps each version for ever.
 pub const LARGE_FILES: &[(&str, &str)] = &[(
-    "deploy/demo/flights.csv.gz",
+    "scripts/demo/flights.csv.gz",
     "the real data that the demo loads, compressed",
 )];
 

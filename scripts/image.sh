@@ -3,7 +3,7 @@
 #
 #   image.sh PROGRAM FOLDER
 #
-# Needs umoci (`deploy/setup.sh image`), but neither root nor a container engine. An earlier image in FOLDER is replaced.
+# Needs umoci (`scripts/setup.sh image`), but neither root nor a container engine. An earlier image in FOLDER is replaced.
 set -euo pipefail
 program=${1:?the path of the statically linked quorate binary}
 folder=${2:?the folder for the image}

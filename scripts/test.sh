@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Builds every test once and runs them all; ends with the runners' own closing lines. Called by `make test`
-# inside deploy/env.sh.
+# inside scripts/env.sh.
 #
 # First what computes, then what starts clusters and waits for them: several runners side by side, since
 # none of them keeps the processors busy.
@@ -14,7 +14,7 @@ cargo test --workspace --no-run 2>&1 | sed -u '/^  Executable/d'
 mkdir -p "$(dirname "$QUORATE_BIN")"
 cp -f "$CARGO_TARGET_DIR/debug/quorate" "$QUORATE_BIN"
 
-QUORATE_LAST_RELEASE=$(deploy/last-release.sh --path)
+QUORATE_LAST_RELEASE=$(scripts/last-release.sh --path)
 export QUORATE_LAST_RELEASE
 
 # One after another, each runner with a log of its own. Prints the closing lines as they come.

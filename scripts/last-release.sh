@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Builds the last release from this repository's history, once per machine, and prints its path; with --path only that.
-# The test of upgrades runs it beside this build. Called inside deploy/env.sh.
+# The test of upgrades runs it beside this build. Called inside scripts/env.sh.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 readonly version=0.2.0 commit=efcb19d413eda0c51c276e14afd1777ab66f6a97

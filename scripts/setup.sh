@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
 # Installs the Debian packages that building needs, or says in one line what to install.
 #
-#   deploy/setup.sh          to build and run
-#   deploy/setup.sh test     also what only the tests need
-#   deploy/setup.sh budget   also what only `make budget` needs
-#   deploy/setup.sh image    also what only `make image` needs
-#   deploy/setup.sh kubernetes   that, and what tests/kubernetes needs besides Go
+#   scripts/setup.sh          to build and run
+#   scripts/setup.sh test     also what only the tests need
+#   scripts/setup.sh budget   also what only `make budget` needs
+#   scripts/setup.sh image    also what only `make image` needs
+#   scripts/setup.sh kubernetes   that, and what tests/kubernetes needs besides Go
 #
 # As root, or with sudo that asks no password, it installs; otherwise it names the
 # packages and why, and fails. When nothing is missing it says nothing.

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Builds the release binary with glibc inside, for the image: target/dist/static/quorate, stripped, and beside it
-# quorate.full with its symbols. Called inside deploy/env.sh.
+# quorate.full with its symbols. Called inside scripts/env.sh.
 #
 # Machines get the other one (release.sh): their glibc may look names up by libraries of its own, which this one must not load.
 set -euo pipefail

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Makes a Debian package and a tarball of the release binary, and prints their paths. Called by `make package` inside deploy/env.sh.
+# Makes a Debian package and a tarball of the release binary, and prints their paths. Called by `make package` inside scripts/env.sh.
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 folder=$CARGO_TARGET_DIR/dist
@@ -8,8 +8,8 @@ architecture=$(dpkg --print-architecture)
 root=$(mktemp -d)
 trap 'rm -rf "$root"' EXIT
 
-"$here/install.sh" "$folder/quorate" "$root"
-install -D -m 755 -t "$root/DEBIAN" "$here"/debian/{postinst,prerm,postrm}
+"$here/../deploy/install.sh" "$folder/quorate" "$root"
+install -D -m 755 -t "$root/DEBIAN" "$here"/../deploy/debian/{postinst,prerm,postrm}
 cat >"$root/DEBIAN/control" <<CONTROL
 Package: quorate
 Version: $version

@@ -24,4 +24,4 @@ sleep 2
 {
     show "quorate admin status"
     show "quorate shell --consistency QUORUM -e 'EXPLAIN CONSISTENCY SELECT * FROM shop.carts WHERE user = 7'"
-} | python3 "$here/deploy/picture.py" >"$here/docs/receipt.svg"
+} | python3 "$here/scripts/picture.py" >"$here/docs/receipt.svg"

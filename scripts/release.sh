@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Builds the program as it is given away, and prints its path: stripped, with its symbols beside it.
-# Called by `make build` inside deploy/env.sh.
+# Called by `make build` inside scripts/env.sh.
 #
 # gdb, perf and the program's own backtraces read `quorate.debug` when both lie in one folder.
 # Fails when the program needs more of a machine than glibc, or has grown too large.

@@ -2,11 +2,11 @@
 # Fuzzes what reads bytes from strangers: each target of tests/fuzz for some time, guided
 # by which code an input reaches, beginning with the corpus that is committed there.
 #
-#   deploy/fuzz.sh [seconds]       each target for so long (60); fails when an input crashes one
-#   deploy/fuzz.sh merge [folder]  takes into the corpus what runs have found since and what
+#   scripts/fuzz.sh [seconds]       each target for so long (60); fails when an input crashes one
+#   scripts/fuzz.sh merge [folder]  takes into the corpus what runs have found since and what
 #                                  lies in folder/<target>, if it reaches code nothing else does
 #
-# What a run finds goes below the target folder of deploy/env.sh, never into the checkout.
+# What a run finds goes below the target folder of scripts/env.sh, never into the checkout.
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 crate=$here/../tests/fuzz

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # The one place that knows where builds go.
 #
-#   deploy/env.sh cargo test -p quorate-storage     runs a command in this environment
-#   eval "$(deploy/env.sh)"                         sets up the shell you are in
+#   scripts/env.sh cargo test -p quorate-storage     runs a command in this environment
+#   eval "$(scripts/env.sh)"                         sets up the shell you are in
 #
 # CARGO_TARGET_DIR stands outside the checkout, so that a fresh clone on the same
 # machine finds the compiled dependencies again. The ROCKSDB_* variables point at the
