@@ -1,0 +1,1 @@
+//! Opens data directories that were written by each released format.

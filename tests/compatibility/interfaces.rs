@@ -1,0 +1,1 @@
+//! Compares the public interfaces of this build with those of the latest release.
