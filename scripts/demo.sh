@@ -6,14 +6,19 @@ set -euo pipefail
 
 : "${QUORATE_BIN:?the path of the quorate binary}"
 here=$(cd "$(dirname "$0")" && pwd)
+QUORATE_BIN=$(realpath "$QUORATE_BIN")
 work=$(mktemp -d)
+# COPY writes its resume and error files into the current directory.
+cd "$work"
 declare -A pids=()
 
 cleanup() {
     # Else the writer would go on, into whatever cluster comes next at these addresses.
     touch "$work/enough"
-    for pid in "${pids[@]}"; do kill -TERM "$pid" 2>/dev/null || true; done
-    for pid in "${pids[@]}" ${writer:-}; do wait "$pid" 2>/dev/null || true; done
+    for pid in $(jobs -p); do
+        [ "$pid" = "${writer:-}" ] || kill -TERM "$pid" 2>/dev/null || true
+    done
+    wait
     rm -rf "$work"
 }
 trap cleanup EXIT
