@@ -158,8 +158,10 @@ async fn add(reader: &Client, asker: &Asker, key: i32, name: i32) -> Option<Know
 
 #[test]
 fn numbers_are_exact_whatever_befalls_the_nodes() -> anyhow::Result<()> {
-    let seed = Random::fresh_seed();
-    let setup = Setup::nodes(3).set("write_timeout_ms=1000");
+    let seed = Random::seed();
+    let setup = Setup::nodes(3)
+        .short_timeouts()
+        .set("write_timeout_ms=1000");
     with_cluster(setup, async |cluster| {
         let client = cluster.client().await?;
         client.execute(KEYSPACE, ()).await?;

@@ -32,8 +32,10 @@ struct Tally {
 
 #[test]
 fn no_increment_is_lost_or_counted_twice() -> anyhow::Result<()> {
-    let seed = Random::fresh_seed();
-    let setup = Setup::nodes(3).set("write_timeout_ms=1000");
+    let seed = Random::seed();
+    let setup = Setup::nodes(3)
+        .short_timeouts()
+        .set("write_timeout_ms=1000");
     with_cluster(setup, async |cluster| {
         let client = cluster.client().await?;
         client.execute(KEYSPACE, ()).await?;

@@ -65,49 +65,6 @@ async fn refused_at_once(
 }
 
 #[test]
-fn a_level_that_cannot_be_reached_is_refused_at_once_with_its_numbers() -> anyhow::Result<()> {
-    with_cluster(Setup::nodes(3), async |cluster| {
-        set_up(cluster).await?;
-        cluster.kill(3)?;
-        cluster.settle().await?;
-        for number in [1, 2] {
-            let node = cluster.direct(number)?;
-            works(&node, Consistency::Quorum, i32::from(number)).await?;
-            let refusals = refusals(&node, Consistency::All).await?;
-            assert_eq!(
-                refusals,
-                [Some((UNAVAILABLE, 3, 2)); 2],
-                "through node {number}"
-            );
-        }
-        cluster.kill(2)?;
-        cluster.settle().await?;
-        let node = cluster.direct(1)?;
-        works(&node, Consistency::One, 7).await?;
-        let quorum = refusals(&node, Consistency::Quorum).await?;
-        assert_eq!(quorum, [Some((UNAVAILABLE, 2, 1)); 2]);
-        let all = refusals(&node, Consistency::All).await?;
-        assert_eq!(all, [Some((UNAVAILABLE, 3, 1)); 2]);
-        Ok(())
-    })
-}
-
-#[test]
-fn a_quorum_survives_the_moment_in_which_a_node_dies() -> anyhow::Result<()> {
-    with_cluster(Setup::nodes(3), async |cluster| {
-        set_up(cluster).await?;
-        let node = cluster.direct(1)?;
-        works(&node, Consistency::All, 1).await?;
-        cluster.kill(3)?;
-        // Nobody has noticed yet.
-        for count in 2..50 {
-            works(&node, Consistency::Quorum, count).await?;
-        }
-        Ok(())
-    })
-}
-
-#[test]
 fn an_explanation_has_rows_and_carries_the_statement_out() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(3), async |cluster| {
         set_up(cluster).await?;
@@ -161,4 +118,53 @@ fn the_driver_gives_unavailable_as_a_type_with_its_numbers() -> anyhow::Result<(
         assert_eq!(error, ClientError::Request(expected));
         Ok(())
     })
+}
+
+/// These tests limit how long a request may take.
+#[cfg(test)]
+mod real_time {
+    use super::*;
+
+    #[test]
+    fn a_level_that_cannot_be_reached_is_refused_at_once_with_its_numbers() -> anyhow::Result<()> {
+        with_cluster(Setup::nodes(3), async |cluster| {
+            set_up(cluster).await?;
+            cluster.kill(3)?;
+            cluster.settle().await?;
+            for number in [1, 2] {
+                let node = cluster.direct(number)?;
+                works(&node, Consistency::Quorum, i32::from(number)).await?;
+                let refusals = refusals(&node, Consistency::All).await?;
+                assert_eq!(
+                    refusals,
+                    [Some((UNAVAILABLE, 3, 2)); 2],
+                    "through node {number}"
+                );
+            }
+            cluster.kill(2)?;
+            cluster.settle().await?;
+            let node = cluster.direct(1)?;
+            works(&node, Consistency::One, 7).await?;
+            let quorum = refusals(&node, Consistency::Quorum).await?;
+            assert_eq!(quorum, [Some((UNAVAILABLE, 2, 1)); 2]);
+            let all = refusals(&node, Consistency::All).await?;
+            assert_eq!(all, [Some((UNAVAILABLE, 3, 1)); 2]);
+            Ok(())
+        })
+    }
+
+    #[test]
+    fn a_quorum_survives_the_moment_in_which_a_node_dies() -> anyhow::Result<()> {
+        with_cluster(Setup::nodes(3).short_timeouts(), async |cluster| {
+            set_up(cluster).await?;
+            let node = cluster.direct(1)?;
+            works(&node, Consistency::All, 1).await?;
+            cluster.kill(3)?;
+            // Nobody has noticed yet.
+            for count in 2..50 {
+                works(&node, Consistency::Quorum, count).await?;
+            }
+            Ok(())
+        })
+    }
 }

@@ -14,13 +14,14 @@ use quorate_tests::with_cluster;
 use std::time::Duration;
 
 const ROWS: i32 = 300;
-/// Rows that are deleted while a node is away.
-const DELETED: i32 = 100_000;
+/// Slightly more than the server's purge delay of one minute. It is both the least effective gc_grace
+/// and the time from a repair until its watermark applies.
+const PURGE_DELAY: Duration = Duration::from_secs(62);
 
 #[test]
 fn a_replica_that_missed_writes_has_them_after_repair() -> anyhow::Result<()> {
     with_cluster(
-        Setup::nodes(3).patient().set("hinted_handoff=false"),
+        Setup::nodes(3).set("hinted_handoff=false"),
         async |cluster| {
             let node = cluster.direct(1)?;
             for statement in [
@@ -60,9 +61,9 @@ fn a_replica_that_missed_writes_has_them_after_repair() -> anyhow::Result<()> {
 }
 
 /// Asks for a statement with each key, many at once.
-async fn for_each_key(cluster: &Cluster, statement: &str) -> anyhow::Result<()> {
+async fn for_each_key(cluster: &Cluster, keys: i32, statement: &str) -> anyhow::Result<()> {
     let node = cluster.direct(1)?;
-    let asked = (0..DELETED).map(|key| {
+    let asked = (0..keys).map(|key| {
         let asked = node.execute(statement, vec![integer(key)], Consistency::Quorum);
         async move { asked.await.map(drop) }
     });
@@ -83,8 +84,18 @@ async fn purged(cluster: &Cluster, number: u8) -> anyhow::Result<u64> {
 #[test]
 fn no_deleted_row_comes_back_with_a_node_that_was_away_for_longer_than_gc_grace()
 -> anyhow::Result<()> {
+    deleted_rows_stay_deleted(2_000)
+}
+
+#[test]
+#[ignore = "release tier: process"]
+fn none_of_100000_deleted_rows_comes_back_after_gc_grace() -> anyhow::Result<()> {
+    deleted_rows_stay_deleted(100_000)
+}
+
+/// Deletes rows while a replica is down, and keeps it down for longer than gc_grace.
+fn deleted_rows_stay_deleted(deleted: i32) -> anyhow::Result<()> {
     let setup = Setup::nodes(3)
-        .patient()
         .set("hinted_handoff=false")
         .set("hint_window_ms=1000");
     with_cluster(setup, async |cluster| {
@@ -98,15 +109,17 @@ fn no_deleted_row_comes_back_with_a_node_that_was_away_for_longer_than_gc_grace(
         }
         for_each_key(
             cluster,
+            deleted,
             "INSERT INTO shop.carts (user, items) VALUES (?, 1)",
         )
         .await?;
         cluster.kill(3)?;
-        for_each_key(cluster, "DELETE FROM shop.carts WHERE user = ?").await?;
-        // Whatever the table says, gc_grace is a minute at least; what is proved then comes into force after another one.
-        tokio::time::sleep(Duration::from_secs(62)).await;
+        for_each_key(cluster, deleted, "DELETE FROM shop.carts WHERE user = ?").await?;
+        // Give the two live replicas every chance to purge too early. These waits are lower bounds: a
+        // slow machine only makes them longer.
+        tokio::time::sleep(PURGE_DELAY).await;
         cluster.admin(1, &["repair", "shop"]).await?;
-        tokio::time::sleep(Duration::from_secs(62)).await;
+        tokio::time::sleep(PURGE_DELAY).await;
         for number in [1, 2] {
             purged(cluster, number).await?;
         }
@@ -124,11 +137,16 @@ fn no_deleted_row_comes_back_with_a_node_that_was_away_for_longer_than_gc_grace(
         ensure!(back(Consistency::Quorum).await? == 0);
         ensure!(back(Consistency::All).await? == 0);
         cluster.admin(2, &["repair", "shop"]).await?;
-        // Only now does it go, a minute later.
-        tokio::time::sleep(Duration::from_secs(62)).await;
         for number in 1..=3 {
-            let purged = purged(cluster, number).await?;
-            ensure!(purged >= DELETED as u64, "node {number}: {purged}");
+            let mut total = 0;
+            until("the tombstones are purged", 3 * PURGE_DELAY, async || {
+                // Each look is a compaction, so do not look often.
+                tokio::time::sleep(Duration::from_secs(1)).await;
+                total += purged(cluster, number).await?;
+                ensure!(total >= deleted as u64, "node {number} purged {total}");
+                Ok(())
+            })
+            .await?;
         }
         ensure!(back(Consistency::All).await? == 0);
         Ok(())

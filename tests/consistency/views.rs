@@ -39,7 +39,7 @@ async fn count(node: &Direct, rest: &str, level: Consistency) -> anyhow::Result<
 
 #[test]
 fn a_view_is_built_through_crashes_and_refuses_reads_until_it_is() -> anyhow::Result<()> {
-    with_cluster(Setup::nodes(3).patient(), async |cluster| {
+    with_cluster(Setup::nodes(3), async |cluster| {
         let node = cluster.direct(1)?;
         for cql in SCHEMA {
             run(&node, cql).await?;
@@ -75,7 +75,7 @@ fn a_view_is_built_through_crashes_and_refuses_reads_until_it_is() -> anyhow::Re
 #[test]
 fn a_view_follows_batches_conditions_and_truncation_and_its_end_fails_no_write()
 -> anyhow::Result<()> {
-    with_cluster(Setup::nodes(3).patient(), async |cluster| {
+    with_cluster(Setup::nodes(3), async |cluster| {
         let (node, other) = (cluster.direct(1)?, cluster.direct(2)?);
         for cql in SCHEMA.into_iter().chain([
             VIEW,

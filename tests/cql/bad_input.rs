@@ -701,8 +701,7 @@ fn mangled(message: &[u8], random: &mut Random) -> anyhow::Result<Bytes> {
 
 #[test]
 fn bytes_that_are_no_message_do_no_harm() -> anyhow::Result<()> {
-    let seed = Random::fresh_seed();
-    eprintln!("seed {seed}");
+    let seed = Random::seed();
     let mut random = Random::new(seed);
     with_cluster(Setup::nodes(1), async |cluster| {
         let node = set_up(cluster).await?;
@@ -735,8 +734,7 @@ fn bytes_that_are_no_message_do_no_harm() -> anyhow::Result<()> {
 
 #[test]
 fn noise_on_either_port_does_no_harm() -> anyhow::Result<()> {
-    let seed = Random::fresh_seed();
-    eprintln!("seed {seed}");
+    let seed = Random::seed();
     let mut random = Random::new(seed);
     with_cluster(Setup::nodes(1), async |cluster| {
         set_up(cluster).await?;

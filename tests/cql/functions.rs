@@ -14,7 +14,6 @@ use quorate_tests::SUPERUSER_PASSWORD;
 use quorate_tests::Setup;
 use quorate_tests::integer;
 use quorate_tests::rows_of;
-use quorate_tests::skipped;
 use quorate_tests::with_cluster;
 use scylla::client::session::Session;
 use scylla::client::session_builder::SessionBuilder;
@@ -239,17 +238,14 @@ fn functions_that_never_end_fail_and_keep_nobody_waiting() -> anyhow::Result<()>
 
 /// The page's commands and statements as they stand, in the section of this title. `tools` succeeds where they can be run.
 fn follow_the_page(title: &str, tools: &str, last_says: &[&str]) -> anyhow::Result<()> {
-    if !Command::new("sh")
-        .args(["-c", tools])
-        .output()?
-        .status
-        .success()
-    {
-        return skipped(
-            title,
-            "there is no compiler for WebAssembly: see docs/functions.md",
-        );
-    }
+    assert!(
+        Command::new("sh")
+            .args(["-c", tools])
+            .output()?
+            .status
+            .success(),
+        "no compiler for WebAssembly: run scripts/setup.sh wasm"
+    );
     let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs");
     let page = std::fs::read_to_string(docs.join("functions.md"))?;
     let section = page.split("\n## ").find(|one| one.starts_with(title));
@@ -293,12 +289,14 @@ fn follow_the_page(title: &str, tools: &str, last_says: &[&str]) -> anyhow::Resu
 }
 
 #[test]
+#[ignore = "release tier: wasm"]
 fn the_example_in_rust_is_built_and_runs() -> anyhow::Result<()> {
     let tools = "test -d \"$(rustc --print target-libdir --target wasm32-unknown-unknown)\"";
     follow_the_page("A function in Rust", tools, &["hello-world"])
 }
 
 #[test]
+#[ignore = "release tier: wasm"]
 fn the_example_in_c_is_built_and_runs() -> anyhow::Result<()> {
     let tools = "command -v clang && command -v wasm-ld";
     follow_the_page("An aggregate in C", tools, &["tea", "|", "1"])

@@ -225,9 +225,7 @@ fn with_tables(
     level: Consistency,
     mut round: impl AsyncFnMut(&mut Cluster, &mut Tables) -> anyhow::Result<usize>,
 ) -> anyhow::Result<()> {
-    let given = std::env::var("MODEL_SEED").ok();
-    let seed = given.and_then(|seed| seed.parse().ok());
-    let seed = seed.unwrap_or_else(Random::fresh_seed);
+    let seed = Random::seed();
     with_cluster(without_hints(nodes), async |cluster| {
         let mut tables = Tables {
             random: Random::new(seed),
@@ -243,12 +241,13 @@ fn with_tables(
         ensure!(found > 100, "{found} rows say nothing");
         Ok(())
     })
-    .with_context(|| format!("seed {seed}: repeat its statements with MODEL_SEED={seed}"))
+    .with_context(|| format!("seed {seed}: repeat its statements with QUORATE_SEED={seed}"))
 }
 
 /// What a replica has missed, only reads can bring it.
 fn without_hints(nodes: u8) -> Setup {
     Setup::nodes(nodes)
+        .short_timeouts()
         .set("hinted_handoff=false")
         .set("range_timeout_ms=3000")
 }

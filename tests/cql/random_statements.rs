@@ -30,9 +30,6 @@ use std::time::Instant;
 use std::time::SystemTime;
 use std::time::UNIX_EPOCH;
 
-/// For how long statements are tried.
-const DURATION: Duration = Duration::from_secs(24);
-const ROUNDS_MIN: u32 = 6;
 const WRITES_PER_ROUND: usize = 500;
 const QUESTIONS_PER_ROUND: usize = 340;
 const IN_FLIGHT: usize = 8;
@@ -252,12 +249,20 @@ async fn read_round(
 
 #[test]
 fn a_cluster_with_replicas_cut_off_answers_as_the_model_does() -> anyhow::Result<()> {
-    let given = std::env::var("MODEL_SEED")
-        .ok()
-        .and_then(|seed| seed.parse().ok());
-    let seed = given.unwrap_or_else(Random::fresh_seed);
+    compare_with_the_model(2)
+}
+
+#[test]
+#[ignore = "release tier: process"]
+fn a_cluster_answers_as_the_model_does_for_eight_rounds() -> anyhow::Result<()> {
+    compare_with_the_model(8)
+}
+
+fn compare_with_the_model(rounds: u32) -> anyhow::Result<()> {
+    let seed = Random::seed();
     let mut random = Random::new(seed);
     let setup = Setup::nodes(3)
+        .short_timeouts()
         .set("hinted_handoff=false")
         .set("range_timeout_ms=2000")
         .set("read_timeout_ms=2000");
@@ -268,15 +273,11 @@ fn a_cluster_with_replicas_cut_off_answers_as_the_model_does() -> anyhow::Result
         let table = "CREATE TABLE shop.model (p int, c1 int, c2 text, s int static, v int, w text, e set<int>, m map<int, int>, PRIMARY KEY (p, c1, c2)) WITH CLUSTERING ORDER BY (c1 ASC, c2 DESC)";
         client.execute(table, ()).await?;
         let (mut model, mut statements) = (Model::default(), Statements::new());
-        let started = Instant::now();
-        let mut rounds = 0;
-        while rounds < ROUNDS_MIN || started.elapsed() < DURATION {
-            rounds += 1;
+        for _ in 0..rounds {
             write_round(cluster, &mut model, &mut statements, &mut random).await?;
             read_round(cluster, &model, &mut random).await?;
         }
-        eprintln!("{rounds} rounds");
         Ok(())
     })
-    .with_context(|| format!("seed {seed}: repeat its statements with MODEL_SEED={seed}"))
+    .with_context(|| format!("seed {seed}: repeat its statements with QUORATE_SEED={seed}"))
 }

@@ -1,5 +1,5 @@
-//! What the tests of other people's clients share: where their tools are kept, how a client program
-//! runs beside a cluster, and what is said when a tool is lacking.
+//! What the tests of other people's clients share: where their tools are kept, and how a client program
+//! runs beside a cluster. A tool that is missing and cannot be installed fails the test.
 //!
 //! A client program prints what it does, line by line, and `done` at its end. What it cannot do
 //! itself it asks for: for a line such as `! stop 2` the test does that to node 2 and answers `ok`
@@ -52,10 +52,10 @@ pub(crate) fn cache() -> anyhow::Result<PathBuf> {
 }
 
 /// Runs a tool to its end; when it fails, says how.
-pub(crate) fn run(command: &mut Command) -> Result<Output, String> {
-    let output = command
-        .output()
-        .map_err(|error| format!("{command:?}: {error}"))?;
+pub(crate) fn run(command: &mut Command) -> anyhow::Result<Output> {
+    let output = command.output().with_context(|| {
+        format!("cannot run {command:?}; scripts/setup.sh installs the tools that tests need")
+    })?;
     if output.status.success() {
         return Ok(output);
     }
@@ -64,11 +64,7 @@ pub(crate) fn run(command: &mut Command) -> Result<Output, String> {
     let last = lines
         .get(lines.len().saturating_sub(LINES_MAX)..)
         .unwrap_or_default();
-    Err(format!(
-        "{command:?}: {}\n{}",
-        output.status,
-        last.join("\n")
-    ))
+    bail!("{command:?}: {}\n{}", output.status, last.join("\n"))
 }
 
 /// Makes something in the cache while no other test does, in this process or another one.
@@ -85,29 +81,24 @@ pub(crate) fn alone<T>(
 }
 
 /// A Python environment in the cache that has these packages and can import those modules, made at
-/// the first run; or why there is none.
-pub(crate) fn python(
-    name: &str,
-    packages: &[&str],
-    imports: &str,
-) -> anyhow::Result<Result<PathBuf, String>> {
+/// the first run.
+pub(crate) fn python(name: &str, packages: &[&str], imports: &str) -> anyhow::Result<PathBuf> {
     alone(name, |environment| {
         let python = environment.join("bin/python");
         let import = format!("import {imports}");
         let tried = || run(Command::new(&python).args(["-c", &import]));
         if python.is_file() && tried().is_ok() {
-            return Ok(Ok(python));
+            return Ok(python);
         }
-        let made = run(Command::new("python3")
+        run(Command::new("python3")
             .args(["-m", "venv", "--clear"])
-            .arg(environment));
-        let installed = made.and_then(|_| {
-            run(Command::new(&python)
-                .args(["-m", "pip", "install", "--quiet"])
-                .arg("--disable-pip-version-check")
-                .args(packages))
-        });
-        Ok(installed.and_then(|_| tried()).map(|_| python))
+            .arg(environment))?;
+        run(Command::new(&python)
+            .args(["-m", "pip", "install", "--quiet"])
+            .arg("--disable-pip-version-check")
+            .args(packages))?;
+        tried()?;
+        Ok(python)
     })
 }
 

@@ -12,7 +12,6 @@ use quorate_tests::SUPERUSER;
 use quorate_tests::SUPERUSER_PASSWORD;
 use quorate_tests::Setup;
 use quorate_tests::program;
-use quorate_tests::skipped;
 use quorate_tests::with_cluster;
 use std::fmt::Write;
 use std::path::Path;
@@ -66,14 +65,11 @@ struct Said {
 }
 
 impl Shell {
-    /// The shell, or why there is none.
-    fn find() -> anyhow::Result<Result<Self, String>> {
-        Ok(match environment()? {
-            Ok(python) => Ok(Self {
-                program: python.with_file_name("cqlsh"),
-                home: TempDir::new()?,
-            }),
-            Err(reason) => Err(reason),
+    /// The shell.
+    fn find() -> anyhow::Result<Self> {
+        Ok(Self {
+            program: environment()?.with_file_name("cqlsh"),
+            home: TempDir::new()?,
         })
     }
 
@@ -138,7 +134,7 @@ fn is_no_progress(line: &&str) -> bool {
     !line.starts_with("Processed: ")
 }
 
-/// Runs a test with the shell against a cluster, or says why not.
+/// Runs a test with the shell against a cluster.
 fn with_shell(
     nodes: u8,
     test: impl AsyncFnOnce(&Shell, &mut Cluster) -> anyhow::Result<()>,
@@ -151,13 +147,11 @@ fn with_shell_on(
     nodes: u8,
     test: impl AsyncFnOnce(&Shell, &mut Cluster) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
-    match Shell::find()? {
-        Err(reason) => skipped("cqlsh", &reason),
-        Ok(shell) => with_cluster(setup, async |cluster| {
-            listening(cluster, nodes).await?;
-            test(&shell, cluster).await
-        }),
-    }
+    let shell = Shell::find()?;
+    with_cluster(setup, async |cluster| {
+        listening(cluster, nodes).await?;
+        test(&shell, cluster).await
+    })
 }
 
 /// Asserts that a text has each of these lines, whatever stands around them.
@@ -280,53 +274,6 @@ fn flights() -> anyhow::Result<Vec<String>> {
 }
 
 #[test]
-fn cqlsh_copies_flights_in_and_out_unchanged() -> anyhow::Result<()> {
-    with_shell(3, async |shell, cluster| {
-        let mut flights = flights()?;
-        let (given, taken) = (shell.file("given.csv"), shell.file("taken.csv"));
-        std::fs::write(&given, flights.join("\n") + "\n")?;
-        let columns = flights.first().context("no header line")?.clone();
-        let options = "WITH HEADER = TRUE AND NULL = 'NA' AND DATETIMEFORMAT = '%Y-%m-%dT%H:%M:%SZ' \
-                       AND NUMPROCESSES = 2";
-        let load = format!(
-            "CREATE KEYSPACE demo WITH replication = {{'class': 'NetworkTopologyStrategy', 'dc1': 3}};
-             CREATE TABLE demo.flights ({FLIGHTS_COLUMNS},
-                 PRIMARY KEY ((origin, month, day), time_hour, carrier, flight));
-             CONSISTENCY QUORUM;
-             COPY demo.flights ({columns}) FROM '{}' {options};",
-            given.display()
-        );
-        let said = shell.succeed(&host(cluster, 1)?, &load).await?;
-        let imported = format!("{FLIGHTS} rows imported from 1 files");
-        ensure!(said.contains(&imported), "{said}");
-        // The shell's ten seconds for a page run on while it formats the pages of other ranges.
-        let store = format!(
-            "CONSISTENCY QUORUM;
-             COPY demo.flights ({columns}) TO '{}' {options} AND PAGETIMEOUT = 120;",
-            taken.display()
-        );
-        let said = shell.succeed(&host(cluster, 2)?, &store).await?;
-        let exported = format!("{FLIGHTS} rows exported to 1 files");
-        ensure!(said.contains(&exported), "{said}");
-        let text = std::fs::read_to_string(&taken)?;
-        let mut taken: Vec<&str> = text.lines().collect();
-        taken.sort_unstable();
-        flights.sort_unstable();
-        let other = taken
-            .iter()
-            .zip(&flights)
-            .find(|(taken, given)| taken != given);
-        ensure!(
-            other.is_none() && taken.len() == flights.len(),
-            "{} lines became {}; {other:?}",
-            flights.len(),
-            taken.len()
-        );
-        Ok(())
-    })
-}
-
-#[test]
 fn cqlsh_copies_text_that_files_of_values_must_quote() -> anyhow::Result<()> {
     with_shell(1, async |shell, cluster| {
         let host = host(cluster, 1)?;
@@ -362,6 +309,7 @@ fn cqlsh_copies_text_that_files_of_values_must_quote() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "release tier: process"]
 fn counters_are_copied_by_cqlsh_and_by_the_shell() -> anyhow::Result<()> {
     with_shell(1, async |shell, cluster| {
         let host = host(cluster, 1)?;
@@ -556,4 +504,58 @@ fn cqlsh_speaks_tls_and_logs_in() -> anyhow::Result<()> {
         }
         no_passwords(cluster, 3, &all)
     })
+}
+
+/// COPY uses all processors, and cqlsh has timeouts of its own.
+#[cfg(test)]
+mod real_time {
+    use super::*;
+
+    #[test]
+    #[ignore = "release tier: process"]
+    fn cqlsh_copies_flights_in_and_out_unchanged() -> anyhow::Result<()> {
+        with_shell(3, async |shell, cluster| {
+            let mut flights = flights()?;
+            let (given, taken) = (shell.file("given.csv"), shell.file("taken.csv"));
+            std::fs::write(&given, flights.join("\n") + "\n")?;
+            let columns = flights.first().context("no header line")?.clone();
+            let options = "WITH HEADER = TRUE AND NULL = 'NA' AND DATETIMEFORMAT = '%Y-%m-%dT%H:%M:%SZ' \
+                       AND NUMPROCESSES = 2";
+            let load = format!(
+            "CREATE KEYSPACE demo WITH replication = {{'class': 'NetworkTopologyStrategy', 'dc1': 3}};
+             CREATE TABLE demo.flights ({FLIGHTS_COLUMNS},
+                 PRIMARY KEY ((origin, month, day), time_hour, carrier, flight));
+             CONSISTENCY QUORUM;
+             COPY demo.flights ({columns}) FROM '{}' {options};",
+            given.display()
+        );
+            let said = shell.succeed(&host(cluster, 1)?, &load).await?;
+            let imported = format!("{FLIGHTS} rows imported from 1 files");
+            ensure!(said.contains(&imported), "{said}");
+            // The shell's ten seconds for a page run on while it formats the pages of other ranges.
+            let store = format!(
+                "CONSISTENCY QUORUM;
+             COPY demo.flights ({columns}) TO '{}' {options} AND PAGETIMEOUT = 120;",
+                taken.display()
+            );
+            let said = shell.succeed(&host(cluster, 2)?, &store).await?;
+            let exported = format!("{FLIGHTS} rows exported to 1 files");
+            ensure!(said.contains(&exported), "{said}");
+            let text = std::fs::read_to_string(&taken)?;
+            let mut taken: Vec<&str> = text.lines().collect();
+            taken.sort_unstable();
+            flights.sort_unstable();
+            let other = taken
+                .iter()
+                .zip(&flights)
+                .find(|(taken, given)| taken != given);
+            ensure!(
+                other.is_none() && taken.len() == flights.len(),
+                "{} lines became {}; {other:?}",
+                flights.len(),
+                taken.len()
+            );
+            Ok(())
+        })
+    }
 }

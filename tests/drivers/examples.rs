@@ -8,7 +8,6 @@ use crate::native_python::program;
 use anyhow::Context;
 use anyhow::ensure;
 use quorate_tests::Setup;
-use quorate_tests::skipped;
 use quorate_tests::with_cluster;
 use std::process::Command;
 
@@ -23,7 +22,7 @@ fn conditional_statements_do_what_the_rust_example_says() -> anyhow::Result<()> 
         let mut command = Command::new(example);
         command.arg(cluster.client_address(2)?);
         let ran = tokio::task::spawn_blocking(move || run(&mut command)).await?;
-        let said = ran.map_err(anyhow::Error::msg)?.stdout;
+        let said = ran?.stdout;
         let said = String::from_utf8_lossy(&said).into_owned();
         ensure!(said.lines().count() == 5, "{said}");
         Ok(())
@@ -36,16 +35,14 @@ fn a_seat_is_reserved_once_with_the_python_driver() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "release tier: process"]
 fn the_search_example_finds_the_flights_that_a_look_at_all_of_them_finds() -> anyhow::Result<()> {
     in_python("search_flights.py")
 }
 
 /// Runs a script against three nodes, of which it is told one.
 fn in_python(script: &str) -> anyhow::Result<()> {
-    let mut command = match program(script)? {
-        Ok(command) => command,
-        Err(reason) => return skipped("the Python example", &reason),
-    };
+    let mut command = program(script)?;
     with_cluster(Setup::nodes(3), async |cluster| {
         listening(cluster, 3).await?;
         command.arg(host(cluster, 1)?);

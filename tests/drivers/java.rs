@@ -4,7 +4,6 @@ use crate::application;
 use crate::clients::alone;
 use crate::clients::run;
 use anyhow::Context;
-use quorate_tests::skipped;
 use std::path::Path;
 use std::path::PathBuf;
 use std::process::Command;
@@ -20,20 +19,15 @@ fn sources() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("drivers/java")
 }
 
-/// The class path of the program: jars fetched at the first run, classes compiled at each; or why
-/// there is none.
-fn class_path() -> anyhow::Result<Result<String, String>> {
+/// The class path of the program: jars fetched at the first run, classes compiled at each.
+fn class_path() -> anyhow::Result<String> {
     alone("java-driver", |kept| {
-        if let Err(reason) = run(Command::new("javac").arg("-version")) {
-            return Ok(Err(reason));
-        }
+        run(Command::new("javac").arg("-version"))?;
         let jars = kept.join("jars");
         let project = kept.join(PROJECT);
         let wanted = std::fs::read(sources().join(PROJECT))?;
         if std::fs::read(&project).ok().as_ref() != Some(&wanted) {
-            if let Err(reason) = fetch(&jars) {
-                return Ok(Err(reason));
-            }
+            fetch(&jars)?;
             // Last, so that a fetch that was interrupted is begun again.
             std::fs::write(&project, &wanted)?;
         }
@@ -57,16 +51,14 @@ fn class_path() -> anyhow::Result<Result<String, String>> {
                 compile.arg(source);
             }
         }
-        run(&mut compile)
-            .map_err(anyhow::Error::msg)
-            .context("the program does not compile")?;
-        Ok(Ok(path))
+        run(&mut compile).context("the program does not compile")?;
+        Ok(path)
     })
 }
 
-fn fetch(jars: &Path) -> Result<(), String> {
+fn fetch(jars: &Path) -> anyhow::Result<()> {
     if jars.is_dir() {
-        std::fs::remove_dir_all(jars).map_err(|error| error.to_string())?;
+        std::fs::remove_dir_all(jars)?;
     }
     let fetched = run(Command::new("mvn")
         .args(["-q", "-B", COPY])
@@ -75,27 +67,24 @@ fn fetch(jars: &Path) -> Result<(), String> {
     fetched.map(|_| ())
 }
 
-/// One of our programs, by the class that has its `main`; or why there is none.
-pub(crate) fn program(class: &str) -> anyhow::Result<Result<Command, String>> {
-    Ok(class_path()?.map(|path| {
-        let mut command = Command::new("java");
-        command.args(["-Xmx256m", "-cp", &path, class]);
-        command
-    }))
+/// One of our programs, by the class that has its `main`.
+pub(crate) fn program(class: &str) -> anyhow::Result<Command> {
+    let path = class_path()?;
+    let mut command = Command::new("java");
+    command.args(["-Xmx256m", "-cp", &path, class]);
+    Ok(command)
 }
 
 #[test]
+#[ignore = "release tier: drivers"]
 fn a_java_program_with_the_apache_driver_does_its_work() -> anyhow::Result<()> {
-    match program("Main")? {
-        Ok(command) => application::works(command),
-        Err(reason) => skipped("the Java driver", &reason),
-    }
+    let command = program("Main")?;
+    application::works(command)
 }
 
 #[test]
+#[ignore = "release tier: drivers"]
 fn the_java_driver_speaks_tls_and_logs_in() -> anyhow::Result<()> {
-    match program("Secured")? {
-        Ok(command) => application::gets_in(command),
-        Err(reason) => skipped("the Java driver", &reason),
-    }
+    let command = program("Secured")?;
+    application::gets_in(command)
 }

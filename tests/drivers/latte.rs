@@ -7,7 +7,6 @@ use crate::clients::listening;
 use crate::clients::run;
 use anyhow::ensure;
 use quorate_tests::Setup;
-use quorate_tests::skipped;
 use quorate_tests::with_cluster;
 use std::path::Path;
 use std::path::PathBuf;
@@ -16,21 +15,18 @@ use std::process::Command;
 /// Rows of the table.
 const ROWS: &str = "rows=5000";
 
-/// The program, compiled at the first run; or why there is none.
-fn program() -> anyhow::Result<Result<PathBuf, String>> {
+/// The program, compiled at the first run.
+fn program() -> anyhow::Result<PathBuf> {
     alone("latte-tool", |_| {
         let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scripts/latte.sh");
-        let made = run(&mut Command::new(script));
-        Ok(made.map(|made| String::from_utf8_lossy(&made.stdout).trim().into()))
+        let made = run(&mut Command::new(script))?;
+        Ok(String::from_utf8_lossy(&made.stdout).trim().into())
     })
 }
 
 /// Runs its workloads against so many nodes that each keep every row.
 fn works(nodes: u8) -> anyhow::Result<()> {
-    let latte = match program()? {
-        Ok(latte) => latte,
-        Err(reason) => return skipped("latte", &reason),
-    };
+    let latte = program()?;
     with_cluster(Setup::nodes(nodes), async |cluster| {
         listening(cluster, nodes).await?;
         let host = host(cluster, 1)?;
@@ -51,7 +47,7 @@ fn works(nodes: u8) -> anyhow::Result<()> {
             command.args(&arguments).arg(&script).arg(&host);
             command.args(["-P", ROWS]).current_dir(folder.path());
             let ran = tokio::task::spawn_blocking(move || run(&mut command)).await?;
-            ran.map_err(anyhow::Error::msg)?;
+            ran?;
         }
         for function in ["write", "read", "mixed"] {
             let report = std::fs::read(folder.path().join(function))?;
@@ -81,11 +77,13 @@ fn works(nodes: u8) -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "release tier: latte"]
 fn latte_runs_against_one_node() -> anyhow::Result<()> {
     works(1)
 }
 
 #[test]
+#[ignore = "release tier: latte"]
 fn latte_runs_against_three_nodes() -> anyhow::Result<()> {
     works(3)
 }

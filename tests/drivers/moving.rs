@@ -17,7 +17,6 @@ use futures_util::stream;
 use quorate_client::RequestOptions;
 use quorate_tests::Cluster;
 use quorate_tests::Setup;
-use quorate_tests::skipped;
 use quorate_tests::until;
 use quorate_tests::with_cluster;
 use std::time::Duration;
@@ -55,6 +54,7 @@ async fn fill(cluster: &mut Cluster, megabytes: i64) -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "release tier: drivers"]
 fn drivers_of_three_languages_see_no_error_while_nodes_come_and_go() -> anyhow::Result<()> {
     let programs = [
         (
@@ -67,18 +67,13 @@ fn drivers_of_three_languages_see_no_error_while_nodes_come_and_go() -> anyhow::
     let measured = std::env::var("QUORATE_MOVED_MB").ok();
     let megabytes = measured.as_deref().map_or(Ok(MOVED_MB), str::parse)?;
     let quiet = QUIET_PER_MB * u32::try_from(megabytes)?;
-    with_cluster(Setup::nodes(3).patient().of_usual_size(), async |cluster| {
+    with_cluster(Setup::nodes(3).of_usual_size(), async |cluster| {
         listening(cluster, 3).await?;
         fill(cluster, megabytes).await?;
         let mut all = Vec::new();
-        for (driver, program) in programs {
-            match program {
-                Ok(mut command) => {
-                    command.arg(host(cluster, 1)?);
-                    all.push(Steady::begin(command).await.context(driver)?);
-                }
-                Err(reason) => skipped(driver, &reason)?,
-            }
+        for (driver, mut command) in programs {
+            command.arg(host(cluster, 1)?);
+            all.push(Steady::begin(command).await.context(driver)?);
         }
         let ask = async |all: &mut Vec<Steady>, word: &str| -> anyhow::Result<Vec<f64>> {
             try_join_all(all.iter_mut().map(|steady| steady.ask(word))).await

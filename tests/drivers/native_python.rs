@@ -9,7 +9,6 @@ use crate::clients::no_passwords;
 use crate::clients::python;
 use quorate_tests::SUPERUSER_PASSWORD;
 use quorate_tests::Setup;
-use quorate_tests::skipped;
 use quorate_tests::with_cluster;
 use std::path::Path;
 use std::path::PathBuf;
@@ -23,11 +22,8 @@ const PACKAGES: [&str; 4] = [
     "python-snappy==0.7.3",
 ];
 
-/// How we call it.
-const DRIVER: &str = "Cassandra's Python driver";
-
-/// A Python that has Cassandra's driver and shell, or why there is none.
-pub(crate) fn environment() -> anyhow::Result<Result<PathBuf, String>> {
+/// A Python that has Cassandra's driver and shell.
+pub(crate) fn environment() -> anyhow::Result<PathBuf> {
     python(
         "python-native",
         &PACKAGES,
@@ -35,16 +31,15 @@ pub(crate) fn environment() -> anyhow::Result<Result<PathBuf, String>> {
     )
 }
 
-/// One of our scripts, or why it cannot run.
-pub(crate) fn program(script: &str) -> anyhow::Result<Result<Command, String>> {
-    Ok(environment()?.map(|python| {
-        let scripts = Path::new(env!("CARGO_MANIFEST_DIR")).join("drivers/python_native");
-        let mut command = Command::new(python);
-        command
-            .arg(scripts.join(script))
-            .env("PYTHONDONTWRITEBYTECODE", "1");
-        command
-    }))
+/// One of our scripts.
+pub(crate) fn program(script: &str) -> anyhow::Result<Command> {
+    let python = environment()?;
+    let scripts = Path::new(env!("CARGO_MANIFEST_DIR")).join("drivers/python_native");
+    let mut command = Command::new(python);
+    command
+        .arg(scripts.join(script))
+        .env("PYTHONDONTWRITEBYTECODE", "1");
+    Ok(command)
 }
 
 /// Runs one of our scripts against three nodes, which it gets as its first arguments.
@@ -53,10 +48,7 @@ fn check(script: &str, arguments: &[&str]) -> anyhow::Result<()> {
 }
 
 fn check_with(setup: Setup, script: &str, arguments: &[&str]) -> anyhow::Result<()> {
-    let mut command = match program(script)? {
-        Ok(command) => command,
-        Err(reason) => return skipped(DRIVER, &reason),
-    };
+    let mut command = program(script)?;
     with_cluster(setup, async |cluster| {
         listening(cluster, 3).await?;
         for number in 1..=3 {
@@ -72,6 +64,7 @@ fn check_with(setup: Setup, script: &str, arguments: &[&str]) -> anyhow::Result<
 }
 
 #[test]
+#[ignore = "release tier: process"]
 fn protocol_3_serves_the_python_driver() -> anyhow::Result<()> {
     check("basics.py", &["3", "snappy"])
 }
@@ -92,6 +85,7 @@ fn small_applications_get_what_cassandra_gives_them() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "release tier: process"]
 fn a_python_driver_that_names_no_protocol_finds_the_newest() -> anyhow::Result<()> {
     check("basics.py", &["any", "none"])
 }
@@ -117,10 +111,7 @@ fn the_python_driver_speaks_tls_and_logs_in() -> anyhow::Result<()> {
 
 #[test]
 fn the_python_driver_shows_a_certificate_where_one_is_wanted() -> anyhow::Result<()> {
-    let mut command = match program("mutual.py")? {
-        Ok(command) => command,
-        Err(reason) => return skipped(DRIVER, &reason),
-    };
+    let mut command = program("mutual.py")?;
     with_cluster(Setup::nodes(1).secured(), async |cluster| {
         let authority = cluster.security()?.authority();
         cluster.stop(1).await?;

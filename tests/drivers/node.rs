@@ -3,7 +3,6 @@
 use crate::application;
 use crate::clients::alone;
 use crate::clients::run;
-use quorate_tests::skipped;
 use std::path::Path;
 use std::path::PathBuf;
 use std::process::Command;
@@ -15,8 +14,8 @@ fn sources() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("drivers/node")
 }
 
-/// The folder in the cache that has the driver, installed at the first run; or why there is none.
-fn modules() -> anyhow::Result<Result<PathBuf, String>> {
+/// The folder in the cache that has the driver, installed at the first run.
+fn modules() -> anyhow::Result<PathBuf> {
     alone("node-driver", |kept| {
         let modules = kept.join("node_modules");
         let wanted = std::fs::read(sources().join(PACKAGE))?;
@@ -26,39 +25,37 @@ fn modules() -> anyhow::Result<Result<PathBuf, String>> {
             .env("NODE_PATH", &modules);
         let there = std::fs::read(kept.join(PACKAGE)).is_ok_and(|there| there == wanted);
         if there && run(&mut import).is_ok() {
-            return Ok(Ok(modules));
+            return Ok(modules);
         }
         std::fs::create_dir_all(kept)?;
         std::fs::write(kept.join(PACKAGE), wanted)?;
-        let installed = run(Command::new("npm")
+        run(Command::new("npm")
             .args(["install", "--no-package-lock", "--ignore-scripts"])
             .args(["--no-audit", "--no-fund", "--loglevel=error"])
-            .current_dir(kept));
-        Ok(installed.and_then(|_| run(&mut import)).map(|_| modules))
+            .current_dir(kept))?;
+        run(&mut import)?;
+        Ok(modules)
     })
 }
 
-/// One of our programs, which finds the driver; or why it cannot.
-pub(crate) fn program(name: &str) -> anyhow::Result<Result<Command, String>> {
-    Ok(modules()?.map(|modules| {
-        let mut command = Command::new("node");
-        command.arg(sources().join(name)).env("NODE_PATH", modules);
-        command
-    }))
+/// One of our programs, which finds the driver.
+pub(crate) fn program(name: &str) -> anyhow::Result<Command> {
+    let modules = modules()?;
+    let mut command = Command::new("node");
+    command.arg(sources().join(name)).env("NODE_PATH", modules);
+    Ok(command)
 }
 
 #[test]
+#[ignore = "release tier: drivers"]
 fn a_node_js_program_with_cassandra_driver_does_its_work() -> anyhow::Result<()> {
-    match program("main.js")? {
-        Ok(command) => application::works(command),
-        Err(reason) => skipped("the Node.js driver", &reason),
-    }
+    let command = program("main.js")?;
+    application::works(command)
 }
 
 #[test]
+#[ignore = "release tier: drivers"]
 fn the_node_js_driver_speaks_tls_and_logs_in() -> anyhow::Result<()> {
-    match program("secured.js")? {
-        Ok(command) => application::gets_in(command),
-        Err(reason) => skipped("the Node.js driver", &reason),
-    }
+    let command = program("secured.js")?;
+    application::gets_in(command)
 }

@@ -5,7 +5,6 @@ use crate::clients::python;
 use crate::clients::run;
 use anyhow::Context;
 use quorate_tests::Setup;
-use quorate_tests::skipped;
 use quorate_tests::with_cluster;
 use std::path::Path;
 use std::process::Command;
@@ -17,10 +16,7 @@ const IMPORTS: &str = "grpc, grpc_tools.protoc, google.protobuf";
 
 #[test]
 fn a_python_script_with_grpcio_and_the_proto_does_a_drivers_work() -> anyhow::Result<()> {
-    let python = match python("python-driver", &[PACKAGE], IMPORTS)? {
-        Ok(python) => python,
-        Err(reason) => return skipped("the Python driver", &reason),
-    };
+    let python = python("python-driver", &[PACKAGE], IMPORTS)?;
     let checkout = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let stubs = tempfile::tempdir()?;
     let proto = checkout.join("proto");
@@ -30,9 +26,7 @@ fn a_python_script_with_grpcio_and_the_proto_does_a_drivers_work() -> anyhow::Re
         .arg(format!("--python_out={}", stubs.path().display()))
         .arg(format!("--grpc_python_out={}", stubs.path().display()))
         .args(["quorate/v1/quorate.proto", "quorate/v1/admin.proto"].map(|name| proto.join(name))));
-    generated
-        .map_err(anyhow::Error::msg)
-        .context("the stubs cannot be generated")?;
+    generated.context("the stubs cannot be generated")?;
 
     with_cluster(Setup::nodes(3), async |cluster| {
         let mut command = Command::new(&python);

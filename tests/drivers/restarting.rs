@@ -16,7 +16,6 @@ use anyhow::Context;
 use anyhow::ensure;
 use quorate_tests::Cluster;
 use quorate_tests::Setup;
-use quorate_tests::skipped;
 use quorate_tests::with_cluster;
 use scylla::client::session_builder::SessionBuilder;
 use scylla::statement::Consistency;
@@ -28,56 +27,6 @@ use tokio::time::sleep;
 
 /// How long requests go on after a step, so that each driver meets what it has left.
 const AFTERMATH: Duration = Duration::from_secs(1);
-
-#[test]
-fn five_drivers_see_no_error_while_nodes_are_restarted_drained_and_stopped() -> anyhow::Result<()> {
-    let programs = [
-        (
-            "Cassandra's Python driver",
-            native_python::program("steady.py")?,
-        ),
-        ("the Go driver", go::steady()?),
-        ("the Node.js driver", node::program("steady.js")?),
-        ("the Java driver", java::program("Steady")?),
-    ];
-    // The pace of nodes that are told nothing. gocql returns to a node 11 s after it is up: were the
-    // two others restarted within that time, it would have none.
-    let setup = Setup::nodes(3)
-        .set("stop_delay_ms=5000")
-        .set("gossip_interval_ms=1000");
-    with_cluster(setup, async |cluster| {
-        listening(cluster, 3).await?;
-        let client = cluster.client().await?;
-        for statement in SCHEMA {
-            client.execute(statement, ()).await?;
-        }
-        cluster.settle().await?;
-        let mut all = Vec::new();
-        for (driver, program) in programs {
-            match program {
-                Ok(mut command) => {
-                    command.arg(host(cluster, 1)?);
-                    all.push((driver, Steady::begin(command).await.context(driver)?));
-                }
-                Err(reason) => skipped(driver, &reason)?,
-            }
-        }
-        let ends = Arc::new(AtomicBool::new(false));
-        let rust = tokio::spawn(Box::pin(steady_in_rust(
-            host(cluster, 1)?,
-            Arc::clone(&ends),
-        )));
-        let operated = operate(cluster, &mut all).await;
-        ends.store(true, Ordering::Relaxed);
-        // First: if it has failed, it was waited for in vain.
-        rust.await?.context("the Rust driver")?;
-        operated?;
-        for (driver, steady) in all {
-            steady.end().await.context(driver)?;
-        }
-        Ok(())
-    })
-}
 
 /// What the programs do, with ScyllaDB's driver and its own policies.
 async fn steady_in_rust(contact: String, ends: Arc<AtomicBool>) -> anyhow::Result<()> {
@@ -152,4 +101,57 @@ async fn none_has_failed(all: &mut [(&'static str, Steady)], when: &str) -> anyh
         asked.with_context(|| format!("{driver}, {when}"))?;
     }
     Ok(())
+}
+
+/// Every request must succeed within the default timeouts of the nodes and of the drivers.
+#[cfg(test)]
+mod real_time {
+    use super::*;
+
+    #[test]
+    #[ignore = "release tier: drivers"]
+    fn five_drivers_see_no_error_while_nodes_are_restarted_drained_and_stopped()
+    -> anyhow::Result<()> {
+        let programs = [
+            (
+                "Cassandra's Python driver",
+                native_python::program("steady.py")?,
+            ),
+            ("the Go driver", go::steady()?),
+            ("the Node.js driver", node::program("steady.js")?),
+            ("the Java driver", java::program("Steady")?),
+        ];
+        // The pace of nodes that are told nothing. gocql returns to a node 11 s after it is up: were the
+        // two others restarted within that time, it would have none.
+        let setup = Setup::nodes(3)
+            .set("stop_delay_ms=5000")
+            .production_timing();
+        with_cluster(setup, async |cluster| {
+            listening(cluster, 3).await?;
+            let client = cluster.client().await?;
+            for statement in SCHEMA {
+                client.execute(statement, ()).await?;
+            }
+            cluster.settle().await?;
+            let mut all = Vec::new();
+            for (driver, mut command) in programs {
+                command.arg(host(cluster, 1)?);
+                all.push((driver, Steady::begin(command).await.context(driver)?));
+            }
+            let ends = Arc::new(AtomicBool::new(false));
+            let rust = tokio::spawn(Box::pin(steady_in_rust(
+                host(cluster, 1)?,
+                Arc::clone(&ends),
+            )));
+            let operated = operate(cluster, &mut all).await;
+            ends.store(true, Ordering::Relaxed);
+            // First: if it has failed, it was waited for in vain.
+            rust.await?.context("the Rust driver")?;
+            operated?;
+            for (driver, steady) in all {
+                steady.end().await.context(driver)?;
+            }
+            Ok(())
+        })
+    }
 }

@@ -81,30 +81,6 @@ fn connections_that_never_get_ready_are_closed_and_hold_little() -> anyhow::Resu
     })
 }
 
-#[test]
-fn a_connection_that_is_silent_for_too_long_is_closed() -> anyhow::Result<()> {
-    let setup = Setup::nodes(1).set("native_idle_timeout_ms=1500");
-    with_cluster(setup, async |cluster| {
-        listening(cluster, 1).await?;
-        let mut silent = ready(cluster).await?;
-        let mut talks = ready(cluster).await?;
-        let begun = Instant::now();
-        while begun.elapsed() < Duration::from_secs(3) {
-            // OPTIONS.
-            talks.write_all(&[4, 0, 0, 0, 5, 0, 0, 0, 0]).await?;
-            let mut header = [0; 9];
-            talks
-                .read_exact(&mut header)
-                .await
-                .context("who talks was cut off")?;
-            let mut body = vec![0; usize::from(header[7]) << 8 | usize::from(header[8])];
-            talks.read_exact(&mut body).await?;
-            tokio::time::sleep(Duration::from_millis(200)).await;
-        }
-        closed(&mut silent).await
-    })
-}
-
 /// QUERY on a stream, at ONE, without values.
 fn query(stream: u8, text: &str) -> Vec<u8> {
     let length = |bytes: usize| u32::try_from(bytes).unwrap_or(0).to_be_bytes();
@@ -164,4 +140,34 @@ fn answers_that_nobody_takes_are_not_made() -> anyhow::Result<()> {
         }
         Ok(())
     })
+}
+
+/// The active client must never be delayed for as long as the idle timeout.
+#[cfg(test)]
+mod real_time {
+    use super::*;
+
+    #[test]
+    fn a_connection_that_is_silent_for_too_long_is_closed() -> anyhow::Result<()> {
+        let setup = Setup::nodes(1).set("native_idle_timeout_ms=1500");
+        with_cluster(setup, async |cluster| {
+            listening(cluster, 1).await?;
+            let mut silent = ready(cluster).await?;
+            let mut talks = ready(cluster).await?;
+            let begun = Instant::now();
+            while begun.elapsed() < Duration::from_secs(3) {
+                // OPTIONS.
+                talks.write_all(&[4, 0, 0, 0, 5, 0, 0, 0, 0]).await?;
+                let mut header = [0; 9];
+                talks
+                    .read_exact(&mut header)
+                    .await
+                    .context("who talks was cut off")?;
+                let mut body = vec![0; usize::from(header[7]) << 8 | usize::from(header[8])];
+                talks.read_exact(&mut body).await?;
+                tokio::time::sleep(Duration::from_millis(200)).await;
+            }
+            closed(&mut silent).await
+        })
+    }
 }

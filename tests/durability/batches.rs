@@ -1,17 +1,20 @@
 //! A logged batch happens whole or not at all, even when its coordinator dies half way.
 
 use anyhow::ensure;
+use futures_util::StreamExt;
+use futures_util::stream;
 use quorate_client::proto::Consistency;
 use quorate_tests::Cluster;
-use quorate_tests::Direct;
 use quorate_tests::Setup;
 use quorate_tests::until;
 use quorate_tests::with_cluster;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-const ROUNDS: i32 = 3;
+/// For each round, the number of acknowledged batches after which the coordinator is killed.
+const KILL_AFTER: [usize; 3] = [1, 10, 25];
 const BATCHES: i32 = 60;
+const IN_FLIGHT: usize = 24;
 /// Partitions of one batch: on every node some.
 const PARTS: i32 = 12;
 /// One replica each: what is missing there is missing.
@@ -26,25 +29,38 @@ fn batch(number: i32) -> String {
     format!("BEGIN BATCH {}APPLY BATCH", parts.collect::<String>())
 }
 
-/// Sends batches to node 1, some at a time, until it dies; gives those it acknowledged.
-async fn send_all(node: Direct, round: i32) -> Vec<i32> {
-    let sends = (0..BATCHES).map(|turn| {
-        let (node, number) = (node.clone(), round * BATCHES + turn);
+/// Sends batches to node 1, `IN_FLIGHT` at a time, and kills it when it has acknowledged `kill_after`
+/// of them. Returns the batches that it acknowledged.
+async fn send_and_kill(
+    cluster: &mut Cluster,
+    round: i32,
+    kill_after: usize,
+) -> anyhow::Result<Vec<i32>> {
+    let node = cluster.direct(1)?;
+    let sends = (round * BATCHES..(round + 1) * BATCHES).map(|number| {
+        let node = node.clone();
         tokio::spawn(async move {
-            // A few at once, and some while the first are answered.
-            tokio::time::sleep(Duration::from_millis(u64::from(turn.unsigned_abs()) / 4)).await;
             let sent = node
                 .execute(&batch(number), Vec::new(), Consistency::One)
                 .await;
             sent.is_ok().then_some(number)
         })
     });
-    let sends: Vec<_> = sends.collect();
+    let mut sends = stream::iter(sends).buffer_unordered(IN_FLIGHT);
     let mut acknowledged = Vec::new();
-    for send in sends {
-        acknowledged.extend(send.await.ok().flatten());
+    while let Some(sent) = sends.next().await {
+        let Some(number) = sent? else { continue };
+        acknowledged.push(number);
+        if acknowledged.len() == kill_after {
+            cluster.kill(1)?;
+        }
     }
-    acknowledged
+    ensure!(
+        acknowledged.len() >= kill_after,
+        "only {} batches were acknowledged",
+        acknowledged.len()
+    );
+    Ok(acknowledged)
 }
 
 /// How many parts of each batch are there.
@@ -75,12 +91,8 @@ fn batches_are_whole_after_their_coordinator_was_killed() -> anyhow::Result<()> 
         let table = "CREATE TABLE shop.parts (k int PRIMARY KEY, batch_number int)";
         client.execute(table, ()).await?;
         let mut acknowledged = Vec::new();
-        for round in 0..ROUNDS {
-            let sending = tokio::spawn(send_all(cluster.direct(1)?, round));
-            let after = 6 + 5 * u64::from(round.unsigned_abs());
-            tokio::time::sleep(Duration::from_millis(after)).await;
-            cluster.kill(1)?;
-            acknowledged.extend(sending.await?);
+        for (round, kill_after) in (0..).zip(KILL_AFTER) {
+            acknowledged.extend(send_and_kill(cluster, round, kill_after).await?);
             cluster.start(1)?;
             cluster.settle().await?;
         }

@@ -54,28 +54,6 @@ fn logged(cluster: &Cluster, name: &str) -> anyhow::Result<u64> {
 }
 
 #[test]
-fn a_node_that_was_told_to_stop_replays_nothing_and_starts_fast() -> anyhow::Result<()> {
-    with_cluster(Setup::nodes(1), async |cluster| {
-        let client = cluster.client().await?;
-        fill(&client).await?;
-        let stopping = Instant::now();
-        cluster.stop(1).await?;
-        let stopped_in = stopping.elapsed();
-        cluster.start(1)?;
-        cluster.settle().await?;
-        assert_eq!(logged(cluster, "replayed")?, 0);
-        let took = Duration::from_millis(logged(cluster, "after_ms")?);
-        ensure!(took < Duration::from_secs(4), "it served after {took:?}");
-        ensure!(
-            stopped_in < Duration::from_secs(10),
-            "it stopped after {stopped_in:?}"
-        );
-        assert_eq!(count(cluster).await?, ROWS);
-        Ok(())
-    })
-}
-
-#[test]
 fn a_node_that_was_killed_replays_its_log() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(1), async |cluster| {
         let client = cluster.client().await?;
@@ -132,4 +110,32 @@ fn a_node_that_was_told_to_stop_leaves_hints_for_replicas_that_are_late() -> any
         assert_eq!(rows.len(), 20);
         Ok(())
     })
+}
+
+/// This test limits how long stopping and starting may take.
+#[cfg(test)]
+mod real_time {
+    use super::*;
+
+    #[test]
+    fn a_node_that_was_told_to_stop_replays_nothing_and_starts_fast() -> anyhow::Result<()> {
+        with_cluster(Setup::nodes(1), async |cluster| {
+            let client = cluster.client().await?;
+            fill(&client).await?;
+            let stopping = Instant::now();
+            cluster.stop(1).await?;
+            let stopped_in = stopping.elapsed();
+            cluster.start(1)?;
+            cluster.settle().await?;
+            assert_eq!(logged(cluster, "replayed")?, 0);
+            let took = Duration::from_millis(logged(cluster, "after_ms")?);
+            ensure!(took < Duration::from_secs(4), "it served after {took:?}");
+            ensure!(
+                stopped_in < Duration::from_secs(10),
+                "it stopped after {stopped_in:?}"
+            );
+            assert_eq!(count(cluster).await?, ROWS);
+            Ok(())
+        })
+    }
 }

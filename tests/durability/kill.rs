@@ -136,8 +136,7 @@ async fn read_back(client: &Client) -> Result<BTreeMap<i64, i64>, ClientError> {
 #[test]
 fn no_acknowledged_write_is_lost_when_all_nodes_are_killed_at_once_twenty_times()
 -> anyhow::Result<()> {
-    let seed = Random::fresh_seed();
-    eprintln!("seed {seed}");
+    let seed = Random::seed();
     let mut random = Random::new(seed);
     with_cluster(
         Setup::nodes(3).set("commit_log_segment_bytes=1048576"),

@@ -88,9 +88,7 @@ fn on_small_disk(
     let Some(disk) = Disk::mount()? else {
         return skipped(name, "no file system can be mounted here");
     };
-    let setup = Setup::nodes(nodes)
-        .set("write_timeout_ms=10000")
-        .set("phi_threshold=50");
+    let setup = Setup::nodes(nodes).set("write_timeout_ms=10000");
     with_cluster(setup, async |cluster| {
         cluster.stop(1).await?;
         ensure!(disk.run(&format!(
@@ -123,6 +121,7 @@ async fn until_refusing(cluster: &Cluster, is_refusing: bool) -> anyhow::Result<
 /// Gives the key that was refused. No faster than so small a disk would be.
 async fn write_until_refused(rows: Rows, mut key: i64) -> anyhow::Result<i64> {
     loop {
+        ensure!(key < 100_000, "writes are never refused");
         if let Err(error) = rows.write(key).await {
             // One that was logged just then waits for room.
             let error = rows.write(key).await.err().unwrap_or(error);
@@ -143,15 +142,16 @@ fn writes_stop_before_the_disk_is_full_and_go_on_when_a_table_is_dropped() -> an
             kept.write(key).await?;
         }
         let mut refused = 0;
-        // A compaction takes room for a moment only.
-        until("the disk stays full", MINUTE, async || {
+        // A compaction takes space only while it runs, so the disk may have to be filled several times.
+        for fills in 1.. {
+            ensure!(fills <= 20, "the disk does not stay full");
             let before = refused;
             refused = write_until_refused(ballast.clone(), before).await?;
             tokio::time::sleep(Duration::from_secs(2)).await;
-            ensure!(refused == before && ballast.write(refused).await.is_err());
-            Ok(())
-        })
-        .await?;
+            if refused == before && ballast.write(refused).await.is_err() {
+                break;
+            }
+        }
         until_refusing(cluster, true).await?;
         let (status, said) = cluster.page(1, "/ready").await?;
         ensure!(status == 200 && said.contains("its disk is full"), "{said}");

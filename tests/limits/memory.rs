@@ -41,7 +41,7 @@ struct Done {
 
 /// Writes, and reads what it wrote a while ago, as fast as it can.
 async fn work(rows: Rows, keys: impl Iterator<Item = i64>, ends: Instant) -> anyhow::Result<Done> {
-    let (mut done, mut random) = (Done::default(), Random::new(Random::fresh_seed()));
+    let (mut done, mut random) = (Done::default(), Random::new(Random::seed()));
     for key in keys.take_while(|_| Instant::now() < ends) {
         let written = rows.write(key).await.is_ok();
         done.written.extend(written.then_some(key));
@@ -80,71 +80,6 @@ fn peak(cluster: &Cluster, number: u8) -> anyhow::Result<String> {
 }
 
 #[test]
-fn three_nodes_of_512_mib_outlast_more_load_than_they_can_take() -> anyhow::Result<()> {
-    let seconds = std::env::var("QUORATE_LOAD_SECONDS");
-    let lasts = Duration::from_secs(seconds.map_or(Ok(LOAD_SECONDS), |seconds| seconds.parse())?);
-    let setup = Setup::nodes(3)
-        .of_usual_size()
-        .in_memory(512 << 20)
-        .set("gossip_interval_ms=1000");
-    with_cluster(setup, async |cluster| {
-        if !is_confined(cluster)? {
-            return skipped("load in 512 MiB", "no control group can be made here");
-        }
-        let mut tables = Vec::new();
-        for (bytes, _) in TABLES {
-            tables.push(Rows::of(cluster, &format!("of_{bytes}"), bytes).await?);
-        }
-        let (ends, mut clients) = (Instant::now() + lasts, Vec::new());
-        for (rows, (bytes, count)) in tables.iter().zip(TABLES) {
-            let turns = TABLE_BYTES / i64::try_from(bytes)? / count;
-            clients.extend((0..count).map(|client| {
-                let keys = (0..turns).map(move |turn| turn * count + client).cycle();
-                (rows, tokio::spawn(work(rows.clone(), keys, ends)))
-            }));
-        }
-        // What is sent to a node that stands still piles up at the others, and then comes over it at once.
-        tokio::time::sleep(lasts / 3).await;
-        cluster.pause(3)?;
-        tokio::time::sleep(Duration::from_secs(10)).await;
-        cluster.resume(3)?;
-        let done = clients
-            .into_iter()
-            .map(async |(rows, client)| anyhow::Ok((rows, client.await??)));
-        let done = try_join_all(done).await?;
-        let answered: u64 = done.iter().map(|(_, done)| done.answered).sum();
-        let refused: u64 = done.iter().map(|(_, done)| done.refused).sum();
-        eprintln!("{answered} requests answered, {refused} refused or timed out");
-        for number in 1..=3 {
-            let short = cluster
-                .log(number)?
-                .matches("memory is short: writes")
-                .count();
-            eprintln!(
-                "node {number}: at most {}; said {short} times that memory is short",
-                peak(cluster, number)?
-            );
-        }
-        ensure!(
-            answered > 30 * lasts.as_secs(),
-            "refusing everything is no way to stay small"
-        );
-        cluster.settle().await?;
-        for (rows, done) in done {
-            let ends = [done.written.first(), done.written.last()]
-                .into_iter()
-                .flatten()
-                .copied();
-            until("rows are there", MINUTE, async || {
-                rows.expect(ends.clone()).await
-            })
-            .await?;
-        }
-        Ok(())
-    })
-}
-
-#[test]
 fn a_cache_that_is_set_too_large_gives_way() -> anyhow::Result<()> {
     let setup = Setup::nodes(1)
         .in_memory(256 << 20)
@@ -166,4 +101,77 @@ fn a_cache_that_is_set_too_large_gives_way() -> anyhow::Result<()> {
         eprintln!("at most {}", peak(cluster, 1)?);
         until("writes are taken", MINUTE, async || rows.write(0).await).await
     })
+}
+
+/// This test overloads the nodes and requires a minimum rate of answers.
+#[cfg(test)]
+mod real_time {
+    use super::*;
+
+    #[test]
+    #[ignore = "release tier: process"]
+    fn three_nodes_of_512_mib_outlast_more_load_than_they_can_take() -> anyhow::Result<()> {
+        let seconds = std::env::var("QUORATE_LOAD_SECONDS");
+        let lasts =
+            Duration::from_secs(seconds.map_or(Ok(LOAD_SECONDS), |seconds| seconds.parse())?);
+        let setup = Setup::nodes(3)
+            .of_usual_size()
+            .in_memory(512 << 20)
+            .production_timing();
+        with_cluster(setup, async |cluster| {
+            if !is_confined(cluster)? {
+                return skipped("load in 512 MiB", "no control group can be made here");
+            }
+            let mut tables = Vec::new();
+            for (bytes, _) in TABLES {
+                tables.push(Rows::of(cluster, &format!("of_{bytes}"), bytes).await?);
+            }
+            let (ends, mut clients) = (Instant::now() + lasts, Vec::new());
+            for (rows, (bytes, count)) in tables.iter().zip(TABLES) {
+                let turns = TABLE_BYTES / i64::try_from(bytes)? / count;
+                clients.extend((0..count).map(|client| {
+                    let keys = (0..turns).map(move |turn| turn * count + client).cycle();
+                    (rows, tokio::spawn(work(rows.clone(), keys, ends)))
+                }));
+            }
+            // What is sent to a node that stands still piles up at the others, and then comes over it at once.
+            tokio::time::sleep(lasts / 3).await;
+            cluster.pause(3)?;
+            tokio::time::sleep(Duration::from_secs(10)).await;
+            cluster.resume(3)?;
+            let done = clients
+                .into_iter()
+                .map(async |(rows, client)| anyhow::Ok((rows, client.await??)));
+            let done = try_join_all(done).await?;
+            let answered: u64 = done.iter().map(|(_, done)| done.answered).sum();
+            let refused: u64 = done.iter().map(|(_, done)| done.refused).sum();
+            eprintln!("{answered} requests answered, {refused} refused or timed out");
+            for number in 1..=3 {
+                let short = cluster
+                    .log(number)?
+                    .matches("memory is short: writes")
+                    .count();
+                eprintln!(
+                    "node {number}: at most {}; said {short} times that memory is short",
+                    peak(cluster, number)?
+                );
+            }
+            ensure!(
+                answered > 30 * lasts.as_secs(),
+                "refusing everything is no way to stay small"
+            );
+            cluster.settle().await?;
+            for (rows, done) in done {
+                let ends = [done.written.first(), done.written.last()]
+                    .into_iter()
+                    .flatten()
+                    .copied();
+                until("rows are there", MINUTE, async || {
+                    rows.expect(ends.clone()).await
+                })
+                .await?;
+            }
+            Ok(())
+        })
+    }
 }

@@ -4,8 +4,6 @@ use crate::load::Load;
 use anyhow::Context;
 use anyhow::ensure;
 use quorate_client::proto::Consistency;
-use quorate_node::metrics::catalogue::ALERTS;
-use quorate_node::metrics::catalogue::CATALOGUE;
 use quorate_tests::Cluster;
 use quorate_tests::Flaw;
 use quorate_tests::SUPERUSER;
@@ -27,6 +25,18 @@ use tokio::io::AsyncWriteExt;
 
 const MINUTE: Duration = Duration::from_mins(1);
 const DASHBOARD: &str = include_str!("../../deploy/monitoring/dashboard.json");
+
+/// These two files are generated from the server's catalogue of metrics; a unit test keeps them current.
+const METRICS_PAGE: &str = include_str!("../../docs/operate/metrics.md");
+const ALERT_RULES: &str = include_str!("../../deploy/monitoring/alerts.yaml");
+
+/// Returns the text between `before` and `after` on each line that starts with `before`.
+fn names_in<'a>(file: &'a str, before: &str, after: char) -> anyhow::Result<Vec<&'a str>> {
+    let name = |line: &'a str| line.trim().strip_prefix(before)?.split(after).next();
+    let names: Vec<&str> = file.lines().filter_map(name).collect();
+    ensure!(!names.is_empty(), "no line starts with {before:?}");
+    Ok(names)
+}
 
 /// What nothing here can move, and why.
 const STILL: [(&str, &str); 12] = [
@@ -177,91 +187,7 @@ async fn make_trouble(cluster: &Cluster) -> anyhow::Result<()> {
 }
 
 #[test]
-fn each_metric_moves_when_it_should() -> anyhow::Result<()> {
-    with_cluster(Setup::nodes(3), async |cluster| {
-        let mut seen = Seen::default();
-        seen.look(cluster, 1).await?;
-        let load = Load::begin(cluster).await?;
-        load.some_more(300).await?;
-        until("a request is seen in flight", MINUTE, async || {
-            seen.look(cluster, 1).await?;
-            ensure!(seen.has_moved("quorate_requests_in_flight"));
-            Ok(())
-        })
-        .await?;
-        plan_again(cluster).await?;
-        cluster.admin(1, &["flush"]).await?;
-        cluster.kill(3)?;
-        let near = "quorate_ranges_one_failure_from_it{keyspace=\"shop\"} ";
-        seen.until(cluster, 1, "quorate_peers{state=\"down\"} 1")
-            .await?;
-        load.some_more(300).await?;
-        let text = seen.look(cluster, 1).await?;
-        ensure!(
-            text.contains(near) && !text.contains(&format!("{near}0\n")),
-            "{text}"
-        );
-        load.end().await?;
-        cluster.kill(2)?;
-        seen.until(cluster, 1, "quorate_metadata_majority 0")
-            .await?;
-        let node = cluster.direct(1)?;
-        let write = "INSERT INTO shop.log (k, v) VALUES (-1, -1)";
-        let refused = node.execute(write, Vec::new(), Consistency::Quorum).await;
-        ensure!(refused.is_err(), "two of three replicas are down");
-        let unavailable = "operation=\"write\",level=\"QUORUM\",result=\"unavailable\"} 1";
-        seen.until(cluster, 1, unavailable).await?;
-        for number in [2, 3] {
-            cluster.start(number)?;
-        }
-        cluster.settle().await?;
-        for number in 1..=3 {
-            until("it is ready", MINUTE, async || {
-                let (status, text) = cluster.page(number, "/ready").await?;
-                ensure!(status == 200, "{text}");
-                Ok(())
-            })
-            .await?;
-        }
-        cluster.admin(1, &["repair"]).await?;
-        seen.until(cluster, 1, "quorate_repair_age_seconds{")
-            .await?;
-        make_trouble(cluster).await?;
-        cluster.settle().await?;
-        Load::fill(cluster).await?;
-        let new = cluster.add()?;
-        until("it is paused", MINUTE, async || {
-            cluster.admin(2, &["movement", "pause"]).await
-        })
-        .await?;
-        until("it says what it waits for", MINUTE, async || {
-            let (status, why) = cluster.page(new, "/ready").await?;
-            ensure!(status == 503 && why.contains("movement"), "{why}");
-            Ok(())
-        })
-        .await?;
-        ensure!(cluster.page(new, "/live").await?.0 == 200);
-        seen.until(cluster, new, "quorate_movement_step{").await?;
-        cluster.admin(2, &["movement", "resume"]).await?;
-        seen.until(cluster, new, "quorate_node_state{state=\"Normal\"}")
-            .await?;
-        cluster.settle().await?;
-        let text = seen.look(cluster, new).await?;
-        seen.look(cluster, 1).await?;
-        for metric in CATALOGUE.iter().filter(|metric| metric.name != CERTIFICATE) {
-            let name = metric.name;
-            let is_there = seen.0.keys().any(|(_, series)| series.contains(name));
-            let is_still = STILL.iter().any(|(still, _)| *still == name);
-            ensure!(is_there, "nobody has seen {name}");
-            ensure!(is_still || seen.has_moved(name), "{name} stands still");
-        }
-        let (_, served) = cluster.page(1, "/monitoring/dashboard.json").await?;
-        ensure!(served == DASHBOARD);
-        promtool(&["check", "metrics"], &text)
-    })
-}
-
-#[test]
+#[ignore = "release tier: process"]
 fn every_panel_shows_something() -> anyhow::Result<()> {
     let rules = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/monitoring/alerts.yaml");
     let rules = rules.to_str().context("a path is text")?;
@@ -269,18 +195,11 @@ fn every_panel_shows_something() -> anyhow::Result<()> {
     let cases = concat!(env!("CARGO_MANIFEST_DIR"), "/membership/alerts.yaml");
     promtool(&["test", "rules", cases], "")?;
     let cases = std::fs::read_to_string(cases)?;
-    for alert in ALERTS {
-        ensure!(
-            cases.contains(&format!("Quorate{}", alert.name)),
-            "{} has no case",
-            alert.name
-        );
+    for alert in names_in(ALERT_RULES, "- alert: ", ' ')? {
+        ensure!(cases.contains(alert), "{alert} has no case");
     }
     with_cluster(
-        Setup::nodes(3)
-            .patient()
-            .secured()
-            .set("metrics_login=true"),
+        Setup::nodes(3).secured().set("metrics_login=true"),
         async |cluster| {
             let load = Load::begin(cluster).await?;
             cluster.admin(1, &["repair"]).await?;
@@ -426,4 +345,96 @@ async fn ask(address: &str, query: &str) -> anyhow::Result<Value> {
     stream.read_to_string(&mut answer).await?;
     let (_, text) = answer.split_once("\r\n\r\n").context("no answer")?;
     Ok(serde_json::from_str(text)?)
+}
+
+/// Requests to a paused node must time out, while all others must succeed within the same timeout.
+#[cfg(test)]
+mod real_time {
+    use super::*;
+
+    #[test]
+    #[ignore = "release tier: process"]
+    fn each_metric_moves_when_it_should() -> anyhow::Result<()> {
+        with_cluster(Setup::nodes(3).short_timeouts(), async |cluster| {
+            let mut seen = Seen::default();
+            seen.look(cluster, 1).await?;
+            let load = Load::begin(cluster).await?;
+            load.some_more(300).await?;
+            until("a request is seen in flight", MINUTE, async || {
+                seen.look(cluster, 1).await?;
+                ensure!(seen.has_moved("quorate_requests_in_flight"));
+                Ok(())
+            })
+            .await?;
+            plan_again(cluster).await?;
+            cluster.admin(1, &["flush"]).await?;
+            cluster.kill(3)?;
+            let near = "quorate_ranges_one_failure_from_it{keyspace=\"shop\"} ";
+            seen.until(cluster, 1, "quorate_peers{state=\"down\"} 1")
+                .await?;
+            load.some_more(300).await?;
+            let text = seen.look(cluster, 1).await?;
+            ensure!(
+                text.contains(near) && !text.contains(&format!("{near}0\n")),
+                "{text}"
+            );
+            load.end().await?;
+            cluster.kill(2)?;
+            seen.until(cluster, 1, "quorate_metadata_majority 0")
+                .await?;
+            let node = cluster.direct(1)?;
+            let write = "INSERT INTO shop.log (k, v) VALUES (-1, -1)";
+            let refused = node.execute(write, Vec::new(), Consistency::Quorum).await;
+            ensure!(refused.is_err(), "two of three replicas are down");
+            let unavailable = "operation=\"write\",level=\"QUORUM\",result=\"unavailable\"} 1";
+            seen.until(cluster, 1, unavailable).await?;
+            for number in [2, 3] {
+                cluster.start(number)?;
+            }
+            cluster.settle().await?;
+            for number in 1..=3 {
+                until("it is ready", MINUTE, async || {
+                    let (status, text) = cluster.page(number, "/ready").await?;
+                    ensure!(status == 200, "{text}");
+                    Ok(())
+                })
+                .await?;
+            }
+            cluster.admin(1, &["repair"]).await?;
+            seen.until(cluster, 1, "quorate_repair_age_seconds{")
+                .await?;
+            make_trouble(cluster).await?;
+            cluster.settle().await?;
+            Load::fill(cluster).await?;
+            let new = cluster.add()?;
+            until("it is paused", MINUTE, async || {
+                cluster.admin(2, &["movement", "pause"]).await
+            })
+            .await?;
+            until("it says what it waits for", MINUTE, async || {
+                let (status, why) = cluster.page(new, "/ready").await?;
+                ensure!(status == 503 && why.contains("movement"), "{why}");
+                Ok(())
+            })
+            .await?;
+            ensure!(cluster.page(new, "/live").await?.0 == 200);
+            seen.until(cluster, new, "quorate_movement_step{").await?;
+            cluster.admin(2, &["movement", "resume"]).await?;
+            seen.until(cluster, new, "quorate_node_state{state=\"Normal\"}")
+                .await?;
+            cluster.settle().await?;
+            let text = seen.look(cluster, new).await?;
+            seen.look(cluster, 1).await?;
+            let names = names_in(METRICS_PAGE, "| `", '`')?;
+            for name in names.into_iter().filter(|name| *name != CERTIFICATE) {
+                let is_there = seen.0.keys().any(|(_, series)| series.contains(name));
+                let is_still = STILL.iter().any(|(still, _)| *still == name);
+                ensure!(is_there, "nobody has seen {name}");
+                ensure!(is_still || seen.has_moved(name), "{name} stands still");
+            }
+            let (_, served) = cluster.page(1, "/monitoring/dashboard.json").await?;
+            ensure!(served == DASHBOARD);
+            promtool(&["check", "metrics"], &text)
+        })
+    }
 }

@@ -32,7 +32,7 @@ async fn count(cluster: &Cluster, number: u8) -> anyhow::Result<usize> {
 
 #[test]
 fn nodes_come_leave_and_are_replaced_and_no_request_fails() -> anyhow::Result<()> {
-    with_cluster(Setup::nodes(3).patient(), async |cluster| {
+    with_cluster(Setup::nodes(3), async |cluster| {
         let load = Load::begin(cluster).await?;
         let fourth = cluster.add()?;
         let fifth = cluster.add()?;
@@ -60,7 +60,7 @@ fn nodes_come_leave_and_are_replaced_and_no_request_fails() -> anyhow::Result<()
 
 #[test]
 fn replicas_become_more_and_fewer_and_every_row_stays() -> anyhow::Result<()> {
-    with_cluster(Setup::nodes(5).patient(), async |cluster| {
+    with_cluster(Setup::nodes(5), async |cluster| {
         let load = Load::begin(cluster).await?;
         for factor in [1, 3, 5, 2] {
             let alter = format!(
@@ -143,8 +143,9 @@ async fn leave_and_look_away(cluster: &Cluster, step: &str) -> anyhow::Result<()
 }
 
 #[test]
+#[ignore = "release tier: process"]
 fn a_movement_goes_on_whoever_is_killed_in_whichever_step() -> anyhow::Result<()> {
-    with_cluster(Setup::nodes(3).patient(), async |cluster| {
+    with_cluster(Setup::nodes(3), async |cluster| {
         let load = Load::begin(cluster).await?;
         Load::fill(cluster).await?;
         let new = cluster.add()?;
@@ -182,8 +183,9 @@ fn a_movement_goes_on_whoever_is_killed_in_whichever_step() -> anyhow::Result<()
 }
 
 #[test]
+#[ignore = "release tier: process"]
 fn copying_goes_on_after_nodes_died_in_the_middle_of_it() -> anyhow::Result<()> {
-    with_cluster(Setup::nodes(3).patient(), async |cluster| {
+    with_cluster(Setup::nodes(3), async |cluster| {
         let load = Load::begin(cluster).await?;
         Load::fill(cluster).await?;
         let new = cluster.add()?;
@@ -206,8 +208,9 @@ fn copying_goes_on_after_nodes_died_in_the_middle_of_it() -> anyhow::Result<()> 
 }
 
 #[test]
+#[ignore = "release tier: process"]
 fn a_row_that_is_larger_than_any_write_moves_too() -> anyhow::Result<()> {
-    with_cluster(Setup::nodes(1).patient(), async |cluster| {
+    with_cluster(Setup::nodes(1), async |cluster| {
         let (node, one) = (cluster.direct(1)?, Consistency::One);
         for statement in [
             KEYSPACE,
@@ -230,8 +233,9 @@ fn a_row_that_is_larger_than_any_write_moves_too() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "release tier: process"]
 fn a_datacenter_comes_and_goes_and_every_row_stays() -> anyhow::Result<()> {
-    with_cluster(Setup::nodes(3).patient(), async |cluster| {
+    with_cluster(Setup::nodes(3), async |cluster| {
         let load = Load::begin(cluster).await?;
         load.some_more(300).await?;
         let there = ["--set", "datacenter=east"];
@@ -265,7 +269,7 @@ fn a_datacenter_comes_and_goes_and_every_row_stays() -> anyhow::Result<()> {
 
 #[test]
 fn a_movement_waits_when_it_is_told_to() -> anyhow::Result<()> {
-    with_cluster(Setup::nodes(3).patient(), async |cluster| {
+    with_cluster(Setup::nodes(3), async |cluster| {
         let load = Load::begin(cluster).await?;
         Load::fill(cluster).await?;
         let plan = cluster.admin(1, &["plan", "leave"]).await;
@@ -286,8 +290,9 @@ fn a_movement_waits_when_it_is_told_to() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "release tier: process"]
 fn the_ring_is_evened_out_and_a_node_changes_its_rack_under_load() -> anyhow::Result<()> {
-    with_cluster(Setup::nodes(1).patient(), async |cluster| {
+    with_cluster(Setup::nodes(1), async |cluster| {
         // One after the other: when the last two that came leave again, the ring is as even as it was before them.
         for _ in 2..=5 {
             cluster.add()?;
@@ -341,9 +346,10 @@ async fn deciders(cluster: &Cluster, asked: u8, nodes: u8) -> anyhow::Result<Vec
 }
 
 #[test]
+#[ignore = "release tier: process"]
 fn another_node_decides_for_a_dead_one_and_its_rows_get_new_replicas_when_it_is_removed()
 -> anyhow::Result<()> {
-    with_cluster(Setup::nodes(4).patient(), async |cluster| {
+    with_cluster(Setup::nodes(4), async |cluster| {
         let load = Load::begin(cluster).await?;
         load.some_more(300).await?;
         let written = usize::try_from(load.end().await?)?;
@@ -368,6 +374,7 @@ fn another_node_decides_for_a_dead_one_and_its_rows_get_new_replicas_when_it_is_
 }
 
 #[test]
+#[ignore = "release tier: process"]
 fn when_most_of_those_that_decide_are_lost_the_others_go_on() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(5), async |cluster| {
         let mut deciders = deciders(cluster, 1, 5).await?;

@@ -26,21 +26,6 @@ async fn none_fails_while_each_goes(
 }
 
 #[test]
-fn no_request_fails_during_a_rolling_restart() -> anyhow::Result<()> {
-    with_cluster(Setup::nodes(3), async |cluster| {
-        none_fails_while_each_goes(cluster, async |cluster, number| cluster.stop(number).await)
-            .await
-    })
-}
-
-#[test]
-fn no_request_that_may_be_repeated_fails_when_nodes_are_killed() -> anyhow::Result<()> {
-    with_cluster(Setup::nodes(3), async |cluster| {
-        none_fails_while_each_goes(cluster, async |cluster, number| cluster.kill(number)).await
-    })
-}
-
-#[test]
 fn a_node_that_is_told_to_stop_serves_until_everybody_has_heard() -> anyhow::Result<()> {
     with_cluster(
         Setup::nodes(3).set("stop_delay_ms=60000"),
@@ -75,6 +60,7 @@ fn a_node_that_is_told_to_stop_serves_until_everybody_has_heard() -> anyhow::Res
 }
 
 #[test]
+#[ignore = "release tier: process"]
 fn an_operator_restarts_all_nodes_with_one_verb() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(3), async |cluster| {
         let load = Load::begin(cluster).await?;
@@ -96,4 +82,25 @@ fn an_operator_restarts_all_nodes_with_one_verb() -> anyhow::Result<()> {
         load.end().await?;
         Ok(())
     })
+}
+
+/// Every request must succeed within the default timeouts.
+#[cfg(test)]
+mod real_time {
+    use super::*;
+
+    #[test]
+    fn no_request_fails_during_a_rolling_restart() -> anyhow::Result<()> {
+        with_cluster(Setup::nodes(3).short_timeouts(), async |cluster| {
+            none_fails_while_each_goes(cluster, async |cluster, number| cluster.stop(number).await)
+                .await
+        })
+    }
+
+    #[test]
+    fn no_request_that_may_be_repeated_fails_when_nodes_are_killed() -> anyhow::Result<()> {
+        with_cluster(Setup::nodes(3).short_timeouts(), async |cluster| {
+            none_fails_while_each_goes(cluster, async |cluster, number| cluster.kill(number)).await
+        })
+    }
 }

@@ -51,7 +51,7 @@ fn a_cluster_is_upgraded_taken_back_upgraded_and_finalized_without_a_failed_requ
             "`make upgrade` builds that, and runs this",
         );
     };
-    let setup = Setup::nodes(3).patient().running(old.clone());
+    let setup = Setup::nodes(3).running(old.clone());
     with_cluster(setup, async |cluster| {
         let load = Load::begin(cluster).await?;
         let client = cluster.client().await?;

@@ -22,60 +22,6 @@ async fn is_up(cluster: &Cluster, observer: u8, number: u8) -> anyhow::Result<bo
 }
 
 #[test]
-fn a_killed_node_is_down_within_seconds_everywhere_and_stays_so() -> anyhow::Result<()> {
-    let setup = Setup::nodes(3).set("gossip_interval_ms=1000");
-    with_cluster(setup, async |cluster| {
-        let address = cluster.internode_address(3)?;
-        // They may have called it before it listened.
-        let before = [cluster.log(1)?.len(), cluster.log(2)?.len()];
-        cluster.kill(3)?;
-        until("both see it down", SECONDS, async || {
-            for observer in [1, 2] {
-                ensure!(
-                    !is_up(cluster, observer, 3).await?,
-                    "node {observer} does not"
-                );
-            }
-            Ok(())
-        })
-        .await?;
-        let begun = Instant::now();
-        while begun.elapsed() < SECONDS {
-            for observer in [1, 2] {
-                ensure!(!is_up(cluster, observer, 3).await?, "it is up again");
-                ensure!(
-                    is_up(cluster, observer, 3 - observer).await?,
-                    "so is another"
-                );
-            }
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-        for (observer, before) in (1..).zip(before) {
-            let log = cluster.log(observer)?.split_off(before);
-            for words in ["no connection to a peer", "peer is down"] {
-                let said = log
-                    .lines()
-                    .filter(|line| line.contains(words) && line.contains(&address));
-                let said = said.filter(|line| line.contains("WARN")).count();
-                ensure!(said == 1, "node {observer} says '{words}' {said} times");
-            }
-        }
-        // Drivers wait after DDL until all nodes say the same, and would wait for this one.
-        let versions = "SELECT schema_version FROM system.peers";
-        let versions = cluster
-            .direct(1)?
-            .every_row(versions, Consistency::One, 10)
-            .await?;
-        ensure!(
-            versions.len() == 2 && versions.first() == versions.last(),
-            "{versions:?}"
-        );
-        cluster.start(3)?;
-        cluster.settle().await
-    })
-}
-
-#[test]
 fn the_shell_stays_on_the_node_that_it_was_given() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(3), async |cluster| {
         let statements = "SELECT listen_address FROM system.local;".repeat(6);
@@ -117,4 +63,64 @@ fn nodes_know_how_much_the_others_hold() -> anyhow::Result<()> {
         })
         .await
     })
+}
+
+/// This test limits how long failure detection may take.
+#[cfg(test)]
+mod real_time {
+    use super::*;
+
+    #[test]
+    fn a_killed_node_is_down_within_seconds_everywhere_and_stays_so() -> anyhow::Result<()> {
+        let setup = Setup::nodes(3).production_timing();
+        with_cluster(setup, async |cluster| {
+            let address = cluster.internode_address(3)?;
+            // They may have called it before it listened.
+            let before = [cluster.log(1)?.len(), cluster.log(2)?.len()];
+            cluster.kill(3)?;
+            until("both see it down", SECONDS, async || {
+                for observer in [1, 2] {
+                    ensure!(
+                        !is_up(cluster, observer, 3).await?,
+                        "node {observer} does not"
+                    );
+                }
+                Ok(())
+            })
+            .await?;
+            let begun = Instant::now();
+            while begun.elapsed() < SECONDS {
+                for observer in [1, 2] {
+                    ensure!(!is_up(cluster, observer, 3).await?, "it is up again");
+                    ensure!(
+                        is_up(cluster, observer, 3 - observer).await?,
+                        "so is another"
+                    );
+                }
+                tokio::time::sleep(Duration::from_millis(50)).await;
+            }
+            for (observer, before) in (1..).zip(before) {
+                let log = cluster.log(observer)?.split_off(before);
+                for words in ["no connection to a peer", "peer is down"] {
+                    let said = log
+                        .lines()
+                        .filter(|line| line.contains(words) && line.contains(&address));
+                    let said = said.filter(|line| line.contains("WARN")).count();
+                    ensure!(said == 1, "node {observer} says '{words}' {said} times");
+                }
+            }
+            // Drivers wait after DDL until all nodes say the same, and would wait for this one.
+            let versions = "SELECT schema_version FROM system.peers";
+            let versions = cluster
+                .direct(1)?
+                .every_row(versions, Consistency::One, 10)
+                .await?;
+            ensure!(
+                versions.len() == 2 && versions.first() == versions.last(),
+                "{versions:?}"
+            );
+            cluster.start(3)?;
+            cluster.settle().await
+        })
+    }
 }

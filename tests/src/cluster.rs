@@ -40,10 +40,17 @@ const LOG_LINES_MAX: usize = 120;
 /// Seeds that every node is told of.
 const SEEDS_MAX: u8 = 3;
 
-/// Settings of every node: quick to notice.
-const SETTINGS: [&str; 6] = [
+/// Settings of every node, unless the test overrides them.
+///
+/// Gossip runs ten times as often as by default, so that clusters form quickly. The failure detector
+/// scales with the gossip interval: a threshold of 50 marks a silent node down after 11 s (18 s by
+/// default). Several clusters share the processors and the disk, so one fsync can take longer than the
+/// default write timeout.
+const SETTINGS: [&str; 8] = [
     "stop_delay_ms=0",
     "gossip_interval_ms=100",
+    "phi_threshold=50",
+    "write_timeout_ms=8000",
     "hint_dispatch_interval_ms=200",
     "worker_threads=2",
     "read_threads=2",
@@ -136,12 +143,19 @@ impl Setup {
         self.with_roles()
     }
 
-    /// For tests in which no request may fail and no node is paused. Beside other clusters on two processors a node can stand still for
-    /// seconds: it is waited for, and not taken for down before 11 s (18 s is the default). What is never answered still fails; a stall
-    /// of the product's own of less than 8 s does not, and the waits that follow the timeouts are longer than by default.
+    /// Uses the default write timeout (2 s) and marks a silent node down after about 2 s.
+    ///
+    /// For tests that pause a node and need timeouts to expire, and for tests of availability. The
+    /// latter must run alone, in a module named `real_time`.
     #[must_use]
-    pub fn patient(self) -> Self {
-        self.set("write_timeout_ms=8000").set("phi_threshold=50")
+    pub fn short_timeouts(self) -> Self {
+        self.set("write_timeout_ms=2000").set("phi_threshold=8")
+    }
+
+    /// Uses the default write timeout, gossip interval and failure detector threshold.
+    #[must_use]
+    pub fn production_timing(self) -> Self {
+        self.short_timeouts().set("gossip_interval_ms=1000")
     }
 
     /// A setting for every node, as `page_size=100`.

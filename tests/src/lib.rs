@@ -1,6 +1,6 @@
 //! Starts clusters of real processes, for the tests in the folders beside this one.
 //!
-//! Each folder holds one promise: `consistency`, `durability`, `membership`, `cql`, `drivers`, `strangers`, `limits`. A
+//! Each folder holds one promise: `consistency`, `durability`, `membership`, `cql`, `drivers`, `strangers`, `limits`, `compatibility`. A
 //! test says which nodes it wants ([`Setup`]), gets a [`Cluster`] whose nodes see each other, does
 //! to them what operators and fate do (stop, kill, pause, move), and asks them through the Rust
 //! driver or, where one node alone is meant, through [`Direct`].

@@ -252,7 +252,8 @@ impl Drop for Process {
     }
 }
 
-/// Says that something is not tested here, past the capture of the test runner, so that it is seen.
+/// Reports that a test needs privileges that this process lacks. `make test` lists such tests as
+/// skipped; `make test-release` and CI count them as failed.
 ///
 /// # Errors
 /// When that cannot be said.

@@ -10,10 +10,16 @@ impl Random {
         Self(seed)
     }
 
-    /// A seed that differs from run to run.
-    pub fn fresh_seed() -> u64 {
-        let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-        now.map_or(1, |now| now.subsec_nanos().into()) ^ (u64::from(std::process::id()) << 32)
+    /// Returns the seed of this test run, `QUORATE_SEED` or 0, and prints it.
+    ///
+    /// # Panics
+    /// If the variable is set to something other than a number.
+    pub fn seed() -> u64 {
+        let seed = std::env::var("QUORATE_SEED").map_or(0, |seed| {
+            seed.parse().expect("QUORATE_SEED must be a number")
+        });
+        eprintln!("QUORATE_SEED={seed}");
+        seed
     }
 
     /// Any number.

@@ -120,6 +120,7 @@ fn calls_without_credentials_are_refused_by_their_headers() -> anyhow::Result<()
 }
 
 #[test]
+#[ignore = "release tier: process"]
 fn messages_that_do_not_end_hold_no_more_than_they_may() -> anyhow::Result<()> {
     besieged(Setup::nodes(1), async |cluster| {
         let mut held = Vec::new();
@@ -141,6 +142,7 @@ fn messages_that_do_not_end_hold_no_more_than_they_may() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "release tier: process"]
 fn answers_that_nobody_takes_are_their_connections_own_affair() -> anyhow::Result<()> {
     besieged(Setup::nodes(1), async |cluster| {
         crate::requests::paint(cluster, 64, 1 << 20).await?;
@@ -173,6 +175,7 @@ fn answers_that_nobody_takes_are_their_connections_own_affair() -> anyhow::Resul
 }
 
 #[test]
+#[ignore = "release tier: process"]
 fn headers_that_unpack_to_much_are_not_kept() -> anyhow::Result<()> {
     besieged(Setup::nodes(1), async |cluster| {
         let before = cluster.resident_bytes(1)?;
@@ -198,6 +201,7 @@ fn headers_that_unpack_to_much_are_not_kept() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "release tier: process"]
 fn answers_without_content_count_too() -> anyhow::Result<()> {
     besieged(Setup::nodes(1), async |cluster| {
         let socket = TcpStream::connect(cluster.client_address(1)?).await?;
@@ -231,6 +235,7 @@ fn answers_without_content_count_too() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "release tier: process"]
 fn a_stream_that_is_not_read_does_not_stop_others_of_its_connection() -> anyhow::Result<()> {
     besieged(Setup::nodes(1), async |cluster| {
         crate::requests::paint(cluster, 64, 1 << 20).await?;

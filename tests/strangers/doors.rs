@@ -23,8 +23,9 @@ use tokio::net::TcpStream;
 const SILENT: usize = 1_100;
 
 #[test]
+#[ignore = "release tier: process"]
 fn strangers_leave_files_for_writes_and_room_for_others() -> anyhow::Result<()> {
-    let setup = Setup::nodes(1).with_files(1_024);
+    let setup = Setup::nodes(1).short_timeouts().with_files(1_024);
     besieged(setup, async |cluster| {
         let client = cluster.client_address(1)?;
         let internode = cluster.internode_address(1)?;
@@ -95,6 +96,7 @@ fn grpc_on_the_port_for_drivers_is_answered_and_not_held() -> anyhow::Result<()>
 }
 
 #[test]
+#[ignore = "release tier: process"]
 fn a_frame_that_does_not_end_ends_its_connection_and_a_quiet_client_stays() -> anyhow::Result<()> {
     besieged(Setup::nodes(1), async |cluster| {
         let host = cluster.host(1);
@@ -117,6 +119,7 @@ fn a_frame_that_does_not_end_ends_its_connection_and_a_quiet_client_stays() -> a
 }
 
 #[test]
+#[ignore = "release tier: process"]
 fn what_comes_before_a_login_is_little_and_short() -> anyhow::Result<()> {
     besieged(Setup::nodes(1), async |cluster| {
         let before = cluster.resident_bytes(1)?;

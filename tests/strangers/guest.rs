@@ -48,7 +48,7 @@ pub(crate) fn besieged<H>(
     siege: impl AsyncFnOnce(&mut Cluster) -> anyhow::Result<H>,
 ) -> anyhow::Result<()> {
     with_cluster(
-        setup.with_roles().in_memory(MEMORY_BYTES),
+        setup.short_timeouts().with_roles().in_memory(MEMORY_BYTES),
         async |cluster| {
             let node = cluster.direct(1)?;
             for statement in [

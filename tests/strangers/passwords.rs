@@ -23,6 +23,7 @@ async fn guess(host: String, name: String, first: u32) {
 }
 
 #[test]
+#[ignore = "release tier: process"]
 fn a_flood_of_wrong_passwords_keeps_nobody_else_from_logging_in() -> anyhow::Result<()> {
     besieged(Setup::nodes(1), async |cluster| {
         let host = cluster.host(1);

@@ -39,6 +39,7 @@ pub(crate) async fn paint(cluster: &Cluster, count: i64, bytes: usize) -> anyhow
 }
 
 #[test]
+#[ignore = "release tier: process"]
 fn clients_that_never_read_block_nobody() -> anyhow::Result<()> {
     besieged(
         Setup::nodes(1).set("requests_in_flight_max=256"),
@@ -86,6 +87,7 @@ fn clients_that_never_read_block_nobody() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "release tier: process"]
 fn a_result_that_is_too_large_is_refused_and_named() -> anyhow::Result<()> {
     besieged(Setup::nodes(1), async |cluster| {
         paint(cluster, 100, 1 << 20).await?;
@@ -113,6 +115,7 @@ fn a_result_that_is_too_large_is_refused_and_named() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "release tier: process"]
 fn frames_that_do_not_end_hold_no_more_than_they_may() -> anyhow::Result<()> {
     besieged(Setup::nodes(1), async |cluster| {
         let host = cluster.host(1);
@@ -131,6 +134,7 @@ fn frames_that_do_not_end_hold_no_more_than_they_may() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "release tier: process"]
 fn compressed_frames_count_by_what_they_unpack_to() -> anyhow::Result<()> {
     besieged(Setup::nodes(1), async |cluster| {
         let host = cluster.host(1);
@@ -167,6 +171,7 @@ fn compressed_frames_count_by_what_they_unpack_to() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "release tier: process"]
 fn whoever_is_told_of_events_and_does_not_listen_holds_little() -> anyhow::Result<()> {
     besieged(Setup::nodes(1), async |cluster| {
         let host = cluster.host(1);
@@ -254,6 +259,7 @@ fn who_wants_to_be_told_hears_at_once_what_is_too_much() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "release tier: process"]
 fn a_client_that_never_pauses_is_not_cut_off() -> anyhow::Result<()> {
     besieged(Setup::nodes(1), async |cluster| {
         let host = cluster.host(1);
@@ -281,6 +287,7 @@ fn a_client_that_never_pauses_is_not_cut_off() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "release tier: process"]
 fn idle_connections_keep_little_of_what_they_had() -> anyhow::Result<()> {
     besieged(Setup::nodes(1), async |cluster| {
         paint(cluster, 1, 1_900_000).await?;

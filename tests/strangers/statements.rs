@@ -62,6 +62,7 @@ fn lists_that_multiply_are_refused_before_they_do() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "release tier: process"]
 fn long_texts_of_short_words_are_refused() -> anyhow::Result<()> {
     besieged(Setup::nodes(1), async |cluster| {
         let host = cluster.host(1);
@@ -83,6 +84,7 @@ fn long_texts_of_short_words_are_refused() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "release tier: process"]
 fn prepared_statements_take_no_more_than_they_may() -> anyhow::Result<()> {
     besieged(Setup::nodes(1), async |cluster| {
         let host = cluster.host(1);

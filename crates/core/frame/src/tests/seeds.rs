@@ -62,7 +62,7 @@ fn write(folder: &Path, name: &str, bytes: &[u8]) {
 }
 
 #[test]
-#[ignore = "writes files into the folder that QUORATE_SEEDS names"]
+#[ignore = "manual: writes files into the folder that QUORATE_SEEDS names"]
 fn write_seeds() {
     let top = std::env::var("QUORATE_SEEDS").expect("QUORATE_SEEDS names a folder");
     let (frames, sequences) = (
