@@ -1,69 +1,158 @@
 #!/usr/bin/env bash
-# Installs the Debian packages that building needs, or says in one line what to install.
+# Installs the tools for the named jobs, and prints nothing if all are present.
 #
-#   scripts/setup.sh          to build and run
-#   scripts/setup.sh test     also what only the tests need
-#   scripts/setup.sh budget   also what only `make budget` needs
-#   scripts/setup.sh image    also what only `make image` needs
-#   scripts/setup.sh kubernetes   that, and what tests/kubernetes needs besides Go
+#   scripts/setup.sh [JOB...]
 #
-# As root, or with sudo that asks no password, it installs; otherwise it names the
-# packages and why, and fails. When nothing is missing it says nothing.
+#   build        compiling Quorate (the default)
+#   test         make test
+#   budget       make budget
+#   image        make image
+#   kubernetes   make kubernetes
+#   drivers      the tests with the Go, Java and Node.js drivers
+#   latte        the load generator
+#   wasm         the WebAssembly examples
+#   go, node, shellcheck   these tools alone
+#
+# Debian packages need root, or sudo without a password. Otherwise the script prints the command to
+# run and fails.
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
+cache=${QUORATE_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/quorate}
+PATH=$cache/go/bin:$PATH:/usr/sbin
 
-if ! command -v cargo >/dev/null; then
-    echo "setup: no cargo: install Rust 1.95 or newer with rustup, Quorate is written in it" >&2
-    exit 1
-fi
-
-# Format and lints are tests too; a minimal toolchain comes without them.
-if [[ ${1:-} == test ]] && ! { cargo fmt --version && cargo clippy --version; } >/dev/null 2>&1; then
-    if ! command -v rustup >/dev/null || ! rustup component add rustfmt clippy; then
-        echo "setup: please install rustfmt and clippy (format and lints are checked): rustup component add rustfmt clippy" >&2
-        exit 1
-    fi
-fi
+# Debian 12's Go is too old for tests/kubernetes.
+readonly go_version=1.26.8
+declare -rA go_sha256=(
+    [amd64]=30c2b1bf7dcc88d3eb0a1364e47ddd9128edb3110a30e8a0ef61cd5856b31de7
+    [arm64]=02b36b6787b3ac767668f630e2998df45a3b1f9ffee08d1bf3ef6487cd658d99
+)
 
 packages=()
 reasons=()
+needs_go=false
+
+die() {
+    echo "setup: $*" >&2
+    exit 1
+}
+
 need() { # package, reason
     packages+=("$1")
     reasons+=("$1 ($2)")
 }
 
-command -v c++ >/dev/null || need g++ "RocksDB is compiled from source"
-command -v make >/dev/null || need make "jemalloc's build asks for it"
-"$here/../crates/io/storage/rocksdb/build.sh" --has-libclang || need libclang-dev "bindgen reads RocksDB's C header with it"
-if [[ ${1:-} == test ]]; then
-    type -P kill >/dev/null || need procps "tests stop and pause processes with its kill"
-    command -v python3 >/dev/null || need python3 "a test drives the gRPC API from Python"
-    type -P promtool prometheus >/dev/null || need prometheus "it reads metrics and rules as it would for an operator"
-    python3 -c 'import venv, ensurepip' 2>/dev/null || need python3-venv "that test makes a virtual environment"
-fi
-if [[ ${1:-} == budget ]]; then
-    command -v vgdb >/dev/null || need valgrind "instructions are counted with it"
-fi
-if [[ ${1:-} == image || ${1:-} == kubernetes ]]; then
-    command -v umoci >/dev/null || need umoci "the image is put together with it"
-fi
-if [[ ${1:-} == kubernetes ]]; then
-    PATH=$PATH:/usr/sbin command -v runc >/dev/null || need runc "it runs the pods' containers"
-    command -v ip >/dev/null || need iproute2 "each pod gets a network of its own"
-    command -v openssl >/dev/null || need openssl "it makes the pods' certificate"
-fi
-((${#packages[@]})) || exit 0
+need_program() { # program, package, reason
+    type -P "$1" >/dev/null || need "$2" "$3"
+}
 
-run_as_root=()
-if [[ $(id -u) != 0 ]]; then
-    run_as_root=(sudo -n)
-fi
-if ! command -v apt-get >/dev/null || ! "${run_as_root[@]}" true 2>/dev/null; then
-    printf -v why '%s, ' "${reasons[@]}"
-    echo "setup: please install ${why%, }: sudo apt-get install -y ${packages[*]}" >&2
-    exit 1
-fi
-echo "setup: installing ${packages[*]}" >&2
-"${run_as_root[@]}" apt-get update -qq
-"${run_as_root[@]}" env DEBIAN_FRONTEND=noninteractive \
-    apt-get install -y -qq --no-install-recommends "${packages[@]}" >/dev/null
+rustup_add() { # kind, names...
+    if ! command -v rustup >/dev/null || ! rustup "$1" add "${@:2}"; then
+        die "please install ${*:2} for your Rust toolchain: rustup $1 add ${*:2}"
+    fi
+}
+
+check() { # job
+    case $1 in
+        build)
+            command -v cargo >/dev/null || die "cargo not found: install Rust 1.95 or newer with rustup"
+            need_program c++ g++ "compiles RocksDB"
+            need_program make make "builds jemalloc"
+            "$here/../crates/io/storage/rocksdb/build.sh" --has-libclang || need libclang-dev "reads RocksDB's C header"
+            ;;
+        test)
+            check build
+            check shellcheck
+            { cargo fmt --version && cargo clippy --version; } >/dev/null 2>&1 || rustup_add component rustfmt clippy
+            need_program kill procps "sends signals to test nodes"
+            need_program python3 python3 "runs the tests and the Python drivers"
+            need_program promtool prometheus "checks the metrics and alert rules"
+            python3 -c 'import venv, ensurepip' 2>/dev/null || need python3-venv "installs the Python drivers and linters"
+            ;;
+        budget)
+            check build
+            need_program vgdb valgrind "counts instructions"
+            ;;
+        image)
+            check build
+            need_program umoci umoci "assembles the container image"
+            ;;
+        kubernetes)
+            check image
+            check go
+            need_program runc runc "runs the containers of pods"
+            need_program ip iproute2 "creates the networks of pods"
+            need_program openssl openssl "creates the certificate of pods"
+            ;;
+        drivers)
+            check go
+            check node
+            need_program javac default-jdk-headless "compiles the Java test programs"
+            need_program mvn maven "downloads the Java driver"
+            ;;
+        latte)
+            need_program pkg-config pkg-config "compiles latte"
+            pkg-config --exists openssl 2>/dev/null || need libssl-dev "compiles latte"
+            ;;
+        wasm)
+            [[ -d $(rustc --print target-libdir --target wasm32-unknown-unknown) ]] || rustup_add target wasm32-unknown-unknown
+            need_program clang clang "compiles the C example"
+            need_program wasm-ld lld "links the C example"
+            ;;
+        go)
+            if ! GOTOOLCHAIN=local go -C "$here/../tests/kubernetes" list -m >/dev/null 2>&1; then
+                needs_go=true
+                need_program curl curl "downloads Go"
+                need_program unzip unzip "unpacks Go"
+            fi
+            ;;
+        node)
+            need_program node nodejs "runs JavaScript programs"
+            need_program npm npm "installs JavaScript packages"
+            ;;
+        shellcheck) need_program shellcheck shellcheck "lints shell scripts" ;;
+        *) die "unknown job '$1'; the top of $0 lists the jobs" ;;
+    esac
+}
+
+install_packages() {
+    local as_root=() why
+    [[ $(id -u) == 0 ]] || as_root=(sudo -n)
+    if ! command -v apt-get >/dev/null || ! "${as_root[@]}" true 2>/dev/null; then
+        printf -v why '%s, ' "${reasons[@]}"
+        die "please install ${why%, }: sudo apt-get install -y ${packages[*]}"
+    fi
+    echo "setup: installing ${packages[*]}" >&2
+    "${as_root[@]}" apt-get update -qq
+    "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive \
+        apt-get install -y -qq --no-install-recommends "${packages[@]}" >/dev/null
+}
+
+# Downloads the toolchain module that the go command itself uses for upgrades. scripts/env.sh puts it
+# on the PATH.
+install_go() {
+    local architecture name partial=$cache/go.partial
+    case $(uname -m) in
+        x86_64) architecture=amd64 ;;
+        aarch64) architecture=arm64 ;;
+        *) die "please install Go $go_version or newer" ;;
+    esac
+    name=v0.0.1-go$go_version.linux-$architecture
+    echo "setup: installing Go $go_version into $cache/go" >&2
+    rm -rf "$partial" "$cache/go"
+    mkdir -p "$partial"
+    curl --silent --show-error --fail --location --output "$partial/go.zip" \
+        "https://proxy.golang.org/golang.org/toolchain/@v/$name.zip"
+    sha256sum --check --quiet <<<"${go_sha256[$architecture]}  $partial/go.zip"
+    unzip -q -d "$partial" "$partial/go.zip"
+    # A module archive has no file modes, and its nested go.mod files are renamed.
+    chmod -R +x "$partial/golang.org/toolchain@$name"/{bin,pkg/tool}
+    find "$partial" -name _go.mod -execdir cp _go.mod go.mod ';'
+    mv "$partial/golang.org/toolchain@$name" "$cache/go"
+    rm -rf "$partial"
+}
+
+for job in "${@:-build}"; do
+    check "$job"
+done
+((${#packages[@]} == 0)) || install_packages
+! "$needs_go" || install_go
