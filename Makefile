@@ -1,26 +1,22 @@
-# Two commands matter on a fresh machine: `make demo` and `make test`. Each installs
-# the system packages it lacks, or says in one line what to install and why.
+# `make demo` and `make test` work on a fresh machine: each target installs the tools that it needs.
+# CONTRIBUTING.md describes the test targets.
 #
-# scripts/env.sh decides where builds go and which RocksDB is linked; every target goes
-# through it. To work with cargo directly: eval "$(scripts/env.sh)".
+# scripts/env.sh sets the target directory and the RocksDB library for every cargo command. To run
+# cargo directly: eval "$(scripts/env.sh)".
 
 SHELL := bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
 .NOTPARALLEL: # one cargo at a time, and the order of prerequisites matters
-.PHONY: help demo test check build install package image kubernetes upgrade endurance verify bench budget compare soak fuzz rocksdb setup setup-test fmt-check tidy clippy doc load-generator
+.PHONY: help demo test test-release check build install package image kubernetes upgrade endurance verify bench budget compare soak fuzz rocksdb setup setup-test fmt-check tidy clippy doc lint
 
 IN_ENV := scripts/env.sh
-
-# The processes that tests/ starts: a copy inside the checkout, since other builds write over the one in the
-# shared target folder.
-export QUORATE_BIN := $(CURDIR)/target/under-test/quorate
 
 # Without the right to write there: make install PREFIX=~/.local
 PREFIX ?= /usr/local
 
 help: ## this list
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "%-10s %s\n", $$1, $$2 }' Makefile
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "%-13s %s\n", $$1, $$2 }' Makefile
 
 demo: build ## build the release binary and show a cluster at work that grows, shrinks and loses nodes
 	@$(IN_ENV) bash -c 'QUORATE_BIN=$$CARGO_TARGET_DIR/dist/quorate exec scripts/demo.sh'
@@ -44,28 +40,28 @@ kubernetes: image ## deploy/kubernetes under the original controllers, in contai
 	@scripts/setup.sh kubernetes
 	@$(IN_ENV) bash -c 'tests/kubernetes/run.sh "$$CARGO_TARGET_DIR/dist/image"'
 
-upgrade: setup-test ## the last release beside this build, and back; from then on `make test` runs that too
-	@$(IN_ENV) bash -ec 'QUORATE_LAST_RELEASE=$$(scripts/last-release.sh); export QUORATE_LAST_RELEASE; \
-		cargo test --workspace --no-run --quiet; \
-		QUORATE_BIN=$$CARGO_TARGET_DIR/debug/quorate exec cargo test --workspace --test membership upgrade::'
+upgrade: ## rolling upgrades from earlier releases, and back
+	@scripts/test-release.sh upgrade
 
-endurance: build ## ten minutes of load on three nodes of 512 MiB each (root)
+endurance: build setup-test ## ten minutes of load on three nodes of 512 MiB each (root)
 	@$(IN_ENV) bash -c 'QUORATE_BIN=$$CARGO_TARGET_DIR/dist/quorate QUORATE_LOAD_SECONDS=600 exec \
-		cargo test --workspace --test limits three_nodes_of_512 -- --nocapture'
+		cargo test --workspace --test limits three_nodes_of_512 -- --include-ignored --nocapture'
 
-# All is compiled once: keeping it in pieces would take longer, and many gigabytes.
-test: export CARGO_INCREMENTAL ?= 0
-test: setup-test rocksdb fmt-check tidy clippy doc load-generator ## every check and every test
-	@$(IN_ENV) scripts/test.sh
+# tidy is not a prerequisite because it also runs as a test.
+test: setup-test fmt-check lint clippy doc ## the fast tier: format, lints and tests; run it for every change
+	@$(IN_ENV) scripts/run_tests.py
+
+test-release: ## the release tier, or some parts of it: make test-release PARTS="fuzz budget"
+	@scripts/test-release.sh $(PARTS)
 
 check: ## lints and tests of one crate, while you work on it: make check CRATE=query
 	@cd crates/*/$${CRATE:?which crate? make check CRATE=query} && $(CURDIR)/$(IN_ENV) \
 		sh -c 'cargo clippy --all-targets -- -D warnings && cargo test'
 
-verify: setup-test fmt-check clippy doc tidy ## the read-only checks: format, lints, documentation, tidy
+verify: setup-test fmt-check lint clippy doc tidy ## format, lints, documentation and tidy, without tests
 
 bench: ## all benchmarks of benches/
-	@scripts/setup.sh budget
+	@scripts/setup.sh budget latte
 	@$(IN_ENV) cargo build --release -p quorate
 	@$(IN_ENV) cargo bench -p quorate-benches --no-fail-fast
 
@@ -109,7 +105,5 @@ clippy:
 doc:
 	@RUSTDOCFLAGS="-D warnings" $(IN_ENV) cargo doc --workspace --no-deps
 
-# Compiled before the tests, which would otherwise share the processors with it. Without a network
-# the test that needs it is reported as skipped.
-load-generator:
-	@scripts/latte.sh >/dev/null 2>&1 || echo "latte, a load generator, cannot be compiled here: the test that needs it is skipped"
+lint:
+	@scripts/lint.py

@@ -1,0 +1,280 @@
+#!/usr/bin/env python3
+"""Builds the tests of the workspace and runs them. Run it through scripts/env.sh.
+
+Tests run in three groups. The first two run at the same time:
+
+  in-process  the test programs of crates/ and benches/ and the doc tests, one program at a time
+  cluster     the tests in tests/, which start real nodes, each in a process of its own
+  real time   tests that limit how long something takes, one at a time after all others
+
+A test that is marked #[ignore = "release tier: PART"] runs only with --part PART. A failed test is
+never run again.
+"""
+
+import argparse
+import json
+import os
+import re
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor, as_completed
+from contextlib import suppress
+from dataclasses import dataclass
+from enum import Enum
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parent.parent
+# The parts of scripts/test-release.sh that consist of Rust tests.
+PARTS = ["process", "drivers", "latte", "upgrade", "wasm"]
+# This suite floods a node and checks that it still answers other clients in time.
+REAL_TIME_SUITE = "strangers"
+# Clusters mostly wait, so more of them than there are processors can run at once.
+CLUSTERS_AT_ONCE = min(len(os.sched_getaffinity(0)) + 1, 8)
+# A job that takes longer is considered hung. Some tests first compile a tool or an old release.
+JOB_SECONDS_MAX = 30 * 60
+
+
+class Group(Enum):
+    IN_PROCESS = "in-process"
+    CLUSTER = "cluster"
+    REAL_TIME = "real time"
+
+
+@dataclass(frozen=True)
+class Program:
+    """A test program that cargo has built."""
+
+    name: str
+    path: str
+    package: Path
+
+
+@dataclass(frozen=True)
+class Job:
+    """One process that runs tests."""
+
+    name: str
+    group: Group
+    command: list[str]
+    directory: Path
+    expected_tests: int | None
+
+
+@dataclass(frozen=True)
+class Outcome:
+    job: Job
+    seconds: float
+    output: str
+    passed: int
+    failed: int
+    skipped: list[str]
+
+
+def build() -> tuple[list[Program], Path]:
+    """Compiles all tests. Returns the test programs and the server."""
+    command = ["cargo", "test", "--workspace", "--no-run", "--message-format=json-render-diagnostics"]
+    built = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, text=True, check=False)
+    if built.returncode != 0:
+        sys.exit("the tests do not compile")
+    programs: list[Program] = []
+    binaries: dict[str, Path] = {}
+    for message in map(json.loads, built.stdout.splitlines()):
+        if path := message.get("executable"):
+            name, package = message["target"]["name"], Path(message["manifest_path"]).parent
+            if message["profile"]["test"]:
+                programs.append(Program(name, path, package))
+            else:
+                binaries[name] = Path(path)
+    return sorted(programs, key=lambda program: program.name), binaries["quorate"]
+
+
+def list_tests(program: Program) -> dict[str, str | None]:
+    """Returns each test of a program with its part of the release tier, or None if it is in the fast tier."""
+
+    def output(*arguments: str) -> str:
+        return subprocess.check_output([program.path, *arguments], cwd=program.package, text=True)
+
+    def names(*arguments: str) -> list[str]:
+        return re.findall(r"^(.+): test$", output("--list", "--format=terse", *arguments), re.MULTILINE)
+
+    tests: dict[str, str | None] = dict.fromkeys(names())
+    if ignored := names("--ignored"):
+        # The list omits the reasons. Asking for ignored tests without --ignored prints them and runs nothing.
+        reasons = dict(re.findall(r"^test (\S+) .*ignored, (.*)$", output("--exact", *ignored), re.MULTILINE))
+        for name in ignored:
+            reason = reasons.get(name, "")
+            if reason.startswith("manual: "):
+                del tests[name]
+            elif (part := reason.removeprefix("release tier: ")) in PARTS:
+                tests[name] = part
+            else:
+                expected = f'"manual: WHY" or "release tier: PART" with a part of {PARTS}'
+                sys.exit(f"{program.name}::{name} would never run: the reason in its #[ignore] must be {expected}")
+    return tests
+
+
+def group_of(program: Program, test: str) -> Group:
+    starts_nodes = program.package == ROOT / "tests"
+    if "real_time" in test.split("::") or (starts_nodes and program.name == REAL_TIME_SUITE):
+        return Group.REAL_TIME
+    return Group.CLUSTER if starts_nodes else Group.IN_PROCESS
+
+
+def plan(programs: list[Program], part: str | None, filters: list[str]) -> list[Job]:
+    """Returns the jobs for the tests of a tier whose full name contains one of the filters."""
+
+    def job(program: Program, name: str, group: Group, tests: list[str]) -> Job:
+        return Job(name, group, [program.path, "--include-ignored", "--exact", *tests], program.package, len(tests))
+
+    jobs: list[Job] = []
+    unused = set(filters)
+    for program in programs:
+        in_process: list[str] = []
+        for test, test_part in list_tests(program).items():
+            name = f"{program.name}::{test}"
+            matching = {text for text in filters if text in name}
+            if test_part != part or (filters and not matching):
+                continue
+            unused -= matching
+            if (group := group_of(program, test)) == Group.IN_PROCESS:
+                in_process.append(test)
+            else:
+                jobs.append(job(program, name, group, [test]))
+        if in_process:
+            jobs.append(job(program, program.name, Group.IN_PROCESS, in_process))
+    if unused or not jobs:
+        sys.exit(f"no test in {f'part {part}' if part else 'the fast tier'} matches {sorted(unused)}")
+    if part is None and not filters:
+        command = ["cargo", "test", "--workspace", "--doc", "--no-fail-fast"]
+        jobs.append(Job("doc tests", Group.IN_PROCESS, command, ROOT, None))
+    return jobs
+
+
+class Runner:
+    """Runs jobs, each in a process group of its own so that it can be stopped together with its nodes."""
+
+    def __init__(self) -> None:
+        self.lock = threading.Lock()
+        self.running: set[int] = set()
+        self.stopped = False
+
+    def run(self, job: Job) -> Outcome:
+        started = time.monotonic()
+        with tempfile.TemporaryFile("w+", errors="replace") as log:
+            with self.lock:
+                if self.stopped:
+                    raise KeyboardInterrupt
+                process = subprocess.Popen(
+                    job.command, cwd=job.directory, stdin=subprocess.DEVNULL, stdout=log, stderr=log, process_group=0
+                )
+                self.running.add(process.pid)
+            try:
+                ending = f"exit status {process.wait(JOB_SECONDS_MAX)}"
+            except subprocess.TimeoutExpired:
+                ending = f"killed after {JOB_SECONDS_MAX} s"
+            with self.lock:
+                self.running.remove(process.pid)
+                with suppress(ProcessLookupError):
+                    os.killpg(process.pid, signal.SIGKILL)
+            succeeded = process.wait() == 0
+            log.seek(0)
+            output = f"{log.read()}\n{ending}"
+        counts = re.findall(r"^test result: \w+\. (\d+) passed; (\d+) failed", output, re.MULTILINE)
+        passed, failed = sum(int(count[0]) for count in counts), sum(int(count[1]) for count in counts)
+        if not succeeded or job.expected_tests not in (None, passed):
+            failed = max(failed, 1)
+        skipped = re.findall(r"SKIPPED (.*)", output)[:passed]
+        return Outcome(job, time.monotonic() - started, output, passed - len(skipped), failed, skipped)
+
+    def stop(self) -> None:
+        with self.lock:
+            self.stopped = True
+            for group in self.running:
+                with suppress(ProcessLookupError):
+                    os.killpg(group, signal.SIGKILL)
+
+    def run_groups(self, jobs: list[Job], workers: dict[Group, int]) -> list[Outcome]:
+        """Runs the jobs of these groups, with so many at a time from each."""
+        pools = {group: ThreadPoolExecutor(count) for group, count in workers.items()}
+        outcomes: list[Outcome] = []
+        try:
+            for done in as_completed([pools[job.group].submit(self.run, job) for job in jobs if job.group in pools]):
+                outcome = done.result()
+                verdict = "FAILED" if outcome.failed else "SKIPPED" if outcome.skipped else "ok"
+                print(f"{verdict:7} {outcome.seconds:6.1f} s  {outcome.job.name}", flush=True)
+                outcomes.append(outcome)
+        except BaseException:
+            self.stop()
+            raise
+        return outcomes
+
+
+def report(outcomes: list[Outcome], skipping_fails: bool) -> bool:
+    """Prints the output of failed jobs and the totals. Returns whether the run passed."""
+    failures = [outcome for outcome in outcomes if outcome.failed]
+    for outcome in failures:
+        output = re.sub(r"^test .* \.\.\. ok\n", "", outcome.output, flags=re.MULTILINE)
+        print(f"\n== output of {outcome.job.name} ==\n{output}")
+    print()
+    for outcome in failures:
+        print(f"FAILED {outcome.job.name}")
+    skipped = [reason for outcome in outcomes for reason in outcome.skipped]
+    for reason in skipped:
+        print(f"SKIPPED {reason}")
+    if skipped and skipping_fails:
+        print("no test may be skipped in this run; these tests need root")
+    if failures:
+        print(f"the seed was QUORATE_SEED={os.environ['QUORATE_SEED']}")
+    passed, failed = sum(outcome.passed for outcome in outcomes), sum(outcome.failed for outcome in outcomes)
+    print(f"{passed} passed, {failed} failed, {len(skipped)} skipped")
+    return not failures and not (skipped and skipping_fails)
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("filters", nargs="*", metavar="FILTER", help="run tests whose PROGRAM::NAME contains this")
+    parser.add_argument("--part", choices=PARTS, help="run this part of the release tier instead of the fast tier")
+    parser.add_argument("--no-skips", action="store_true", help="fail if a test lacks privileges (default in CI)")
+    parser.add_argument("--list", action="store_true", help="print the jobs and their groups instead of running them")
+    arguments = parser.parse_args()
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+
+    programs, server = build()
+    jobs = plan(programs, arguments.part, arguments.filters)
+    if arguments.list:
+        print(*(f"{job.group.value:11} {job.name}" for job in jobs), sep="\n")
+        return 0
+
+    # Another build may replace the server in the shared target directory while the tests run.
+    under_test = ROOT / "target/under-test/quorate"
+    under_test.parent.mkdir(parents=True, exist_ok=True)
+    under_test.unlink(missing_ok=True)
+    shutil.copy(server, under_test)
+    os.environ.setdefault("QUORATE_BIN", str(under_test))
+    os.environ["PROPTEST_RNG_SEED"] = os.environ.setdefault("QUORATE_SEED", "0")
+
+    # Start the longest jobs first, so that none of them is left to run at the end. Without figures from an
+    # earlier run, the suites start in alphabetical order.
+    times_file = server.with_name("test-seconds.json")
+    seconds: dict[str, float] = {}
+    with suppress(FileNotFoundError, json.JSONDecodeError):
+        seconds = json.loads(times_file.read_text())
+    jobs.sort(key=lambda job: -seconds.get(job.name, JOB_SECONDS_MAX))
+
+    runner = Runner()
+    outcomes = runner.run_groups(jobs, {Group.IN_PROCESS: 1, Group.CLUSTER: CLUSTERS_AT_ONCE})
+    outcomes += runner.run_groups(jobs, {Group.REAL_TIME: 1})
+    times_file.write_text(json.dumps(seconds | {outcome.job.name: round(outcome.seconds, 1) for outcome in outcomes}))
+    return 0 if report(outcomes, arguments.no_skips or os.environ.get("CI") == "true") else 1
+
+
+if __name__ == "__main__":
+    try:
+        sys.exit(main())
+    except KeyboardInterrupt:
+        sys.exit("interrupted")

@@ -1,0 +1,84 @@
+#!/usr/bin/env bash
+# Runs the release tier: the tests that are too slow for `make test`, or need more tools.
+#
+#   scripts/test-release.sh [PART...]     all parts by default
+#
+# Each part installs what it needs. A part that cannot run fails; the remaining parts still run.
+# CONTRIBUTING.md describes the parts.
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+readonly all=(lint process drivers wasm upgrade latte seeds fuzz driver-api budget kubernetes install demo)
+
+rust_tests() { # arguments of run_tests.py
+    scripts/setup.sh test
+    scripts/env.sh scripts/run_tests.py --no-skips "$@"
+}
+
+# The simulator, the property tests and the randomized cluster tests, with a new seed.
+fresh_seeds() {
+    export QUORATE_SEED=${QUORATE_SEED:-$SRANDOM}
+    echo "to repeat this run: QUORATE_SEED=$QUORATE_SEED make test-release PARTS=seeds"
+    rust_tests seeds::every_guarantee quorate_ query:: consistency::conditional consistency::counters \
+        durability::kill cql::bad_input cql::indexes cql::random_statements
+}
+
+# The demo must pass on an overloaded machine, and must leave no file behind.
+busy_demo() {
+    local before
+    make build
+    before=$(git status --porcelain --ignored)
+    scratch=$(mktemp -d)
+    busy=()
+    trap 'kill "${busy[@]}"; rm -rf "$scratch"' EXIT
+    for _ in 1 2 3 4; do
+        timeout 1h sh -c 'while :; do :; done' &
+        busy+=($!)
+    done
+    TMPDIR=$scratch make demo
+    diff <(echo "$before") <(git status --porcelain --ignored)
+    rmdir "$scratch"
+}
+
+run_part() {
+    case $1 in
+        lint) scripts/setup.sh test && tests/scripts/lint.sh ;;
+        process | upgrade) rust_tests --part "$1" ;;
+        drivers | wasm) scripts/setup.sh "$1" && rust_tests --part "$1" ;;
+        latte) scripts/setup.sh build latte && scripts/latte.sh && rust_tests --part latte ;;
+        seeds) fresh_seeds ;;
+        driver-api) scripts/setup.sh test && scripts/env.sh scripts/driver-api.sh ;;
+        fuzz | budget) make "$1" ;;
+        kubernetes) QUORATE_KUBERNETES=required make kubernetes ;;
+        install) make package && scripts/env.sh tests/scripts/install.sh ;;
+        demo) busy_demo ;;
+    esac
+}
+
+(($#)) || set -- "${all[@]}"
+for part in "$@"; do
+    if [[ " ${all[*]} " != *" $part "* ]]; then
+        echo "test-release: unknown part '$part'; the parts are: ${all[*]}" >&2
+        exit 2
+    fi
+done
+
+summary=()
+failed=0
+for part in "$@"; do
+    printf '\n== %s ==\n' "$part"
+    started=$SECONDS verdict=ok
+    # Not in a condition: that would turn off `set -e` inside the part.
+    set +e
+    (
+        set -e
+        run_part "$part"
+    )
+    status=$?
+    set -e
+    ((status == 0)) || verdict=FAILED failed=$((failed + 1))
+    summary+=("$(printf '%-7s %5d s  %s' "$verdict" $((SECONDS - started)) "$part")")
+done
+printf '\n'
+printf '%s\n' "${summary[@]}"
+echo "parts: $(($# - failed)) passed, $failed failed"
+((failed == 0))

@@ -1,0 +1,61 @@
+#!/usr/bin/env bash
+# Installs Quorate with `cargo install --git` and from the Debian package, each into a temporary
+# directory, and uses both programs from there. Run it through scripts/env.sh after `make package`.
+#
+# cargo installs the last commit, not the working tree. It links the RocksDB library from the cache;
+# with QUORATE_ROCKSDB_FROM_SOURCE=1 it compiles RocksDB, as it does on a user's machine.
+set -euo pipefail
+checkout=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
+work=$(mktemp -d)
+cluster=
+stop_cluster() {
+    [[ -z $cluster ]] || { kill "$cluster" && wait "$cluster"; }
+    cluster=
+}
+trap 'stop_cluster || true; rm -rf "$work"' EXIT
+cd "$work"
+
+fail() {
+    echo "install: $*" >&2
+    exit 1
+}
+
+# Starts three nodes, writes a row through one and reads it through another.
+check() { # program
+    local directory deadline=$((SECONDS + 120)) quorate=(env -i "HOME=$work" "$1") row
+    directory=$(mktemp -d -p "$work")
+    (cd "$directory" && exec "${quorate[@]}" dev 3) 2>"$directory/output" &
+    cluster=$!
+    until grep -qs 'open a shell' "$directory/output"; do
+        if ! kill -0 "$cluster" 2>/dev/null || ((SECONDS > deadline)); then
+            fail "$1 dev 3 did not start: $(cat "$directory/output")"
+        fi
+        sleep 0.1
+    done
+    "${quorate[@]}" shell --consistency QUORUM -e "
+        CREATE KEYSPACE shop WITH replication = {'class': 'NetworkTopologyStrategy', 'dc1': 3};
+        CREATE TABLE shop.carts (user int PRIMARY KEY, item text);
+        INSERT INTO shop.carts (user, item) VALUES (7, 'tea');"
+    row=$("${quorate[@]}" shell --host 127.0.0.3 --consistency QUORUM --format csv \
+        -e 'SELECT user, item FROM shop.carts WHERE user = 7' | tail -n 1)
+    [[ $row == 7,tea ]] || fail "$1: expected the row 7,tea, got $row"
+    stop_cluster
+
+    MALLOC_CONF=stats_print:true "$1" --version >allocator 2>&1
+    grep -q 'opt.dirty_decay_ms: 1000\b' allocator || fail "$1 lacks the allocator options"
+    echo "ok: $1"
+}
+
+version=$("$CARGO_TARGET_DIR/dist/quorate" --version | cut -d ' ' -f 2)
+dpkg-deb --extract "$CARGO_TARGET_DIR/dist/quorate_${version}_$(dpkg --print-architecture).deb" package
+check "$work/package/usr/bin/quorate"
+
+# Cargo identifies workspace crates by relative path, so this build would replace those of the checkout in a
+# shared target directory. It gets a copy, in which the dependencies are already compiled.
+mkdir target
+cp -a "$CARGO_TARGET_DIR/release" target/
+rm -rf target/release/.fingerprint/quorate-*
+[[ -z ${QUORATE_ROCKSDB_FROM_SOURCE:-} ]] || unset ROCKSDB_LIB_DIR ROCKSDB_INCLUDE_DIR ROCKSDB_STATIC
+CARGO_TARGET_DIR=$work/target cargo install --locked --git "file://$checkout" --root "$work/cargo" quorate
+rm -rf target
+check "$work/cargo/bin/quorate"
