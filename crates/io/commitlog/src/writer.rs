@@ -21,10 +21,12 @@
 //! * **L9** Every item that was taken in is applied, or, after a panic of the sink, dropped.
 
 mod batches;
+mod clock;
 mod company;
 
 use crate::{CommitLog, LogError, LogPosition};
 use batches::Batches;
+use clock::Clock;
 use std::collections::VecDeque;
 use std::fmt;
 use std::io;
@@ -137,6 +139,7 @@ pub struct LogWriter<S: Sink> {
 
 struct Shared<S: Sink> {
     config: WriterConfig,
+    clock: Clock,
     queue: Mutex<Queue<S::Item>>,
     /// Whoever holds this has the turn. Taken before `queue`, never after. `None`: closed.
     writer: Mutex<Option<Box<Batches<S>>>>,
@@ -295,7 +298,7 @@ impl<S: Sink> LogWriter<S> {
         let Some(not_before) = queue.not_before.filter(|_| queue.items.len() < COMPANY_MAX) else {
             return Duration::ZERO;
         };
-        not_before.saturating_duration_since(Instant::now())
+        not_before.saturating_duration_since(self.shared.clock.now())
     }
 
     /// Logs, syncs and applies what is queued, without waiting for anything but one quick sync. Gives back
@@ -418,6 +421,15 @@ impl<S: Sink> LogWriter<S> {
 /// # Panics
 /// When the operating system gives no thread.
 pub fn spawn_writer<S: Sink>(log: CommitLog, sink: S, config: WriterConfig) -> LogWriter<S> {
+    spawn_with_clock(log, sink, config, Clock::default())
+}
+
+fn spawn_with_clock<S: Sink>(
+    log: CommitLog,
+    sink: S,
+    config: WriterConfig,
+    clock: Clock,
+) -> LogWriter<S> {
     let queue = Queue {
         items: VecDeque::new(),
         bytes: 0,
@@ -433,9 +445,10 @@ pub fn spawn_writer<S: Sink>(log: CommitLog, sink: S, config: WriterConfig) -> L
         stopped: false,
         failure: None,
     };
-    let writer = Batches::new(log, sink, config.batch_items_max);
+    let writer = Batches::new(log, sink, config.batch_items_max, clock.clone());
     let shared = Arc::new(Shared {
         config,
+        clock,
         queue: Mutex::new(queue),
         writer: Mutex::new(Some(Box::new(writer))),
         will_take_turn: OnceLock::new(),
@@ -501,7 +514,7 @@ impl<S: Sink> Shared<S> {
             if queue.closing || queue.failure.is_some() {
                 return false;
             }
-            let left = due.map(|due| due.saturating_duration_since(Instant::now()));
+            let left = due.map(|due| due.saturating_duration_since(self.clock.now()));
             if std::mem::take(&mut queue.called) || left == Some(Duration::ZERO) {
                 return true;
             }

@@ -2,6 +2,7 @@
 //!
 //! Decides how much a batch takes, and when syncs are too slow for threads that must not wait.
 
+use super::clock::Clock;
 use super::company::Company;
 use super::{Applied, Queue, Shared, Sink};
 use crate::frame::{RECORD_OVERHEAD, SYNCED_BYTES};
@@ -27,6 +28,7 @@ pub(super) struct Batches<S: Sink> {
     items_max: usize,
     log: CommitLog,
     sink: S,
+    clock: Clock,
     /// When everything appended was last known to be synced.
     last_sync: Instant,
     syncs: Syncs,
@@ -38,13 +40,14 @@ pub(super) struct Batches<S: Sink> {
 }
 
 impl<S: Sink> Batches<S> {
-    pub(super) fn new(log: CommitLog, sink: S, items_max: usize) -> Self {
+    pub(super) fn new(log: CommitLog, sink: S, items_max: usize, clock: Clock) -> Self {
         Self {
             mode: log.config().sync_mode,
             items_max: items_max.max(1),
             log,
             sink,
-            last_sync: Instant::now(),
+            last_sync: clock.now(),
+            clock,
             syncs: Syncs::default(),
             company: Company::new(),
             left: Vec::new(),
@@ -58,7 +61,7 @@ impl<S: Sink> Batches<S> {
         if items.is_empty() {
             return None;
         }
-        let (begun, count) = (Instant::now(), items.len());
+        let (begun, count) = (self.clock.now(), items.len());
         let payloads = items.iter().filter_map(|item| self.sink.payload(item));
         let bytes: usize = payloads
             .map(|payload| payload.len() + RECORD_OVERHEAD as usize)
@@ -156,7 +159,7 @@ impl<S: Sink> Batches<S> {
     }
 
     fn do_what_is_due(&mut self, shared: &Shared<S>) {
-        if self.log.is_poisoned() || self.due().is_none_or(|due| due > Instant::now()) {
+        if self.log.is_poisoned() || self.due().is_none_or(|due| due > self.clock.now()) {
             return;
         }
         let done = if self.log.has_unsynced() {
@@ -201,7 +204,7 @@ impl<S: Sink> Batches<S> {
 
     fn append(&mut self, items: Vec<S::Item>) -> Appended<S::Item> {
         if !self.log.has_unsynced() {
-            self.last_sync = Instant::now();
+            self.last_sync = self.clock.now();
         }
         let mut appended = Appended {
             positions: Vec::with_capacity(items.len()),
@@ -238,7 +241,7 @@ impl<S: Sink> Batches<S> {
             SyncMode::Periodic { interval } => {
                 self.log.write_buffered()?;
                 // Acknowledgements wait rather than widen the promised loss window.
-                if must_sync || self.last_sync.elapsed() >= interval + interval / 2 {
+                if must_sync || self.clock.now() - self.last_sync >= interval + interval / 2 {
                     self.sync()?;
                 }
                 Ok(())
@@ -247,10 +250,10 @@ impl<S: Sink> Batches<S> {
     }
 
     fn sync(&mut self) -> Result<(), LogError> {
-        let begun = Instant::now();
+        let begun = self.clock.now();
         let has_unsynced = self.log.has_unsynced();
         self.log.sync_and_mark_later()?;
-        self.last_sync = Instant::now();
+        self.last_sync = self.clock.now();
         let took = self.last_sync - begun;
         self.syncs.note(took);
         if has_unsynced {

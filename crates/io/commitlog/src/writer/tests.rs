@@ -1,4 +1,4 @@
-//! The writer on a simulated disk whose syncs can be held.
+//! Tests of the writer on a simulated disk whose syncs can be held, with a manual clock.
 
 use super::batches::{MARKED_WITHIN, QUICK_SYNC, SLOW_SYNC, STALLED_SYNC, SYNCS_JUDGED, Syncs};
 use super::*;
@@ -8,6 +8,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 
 const LONG: Duration = Duration::from_hours(1);
+/// Turns a hang into a failure. No test depends on its value.
+const HANG_LIMIT: Duration = Duration::from_mins(1);
 const MUST_SYNC: &[u8] = b"promise";
 
 type Closure = Box<dyn FnOnce(&mut CommitLog) + Send>;
@@ -108,6 +110,10 @@ struct Rig {
 }
 
 fn rig(sync_mode: SyncMode, config: WriterConfig) -> Rig {
+    rig_with_clock(sync_mode, config, Clock::manual())
+}
+
+fn rig_with_clock(sync_mode: SyncMode, config: WriterConfig, clock: Clock) -> Rig {
     let disk = SimulatedDisk::default();
     let log_config = LogConfig {
         sync_mode,
@@ -124,7 +130,7 @@ fn rig(sync_mode: SyncMode, config: WriterConfig) -> Rig {
         is_stalled: Arc::clone(&is_stalled),
         kept: Vec::new(),
     };
-    let writer = spawn_writer(log, sink, config);
+    let writer = spawn_with_clock(log, sink, config, clock);
     Rig {
         disk,
         writer,
@@ -153,14 +159,33 @@ impl Rig {
     /// Waits until the log's thread sleeps, and nobody has called it.
     fn wait_until_idle(&self) {
         let is_idle = |queue: &Queue<Item>| queue.idle && !queue.called;
-        while !is_idle(&self.writer.shared.lock()) {
-            thread::yield_now();
-        }
+        wait_until("the log's thread is idle", || {
+            is_idle(&self.writer.shared.lock())
+        });
+    }
+
+    /// Advances the clock. The log's thread rechecks its deadline, as after a timed wait.
+    fn advance(&self, by: Duration) {
+        let shared = &self.writer.shared;
+        let _queue = shared.lock();
+        shared.clock.advance(by);
+        shared.wake.notify_one();
     }
 
     /// Everything the sink was told since the last call; only after the end.
     fn names(&self) -> Vec<String> {
         self.answers.try_iter().map(|answer| answer.0).collect()
+    }
+}
+
+fn wait_until(what: &str, condition: impl Fn() -> bool) {
+    let begun = Instant::now();
+    while !condition() {
+        assert!(
+            begun.elapsed() < HANG_LIMIT,
+            "timed out waiting until {what}"
+        );
+        thread::yield_now();
     }
 }
 
@@ -237,10 +262,12 @@ fn periodic_mode_answers_without_a_sync_and_leaves_nothing_in_memory() {
     assert_eq!(rig.syncs(), 1, "ending syncs");
 }
 
+/// Uses the system clock to cover the timed wait of the log's thread. Any delay is acceptable.
 #[test]
 fn periodic_mode_syncs_when_nothing_comes() {
     let interval = Duration::from_millis(5);
-    let rig = rig(SyncMode::Periodic { interval }, WriterConfig::default());
+    let mode = SyncMode::Periodic { interval };
+    let rig = rig_with_clock(mode, WriterConfig::default(), Clock::default());
     rig.submit("a");
     rig.disk.wait_for_syncs(rig.syncs_before + 1);
     rig.submit("b");
@@ -346,21 +373,12 @@ fn after_a_failed_sync_every_item_is_told_and_nothing_is_taken() {
 #[test]
 fn a_sync_that_fails_between_batches_is_told_to_the_sink() {
     let interval = Duration::from_millis(5);
-    let answered_before_its_sync = |_| {
-        let rig = rig(SyncMode::Periodic { interval }, WriterConfig::default());
-        rig.disk.hold_syncs(true);
-        rig.submit("a");
-        rig.disk.wait_for_held_sync();
-        if let Ok(answer) = rig.answers.try_recv() {
-            assert_eq!(answer.2, Ok(()));
-            return Some(rig);
-        }
-        // The log's thread had no processor for longer than the interval: then it syncs first.
-        rig.disk.hold_syncs(false);
-        rig.end().unwrap();
-        None
-    };
-    let rig = (0..10).find_map(answered_before_its_sync).unwrap();
+    let rig = rig(SyncMode::Periodic { interval }, WriterConfig::default());
+    rig.disk.hold_syncs(true);
+    rig.submit("a");
+    assert_eq!(rig.answers.recv_timeout(HANG_LIMIT).unwrap().2, Ok(()));
+    rig.advance(interval);
+    rig.disk.wait_for_held_sync();
     rig.disk.fail_at(rig.disk.operations() + 1, false);
     rig.disk.hold_syncs(false);
     let told = rig.answers.recv().unwrap();
@@ -485,7 +503,8 @@ fn a_turn_takes_all_that_waits_and_nothing_is_answered_before_its_sync() {
     for name in ["a", "b", "c"] {
         assert!(rig.submit(name));
     }
-    thread::sleep(Duration::from_millis(20));
+    // If a submission had woken the log's thread, it would empty the queue before it is idle again.
+    rig.wait_until_idle();
     assert_eq!(rig.writer.queued().0, 3, "nobody else takes them");
     rig.disk.hold_syncs(true);
     thread::scope(|scope| {
@@ -513,11 +532,9 @@ fn whoever_has_the_turn_hears_of_what_came_meanwhile() {
         rig.disk.wait_for_held_sync();
         rig.submit("b");
         assert!(!rig.writer.take_turn());
-        // Too quick to count as slow would be a matter of luck: the log's thread may have taken it over.
         rig.disk.hold_syncs(false);
-        if turn.join().unwrap() {
-            rig.writer.take_turn();
-        }
+        assert!(turn.join().unwrap(), "an item is left");
+        rig.writer.take_turn();
     });
     assert_eq!(rig.answers.recv().unwrap().0, "a");
     assert_eq!(rig.answers.recv().unwrap().0, "b");
@@ -545,18 +562,17 @@ fn while_syncs_are_slow_the_logs_thread_takes_all_turns() {
     let rig = shared_rig(SyncMode::Group);
     let is_slow = || rig.writer.shared.lock().is_slow;
     let answer = || {
-        let answer = rig.answers.recv_timeout(Duration::from_mins(1));
+        let answer = rig.answers.recv_timeout(HANG_LIMIT);
         rig.wait_until_idle();
         answer.unwrap().0
     };
-    // Fewer are enough when one of them stalls.
-    for _ in (0..SYNCS_JUDGED).take_while(|_| !is_slow()) {
+    for _ in 0..SYNCS_JUDGED {
         rig.disk.hold_syncs(true);
         rig.submit("slow");
         thread::scope(|scope| {
             let turn = scope.spawn(|| rig.writer.take_turn());
             rig.disk.wait_for_held_sync();
-            thread::sleep(2 * SLOW_SYNC);
+            rig.advance(2 * SLOW_SYNC);
             rig.disk.hold_syncs(false);
             turn.join().unwrap();
         });
@@ -624,7 +640,7 @@ fn many_threads_share_the_turns_and_nothing_is_left_behind() {
         // Without another turn and before the end: each found the log free, or was looked after.
         let mut answered: Vec<String> = Vec::new();
         while answered.len() < 2_000 {
-            answered.push(rig.answers.recv_timeout(LONG).unwrap().0);
+            answered.push(rig.answers.recv_timeout(HANG_LIMIT).unwrap().0);
         }
         for submitter in 0..4 {
             let prefix = format!("{submitter} ");
@@ -639,37 +655,41 @@ fn many_threads_share_the_turns_and_nothing_is_left_behind() {
 #[test]
 fn the_mark_of_the_last_sync_is_written_although_nothing_follows() {
     let rig = shared_rig(SyncMode::Group);
-    let begun = Instant::now();
     rig.submit("a");
     rig.writer.take_turn();
     let before = rig.disk.operations();
-    while rig.disk.operations() == before {
-        assert!(begun.elapsed() < 10 * MARKED_WITHIN);
-        thread::sleep(Duration::from_millis(5));
-    }
-    assert!(begun.elapsed() > MARKED_WITHIN / 2);
+    rig.wait_until_idle();
+    let shared = &rig.writer.shared;
+    let due = shared.clock.now() + MARKED_WITHIN;
+    assert_eq!(shared.lock().wakes_at, Some(due));
+    // The thread does not write the mark early, even if it is woken.
+    rig.advance(MARKED_WITHIN * 9 / 10);
+    shared.call(&mut shared.lock());
+    rig.wait_until_idle();
+    assert_eq!(rig.disk.operations(), before);
+    rig.advance(MARKED_WITHIN / 10);
+    wait_until("the mark is written", || rig.disk.operations() > before);
     rig.end().unwrap();
 }
 
 #[test]
 fn periodic_syncs_go_on_when_others_take_the_turns() {
     let interval = Duration::from_millis(5);
-    let is_in_time = |_| {
-        let begun = Instant::now();
-        let rig = shared_rig(SyncMode::Periodic { interval });
-        for (number, name) in ["a", "b"].into_iter().enumerate() {
-            rig.submit(name);
-            rig.writer.take_turn();
-            assert_eq!(rig.answers.recv().unwrap().0, name);
-            rig.disk
-                .wait_for_syncs(rig.syncs_before + 1 + number as u64);
-        }
-        let took = begun.elapsed();
-        rig.end().unwrap();
-        took < MARKED_WITHIN / 2
-    };
-    // A busy machine makes some tries late; a thread that sleeps until the mark is due, all of them.
-    assert!((0..5).any(is_in_time));
+    let rig = shared_rig(SyncMode::Periodic { interval });
+    let shared = &rig.writer.shared;
+    for (syncs, name) in (0..).zip(["a", "b"]) {
+        rig.submit(name);
+        rig.writer.take_turn();
+        assert_eq!(rig.answers.recv().unwrap().0, name);
+        rig.wait_until_idle();
+        // Before "b", the thread was waiting for the later deadline of the sync mark.
+        assert_eq!(shared.lock().wakes_at, Some(shared.clock.now() + interval));
+        assert_eq!(rig.syncs(), syncs);
+        rig.advance(interval);
+        wait_until("the log is synced", || rig.syncs() > syncs);
+        rig.wait_until_idle();
+    }
+    rig.end().unwrap();
 }
 
 #[test]
