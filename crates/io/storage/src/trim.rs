@@ -22,8 +22,13 @@ use std::thread;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-/// How often it looks without being asked to.
-const PERIOD: Duration = Duration::from_secs(10);
+/// Interval between trims that were not requested. Unit tests disable them, so that a periodic
+/// trim cannot hide a missing request.
+const PERIOD: Duration = if cfg!(test) {
+    Duration::from_hours(24)
+} else {
+    Duration::from_secs(10)
+};
 /// How often it asks RocksDB to go on.
 pub(crate) const RESUME_PERIOD: Duration = Duration::from_secs(1);
 

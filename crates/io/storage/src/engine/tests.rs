@@ -20,6 +20,7 @@ use quorate_types::HostId;
 use quorate_types::Token;
 use std::path::Path;
 use std::time::Duration;
+use std::time::Instant;
 use tempfile::TempDir;
 use uuid::Uuid;
 
@@ -28,6 +29,21 @@ mod failures;
 mod indexes;
 mod model;
 mod sweeps;
+
+/// Turns a hang into a failure. No test depends on its value.
+const HANG_LIMIT: Duration = Duration::from_mins(2);
+
+/// Polls until a background thread has made the condition true.
+fn until(what: &str, holds: impl Fn() -> bool) {
+    let begun = Instant::now();
+    while !holds() {
+        assert!(
+            begun.elapsed() < HANG_LIMIT,
+            "timed out waiting until {what}"
+        );
+        thread::sleep(Duration::from_millis(1));
+    }
+}
 
 fn place() -> TempDir {
     tempfile::tempdir().unwrap()
@@ -303,22 +319,10 @@ fn the_log_stays_below_its_cap() {
             .collect();
         block_on(engine.apply_many(mutations)).unwrap();
     }
-    let segments = || {
-        let files = fs::read_dir(place.path().join("commitlog")).unwrap();
-        let name = |file: std::io::Result<fs::DirEntry>| file.unwrap().file_name();
-        files
-            .map(name)
-            .filter(|name| name.to_string_lossy().contains("segment"))
-            .count()
-    };
-    for _ in 0..100 {
-        if engine.inner.state.log.bytes.load(Relaxed) <= 5 << 20 {
-            break;
-        }
-        thread::sleep(Duration::from_millis(50));
-    }
-    let bytes = engine.inner.state.log.bytes.load(Relaxed);
-    assert!(bytes <= 5 << 20, "{bytes} bytes, {} segments", segments());
+    // Periodic trims are disabled in tests: only the start of a new segment can trigger this one.
+    until("the log is trimmed", || {
+        engine.inner.state.log.bytes.load(Relaxed) <= 5 << 20
+    });
     drop(engine);
     let (engine, _) = open(place.path(), &[schema(1, 0), schema(2, 0)]);
     assert_eq!(value(&engine, 2, b"k", 1).unwrap(), "two");
@@ -508,18 +512,20 @@ fn the_space_of_forgotten_ranges_comes_back_without_further_writes() {
     let place = place();
     let (engine, _) = open(place.path(), &[schema(1, 0)]);
     let keys = || (0_u32..2_000).map(u32::to_be_bytes);
-    let rows = keys().map(|key| insert(1, &key, 1, Uuid::new_v4().as_bytes(), 10));
+    let incompressible = |key| {
+        let factor = 0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835_u128;
+        factor
+            .wrapping_mul(u32::from_be_bytes(key).into())
+            .to_be_bytes()
+    };
+    let rows = keys().map(|key| insert(1, &key, 1, &incompressible(key), 10));
     block_on(engine.apply_many(rows.collect())).unwrap();
     block_on(engine.compact(table_id(1))).unwrap();
     let bytes = || engine.table_stats(table_id(1)).bytes_on_disk;
     let before = bytes();
     let lost = TokenRange::new(i64::MIN / 2, Token::new(i64::MAX)).unwrap();
     block_on(engine.clear(table_id(1), vec![lost])).unwrap();
-    let has_shrunk = (0..3_000).any(|_| {
-        thread::sleep(Duration::from_millis(10));
-        bytes() < before / 2
-    });
-    assert!(has_shrunk, "{} of {before} bytes", bytes());
+    until("half of the space is reclaimed", || bytes() < before / 2);
     for key in keys() {
         let is_gone = value(&engine, 1, &key, 1).is_none();
         assert_eq!(is_gone, lost.contains(Token::of_key(&key)));

@@ -11,8 +11,6 @@ use crate::apply::Write;
 use crate::apply::submit_control;
 use quorate_commitlog::Sink;
 use rocksdb::FlushOptions;
-use std::time::Duration;
-use std::time::Instant;
 
 /// Writes rows of 10 kB until one is refused.
 fn write_until_refused(engine: &DiskEngine) -> (i32, EngineError) {
@@ -81,13 +79,17 @@ fn what_is_in_the_log_when_the_disk_gets_full_waits_for_room() {
         table,
         ack: Ack::One(Told::new(&state.health, move |end| drop(tell.send(end)))),
     };
+    // The writer sets the flag again when RocksDB refuses the write.
+    state.health.disk_full.store(false, Relaxed);
     assert!(engine.inner.writer.submit(Item::Write(write)).is_ok());
-    thread::sleep(Duration::from_millis(300));
+    until("the write finds the disk full", || {
+        state.health.disk_full.load(Relaxed)
+    });
     for file in next_files().filter(|file| file.is_symlink()) {
         // RocksDB deletes them too.
         drop(fs::remove_file(file));
     }
-    assert_eq!(told.recv_timeout(Duration::from_mins(1)), Ok(Ok(())), "E10");
+    assert_eq!(told.recv_timeout(HANG_LIMIT), Ok(Ok(())), "E10");
     assert_eq!(value(&engine, 1, b"k", 1).unwrap(), "before");
     assert_eq!(value(&engine, 1, b"k", 2).unwrap(), "logged");
 }
@@ -126,19 +128,22 @@ fn a_turn_never_waits_for_room_in_memtables() {
         engine.apply(insert(1, b"k", 2, b"first", 1)),
         engine.apply(insert(1, b"k", 3, b"second", 1)),
     );
-    let begun = Instant::now();
-    while begun.elapsed() < Duration::from_millis(200) {
-        engine.take_turn();
-        assert!(begun.elapsed() < Duration::from_secs(5), "a turn waited");
-    }
+    // The stall lasts until this test ends it, so a turn that waits for room does not return.
+    let (done, is_done) = mpsc::channel();
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            while engine.take_turn() {}
+            done.send(()).unwrap();
+        });
+        if is_done.recv_timeout(HANG_LIMIT).is_err() {
+            stall("100");
+            panic!("a turn waited");
+        }
+    });
+    until("the stall is counted", || {
+        engine.counts().stalled_millis.load(Relaxed) > 0
+    });
     assert_eq!(value(&engine, 1, b"k", 2), None, "there is no room yet");
-    while engine.counts().stalled_millis.load(Relaxed) == 0 {
-        assert!(
-            begun.elapsed() < Duration::from_mins(1),
-            "it is not counted"
-        );
-        thread::sleep(Duration::from_millis(10));
-    }
     stall("100");
     block_on(first).unwrap();
     block_on(second).unwrap();

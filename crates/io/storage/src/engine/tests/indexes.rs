@@ -45,14 +45,6 @@ fn state(engine: &DiskEngine) -> IndexState {
     engine.index_state(table_id(1), INDEX)
 }
 
-fn until(what: &str, holds: impl Fn() -> bool) {
-    let begun = Instant::now();
-    while !holds() {
-        assert!(begun.elapsed() < Duration::from_mins(2), "{what}");
-        thread::sleep(Duration::from_millis(1));
-    }
-}
-
 fn until_built(engine: &DiskEngine) {
     until("it is built", || state(engine).building.is_none());
 }
@@ -198,15 +190,20 @@ fn readers_clean_what_has_moved_on_and_nothing_that_came_back() {
     // They come back after they were judged, before the writer thread comes to them.
     let (go, wait) = mpsc::channel::<()>();
     let (state, writer) = (&engine.inner.state, &engine.inner.writer);
-    let held_up = crate::apply::Control::new(move |_| Ok(wait.recv()), drop);
+    let (blocked, is_blocked) = mpsc::channel();
+    let held_up = crate::apply::Control::new(move |_| Ok((blocked.send(()), wait.recv())), drop);
     crate::apply::submit_control(state, writer, held_up).unwrap();
+    is_blocked.recv().unwrap();
     let back = (0..300_u32)
         .step_by(3)
         .map(|key| insert(1, &key.to_be_bytes(), 0, &[0], 3));
     let back = engine.apply_many(back.collect());
+    let (writes, _) = writer.queued();
     assert_eq!(find(&engine, 0), (0, true));
     state.indexer.request();
-    thread::sleep(Duration::from_millis(500));
+    until("the cleanup is queued behind the writes", || {
+        writer.queued().0 > writes
+    });
     drop(go);
     block_on(back).unwrap();
     until("200 are cleaned", || {

@@ -210,17 +210,20 @@ fn a_sweep_beside_writers_takes_nothing_alive() {
     let place = place();
     let (engine, _) = open(place.path(), &[schema(1, 0)]);
     let stop = Arc::new(AtomicBool::new(false));
+    let (started, has_started) = mpsc::channel();
     let sweeper = {
         let (engine, stop) = (engine.clone(), Arc::clone(&stop));
         thread::spawn(move || {
             let mut sweeps = 0;
             while !stop.load(Relaxed) {
+                started.send(()).unwrap();
                 sweep_at(&engine, 5_000);
                 sweeps += 1;
             }
             sweeps
         })
     };
+    has_started.recv().unwrap();
     for round in 1..60i64 {
         // Deleted, and written again with a later timestamp, while sweeps run.
         let key = [u8::try_from(round % 5).unwrap()];
