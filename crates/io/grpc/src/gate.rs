@@ -600,7 +600,7 @@ mod tests {
         assert_eq!(share.used(), 0);
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_message_that_there_is_no_room_for_waits_and_is_refused_in_the_end() {
         let memory = Memory::new(1 << 20);
         let (greedy, share) = (memory.share(), memory.share());
@@ -633,7 +633,7 @@ mod tests {
         assert_eq!(refusal.code(), tonic::Code::ResourceExhausted);
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_message_has_its_time_but_only_while_somebody_waits_for_it() {
         let share = Memory::new(1 << 20).share();
         let (mut sender, channel) = http_body_util::channel::Channel::<Bytes, Status>::new(8);

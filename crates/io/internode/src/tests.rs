@@ -15,6 +15,7 @@ use crate::Secret;
 use crate::Standing;
 use crate::Wanted;
 use bytes::Bytes;
+use futures_util::FutureExt;
 use futures_util::future::join_all;
 use quorate_tls::Cores;
 use quorate_types::ClusterId;
@@ -22,16 +23,21 @@ use quorate_types::Endpoint;
 use quorate_types::Epoch;
 use quorate_types::HostId;
 use quorate_types::WriteTimestamp;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::Weak;
 use std::sync::atomic::AtomicU32;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering;
+use std::sync::mpsc;
 use std::time::Duration;
 use tokio::net::TcpListener;
+use tokio::net::TcpSocket;
 use tokio::net::TcpStream;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
+use tokio::time::Instant;
+use tokio::time::advance;
 use uuid::Uuid;
 
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -42,6 +48,23 @@ const STANDING: Standing = Standing {
 
 /// A mutation that is never done.
 const NEVER: Bytes = Bytes::from_static(b"never");
+
+/// Stops the paused clock from advancing while the test waits for a socket, until the result is
+/// dropped. Tokio does not advance it while a blocking task runs. The limit turns a hang into a
+/// timeout.
+fn hold_clock() -> mpsc::Sender<()> {
+    let (release, released) = mpsc::channel();
+    tokio::task::spawn_blocking(move || released.recv_timeout(Duration::from_mins(2)));
+    release
+}
+
+/// Binds a port without listening, so that no other test gets it after its listener has closed.
+fn reserve_port() -> TcpSocket {
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.set_reuseaddr(true).unwrap();
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    socket
+}
 
 fn host(number: u128) -> HostId {
     HostId(Uuid::from_u128(number))
@@ -95,17 +118,18 @@ async fn start() -> (Node, Destination, Peers) {
 
 /// As [`start`]: what the one who listens knows, and the one who calls.
 async fn start_with(secrets: [Option<&str>; 2]) -> (Node, Destination, Peers) {
-    let (node, to, peers, _) = start_until(secrets, std::future::pending()).await;
+    let (node, to, peers, _) = start_until(&reserve_port(), secrets, std::future::pending()).await;
     (node, to, peers)
 }
 
 /// As [`start_with`], until `stop` completes; the last one is the listener's task.
 async fn start_until(
+    port: &TcpSocket,
     secrets: [Option<&str>; 2],
     stop: impl Future<Output = ()> + Send + 'static,
 ) -> (Node, Destination, Peers, JoinHandle<()>) {
     let [ours, theirs] = secrets.map(|secret| secret.map(Secret::new));
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let listener = TcpListener::bind(port.local_addr().unwrap()).await.unwrap();
     let to = Destination {
         address: Endpoint {
             host: "127.0.0.1".to_owned(),
@@ -154,15 +178,17 @@ fn data(bytes: usize) -> PeerReply {
     PeerReply::Data(vec![7; bytes].into())
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn many_large_replies_at_once_do_not_break_the_stream() {
+    let _clock = hold_clock();
     let (_, to, peers) = start().await;
     let replies = join_all((0..48).map(|_| read(&peers, &to, 2 << 20))).await;
     assert!(replies.into_iter().all(|reply| reply == Ok(data(2 << 20))));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_reply_that_no_message_can_carry_fails_alone() {
+    let _clock = hold_clock();
     let (_, to, peers) = start().await;
     let too_many = crate::peers::MESSAGE_BYTES_MAX;
     let (large, small) = tokio::join!(read(&peers, &to, too_many), read(&peers, &to, 10));
@@ -170,16 +196,18 @@ async fn a_reply_that_no_message_can_carry_fails_alone() {
     assert_eq!(small, Ok(data(10)));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_request_that_nobody_waits_for_any_more_is_not_sent() {
+    let _clock = hold_clock();
     let (node, to, peers) = start().await;
     drop(read(&peers, &to, 1));
     assert_eq!(read(&peers, &to, 2).await, Ok(data(2)));
     assert_eq!(node.handled.load(Ordering::Relaxed), 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_request_for_somebody_who_has_gone_is_not_sent() {
+    let _clock = hold_clock();
     let (node, to, peers) = start().await;
     let gone: Wanted = Weak::<()>::new();
     let (tell, told) = oneshot::channel();
@@ -192,8 +220,9 @@ async fn a_request_for_somebody_who_has_gone_is_not_sent() {
     assert_eq!(node.handled.load(Ordering::Relaxed), 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn nobody_is_answered_who_does_not_know_the_secret() {
+    let _clock = hold_clock();
     let (_, to, peers) = start_with([Some("open sesame"), Some("open sesame")]).await;
     assert_eq!(read(&peers, &to, 5).await, Ok(data(5)));
     for secrets in [
@@ -208,8 +237,9 @@ async fn nobody_is_answered_who_does_not_know_the_secret() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn another_node_at_the_address_does_not_answer() {
+    let _clock = hold_clock();
     let (node, to, peers) = start().await;
     let dead = Destination {
         host: Some(host(3)),
@@ -220,8 +250,9 @@ async fn another_node_at_the_address_does_not_answer() {
     assert_eq!(read(&peers, &to, 1).await, Ok(data(1)));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_stream_ends_when_its_node_comes_to_belong_to_another_cluster() {
+    let _clock = hold_clock();
     let (node, to, peers) = start().await;
     assert_eq!(read(&peers, &to, 1).await, Ok(data(1)));
     node.cluster.store(5, Ordering::Relaxed);
@@ -231,45 +262,51 @@ async fn a_stream_ends_when_its_node_comes_to_belong_to_another_cluster() {
     assert_eq!(node.handled.load(Ordering::Relaxed), 2);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_listener_ends_soon_whoever_is_connected() {
+    let _clock = hold_clock();
     let (stop, stops) = oneshot::channel::<()>();
     let stopped = async move { drop(stops.await) };
-    let (_, to, peers, serving) = start_until([None, None], stopped).await;
+    let port = reserve_port();
+    let (_, to, peers, serving) = start_until(&port, [None, None], stopped).await;
     assert_eq!(read(&peers, &to, 1).await, Ok(data(1)));
     let snapshot = peers.call(&to, STANDING, PATIENCE, PeerRequest::MetadataSnapshot);
     assert!(snapshot.await.is_ok(), "by a stream");
     let address = (to.address.host.as_str(), to.address.port);
     let _silent = TcpStream::connect(address).await.unwrap();
     drop(stop);
-    let ended = tokio::time::timeout(Duration::from_secs(3), serving).await;
-    ended.expect("somebody holds it").unwrap();
+    let (begun, limit) = (Instant::now(), Duration::from_secs(3));
+    // Advance in steps, because the timers of the shutdown start one after another.
+    for _ in 0..100 {
+        advance(limit / 100).await;
+    }
+    serving.await.unwrap();
+    assert!(
+        begun.elapsed() <= limit,
+        "a connection delayed the shutdown"
+    );
     assert!(TcpStream::connect(address).await.is_err(), "nobody listens");
     assert!(read(&peers, &to, 1).await.is_err());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_call_ends_in_time_although_its_lane_is_busy() {
+    let _clock = hold_clock();
     let (_, to, peers) = start().await;
     let soon = Duration::from_millis(300);
     // The answer to this one takes longer than it may.
-    let late = peers.call(&to, STANDING, soon, PeerRequest::Mutate(NEVER));
-    let begun = std::time::Instant::now();
-    let has_ended = std::cell::Cell::new(false);
-    let busy = async {
-        // Rounds are counted, not time: while this thread has no processor, there are none.
-        let mut rounds_too_late = 0;
-        while !has_ended.get() {
-            rounds_too_late += u32::from(begun.elapsed() > 3 * soon);
-            assert!(rounds_too_late <= 5, "{:?}", begun.elapsed());
-            join_all((0..64).map(|_| read(&peers, &to, 10_000))).await;
+    let mut late = pin!(peers.call(&to, STANDING, soon, PeerRequest::Mutate(NEVER)));
+    let begun = Instant::now();
+    let outcome = loop {
+        // The lane has traffic much more often than it checks for expired calls.
+        let reads = join_all((0..64).map(|_| read(&peers, &to, 10_000)));
+        advance(Duration::from_millis(20)).await;
+        assert!(reads.await.iter().all(Result::is_ok));
+        assert!(begun.elapsed() <= 3 * soon, "the call did not time out");
+        if let Some(outcome) = late.as_mut().now_or_never() {
+            break outcome;
         }
     };
-    let late = async {
-        let outcome = late.await;
-        has_ended.set(true);
-        outcome
-    };
-    let (outcome, ()) = tokio::join!(late, busy);
     assert_eq!(outcome.err(), Some(CallError::TimedOut));
+    assert!(begun.elapsed() >= soon);
 }

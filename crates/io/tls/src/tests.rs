@@ -14,6 +14,8 @@ use rcgen::IsCa;
 use rcgen::KeyPair;
 use rcgen::date_time_ymd;
 use std::path::Path;
+use std::sync::mpsc;
+use std::time::Duration;
 use tempfile::TempDir;
 use tokio::io::AsyncReadExt;
 use tokio::io::AsyncWriteExt;
@@ -22,6 +24,15 @@ use tokio::net::TcpStream;
 use tonic::transport::Endpoint;
 
 type Authority = CertifiedIssuer<'static, KeyPair>;
+
+/// Stops the paused clock from advancing while the test waits for a socket, until the result is
+/// dropped. Tokio does not advance it while a blocking task runs. The limit turns a hang into a
+/// timeout.
+fn hold_clock() -> mpsc::Sender<()> {
+    let (release, released) = mpsc::channel();
+    tokio::task::spawn_blocking(move || released.recv_timeout(Duration::from_mins(2)));
+    release
+}
 
 fn authority(name: &str) -> Authority {
     let mut params = CertificateParams::default();
@@ -62,6 +73,7 @@ fn identity(authority: &Authority, name: &str, is_expired: bool) -> (TempDir, Id
 
 /// What both sides say when one connects to the other.
 async fn meet(server: &Identity, client: &Identity) -> (Result<(), String>, Result<(), String>) {
+    let _clock = hold_clock();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let endpoint = Endpoint::from_shared(format!("https://{address}")).unwrap();
@@ -81,7 +93,7 @@ async fn meet(server: &Identity, client: &Identity) -> (Result<(), String>, Resu
     tokio::join!(accepting, connecting)
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn nodes_of_one_authority_meet() {
     let ours = authority("ours");
     let (_a, server) = identity(&ours, "127.0.0.1", false);
@@ -89,7 +101,7 @@ async fn nodes_of_one_authority_meet() {
     assert_eq!(meet(&server, &client).await, (Ok(()), Ok(())));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn strangers_are_refused_and_told_why() {
     let (ours, theirs) = (authority("ours"), authority("theirs"));
     let (_a, here) = identity(&ours, "127.0.0.1", false);
@@ -129,8 +141,9 @@ fn it_is_known_when_a_certificate_ends() {
     assert_eq!(expired.ends().map(|ends| ends.as_secs()), Some(978_307_200));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn plaintext_is_handed_back_unread() {
+    let _clock = hold_clock();
     let (_a, server) = identity(&authority("ours"), "127.0.0.1", false);
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mut client = TcpStream::connect(listener.local_addr().unwrap())
@@ -157,8 +170,9 @@ async fn plaintext_is_handed_back_unread() {
     ));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn changed_files_are_used_by_new_connections_only() {
+    let clock = hold_clock();
     let (ours, theirs) = (authority("ours"), authority("theirs"));
     let (directory, server) = identity(&ours, "127.0.0.1", false);
     let (_b, friend) = identity(&ours, "127.0.0.1", false);
@@ -175,18 +189,16 @@ async fn changed_files_are_used_by_new_connections_only() {
     assert_eq!(version, "TLSv1.3");
     assert!(suite.starts_with("TLS_"), "{suite}");
 
+    drop(clock);
     tokio::spawn(server.clone().keep_current());
+    // Longer than the reload interval. The paused clock does not advance while files are being read.
+    let reload = || tokio::time::sleep(Duration::from_millis(2_500));
     // A change that is not whole is passed over.
     std::fs::write(directory.path().join("node.pem"), "nothing").unwrap();
-    tokio::time::sleep(std::time::Duration::from_millis(2_500)).await;
+    reload().await;
     assert_eq!(meet(&server, &friend).await, (Ok(()), Ok(())));
     issue(directory.path(), &theirs, "127.0.0.1", false);
-    for _ in 0..100 {
-        if meet(&server, &stranger).await == (Ok(()), Ok(())) {
-            break;
-        }
-        tokio::time::sleep(std::time::Duration::from_millis(100)).await;
-    }
+    reload().await;
     assert_eq!(meet(&server, &stranger).await, (Ok(()), Ok(())));
     assert!(meet(&server, &friend).await.1.is_err());
     // Who was connected still is: HTTP/2's first words arrive.

@@ -24,10 +24,10 @@ use std::io;
 use std::sync::Arc;
 use std::sync::Mutex;
 use std::time::Duration;
-use std::time::Instant;
 use tokio::io::AsyncReadExt;
 use tokio::sync::Notify;
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 use tokio::time::MissedTickBehavior;
 
 /// How often calls are looked for whose time is up, as long as there are any.
