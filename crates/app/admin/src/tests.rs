@@ -531,9 +531,10 @@ async fn a_refusal_has_its_own_exit_code() {
 
 #[tokio::test]
 async fn a_node_that_is_not_there_is_an_error_that_names_it() {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap().to_string();
-    drop(listener);
+    // Bound but not listening: connections are refused, and no other test gets the port.
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let address = socket.local_addr().unwrap().to_string();
     let args = parse(&format!("status --host {address}")).unwrap();
     let error = crate::run(args).await.unwrap_err();
     assert_eq!(error.to_string(), format!("cannot reach {address}"));

@@ -13,19 +13,23 @@ use crate::Values;
 use crate::WriteType;
 use crate::proto;
 use bytes::Bytes;
+use futures_util::FutureExt;
 use futures_util::TryStreamExt;
 use proto::execute_request::Statement;
 use proto::execute_response::Result as ResultKind;
 use proto::session_request::Request;
 use proto::session_response::Response;
 use quorate_mock::Action;
+use quorate_mock::HANG_LIMIT;
 use quorate_mock::MockCluster;
 use quorate_mock::execute;
+use quorate_mock::hold_clock;
 use quorate_mock::node_id;
 use quorate_mock::void;
 use quorate_types::Token;
 use quorate_value::Scalar;
 use std::collections::BTreeSet;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::Mutex;
 use std::sync::atomic::AtomicBool;
@@ -33,6 +37,7 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use std::time::Instant;
+use tokio::time::advance;
 
 const ID: &[u8] = &[7; 16];
 
@@ -83,11 +88,12 @@ fn answer(request: &Request) -> Action {
     }
 }
 
-/// No node is passed over because a busy machine has made its handshake slow.
+/// Returns a builder whose timeouts only detect hangs. Tests of timeouts set their own.
 fn builder(cluster: &MockCluster) -> crate::ClientBuilder {
     Client::builder()
         .contact_points([cluster.address(0)])
-        .connect_timeout(Duration::from_mins(1))
+        .connect_timeout(HANG_LIMIT)
+        .request_timeout(HANG_LIMIT)
 }
 
 async fn client(cluster: &MockCluster) -> Client {
@@ -97,17 +103,6 @@ async fn client(cluster: &MockCluster) -> Client {
 async fn insert(client: &Client) -> PreparedStatement {
     let cql = "INSERT INTO carts (k, v) VALUES (?, ?)";
     client.prepare(cql).await.unwrap()
-}
-
-async fn until(what: &str, condition: impl Fn() -> bool) {
-    let start = Instant::now();
-    while !condition() {
-        assert!(
-            start.elapsed() < Duration::from_secs(10),
-            "waiting for {what}"
-        );
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
 }
 
 fn unavailable() -> RequestError {
@@ -300,18 +295,24 @@ async fn a_node_that_boots_is_passed_over() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_request_ends_at_its_timeout() {
+    let _clock = hold_clock();
     let cluster = MockCluster::start(1, |_, _| Action::Hang);
     let client = builder(&cluster)
         .request_timeout(Duration::from_millis(80))
         .build()
         .await
         .unwrap();
-    let start = Instant::now();
-    let outcome = client.execute("SELECT k FROM shop.carts", ()).await;
-    assert_eq!(outcome, Err(ClientError::Timeout));
-    assert!(start.elapsed() < Duration::from_secs(5));
+    let mut request = pin!(client.execute("SELECT k FROM shop.carts", ()));
+    tokio::select! {
+        outcome = &mut request => panic!("ended early: {outcome:?}"),
+        () = cluster.wait_until("the request arrives", || !cluster.seen().is_empty()) => {}
+    }
+    advance(Duration::from_millis(79)).await;
+    assert_eq!(request.as_mut().now_or_never(), None);
+    advance(Duration::from_millis(2)).await;
+    assert_eq!(request.now_or_never(), Some(Err(ClientError::Timeout)));
 }
 
 #[tokio::test]
@@ -404,7 +405,9 @@ async fn killed_while_asked(idempotent: bool) -> (Result<(), ClientError>, usize
         let client = client.clone();
         async move { client.query(Query::new("INSERT").options(options)).await }
     });
-    until("the request", || cluster.executed_on().len() == 1).await;
+    cluster
+        .wait_until("the request arrives", || cluster.executed_on().len() == 1)
+        .await;
     cluster.kill(cluster.executed_on()[0]);
     let outcome = asking.await.unwrap();
     (outcome.map(|_| ()), cluster.executed_on().len())
@@ -421,8 +424,9 @@ async fn a_request_that_was_sent_is_repeated_only_if_it_may_happen_twice() {
     assert_eq!(asked, 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_node_that_cannot_be_reached_is_passed_over_by_every_statement() {
+    let _clock = hold_clock();
     let mut cluster = MockCluster::start(3, |_, request| answer(request));
     let client = client(&cluster).await;
     // Never connected to, so nothing can have been sent.
@@ -432,15 +436,12 @@ async fn a_node_that_cannot_be_reached_is_passed_over_by_every_statement() {
     }
     assert!(!cluster.executed_on().contains(&1));
     cluster.restart(1);
-    // Found again without a request having to wait for it.
+    // Found again without a request having to wait for it, after the longest reconnection backoff.
+    advance(Duration::from_secs(2)).await;
     let start = Instant::now();
     while !cluster.executed_on().contains(&1) {
-        assert!(
-            start.elapsed() < Duration::from_secs(10),
-            "node 1 is not asked"
-        );
+        assert!(start.elapsed() < HANG_LIMIT, "node 1 is not asked");
         client.execute("INSERT", ()).await.unwrap();
-        tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
 
@@ -461,8 +462,9 @@ async fn without_any_node_the_error_names_each() {
     assert!(matches!(nowhere, Err(ClientError::NoHostAvailable { .. })));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn news_comes_from_another_node_when_the_first_is_gone() {
+    let _clock = hold_clock();
     let mut cluster = MockCluster::start(2, |_, request| answer(request));
     let client = client(&cluster).await;
     cluster.kill(0);
@@ -522,17 +524,23 @@ async fn no_idempotent_statement_fails_in_a_rolling_restart() {
             })
         })
         .collect();
+    let make_progress = async |cluster: &MockCluster| {
+        let target = done.load(Ordering::Relaxed) + 40;
+        let is_reached = || done.load(Ordering::Relaxed) >= target;
+        cluster.wait_until("more writes succeed", is_reached).await;
+    };
     for node in 0..3 {
-        tokio::time::sleep(Duration::from_millis(150)).await;
+        make_progress(&cluster).await;
         cluster.kill(node);
         known.lock().unwrap().remove(&node);
-        tokio::time::sleep(Duration::from_millis(100)).await;
+        make_progress(&cluster).await;
         cluster.restart(node);
         let before = cluster.executed_on().iter().filter(|n| **n == node).count();
-        until("the node to be asked again", || {
-            cluster.executed_on().iter().filter(|n| **n == node).count() > before
-        })
-        .await;
+        cluster
+            .wait_until("the node is asked again", || {
+                cluster.executed_on().iter().filter(|n| **n == node).count() > before
+            })
+            .await;
     }
     stop.store(true, Ordering::Relaxed);
     for task in tasks {
@@ -647,6 +655,7 @@ async fn many_requests_share_a_connection_and_only_so_many_are_in_flight() {
         )
     });
     let client = builder(&cluster).in_flight_max(32).build().await.unwrap();
+    cluster.hold_answers(true);
     let tasks: Vec<_> = (0..2_000_i64)
         .map(|number| {
             let client = client.clone();
@@ -656,6 +665,10 @@ async fn many_requests_share_a_connection_and_only_so_many_are_in_flight() {
             })
         })
         .collect();
+    cluster
+        .wait_until("the limit is reached", || cluster.in_flight_max() >= 32)
+        .await;
+    cluster.hold_answers(false);
     for task in tasks {
         task.await.unwrap();
     }

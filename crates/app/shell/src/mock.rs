@@ -45,7 +45,10 @@ pub(crate) fn session(address: &str, args: &[&str]) -> (Session, Sink) {
     let args = ["shell", "--host", address]
         .into_iter()
         .chain(args.iter().copied());
-    let args = Cli::parse_from(args).shell;
+    let mut args = Cli::parse_from(args).shell;
+    // No test of a session is about these timeouts. They only turn a hang into a failure.
+    args.connect_timeout = quorate_mock::HANG_LIMIT;
+    args.request_timeout = quorate_mock::HANG_LIMIT;
     let sink = Sink::default();
     let errors = Box::new(Prefixed(sink.clone()));
     let output = Output::into_writers(Box::new(sink.clone()), errors);

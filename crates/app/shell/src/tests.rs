@@ -217,10 +217,9 @@ async fn captured_results_are_in_the_file_and_nowhere_else() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn without_a_node_the_shell_says_so_and_its_code_is_one() {
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = listener.local_addr().unwrap().to_string();
-    drop(listener);
-    let (mut session, sink) = session(&address, &["--connect-timeout", "1"]);
+    let port = quorate_mock::ReservedPort::any();
+    let address = port.address().to_string();
+    let (mut session, sink) = session(&address, &[]);
     let error = run(&mut session, "HELP\nSELECT 1;\nSELECT 2;")
         .await
         .unwrap_err();
@@ -386,15 +385,23 @@ fn has_mark(folder: &Path) -> bool {
 async fn a_load_writes_every_row_though_requests_fail_in_between() {
     let folder = tempfile::tempdir().unwrap();
     let table = Table::default();
-    let node = table.start(|before, _| match before % 14 {
-        6 => Err(RequestError::Unavailable {
-            level: ConsistencyLevel::Quorum,
-            required: 2,
-            alive: 1,
-            datacenter: None,
-        }),
-        13 => Err(RequestError::Overloaded("busy".to_owned())),
-        _ => Ok(()),
+    let failures = Mutex::new(BTreeMap::new());
+    let node = table.start(move |before, keys| {
+        let error = match before % 14 {
+            6 => RequestError::Unavailable {
+                level: ConsistencyLevel::Quorum,
+                required: 2,
+                alive: 1,
+                datacenter: None,
+            },
+            13 => RequestError::Overloaded("busy".to_owned()),
+            _ => return Ok(()),
+        };
+        // The order of requests varies. Without a limit, one could fail on all of its attempts.
+        let mut failures = failures.lock().unwrap();
+        let count = failures.entry(keys[0]).or_insert(0);
+        *count += 1;
+        if *count <= 2 { Err(error) } else { Ok(()) }
     });
     let (mut session, sink) = node.session(&[]);
     let mut data = "item,k,v\n".to_owned();

@@ -1,11 +1,21 @@
 //! A cluster of gRPC servers that answer as a test says, for the tests of clients. Each node has a runtime of
 //! its own, so that it can be killed at once, connections and all.
+//!
+//! Also provides [`hold_clock`] and [`ReservedPort`] for any test that uses real sockets.
 
 #![expect(
     clippy::unwrap_used,
     clippy::indexing_slicing,
     reason = "a test fails where its mock does"
 )]
+
+mod clock;
+mod port;
+
+pub use clock::ClockGuard;
+pub use clock::HANG_LIMIT;
+pub use clock::hold_clock;
+pub use port::ReservedPort;
 
 use bytes::Bytes;
 use proto::cluster_snapshot;
@@ -51,6 +61,10 @@ struct Shared {
     seen: Mutex<Vec<(usize, Request)>>,
     /// Requests that are not answered, now and at most.
     in_flight: Mutex<(usize, usize)>,
+    /// Notified after each request has been recorded.
+    received: watch::Sender<()>,
+    /// No answer is sent while this is true.
+    holds_answers: watch::Sender<bool>,
 }
 
 /// Its nodes; they end with it.
@@ -60,7 +74,7 @@ pub struct MockCluster {
 }
 
 struct MockNode {
-    address: SocketAddr,
+    port: ReservedPort,
     runtime: Option<Runtime>,
 }
 
@@ -92,22 +106,18 @@ impl MockCluster {
         count: usize,
         script: impl Fn(usize, &Request) -> Action + Send + Sync + 'static,
     ) -> Self {
-        let listeners: Vec<std::net::TcpListener> = (0..count)
-            .map(|_| std::net::TcpListener::bind("127.0.0.1:0").unwrap())
-            .collect();
-        let addresses: Vec<SocketAddr> = listeners
-            .iter()
-            .map(|listener| listener.local_addr().unwrap())
-            .collect();
-        drop(listeners);
+        let ports: Vec<ReservedPort> = (0..count).map(|_| ReservedPort::any()).collect();
+        let addresses: Vec<SocketAddr> = ports.iter().map(ReservedPort::address).collect();
         let shared = Arc::new(Shared {
             snapshots: watch::Sender::new(snapshot(&addresses)),
             script: Box::new(script),
             seen: Mutex::default(),
             in_flight: Mutex::default(),
+            received: watch::Sender::new(()),
+            holds_answers: watch::Sender::new(false),
         });
-        let nodes = addresses.into_iter().map(|address| MockNode {
-            address,
+        let nodes = ports.into_iter().map(|port| MockNode {
+            port,
             runtime: None,
         });
         let mut cluster = Self {
@@ -130,8 +140,7 @@ impl MockCluster {
             shared: Arc::clone(&self.shared),
         };
         let node = &mut self.nodes[index];
-        let listener = std::net::TcpListener::bind(node.address).unwrap();
-        listener.set_nonblocking(true).unwrap();
+        let listener = node.port.listen();
         runtime.spawn(async move {
             let listener = tokio::net::TcpListener::from_std(listener).unwrap();
             tonic::transport::Server::builder()
@@ -151,7 +160,7 @@ impl MockCluster {
 
     /// Where a node listens.
     pub fn address(&self, index: usize) -> String {
-        self.nodes[index].address.to_string()
+        self.nodes[index].port.address().to_string()
     }
 
     /// Changes what all nodes tell of the cluster.
@@ -160,6 +169,23 @@ impl MockCluster {
             snapshot.epoch += 1;
             change(snapshot);
         });
+    }
+
+    /// Holds back all answers, or releases them.
+    pub fn hold_answers(&self, hold: bool) {
+        self.shared.holds_answers.send_replace(hold);
+    }
+
+    /// Waits until `condition` is true, checking it again after each request that a node receives.
+    pub async fn wait_until(&self, what: &str, condition: impl Fn() -> bool) {
+        let mut received = self.shared.received.subscribe();
+        let waiting = async {
+            while !condition() {
+                received.changed().await.unwrap();
+            }
+        };
+        let outcome = tokio::time::timeout(HANG_LIMIT, waiting).await;
+        assert!(outcome.is_ok(), "timed out waiting until {what}");
     }
 
     /// Every request so far, with the node that got it.
@@ -300,11 +326,14 @@ impl Quorate for MockService {
                     *most = (*now).max(*most);
                 }
                 let action = (shared.script)(index, &request);
+                shared.received.send_replace(());
                 let (shared, answers) = (Arc::clone(&shared), answers.clone());
                 tokio::spawn(async move {
                     let Some(response) = response(action, &answers).await else {
                         return;
                     };
+                    let mut holds_answers = shared.holds_answers.subscribe();
+                    holds_answers.wait_for(|holds| !holds).await.unwrap();
                     shared.in_flight.lock().unwrap().0 -= 1;
                     let (id, response) = (asked.id, Some(response));
                     let _ = answers

@@ -464,6 +464,7 @@ mod tests {
     #[tokio::test]
     async fn large_records_wait_until_others_are_settled() {
         let (sender, mut events) = Events::channel();
+        let budget = Arc::clone(&sender.room);
         let sending = tokio::task::spawn_blocking(move || {
             let large = "x".repeat(BYTES_IN_FLIGHT_MAX);
             for index in 0..3 {
@@ -474,8 +475,10 @@ mod tests {
         });
         for _ in 0..3 {
             let (_, room) = events.recv().await.unwrap();
-            let soon = tokio::time::timeout(Duration::from_millis(50), events.recv());
-            assert!(!matches!(soon.await, Ok(Some(_))), "CS3");
+            // Each record takes the whole budget, so the next cannot be sent before this is dropped.
+            assert_eq!(room.num_permits(), BYTES_IN_FLIGHT_MAX, "CS3");
+            assert_eq!(budget.available_permits(), 0, "CS3");
+            assert!(events.try_recv().is_err(), "CS3");
             drop(room);
         }
         sending.await.unwrap();
