@@ -269,15 +269,23 @@ mod tests {
         assert!(passwords.known().compared.is_empty());
     }
 
-    #[tokio::test]
-    async fn whoever_waits_for_one_that_gave_up_compares_by_itself() {
-        let passwords = Passwords::new(b"key");
-        let hash = hash(&passwords, "secret", 7).await;
-        let mut first = Box::pin(passwords.is_of(ANN, "secret", Some(&hash)));
-        assert!(futures_util::poll!(&mut first).is_pending());
-        let mut second = Box::pin(passwords.is_of(ANN, "secret", Some(&hash)));
-        assert!(futures_util::poll!(&mut second).is_pending());
-        drop(first);
-        assert_eq!(second.await, Ok(true));
+    #[test]
+    fn whoever_waits_for_one_that_gave_up_compares_by_itself() {
+        let mut builder = tokio::runtime::Builder::new_current_thread();
+        let runtime = builder.max_blocking_threads(1).build().unwrap();
+        runtime.block_on(async {
+            let passwords = Passwords::new(b"key");
+            let hash = hash(&passwords, "secret", 7).await;
+            // Occupy the only blocking thread, so that the first comparison cannot finish early.
+            let (release, released) = std::sync::mpsc::channel::<()>();
+            runtime.spawn_blocking(move || released.recv());
+            let mut first = Box::pin(passwords.is_of(ANN, "secret", Some(&hash)));
+            assert!(futures_util::poll!(&mut first).is_pending());
+            let mut second = Box::pin(passwords.is_of(ANN, "secret", Some(&hash)));
+            assert!(futures_util::poll!(&mut second).is_pending());
+            drop(first);
+            drop(release);
+            assert_eq!(second.await, Ok(true));
+        });
     }
 }

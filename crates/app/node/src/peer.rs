@@ -660,7 +660,43 @@ impl<W: World> Handler for Node<W> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::NodeConfig;
+    use crate::testing::host;
+    use crate::testing::with_config;
     use crate::testing::with_nodes;
+
+    /// A coordinator keeps a client waiting, whose timeout may be much shorter than the node's.
+    #[test]
+    fn only_replicas_wait_longer_for_an_epoch_when_timeouts_are_long() {
+        for (write_secs, read_secs, replica_secs) in [(1, 1, 1), (60, 8, 4), (60, 60, 30)] {
+            let config = NodeConfig {
+                write_timeout: Duration::from_secs(write_secs),
+                read_timeout: Duration::from_secs(read_secs),
+                ..NodeConfig::default()
+            };
+            with_config(2, 0, &config, async |town| {
+                town.silence(2, true);
+                let node = town.node(1);
+                let unknown = node.epoch().next();
+
+                let begun = node.now();
+                assert!(!node.follow_to(host(2), unknown).await);
+                assert_eq!(
+                    node.now().since(begun),
+                    Duration::from_secs(1),
+                    "coordinator"
+                );
+
+                let begun = node.now();
+                assert!(node.know_plan(host(2), unknown).await.is_err());
+                assert_eq!(
+                    node.now().since(begun),
+                    Duration::from_secs(replica_secs),
+                    "replica"
+                );
+            });
+        }
+    }
 
     /// What answers a request is moved about: more than this is copied byte by byte.
     #[test]
