@@ -6,6 +6,7 @@ use quorate_sim::drills::Drill;
 use quorate_sim::planted::PlantedBug;
 use quorate_sim::run_drill;
 use quorate_sim::run_seed;
+use std::env;
 use std::panic;
 use std::sync::Mutex;
 use std::sync::PoisonError;
@@ -22,8 +23,13 @@ const THREADS: usize = 2;
 /// The futures of a whole cluster are polled on one stack.
 const STACK_BYTES: usize = 16 << 20;
 
+/// Returns the value of `QUORATE_SEED`, or 0 if it is not set.
+fn first_seed() -> u64 {
+    env::var("QUORATE_SEED").map_or(0, |seed| seed.parse().expect("QUORATE_SEED is a number"))
+}
+
 /// Runs seeds on a few threads until one fails; returns the failures that were found, in words.
-fn run_seeds(count: u64, planted: Option<PlantedBug>, stop_at_first: bool) -> Vec<String> {
+fn run_seeds(first: u64, planted: Option<PlantedBug>, stop_at_first: bool) -> Vec<String> {
     let next = AtomicU64::new(0);
     let failures = Mutex::new(Vec::new());
     thread::scope(|scope| {
@@ -31,9 +37,10 @@ fn run_seeds(count: u64, planted: Option<PlantedBug>, stop_at_first: bool) -> Ve
             let worker = thread::Builder::new().stack_size(STACK_BYTES);
             let work = || {
                 loop {
-                    let seed = next.fetch_add(1, Ordering::Relaxed);
+                    let index = next.fetch_add(1, Ordering::Relaxed);
+                    let seed = first.wrapping_add(index);
                     let found = || failures.lock().unwrap_or_else(PoisonError::into_inner);
-                    if seed >= count || (stop_at_first && !found().is_empty()) {
+                    if index >= SEEDS || (stop_at_first && !found().is_empty()) {
                         return;
                     }
                     let ran = panic::catch_unwind(|| run_seed(seed, planted, None));
@@ -58,7 +65,7 @@ fn run_seeds(count: u64, planted: Option<PlantedBug>, stop_at_first: bool) -> Ve
 
 #[test]
 fn every_guarantee_holds_under_every_seed() {
-    let failures = run_seeds(SEEDS, PlantedBug::of_features(), false);
+    let failures = run_seeds(first_seed(), PlantedBug::of_features(), false);
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
@@ -95,7 +102,8 @@ fn the_world_is_rough_enough_to_mean_something() {
 fn planted_bugs_are_caught() {
     let every = PlantedBug::value_variants().iter().copied();
     for planted in every.filter(|bug| Drill::against(*bug).is_none()) {
-        let failures = run_seeds(SEEDS, Some(planted), true);
+        // Fixed seeds: other seeds need not trigger the bug.
+        let failures = run_seeds(0, Some(planted), true);
         assert!(!failures.is_empty(), "{planted:?} was not noticed");
     }
 }
