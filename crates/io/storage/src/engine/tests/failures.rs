@@ -4,11 +4,13 @@ use super::*;
 use crate::apply::Ack;
 use crate::apply::ApplySink;
 use crate::apply::Control;
+use crate::apply::DirtyTables;
 use crate::apply::Item;
 use crate::apply::PreparedEntries;
 use crate::apply::Told;
 use crate::apply::Write;
 use crate::apply::submit_control;
+use quorate_commitlog::Applied;
 use quorate_commitlog::Sink;
 use rocksdb::FlushOptions;
 
@@ -122,6 +124,25 @@ fn a_turn_never_waits_for_room_in_memtables() {
     };
     stall("1");
     block_on(engine.flush(None)).unwrap();
+    // After a slow sync the log's thread takes every turn, so check the sink directly as well.
+    let table = state.table(table_id(1)).unwrap();
+    let items = vec![Item::Write(Write {
+        entries: PreparedEntries::new(&table, insert(1, b"k", 4, b"direct", 1)),
+        table,
+        ack: Ack::One(Told::new(&state.health, drop)),
+    })];
+    let mut sink = ApplySink::new(Arc::clone(state), DirtyTables::new(), || {});
+    let (applied_tx, applied) = mpsc::channel();
+    let without_waiting = Control::new(
+        move |turn| Ok(sink.apply(turn.log, items, &[turn.position], Ok(()), false)),
+        move |outcome| drop(applied_tx.send(outcome)),
+    );
+    submit_control(state, &engine.inner.writer, without_waiting).unwrap();
+    let Ok(applied) = applied.recv_timeout(HANG_LIMIT) else {
+        stall("100");
+        panic!("the sink waited");
+    };
+    assert_eq!(applied, Ok(Applied::Later));
     // From here on the test takes the turns, as a thread that runs requests does.
     engine.share_turns(|| true);
     let (first, second) = (
