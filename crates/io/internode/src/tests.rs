@@ -269,11 +269,12 @@ async fn the_listener_ends_soon_whoever_is_connected() {
     let stopped = async move { drop(stops.await) };
     let port = reserve_port();
     let (_, to, peers, serving) = start_until(&port, [None, None], stopped).await;
+    // Connects first, so that it has been accepted once the calls below are answered.
+    let address = (to.address.host.as_str(), to.address.port);
+    let _silent = TcpStream::connect(address).await.unwrap();
     assert_eq!(read(&peers, &to, 1).await, Ok(data(1)));
     let snapshot = peers.call(&to, STANDING, PATIENCE, PeerRequest::MetadataSnapshot);
     assert!(snapshot.await.is_ok(), "by a stream");
-    let address = (to.address.host.as_str(), to.address.port);
-    let _silent = TcpStream::connect(address).await.unwrap();
     drop(stop);
     let (begun, limit) = (Instant::now(), Duration::from_secs(3));
     // Advance in steps, because the timers of the shutdown start one after another.
