@@ -192,11 +192,15 @@ impl FailureReason {
     ];
 
     /// Reads a code; unknown ones become [`Self::Unknown`].
-    pub fn from_code(code: u16) -> Self {
-        let mut every = Self::EVERY.into_iter();
-        every
-            .find(|reason| *reason as u16 == code)
-            .unwrap_or(Self::Unknown)
+    pub const fn from_code(code: u16) -> Self {
+        let mut remaining = Self::EVERY.as_slice();
+        while let [reason, rest @ ..] = remaining {
+            if *reason as u16 == code {
+                return *reason;
+            }
+            remaining = rest;
+        }
+        Self::Unknown
     }
 
     /// The reason with this name.

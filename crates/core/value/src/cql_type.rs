@@ -4,6 +4,8 @@
 //!
 //! * **VT1** A list, set, map or user type inside another type is frozen. The constructors see to it.
 
+mod compat;
+
 use crate::InvalidValue;
 use crate::Scalar;
 use crate::composite::Part;
@@ -251,8 +253,8 @@ impl CqlType {
     }
 
     /// Whether `+`, `sum` and `avg` take it.
-    pub fn is_numeric(&self) -> bool {
-        self.scalar().is_some_and(Scalar::is_numeric)
+    pub const fn is_numeric(&self) -> bool {
+        matches!(self, Self::Scalar(scalar) if scalar.is_numeric())
     }
 
     /// Whether the bytes are a value of the type; see [`Scalar::validate`].
