@@ -1,0 +1,195 @@
+//! Compares the JSON that involves a real node: rows in the shell, receipts, logs and `/version`.
+
+use super::baseline;
+use super::baseline::Facts;
+use super::json_shape::shape;
+use anyhow::Context;
+use anyhow::bail;
+use anyhow::ensure;
+use bytes::Bytes;
+use bytes::BytesMut;
+use quorate_client::ConsistencyLevel;
+use quorate_frame::QueryParameters;
+use quorate_frame::Request;
+use quorate_frame::RequestFrame;
+use quorate_frame::Response;
+use quorate_frame::ResponseFrame;
+use quorate_frame::Version;
+use quorate_tests::Cluster;
+use quorate_tests::Setup;
+use quorate_tests::program;
+use quorate_tests::with_cluster;
+use std::collections::BTreeMap;
+use tokio::io::AsyncReadExt;
+use tokio::io::AsyncWriteExt;
+use tokio::net::TcpStream;
+use tokio::process::Command;
+
+const RECEIPT_KEY: &str = "quorate-receipt";
+
+/// The name, type and value of one column for each CQL type.
+const COLUMNS: &[(&str, &str, &str)] = &[
+    ("an_ascii", "ascii", "'a'"),
+    ("a_bigint", "bigint", "1"),
+    ("a_blob", "blob", "0x01"),
+    ("a_boolean", "boolean", "true"),
+    ("a_date", "date", "'2024-02-29'"),
+    ("a_decimal", "decimal", "1.5"),
+    ("a_double", "double", "1.5"),
+    ("a_duration", "duration", "1h"),
+    ("a_float", "float", "1.5"),
+    ("an_inet", "inet", "'127.0.0.1'"),
+    ("a_list", "list<int>", "[1]"),
+    ("a_map", "map<int, text>", "{1: 'a'}"),
+    ("a_null", "text", "null"),
+    ("a_set", "set<text>", "{'a'}"),
+    ("a_smallint", "smallint", "1"),
+    ("a_text", "text", "'a'"),
+    ("a_time", "time", "'12:00:00'"),
+    ("a_timestamp", "timestamp", "1000"),
+    ("a_timeuuid", "timeuuid", "now()"),
+    ("a_tinyint", "tinyint", "1"),
+    ("a_tuple", "tuple<int, text>", "(1, 'a')"),
+    ("a_user_type", "frozen<point>", "{x: 1}"),
+    ("a_uuid", "uuid", "uuid()"),
+    ("a_varint", "varint", "1"),
+    ("a_vector", "vector<float, 2>", "[0.5, 1.5]"),
+];
+
+const READ: &str = "SELECT * FROM shop.items WHERE id = 1";
+const WRITE: &str = "INSERT INTO shop.items (id) VALUES (2)";
+const CONDITIONAL: &str = "INSERT INTO shop.items (id) VALUES (3) IF NOT EXISTS";
+
+async fn create_row(cluster: &mut Cluster) -> anyhow::Result<()> {
+    let list = |part: fn(&(&str, &str, &str)) -> String| {
+        COLUMNS.iter().map(part).collect::<Vec<_>>().join(", ")
+    };
+    let definitions = list(|(name, cql_type, _)| format!("{name} {cql_type}"));
+    let names = list(|(name, _, _)| (*name).to_owned());
+    let values = list(|(_, _, value)| (*value).to_owned());
+    let client = cluster.client().await?;
+    for statement in [
+        "CREATE KEYSPACE shop WITH replication = {'class': 'NetworkTopologyStrategy', 'dc1': 2}",
+        "CREATE TYPE shop.point (x int)",
+        &format!("CREATE TABLE shop.items (id int PRIMARY KEY, {definitions})"),
+        &format!("INSERT INTO shop.items (id, {names}) VALUES (1, {values})"),
+    ] {
+        client.execute(statement, ()).await?;
+    }
+    cluster.settle().await
+}
+
+/// Runs a statement in the shell and returns its output, one JSON object on each line.
+async fn shell(cluster: &Cluster, statement: &str) -> anyhow::Result<String> {
+    let output = Command::from(program()?)
+        .args([
+            "shell",
+            "--format",
+            "json",
+            "--request-timeout",
+            "60",
+            "--connect-timeout",
+            "60",
+        ])
+        .args([
+            "--host",
+            &cluster.client_address(1)?,
+            "--execute",
+            statement,
+        ])
+        .output()
+        .await?;
+    ensure!(
+        output.status.success(),
+        "{statement}: {}",
+        String::from_utf8_lossy(&output.stderr)
+    );
+    Ok(String::from_utf8(output.stdout)?)
+}
+
+/// Sends one request of the native protocol and waits for its response.
+async fn exchange(
+    socket: &mut TcpStream,
+    request: Request,
+    custom_payload: BTreeMap<String, Bytes>,
+) -> anyhow::Result<ResponseFrame> {
+    let frame = RequestFrame {
+        tracing: false,
+        custom_payload,
+        request,
+    };
+    let mut buffer = BytesMut::new();
+    quorate_frame::encode_request(Version::V4, 0, &frame, None, &mut buffer)?;
+    socket.write_all_buf(&mut buffer).await?;
+    loop {
+        if let Some((header, body)) = quorate_frame::split_envelope(&mut buffer, 1 << 20)? {
+            let frame = quorate_frame::decode_response(Version::V4, &header, body)?;
+            if let Response::Error(error) = frame.response {
+                bail!("the request failed: {error:?}");
+            }
+            return Ok(frame);
+        }
+        ensure!(
+            socket.read_buf(&mut buffer).await? > 0,
+            "the node closed the connection"
+        );
+    }
+}
+
+/// Runs a statement over the native protocol and returns the receipt from the custom payload.
+async fn native_receipt(cluster: &Cluster, statement: &str) -> anyhow::Result<String> {
+    let mut socket = TcpStream::connect((cluster.host(1), 9042)).await?;
+    let options = BTreeMap::from([("CQL_VERSION".to_owned(), "3.0.0".to_owned())]);
+    exchange(&mut socket, Request::Startup(options), BTreeMap::new()).await?;
+    let query = Request::Query {
+        text: statement.to_owned(),
+        parameters: QueryParameters::at(ConsistencyLevel::All),
+    };
+    let payload = BTreeMap::from([(RECEIPT_KEY.to_owned(), Bytes::new())]);
+    let response = exchange(&mut socket, query, payload).await?;
+    let receipt = response
+        .custom_payload
+        .get(RECEIPT_KEY)
+        .context("no receipt")?;
+    Ok(String::from_utf8(receipt.to_vec())?)
+}
+
+#[test]
+fn rows_receipts_logs_and_version_have_their_released_keys() -> anyhow::Result<()> {
+    with_cluster(
+        Setup::nodes(2).patient().set("log_format=json"),
+        async |cluster| {
+            create_row(cluster).await?;
+            let mut facts: Facts = shape("shell row", &shell(cluster, READ).await?)?;
+
+            for (kind, statement) in [
+                ("read", READ),
+                ("write", WRITE),
+                ("conditional write", CONDITIONAL),
+            ] {
+                facts.extend(shape(
+                    &format!("receipt of a {kind}"),
+                    &native_receipt(cluster, statement).await?,
+                )?);
+                let source = format!("EXPLAIN CONSISTENCY of a {kind}");
+                for line in shell(cluster, &format!("EXPLAIN CONSISTENCY {statement}"))
+                    .await?
+                    .lines()
+                {
+                    facts.extend(shape(&source, line)?);
+                    let row: serde_json::Value = serde_json::from_str(line)?;
+                    facts.extend(row.get("name").map(|name| format!("{source}: row {name}")));
+                }
+            }
+
+            facts.extend(shape("/version", &cluster.page(1, "/version").await?.1)?);
+
+            // The fields other than the message depend on the event.
+            let log = cluster.log(1)?;
+            let mut event = shape("log line", log.lines().next().context("the log is empty")?)?;
+            event.retain(|fact| !fact.contains("$.fields.") || fact.contains("$.fields.message "));
+            facts.extend(event);
+            baseline::check("json", &facts)
+        },
+    )
+}
