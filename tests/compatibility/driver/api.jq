@@ -73,7 +73,7 @@ def show($paths):
 def declarations($exposed):
   .index as $index | .paths as $paths
   | def members: .[]? | $index["\(.)"] | values;
-    def fields: (.plain.fields? // .struct.fields? // .tuple? // []) | [members];
+    def fields: [objects | (.plain.fields // .struct.fields // .tuple) | members];
     def member($owner):
       select(is_public) | "\($owner)::\(.name)" as $name | .inner
       | (.struct_field // .assoc_const.type // .assoc_type.type | values | "\($name): \(show($paths))"),
