@@ -112,10 +112,14 @@ impl Mock {
             match field.r#type() {
                 _ if UNSET.contains(&(method, field.name())) => {}
                 Type::Message => {
-                    encoding::bytes::encode(tag, &self.encode(method, field.type_name())?, &mut out)
+                    encoding::bytes::encode(
+                        tag,
+                        &self.encode(method, field.type_name())?,
+                        &mut out,
+                    );
                 }
                 Type::String if field.name() == "key" => {
-                    encoding::string::encode(tag, &"*".to_owned(), &mut out)
+                    encoding::string::encode(tag, &"*".to_owned(), &mut out);
                 }
                 _ if self.fields == Fields::Absent => {}
                 Type::String => {

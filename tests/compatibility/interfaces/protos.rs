@@ -175,45 +175,45 @@ fn descriptor_changes_are_breaks_and_additions_are_not() {
 
     let breaks: [(&str, Edit); 14] = [
         ("service renamed", |file| {
-            file.service[0].name = Some("Other".into())
+            file.service[0].name = Some("Other".into());
         }),
         ("method removed", |file| drop(file.service[0].method.pop())),
         ("request streamed", |file| {
             file.service[0].method[0].client_streaming =
-                Some(!file.service[0].method[0].client_streaming())
+                Some(!file.service[0].method[0].client_streaming());
         }),
         ("response streamed", |file| {
             file.service[0].method[0].server_streaming =
-                Some(!file.service[0].method[0].server_streaming())
+                Some(!file.service[0].method[0].server_streaming());
         }),
         ("message removed", |file| {
             file.message_type
-                .retain(|message| message.name() != "Unset")
+                .retain(|message| message.name() != "Unset");
         }),
         ("field removed", |file| drop(value(file).field.pop())),
         ("field renamed", |file| {
-            error_code(file).name = Some("other".into())
+            error_code(file).name = Some("other".into());
         }),
         ("field renumbered", |file| {
-            error_code(file).number = Some(999)
+            error_code(file).number = Some(999);
         }),
         ("field retyped", |file| {
-            error_code(file).set_type(Type::Sint32)
+            error_code(file).set_type(Type::Sint32);
         }),
         ("field repeated", |file| {
-            error_code(file).set_label(Label::Repeated)
+            error_code(file).set_label(Label::Repeated);
         }),
         ("field optional", |file| {
-            error_code(file).proto3_optional = Some(true)
+            error_code(file).proto3_optional = Some(true);
         }),
         ("field left its oneof", |file| {
-            value(file).field[0].oneof_index = None
+            value(file).field[0].oneof_index = None;
         }),
         ("enum value renamed", |file| {
-            file.enum_type[0].value[1].name = Some("OTHER".into())
+            file.enum_type[0].value[1].name = Some("OTHER".into());
         }),
         ("enum value renumbered", |file| {
-            file.enum_type[0].value[1].number = Some(999)
+            file.enum_type[0].value[1].number = Some(999);
         }),
     ];
     for (name, edit) in breaks {
