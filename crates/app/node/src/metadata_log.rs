@@ -10,8 +10,10 @@
 //!   must refuse.
 //! * **ML4** What could not be made durable has not happened: the next try begins where this one did.
 //!
-//! `records.rs` is what lies on disk.
+//! `records.rs` is what lies on disk; `legacy.rs` reads the oldest format, and `format.rs` detects newer ones.
 
+mod format;
+mod legacy;
 mod propose;
 mod records;
 mod recovery;
@@ -20,12 +22,17 @@ mod renewal;
 use crate::Node;
 use crate::World;
 use bytes::Bytes;
+pub use format::NewerFormat;
+pub use format::check_format;
 use futures_util::future::Either;
 use futures_util::future::select;
 use quorate_cluster::Change;
+use quorate_cluster::CorruptMetadata;
+use quorate_cluster::LegacyEntry;
 use quorate_cluster::Metadata;
 use quorate_cluster::Refused;
 use quorate_cluster::TableSchema;
+use quorate_cluster::Transformation;
 use quorate_cluster::system_tables;
 use quorate_internode::PeerReply;
 use quorate_internode::PeerRequest;
@@ -38,7 +45,7 @@ use quorate_types::Epoch;
 use quorate_types::FailureReason;
 use quorate_types::HostId;
 use quorate_types::RequestError;
-use records::Entry;
+use records::EntryHeader;
 use records::LogFile;
 pub use renewal::Renewal;
 use std::collections::BTreeMap;
@@ -156,7 +163,17 @@ struct LogState {
 pub fn recorded_tables(
     load_blob: impl Fn(&str) -> Result<Option<Bytes>, String>,
 ) -> Result<Vec<Arc<TableSchema>>, String> {
-    recover(load_blob, "").map(|(metadata, _)| engine_tables(&metadata))
+    recorded_metadata(load_blob).map(|metadata| engine_tables(&metadata))
+}
+
+/// Returns the latest metadata state that a node has stored.
+///
+/// # Errors
+/// A description of the corruption, or of the newer format.
+pub fn recorded_metadata(
+    load_blob: impl Fn(&str) -> Result<Option<Bytes>, String>,
+) -> Result<Metadata, String> {
+    recover(load_blob, "").map(|(metadata, _)| metadata)
 }
 
 /// The tables an engine holds: the users', and those that each node keeps for itself.
@@ -181,6 +198,7 @@ pub(crate) fn recover(
     load_blob: impl Fn(&str) -> Result<Option<Bytes>, String>,
     cluster_name: &str,
 ) -> Result<(Metadata, MetadataLog), String> {
+    check_format(&load_blob).map_err(|newer| newer.to_string())?;
     read_files(load_blob, cluster_name).map_err(|damage| {
         format!(
             "{damage}; start once with --renew-metadata to fetch the metadata log from the other nodes"
@@ -197,7 +215,8 @@ fn read_files(
         None => Metadata::empty(cluster_name),
     };
     let mut records = match load_blob(LOG_BLOB)? {
-        Some(bytes) => LogFile::decode(bytes)?,
+        Some(bytes) => LogFile::decode(bytes.clone())
+            .or_else(|damage| legacy::convert(bytes, metadata.cluster_id).ok_or(damage))?,
         None => LogFile::default(),
     };
     let mut log = records.log().map_err(|error| error.to_string())?;
@@ -237,16 +256,19 @@ fn read_files(
 fn apply(metadata: &Metadata, entry: &[u8]) -> Result<(Metadata, Change, Uuid), String> {
     let epoch = metadata.epoch.next();
     let refused = |why: String| format!("entry {epoch} of the metadata log is refused: {why}");
-    let entry = Entry::decode(entry).map_err(refused)?;
+    let (entry, body) = EntryHeader::split(entry).map_err(refused)?;
     if !metadata.cluster_id.admits(entry.cluster) {
         return Err(refused(format!(
             "it is of another cluster, {}",
             entry.cluster
         )));
     }
-    let (next, change) = metadata
-        .apply(&entry.transformation)
-        .map_err(|why| refused(why.to_string()))?;
+    let corrupt = |damage: CorruptMetadata| refused(damage.to_string());
+    let applied = match LegacyEntry::decode(body).map_err(corrupt)? {
+        Some(legacy) => metadata.apply_legacy(&legacy),
+        None => metadata.apply(&Transformation::decode(body).map_err(corrupt)?),
+    };
+    let (next, change) = applied.map_err(|why| refused(why.to_string()))?;
     if next.epoch != epoch || next.cluster_id != entry.cluster {
         return Err(refused("it changes nothing, or another cluster".to_owned()));
     }
@@ -554,12 +576,12 @@ impl<W: World> Node<W> {
 
 #[cfg(test)]
 mod tests {
+    use super::records::Entry;
     use super::*;
     use quorate_cluster::Node as ClusterNode;
     use quorate_cluster::NodeChange;
     use quorate_cluster::NodeState;
     use quorate_cluster::SchemaChange;
-    use quorate_cluster::Transformation;
     use quorate_types::ClusterId;
     use quorate_types::Endpoint;
     use std::collections::BTreeSet;

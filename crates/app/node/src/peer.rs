@@ -369,6 +369,10 @@ impl<W: World> Node<W> {
         let Some(schema) = metadata.table_by_id(mutation.table) else {
             return Ok(());
         };
+        let truncated_at = self.engine().legacy_truncation_millis(mutation.table);
+        if truncated_at.is_some_and(|at| created_millis <= at) {
+            return Ok(());
+        }
         if self.lacks_pointers(&mutation) {
             self.point_to_late(&metadata, &mutation).await?;
         }

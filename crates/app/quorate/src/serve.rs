@@ -359,6 +359,8 @@ fn open_blobs(settings: &Settings, args: &ServeArgs) -> anyhow::Result<(BlobStor
         .context("the data directory cannot be looked through")?;
     let open = || BlobStore::open(directory).context("the small files cannot be opened");
     let mut blobs = open()?;
+    // This precedes every step that may write, including --renew-metadata.
+    quorate_node::check_format(|name| load_blob(&blobs, name))?;
     if settings.replace_same_name && quorate_node::may_start_anew(|name| load_blob(&blobs, name)) {
         tracing::warn!(
             "this node has left the cluster, and others have its rows: it is emptied, and joins as a new one"

@@ -17,6 +17,7 @@ mod alter_table;
 mod create_table;
 mod indexes;
 mod keyspaces;
+mod legacy;
 mod metadata_replicas;
 mod movements;
 mod nodes;

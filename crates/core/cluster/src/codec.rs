@@ -10,6 +10,7 @@
 //! * **MC2** What decodes satisfies the invariants of the state: ids unique, keys complete.
 
 mod indexes;
+mod legacy;
 mod roles;
 mod routines;
 mod schema;
@@ -44,6 +45,15 @@ const fn version_of(level: Level) -> u8 {
     VERSIONS_BEFORE.saturating_add(level.0)
 }
 
+impl Level {
+    /// Returns the level that the version byte of an encoded snapshot or entry names, which may be newer
+    /// than this build's. Returns `None` for versions that precede levels.
+    pub fn of_encoded(bytes: &[u8]) -> Option<Self> {
+        let level = Self(bytes.first()?.saturating_sub(VERSIONS_BEFORE));
+        (level >= Self::FIRST).then_some(level)
+    }
+}
+
 /// Bytes that are no metadata, or of another version.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("corrupt metadata: {0}")]
@@ -76,8 +86,11 @@ impl Metadata {
         out.into()
     }
 
-    /// Reads [`Self::encode`].
+    /// Reads a snapshot in any released format.
     pub fn decode(bytes: &[u8]) -> Result<Self, CorruptMetadata> {
+        if legacy::is_legacy(bytes) {
+            return legacy::snapshot(bytes);
+        }
         let (level, ref mut reader) = versioned(bytes)?;
         let mut metadata = Self::empty("");
         metadata.level = level;
@@ -157,10 +170,9 @@ fn versioned(bytes: &[u8]) -> Result<(Level, Reader<'_>), CorruptMetadata> {
     let Some((version, rest)) = bytes.split_first() else {
         return corrupt("no bytes");
     };
-    let level = Level(version.saturating_sub(VERSIONS_BEFORE));
-    if level < Level::FIRST {
-        return corrupt(format!("version {version} is older than every release"));
-    }
+    let Some(level) = Level::of_encoded(bytes) else {
+        return corrupt(format!("version {version} belongs to no level"));
+    };
     if level > Level::NEWEST {
         return corrupt(format!(
             "it is of level {level}, this build of level {}: the cluster needs a newer build",

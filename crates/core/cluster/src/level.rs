@@ -1,6 +1,6 @@
 //! Levels: which formats a cluster writes, on disk and between its nodes.
 //!
-//! A build reads those of its own level and of the one before. It writes those of the cluster's level, which rises by
+//! A build reads those of every level up to its own, and the legacy format. It writes those of the cluster's level, which rises by
 //! [`NodeChange::Finalize`](crate::NodeChange::Finalize) alone: until then the build before is the way back.
 //!
 //! | level | since | what is new |

@@ -95,6 +95,13 @@ pub trait Engine: Send + Sync + 'static {
         IndexState::default()
     }
 
+    /// Returns the time of the table's last TRUNCATE, in milliseconds since 1970, if it was recorded in the
+    /// legacy format. Such a TRUNCATE has no epoch, so only this time identifies the hints and logged batches
+    /// that it made obsolete.
+    fn legacy_truncation_millis(&self, _table: TableId) -> Option<u64> {
+        None
+    }
+
     /// Keeps a mutation for a node that missed it.
     fn store_hint(
         &self,

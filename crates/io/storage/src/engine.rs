@@ -455,6 +455,12 @@ impl Engine for DiskEngine {
         indexes.map_or_else(IndexState::default, |indexes| indexes.state(index))
     }
 
+    fn legacy_truncation_millis(&self, table: TableId) -> Option<u64> {
+        let state = &self.inner.state;
+        let truncated = state.stored_table(table)?.truncated();
+        state.truncations.of(table)?.legacy_millis(truncated)
+    }
+
     fn store_hint(
         &self,
         target: HostId,

@@ -188,7 +188,10 @@ fn open_rocksdb(
         life: RandomState::new().build_hasher().finish(),
     };
     for (id, truncation) in state.truncations.all() {
-        if let Some(table) = state.stored_table(id) {
+        let legacy = schemas
+            .get(&id)
+            .and_then(|schema| truncation.legacy_millis(schema.truncated));
+        if let (Some(table), None) = (state.stored_table(id), legacy) {
             table.set_truncated(truncation.epoch);
         }
     }

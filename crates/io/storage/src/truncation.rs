@@ -3,6 +3,8 @@
 //! Decides that nothing logged or planned before a truncation comes back, whatever crashes when: the record is
 //! durable before the data goes, replay skips what lies before it, and opening finishes what a
 //! crash interrupted. The bytes: `table (16) · log position (12) · epoch (8)`, repeated.
+//!
+//! The legacy format has the same layout, with a time in place of the epoch: see [`Truncation::legacy_millis`].
 
 use crate::apply::DirtyTables;
 use crate::apply::forget_dirty;
@@ -23,6 +25,8 @@ use std::sync::PoisonError;
 use uuid::Uuid;
 
 const ENTRY_BYTES: usize = 36;
+/// September 2001, in milliseconds since 1970. No legacy record is older.
+const LEGACY_MILLIS_MIN: u64 = 1_000_000_000_000;
 
 /// The last truncation of a table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,6 +35,17 @@ pub(crate) struct Truncation {
     pub(crate) position: LogPosition,
     /// Of the TRUNCATE: what was planned earlier is refused.
     pub(crate) epoch: Epoch,
+}
+
+impl Truncation {
+    /// Returns the time of a legacy record in milliseconds since 1970, or `None` if the record holds an epoch.
+    ///
+    /// `truncated` is the epoch of the table's last TRUNCATE according to the metadata. The metadata is durable
+    /// before a record is written, so a larger value is not an epoch. Size alone does not decide this, because
+    /// a forced metadata recovery advances the epoch to the current time.
+    pub(crate) fn legacy_millis(self, truncated: Epoch) -> Option<u64> {
+        (self.epoch > truncated && self.epoch.0 >= LEGACY_MILLIS_MIN).then_some(self.epoch.0)
+    }
 }
 
 /// The file of truncations and what it says.
@@ -145,6 +160,22 @@ fn decode(bytes: &[u8]) -> BTreeMap<TableId, Truncation> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_legacy_time_is_distinguished_from_an_epoch() {
+        let record = |value| Truncation {
+            position: LogPosition::START,
+            epoch: Epoch(value),
+        };
+        let time = 1_790_000_000_000;
+        assert_eq!(record(time).legacy_millis(Epoch::NONE), Some(time));
+        // A newer TRUNCATE is in the metadata, but a crash prevented its record.
+        assert_eq!(record(time).legacy_millis(Epoch(40)), Some(time));
+        // The epoch follows a forced metadata recovery.
+        assert_eq!(record(time).legacy_millis(Epoch(time)), None);
+        assert_eq!(record(40).legacy_millis(Epoch(40)), None);
+        assert_eq!(record(40).legacy_millis(Epoch::NONE), None);
+    }
 
     #[test]
     fn what_was_recorded_is_loaded_again() {

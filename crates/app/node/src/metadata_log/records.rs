@@ -17,6 +17,8 @@ use quorate_types::ClusterId;
 use quorate_types::Epoch;
 use uuid::Uuid;
 
+const CUT_SHORT: &str = "the log's file is cut short";
+
 /// The value of a slot: what was asked for, where, and in which proposal.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Entry {
@@ -33,19 +35,24 @@ impl Entry {
         out.put_slice(&self.transformation.encode());
         out.freeze()
     }
+}
 
-    pub(super) fn decode(mut bytes: &[u8]) -> Result<Self, String> {
+/// The part of an entry that precedes its transformation. It is the same at every level.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct EntryHeader {
+    pub(super) cluster: ClusterId,
+    pub(super) id: Uuid,
+}
+
+impl EntryHeader {
+    /// Splits an encoded entry into its header and its encoded transformation.
+    pub(super) fn split(mut bytes: &[u8]) -> Result<(Self, &[u8]), String> {
         let mut id = || {
             let id = bytes.try_get_u128().map_err(|_| "it is too short")?;
             Ok::<_, String>(Uuid::from_u128(id))
         };
         let (cluster, id) = (ClusterId(id()?), id()?);
-        let transformation = Transformation::decode(bytes).map_err(|damage| damage.to_string())?;
-        Ok(Self {
-            cluster,
-            id,
-            transformation,
-        })
+        Ok((Self { cluster, id }, bytes))
     }
 }
 
@@ -64,6 +71,22 @@ impl LogFile {
             silent_until,
             records: vec![Record::Floor { slot: epoch }],
         }
+    }
+
+    /// Returns the file of a node that votes in every slot.
+    pub(super) const fn from_records(records: Vec<Record>) -> Self {
+        Self {
+            silent_until: Epoch::NONE,
+            records,
+        }
+    }
+
+    /// Returns the encoded entries that are decided.
+    pub(super) fn entries(&self) -> impl Iterator<Item = &[u8]> {
+        self.records.iter().filter_map(|record| match record {
+            Record::Entry { value, .. } => Some(value.as_ref()),
+            Record::Acceptor { .. } | Record::Floor { .. } => None,
+        })
     }
 
     pub(super) fn log(&self) -> Result<SlotLog, RecoverError> {
@@ -102,22 +125,25 @@ impl LogFile {
     }
 
     pub(super) fn decode(mut bytes: Bytes) -> Result<Self, String> {
-        let cut_short = |_| "the log's file is cut short";
-        let silent_until = Epoch(bytes.try_get_u64().map_err(cut_short)?);
-        let mut records = Vec::new();
-        while !bytes.is_empty() {
-            let length = bytes.try_get_u32().map_err(cut_short)? as usize;
-            if length > bytes.len() {
-                return Err("the log's file is cut short".to_owned());
-            }
-            let record = Record::decode(bytes.split_to(length));
-            records.push(record.map_err(|damage| damage.to_string())?);
-        }
         Ok(Self {
-            silent_until,
-            records,
+            silent_until: Epoch(bytes.try_get_u64().map_err(|_| CUT_SHORT)?),
+            records: decode_records(bytes)?,
         })
     }
+}
+
+/// Decodes records that are each preceded by their length.
+pub(super) fn decode_records(mut bytes: Bytes) -> Result<Vec<Record>, String> {
+    let mut records = Vec::new();
+    while !bytes.is_empty() {
+        let length = bytes.try_get_u32().map_err(|_| CUT_SHORT)? as usize;
+        if length > bytes.len() {
+            return Err(CUT_SHORT.to_owned());
+        }
+        let record = Record::decode(bytes.split_to(length));
+        records.push(record.map_err(|damage| damage.to_string())?);
+    }
+    Ok(records)
 }
 
 #[cfg(test)]

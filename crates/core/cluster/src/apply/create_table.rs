@@ -7,6 +7,7 @@ use crate::Change;
 use crate::Column;
 use crate::ColumnDefinition;
 use crate::ColumnKind;
+use crate::Keyspace;
 use crate::Metadata;
 use crate::Property;
 use crate::Refused;
@@ -37,9 +38,7 @@ impl Metadata {
         if_not_exists: bool,
     ) -> Result<Change, Refused> {
         check_modifiable(&definition.keyspace)?;
-        let Some(keyspace) = self.keyspaces.get(&definition.keyspace) else {
-            return invalid(format!("Keyspace '{}' doesn't exist", definition.keyspace));
-        };
+        let keyspace = self.keyspace_of(definition)?;
         if keyspace.tables.contains_key(&definition.name) {
             if if_not_exists {
                 return Ok(Change::None);
@@ -50,6 +49,12 @@ impl Metadata {
             });
         }
         self.check_room_for_table()?;
+        self.add_table(definition)
+    }
+
+    /// Adds a table whose name is not in use, regardless of the limit on the number of tables.
+    pub(super) fn add_table(&mut self, definition: &TableDefinition) -> Result<Change, Refused> {
+        let keyspace = self.keyspace_of(definition)?;
         let definition = TableDefinition {
             columns: keyspace.typed(&definition.columns)?,
             ..definition.clone()
@@ -63,6 +68,13 @@ impl Metadata {
         };
         self.put_table(table);
         Ok(change)
+    }
+
+    fn keyspace_of(&self, definition: &TableDefinition) -> Result<&Keyspace, Refused> {
+        match self.keyspaces.get(&definition.keyspace) {
+            Some(keyspace) => Ok(keyspace),
+            None => invalid(format!("Keyspace '{}' doesn't exist", definition.keyspace)),
+        }
     }
 
     pub(super) fn check_room_for_table(&self) -> Result<(), Refused> {

@@ -206,7 +206,7 @@ impl Metadata {
         }
     }
 
-    fn check_new(&self, node: &Node, num_tokens: u32) -> Result<(), Refused> {
+    pub(super) fn check_new(&self, node: &Node, num_tokens: u32) -> Result<(), Refused> {
         self.check_build(&node.build)?;
         if node.datacenter.is_empty() || node.rack.is_empty() {
             return refused(format!(

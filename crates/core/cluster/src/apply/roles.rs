@@ -242,6 +242,16 @@ impl Metadata {
         asked: &Transformation,
     ) -> Result<Change, Refused> {
         let change = self.change(asked)?;
+        self.grant_to_author(author, asked, change)
+    }
+
+    /// Grants `author` every permission on the object that `change` created, and returns `change`.
+    pub(super) fn grant_to_author(
+        &mut self,
+        author: &str,
+        asked: &Transformation,
+        change: Change,
+    ) -> Result<Change, Refused> {
         let created = match (&change, asked) {
             (Change::KeyspaceCreated(name), _) => {
                 if self.level >= Level::ROUTINES {

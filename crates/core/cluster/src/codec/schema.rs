@@ -122,7 +122,7 @@ impl Coded for Arc<TableSchema> {
 }
 
 /// Ids are unique and given out, names are unique, keys are complete and in order.
-fn check_columns(head: &TableHead, columns: &[Column]) -> Result<(), CorruptMetadata> {
+pub(super) fn check_columns(head: &TableHead, columns: &[Column]) -> Result<(), CorruptMetadata> {
     let mut ids = BTreeSet::new();
     let dropped = head.dropped_columns.iter().map(|column| column.id);
     for id in columns.iter().map(|column| column.id).chain(dropped) {

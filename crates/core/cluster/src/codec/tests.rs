@@ -152,7 +152,7 @@ fn cut_bytes_are_refused_at_every_length() {
 fn another_version_is_refused_by_number() {
     let mut bytes = small().encode().to_vec();
     bytes[0] = 3;
-    let expected = "corrupt metadata: version 3 is older than every release";
+    let expected = "corrupt metadata: version 3 belongs to no level";
     assert_eq!(Metadata::decode(&bytes).unwrap_err().to_string(), expected);
     assert_eq!(
         Transformation::decode(&bytes).unwrap_err().to_string(),
@@ -648,4 +648,32 @@ fn keys_that_repeat_or_descend_are_refused() {
             ))
         );
     }
+}
+
+#[test]
+fn the_documented_legacy_snapshot_is_read_as_level_1() {
+    let bytes = documented("legacy-snapshot");
+    let mut expected = small();
+    expected.cluster_id = crate::legacy::cluster_id("c");
+    assert_eq!(Metadata::decode(&bytes), Ok(expected));
+    for length in 0..bytes.len() {
+        assert!(Metadata::decode(&bytes[..length]).is_err(), "MC1");
+    }
+}
+
+#[test]
+fn the_documented_legacy_entry_is_read() {
+    let (legacy, current) = (documented("legacy-entry"), documented("entry"));
+    let expected = crate::LegacyEntry(Transformation::decode(&current).unwrap());
+    assert_eq!(crate::LegacyEntry::decode(&legacy), Ok(Some(expected)));
+    assert_eq!(crate::LegacyEntry::decode(&current), Ok(None));
+    for length in 1..legacy.len() {
+        assert!(
+            crate::LegacyEntry::decode(&legacy[..length]).is_err(),
+            "MC1"
+        );
+    }
+    // TRUNCATE became an entry later.
+    let truncate = [[1, 22].as_slice(), &[0; 16]].concat();
+    assert!(crate::LegacyEntry::decode(&truncate).is_err());
 }

@@ -227,8 +227,7 @@ impl<T: Coded> Coded for Vec<T> {
     }
 
     fn read(reader: &mut Reader<'_>) -> Result<Self, CorruptMetadata> {
-        let count = read_count(reader)?;
-        (0..count).map(|_| T::read(reader)).collect()
+        read_list_with(reader, T::read)
     }
 }
 
@@ -281,14 +280,32 @@ pub(super) fn write_all<'a, T: Coded + 'a>(
     }
 }
 
+/// Reads [`write_all`], decoding each value with `read`.
+pub(super) fn read_list_with<V>(
+    reader: &mut Reader<'_>,
+    read: impl Fn(&mut Reader<'_>) -> Result<V, CorruptMetadata>,
+) -> Result<Vec<V>, CorruptMetadata> {
+    let count = read_count(reader)?;
+    (0..count).map(|_| read(reader)).collect()
+}
+
 /// Reads [`write_all`] into a map by a key of each value; the keys must ascend.
 pub(super) fn read_keyed<K: Ord, V: Coded>(
     reader: &mut Reader<'_>,
     key: impl Fn(&V) -> K,
 ) -> Result<BTreeMap<K, V>, CorruptMetadata> {
+    read_keyed_with(reader, V::read, key)
+}
+
+/// Like [`read_keyed`], but decodes each value with `read`.
+pub(super) fn read_keyed_with<K: Ord, V>(
+    reader: &mut Reader<'_>,
+    read: impl Fn(&mut Reader<'_>) -> Result<V, CorruptMetadata>,
+    key: impl Fn(&V) -> K,
+) -> Result<BTreeMap<K, V>, CorruptMetadata> {
     let mut map = BTreeMap::new();
     for _ in 0..read_count(reader)? {
-        let value = V::read(reader)?;
+        let value = read(reader)?;
         let key = key(&value);
         if map.last_key_value().is_some_and(|(last, _)| *last >= key) {
             return corrupt("a key that is not after the one before it");

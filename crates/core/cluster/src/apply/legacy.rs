@@ -1,0 +1,114 @@
+//! Applies legacy log entries by the rules of the release that proposed them (**LG1**).
+//!
+//! The rules differ from today's in four ways: a node joins at once, a new replication strategy takes
+//! effect at once, a role has no creation epoch, and there are no limits on the size of the schema.
+
+use super::invalid;
+use crate::Change;
+use crate::LegacyEntry;
+use crate::Level;
+use crate::Metadata;
+use crate::Node;
+use crate::NodeChange;
+use crate::NodeState;
+use crate::Refused;
+use crate::ReplicationStrategy;
+use crate::SchemaChange;
+use crate::Transformation;
+use crate::allocation::allocate_tokens;
+use crate::legacy::cluster_id;
+use quorate_types::Epoch;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+impl Metadata {
+    /// Returns the state after a legacy entry, and what the entry changed.
+    ///
+    /// The entry was validated against this state when it was proposed. It is refused if the state cannot
+    /// be a legacy one.
+    pub fn apply_legacy(&self, entry: &LegacyEntry) -> Result<(Self, Change), Refused> {
+        let is_legacy = self.cluster_id == cluster_id(&self.cluster_name)
+            && self.level == Level::FIRST
+            && self.movement.is_none();
+        if self.epoch != Epoch::NONE && !is_legacy {
+            return invalid("a legacy entry cannot follow entries of a later format");
+        }
+        let mut next = self.clone();
+        next.epoch = self.epoch.next();
+        let change = next.change_legacy(&entry.0)?;
+        match change {
+            Change::None => return Ok((self.clone(), change)),
+            Change::Nodes => {}
+            Change::Roles => {
+                let new_roles = next.roles.values_mut();
+                for role in new_roles.filter(|role| role.created == next.epoch) {
+                    Arc::make_mut(role).created = Epoch::NONE;
+                }
+            }
+            _ => next.schema_epoch = next.epoch,
+        }
+        Ok((next.rebuilt(), change))
+    }
+
+    fn change_legacy(&mut self, transformation: &Transformation) -> Result<Change, Refused> {
+        match transformation {
+            Transformation::Nodes(NodeChange::Join { node, num_tokens }) => {
+                self.join_at_once(node, *num_tokens)
+            }
+            Transformation::Schema(SchemaChange::AlterKeyspace {
+                name,
+                replication,
+                durable_writes,
+                ..
+            }) => self.alter_keyspace_at_once(name, replication.as_ref(), *durable_writes),
+            Transformation::Schema(SchemaChange::CreateTable { definition, .. }) => {
+                if self.table(&definition.keyspace, &definition.name).is_ok() {
+                    return invalid(format!("Table '{}' already exists", definition.name));
+                }
+                self.add_table(definition)
+            }
+            Transformation::Authored { author, asked } => {
+                let change = self.change_legacy(asked)?;
+                self.grant_to_author(author, asked, change)
+            }
+            unchanged => self.change(unchanged),
+        }
+    }
+
+    fn join_at_once(&mut self, node: &Node, num_tokens: u32) -> Result<Change, Refused> {
+        if self.nodes.is_empty() || self.nodes.contains_key(&node.host_id) {
+            return Err(Refused::Node(format!(
+                "node {} cannot join: the cluster is empty, or the node is already a member",
+                node.host_id
+            )));
+        }
+        self.check_new(node, num_tokens)?;
+        let mut joined = node.clone();
+        joined.state = NodeState::Normal;
+        if joined.tokens.is_empty() {
+            joined.tokens = allocate_tokens(self, node, num_tokens);
+        }
+        self.nodes.insert(joined.host_id, joined);
+        self.choose_metadata_replicas();
+        Ok(Change::Nodes)
+    }
+
+    fn alter_keyspace_at_once(
+        &mut self,
+        name: &str,
+        replication: Option<&BTreeMap<String, String>>,
+        durable_writes: Option<bool>,
+    ) -> Result<Change, Refused> {
+        let datacenters = self.datacenters();
+        let Some(keyspace) = self.keyspaces.get_mut(name).map(Arc::make_mut) else {
+            return invalid(format!("Keyspace '{name}' doesn't exist"));
+        };
+        if let Some(options) = replication {
+            let previous = Some(&keyspace.replication);
+            keyspace.replication =
+                ReplicationStrategy::parse(name, options, &datacenters, previous)?;
+        }
+        keyspace.durable_writes = durable_writes.unwrap_or(keyspace.durable_writes);
+        Ok(Change::KeyspaceAltered(name.to_owned()))
+    }
+}
