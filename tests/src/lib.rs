@@ -18,6 +18,7 @@ mod files;
 mod network;
 mod process;
 mod random;
+mod releases;
 mod security;
 mod wait;
 
@@ -39,6 +40,7 @@ pub use process::signal;
 pub use process::skipped;
 pub use quorate_client::proto;
 pub use random::Random;
+pub use releases::old_release;
 pub use security::Flaw;
 pub use security::Security;
 pub use wait::until;
