@@ -1,1 +1,9 @@
-//! Opens data directories that were written by each released format.
+//! Opens data directories that were written by each released format. See `README.md` for the fixtures.
+
+mod blobs;
+mod fixture;
+mod newer_format;
+mod single_node;
+mod three_nodes;
+mod transcript;
+mod upgrade;
