@@ -1,11 +1,11 @@
-//! The last release and this build side by side: up, back, up again and finalized, under load.
+//! Rolling upgrades from earlier releases, under load: upgrade, roll back, upgrade again and finalize.
 
 use crate::load::Load;
 use anyhow::ensure;
 use quorate_client::proto::Consistency;
 use quorate_tests::Cluster;
 use quorate_tests::Setup;
-use quorate_tests::skipped;
+use quorate_tests::old_release;
 use quorate_tests::until;
 use quorate_tests::with_cluster;
 use std::path::PathBuf;
@@ -42,22 +42,53 @@ async fn is_not_finalized(cluster: &Cluster, number: u8, why: &str) -> anyhow::R
 }
 
 #[test]
-fn a_cluster_is_upgraded_taken_back_upgraded_and_finalized_without_a_failed_request()
--> anyhow::Result<()> {
-    let old = std::env::var_os("QUORATE_LAST_RELEASE").map(PathBuf::from);
-    let Some(old) = old.filter(|old| old.is_file()) else {
-        return skipped(
-            "the upgrade from the last release",
-            "`make upgrade` builds that, and runs this",
-        );
-    };
-    let setup = Setup::nodes(3).running(old.clone());
+#[ignore = "release tier: upgrade"]
+fn rolling_upgrade_from_the_previous_level_fails_no_request() -> anyhow::Result<()> {
+    upgrade_roll_back_and_upgrade("0.2.0", 2)
+}
+
+#[test]
+#[ignore = "release tier: upgrade"]
+fn rolling_upgrade_from_the_latest_release_fails_no_request() -> anyhow::Result<()> {
+    upgrade_roll_back_and_upgrade("0.3.0", 3)
+}
+
+/// Finalizes the upgrade, and checks that the old release then refuses to start.
+async fn finalize(cluster: &mut Cluster, old: PathBuf) -> anyhow::Result<()> {
+    let status = cluster.admin(1, &["status"]).await?;
+    ensure!(status.contains("quorate admin finalize"));
+    let level = async |cluster: &Cluster| cluster.metric(2, "quorate_level{of=\"cluster\"}").await;
+    let before = level(cluster).await?;
+    until("it is finalized", MINUTE, async || {
+        cluster.admin(1, &["finalize"]).await?;
+        ensure!(level(cluster).await? > before);
+        Ok(())
+    })
+    .await?;
+
+    // There is no way back now, and trying it does no harm.
+    cluster.stop(2).await?;
+    cluster.install(2, Some(old))?;
+    cluster.start(2)?;
+    ensure!(!cluster.wait_for_end(2, MINUTE).await?.success());
+    cluster.install(2, None)?;
+    cluster.start(2)?;
+    cluster.settle().await
+}
+
+/// Upgrades three nodes of `release`, whose level is `level`. Finalizes if this build has a higher level.
+fn upgrade_roll_back_and_upgrade(release: &str, level: u32) -> anyhow::Result<()> {
+    let old = old_release(release)?;
+    // The old release is not optimized, and allocating many tokens could exceed the timeout of a Paxos round.
+    let setup = Setup::nodes(3).set("num_tokens=2");
+    let setup = setup.running(old.clone());
     with_cluster(setup, async |cluster| {
         let load = Load::begin(cluster).await?;
         let client = cluster.client().await?;
         client
             .execute("CREATE TABLE shop.steps (k int PRIMARY KEY, n counter)", ())
             .await?;
+        let mut raises_level = false;
         let rounds = [None, Some(old.clone()), None];
         let steps = rounds
             .iter()
@@ -70,44 +101,28 @@ fn a_cluster_is_upgraded_taken_back_upgraded_and_finalized_without_a_failed_requ
                 cluster.stop(number).await?;
             }
             load.some_more(50).await?;
-            if step == 3 {
+            if step == 3 && raises_level {
                 is_not_finalized(cluster, 2, "is down").await?;
             }
             cluster.install(number, program.clone())?;
             cluster.start(number)?;
             cluster.settle().await?;
             write_everything(cluster, number, step).await?;
-            if number == 1 {
+            if step == 0 {
+                let status = cluster.direct(1)?.status().await?;
+                assert_eq!(status.level, level);
+                raises_level = status.build_level > level;
+            }
+            if number == 1 && raises_level {
                 is_not_finalized(cluster, 1, "upgrade it first").await?;
                 is_not_finalized(cluster, 2, "upgrade it first").await?;
             }
             load.some_more(50).await?;
         }
-        ensure!(
-            cluster
-                .admin(1, &["status"])
-                .await?
-                .contains("quorate admin finalize")
-        );
-        let level =
-            async |cluster: &Cluster| cluster.metric(2, "quorate_level{of=\"cluster\"}").await;
-        let before = level(cluster).await?;
-        until("it is finalized", MINUTE, async || {
-            cluster.admin(1, &["finalize"]).await?;
-            ensure!(level(cluster).await? > before);
-            Ok(())
-        })
-        .await?;
+        if raises_level {
+            finalize(cluster, old).await?;
+        }
         ensure!(!cluster.admin(1, &["status"]).await?.contains("finalize"));
-
-        // There is no way back now, and trying it does no harm.
-        cluster.stop(2).await?;
-        cluster.install(2, Some(old))?;
-        cluster.start(2)?;
-        ensure!(!cluster.wait_for_end(2, MINUTE).await?.success());
-        cluster.install(2, None)?;
-        cluster.start(2)?;
-        cluster.settle().await?;
         let written = load.end().await?;
         let number =
             async |text: &str| anyhow::Ok(client.execute(text, ()).await?.single::<i64>()?);
