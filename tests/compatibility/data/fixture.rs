@@ -45,7 +45,7 @@ impl Fixture {
     /// Returns the setup of a cluster that any fixture can be restored into.
     pub(super) fn setup() -> Setup {
         // Without scheduled repair, a missed write can arrive only as a hint or from the batch log.
-        let setup = Setup::nodes(1).with_roles().patient();
+        let setup = Setup::nodes(1).with_roles();
         setup.set("repair_interval_ms=0").set("user_functions=true")
     }
 

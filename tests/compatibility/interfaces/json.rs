@@ -157,10 +157,7 @@ async fn native_receipt(cluster: &Cluster, statement: &str) -> anyhow::Result<St
 #[test]
 fn rows_receipts_logs_and_version_have_their_released_keys() -> anyhow::Result<()> {
     with_cluster(
-        Setup::nodes(2)
-            .patient()
-            .set("num_tokens=1")
-            .set("log_format=json"),
+        Setup::nodes(2).set("num_tokens=1").set("log_format=json"),
         async |cluster| {
             create_row(cluster).await?;
             let mut facts: Facts = shape("shell row", &shell(cluster, READ).await?)?;

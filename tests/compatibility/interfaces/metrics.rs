@@ -100,34 +100,31 @@ async fn current_facts(cluster: &Cluster) -> anyhow::Result<Facts> {
 #[test]
 fn released_metrics_keep_their_types_and_labels() -> anyhow::Result<()> {
     // Some metrics exist only with a peer or a table, or after a request or a repair.
-    with_cluster(
-        Setup::nodes(2).patient().set("num_tokens=1"),
-        async |cluster| {
-            let node = cluster.direct(1)?;
-            for statement in [
-                "CREATE KEYSPACE shop WITH replication = {'class': 'NetworkTopologyStrategy', 'dc1': 2}",
-                "CREATE TABLE shop.items (id int PRIMARY KEY)",
-                "INSERT INTO shop.items (id) VALUES (1)",
-                "INSERT INTO shop.items (id) VALUES (2) IF NOT EXISTS",
-                "SELECT * FROM shop.items WHERE id = 1",
-                "SELECT * FROM shop.items",
-            ] {
-                node.execute(
-                    statement,
-                    Vec::new(),
-                    quorate_tests::proto::Consistency::Quorum,
-                )
-                .await?;
-            }
-            cluster.admin(1, &["repair", "shop"]).await?;
-            until(
-                "all released metrics appear",
-                Duration::from_secs(30),
-                async || baseline::check("metrics", &current_facts(cluster).await?),
+    with_cluster(Setup::nodes(2).set("num_tokens=1"), async |cluster| {
+        let node = cluster.direct(1)?;
+        for statement in [
+            "CREATE KEYSPACE shop WITH replication = {'class': 'NetworkTopologyStrategy', 'dc1': 2}",
+            "CREATE TABLE shop.items (id int PRIMARY KEY)",
+            "INSERT INTO shop.items (id) VALUES (1)",
+            "INSERT INTO shop.items (id) VALUES (2) IF NOT EXISTS",
+            "SELECT * FROM shop.items WHERE id = 1",
+            "SELECT * FROM shop.items",
+        ] {
+            node.execute(
+                statement,
+                Vec::new(),
+                quorate_tests::proto::Consistency::Quorum,
             )
-            .await
-        },
-    )
+            .await?;
+        }
+        cluster.admin(1, &["repair", "shop"]).await?;
+        until(
+            "all released metrics appear",
+            Duration::from_secs(30),
+            async || baseline::check("metrics", &current_facts(cluster).await?),
+        )
+        .await
+    })
 }
 
 #[test]

@@ -154,7 +154,7 @@ fn old_client_decodes_every_field_that_it_knows() -> anyhow::Result<()> {
 
 #[test]
 fn old_client_decodes_a_write_failure_from_a_node() -> anyhow::Result<()> {
-    with_cluster(Setup::nodes(1).patient(), async |cluster| {
+    with_cluster(Setup::nodes(1), async |cluster| {
         let node = cluster.direct(1)?;
         for statement in [
             "CREATE KEYSPACE shop WITH replication = {'class': 'NetworkTopologyStrategy', 'dc1': 1}",
