@@ -4,6 +4,8 @@ use crate::load::Load;
 use anyhow::Context;
 use anyhow::ensure;
 use quorate_client::proto::Consistency;
+use quorate_node::metrics::catalogue::ALERTS;
+use quorate_node::metrics::catalogue::CATALOGUE;
 use quorate_tests::Cluster;
 use quorate_tests::Flaw;
 use quorate_tests::SUPERUSER;
@@ -25,18 +27,6 @@ use tokio::io::AsyncWriteExt;
 
 const MINUTE: Duration = Duration::from_mins(1);
 const DASHBOARD: &str = include_str!("../../deploy/monitoring/dashboard.json");
-
-/// These two files are generated from the server's catalogue of metrics; a unit test keeps them current.
-const METRICS_PAGE: &str = include_str!("../../docs/operate/metrics.md");
-const ALERT_RULES: &str = include_str!("../../deploy/monitoring/alerts.yaml");
-
-/// Returns the text between `before` and `after` on each line that starts with `before`.
-fn names_in<'a>(file: &'a str, before: &str, after: char) -> anyhow::Result<Vec<&'a str>> {
-    let name = |line: &'a str| line.trim().strip_prefix(before)?.split(after).next();
-    let names: Vec<&str> = file.lines().filter_map(name).collect();
-    ensure!(!names.is_empty(), "no line starts with {before:?}");
-    Ok(names)
-}
 
 /// What nothing here can move, and why.
 const STILL: [(&str, &str); 12] = [
@@ -195,8 +185,12 @@ fn every_panel_shows_something() -> anyhow::Result<()> {
     let cases = concat!(env!("CARGO_MANIFEST_DIR"), "/membership/alerts.yaml");
     promtool(&["test", "rules", cases], "")?;
     let cases = std::fs::read_to_string(cases)?;
-    for alert in names_in(ALERT_RULES, "- alert: ", ' ')? {
-        ensure!(cases.contains(alert), "{alert} has no case");
+    for alert in ALERTS {
+        ensure!(
+            cases.contains(&format!("Quorate{}", alert.name)),
+            "{} has no case",
+            alert.name
+        );
     }
     with_cluster(
         Setup::nodes(3).secured().set("metrics_login=true"),
@@ -425,8 +419,8 @@ mod real_time {
             cluster.settle().await?;
             let text = seen.look(cluster, new).await?;
             seen.look(cluster, 1).await?;
-            let names = names_in(METRICS_PAGE, "| `", '`')?;
-            for name in names.into_iter().filter(|name| *name != CERTIFICATE) {
+            for metric in CATALOGUE.iter().filter(|metric| metric.name != CERTIFICATE) {
+                let name = metric.name;
                 let is_there = seen.0.keys().any(|(_, series)| series.contains(name));
                 let is_still = STILL.iter().any(|(still, _)| *still == name);
                 ensure!(is_there, "nobody has seen {name}");
