@@ -5,12 +5,14 @@ use super::blobs;
 use super::fixture::Fixture;
 use super::transcript::TIMEOUT;
 use super::upgrade;
+use anyhow::Context;
 use anyhow::ensure;
 use bytes::Bytes;
 use quorate_tests::Cluster;
 use quorate_tests::proto::Consistency;
 use quorate_tests::until;
 use quorate_tests::with_cluster;
+use uuid::Uuid;
 
 /// Returns the epoch and the encoding of the metadata that a node has stored.
 fn stored_metadata(cluster: &Cluster, number: u8) -> anyhow::Result<(u64, Bytes)> {
@@ -74,4 +76,45 @@ fn a_legacy_cluster_with_a_lagging_node_opens_and_upgrades() -> anyhow::Result<(
 #[test]
 fn a_level_3_cluster_with_a_lagging_node_opens_and_upgrades() -> anyhow::Result<()> {
     opens_and_upgrades(Fixture::LEVEL_3.on_three_nodes())
+}
+
+/// A node that joins after the upgrade does not know when the legacy build truncated a table.
+#[test]
+fn a_batch_from_before_a_legacy_truncate_does_not_reach_a_replacement_node() -> anyhow::Result<()> {
+    let fixture = Fixture::LEGACY.on_three_nodes();
+    with_cluster(Fixture::setup(), async |cluster| {
+        fixture.restore(cluster)?;
+        cluster.start(1)?;
+        cluster.start(2)?;
+        cluster.settle().await?;
+        let node = cluster.direct(1)?;
+        // Node 3 has the only replica of some of its rows.
+        node.execute("DROP KEYSPACE spread", Vec::new(), Consistency::One)
+            .await?;
+        let status = node.status().await?;
+        let dead = status
+            .nodes
+            .iter()
+            .find(|node| !node.up)
+            .context("no node is down")?;
+        let id = Uuid::from_slice(&dead.host_id)?.to_string();
+        let new = cluster.add_with(&["--replace", &id, "--set", &format!("rack={}", dead.rack)])?;
+        cluster.settle().await?;
+
+        until("hints and the batch are delivered", TIMEOUT, async || {
+            let is_batched = |query: &str| query.ends_with("shop.batched");
+            fixture
+                .verify_where(cluster, new, Consistency::All, is_batched)
+                .await?;
+            for number in [1, 2] {
+                ensure!(cluster.direct(number)?.pending_hints().await? == 0);
+            }
+            Ok(())
+        })
+        .await?;
+        let is_truncated = |query: &str| query.ends_with("shop.emptied");
+        fixture
+            .verify_where(cluster, new, Consistency::All, is_truncated)
+            .await
+    })
 }

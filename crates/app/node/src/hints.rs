@@ -24,6 +24,7 @@ use quorate_types::Deadline;
 use quorate_types::Epoch;
 use quorate_types::HostId;
 use quorate_types::RequestError;
+use quorate_types::TableId;
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 use std::future::Future;
@@ -100,6 +101,19 @@ enum Way {
     ToOthers,
     /// Nobody before it is settled who that is: what one replica alone gets now may go with it.
     Later,
+}
+
+/// Returns whether a hint or logged batch was written before a `TRUNCATE` by a legacy build.
+///
+/// The time of such a truncation is not in the metadata. Only nodes that were members then know it, so
+/// the sender must check it as well as the replica, which may have joined later.
+pub(crate) fn predates_legacy_truncation(
+    engine: &impl Engine,
+    table: TableId,
+    created_millis: u64,
+) -> bool {
+    let truncated_at = engine.legacy_truncation_millis(table);
+    truncated_at.is_some_and(|at| created_millis <= at)
 }
 
 impl<W: World> Node<W> {

@@ -2,6 +2,7 @@
 
 use crate::Node;
 use crate::World;
+use crate::hints::predates_legacy_truncation;
 use crate::metrics::Dropped;
 use bytes::Bytes;
 use futures_util::future::Either;
@@ -369,8 +370,7 @@ impl<W: World> Node<W> {
         let Some(schema) = metadata.table_by_id(mutation.table) else {
             return Ok(());
         };
-        let truncated_at = self.engine().legacy_truncation_millis(mutation.table);
-        if truncated_at.is_some_and(|at| created_millis <= at) {
+        if predates_legacy_truncation(self.engine(), mutation.table, created_millis) {
             return Ok(());
         }
         if self.lacks_pointers(&mutation) {

@@ -7,6 +7,7 @@
 use crate::Node;
 use crate::World;
 use crate::hints::HintWork;
+use crate::hints::predates_legacy_truncation;
 use crate::in_progress::InProgress;
 use crate::in_progress::Unanswered;
 use crate::peer::PeerFailure;
@@ -232,6 +233,9 @@ impl<W: World> Node<W> {
             // The table is gone, unless this node has not heard of it yet.
             return metadata.epoch >= mutation.epoch;
         };
+        if predates_legacy_truncation(self.engine(), mutation.table, created_millis) {
+            return true;
+        }
         let late_after = self.grace_secs(table);
         if comes_too_late(created_millis, late_after, self.unix_millis()) {
             return true;
