@@ -8,7 +8,10 @@ use quorate_tests::Setup;
 use quorate_tests::old_release;
 use quorate_tests::until;
 use quorate_tests::with_cluster;
+use std::fs::File;
+use std::path::Path;
 use std::path::PathBuf;
+use std::process::Stdio;
 use std::time::Duration;
 
 const MINUTE: Duration = Duration::from_mins(1);
@@ -146,5 +149,59 @@ fn a_new_cluster_has_nothing_to_finalize() -> anyhow::Result<()> {
         cluster.admin(1, &["finalize"]).await?;
         assert_eq!(cluster.direct(1)?.status().await?.epoch, before.epoch);
         Ok(())
+    })
+}
+
+#[test]
+#[ignore = "release tier: upgrade"]
+fn a_node_that_is_upgraded_alone_does_not_change_the_metadata_of_legacy_nodes() -> anyhow::Result<()>
+{
+    let legacy = old_release("before-levels")?;
+    with_cluster(Setup::nodes(0), async |cluster| {
+        // The harness gives its nodes settings that a legacy build does not know.
+        let directory = tempfile::tempdir()?;
+        let seeds = format!("seeds={}:7000", cluster.host(1));
+        let start = |number: u8, program: &Path| {
+            let data = directory.path().join(format!("node{number}"));
+            let mut command = tokio::process::Command::new(program);
+            command.arg("serve").env_clear().kill_on_drop(true);
+            for setting in [
+                &format!("data_directory={}", data.display()),
+                &format!("listen_address={}", cluster.host(number)),
+                &seeds,
+                "authentication=false",
+                "gossip_interval_ms=100",
+                "num_tokens=2",
+            ] {
+                command.args(["--set", setting]);
+            }
+            command
+                .stdout(Stdio::null())
+                .stderr(File::create(data.with_extension("log"))?);
+            anyhow::Ok(command.spawn()?)
+        };
+        let logs = async |number: u8, text: &str| {
+            let path = directory.path().join(format!("node{number}.log"));
+            until(text, MINUTE, async || {
+                let log = std::fs::read_to_string(&path)?;
+                ensure!(log.contains(text), "node {number} logged:\n{log}");
+                Ok(())
+            })
+            .await
+        };
+        let mut nodes = Vec::new();
+        for number in 1..=3 {
+            nodes.push(start(number, &legacy)?);
+            logs(number, "serving").await?;
+        }
+
+        nodes.remove(2).kill().await?;
+        let _upgraded = start(3, &quorate_tests::binary()?)?;
+        logs(3, "it runs a legacy build").await?;
+
+        // A legacy build does not start once it has stored an entry of a later format.
+        nodes.remove(1).kill().await?;
+        let _restarted = start(2, &legacy)?;
+        logs(2, "serving").await
     })
 }

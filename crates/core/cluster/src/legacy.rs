@@ -43,5 +43,10 @@ pub(crate) fn cluster_id(cluster_name: &str) -> ClusterId {
     ClusterId(Builder::from_custom_bytes(bytes).into_uuid())
 }
 
+/// Returns whether this is the id of a cluster that was founded in the legacy format.
+pub fn is_legacy_cluster(id: ClusterId, cluster_name: &str) -> bool {
+    id == cluster_id(cluster_name)
+}
+
 #[cfg(test)]
 mod tests;

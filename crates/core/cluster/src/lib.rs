@@ -54,6 +54,7 @@ pub use index::IndexDefinition;
 pub use index::IndexSchema;
 pub use index::IndexTarget;
 pub use legacy::LegacyEntry;
+pub use legacy::is_legacy_cluster;
 pub use level::Level;
 pub use metadata::Metadata;
 pub use metadata::Missing;

@@ -1,6 +1,7 @@
 //! How a caller introduces itself, in the metadata of the call that opens its stream.
 
 use crate::message::Introduction;
+use quorate_cluster::is_legacy_cluster;
 use quorate_types::ClusterId;
 use quorate_types::Endpoint;
 use quorate_types::HostId;
@@ -47,6 +48,16 @@ pub(crate) fn answers_for_another(address: &Endpoint, metadata: &MetadataMap) ->
         .get_bin(ADDRESS_KEY)
         .and_then(|said| said.to_bytes().ok());
     said.is_some_and(|said| said != address.to_string())
+}
+
+/// Returns whether the answering node runs a build from before levels.
+///
+/// Such a node admits any caller with the right cluster name, and would store metadata entries that it
+/// cannot read. It does not state its address. Neither does release 0.1.0, but that release cannot be
+/// in a cluster that was founded in the legacy format.
+pub(crate) fn answerer_is_legacy(introduction: &Introduction, metadata: &MetadataMap) -> bool {
+    is_legacy_cluster(introduction.cluster, &introduction.cluster_name)
+        && metadata.get_bin(ADDRESS_KEY).is_none()
 }
 
 pub(crate) fn read(metadata: &MetadataMap) -> Result<Introduction, Status> {

@@ -430,6 +430,11 @@ async fn open_stream(config: &PeersConfig, to: &Destination) -> Result<Opened, U
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);
     let answer = client.exchange(call).await?;
+    if introduction::answerer_is_legacy(&introduction, answer.metadata()) {
+        return Err(Unopened::unwanted(
+            "it runs a legacy build, which supports only an offline upgrade: stop and upgrade every node",
+        ));
+    }
     if let Some(secret) = &config.secret {
         let proof = prove(secret, &introduction, of_caller, answer.metadata())?;
         let first = proto::RequestBatch {

@@ -16,7 +16,7 @@ use crate::ReplicationStrategy;
 use crate::SchemaChange;
 use crate::Transformation;
 use crate::allocation::allocate_tokens;
-use crate::legacy::cluster_id;
+use crate::is_legacy_cluster;
 use quorate_types::Epoch;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ impl Metadata {
     /// The entry was validated against this state when it was proposed. It is refused if the state cannot
     /// be a legacy one.
     pub fn apply_legacy(&self, entry: &LegacyEntry) -> Result<(Self, Change), Refused> {
-        let is_legacy = self.cluster_id == cluster_id(&self.cluster_name)
+        let is_legacy = is_legacy_cluster(self.cluster_id, &self.cluster_name)
             && self.level == Level::FIRST
             && self.movement.is_none();
         if self.epoch != Epoch::NONE && !is_legacy {
