@@ -34,7 +34,7 @@ SUFFIXES = {
     ".go": "Go",
     ".sh": "shell",
 }
-INTERPRETERS = {b"python3": "Python", b"node": "JavaScript", b"bash": "shell", b"sh": "shell"}
+INTERPRETERS = {b"python": "Python", b"node": "JavaScript", b"bash": "shell", b"sh": "shell"}
 
 
 def language_of(path: Path) -> str | None:
@@ -42,7 +42,7 @@ def language_of(path: Path) -> str | None:
     if path.suffix:
         return SUFFIXES.get(path.suffix)
     with path.open("rb") as file:
-        shebang = re.match(rb"#!\S*/(?:env +)?(\w+)", file.readline(200))
+        shebang = re.match(rb"#! *\S*/(?:env +(?:-\S+ +)*)?([a-z]+)", file.readline(200))
     return INTERPRETERS.get(shebang[1]) if shebang else None
 
 

@@ -255,7 +255,8 @@ def main() -> int:
     under_test.parent.mkdir(parents=True, exist_ok=True)
     under_test.unlink(missing_ok=True)
     shutil.copy(server, under_test)
-    os.environ.setdefault("QUORATE_BIN", str(under_test))
+    if os.environ.setdefault("QUORATE_BIN", str(under_test)) != str(under_test):
+        print(f"QUORATE_BIN is set: test nodes run {os.environ['QUORATE_BIN']} instead of this build", flush=True)
     os.environ["PROPTEST_RNG_SEED"] = os.environ.setdefault("QUORATE_SEED", "0")
 
     # Start the longest jobs first, so that none of them is left to run at the end. Without figures from an

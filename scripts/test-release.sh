@@ -35,7 +35,7 @@ busy_demo() {
         busy+=($!)
     done
     TMPDIR=$scratch make demo
-    diff <(echo "$before") <(git status --porcelain --ignored)
+    diff <(echo "$before") - <<<"$(git status --porcelain --ignored)"
     rmdir "$scratch"
 }
 
@@ -51,12 +51,13 @@ run_part() {
         kubernetes) QUORATE_KUBERNETES=required make kubernetes ;;
         install) make package && scripts/env.sh tests/scripts/install.sh ;;
         demo) busy_demo ;;
+        *) false ;;
     esac
 }
 
 (($#)) || set -- "${all[@]}"
 for part in "$@"; do
-    if [[ " ${all[*]} " != *" $part "* ]]; then
+    if [[ $part == *' '* || " ${all[*]} " != *" $part "* ]]; then
         echo "test-release: unknown part '$part'; the parts are: ${all[*]}" >&2
         exit 2
     fi
