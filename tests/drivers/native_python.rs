@@ -64,7 +64,6 @@ fn check_with(setup: Setup, script: &str, arguments: &[&str]) -> anyhow::Result<
 }
 
 #[test]
-#[ignore = "release tier: process"]
 fn protocol_3_serves_the_python_driver() -> anyhow::Result<()> {
     check("basics.py", &["3", "snappy"])
 }

@@ -268,6 +268,7 @@ fn a_datacenter_comes_and_goes_and_every_row_stays() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "release tier: process"]
 fn a_movement_waits_when_it_is_told_to() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(3), async |cluster| {
         let load = Load::begin(cluster).await?;

@@ -7,6 +7,7 @@ use quorate_sim::planted::PlantedBug;
 use quorate_sim::run_drill;
 use quorate_sim::run_seed;
 use std::env;
+use std::ops::Range;
 use std::panic;
 use std::sync::Mutex;
 use std::sync::PoisonError;
@@ -14,8 +15,10 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering;
 use std::thread;
 
-/// Seeds of each run of the tests.
-const SEEDS: u64 = 200;
+/// Seeds that the fast tier runs. The release tier runs as many more.
+const SEEDS: u64 = 100;
+/// One of the seeds below this must catch each injected bug.
+const SEARCHED_SEEDS: u64 = 200;
 /// Seeds of each drill: they change how long things take, not what happens.
 const DRILL_SEEDS: u64 = 3;
 /// Seeds side by side.
@@ -29,18 +32,17 @@ fn first_seed() -> u64 {
 }
 
 /// Runs seeds on a few threads until one fails; returns the failures that were found, in words.
-fn run_seeds(first: u64, planted: Option<PlantedBug>, stop_at_first: bool) -> Vec<String> {
-    let next = AtomicU64::new(0);
+fn run_seeds(seeds: Range<u64>, planted: Option<PlantedBug>, stop_at_first: bool) -> Vec<String> {
+    let next = AtomicU64::new(seeds.start);
     let failures = Mutex::new(Vec::new());
     thread::scope(|scope| {
         for _ in 0..THREADS {
             let worker = thread::Builder::new().stack_size(STACK_BYTES);
             let work = || {
                 loop {
-                    let index = next.fetch_add(1, Ordering::Relaxed);
-                    let seed = first.wrapping_add(index);
+                    let seed = next.fetch_add(1, Ordering::Relaxed);
                     let found = || failures.lock().unwrap_or_else(PoisonError::into_inner);
-                    if index >= SEEDS || (stop_at_first && !found().is_empty()) {
+                    if seed >= seeds.end || (stop_at_first && !found().is_empty()) {
                         return;
                     }
                     let ran = panic::catch_unwind(|| run_seed(seed, planted, None));
@@ -65,7 +67,17 @@ fn run_seeds(first: u64, planted: Option<PlantedBug>, stop_at_first: bool) -> Ve
 
 #[test]
 fn every_guarantee_holds_under_every_seed() {
-    let failures = run_seeds(first_seed(), PlantedBug::of_features(), false);
+    check_guarantees(first_seed());
+}
+
+#[test]
+#[ignore = "release tier: process"]
+fn every_guarantee_holds_under_further_seeds() {
+    check_guarantees(first_seed() + SEEDS);
+}
+
+fn check_guarantees(first: u64) {
+    let failures = run_seeds(first..first + SEEDS, PlantedBug::of_features(), false);
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
@@ -98,13 +110,36 @@ fn the_world_is_rough_enough_to_mean_something() {
     assert!(sum(|report| report.read_repairs) > 10, "read repairs");
 }
 
+/// Returns the seed that is tried first for an injected bug, because it was the first to catch it.
+///
+/// A change to the nodes or the simulator can change what a seed does. The test then searches the other
+/// seeds, which takes longer. `quorate-sim --plant BUG --seeds 0..200` shows the current ones.
+const fn catching_seed(bug: PlantedBug) -> u64 {
+    match bug {
+        PlantedBug::TakeOldPlans => 2,
+        PlantedBug::KeepRanges => 3,
+        PlantedBug::PurgeEarly | PlantedBug::CountReplicaTwice => 4,
+        PlantedBug::SkipGather | PlantedBug::CleanPointersNow => 6,
+        PlantedBug::SkipReadRepair => 9,
+        PlantedBug::DropHints => 17,
+        PlantedBug::ForgetPromises => 35,
+        PlantedBug::ForgetOperations => 43,
+        PlantedBug::OverlookWrites => 49,
+        PlantedBug::KeepShardId => 69,
+        _ => 0,
+    }
+}
+
 #[test]
 fn planted_bugs_are_caught() {
     let every = PlantedBug::value_variants().iter().copied();
     for planted in every.filter(|bug| Drill::against(*bug).is_none()) {
-        // Fixed seeds: other seeds need not trigger the bug.
-        let failures = run_seeds(0, Some(planted), true);
-        assert!(!failures.is_empty(), "{planted:?} was not noticed");
+        let likely = catching_seed(planted);
+        let is_caught_by = |seeds| !run_seeds(seeds, Some(planted), true).is_empty();
+        assert!(
+            is_caught_by(likely..likely + 1) || is_caught_by(0..SEARCHED_SEEDS),
+            "{planted:?} was not noticed"
+        );
     }
 }
 
