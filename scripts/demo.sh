@@ -28,10 +28,11 @@ quietly() { "$@" >/dev/null 2>&1; }
 shell() { "$QUORATE_BIN" shell --host "127.0.0.$1:9160" "${@:2}"; }
 admin() { "$QUORATE_BIN" admin --host "127.0.0.$1:9160" "${@:2}"; }
 
+# Gossip is five times as frequent as by default, so the threshold is five times as high: a silent node is down after 18 s.
 start() { # number, flags
     "$QUORATE_BIN" serve --set "data_directory=$work/node$1" --set "listen_address=127.0.0.$1" \
         --set authentication=false --set seeds=127.0.0.1:7000 --set "rack=rack$1" --set cluster_name=demo \
-        --set stop_delay_ms=0 --set gossip_interval_ms=200 --set hint_dispatch_interval_ms=1000 \
+        --set stop_delay_ms=0 --set gossip_interval_ms=200 --set phi_threshold=40 --set hint_dispatch_interval_ms=1000 \
         --set hint_bytes_per_second=67108864 --set disk_free_bytes_min=8388608 "${@:2}" >"$work/node$1.said" 2>>"$work/node$1.log" &
     pids[$1]=$!
 }
