@@ -94,6 +94,7 @@ struct Shared {
     nodes: Mutex<Vec<Node<TestWorld>>>,
     /// Who takes messages and answers none.
     silent: Mutex<BTreeSet<HostId>>,
+    latency: Mutex<Duration>,
 }
 
 #[derive(Default)]
@@ -202,6 +203,11 @@ impl Town {
         let nodes = self.nodes();
         let node = nodes.into_iter().find(|node| node.me() == host(number));
         node.unwrap()
+    }
+
+    /// Delays the reply to every later call between nodes.
+    pub(crate) fn set_latency(&self, latency: Duration) {
+        *lock(&self.0.latency) = latency;
     }
 
     /// The node takes messages and answers none, or answers again.
@@ -334,8 +340,10 @@ impl Town {
         (from, standing, timeout, request): (HostId, Standing, Duration, PeerRequest),
         tell: oneshot::Sender<Answered>,
     ) {
+        let delay = self.sleep(*lock(&self.0.latency));
         let answer = Box::pin(async move {
             let reply = called.handle(from, standing, timeout, request).await;
+            delay.await;
             let standing = called.standing();
             drop(tell.send(Answered { standing, reply }));
         });

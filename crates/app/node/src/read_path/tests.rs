@@ -12,6 +12,7 @@ use quorate_request::Options;
 use quorate_request::Outcome;
 use quorate_request::Statement;
 use quorate_types::ConsistencyLevel;
+use quorate_types::RequestError;
 use std::collections::BTreeSet;
 use std::future::poll_fn;
 use std::pin::pin;
@@ -120,6 +121,35 @@ async fn every_page(town: &Town, text: &str, page_size: u32) -> (Vec<Option<Byte
             None => return (found, pages),
         }
     }
+}
+
+#[test]
+fn aggregate_continues_on_the_next_page_when_its_last_read_runs_out_of_time() {
+    with_nodes(2, async |town| {
+        town.create_table(2, DAY);
+        town.tell(&town.changed("CREATE TABLE ks.big (k int, c int, v text, PRIMARY KEY (k, c))"));
+        // Only two of these rows fit into the reply of a replica.
+        let value = "x".repeat(600_000);
+        for row in 0..12 {
+            let insert = format!("INSERT INTO ks.big (k, c, v) VALUES (0, {row}, '{value}')");
+            let written = town.execute(1, &insert, ConsistencyLevel::All).await;
+            written.unwrap();
+        }
+        let count = "SELECT count(v) FROM ks.big WHERE k = 0";
+        let twelve = [Some(Bytes::copy_from_slice(&12_i64.to_be_bytes()))];
+        assert_eq!(every_page(town, count, 100).await, (twelve.to_vec(), 1));
+
+        // The read timeout is 5 s. The third read of each page begins after 3.5 s and cannot finish.
+        town.set_latency(Duration::from_millis(1_750));
+        let (counted, pages) = every_page(town, count, 100).await;
+        assert_eq!(counted, twelve);
+        assert!(pages >= 3, "{pages} pages");
+
+        // A page that has read nothing still fails.
+        town.set_latency(Duration::from_secs(6));
+        let failed = town.execute(1, count, ConsistencyLevel::All).await;
+        assert!(matches!(failed, Err(RequestError::ReadTimeout { .. })));
+    });
 }
 
 /// Pieces of the ring are read side by side, more than are needed in the end.

@@ -71,6 +71,7 @@ impl<W: World> Node<W> {
         if let Some(choice) = execution.open_choice() {
             Box::pin(self.choose_lead(plan.table(), choice)).await;
         }
+        let mut elapsed = Duration::ZERO;
         loop {
             let commands = execution.next_reads();
             if commands.is_empty() {
@@ -109,6 +110,13 @@ impl<W: World> Node<W> {
                 Ok([only]) => vec![read_one(only).await],
                 Err(commands) => Box::pin(join_all(commands.into_iter().map(read_one))).await,
             };
+            // Earlier reads of this page have used most of its time, so a timeout does not show that a
+            // replica is failing. The next page repeats these reads with the whole timeout.
+            let timed_out =
+                |read: &Result<_, _>| matches!(read, Err(RequestError::ReadTimeout { .. }));
+            if elapsed >= timeout / 2 && reads.iter().any(timed_out) && execution.pause() {
+                break;
+            }
             let (mut replies, mut arrived) = (Vec::new(), Vec::new());
             for outcome in reads {
                 let (reply, part, held) = outcome?;
@@ -123,7 +131,7 @@ impl<W: World> Node<W> {
             }
             drop(arrived);
             held.resize(execution.bytes())?;
-            let elapsed = self.now().since(request.started);
+            elapsed = self.now().since(request.started);
             let patience = if execution.has_rows() {
                 PAGE_TIME
             } else {
