@@ -11,6 +11,7 @@
 #   drivers      the tests with the Go, Java and Node.js drivers
 #   latte        the load generator
 #   wasm         the WebAssembly examples
+#   processor    the tests on emulated processors
 #   go, node, shellcheck   these tools alone
 #
 # Debian packages need root, or sudo without a password. Otherwise the script prints the command to
@@ -98,6 +99,7 @@ check() { # job
             need_program clang clang "compiles the C example"
             need_program wasm-ld lld "links the C example"
             ;;
+        processor) need_program qemu-x86_64 qemu-user "emulates older processors" ;;
         go)
             if ! GOTOOLCHAIN=local go -C "$here/../tests/kubernetes" list -m >/dev/null 2>&1; then
                 needs_go=true

@@ -3,6 +3,8 @@
 
 mod disk;
 mod memory;
+#[cfg(target_arch = "x86_64")]
+mod processor;
 mod rows;
 mod threads;
 

@@ -10,6 +10,7 @@ mod names;
 mod notify;
 mod operator;
 mod private;
+mod processor;
 mod renew;
 mod serve;
 mod settings;

@@ -146,10 +146,10 @@ read_recipe() {
     # class of ours; without it, the first use of a listener does not link.
     flags+=("-std=$standard" -O2 -fPIC -fno-builtin-memcmp -ffunction-sections
         -fdata-sections -include cstdint -w)
-    # RocksDB picks its checksum instructions at compile time. SSE 4.2 and PCLMUL are
-    # in every x86-64 processor since 2010 (ARM: CRC since v8.1).
+    # RocksDB picks its checksum instructions at compile time. SSE 4.2 is part of
+    # x86-64-v2. PCLMUL is in no x86-64 level, and many virtual processors lack it.
     case $(uname -m) in
-        x86_64) flags+=(-march=x86-64 -msse4.2 -mpclmul) ;;
+        x86_64) flags+=(-march=x86-64 -msse4.2) ;;
         aarch64) flags+=(-march=armv8-a+crc+crypto) ;;
     esac
     # shellcheck disable=SC2206 # several flags in one variable
