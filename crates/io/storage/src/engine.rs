@@ -504,13 +504,19 @@ impl Engine for DiskEngine {
 
 /// Drops a table's column family; the table is in the map no more.
 fn drop_family(turn: &mut Turn<'_>, table: &Table) -> Result<(), EngineError> {
+    let state = turn.state;
+    let oldest_segment = state.log.oldest_segment.load(Relaxed);
+    state
+        .truncations
+        .record_drop(table.id, turn.position, |id, position| {
+            position.segment < oldest_segment && state.stored_table(id).is_none()
+        })?;
     table.mark_dropped();
     forget_dirty(turn.dirty, table);
-    turn.state
+    state
         .db
         .drop_cf(&table.family)
-        .map_err(|error| error::rocksdb("drop column family", &error))?;
-    turn.state.truncations.forget(table.id)
+        .map_err(|error| error::rocksdb("drop column family", &error))
 }
 
 fn update_table(state: &State, table: &Table, schema: &Arc<TableSchema>) {

@@ -104,13 +104,18 @@ impl Truncations {
         })
     }
 
-    /// Forgets a table that was dropped.
-    pub(crate) fn forget(&self, table: TableId) -> Result<(), EngineError> {
-        if self.of(table).is_none() {
-            return Ok(());
-        }
+    /// Records that a table is dropped at `position`, so that replay cannot restore its rows into a new table
+    /// with the same id. Removes the records for which `is_obsolete` holds.
+    pub(crate) fn record_drop(
+        &self,
+        table: TableId,
+        position: LogPosition,
+        is_obsolete: impl Fn(TableId, LogPosition) -> bool,
+    ) -> Result<(), EngineError> {
         self.change(|by_table| {
-            by_table.remove(&table);
+            by_table.retain(|id, truncation| !is_obsolete(*id, truncation.position));
+            let epoch = Epoch::NONE;
+            by_table.insert(table, Truncation { position, epoch });
         })
     }
 
@@ -194,9 +199,14 @@ mod tests {
             epoch: Epoch(1_234),
         };
         known.record(one, truncation).unwrap();
-        known.record(two, truncation).unwrap();
-        known.forget(one).unwrap();
-        let known = Truncations::load(path).unwrap();
-        assert_eq!(known.all(), BTreeMap::from([(two, truncation)]));
+        assert_eq!(
+            Truncations::load(path.clone()).unwrap().of(one),
+            Some(truncation)
+        );
+        let position = truncation.position;
+        known.record_drop(two, position, |id, _| id == one).unwrap();
+        let epoch = Epoch::NONE;
+        let dropped = BTreeMap::from([(two, Truncation { position, epoch })]);
+        assert_eq!(Truncations::load(path).unwrap().all(), dropped);
     }
 }

@@ -54,6 +54,21 @@ fn apply(engine: &DiskEngine, mutation: EncodedMutation) {
 }
 
 #[test]
+fn replay_does_not_restore_the_rows_of_a_dropped_table_with_the_same_id() {
+    let place = place();
+    let tables = [schema(1, 0)];
+    let (engine, _) = open(place.path(), &tables);
+    apply(&engine, insert(1, b"k", 1, b"dropped", 1));
+    block_on(engine.set_tables(Vec::new())).unwrap();
+    block_on(engine.set_tables(tables.to_vec())).unwrap();
+    apply(&engine, insert(1, b"k", 2, b"new", 1));
+    drop(engine);
+    let (engine, _) = open(place.path(), &tables);
+    assert_eq!(value(&engine, 1, b"k", 1), None);
+    assert_eq!(value(&engine, 1, b"k", 2).as_deref(), Some(&b"new"[..]));
+}
+
+#[test]
 fn a_write_is_read_back_at_once() {
     let place = place();
     let (engine, report) = open(place.path(), &[schema(1, 0)]);
