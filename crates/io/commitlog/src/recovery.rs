@@ -19,6 +19,9 @@ use crate::{Damage, DamageKind, DamagePolicy, LogConfig, LogError, LogPosition};
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
 
+/// The size of a page of the operating system's cache.
+const PAGE_BYTES: usize = 4 << 10;
+
 /// A directory that is ready for a log.
 #[derive(Debug)]
 pub(crate) struct Recovered {
@@ -376,21 +379,41 @@ fn report(judgement: &Judgement) {
 /// Makes durable what a killed process left to the operating system: it is about to be replayed,
 /// and the next segment relies on the closing marks before it (L2). Whatever comes before a segment
 /// with a record or a mark is durable already.
+///
+/// After a failed fsync, Linux keeps the pages in its cache but marks them clean, so another fsync would
+/// not write them. The content is therefore written again first.
 fn sync_last(written: &[Found], config: &LogConfig) -> Result<(), LogError> {
     for found in written.iter().rev() {
-        found.file.sync().map_err(|source| {
-            let path = config.directory.join(FileName::Segment(found.id).text());
-            LogError::Io {
-                action: "sync",
-                path,
-                source,
-            }
-        })?;
+        rewrite(found)
+            .and_then(|()| found.file.sync())
+            .map_err(|source| {
+                let path = config.directory.join(FileName::Segment(found.id).text());
+                LogError::Io {
+                    action: "sync",
+                    path,
+                    source,
+                }
+            })?;
         if !found.content.is_blank() {
             break;
         }
     }
     Ok(())
+}
+
+/// Writes the used part of a segment over itself.
+fn rewrite(found: &Found) -> io::Result<()> {
+    let bytes = found.file.read()?;
+    let is_used = |page: &[u8]| page.iter().any(|byte| *byte != 0);
+    let Some(last) = bytes.chunks(PAGE_BYTES).rposition(is_used) else {
+        return Ok(());
+    };
+    let (used, _) = bytes.split_at(bytes.len().min((last + 1) * PAGE_BYTES));
+    match found.file.write_at(used, 0) {
+        // A copy-on-write file system needs free space for this, and a full node must still start.
+        Err(error) if error.kind() == io::ErrorKind::StorageFull => Ok(()),
+        written => written,
+    }
 }
 
 /// Gives the last written segment its closing mark (L2).

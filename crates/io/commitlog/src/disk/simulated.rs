@@ -359,12 +359,15 @@ impl DiskFile for SimulatedFile {
             }
             state.held_syncs -= 1;
         }
-        state.change()?;
+        let synced = state.change();
+        // As on Linux, a failed sync leaves the bytes readable, and no later sync writes them.
+        let unsynced = std::mem::take(&mut state.inodes[self.inode].unsynced);
+        synced?;
         state.syncs += 1;
         self.disk.shared.1.notify_all();
-        let inode = &mut state.inodes[self.inode];
-        inode.durable = inode.live.clone();
-        inode.unsynced.clear();
+        for (offset, bytes) in unsynced {
+            put(&mut state.inodes[self.inode].durable, offset, &bytes);
+        }
         Ok(())
     }
 }

@@ -252,12 +252,12 @@ fn a_power_cut_while_a_ruined_header_is_mended_is_no_damage() {
         let mut choices = Choices(case);
         let (disk, _) = five_records();
         disk.set_content(&segment_name(1), &[7; 10]);
-        // Opening takes thirteen operations, the last ones at the old segment.
-        disk.fail_at(1 + case % 13, true);
+        // Opening takes fourteen operations, the last ones at the old segment.
+        disk.fail_at(1 + case % 14, true);
         let opened = open_with(&disk, config(512, DamagePolicy::Refuse));
-        assert_eq!(opened.is_ok(), case % 13 == 12);
+        assert_eq!(opened.is_ok(), case % 14 == 13);
         assert_eq!(
-            open(&disk.power_cut(&mut choices, case / 13 % 5)).records,
+            open(&disk.power_cut(&mut choices, case / 14 % 5)).records,
             []
         );
     }
@@ -700,6 +700,22 @@ fn nothing_is_written_or_synced_after_any_failure() {
         run.check(&open(&disk.killed()), at);
     }
     assert!(failures > 40);
+}
+
+#[test]
+fn records_replayed_after_a_failed_sync_survive_a_power_cut() {
+    let disk = SimulatedDisk::default();
+    let mut log = open(&disk).log;
+    let records = append(&mut log, 0, &[20, 20]);
+    log.write_buffered().unwrap();
+    disk.fail_at(disk.operations() + 1, false);
+    log.sync().unwrap_err();
+
+    let restarted = disk.killed();
+    let opened = open(&restarted);
+    assert_eq!(opened.records, records);
+    let after_power_cut = restarted.power_cut(&mut Choices(0), 0);
+    assert_eq!(open(&after_power_cut).records, records);
 }
 
 /// What a run appended, and what of it must and may be found again.
