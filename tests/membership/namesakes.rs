@@ -37,6 +37,22 @@ fn a_node_that_has_left_starts_anew_and_one_that_was_taken_for_dead_keeps_its_ro
             cluster
                 .admin(1, &["apply", "leave", &cluster.host(4)])
                 .await?;
+            let directory = cluster.data_directory(4)?;
+            let data_directory = format!("data_directory={}", directory.display());
+            let second_process = cluster.add_with(&["--set", &data_directory])?;
+            ensure!(
+                !cluster
+                    .wait_for_end(second_process, MINUTE)
+                    .await?
+                    .success()
+            );
+            let log = cluster.log(second_process)?;
+            ensure!(log.contains("is in use by another process"), "{log}");
+            ensure!(
+                directory.join("rocksdb/CURRENT").exists(),
+                "a running node was erased"
+            );
+
             cluster.stop(4).await?;
             cluster.start(4)?;
             cluster.settle().await?;

@@ -39,8 +39,11 @@ use quorate_types::Endpoint;
 use quorate_types::HostId;
 use quorate_wasm::Interpreter;
 use std::fmt::Display;
+use std::fs::File;
+use std::fs::TryLockError;
 use std::io::Write;
 use std::net::SocketAddr;
+use std::path::Path;
 use std::path::PathBuf;
 use std::pin::pin;
 use std::process::ExitCode;
@@ -124,6 +127,7 @@ async fn serve(
     // one that comes before.
     let mut told_to_stop = pin!(told_to_stop());
     let Opened {
+        lock: _lock,
         node,
         watching: _watching,
         sockets,
@@ -256,6 +260,7 @@ struct Opened {
     watching: Watching,
     sockets: Sockets,
     identities: Identities,
+    lock: File,
 }
 
 /// Opens the node, with its ports taken: others may be told of them.
@@ -265,7 +270,7 @@ async fn open(
     args: &ServeArgs,
     monitor: &Arc<Monitor>,
 ) -> anyhow::Result<Opened> {
-    let (blobs, is_new) = open_blobs(settings, args)?;
+    let (blobs, is_new, lock) = open_blobs(settings, args)?;
     let host_id = host_id(&blobs).await?;
     // It would count for quorums with rows that it has acknowledged and does not have.
     anyhow::ensure!(
@@ -342,11 +347,24 @@ async fn open(
         watching,
         sockets,
         identities,
+        lock,
     })
 }
 
-/// The small files, and whether they know no cluster yet.
-fn open_blobs(settings: &Settings, args: &ServeArgs) -> anyhow::Result<(BlobStore, bool)> {
+/// Locks the data directory against other nodes until the returned file is closed.
+fn lock_directory(directory: &Path) -> anyhow::Result<File> {
+    let lock = File::open(directory).context("the data directory cannot be opened")?;
+    // Some network file systems cannot lock a directory. The commit log's own lock file still applies there.
+    anyhow::ensure!(
+        !matches!(lock.try_lock(), Err(TryLockError::WouldBlock)),
+        "{} is in use by another process",
+        directory.display()
+    );
+    Ok(lock)
+}
+
+/// Returns the blob store, whether the node is new to the cluster, and the lock of the data directory.
+fn open_blobs(settings: &Settings, args: &ServeArgs) -> anyhow::Result<(BlobStore, bool, File)> {
     let directory = &settings.data_directory;
     if !directory.exists() {
         let unmade = std::fs::create_dir_all(directory).err();
@@ -357,6 +375,7 @@ fn open_blobs(settings: &Settings, args: &ServeArgs) -> anyhow::Result<(BlobStor
             },
         )?;
     }
+    let lock = lock_directory(directory)?;
     make_private(&settings.data_directory)
         .context("the data directory cannot be looked through")?;
     let open = || BlobStore::open(directory).context("the small files cannot be opened");
@@ -377,7 +396,7 @@ fn open_blobs(settings: &Settings, args: &ServeArgs) -> anyhow::Result<(BlobStor
     if is_new {
         missing::check(settings, None, args.found_cluster, std::env::args())?;
     }
-    Ok((blobs, is_new))
+    Ok((blobs, is_new, lock))
 }
 
 /// The ports of a node.
