@@ -120,6 +120,17 @@ fn certificates_change_under_load_and_no_request_fails() -> anyhow::Result<()> {
     })
 }
 
+#[test]
+fn sighup_reloads_certificates_and_does_not_stop_the_node() -> anyhow::Result<()> {
+    with_cluster(Setup::nodes(1).secured(), async |cluster| {
+        cluster.reissue(1, Flaw::None)?;
+        cluster.hang_up(1)?;
+        logged(cluster, 1, &["received SIGHUP"]).await?;
+        logged(cluster, 1, &["the certificates have changed"]).await?;
+        cluster.settle().await
+    })
+}
+
 async fn write_until(
     client: Client,
     ends: Arc<AtomicBool>,

@@ -496,6 +496,14 @@ impl Cluster {
         self.node(number)?.signal("STOP")
     }
 
+    /// Sends SIGHUP.
+    ///
+    /// # Errors
+    /// When it does not run.
+    pub fn hang_up(&self, number: u8) -> anyhow::Result<()> {
+        self.node(number)?.signal("HUP")
+    }
+
     /// SIGCONT.
     ///
     /// # Errors

@@ -35,6 +35,8 @@ use tokio::io::AsyncBufReadExt;
 use tokio::io::BufReader;
 use tokio::io::Lines;
 use tokio::net::unix::pipe;
+use tokio::signal::unix::SignalKind;
+use tokio::signal::unix::signal;
 
 /// The setting with the first node's address.
 const ADDRESS: &str = "listen_address=";
@@ -74,6 +76,7 @@ pub(crate) async fn run(args: DevArgs) -> anyhow::Result<ExitCode> {
         // Ctrl-C in a terminal reaches the nodes too: their end is no news then.
         biased;
         () = told_to_stop() => Ok(ExitCode::SUCCESS),
+        () = terminal_closed() => Ok(ExitCode::SUCCESS),
         outcome = run_nodes(&args, &mut nodes) => outcome,
     };
     stop(&mut nodes);
@@ -279,4 +282,19 @@ fn stop(nodes: &mut [Node]) {
             eprintln!("node {number} cannot be waited for: {error}");
         }
     }
+}
+
+/// Completes on SIGHUP, unless that is ignored as under `nohup`. Nodes survive the signal and must be stopped.
+async fn terminal_closed() {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    // The lowest bit of the mask stands for SIGHUP.
+    let ignored = ignored.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
+    if ignored.is_none_or(|mask| mask & 1 == 0)
+        && let Ok(mut hangups) = signal(SignalKind::hangup())
+    {
+        hangups.recv().await;
+        return;
+    }
+    std::future::pending::<()>().await;
 }

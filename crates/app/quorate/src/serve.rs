@@ -280,7 +280,9 @@ async fn open(
         settings.data_directory.display()
     );
     let identities = settings.identities()?;
-    identities.keep_current();
+    identities
+        .keep_current()
+        .context("SIGHUP cannot be handled")?;
     monitor.watch_certificates(&identities);
     settings.warn_of_open_doors();
     settings.warn_of_own_certificate(identities.internode.as_ref());

@@ -34,6 +34,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::time::Instant;
 use tokio::net::TcpStream;
+use tokio::sync::Notify;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::TlsConnector;
 use tonic::transport::Certificate;
@@ -72,6 +73,7 @@ struct Inner {
     /// What is spoken over the connections, for clients that ask (ALPN).
     protocols: Vec<Vec<u8>>,
     current: ArcSwap<Loaded>,
+    reload: Notify,
 }
 
 struct Loaded {
@@ -111,7 +113,13 @@ impl Identity {
             files,
             protocols,
             current: ArcSwap::from_pointee(current),
+            reload: Notify::new(),
         })))
+    }
+
+    /// Makes [`Identity::keep_current`] read the files now.
+    pub fn reload(&self) {
+        self.0.reload.notify_one();
     }
 
     /// Looks at the files again and again; never ends. What cannot be used is said once, and what
@@ -124,7 +132,7 @@ impl Identity {
                 warned = Some(Instant::now());
                 self.warn_of_end();
             }
-            tokio::time::sleep(LOOK_INTERVAL).await;
+            let _ = tokio::time::timeout(LOOK_INTERVAL, self.0.reload.notified()).await;
             let files = self.0.files.clone();
             let read = tokio::task::spawn_blocking(move || Pem::read(&files)).await;
             // A reading that panicked is tried again like any other.

@@ -6,6 +6,8 @@ use anyhow::ensure;
 use quorate_tls::Identity;
 use quorate_tls::TlsFiles;
 use std::path::PathBuf;
+use tokio::signal::unix::SignalKind;
+use tokio::signal::unix::signal;
 
 /// What gRPC clients may ask for by name (RFC 7301).
 const HTTP_2: &[&str] = &["h2"];
@@ -24,12 +26,23 @@ pub(crate) struct Identities {
 }
 
 impl Identities {
-    /// Follows changes of the files from now on.
-    pub(crate) fn keep_current(&self) {
+    /// Reloads the files from now on: periodically, and on SIGHUP.
+    pub(crate) fn keep_current(&self) -> std::io::Result<()> {
         let all = [&self.client, &self.native, &self.http, &self.internode];
-        for identity in all.into_iter().flatten() {
+        let all: Vec<Identity> = all.into_iter().flatten().cloned().collect();
+        for identity in &all {
             tokio::spawn(identity.clone().keep_current());
         }
+        let mut hangups = signal(SignalKind::hangup())?;
+        tokio::spawn(async move {
+            while hangups.recv().await.is_some() {
+                tracing::info!(
+                    "received SIGHUP: reloading certificates; settings require a restart"
+                );
+                all.iter().for_each(Identity::reload);
+            }
+        });
+        Ok(())
     }
 }
 
