@@ -30,11 +30,13 @@ spec:
           maxSkew: 1
           minDomains: 3 # rather wait for a third zone than keep two replicas in one for good
           whenUnsatisfiable: DoNotSchedule
+          nodeTaintsPolicy: Honor # do not count zones whose machines can never take a pod
           labelSelector:
             matchLabels: {app.kubernetes.io/name: quorate}
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1
-          whenUnsatisfiable: DoNotSchedule
+          whenUnsatisfiable: ScheduleAnyway # a machine without room must not block all others
+          nodeTaintsPolicy: Honor
           labelSelector:
             matchLabels: {app.kubernetes.io/name: quorate}
       containers:

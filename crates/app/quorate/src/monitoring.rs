@@ -41,6 +41,12 @@ pub(crate) fn alerts() -> String {
 /// What is worth seeing of a metric, in PromQL, and what each line is called.
 fn query_of(metric: &Metric) -> (String, String) {
     let name = metric.name;
+    // Other programs export the process metrics under the same names.
+    let series = if name.starts_with("process_") {
+        format!("{name}{{job=\"quorate\"}}")
+    } else {
+        name.to_owned()
+    };
     let by = metric.labels.join(", ");
     let legend: Vec<_> = metric
         .labels
@@ -50,11 +56,11 @@ fn query_of(metric: &Metric) -> (String, String) {
     let legend = legend.join(" ");
     match metric.kind {
         Kind::Counter if by.is_empty() => (
-            format!("sum(rate({name}[$__rate_interval]))"),
+            format!("sum(rate({series}[$__rate_interval]))"),
             "all".to_owned(),
         ),
         Kind::Counter => (
-            format!("sum by ({by}) (rate({name}[$__rate_interval]))"),
+            format!("sum by ({by}) (rate({series}[$__rate_interval]))"),
             legend,
         ),
         Kind::Histogram => {
@@ -67,7 +73,7 @@ fn query_of(metric: &Metric) -> (String, String) {
             (query, format!("{legend} p99").trim().to_owned())
         }
         Kind::Gauge => (
-            name.to_owned(),
+            series,
             format!("{{{{instance}}}} {legend}").trim().to_owned(),
         ),
     }
@@ -174,6 +180,17 @@ mod tests {
             );
         }
         text
+    }
+
+    #[test]
+    fn dashboard_queries_do_not_match_other_programs() {
+        for metric in CATALOGUE {
+            let (query, _) = query_of(metric);
+            assert!(
+                metric.name.starts_with("quorate_") || query.contains("{job=\"quorate\"}"),
+                "{query}"
+            );
+        }
     }
 
     #[test]
