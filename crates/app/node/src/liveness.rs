@@ -69,6 +69,14 @@ impl Liveness {
         }
     }
 
+    /// Returns how long the peer has been up, or zero if it is down.
+    pub(crate) fn up_for(&self, host: HostId, now: Monotonic) -> Duration {
+        match self.read().get(&host) {
+            Some(entry) if entry.up => now.since(entry.since),
+            _ => Duration::ZERO,
+        }
+    }
+
     // A panic while the lock is held cannot leave the map half changed: poisoning says nothing.
     fn read(&self) -> std::sync::RwLockReadGuard<'_, BTreeMap<HostId, PeerLiveness>> {
         self.peers

@@ -18,12 +18,14 @@ use std::time::Duration;
 
 /// After that, another node decides about the metadata in the place of one that is down.
 const ABSENCE_MAX: Duration = Duration::from_mins(1);
+/// How long a node must be up before it becomes a metadata replica for a better spread.
+const PRESENCE_MIN: Duration = Duration::from_secs(10);
 /// How long writes may miss their level because of a movement before it is aborted.
 const HARM_MAX: Duration = Duration::from_secs(10);
 
 impl<W: World> Node<W> {
-    /// Who is to decide about the metadata in the place of one that has been down for long: else a second loss could leave
-    /// nobody who can.
+    /// Returns the next exchange of a metadata replica: one that has been down for long is replaced, and the
+    /// replicas spread over datacenters and racks again when nodes return.
     fn relief(&self, metadata: &Metadata) -> Option<NodeChange> {
         let is_up = self.who_is_up();
         let replicas = &metadata.metadata_replicas;
@@ -32,11 +34,16 @@ impl<W: World> Node<W> {
         let absent = replicas.iter().find(|host| {
             let down_for = self.inner().liveness.down_for(**host, self.now());
             !is_up(**host) && down_for > ABSENCE_MAX
-        })?;
-        Some(NodeChange::Relieve {
-            absent: *absent,
-            by: metadata.substitute(*absent, &is_up)?,
-        })
+        });
+        let (absent, by) = if let Some(absent) = absent {
+            (*absent, metadata.substitute(*absent, &is_up)?)
+        } else if metadata.movement.is_none() && replicas.iter().all(|host| is_up(*host)) {
+            let liveness = &self.inner().liveness;
+            metadata.better_spread(|host| liveness.up_for(host, self.now()) > PRESENCE_MIN)?
+        } else {
+            return None;
+        };
+        Some(NodeChange::Relieve { absent, by })
     }
 
     /// Aborts movements that cost availability, for ever; and has metadata replicas relieved.
@@ -48,7 +55,7 @@ impl<W: World> Node<W> {
             if let Some(relief) = self.relief(&metadata)
                 && let Err(error) = self.commit(Transformation::Nodes(relief)).await
             {
-                tracing::warn!(%error, "a metadata replica that is down cannot be relieved");
+                tracing::warn!(%error, "failed to exchange a metadata replica");
             }
             let Some(movement) = &metadata.movement else {
                 harmed_since = None;

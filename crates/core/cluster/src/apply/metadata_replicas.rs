@@ -10,6 +10,7 @@ use crate::Node;
 use crate::NodeState;
 use quorate_types::Epoch;
 use quorate_types::HostId;
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 
@@ -61,6 +62,35 @@ impl Metadata {
             .filter(is_unfit)
             .map(|node| node.host_id);
         without.best_addition(&unfit.chain([absent]).collect())
+    }
+
+    /// Returns a metadata replica and an eligible node whose exchange spreads the replicas more evenly over
+    /// datacenters or, within that limit, over racks. Repeated exchanges reach a state where there is none.
+    pub fn better_spread(&self, is_eligible: impl Fn(HostId) -> bool) -> Option<(HostId, HostId)> {
+        let spread = self.spread();
+        let replicas = self.metadata_replicas.iter();
+        let replicas = replicas.filter_map(|host_id| self.nodes.get(host_id));
+        let candidates = self.nodes.values().filter(|node| {
+            node.state == NodeState::Normal
+                && !self.metadata_replicas.contains(&node.host_id)
+                && is_eligible(node.host_id)
+        });
+        let exchanges = candidates.flat_map(|new| replicas.clone().map(move |old| (old, new)));
+        // The number of other replicas in the same datacenter and rack, before and after.
+        let gain = |(old, new): &(&Node, &Node)| {
+            let same_datacenter = old.datacenter == new.datacenter;
+            let same_rack = same_datacenter && old.rack == new.rack;
+            let before = (spread.in_datacenter(old) - 1, spread.in_rack(old) - 1);
+            let after = (
+                spread.in_datacenter(new) - usize::from(same_datacenter),
+                spread.in_rack(new) - usize::from(same_rack),
+            );
+            (after < before).then_some((Reverse(after), before))
+        };
+        let (old, new) = exchanges
+            .filter(|one| gain(one).is_some())
+            .max_by_key(gain)?;
+        Some((old.host_id, new.host_id))
     }
 
     /// One that was relieved meanwhile, or a node that cannot decide, changes nothing.
@@ -167,5 +197,40 @@ impl Spread<'_> {
             .get(&(node.datacenter.as_str(), node.rack.as_str()))
             .copied()
             .unwrap_or(0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::cluster;
+
+    fn datacenters(metadata: &Metadata) -> BTreeSet<&str> {
+        let replicas = metadata.metadata_replicas.iter();
+        replicas
+            .map(|host| metadata.nodes[host].datacenter.as_str())
+            .collect()
+    }
+
+    #[test]
+    fn a_datacenter_that_returns_gets_its_metadata_replica_back() {
+        let places = [("dc1", "r1"), ("dc2", "r1"), ("dc3", "r1"), ("dc1", "r2")];
+        let mut metadata = cluster("spread", &places);
+        assert_eq!(metadata.better_spread(|_| true), None);
+
+        let absent = metadata
+            .nodes
+            .values()
+            .find(|node| node.datacenter == "dc3");
+        let absent = absent.unwrap().host_id;
+        let substitute = metadata.substitute(absent, |_| true).unwrap();
+        metadata.relieve(absent, substitute);
+        assert_eq!(datacenters(&metadata).len(), 2);
+        assert_eq!(metadata.better_spread(|host| host != absent), None);
+
+        let (old, new) = metadata.better_spread(|_| true).unwrap();
+        metadata.relieve(old, new);
+        assert_eq!(datacenters(&metadata).len(), 3);
+        assert_eq!(metadata.better_spread(|_| true), None);
     }
 }
