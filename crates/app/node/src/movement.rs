@@ -173,8 +173,22 @@ fn lacks_majority<'s>(
     None
 }
 
-/// Those of the replicas that are compared whose disks are full, and who need not be given what they lack: who loses the range, and
-/// who keeps it while the others are a majority of the replicas to come in its datacenter. Else no new node could relieve them.
+/// Returns whether a write on any majority of the current replicas is on a majority of the pending replicas
+/// once the gaining ones have received everything. This must hold overall and in each datacenter.
+fn gainers_preserve_majorities(set: &ReplicaSet) -> bool {
+    let next = || set.next.iter().flat_map(|next| next.replicas.iter());
+    let holds_in = |datacenter: Option<&Arc<str>>| {
+        let is_inside = |one: &&Arc<Replica>| datacenter.is_none_or(|name| one.datacenter == *name);
+        let current = set.natural.iter().filter(is_inside).count();
+        let losing = set.losing().filter(is_inside).count();
+        let holders = (current / 2 + 1).min(current).saturating_sub(losing);
+        holders + set.gaining().filter(is_inside).count() > next().filter(is_inside).count() / 2
+    };
+    holds_in(None) && next().all(|one| holds_in(Some(&one.datacenter)))
+}
+
+/// Returns the full replicas that post-streaming repair only reads, so that a new node can relieve them. A full
+/// replica is spared if it loses the range, or if quorum reads will find every quorum write without it.
 fn spared(set: &ReplicaSet, hosts: &[HostId], is_full: impl Fn(HostId) -> bool) -> Vec<HostId> {
     let full: Vec<_> = set
         .natural
@@ -184,10 +198,12 @@ fn spared(set: &ReplicaSet, hosts: &[HostId], is_full: impl Fn(HostId) -> bool) 
     let is_given = |one: &&Arc<Replica>| {
         hosts.contains(&one.host_id) && !full.iter().any(|full| full.host_id == one.host_id)
     };
+    let is_all_spared = gainers_preserve_majorities(set);
     let spared = full.iter().filter(|one| {
         let next = set.next.iter().flat_map(|next| next.replicas.iter());
         let near = next.filter(|other| other.datacenter == one.datacenter);
-        set.losing().any(|other| other.host_id == one.host_id)
+        is_all_spared
+            || set.losing().any(|other| other.host_id == one.host_id)
             || near.clone().filter(is_given).count() > near.count() / 2
     });
     spared.map(|one| one.host_id).collect()

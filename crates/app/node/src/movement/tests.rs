@@ -186,7 +186,7 @@ fn no_table_is_truncated_behind_the_back_of_a_datacenter() {
 }
 
 #[test]
-fn a_full_replica_is_given_nothing_only_while_a_majority_to_come_is() {
+fn full_replicas_are_spared_if_the_gaining_one_preserves_majorities() {
     with_nodes(3, async |town| {
         let table = town.create_table(2, DAY).id;
         let set = with_replicas(town, 3)
@@ -198,7 +198,24 @@ fn a_full_replica_is_given_nothing_only_while_a_majority_to_come_is() {
         };
         assert_eq!(spared(&set, &all, |host| host == first), [first]);
         assert_eq!(spared(&set, &all, |host| host == gaining), []);
-        assert_eq!(spared(&set, &all, |host| host != gaining), []);
-        assert_eq!(spared(&set, &[second, gaining], |host| host == second), []);
+        assert_eq!(spared(&set, &all, |host| host != gaining), [first, second]);
+    });
+}
+
+#[test]
+fn full_replicas_are_not_spared_if_a_quorum_write_could_end_up_on_a_minority() {
+    with_nodes(5, async |town| {
+        let table = town.create_table(5, DAY).id;
+        let set = with_replicas(town, 3)
+            .replicas_in(table, Token::MAX)
+            .unwrap();
+        let all: Vec<HostId> = set.all().map(|one| one.host_id).collect();
+        let mut spared_hosts: Vec<HostId> = set.losing().map(|one| one.host_id).collect();
+        assert_eq!(spared(&set, &all, |_| true), spared_hosts);
+
+        let staying = all[0];
+        spared_hosts = spared(&set, &all, |host| host == staying);
+        assert_eq!(spared_hosts, [staying], "the two others are a majority");
+        assert_eq!(spared(&set, &all[..2], |host| host == staying), []);
     });
 }
