@@ -66,6 +66,7 @@ impl<W: World> Node<W> {
     pub(crate) fn gossip_round(&self) {
         self.tell_missed();
         self.follow_room();
+        self.track_departure();
         let (now, wall) = (self.now(), WallSeconds(self.unix_millis() / 1_000));
         let seeds = self.gossip_seeds();
         let effects = {

@@ -7,6 +7,7 @@
 use crate::Node;
 use crate::World;
 use crate::metrics::HintFate;
+use crate::node::lock;
 use crate::peer::PeerFailure;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -29,8 +30,6 @@ use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 use std::future::Future;
 use std::sync::Mutex;
-use std::sync::MutexGuard;
-use std::sync::PoisonError;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -66,10 +65,6 @@ pub(crate) struct HintBook {
 }
 
 // What these locks hold is whole between any two statements: a poisoned one is passed over.
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl HintBook {
     /// Someone is back: look for hints now.
     pub(crate) fn dispatch_soon(&self) {
@@ -168,7 +163,7 @@ impl<W: World> Node<W> {
             drop(counted);
             match stored {
                 Ok(()) => {
-                    *locked(&book.bytes).entry(target).or_default() += bytes;
+                    *lock(&book.bytes).entry(target).or_default() += bytes;
                     node.metrics().hints(HintFate::Stored, 1);
                     Input::HintStored(target)
                 }
@@ -186,7 +181,7 @@ impl<W: World> Node<W> {
         } else {
             self.inner().liveness.down_for(target, self.now())
         };
-        let bytes = locked(&self.inner().hints.bytes).get(&target).copied();
+        let bytes = lock(&self.inner().hints.bytes).get(&target).copied();
         self.config().hints.check(down_for, bytes.unwrap_or(0))
     }
 
@@ -195,12 +190,12 @@ impl<W: World> Node<W> {
         while !self.inner().requests.is_stopping() {
             for (target, count) in self.refresh_hint_book() {
                 let is_due = self.is_peer_up(target) || self.has_left(target);
-                if is_due && locked(&self.inner().hints.served).insert(target) {
+                if is_due && lock(&self.inner().hints.served).insert(target) {
                     let node = self.clone();
                     self.world().spawn(async move {
                         node.deliver_round(target, count).await;
                         node.refresh_hint_book();
-                        locked(&node.inner().hints.served).remove(&target);
+                        lock(&node.inner().hints.served).remove(&target);
                     });
                 }
             }
@@ -216,7 +211,7 @@ impl<W: World> Node<W> {
         let bytes = backlogs
             .iter()
             .map(|backlog| (backlog.target, backlog.bytes));
-        *locked(&self.inner().hints.bytes) = bytes.collect();
+        *lock(&self.inner().hints.bytes) = bytes.collect();
         backlogs
             .into_iter()
             .filter(|backlog| backlog.hints > 0)

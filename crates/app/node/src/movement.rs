@@ -75,7 +75,7 @@ const FAREWELL: Duration = Duration::from_secs(3);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// How long a node that is down is waited for. What one alone has that loses ranges is lost without it; when one gains ranges, the
 /// movement is aborted.
-const PATIENCE: Duration = Duration::from_mins(10);
+pub(crate) const PATIENCE: Duration = Duration::from_mins(10);
 
 /// What this node has forgotten.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

@@ -3,13 +3,15 @@
 //! # Invariants
 //!
 //! * **NS1** A node may start anew only when the others have all that it had: it has left by itself or never owned a range, and
-//!   its hints and batches are delivered. One that was taken for dead may have the only copy of something. (So may one that
-//!   was cut off for ten minutes while it left, and given up: it cannot tell, unless it was started again.)
+//!   its hints and batches are delivered. A node that was taken for dead, or that was cut off while it left and may have
+//!   been given up, can hold the only copy of a write.
 //! * **NS2** Nobody is replaced unasked whose disk may hold the only copy of what a quorum has acknowledged.
 
 use crate::LayoutChange;
 use crate::Node;
 use crate::World;
+use crate::movement::PATIENCE;
+use crate::node::lock;
 use bytes::Bytes;
 use quorate_cluster::Metadata;
 use quorate_cluster::MovementChange;
@@ -17,6 +19,7 @@ use quorate_cluster::NodeState;
 use quorate_cluster::ReplicationStrategy;
 use quorate_cluster::Transformation;
 use quorate_types::HostId;
+use quorate_types::Monotonic;
 use quorate_types::RequestError;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -29,6 +32,23 @@ const LEAVING_BLOB: &str = "leaving";
 const HANDED_OVER: &[u8] = b"handed over";
 /// and it owes them nothing.
 const RETIRED: &[u8] = b"retired";
+
+/// Tracks whether a leaving node was out of contact for so long that the movement may have ended without it.
+#[derive(Debug, Default)]
+pub(crate) struct Departure {
+    last_contact: Option<Monotonic>,
+    was_cut_off: bool,
+}
+
+impl Departure {
+    fn observe(&mut self, now: Monotonic, is_in_contact: bool) {
+        let last_contact = *self.last_contact.get_or_insert(now);
+        self.was_cut_off |= now.since(last_contact) > PATIENCE / 2;
+        if is_in_contact {
+            self.last_contact = Some(now);
+        }
+    }
+}
 
 /// Whether a node's small files say that nothing in its data directory is needed any more (**NS1**).
 pub fn may_start_anew(load_blob: impl Fn(&str) -> Result<Option<Bytes>, String>) -> bool {
@@ -117,9 +137,31 @@ impl<W: World> Node<W> {
             .nodes
             .get(&self.me())
             .is_some_and(|me| me.state.owns_ranges());
-        if (self.is_serving() || !owned) && has_handed_over(self.me(), before, after) {
+        let was_cut_off = self.track_departure();
+        if (self.is_serving() && !was_cut_off || !owned)
+            && has_handed_over(self.me(), before, after)
+        {
             self.note_leaving(HANDED_OVER).await;
         }
+    }
+
+    /// Records whether this node is in contact with its peers while it leaves. Returns whether it was cut off.
+    pub(crate) fn track_departure(&self) -> bool {
+        let metadata = self.current_metadata();
+        let me = metadata.nodes.get(&self.me());
+        let is_leaving = me.is_some_and(|me| me.state == NodeState::Leaving);
+        let is_in_contact = is_leaving
+            && metadata
+                .present_nodes()
+                .all(|node| self.is_peer_up(node.host_id))
+            && self.missed_by().is_none();
+        let mut departure = lock(&self.inner().departure);
+        if is_leaving {
+            departure.observe(self.now(), is_in_contact);
+        } else {
+            *departure = Departure::default();
+        }
+        departure.was_cut_off
     }
 
     /// This node has left and owes nothing: writes down if it may start anew.
@@ -142,8 +184,40 @@ impl<W: World> Node<W> {
 
 #[cfg(test)]
 mod tests {
+    use super::*;
     use crate::testing::host;
     use crate::testing::with_nodes;
+
+    #[test]
+    fn a_leaving_node_that_was_cut_off_does_not_erase_itself() {
+        for (absence, may_erase) in [(Duration::from_secs(30), true), (PATIENCE, false)] {
+            with_nodes(3, async |town| {
+                town.create_table(2, 0);
+                let node = town.node(3);
+                let leave = LayoutChange::TakeOut {
+                    hosts: BTreeSet::from([host(3)]),
+                    are_dead: false,
+                };
+                let planned = node.plan_movement(&node.current_metadata(), &leave);
+                let mut metadata = planned.unwrap().1.unwrap();
+                town.tell(&metadata);
+                node.track_departure();
+                town.sleep(absence).await;
+                while let Some(movement) = metadata.movement.clone() {
+                    let report = Transformation::Movement(MovementChange::Report {
+                        movement: movement.id,
+                        step: movement.step,
+                        host: *movement.waits_for.first().unwrap(),
+                    });
+                    metadata = metadata.apply(&report).unwrap().0;
+                    town.tell(&metadata);
+                }
+                node.note_retired().await;
+                let erases = may_start_anew(|name| node.world().load_blob(name));
+                assert_eq!(erases, may_erase, "NS1: {absence:?}");
+            });
+        }
+    }
 
     #[test]
     fn a_namesake_is_replaced_only_where_others_have_what_quorums_wrote() {

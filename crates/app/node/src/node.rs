@@ -15,6 +15,7 @@ use crate::metadata_log::MetadataLog;
 use crate::metadata_log::engine_tables;
 use crate::metrics::Metrics;
 use crate::movement::Copied;
+use crate::namesakes::Departure;
 use crate::passwords::Passwords;
 use crate::passwords::at_once_max;
 use crate::prepared::PreparedStatements;
@@ -50,6 +51,11 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering;
 use tokio::sync::Notify;
 use tokio::sync::Semaphore;
+
+/// Locks a mutex whose data stays usable after a panic.
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
 
 /// Who a node is and where it is reached.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -106,6 +112,7 @@ pub(crate) struct Inner<W: World> {
     pub(crate) copied: Copied,
     pub(crate) metrics: Metrics,
     pub(crate) readiness: Readiness,
+    pub(crate) departure: Mutex<Departure>,
     /// Where peers are reached, as far as it was looked up since something may have changed that.
     ways: ArcSwap<BTreeMap<HostId, Arc<Destination>>>,
     pub(crate) in_flight: AtomicUsize,
@@ -164,6 +171,7 @@ impl<W: World> Node<W> {
             copied: Copied::default(),
             metrics: Metrics::default(),
             readiness: Readiness::default(),
+            departure: Mutex::default(),
             ways: ArcSwap::default(),
             in_flight: AtomicUsize::new(0),
             cleaners: Semaphore::new(CLEANERS_MAX),
@@ -278,18 +286,12 @@ impl<W: World> Node<W> {
         }
     }
 
-    // A panic while one of these locks is held cannot leave its data half changed in a way that
-    // matters more than going on: poisoning is passed over.
-
     pub(crate) fn gossip(&self) -> MutexGuard<'_, Gossip> {
-        self.0.gossip.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0.gossip)
     }
 
     pub(crate) fn latencies(&self) -> MutexGuard<'_, LatencyTracker> {
-        self.0
-            .latencies
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0.latencies)
     }
 
     pub(crate) fn now(&self) -> Monotonic {

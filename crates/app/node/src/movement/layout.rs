@@ -140,7 +140,7 @@ impl<W: World> Node<W> {
     }
 
     /// The entry that begins a movement, and the state after it, unless this node knows a reason against it.
-    fn plan_movement(
+    pub(crate) fn plan_movement(
         &self,
         metadata: &Metadata,
         change: &LayoutChange,
