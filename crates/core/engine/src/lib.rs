@@ -38,6 +38,42 @@ pub trait Engine: Send + Sync + 'static {
         Room::Everything
     }
 
+    /// Returns a number that grows with every acknowledged write, also across restarts. It decreases only if
+    /// writes were lost.
+    fn log_position(&self) -> u64 {
+        0
+    }
+
+    /// Returns the reason if opening found that acknowledged writes may be missing. Every later opening reports
+    /// it too, until [`Engine::clear_lost_writes`] is called.
+    fn lost_writes(&self) -> Option<String> {
+        None
+    }
+
+    /// Records that the lost writes have been repaired.
+    fn clear_lost_writes(&self) -> impl Future<Output = Result<(), EngineError>> + Send {
+        std::future::ready(Ok(()))
+    }
+
+    /// Returns the number of completed commit batches if writes are queued. The disk is stalled while the
+    /// result stays the same.
+    fn batches_if_waiting(&self) -> Option<u64> {
+        None
+    }
+
+    /// Returns the tables in which a corrupt file was found since the engine was opened.
+    fn corrupt_tables(&self) -> Vec<TableId> {
+        Vec::new()
+    }
+
+    /// Durably removes all rows of a table without reading its files, so that it can be fetched again.
+    fn discard(&self, table: TableId) -> impl Future<Output = Result<(), EngineError>> + Send {
+        self.clear(table, vec![TokenRange::FULL])
+    }
+
+    /// Keeps background work from treating cells as expired after `now`, whatever the system clock shows.
+    fn limit_expiry(&self, _now: NowInSeconds) {}
+
     /// Answers a read.
     fn read(
         &self,

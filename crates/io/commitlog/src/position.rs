@@ -32,6 +32,11 @@ impl LogPosition {
         bytes
     }
 
+    /// Returns a number that sorts like the position, for the first 2^32 segments.
+    pub const fn ordinal(self) -> u64 {
+        self.segment << 32 | self.offset as u64
+    }
+
     /// The inverse of [`LogPosition::to_bytes`].
     pub fn from_bytes(bytes: [u8; 12]) -> Self {
         let number = bytes

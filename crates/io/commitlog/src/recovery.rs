@@ -89,6 +89,7 @@ pub(crate) fn recover(disk: &dyn Disk, config: &LogConfig) -> Result<Recovered, 
         }
     };
     sync_last(&written, config)?;
+    let first_segment = written.first().or(pristine.front()).map(|found| found.id);
     let first_pristine = pristine.pop_front();
     let prepared = pristine.pop_front();
     let needless = blank.into_iter().chain(pristine);
@@ -117,9 +118,11 @@ pub(crate) fn recover(disk: &dyn Disk, config: &LogConfig) -> Result<Recovered, 
         close_last(last, active.id).map_err(io("close", name))?;
     }
     let prepared = prepared.map(|Found { id, file, .. }| PreparedSegment { id, file });
-    Ok(assemble(
+    let mut recovered = assemble(
         config, written, judgement, active, prepared, spares, next_id,
-    ))
+    );
+    recovered.summary.first_segment = first_segment;
+    Ok(recovered)
 }
 
 fn assemble(
@@ -133,6 +136,7 @@ fn assemble(
 ) -> Recovered {
     let summary = ReplaySummary {
         segments: written.len(),
+        first_segment: None,
         records: written.iter().map(|found| found.content.records).sum(),
         bytes: written
             .iter()

@@ -36,6 +36,8 @@ pub struct ReplayRecord {
 pub struct ReplaySummary {
     /// Segments on disk, without prepared ones.
     pub segments: usize,
+    /// The id of the oldest segment on disk, or `None` if there was none.
+    pub first_segment: Option<u64>,
     /// Records to replay.
     pub records: u64,
     /// Bytes of their payloads.

@@ -266,6 +266,8 @@ pub(crate) struct ApplySink {
     /// What the sweep at work must know of writes.
     watch: Option<SweepWatch>,
     segment: u64,
+    /// The position of the last staged record.
+    last_staged: LogPosition,
     /// Tells the trimmer that a segment was begun.
     rolled: Box<dyn Fn() + Send>,
 }
@@ -296,6 +298,7 @@ impl ApplySink {
             dirty,
             watch: None,
             segment: 0,
+            last_staged: LogPosition::START,
             rolled: Box::new(rolled),
         }
     }
@@ -321,6 +324,7 @@ impl ApplySink {
             watch.note_write(write.table.id, &write.entries.prefix);
         }
         self.acks.push(write.ack);
+        self.last_staged = position;
         match self
             .touched
             .iter_mut()
@@ -341,7 +345,9 @@ impl ApplySink {
         let Some(result) = self.write_staged(end, may_wait) else {
             return Applied::Later;
         };
-        if result.is_ok() {
+        if result.is_ok() && !self.touched.is_empty() {
+            let acknowledged = self.last_staged.ordinal();
+            self.state.log.acknowledged.store(acknowledged, Relaxed);
             for touched in &self.touched {
                 note_dirty(&mut self.dirty, &touched.table, touched.first, end);
                 let counters = &touched.table.counters;
@@ -401,6 +407,7 @@ impl ApplySink {
     fn publish(&mut self, log: &CommitLog) {
         let end = log.end();
         self.state.log.set_end(end);
+        self.state.log.batches.fetch_add(1, Relaxed);
         if end.segment != self.segment {
             self.segment = end.segment;
             publish_segments(&self.state, log);

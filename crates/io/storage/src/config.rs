@@ -120,6 +120,14 @@ impl EngineConfig {
         self.directory.join("snapshots")
     }
 
+    pub(crate) fn quarantine_directory(&self) -> PathBuf {
+        self.directory.join("quarantine")
+    }
+
+    pub(crate) fn lost_writes_file(&self) -> PathBuf {
+        self.directory.join("lost-writes")
+    }
+
     pub(crate) fn spare_file(&self) -> PathBuf {
         self.directory.join("spare")
     }
@@ -139,11 +147,13 @@ impl EngineConfig {
             &self.rocksdb_directory(),
             &self.log_config().directory,
             &self.hints_directory(),
+            &self.quarantine_directory(),
             &erased,
         ] {
             gone(fs::remove_dir_all(directory))?;
         }
         gone(fs::remove_file(self.truncations_file()))?;
+        gone(fs::remove_file(self.lost_writes_file()))?;
         sync_directory(&self.directory)?;
         fs::rename(blobs_directory(&self.directory), &erased)?;
         sync_directory(&self.directory)?;

@@ -16,6 +16,7 @@ use crate::apply::take_turn;
 use crate::clear::clear;
 use crate::clear::compact_soon;
 use crate::clear::drop_files;
+use crate::corruption;
 use crate::error;
 use crate::hints::Hints;
 use crate::index;
@@ -59,6 +60,7 @@ use quorate_engine::TableStats;
 use quorate_engine::WriteMark;
 use quorate_types::Epoch;
 use quorate_types::HostId;
+use quorate_types::NowInSeconds;
 use quorate_types::TableId;
 use quorate_types::TokenRange;
 use rocksdb::checkpoint::Checkpoint;
@@ -98,6 +100,7 @@ struct Inner {
     /// One change of the tables at a time.
     tables_turn: Mutex<()>,
     record_bytes_max: usize,
+    lost_writes: Option<String>,
 }
 
 impl DiskEngine {
@@ -141,6 +144,7 @@ impl DiskEngine {
                 threads: Mutex::new(Vec::new()),
                 tables_turn: Mutex::new(()),
                 record_bytes_max,
+                lost_writes: report.lost_writes.clone(),
             }),
         };
         let failed = |error| EngineError::Io(format!("start a thread: {error}"));
@@ -324,6 +328,9 @@ impl DiskEngine {
         let (done, answer) = oneshot::channel();
         let started = thread::Builder::new().name(name.to_owned()).spawn(move || {
             let result = work(&inner);
+            if let Err(error) = &result {
+                inner.state.health.corrupt_files.report(&error.to_string());
+            }
             // Before the answer: whoever waits for it may want the directory for itself.
             drop(inner);
             drop(done.send(result));
@@ -363,6 +370,51 @@ impl Engine for DiskEngine {
         } else {
             health.room()
         }
+    }
+
+    fn log_position(&self) -> u64 {
+        self.inner.state.log.acknowledged.load(Relaxed)
+    }
+
+    fn lost_writes(&self) -> Option<String> {
+        self.inner.lost_writes.clone()
+    }
+
+    fn clear_lost_writes(&self) -> impl Future<Output = Result<(), EngineError>> + Send {
+        self.on_thread("lost-writes", |inner| {
+            let config = &inner.state.config;
+            let path = config.lost_writes_file();
+            let removed = match fs::remove_file(&path) {
+                Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
+                removed => removed.and_then(|()| crate::blob::sync_directory(&config.directory)),
+            };
+            removed.map_err(|error| error::io("remove", &path, &error))
+        })
+    }
+
+    fn batches_if_waiting(&self) -> Option<u64> {
+        let batches = self.inner.state.log.batches.load(Relaxed);
+        let (waiting, _) = self.inner.writer.queued();
+        (waiting > 0).then_some(batches)
+    }
+
+    fn corrupt_tables(&self) -> Vec<TableId> {
+        let tables = self.inner.state.all_tables().into_iter();
+        let corrupt = tables.filter(|table| table.corrupt_file().is_some());
+        corrupt.map(|table| table.id).collect()
+    }
+
+    fn discard(&self, table: TableId) -> impl Future<Output = Result<(), EngineError>> + Send {
+        self.on_thread("discard", move |inner| {
+            let table = inner.state.table(table)?;
+            take_turn(&inner.state, &inner.writer, move |turn| {
+                corruption::discard(turn, &table)
+            })
+        })
+    }
+
+    fn limit_expiry(&self, now: NowInSeconds) {
+        self.inner.state.expiry_limit_secs.store(now.0, Relaxed);
     }
 
     fn read(

@@ -27,7 +27,7 @@ mod apply;
 mod blob;
 mod clear;
 mod config;
-
+mod corruption;
 mod engine;
 mod error;
 mod hints;

@@ -9,6 +9,8 @@ use crate::EngineConfig;
 use crate::apply::DirtyTables;
 use crate::apply::PreparedEntries;
 use crate::apply::note_dirty;
+use crate::blob::read_checked;
+use crate::blob::write_checked;
 use crate::config::guarantee;
 use crate::error;
 use crate::index;
@@ -53,6 +55,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::Mutex;
 use std::sync::RwLock;
+use std::sync::atomic::AtomicU32;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use std::time::Instant;
 
@@ -74,6 +78,8 @@ pub struct OpenReport {
     pub torn_tail: Option<String>,
     /// What of the log was left out.
     pub damage: Vec<String>,
+    /// Why acknowledged writes may be missing, as found by this or an earlier opening.
+    pub lost_writes: Option<String>,
     /// Truncations that a crash had interrupted.
     pub truncations_finished: u64,
     /// How long it took.
@@ -109,13 +115,33 @@ pub(crate) fn open_files(
         guarantee: guarantee(config.log.sync_mode),
         ..OpenReport::default()
     };
+    if !summary.damage.is_empty() {
+        record_lost_writes(&config, "a corrupt part of the commit log was skipped")?;
+    } else if summary.first_segment.is_none() && config.has_tables() {
+        record_lost_writes(&config, "the commit log was missing")?;
+    }
     let state = open_rocksdb(config, tables)?;
+    // Earlier segments were discarded because the tables' files hold their records. Replay advances this.
+    let start = LogPosition {
+        segment: summary.first_segment.unwrap_or(0),
+        offset: 0,
+    };
+    state.log.acknowledged.store(start.ordinal(), Relaxed);
     finish_truncations(&state, &mut report)?;
     for table in state.all_tables() {
-        index::recall(&state, &table)?;
+        match index::recall(&state, &table) {
+            Err(error) if state.health.corrupt_files.report(&error.to_string()) => {}
+            recalled => recalled?,
+        }
     }
     let mut dirty = Replaying::new(&state)?.run(replay, &mut report)?;
+    if report.records_corrupt > 0 {
+        record_lost_writes(&state.config, "a commit log record could not be decoded")?;
+    }
     go_on_after_known_positions(&state, &mut log)?;
+    let path = state.config.lost_writes_file();
+    let reason = read_checked(&path).map_err(|error| error::io("read", &path, &error))?;
+    report.lost_writes = reason.map(|reason| String::from_utf8_lossy(&reason).into_owned());
     for schema in tables {
         if let Some(table) = state.stored_table(schema.id) {
             // The crash came between the entry of the metadata log and what follows from it.
@@ -132,6 +158,12 @@ pub(crate) fn open_files(
         dirty,
         report,
     })
+}
+
+/// Keeps the knowledge of a loss across restarts, because opening and trimming the log remove the evidence.
+fn record_lost_writes(config: &EngineConfig, reason: &str) -> Result<(), EngineError> {
+    let path = config.lost_writes_file();
+    write_checked(&path, reason.as_bytes()).map_err(|error| error::io("write", &path, &error))
 }
 
 fn refused(error: &LogError) -> EngineError {
@@ -185,6 +217,7 @@ fn open_rocksdb(
         counts: Arc::default(),
         sweep_turn: Mutex::new(()),
         indexer: Signal::default(),
+        expiry_limit_secs: AtomicU32::new(u32::MAX),
         life: RandomState::new().build_hasher().finish(),
     };
     for (id, truncation) in state.truncations.all() {
@@ -196,9 +229,13 @@ fn open_rocksdb(
         }
     }
     for table in state.all_tables() {
-        if let Some(family) = table.handle(&state.db) {
-            recall_contents(&state.db, &family, &table)
-                .map_err(|error| error::rocksdb("read", &error))?;
+        if let Some(family) = table.handle(&state.db)
+            && let Err(error) = recall_contents(&state.db, &family, &table)
+        {
+            if !state.health.corrupt_files.report(error.as_ref()) {
+                return Err(error::rocksdb("read", &error));
+            }
+            table.assume_any_contents();
         }
     }
     for (id, schema) in schemas {
@@ -247,6 +284,7 @@ fn go_on_after_known_positions(state: &State, log: &mut CommitLog) -> Result<(),
         return Ok(());
     };
     tracing::warn!(log = %log.end(), files = %known, "the commit log ends before what the files hold: its end, or all of it, was lost, and with it the writes that no file holds");
+    record_lost_writes(&state.config, "the end of the commit log was missing")?;
     log.go_on_after(known).map_err(|error| refused(&error))
 }
 
@@ -289,6 +327,8 @@ impl<'a> Replaying<'a> {
         for record in replay {
             let record = record.map_err(|error| refused(&error))?;
             let end = after(record.position);
+            let acknowledged = &self.state.log.acknowledged;
+            acknowledged.store(record.position.ordinal(), Relaxed);
             self.record(record, report);
             if self.batch.size_in_bytes() >= REPLAY_BATCH_BYTES {
                 self.write(end)?;

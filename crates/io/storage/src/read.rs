@@ -77,7 +77,11 @@ pub(crate) async fn read(
     if let Some(begun) = sampled {
         counts.reads.record(begun.elapsed());
     }
-    reply.unwrap_or(Err(EngineError::Closed))
+    let reply = reply.unwrap_or(Err(EngineError::Closed));
+    if let Err(EngineError::Corrupt { what, .. }) = &reply {
+        state.health.corrupt_files.report(what);
+    }
+    reply
 }
 
 fn is_short(command: &ReadCommand) -> bool {

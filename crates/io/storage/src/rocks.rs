@@ -242,11 +242,15 @@ impl EventListener for Background {
         }
     }
 
-    fn on_background_error(&self, _: DBBackgroundErrorReason, status: MutableStatus) {
+    fn on_background_error(&self, reason: DBBackgroundErrorReason, status: MutableStatus) {
         let Err(error) = status.result() else {
             return;
         };
-        if status.severity() >= StatusSeverity::KFatalError {
+        let is_compaction = matches!(reason, DBBackgroundErrorReason::KCompaction);
+        if is_compaction && self.0.corrupt_files.report(error.as_ref()) {
+            // The compaction has changed nothing, so writes can continue.
+            status.reset();
+        } else if status.severity() >= StatusSeverity::KFatalError {
             let reason = format!("RocksDB failed in the background: {error}");
             self.0.poison(&EngineError::Poisoned(reason));
         } else if status.severity() == StatusSeverity::KHardError && is_disk_full(error) {

@@ -9,6 +9,7 @@
 //! else has taken the rest, so that tables can still be dropped and the node be started.
 
 use crate::EngineConfig;
+use crate::corruption;
 use crate::state::State;
 use crate::stats::figures;
 use crate::stats::note_stall;
@@ -136,6 +137,7 @@ pub(crate) fn spawn_watcher(
             while stop.recv_timeout(LOOK_INTERVAL) == Err(RecvTimeoutError::Timeout) {
                 look(&state, &mut has_spare);
                 note_stall(&state, LOOK_INTERVAL);
+                corruption::isolate(&state);
             }
         })
 }

@@ -5,6 +5,7 @@
 
 use crate::Counts;
 use crate::EngineConfig;
+use crate::corruption::CorruptFiles;
 use crate::error;
 use crate::rocks;
 use crate::rocks::Shared;
@@ -25,6 +26,7 @@ use std::sync::PoisonError;
 use std::sync::RwLock;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::AtomicU8;
+use std::sync::atomic::AtomicU32;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use tokio::sync::SetOnce;
@@ -48,6 +50,8 @@ pub(crate) struct State {
     pub(crate) indexer: Signal,
     /// A random number: see [`quorate_engine::WriteMark`].
     pub(crate) life: u64,
+    /// See [`quorate_engine::Engine::limit_expiry`].
+    pub(crate) expiry_limit_secs: AtomicU32,
 }
 
 /// What turns let others know of the log.
@@ -57,6 +61,10 @@ pub(crate) struct LogState {
     pub(crate) bytes: AtomicU64,
     /// The oldest segment.
     pub(crate) oldest_segment: AtomicU64,
+    /// See [`quorate_engine::Engine::log_position`].
+    pub(crate) acknowledged: AtomicU64,
+    /// Commit batches completed since the start.
+    pub(crate) batches: AtomicU64,
     end: Mutex<Option<LogPosition>>,
 }
 
@@ -64,6 +72,7 @@ pub(crate) struct LogState {
 #[derive(Debug, Default)]
 pub(crate) struct Health {
     poisoned: SetOnce<String>,
+    pub(crate) corrupt_files: CorruptFiles,
     closing: AtomicBool,
     stopped: AtomicBool,
     /// RocksDB found no room; it is asked to go on from time to time.
@@ -150,7 +159,7 @@ impl State {
         }
     }
 
-    /// Up to where the files of a table go.
+    /// Returns the log position that the files of a table reach, or `None` if there are none or it is corrupt.
     pub(crate) fn durable_position(
         &self,
         table: &Table,
@@ -158,7 +167,10 @@ impl State {
         let Some(family) = table.handle(&self.db) else {
             return Ok(None);
         };
-        rocks::durable_position(&self.db, &family).map_err(|error| error::rocksdb("read", &error))
+        match rocks::durable_position(&self.db, &family) {
+            Err(error) if self.health.corrupt_files.report(error.as_ref()) => Ok(None),
+            position => position.map_err(|error| error::rocksdb("read", &error)),
+        }
     }
 }
 

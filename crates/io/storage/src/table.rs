@@ -54,6 +54,8 @@ pub(crate) struct Table {
     /// Whether there are any: tables without take no lock.
     is_indexed: AtomicBool,
     pub(crate) suspects: Suspects,
+    /// The name of the first corrupt file found in the current column family.
+    corrupt_file: Mutex<Option<String>>,
 }
 
 /// All versions of what a table holds, as far as the next ones must know.
@@ -97,6 +99,7 @@ impl Table {
             indexes: RwLock::default(),
             is_indexed: AtomicBool::new(false),
             suspects: Suspects::default(),
+            corrupt_file: Mutex::default(),
         }
     }
 
@@ -136,11 +139,27 @@ impl Table {
         let replaced = replace();
         if replaced.is_ok() {
             *self.versions() = AllVersions::NONE;
+            *self.corrupt_file() = None;
         }
         let rest = u64::from(replaced.is_err());
         let next = |contents| Some((contents | 1) + 1 + rest);
         let _ = self.contents.fetch_update(AcqRel, Acquire, next);
         replaced
+    }
+
+    pub(crate) fn corrupt_file(&self) -> MutexGuard<'_, Option<String>> {
+        self.corrupt_file
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Turns off the optimizations that depend on the stored summary of the table's contents.
+    pub(crate) fn assume_any_contents(&self) {
+        self.note_more_than_rows();
+        *self.versions() = AllVersions {
+            rows: Versions::UNKNOWN,
+            registers: Versions::UNKNOWN,
+        };
     }
 
     pub(crate) fn versions(&self) -> MutexGuard<'_, AllVersions> {

@@ -69,12 +69,23 @@ pub(crate) fn truncate(
     if truncation.epoch <= table.truncated() {
         return Ok(());
     }
+    empty(state, dirty, table, truncation)?;
+    table.set_truncated(truncation.epoch);
+    Ok(())
+}
+
+/// Replaces a table's column family with an empty one, and excludes its earlier log records from replay.
+pub(crate) fn empty(
+    state: &State,
+    dirty: &mut DirtyTables,
+    table: &Table,
+    truncation: Truncation,
+) -> Result<(), EngineError> {
     state.truncations.record(table.id, truncation)?;
     // With the record on disk and the old rows in place nothing may be written any more.
     state
         .replace_family(table)
         .inspect_err(|error| state.health.poison(error))?;
-    table.set_truncated(truncation.epoch);
     forget_dirty(dirty, table);
     Ok(())
 }

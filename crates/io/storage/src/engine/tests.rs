@@ -24,9 +24,11 @@ use std::time::Instant;
 use tempfile::TempDir;
 use uuid::Uuid;
 
+mod corruption;
 mod crash;
 mod failures;
 mod indexes;
+mod lost_writes;
 mod model;
 mod sweeps;
 

@@ -312,7 +312,7 @@ impl Work<'_> {
         loop {
             let pairs = pairs_of(self.state, self.table)?;
             // After the snapshot: its types know all fields that rows have there.
-            let (index, now) = (self.kept()?.index, long_ago());
+            let (index, now) = (self.kept()?.index, long_ago(self.state));
             let mut cursor = pairs.scan(&from, None);
             cursor.seek(&from);
             for _ in 0..LEG_CHUNKS {

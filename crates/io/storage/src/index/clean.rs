@@ -25,6 +25,7 @@ use std::sync::Arc;
 use std::sync::Mutex;
 use std::sync::MutexGuard;
 use std::sync::PoisonError;
+use std::sync::atomic::Ordering;
 use std::time::SystemTime;
 
 /// Entries that the writer thread judges in one turn.
@@ -69,9 +70,10 @@ impl Suspects {
 }
 
 /// The second by which what has expired needs no entry.
-pub(super) fn long_ago() -> NowInSeconds {
+pub(super) fn long_ago(state: &State) -> NowInSeconds {
     let since = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
     let now = u32::try_from(since.as_secs()).unwrap_or(u32::MAX);
+    let now = now.min(state.expiry_limit_secs.load(Ordering::Relaxed));
     NowInSeconds(now.saturating_sub(CLOCKS_APART_SECS))
 }
 
@@ -96,7 +98,7 @@ pub(super) fn clean(
     while entries.peek().is_some() && state.health.room() >= Room::Deletions {
         // Here first: the writer thread is spared those that stay, and the wait for the disk.
         let pairs = pairs_of(state, table)?.filling_cache().within(STEPS_MAX);
-        let chunk = stale(&pairs, table, entries.by_ref().take(CHUNK_ENTRIES))?;
+        let chunk = stale(state, &pairs, table, entries.by_ref().take(CHUNK_ENTRIES))?;
         if !chunk.is_empty() {
             let table = Arc::clone(table);
             take_turn(state, writer, move |turn| delete(turn, &table, chunk))?;
@@ -107,11 +109,12 @@ pub(super) fn clean(
 
 /// Those that their rows do not need.
 pub(super) fn stale(
+    state: &State,
     pairs: &StoredPairs<'_>,
     table: &Table,
     suspects: impl Iterator<Item = Suspect>,
 ) -> Result<Vec<Suspect>, EngineError> {
-    let (indexes, now) = (table.indexes().unwrap_or_default(), long_ago());
+    let (indexes, now) = (table.indexes().unwrap_or_default(), long_ago(state));
     let (built, mut stale) = (indexes.built(), Vec::new());
     for suspect in suspects {
         let is_its = |built: &&Built<'_>| suspect.key().starts_with(&built.generation.prefix);
@@ -134,7 +137,7 @@ pub(super) fn delete(
 ) -> Result<(), EngineError> {
     let pairs = pairs_of(turn.state, table)?.within(STEPS_MAX);
     if !cfg!(feature = "planted-clean-unjudged") {
-        suspects = stale(&pairs, table, suspects.into_iter())?;
+        suspects = stale(turn.state, &pairs, table, suspects.into_iter())?;
     }
     let mut batch = WriteBatch::default();
     for suspect in suspects {
