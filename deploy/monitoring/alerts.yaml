@@ -33,6 +33,38 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} has less than a tenth left."
           description: "Add a node, or a larger disk."
+      - alert: QuorateDiskStalled
+        expr: "quorate_condition{condition=\"disk_stalled\"} == 1"
+        for: 1m
+        labels:
+          severity: page
+        annotations:
+          summary: "The disk of {{ $labels.instance }} does not complete writes. The other replicas are serving without it."
+          description: "Check the disk and the kernel log. The node resumes when the disk does."
+      - alert: QuorateClockAhead
+        expr: "quorate_condition{condition=\"clock_ahead\"} == 1"
+        for: 1m
+        labels:
+          severity: page
+        annotations:
+          summary: "The clock of {{ $labels.instance }} is more than 30 seconds ahead of the cluster. Writes that it coordinates hide later ones."
+          description: "Stop the node, correct its clock, and start it again."
+      - alert: QuorateFenced
+        expr: "quorate_condition{condition=\"fenced\"} == 1"
+        for: 15m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.instance }} may have lost acknowledged writes, and counts towards no quorum until it has repaired itself."
+          description: "Its log names the cause and any node that it is waiting for."
+      - alert: QuorateCorruptFile
+        expr: "quorate_condition{condition=\"corrupt_file\"} == 1"
+        for: 15m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.instance }} has a corrupt table file and has not been able to rebuild the table."
+          description: "Start the replicas that are down. If the table has no other replica, restore it from a copy or truncate it."
       - alert: QuorateDiskFilling
         expr: "quorate_disk_free_bytes / quorate_disk_size_bytes < 0.2 or predict_linear(quorate_disk_free_bytes[6h], 86400) < 0"
         for: 30m

@@ -190,3 +190,39 @@ tests:
     promql_expr_test:
       - {expr: &NotFinalized 'count(ALERTS{alertname="QuorateNotFinalized",alertstate="firing"})', eval_time: 7d30m, exp_samples: [{labels: '{}', value: 1}]}
       - {expr: *NotFinalized, eval_time: 7d, exp_samples: []}
+  - name: DiskStalled
+    interval: 30m
+    input_series:
+      - {series: 'quorate_condition{condition="disk_stalled",instance="bad"}', values: 1x1}
+      - {series: 'quorate_condition{condition="disk_stalled",instance="good"}', values: 0x1}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="QuorateDiskStalled",alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+  - name: Fenced
+    interval: 30m
+    input_series:
+      - {series: 'quorate_condition{condition="fenced",instance="bad"}', values: 1x1}
+      - {series: 'quorate_condition{condition="fenced",instance="good"}', values: 0x1}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="QuorateFenced",alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+  - name: CorruptFile
+    interval: 30m
+    input_series:
+      - {series: 'quorate_condition{condition="corrupt_file",instance="bad"}', values: 1x1}
+      - {series: 'quorate_condition{condition="corrupt_file",instance="good"}', values: 0x1}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="QuorateCorruptFile",alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+  - name: ClockAhead
+    interval: 30m
+    input_series:
+      - {series: 'quorate_condition{condition="clock_ahead",instance="bad"}', values: 1x1}
+      - {series: 'quorate_condition{condition="clock_ahead",instance="good"}', values: 0x1}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="QuorateClockAhead",alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]

@@ -29,7 +29,8 @@ const MINUTE: Duration = Duration::from_mins(1);
 const DASHBOARD: &str = include_str!("../../deploy/monitoring/dashboard.json");
 
 /// What nothing here can move, and why.
-const STILL: [(&str, &str); 12] = [
+const STILL: [(&str, &str); 13] = [
+    ("quorate_condition", "see the tests of durability"),
     ("quorate_level", "see upgrade.rs"),
     ("quorate_disk_writes_refused", "see the tests of limits"),
     (

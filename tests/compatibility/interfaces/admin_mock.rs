@@ -17,7 +17,12 @@ use tokio::net::TcpListener;
 use tokio::net::TcpStream;
 
 /// Fields that are never set, as pairs of method and field. They would make a verb wait or fail.
-const UNSET: [(&str, &str); 3] = [("Apply", "id"), ("Status", "full"), ("Status", "not_ready")];
+const UNSET: [(&str, &str); 4] = [
+    ("Apply", "id"),
+    ("Status", "full"),
+    ("Status", "conditions"),
+    ("Status", "not_ready"),
+];
 
 /// The amount of data in the responses. Lists of messages have one element in both cases.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -143,6 +143,7 @@ pub(crate) struct Node {
     pub(crate) rack: String,
     pub(crate) build: String,
     pub(crate) full: bool,
+    pub(crate) conditions: Vec<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize)]
@@ -333,6 +334,7 @@ impl Report {
             rack: node.rack,
             build: node.build,
             full: node.full,
+            conditions: node.conditions,
         });
         let mut nodes: Vec<Node> = nodes.collect();
         nodes.sort_by(|a, b| {

@@ -60,11 +60,19 @@ pub(crate) async fn restart(
 /// Who is not there.
 fn missing(nodes: &[proto::status_response::Node]) -> Option<String> {
     let mut nodes = nodes.iter();
-    let missing =
-        nodes.find(|node| !node.up || !node.ready || node.full || node.state != "Normal")?;
+    let missing = nodes.find(|node| {
+        !node.up
+            || !node.ready
+            || node.full
+            || !node.conditions.is_empty()
+            || node.state != "Normal"
+    })?;
     let what = match missing {
         node if !node.up => "down".to_owned(),
         node if node.full => "out of room on its disk".to_owned(),
+        node if !node.conditions.is_empty() => {
+            format!("unhealthy ({})", node.conditions.join(", "))
+        }
         node if !node.ready => "starting or stopping".to_owned(),
         node => node.state.to_lowercase(),
     };

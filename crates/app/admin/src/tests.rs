@@ -109,6 +109,7 @@ impl Admin for Node {
             datacenter: "dc1".to_owned(),
             rack: "r1".to_owned(),
             full: false,
+            conditions: Vec::new(),
             build: "0.1.0".to_owned(),
             ready: true,
         };
@@ -426,7 +427,7 @@ async fn the_json_of_each_verb_is_as_documented() {
     let address = serve().await;
     let node = |n: u8| {
         format!(
-            r#"{{"up":true,"state":"Normal","address":"127.0.0.{n}:7000","client_address":"127.0.0.{n}:9160","load_bytes":10,"tokens":16,"owns":0.5,"host_id":"00000000-0000-0000-0000-00000000000{n}","datacenter":"dc1","rack":"r1","build":"0.1.0","full":false}}"#
+            r#"{{"up":true,"state":"Normal","address":"127.0.0.{n}:7000","client_address":"127.0.0.{n}:9160","load_bytes":10,"tokens":16,"owns":0.5,"host_id":"00000000-0000-0000-0000-00000000000{n}","datacenter":"dc1","rack":"r1","build":"0.1.0","full":false,"conditions":[]}}"#
         )
     };
     let status = format!(

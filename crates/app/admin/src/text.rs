@@ -286,7 +286,25 @@ fn status(nodes: &[Node], is_effective: bool) -> String {
             " is out of room on its disk: it takes no new rows\n",
         ]);
     }
+    for node in nodes {
+        for condition in &node.conditions {
+            out.extend(["\n", &node.address, " ", explain(condition), "\n"]);
+        }
+    }
     out + &mixed_builds(nodes)
+}
+
+/// Describes a node's condition. One that only a newer release knows is shown by its name.
+fn explain(condition: &str) -> &str {
+    match condition {
+        "fenced" => "is fenced: it counts towards no quorum until it has repaired itself",
+        "disk_stalled" => "has a stalled disk: requests avoid it",
+        "corrupt_file" => {
+            "has a corrupt table file: it rebuilds the table once enough healthy replicas are up"
+        }
+        "clock_ahead" => "has a clock that is ahead of the cluster: its tombstone GC is paused",
+        other => other,
+    }
 }
 
 /// A cluster that is being upgraded, or was only half.
@@ -477,6 +495,7 @@ mod tests {
             rack: "r1".to_owned(),
             build: "0.1.0".to_owned(),
             full: false,
+            conditions: Vec::new(),
         }
     }
 

@@ -147,7 +147,7 @@ impl<W: World> Node<W> {
             .present_nodes()
             // Who comes or goes need not be there when it matters.
             .filter(|node| node.host_id != me.host_id && node.state == NodeState::Normal);
-        let is_up = |host| self.is_peer_up(host) && !self.is_full(host);
+        let is_up = |host| self.is_peer_up(host) && !self.is_impaired(host);
         batch_keepers(me, others, request.level, is_up, || self.world().random())
     }
 

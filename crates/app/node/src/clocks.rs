@@ -2,28 +2,34 @@
 
 use crate::Node;
 use crate::World;
+use crate::node::lock;
+use quorate_coordinator::cluster_time_if_ahead;
 use quorate_internode::Standing;
 use quorate_types::HostId;
 use quorate_types::Monotonic;
+use quorate_types::NowInSeconds;
 use quorate_types::WriteTimestamp;
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::sync::MutexGuard;
-use std::sync::PoisonError;
 use std::time::Duration;
 
 /// A peer's clock is followed when it is ahead by no more than this: one that is broken must not
 /// carry the whole cluster into the future.
 const CLOCK_TRUSTED: Duration = Duration::from_millis(500);
 
-/// How far each peer's wall clock was ahead of ours when it said so last, microseconds.
+/// The wall clocks of the peers, as of their last gossip message.
 #[derive(Debug, Default)]
-pub(crate) struct PeerClocks(Mutex<BTreeMap<HostId, i64>>);
+pub(crate) struct PeerClocks {
+    /// Microseconds by which each is ahead of this node's wall clock.
+    ahead: Mutex<BTreeMap<HostId, i64>>,
+    /// Microseconds by which each is ahead of this node's monotonic clock, which does not jump.
+    offsets: Mutex<BTreeMap<HostId, i64>>,
+}
 
 impl PeerClocks {
-    /// Nothing panics while it holds the lock.
     fn ahead(&self) -> MutexGuard<'_, BTreeMap<HostId, i64>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.ahead)
     }
 
     /// How far the clock that differs most is from ours.
@@ -76,6 +82,48 @@ impl<W: World> Node<W> {
         }
     }
 
+    /// Returns the current time by the wall clocks of the peers that are still members.
+    fn peer_times(&self) -> Vec<i64> {
+        let offsets = lock(&self.inner().peer_clocks.offsets);
+        let members = offsets.iter().filter(|(host, _)| !self.has_left(**host));
+        members
+            .map(|(_, offset)| offset.saturating_add_unsigned(self.now().0))
+            .collect()
+    }
+
+    /// Returns whether this node's wall clock is far ahead of the cluster's.
+    pub(crate) fn is_clock_ahead(&self) -> bool {
+        cluster_time_if_ahead(self.world().unix_micros(), self.peer_times().into_iter()).is_some()
+    }
+
+    /// Returns the time by which background work expires data, in microseconds since 1970: this node's wall
+    /// clock, unless that is far ahead of the cluster's.
+    pub(crate) fn expiry_micros(&self) -> i64 {
+        let own = self.world().unix_micros();
+        cluster_time_if_ahead(own, self.peer_times().into_iter()).unwrap_or(own)
+    }
+
+    /// Returns [`Node::expiry_micros`] in milliseconds.
+    pub(crate) fn expiry_millis(&self) -> u64 {
+        u64::try_from(self.expiry_micros() / 1_000).unwrap_or(0)
+    }
+
+    /// Returns [`Node::expiry_micros`] in seconds.
+    pub(crate) fn expiry_time(&self) -> NowInSeconds {
+        NowInSeconds(u32::try_from(self.expiry_millis() / 1_000).unwrap_or(u32::MAX))
+    }
+
+    /// Returns the time for tombstone GC, or `None` if the clock is ahead or no peer has confirmed it yet.
+    pub(crate) fn purge_time(&self) -> Option<NowInSeconds> {
+        let now = self.now_in_seconds();
+        let metadata = self.current_metadata();
+        let is_alone = metadata
+            .present_nodes()
+            .all(|node| node.host_id == self.me());
+        let is_confirmed = !self.peer_times().is_empty() && !self.is_clock_ahead();
+        (is_alone || is_confirmed).then_some(now)
+    }
+
     /// A peer's wall clock showed this just now; `None`: the peer is gone.
     pub(crate) fn follow_clock(&self, host: HostId, wall_micros: Option<i64>) {
         // Whoever never joined is nobody to follow, and nobody to remember.
@@ -83,13 +131,19 @@ impl<W: World> Node<W> {
             return;
         }
         let mut peers = self.inner().peer_clocks.ahead();
+        let mut offsets = lock(&self.inner().peer_clocks.offsets);
         match wall_micros {
             Some(theirs) => {
+                offsets.insert(host, theirs.saturating_sub_unsigned(self.now().0));
                 let ahead = theirs.saturating_sub(self.world().unix_micros());
                 peers.insert(host, ahead);
             }
             None => {
                 peers.remove(&host);
+                // An isolated node keeps one reference, so that it still notices a jump of its own clock.
+                if offsets.len() > 1 {
+                    offsets.remove(&host);
+                }
             }
         }
         let trusted = CLOCK_TRUSTED.as_micros() as i64;

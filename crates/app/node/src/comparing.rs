@@ -152,7 +152,7 @@ impl<W: World> Comparison<'_, W> {
         let mut count = REGISTERS_MIN;
         let mut after = None;
         while let Some(range) = *left {
-            let (begun, read_at) = (self.node.now(), self.node.now_in_seconds());
+            let (begun, read_at) = (self.node.now(), self.node.expiry_time());
             // CM1
             let (registers, last) = match self.registers(range, after.clone(), count).await {
                 Ok(read) => read,
@@ -191,7 +191,7 @@ impl<W: World> Comparison<'_, W> {
     }
 
     fn command(&self, target: ReadTarget) -> ReadCommand {
-        let now = self.node.now_in_seconds();
+        let now = self.node.expiry_time();
         ReadCommand::all_of((self.table, self.epoch), target, now, self.stride().bytes)
     }
 
@@ -287,7 +287,7 @@ impl<W: World> Comparison<'_, W> {
         let mut command = self.command(ReadTarget::Range(range));
         let mut repaired = 0;
         loop {
-            command.now = self.node.now_in_seconds();
+            command.now = self.node.expiry_time();
             let (digests, own) = self.digests(&command).await?;
             let told = self.node.now();
             let is_equal = digests

@@ -338,7 +338,7 @@ impl<W: World> Asking<'_, W> {
         None
     }
 
-    /// The first live replica that was not tried, in this datacenter if it has one; a full one last.
+    /// The first live replica that was not tried, in this datacenter if it has one; an impaired one last.
     fn next_home(&self) -> Result<Option<HostId>, RequestError> {
         let node = self.node;
         let electors = Node::<W>::electors(&self.request.metadata, &self.request.place)?;
@@ -349,7 +349,8 @@ impl<W: World> Asking<'_, W> {
             live.filter(|one| !self.tried.contains(&one.host_id))
         };
         let here = &node.identity().datacenter;
-        let home = live().min_by_key(|one| (node.is_full(one.host_id), one.datacenter != *here));
+        let home =
+            live().min_by_key(|one| (node.is_impaired(one.host_id), one.datacenter != *here));
         if home.is_none() && !self.was_sent && self.tried.is_empty() {
             let required = electors.needed();
             return Err(RequestError::Unavailable {

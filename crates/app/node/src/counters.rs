@@ -17,7 +17,10 @@
 //! * **CO2** A shard leaves its leader when it is durable there, not before.
 //! * **CO3** A node that may lack what it once sent begins shards of another id: one with an old sum and a new
 //!   clock would win. Only a clean end keeps the id, and the memory of operations.
+//! * **CO4** A leader that may have missed a deletion continues a shard only after it has fetched the tombstones
+//!   of a majority. A shard keeps its first timestamp, so a missed tombstone would hide all later increments.
 
+mod catch_up;
 mod known;
 mod turns;
 
@@ -62,6 +65,8 @@ use quorate_types::WriteType;
 use std::future::Future;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::AtomicI64;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use turns::Told;
 use turns::Turns;
@@ -76,6 +81,10 @@ pub(crate) struct Counters {
     /// Which shards are this node's (**CO3**).
     shard: ArcSwap<[u8; 16]>,
     records: Records,
+    /// When this node last found that it had lost writes, in microseconds since 1970.
+    lost_writes_at: AtomicI64,
+    /// Shards that were last updated before this timestamp may have been deleted elsewhere (**CO4**).
+    suspect_before: AtomicI64,
     known: KnownShards,
     turns: Turns,
 }
@@ -108,6 +117,8 @@ impl Counters {
         Ok(Self {
             shard: ArcSwap::from_pointee(kept.unwrap_or_else(|| random_bytes(world))),
             records,
+            lost_writes_at: AtomicI64::new(i64::MIN),
+            suspect_before: AtomicI64::new(world.unix_micros()),
             known: KnownShards::default(),
             turns: Turns::default(),
         })
@@ -115,11 +126,13 @@ impl Counters {
 
     /// Of operations that were named earlier it may have lost the records, microseconds since 1970.
     fn remembers_since<W: World>(&self, world: &W) -> i64 {
-        match self.records {
+        let lost_at = match self.records {
             Records::All => i64::MIN,
-            Records::SinceStart(begun) => moment_of(world, begun).saturating_add(AHEAD_MAX_MICROS),
+            Records::SinceStart(begun) => moment_of(world, begun),
             Records::None => i64::MAX,
-        }
+        };
+        let lost_at = lost_at.max(self.lost_writes_at.load(Ordering::Acquire));
+        lost_at.saturating_add(AHEAD_MAX_MICROS)
     }
 
     /// After a clean end: everything that was sent is durable here.
@@ -136,6 +149,20 @@ impl Counters {
     /// This node has forgotten shards that others may have of it (**CO3**).
     pub(crate) fn begin_anew<W: World>(&self, world: &W) {
         self.shard.store(Arc::new(random_bytes(world)));
+    }
+
+    /// Starts new shards and distrusts the records of earlier operations, after a loss of data.
+    pub(crate) fn assume_lost_writes<W: World>(&self, world: &W) {
+        self.begin_anew(world);
+        self.lost_writes_at
+            .store(world.unix_micros(), Ordering::Release);
+    }
+
+    /// Notes that this node was out of contact and may have missed deletions (**CO4**).
+    pub(crate) fn suspect_missed_deletions<W: World>(&self, node: &Node<W>) {
+        self.suspect_before
+            .fetch_max(node.next_timestamp().micros(), Ordering::AcqRel);
+        self.known.forget();
     }
 
     /// Something that may delete counters is applied here.
@@ -244,7 +271,12 @@ impl Counters {
             has_shards && has_it.is_none_or(|host| host == replica.host_id)
         };
         let mut leaders: Vec<&Arc<Replica>> = plan.contacts.iter().filter(can_lead).collect();
-        leaders.sort_by_key(|replica| (node.is_full(replica.host_id), replica.datacenter != *here));
+        leaders.sort_by_key(|replica| {
+            (
+                node.is_impaired(replica.host_id),
+                replica.datacenter != *here,
+            )
+        });
         let mut is_refused = false;
         for leader in leaders {
             if leader.host_id == node.me() {

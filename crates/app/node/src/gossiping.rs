@@ -1,7 +1,9 @@
 //! The gossip's driver: a round each interval, and messages as they come.
 
+use crate::Condition;
 use crate::Node;
 use crate::World;
+use crate::fence::Cause;
 use bytes::Bytes;
 use quorate_gossip::ApplicationState;
 use quorate_gossip::Effect;
@@ -40,7 +42,7 @@ impl<W: World> Node<W> {
             let metadata = self.current_metadata();
             if metadata
                 .present_nodes()
-                .all(|node| self.is_peer_up(node.host_id))
+                .all(|node| self.gossip().is_up(node.host_id))
             {
                 return;
             }
@@ -66,6 +68,10 @@ impl<W: World> Node<W> {
     pub(crate) fn gossip_round(&self) {
         self.tell_missed();
         self.follow_room();
+        self.publish_conditions();
+        self.refresh_impaired();
+        self.engine()
+            .limit_expiry(self.purge_time().unwrap_or_default());
         self.track_departure();
         let (now, wall) = (self.now(), WallSeconds(self.unix_millis() / 1_000));
         let seeds = self.gossip_seeds();
@@ -73,7 +79,7 @@ impl<W: World> Node<W> {
             let mut gossip = self.gossip();
             gossip.tick(now, wall, &mut || self.world().random(), &seeds)
         };
-        self.carry_out_gossip(effects);
+        self.carry_out_gossip(effects, None);
     }
 
     /// A message came from the peer `host` that is reached at `from`.
@@ -86,6 +92,10 @@ impl<W: World> Node<W> {
     ) {
         self.follow_clock(host, Some(wall_micros));
         // Answers go to the address that this node names, other words to wherever it was heard of.
+        if message == Message::Echo {
+            // The peer had this node marked as down.
+            self.inner().counters.suspect_missed_deletions(self);
+        }
         let is_answer = matches!(
             message,
             Message::Ack { .. } | Message::Ack2 { .. } | Message::EchoReply { .. }
@@ -96,26 +106,51 @@ impl<W: World> Node<W> {
         let (now, wall) = (self.now(), WallSeconds(self.unix_millis() / 1_000));
         let effects = self.gossip().receive(now, wall, from, message);
         self.forget_ways();
-        self.carry_out_gossip(effects);
+        self.carry_out_gossip(effects, Some((host, from)));
     }
 
     /// A connection to whoever is reached at `at` broke, or was refused.
     pub fn doubt(&self, at: &Endpoint, is_refused: bool) {
         let effects = self.gossip().doubt(self.now(), at, is_refused);
-        self.carry_out_gossip(effects);
+        self.carry_out_gossip(effects, None);
     }
 
     /// Tells the peers that this node stops.
     pub(crate) fn gossip_shutdown(&self) {
         let effects = self.gossip().shut_down();
-        self.carry_out_gossip(effects);
+        self.carry_out_gossip(effects, None);
     }
 
-    fn carry_out_gossip(&self, effects: Vec<Effect>) {
+    /// Returns the generation in which gossip knows a node.
+    pub(crate) fn generation_of(&self, host: HostId) -> Option<Generation> {
+        Some(self.gossip().endpoint(host)?.generation)
+    }
+
+    /// Returns the peers that gossip expects at an address.
+    fn hosts_at(&self, address: &Endpoint) -> Vec<HostId> {
+        let gossip = self.gossip();
+        let there = gossip
+            .peers()
+            .filter(|(_, state, _)| state.internode_address().as_ref() == Some(address));
+        there.map(|(host, ..)| host).collect()
+    }
+
+    /// Executes the effects. `sender` is the node whose message caused them, if any, and its address.
+    pub(crate) fn carry_out_gossip(
+        &self,
+        effects: Vec<Effect>,
+        sender: Option<(HostId, &Endpoint)>,
+    ) {
         for effect in effects {
             match effect {
                 Effect::Send { to, message } => {
+                    let recipients = match sender {
+                        Some((host, address)) if *address == to => vec![host],
+                        _ => self.hosts_at(&to),
+                    };
+                    let progress = self.inner().peer_progress.exchange_for(self, &recipients);
                     let request = PeerRequest::Gossip {
+                        progress: Some(Box::new(progress)),
                         from: self.identity().internode.clone(),
                         wall_micros: self.world().unix_micros(),
                         message,
@@ -128,13 +163,19 @@ impl<W: World> Node<W> {
                 Effect::Restarted(host) => tracing::debug!(%host, "a peer has restarted"),
                 Effect::StateChanged(host, state) => self.peer_says(host, state),
                 Effect::Impostor { from, generation } => {
-                    tracing::error!(%from, %generation, "another process runs with this node's host id; stop one of them");
+                    self.raise_fence(Cause::LostWrites(format!(
+                        "the peer at {from} knows a newer process with this node's host id (generation {generation})"
+                    )));
                 }
                 Effect::Outlived(generation) => {
                     let node = self.clone();
                     self.world().spawn(async move {
                         if let Err(message) = persist_generation(node.world(), generation).await {
                             tracing::warn!(message, "the generation cannot be written down");
+                        }
+                        // The other process may have registered its own addresses.
+                        if !node.has_left(node.me()) {
+                            node.announce_addresses().await;
                         }
                     });
                 }
@@ -158,7 +199,10 @@ impl<W: World> Node<W> {
     fn peer_verdict(&self, host: HostId) {
         let (news, up) = {
             let gossip = self.gossip();
-            let up = gossip.is_up(host);
+            let is_fenced = gossip
+                .endpoint(host)
+                .is_some_and(|state| Condition::Fenced.is_in(state));
+            let up = gossip.is_up(host) && !is_fenced;
             (self.inner().liveness.set(host, up, self.now()), up)
         };
         if !news {
@@ -168,6 +212,9 @@ impl<W: World> Node<W> {
         if up {
             tracing::info!(peer, "peer is up");
             self.inner().hints.dispatch_soon();
+            self.inner().counters.suspect_missed_deletions(self);
+        } else if self.is_fenced(host) {
+            tracing::warn!(peer, "peer is fenced and is treated as down");
         } else {
             tracing::warn!(peer, "peer is down");
             self.follow_clock(host, None);
@@ -188,6 +235,15 @@ impl<W: World> Node<W> {
                 }
             }
             ApplicationState::Ready | ApplicationState::Draining => self.notify_change(),
+            ApplicationState::Conditions => {
+                self.peer_verdict(host);
+                self.refresh_impaired();
+            }
+            ApplicationState::Missed => {
+                if value.contains(&self.me().to_string()) {
+                    self.inner().counters.suspect_missed_deletions(self);
+                }
+            }
             ApplicationState::InternodeAddress
             | ApplicationState::ClientAddress
             | ApplicationState::GrpcAddress
@@ -198,7 +254,6 @@ impl<W: World> Node<W> {
             | ApplicationState::Shutdown
             | ApplicationState::Copying
             | ApplicationState::Free
-            | ApplicationState::Missed
             | ApplicationState::Other(_) => {}
         }
     }

@@ -381,7 +381,7 @@ impl<W: World> Node<W> {
             .and_then(|table| metadata.table_by_id(table))
             .map_or(hint.gc_grace_secs, |table| self.grace_secs(table));
         let grace_secs = current.min(hint.gc_grace_secs);
-        comes_too_late(hint.created_millis, grace_secs, self.unix_millis())
+        comes_too_late(hint.created_millis, grace_secs, self.expiry_millis())
     }
 }
 

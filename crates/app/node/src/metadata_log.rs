@@ -18,6 +18,7 @@ mod propose;
 mod records;
 mod recovery;
 mod renewal;
+mod votes;
 
 use crate::Node;
 use crate::World;

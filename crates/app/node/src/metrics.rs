@@ -8,6 +8,7 @@ mod samples;
 
 pub use samples::Samples;
 
+use crate::Condition;
 use crate::CopyProgress;
 use crate::Node;
 use crate::World;
@@ -448,6 +449,14 @@ impl<W: World> Node<W> {
         self.metrics().read_peers(&metadata, samples);
         let is_full = self.is_full(self.me());
         samples.put(&catalogue::DISK_REFUSES, &[], f64::from(is_full));
+        for condition in Condition::ALL {
+            let is_present = self.has_condition(self.me(), condition);
+            samples.put(
+                &catalogue::CONDITION,
+                &[condition.name()],
+                f64::from(is_present),
+            );
+        }
         self.read_cluster(samples);
         self.read_keyspaces(samples);
         let in_flight = self.inner().in_flight.load(Relaxed) as f64;

@@ -500,7 +500,7 @@ impl<W: World> Node<W> {
         range: TokenRange,
         after: Option<Position>,
     ) -> Result<Option<Position>, String> {
-        let now = self.now_in_seconds();
+        let now = self.expiry_time();
         let command = ReadCommand {
             after,
             ..ReadCommand::all_of((table, epoch), ReadTarget::Copy(range), now, PAGE_BYTES)
@@ -624,7 +624,11 @@ impl<W: World> Node<W> {
         cleared.persist(self.world()).await
     }
 
-    async fn clear(&self, ranges: BTreeMap<TableId, Vec<TokenRange>>) -> Result<(), String> {
+    /// Durably removes the rows and repair watermarks of these ranges.
+    pub(crate) async fn clear(
+        &self,
+        ranges: BTreeMap<TableId, Vec<TokenRange>>,
+    ) -> Result<(), String> {
         self.forget_proofs(&ranges).await?;
         let cleared = ranges.into_iter().map(async |(table, ranges)| {
             match self.engine().clear(table, ranges).await {

@@ -6,7 +6,9 @@ use crate::World;
 use crate::clients::Clients;
 use crate::clocks::PeerClocks;
 use crate::conditional::home::Homes;
+use crate::conditions::Conditions;
 use crate::counters::Counters;
+use crate::fence::Fence;
 use crate::functions::Functions;
 use crate::hints::HintBook;
 use crate::in_progress::Requests;
@@ -18,6 +20,7 @@ use crate::movement::Copied;
 use crate::namesakes::Departure;
 use crate::passwords::Passwords;
 use crate::passwords::at_once_max;
+use crate::peer_progress::PeerProgress;
 use crate::prepared::PreparedStatements;
 use crate::proving::RangeKnowledge;
 use crate::readiness::Readiness;
@@ -95,6 +98,9 @@ pub(crate) struct Inner<W: World> {
     pub(crate) liveness: Liveness,
     /// Who has said that its disk is full.
     pub(crate) full_peers: ArcSwap<Vec<HostId>>,
+    pub(crate) conditions: Conditions,
+    pub(crate) fence: Fence,
+    pub(crate) peer_progress: PeerProgress,
     pub(crate) clock: HybridClock,
     pub(crate) peer_clocks: PeerClocks,
     latencies: Mutex<LatencyTracker>,
@@ -131,6 +137,15 @@ pub(crate) struct Inner<W: World> {
     changes: (AtomicU64, Notify),
 }
 
+/// The parts of a node that are loaded from its blobs.
+pub(crate) struct StoredState {
+    pub(crate) counters: Counters,
+    pub(crate) registers: Registers,
+    pub(crate) knowledge: RangeKnowledge,
+    pub(crate) fence: Fence,
+    pub(crate) peer_progress: PeerProgress,
+}
+
 impl<W: World> Node<W> {
     pub(crate) fn assemble(
         world: W,
@@ -139,7 +154,7 @@ impl<W: World> Node<W> {
         metadata: Metadata,
         log: MetadataLog,
         gossip: Gossip,
-        (counters, registers, knowledge): (Counters, Registers, RangeKnowledge),
+        stored: StoredState,
     ) -> Self {
         let prepared = PreparedStatements::new(
             config.prepared_statements_max,
@@ -155,6 +170,9 @@ impl<W: World> Node<W> {
             gossip: Mutex::new(gossip),
             liveness: Liveness::default(),
             full_peers: ArcSwap::default(),
+            conditions: Conditions::default(),
+            fence: stored.fence,
+            peer_progress: stored.peer_progress,
             clock: HybridClock::new(),
             peer_clocks: PeerClocks::default(),
             latencies: Mutex::new(LatencyTracker::new()),
@@ -163,11 +181,11 @@ impl<W: World> Node<W> {
             passwords: Passwords::new(&secret),
             functions: Functions::new(at_once_max()),
             hints: HintBook::default(),
-            counters,
+            counters: stored.counters,
             requests: Requests::default(),
-            registers,
+            registers: stored.registers,
             homes: Homes::default(),
-            knowledge,
+            knowledge: stored.knowledge,
             copied: Copied::default(),
             metrics: Metrics::default(),
             readiness: Readiness::default(),
@@ -307,7 +325,7 @@ impl<W: World> Node<W> {
         NowInSeconds(u32::try_from(self.unix_millis() / 1_000).unwrap_or(u32::MAX))
     }
 
-    /// Whether requests should be sent to the node; this one always.
+    /// Returns whether requests should be sent to a node: it is reachable and not fenced.
     pub fn is_peer_up(&self, host: HostId) -> bool {
         self.who_is_up()(host)
     }
@@ -315,7 +333,13 @@ impl<W: World> Node<W> {
     /// Tells of nodes whether requests should be sent to them now.
     pub(crate) fn who_is_up(&self) -> impl Fn(HostId) -> bool {
         let now = self.now();
-        move |host| host == self.me() || self.0.liveness.is_up(host, now)
+        move |host| {
+            if host == self.me() {
+                !self.0.fence.is_raised()
+            } else {
+                self.0.liveness.is_up(host, now)
+            }
+        }
     }
 
     /// As [`Node::destination_of`], remembered for a moment: requests ask again and again.

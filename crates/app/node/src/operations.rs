@@ -203,6 +203,7 @@ impl<W: World> Node<W> {
         self.gossip_shutdown();
         self.hint_late_writes(LATE_WRITES_PATIENCE).await;
         self.engine().close().await?;
+        self.inner().peer_progress.close(self).await;
         if let Err(error) = self.inner().counters.close(self.world()).await {
             // Then the next start begins shards of another id.
             tracing::warn!(error, "the id of this node's counter shards is not kept");

@@ -534,7 +534,10 @@ impl<W: World> Node<W> {
                 from: address,
                 wall_micros,
                 message,
+                progress,
             } => {
+                let peer_progress = &self.inner().peer_progress;
+                peer_progress.receive(self, from, progress.as_deref());
                 self.gossip_heard(from, &address, wall_micros, message);
                 PeerReply::Done
             }
@@ -630,6 +633,9 @@ impl<W: World> Handler for Node<W> {
             };
         }
         self.heard_standing(from, standing);
+        if let Err(refusal) = self.check_fence(from, &request) {
+            return failed(refusal);
+        }
         match request {
             PeerRequest::Mutate(mutation) => done(self.apply_for(from, mutation, None).await),
             PeerRequest::Repair { mutation, read_at } => {

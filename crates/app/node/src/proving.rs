@@ -288,7 +288,8 @@ fn clocks_differ() -> PeerFailure {
 }
 
 impl<W: World> Comparison<'_, W> {
-    async fn ask_about(
+    /// Sends a range command to all replicas, and returns their states in the order of `hosts`.
+    pub(crate) async fn ask_about(
         &self,
         range: TokenRange,
         errand: RangeErrand,

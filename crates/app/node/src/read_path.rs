@@ -295,7 +295,7 @@ impl<W: World> Node<W> {
             is_up,
             |replica| {
                 // This node, its rack, its datacenter, others; among equals the faster.
-                let place = if self.is_full(replica.host_id) {
+                let place = if self.is_impaired(replica.host_id) {
                     // It lacks what is new.
                     4
                 } else if replica.host_id == identity.host_id {

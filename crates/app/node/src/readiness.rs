@@ -2,6 +2,7 @@
 //!
 //! Each node gossips whom it takes for down or keeps writes for. One that has been started is ready when no live peer names it.
 
+use crate::Condition;
 use crate::Node;
 use crate::World;
 use quorate_engine::Engine;
@@ -54,6 +55,20 @@ impl<W: World> Node<W> {
         if self.is_ending() {
             return Err("it is told to stop".to_owned());
         }
+        if let Some((cause, _)) = self.fence().cause() {
+            return Err(format!(
+                "it is fenced and is repairing itself: {}",
+                cause.description()
+            ));
+        }
+        // If every node has a problem, sending clients away from all of them would only make it worse.
+        if let Some(problem) = self.disk_problem(self.me()) {
+            let metadata = self.current_metadata();
+            let mut hosts = metadata.present_nodes().map(|node| node.host_id);
+            if hosts.any(|host| self.is_peer_up(host) && self.disk_problem(host).is_none()) {
+                return Err(problem.to_owned());
+            }
+        }
         if readiness.was_ready.load(Ordering::Relaxed) {
             return Ok(());
         }
@@ -62,6 +77,19 @@ impl<W: World> Node<W> {
         }
         readiness.was_ready.store(true, Ordering::Relaxed);
         Ok(())
+    }
+
+    /// Describes a problem of a node's disk that makes it count as one failed replica.
+    pub fn disk_problem(&self, host: HostId) -> Option<&'static str> {
+        if self.is_full(host) {
+            Some("its disk is full, writes are refused")
+        } else if self.has_condition(host, Condition::DiskStalled) {
+            Some("its disk is stalled")
+        } else if self.has_condition(host, Condition::CorruptFile) {
+            Some("a table has a corrupt file")
+        } else {
+            None
+        }
     }
 
     /// Nobody new is to be sent here: peers tell their drivers, and whoever looks whether this node is ready finds out. What comes

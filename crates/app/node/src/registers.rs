@@ -218,6 +218,18 @@ impl Registers {
         self.ceiling.cover(node, now).await
     }
 
+    /// Treats every ballot up to now as promised, and every outcome as possibly forgotten, after a loss of data.
+    pub(crate) async fn assume_lost_promises<W: World>(
+        &self,
+        node: &Node<W>,
+    ) -> Result<(), String> {
+        {
+            let mut open = self.lock();
+            open.floor = open.floor.max(unix_micros(node));
+        }
+        self.ranges_have_moved(node).await
+    }
+
     /// Promises a ballot, and reads what its proposer asks for.
     pub(crate) async fn prepare<W: World>(
         &self,
@@ -382,6 +394,9 @@ pub(crate) fn unix_micros<W: World>(node: &Node<W>) -> u64 {
 
 /// Whoever promises or accepts must be asked for that by the layout that is in effect.
 fn admit<W: World>(node: &Node<W>, place: &Place, epoch: Epoch) -> Result<Admitted, Refusal> {
+    if node.fence().is_raised() {
+        return Err(Refusal::Failed("this replica is fenced".to_owned())); // FN1
+    }
     let range = || TokenRange::only(Token::of_key(&place.key));
     let admitted = node.admit_planned(Access::Write, (place.table, epoch), range);
     admitted.ok_or(Refusal::Stale(node.me()))

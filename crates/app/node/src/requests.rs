@@ -20,6 +20,7 @@ mod explain;
 mod modify;
 mod select;
 
+use crate::Condition;
 use crate::Node;
 use crate::World;
 use crate::access::shown_text;
@@ -294,14 +295,16 @@ impl<W: World> Frontend for Node<W> {
 
     fn is_ready(&self, host: HostId) -> bool {
         if host == self.me() {
-            return self.is_serving() && !self.is_ending();
+            return self.is_serving() && !self.is_ending() && !self.is_fenced(host);
         }
         let gossip = self.gossip();
         let endpoint = gossip.endpoint(host);
         gossip.is_up(host)
             && endpoint.is_some_and(|endpoint| {
                 let says = |state| endpoint.value(state).is_some_and(|value| value == "true");
-                says(ApplicationState::Ready) && !says(ApplicationState::Draining)
+                says(ApplicationState::Ready)
+                    && !says(ApplicationState::Draining)
+                    && !Condition::Fenced.is_in(endpoint)
             })
     }
 

@@ -17,6 +17,7 @@ use crate::Node;
 use crate::NodeConfig;
 use crate::World;
 use crate::counters::Counters;
+use crate::fence::Fence;
 use crate::gossiping::GENERATION_BLOB;
 use crate::gossiping::SETTLE_ROUND;
 use crate::gossiping::persist_generation;
@@ -24,7 +25,10 @@ use crate::metadata_log;
 use crate::metadata_log::CommitError;
 use crate::movement::SILENCE;
 use crate::namesakes::NAMESAKE_SILENCE;
+use crate::node::StoredState;
+use crate::peer_progress::PeerProgress;
 use crate::proving::RangeKnowledge;
+use crate::recovery::Recovery;
 use crate::registers::Registers;
 use bytes::Bytes;
 use futures_util::future::Either;
@@ -42,6 +46,7 @@ use quorate_gossip::Gossip;
 use quorate_gossip::HeartbeatVersion;
 use quorate_gossip::WallSeconds;
 use quorate_internode::Answered;
+use quorate_internode::Destination;
 use quorate_internode::PeerReply;
 use quorate_internode::PeerRequest;
 use quorate_types::ClusterId;
@@ -132,6 +137,12 @@ pub enum StartError {
         /// Its rack there.
         rack: String,
     },
+    /// Another node is running with the same host id.
+    #[error(
+        "this data directory is a copy of the node that is running at {0}; to add a node, start it with an \
+         empty data directory, and to move that node, stop it first"
+    )]
+    Cloned(Endpoint),
     /// The cluster does not take this node.
     #[error("the cluster refuses this node: {0}")]
     Refused(String),
@@ -177,23 +188,62 @@ impl<W: World> Node<W> {
         if let Some(previous) = previous {
             gossip.outlive(previous);
         }
-        let counters = Counters::open(&world).await.map_err(StartError::Disk)?;
-        let registers = Registers::open(&world).map_err(StartError::Disk)?;
-        let knowledge = RangeKnowledge::load(&world, config.purge_delay);
-        let knowledge = knowledge.map_err(StartError::Disk)?;
-        let node = Self::assemble(
-            world,
-            identity,
-            config,
-            metadata,
-            log,
-            gossip,
-            (counters, registers, knowledge),
-        );
+        let fence = Fence::open(&world, generation, metadata.epoch, previous.is_some()).await;
+        let stored = StoredState {
+            fence: fence.map_err(StartError::Disk)?,
+            counters: Counters::open(&world).await.map_err(StartError::Disk)?,
+            registers: Registers::open(&world).map_err(StartError::Disk)?,
+            knowledge: RangeKnowledge::load(&world, config.purge_delay)
+                .map_err(StartError::Disk)?,
+            peer_progress: PeerProgress::load(&world).map_err(StartError::Disk)?,
+        };
+        let node = Self::assemble(world, identity, config, metadata, log, gossip, stored);
+        node.refuse_if_cloned().await?;
+        node.publish_conditions();
         // The last life may have ended between hearing of a movement and taking it into use.
         let cleared = node.clear_gained(&node.current_metadata()).await;
         cleared.map_err(StartError::Disk)?;
         Ok(node)
+    }
+
+    /// Fails if this node has a new address and its host id still answers at the recorded one. This runs before
+    /// the node answers peers, so it cannot reach itself under another name.
+    async fn refuse_if_cloned(&self) -> Result<(), StartError> {
+        let metadata = self.current_metadata();
+        let recorded = metadata
+            .nodes
+            .get(&self.me())
+            .map(|me| me.internode.clone());
+        let Some(recorded) = recorded.filter(|address| *address != self.identity().internode)
+        else {
+            return Ok(());
+        };
+        let original = Destination {
+            host: Some(self.me()),
+            ..self.whoever_is_at(recorded.clone())
+        };
+        let probe = PeerRequest::MetadataSnapshot;
+        match self
+            .world()
+            .call(original, self.standing(), SEED_TIMEOUT, probe)
+            .await
+        {
+            Ok(_) => Err(StartError::Cloned(recorded)),
+            Err(_) => Ok(()),
+        }
+    }
+
+    /// Waits until recovery has lifted the fence, if there is one.
+    async fn wait_until_unfenced(&self) {
+        let mut seen = self.last_change();
+        while let Some((cause, _)) = self.fence().cause().filter(|_| !self.has_left(self.me())) {
+            let message = format!(
+                "this node is fenced and is repairing itself: {}",
+                cause.description()
+            );
+            self.inner().waits_for.store(Some(Arc::new(message)));
+            seen = self.change_after(seen).await;
+        }
     }
 
     /// Founds or joins the cluster if need be, starts the background services, and serves clients
@@ -206,6 +256,9 @@ impl<W: World> Node<W> {
         if self.epoch() == Epoch::NONE {
             self.find_cluster().await?;
         }
+        self.world()
+            .spawn(PeerProgress::persist_periodically(self.clone()));
+        self.world().spawn(Recovery::run(self.clone()));
         let mut signs = SignsOfLife {
             begun: self.now(),
             ..SignsOfLife::default()
@@ -222,6 +275,11 @@ impl<W: World> Node<W> {
         self.world().spawn(self.clone().tell_load());
         self.wait_for_ranges(&mut signs).await?;
         self.settle_gossip().await;
+        self.wait_until_unfenced().await;
+        if self.reaches_no_peer() {
+            // No peer can confirm that this data directory is current, and the shards of an old copy are outdated.
+            self.inner().counters.begin_anew(self.world());
+        }
         // What was decided while this node was away.
         self.catch_up().await;
         if self.has_left(self.me()) {
@@ -246,6 +304,15 @@ impl<W: World> Node<W> {
         self.world().spawn(self.clone().create_initial_superuser());
         self.notify_change();
         Ok(())
+    }
+
+    fn reaches_no_peer(&self) -> bool {
+        let metadata = self.current_metadata();
+        let mut peers = metadata
+            .present_nodes()
+            .filter(|node| node.host_id != self.me())
+            .peekable();
+        peers.peek().is_some() && !peers.any(|node| self.is_peer_up(node.host_id))
     }
 
     /// A node that has left does not start again, but an earlier life may still owe the others something.
@@ -568,7 +635,7 @@ impl<W: World> Node<W> {
 
     /// Tells the cluster where this node is reached now, and which build it runs, until that is
     /// written down.
-    async fn announce_addresses(self) {
+    pub(crate) async fn announce_addresses(self) {
         loop {
             let identity = self.identity();
             // It has started where it stands; that may have changed since.

@@ -64,7 +64,7 @@ impl<W: World> Node<W> {
     ) -> Result<SweepReport, EngineError> {
         let (node, of) = (self.clone(), Arc::clone(table));
         let policy = PurgePolicy {
-            now: self.now_in_seconds(),
+            now: self.expiry_time(),
             purge_before_secs,
             still_holds: Arc::new(move || {
                 node.purge_before(&node.peek(), &of, range) >= purge_before_secs
@@ -78,7 +78,7 @@ impl<W: World> Node<W> {
         &self,
         tables: impl Iterator<Item = &'t Arc<TableSchema>>,
     ) -> Result<(), EngineError> {
-        let (metadata, now) = (self.current_metadata(), self.now_in_seconds());
+        let (metadata, now) = (self.current_metadata(), self.expiry_time());
         let ages = tables.filter_map(|table| Some((table.id, metadata.purge_by_age(table, now)?)));
         self.note_ages(&ages.collect::<Vec<_>>());
         self.keep_proofs().await.map_err(EngineError::Io)
@@ -89,8 +89,13 @@ impl<W: World> Node<W> {
     /// # Errors
     /// What the engine said.
     pub async fn compact(&self, table: &Arc<TableSchema>) -> Result<CompactReport, EngineError> {
-        let ranges = self.sweepable(table);
-        self.write_down(std::iter::once(table)).await?;
+        let mut ranges = self.sweepable(table);
+        if self.purge_time().is_some() {
+            self.write_down(std::iter::once(table)).await?;
+        } else {
+            tracing::warn!("compacting without tombstone GC: no peer confirms this node's clock");
+            ranges.clear();
+        }
         self.engine().flush(Some(table.id)).await?;
         let mut report = CompactReport {
             bytes_before: self.table_stats(table).bytes_on_disk,
@@ -116,7 +121,7 @@ impl<W: World> Node<W> {
         let written = match last.filter(|last| last.written.0 == mark) {
             Some(last) if last.written.1 < last.purge_before_secs => return Ok(None),
             Some(last) => last.written,
-            None => (mark, self.now_in_seconds().0),
+            None => (mark, self.expiry_time().0),
         };
         self.sweep_range(table, range, purge_before_secs).await?;
         Ok(Some(Swept {
@@ -145,6 +150,10 @@ impl<W: World> Node<W> {
                         due.push((table.clone(), range, second));
                     }
                 }
+            }
+            // This comes after reading the clock for the purge times, so that no jump can fall in between.
+            if self.purge_time().is_none() {
+                continue;
             }
             let written = self.write_down(due.iter().map(|(table, ..)| table));
             if let Err(failure) = written.await {

@@ -226,6 +226,7 @@ impl Town {
             if node.me() != host(number) {
                 let liveness = &node.inner().liveness;
                 liveness.set(host(number), up, node.now());
+                node.follow_clock(host(number), up.then(|| node.world().unix_micros()));
             }
         }
     }

@@ -237,7 +237,7 @@ impl<W: World> Node<W> {
             return true;
         }
         let late_after = self.grace_secs(table);
-        if comes_too_late(created_millis, late_after, self.unix_millis()) {
+        if comes_too_late(created_millis, late_after, self.expiry_millis()) {
             return true;
         }
         let started = self.now();

@@ -16,6 +16,7 @@ use quorate_cluster::Level;
 use quorate_http::Asked;
 use quorate_http::Page;
 use quorate_http::StatusCode;
+use quorate_node::Condition;
 use quorate_node::Node;
 use quorate_node::metrics::Samples;
 use quorate_node::metrics::catalogue;
@@ -246,14 +247,18 @@ impl Monitor {
         };
         let metadata = node.current_metadata();
         let mut nodes = metadata.present_nodes();
+        let me = node.identity().host_id;
+        if let Some(problem) = node.disk_problem(me) {
+            said = format!("{said}; {problem}");
+        }
         for (is_so, what) in [
             (
                 nodes.any(|peer| !node.is_peer_up(peer.host_id)),
                 "; not all nodes are up",
             ),
             (
-                node.is_full(node.identity().host_id),
-                "; its disk is full, writes are refused",
+                node.conditions_of(me).contains(&Condition::ClockAhead),
+                "; its clock is ahead, tombstone GC is paused",
             ),
             (
                 self.memory.get().is_some_and(|memory| memory.is_short()),

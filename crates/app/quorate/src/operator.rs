@@ -95,10 +95,14 @@ impl NodeOperator {
 
     fn status_node(&self, status: NodeStatus) -> proto::status_response::Node {
         let node = status.node;
+        let conditions = self.0.conditions_of(node.host_id).into_iter();
         proto::status_response::Node {
             up: status.up,
             ready: self.0.is_ready(node.host_id),
             full: self.0.is_full(node.host_id),
+            conditions: conditions
+                .map(|condition| condition.name().to_owned())
+                .collect(),
             state: node.state.name().to_owned(),
             address: node.internode.to_string(),
             client_address: node.client.to_string(),

@@ -95,6 +95,10 @@ pub(crate) struct ServeArgs {
     /// damaged or refused. Rows stay as they are.
     #[arg(long)]
     renew_metadata: bool,
+    /// Lets a fenced node repair itself without the replicas that are down. Writes that only those replicas
+    /// still have are lost. Use it for one start, when they will never return.
+    #[arg(long)]
+    accept_data_loss: bool,
 }
 
 /// Runs a node until it is told to stop.
@@ -308,6 +312,7 @@ async fn open(
     let config = NodeConfig {
         found_cluster: args.found_cluster,
         replaces: args.replace.map(HostId),
+        accept_data_loss: args.accept_data_loss,
         ..settings.node()?
     };
     let peers = Peers::new(PeersConfig {
@@ -598,8 +603,15 @@ fn open_engine(settings: &Settings, files: Files, blobs: &BlobStore) -> anyhow::
         .context("the metadata cannot be read")?;
     let mut config = settings.engine()?;
     config.table_files_max = i32::try_from(files.tables).unwrap_or(i32::MAX);
-    let (engine, report) =
-        DiskEngine::open(config, &tables).context("the engine cannot be opened")?;
+    let (engine, report) = DiskEngine::open(config, &tables).map_err(|error| {
+        let advice = if error.to_string().contains("Corruption") {
+            " because its files are corrupt; move the data directory away and start with --replace HOST_ID to \
+             fetch the rows from the other replicas"
+        } else {
+            ""
+        };
+        anyhow::Error::new(error).context(format!("the engine cannot be opened{advice}"))
+    })?;
     log_report(&report);
     Ok(engine)
 }
@@ -622,7 +634,7 @@ fn log_report(report: &OpenReport) {
     for damage in &report.damage {
         tracing::error!(
             damage,
-            "a part of the commit log was left out; repair this node's ranges"
+            "a part of the commit log was left out; the node will fetch the lost writes from other replicas"
         );
     }
 }

@@ -14,6 +14,20 @@ use quorate_types::WriteTimestamp;
 use std::sync::atomic::AtomicI64;
 use std::sync::atomic::Ordering;
 
+/// A wall clock that is ahead of the cluster by more than this must not expire data.
+const AHEAD_MAX_MICROS: i64 = 30_000_000;
+
+/// Returns the median of all wall clocks if `own` is far ahead of it. Of two middle values, the earlier counts.
+pub fn cluster_time_if_ahead(
+    own_micros: i64,
+    peers_micros: impl Iterator<Item = i64>,
+) -> Option<i64> {
+    let mut all: Vec<i64> = peers_micros.chain([own_micros]).collect();
+    all.sort_unstable();
+    let median = all.get((all.len() - 1) / 2).copied();
+    median.filter(|median| own_micros.saturating_sub(*median) > AHEAD_MAX_MICROS)
+}
+
 /// Stamps writes. Shared by all requests of a node without a lock.
 #[derive(Debug)]
 pub struct HybridClock {
@@ -82,6 +96,18 @@ impl Default for HybridClock {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_clock_ahead_of_the_median_is_distrusted() {
+        const HOUR: i64 = 3_600_000_000;
+        let check = |own, peers: &[i64]| cluster_time_if_ahead(own, peers.iter().copied());
+        assert_eq!(check(HOUR, &[]), None);
+        assert_eq!(check(HOUR, &[0]), Some(0));
+        assert_eq!(check(0, &[HOUR]), None);
+        assert_eq!(check(HOUR, &[0, 5]), Some(5));
+        assert_eq!(check(HOUR, &[0, HOUR]), None);
+        assert_eq!(check(AHEAD_MAX_MICROS, &[0, 0]), None);
+    }
 
     #[test]
     fn timestamps_rise_even_when_the_wall_clock_goes_back() {

@@ -17,6 +17,7 @@ mod latency;
 mod nearest;
 pub mod read;
 mod receipt;
+mod recovery;
 mod ring_read;
 pub mod write;
 
@@ -25,6 +26,7 @@ pub use block_for::BlockFor;
 pub use block_for::Tally;
 pub use block_for::one_partition_only;
 pub use clock::HybridClock;
+pub use clock::cluster_time_if_ahead;
 pub use hint::HintPolicy;
 pub use hint::HintRefusal;
 pub use hint::comes_too_late;
@@ -38,6 +40,9 @@ pub use receipt::DigestVerdict;
 pub use receipt::Receipt;
 pub use receipt::ReplicaReceipt;
 pub use receipt::Step;
+pub use recovery::Source;
+pub use recovery::sources_cover_majorities;
+pub use recovery::sources_suffice;
 pub use ring_read::RingRead;
 pub use ring_read::ring_pieces;
 

@@ -44,6 +44,11 @@ impl Shard {
         Self::of(cells.find(|cell| cell.path.as_ref() == Some(leader))?)
     }
 
+    /// Returns the time of the last increment, in microseconds since 1970.
+    pub const fn updated_at(self) -> i64 {
+        self.clock
+    }
+
     /// What a cell holds; `None`: it is deleted, or no shard.
     fn of(cell: &Cell) -> Option<Self> {
         let CellState::Live(value) = &cell.state else {

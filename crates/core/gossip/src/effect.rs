@@ -27,8 +27,8 @@ pub enum Effect {
     /// The peer says something else than before, or something for the first time; look it up
     /// with [`Gossip::endpoint`](crate::Gossip::endpoint).
     StateChanged(HostId, ApplicationState),
-    /// Somebody else runs with this node's host id (a copied disk): one of the two must stop.
-    /// Said once for each generation.
+    /// The peers know a newer run with this node's host id, such as a clone of its data directory. This is
+    /// reported once for each generation. [`Effect::Outlived`] follows when that run falls silent.
     Impostor {
         /// Who told.
         from: Endpoint,

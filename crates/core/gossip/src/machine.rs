@@ -50,6 +50,9 @@ use quorate_types::HostId;
 use quorate_types::Monotonic;
 use std::collections::BTreeMap;
 
+/// A rival that is silent for this many intervals is considered stopped.
+const RIVAL_SILENCE_INTERVALS: u32 = 10;
+
 /// The gossip of one node.
 #[derive(Debug, Clone)]
 pub struct Gossip {
@@ -62,10 +65,19 @@ pub struct Gossip {
     last_tick: Option<Monotonic>,
     /// Until when nobody is convicted.
     lenient_until: Monotonic,
-    impostor: Option<Generation>,
+    rival: Option<Rival>,
     /// A life before this one with a larger generation.
     earlier: Option<Generation>,
     stopped: bool,
+}
+
+/// Another run with this node's host id, which the peers consider newer.
+#[derive(Debug, Clone, Copy)]
+struct Rival {
+    generation: Generation,
+    version: HeartbeatVersion,
+    /// When its version last advanced.
+    heard: Monotonic,
 }
 
 #[derive(Debug, Clone)]
@@ -95,7 +107,7 @@ impl Gossip {
             now: Monotonic::default(),
             last_tick: None,
             lenient_until: Monotonic::default(),
-            impostor: None,
+            rival: None,
             earlier: None,
             stopped: false,
         };
@@ -138,6 +150,7 @@ impl Gossip {
         self.quarantined.retain(|_, until| *until > now);
         self.mine.heartbeat = self.mine.version_max().next();
         let mut effects = self.convict();
+        effects.extend(self.succeed_silent_rival());
         let syn = Message::Syn {
             cluster: self.config.cluster.clone(),
             digests: self.digests(),
@@ -254,6 +267,22 @@ impl Gossip {
         self.peers.get(&host).is_some_and(|peer| peer.up)
     }
 
+    /// Returns whether the peers follow another run with this node's host id, which still appears to be alive.
+    pub const fn is_superseded(&self) -> bool {
+        self.rival.is_some()
+    }
+
+    /// Sends this node's state to every peer that is up, without waiting for the rounds to spread it.
+    pub fn broadcast(&self) -> Vec<Effect> {
+        if self.stopped {
+            return Vec::new(); // G6
+        }
+        let delta = exchange::delta_after(self.config.me, &self.mine, HeartbeatVersion::NONE);
+        self.to_live_peers(&Message::Ack2 {
+            deltas: vec![delta],
+        })
+    }
+
     /// Tells every peer that is up that this node stops. Afterwards it says and hears nothing.
     pub fn shut_down(&mut self) -> Vec<Effect> {
         if self.stopped {
@@ -266,6 +295,21 @@ impl Gossip {
             cluster: self.config.cluster.clone(),
             delta,
         };
+        self.to_live_peers(&message)
+    }
+
+    /// Moves to a generation after that of a rival that has stopped, so that the peers follow this run again.
+    fn succeed_silent_rival(&mut self) -> Option<Effect> {
+        let silence_max = self.config.interval * RIVAL_SILENCE_INTERVALS;
+        let (now, is_lenient) = (self.now, self.now < self.lenient_until);
+        let rival = self
+            .rival
+            .take_if(|rival| !is_lenient && now.since(rival.heard) > silence_max)?;
+        self.mine.generation = Generation(rival.generation.0.saturating_add(1));
+        Some(Effect::Outlived(self.mine.generation))
+    }
+
+    fn to_live_peers(&self, message: &Message) -> Vec<Effect> {
         let up = self.peers.values().filter(|peer| peer.up);
         up.filter_map(|peer| peer.state.internode_address())
             .map(|to| Effect::Send {
@@ -447,10 +491,17 @@ impl Gossip {
         }
         let ahead_of_me =
             (generation, version_max) > (self.mine.generation, self.mine.version_max());
-        if host == self.config.me && ahead_of_me && self.impostor != Some(generation) {
-            self.impostor = Some(generation);
-            let from = inbox.from.clone();
-            inbox.effects.push(Effect::Impostor { from, generation });
+        let known = self.rival.map(|rival| (rival.generation, rival.version));
+        if host == self.config.me && ahead_of_me && known < Some((generation, version_max)) {
+            self.rival = Some(Rival {
+                generation,
+                version: version_max,
+                heard: self.now,
+            });
+            if known.is_none_or(|(known, _)| known != generation) {
+                let from = inbox.from.clone();
+                inbox.effects.push(Effect::Impostor { from, generation });
+            }
         }
         let until = self.quarantined.get(&host);
         until.is_some_and(|until| *until > self.now)

@@ -111,6 +111,8 @@ pub enum ApplicationState {
     Free,
     /// Nodes that it takes for down, or keeps writes for: host ids, with spaces between them.
     Missed,
+    /// The problems of its disk, data or clock: names separated by spaces.
+    Conditions,
     /// A fact of a newer build, carried on unread (GS2). Made by [`Self::from_code`] only.
     Other(u16),
 }
@@ -134,6 +136,7 @@ impl ApplicationState {
             Self::Copying => 12,
             Self::Free => 13,
             Self::Missed => 14,
+            Self::Conditions => 15,
             Self::Other(code) => code,
         }
     }
@@ -156,6 +159,7 @@ impl ApplicationState {
             12 => Self::Copying,
             13 => Self::Free,
             14 => Self::Missed,
+            15 => Self::Conditions,
             other => Self::Other(other),
         }
     }

@@ -25,6 +25,8 @@ use quorate_gossip::Generation;
 use quorate_gossip::GossipDigest;
 use quorate_gossip::HeartbeatVersion;
 use quorate_gossip::Message;
+use quorate_gossip::Progress;
+use quorate_gossip::ProgressExchange;
 use quorate_gossip::VersionedValue;
 use quorate_paxos::PrepareReply;
 use quorate_paxos::ProposeReply;
@@ -87,7 +89,9 @@ pub(crate) fn request_to_proto(request: PeerRequest) -> RequestBody {
             from,
             wall_micros,
             message,
+            progress,
         } => RequestBody::Gossip(proto::Gossip {
+            progress: progress.as_deref().map(exchange_to_proto),
             from: from.to_string(),
             wall_micros,
             message: Some(gossip_to_proto(message)),
@@ -147,6 +151,12 @@ pub(crate) fn request_from_proto(body: Option<RequestBody>) -> Result<PeerReques
                 .parse::<Endpoint>()
                 .map_err(|_| Malformed("the sender's address"))?,
             wall_micros: gossip.wall_micros,
+            progress: gossip
+                .progress
+                .as_ref()
+                .map(exchange_from_proto)
+                .transpose()?
+                .map(Box::new),
             message: gossip_from_proto(gossip.message.ok_or(Malformed("the gossip"))?)?,
         },
         RequestBody::Metadata(request) => PeerRequest::Metadata(metadata_request_from_proto(
@@ -336,6 +346,41 @@ fn gossip_from_proto(kind: GossipKind) -> Result<Message, Malformed> {
             cluster: shutdown.cluster,
             delta: delta_from_proto(shutdown.delta.ok_or(Malformed("the shutdown"))?)?,
         },
+    })
+}
+
+fn exchange_to_proto(exchange: &ProgressExchange) -> proto::ProgressExchange {
+    let convert = |progress: Progress| proto::Progress {
+        incarnation: progress.incarnation,
+        generation: progress.generation.0,
+        log_position: progress.log_position,
+        epoch: progress.epoch.0,
+    };
+    let recipients = exchange.recipients.iter();
+    let recipients = recipients.map(|(host, remembered)| proto::progress_exchange::Recipient {
+        host: id_to_bytes(host.0),
+        remembered: remembered.map(convert),
+    });
+    proto::ProgressExchange {
+        sender: exchange.sender.map(convert),
+        recipients: recipients.collect(),
+    }
+}
+
+fn exchange_from_proto(exchange: &proto::ProgressExchange) -> Result<ProgressExchange, Malformed> {
+    let convert = |progress: proto::Progress| Progress {
+        incarnation: progress.incarnation,
+        generation: Generation(progress.generation),
+        log_position: progress.log_position,
+        epoch: Epoch(progress.epoch),
+    };
+    let recipients = exchange.recipients.iter().map(|recipient| {
+        let host = HostId(id_from_bytes(&recipient.host)?);
+        Ok((host, recipient.remembered.map(convert)))
+    });
+    Ok(ProgressExchange {
+        sender: exchange.sender.map(convert),
+        recipients: recipients.collect::<Result<_, Malformed>>()?,
     })
 }
 

@@ -99,6 +99,8 @@ pub enum PeerRequest {
         wall_micros: i64,
         /// What it says.
         message: quorate_gossip::Message,
+        /// `None` if the sender runs a release that does not report progress.
+        progress: Option<Box<quorate_gossip::ProgressExchange>>,
     },
     /// A message of the metadata log's Paxos.
     Metadata(quorate_paxos::Request),

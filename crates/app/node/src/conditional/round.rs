@@ -239,7 +239,7 @@ impl<W: World> Rounds<W> {
         };
         let rank = |host| electors.replicas.iter().position(|one| one.host_id == host);
         let comes_first = rank(other).is_some_and(|other| Some(other) < rank(self.node.me()));
-        if !comes_first || !self.node.is_peer_up(other) || self.node.is_full(other) {
+        if !comes_first || !self.node.is_peer_up(other) || self.node.is_impaired(other) {
             return;
         }
         for one in requests {
@@ -265,7 +265,7 @@ impl<W: World> Rounds<W> {
         others.sort_by_key(|one| {
             let micros = latencies.mean_micros(one.host_id) as u64;
             (
-                self.behind.contains(&one.host_id) || node.is_full(one.host_id),
+                self.behind.contains(&one.host_id) || node.is_impaired(one.host_id),
                 one.datacenter != *here,
                 micros,
             )

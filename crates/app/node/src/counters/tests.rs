@@ -45,6 +45,47 @@ fn increments_of_all_nodes_add_up() {
 }
 
 #[test]
+fn a_leader_that_missed_a_deletion_loses_no_later_increment() {
+    for leader in 1..=3 {
+        for reaches_majority in [true, false] {
+            let mut config = crate::NodeConfig::default();
+            config.hints.enabled = false;
+            crate::testing::with_config(3, 0, &config, async |town| {
+                create_counters(town);
+                let (node, other) = (town.node(leader), leader % 3 + 1);
+                let isolate = |is_up| {
+                    (1..=3)
+                        .filter(|number| *number != leader)
+                        .for_each(|number| town.set_up(number, is_up))
+                };
+                // Without the others, this node has to lead.
+                isolate(false);
+                town.execute(leader, ADD, ConsistencyLevel::One)
+                    .await
+                    .unwrap();
+                isolate(true);
+                town.sleep(std::time::Duration::from_secs(1)).await;
+                town.set_up(leader, false);
+                let delete = "DELETE FROM ks.n WHERE k = 1";
+                town.execute(other, delete, ConsistencyLevel::Quorum)
+                    .await
+                    .unwrap();
+                town.set_up(leader, true);
+                town.sleep(std::time::Duration::from_secs(1)).await;
+                node.inner().counters.suspect_missed_deletions(&node);
+
+                isolate(reaches_majority);
+                town.execute(leader, ADD, ConsistencyLevel::One)
+                    .await
+                    .unwrap();
+                isolate(true);
+                assert_eq!(value(town).await, Some(1), "CO4: node {leader}");
+            });
+        }
+    }
+}
+
+#[test]
 fn whoever_leads_next_has_heard_of_a_deletion() {
     with_nodes(3, async |town| {
         create_counters(town);

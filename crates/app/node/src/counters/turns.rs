@@ -1,5 +1,6 @@
 //! Turns of partitions: what is wished of one partition's counters waits in line, and is done together.
 
+use super::catch_up;
 use super::known::Era;
 use crate::Node;
 use crate::World;
@@ -40,6 +41,7 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::sync::Mutex;
 use std::sync::PoisonError;
+use std::sync::atomic::Ordering;
 use tokio::sync::oneshot;
 
 /// Tombstones after which a leader refuses to read the counters that it shall change.
@@ -272,7 +274,8 @@ async fn count<W: World>(
     let schema = schema.ok_or_else(dropped)?;
     let counters = &node.inner().counters;
     let known = &counters.known;
-    let era = known.era(**counters.shard.load(), schema.truncated);
+    let current_era = || known.era(**counters.shard.load(), schema.truncated);
+    let mut era = current_era();
     let sum;
     // In the usual case one is counted alone, and nothing is copied.
     let mut increments = if let [Wish::Count(one, _)] = wishes {
@@ -290,8 +293,21 @@ async fn count<W: World>(
     let before = if let Some(known) = known_shards {
         Before::Known(known)
     } else {
-        let read = read(node, schema, key, increments, wishes);
-        Before::Read(read.await.map_err(Trouble::Failed)?)
+        let command = || read_command(node, schema, key, increments, wishes);
+        let mut rows = read(node, command()).await.map_err(Trouble::Failed)?;
+        if may_be_deleted(node, &rows, increments, era) {
+            let counters_only = read_command(node, schema, key, increments, &[]);
+            if Box::pin(catch_up::from_majority(node, counters_only))
+                .await
+                .is_err()
+            {
+                // A new shard is newer than any tombstone.
+                counters.begin_anew(node.world());
+            }
+            era = current_era();
+            rows = read(node, command()).await.map_err(Trouble::Failed)?;
+        }
+        Before::Read(rows)
     };
     // What was read may be cleared already when this node lost the partition meanwhile.
     let replicas = node
@@ -438,14 +454,29 @@ impl<W: World> Turn<'_, W> {
     }
 }
 
-/// Reads the entries of some counters and the records of operations.
-async fn read<W: World>(
+/// Returns whether one of this node's shards was last updated before the node may have missed a deletion.
+fn may_be_deleted<W: World>(
+    node: &Node<W>,
+    rows: &BTreeMap<Bytes, Row>,
+    increments: &Increments,
+    era: Era,
+) -> bool {
+    let suspect_before = node.inner().counters.suspect_before.load(Ordering::Acquire);
+    let leader = era.leader();
+    let mut shards = increments
+        .iter()
+        .filter_map(|(suffix, column, _)| Shard::of_leader(rows.get(suffix)?, column, &leader));
+    shards.any(|shard| shard.updated_at() < suspect_before)
+}
+
+/// Returns the command that reads some counters and the records of operations.
+fn read_command<W: World>(
     node: &Node<W>,
     schema: &TableSchema,
     key: &Bytes,
     increments: &Increments,
     wishes: &[Wish],
-) -> Result<BTreeMap<Bytes, Row>, String> {
+) -> ReadCommand {
     let attempts = wishes.iter().filter_map(Wish::attempt);
     let records = attempts.map(|attempt| Slice::point(&operation::clustering(attempt.operation)));
     let mut slices: Vec<Slice> = increments
@@ -457,12 +488,11 @@ async fn read<W: World>(
     slices.sort();
     slices.dedup();
     let rows = u32::try_from(slices.len().max(1)).unwrap_or(u32::MAX);
-    let now = node.now_in_seconds();
-    let command = ReadCommand {
+    ReadCommand {
         choice: None,
         table: schema.id,
         epoch: schema.epoch,
-        now,
+        now: node.now_in_seconds(),
         purge_before_secs: u32::MAX,
         target: ReadTarget::Partition(key.clone()),
         slices,
@@ -474,7 +504,15 @@ async fn read<W: World>(
             tombstones: TOMBSTONES_MAX,
         },
         after: None,
-    };
+    }
+}
+
+/// Returns the live rows that this node has for a command, by suffix.
+async fn read<W: World>(
+    node: &Node<W>,
+    command: ReadCommand,
+) -> Result<BTreeMap<Bytes, Row>, String> {
+    let now = command.now;
     let reply = node.engine().read(node.of_these_rows(command)).await;
     let reply = reply.map_err(|error| error.to_string())?;
     let mut before: BTreeMap<Bytes, Row> = BTreeMap::new();

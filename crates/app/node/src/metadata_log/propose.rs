@@ -376,7 +376,7 @@ impl<W: World> Round<W> {
 
 impl<W: World> Node<W> {
     /// Asks an acceptor; one that lacks earlier entries gets them and is asked again.
-    async fn ask_acceptor(
+    pub(super) async fn ask_acceptor(
         &self,
         host: HostId,
         slot: Epoch,
@@ -384,7 +384,14 @@ impl<W: World> Node<W> {
         deadline: Deadline,
     ) -> Option<Reply> {
         if host == self.me() {
+            if self.fence().withholds_votes() {
+                return None;
+            }
             return self.answer_log(request).await.ok();
+        }
+        // FN2: this node's own vote must not form a majority with a peer that could contradict it.
+        if !self.fence().has_checked(host) {
+            return None;
         }
         for _ in 0..2 {
             let asked = PeerRequest::Metadata(request.clone());

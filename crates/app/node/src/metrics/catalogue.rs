@@ -93,6 +93,7 @@ catalogue! {
         LEVEL: Gauge "quorate_level" ["of"] "The level of the formats that the cluster writes, and that of this build: they differ until an upgrade is finalized.";
         NODE_STATE: Gauge "quorate_node_state" ["state"] "1 for the state that the cluster gives this node: Joining, Normal, Leaving or Left.";
         READY: Gauge "quorate_ready" [] "1 when another node may be stopped as far as this one is concerned, as /ready says.";
+        CONDITION: Gauge "quorate_condition" ["condition"] "1 while this node has the condition: fenced, disk_stalled, corrupt_file or clock_ahead.";
         PEERS: Gauge "quorate_peers" ["state"] "Other nodes of the cluster that this one takes for up, or down.";
         WITHOUT_QUORUM: Gauge "quorate_ranges_without_quorum" ["keyspace"] "Token ranges that cannot be read or written at LOCAL_QUORUM here: too many replicas are down.";
         ONE_FAILURE_AWAY: Gauge "quorate_ranges_one_failure_from_it" ["keyspace"] "Token ranges, of three replicas and more, that cannot with one more node down.";
@@ -207,6 +208,38 @@ pub const ALERTS: &[Alert] = &[
         pages: true,
         meaning: "The disk of {{ $labels.instance }} has less than a tenth left.",
         cure: "Add a node, or a larger disk.",
+    },
+    Alert {
+        name: "DiskStalled",
+        when: "quorate_condition{condition=\"disk_stalled\"} == 1",
+        lasting: "1m",
+        pages: true,
+        meaning: "The disk of {{ $labels.instance }} does not complete writes. The other replicas are serving without it.",
+        cure: "Check the disk and the kernel log. The node resumes when the disk does.",
+    },
+    Alert {
+        name: "ClockAhead",
+        when: "quorate_condition{condition=\"clock_ahead\"} == 1",
+        lasting: "1m",
+        pages: true,
+        meaning: "The clock of {{ $labels.instance }} is more than 30 seconds ahead of the cluster. Writes that it coordinates hide later ones.",
+        cure: "Stop the node, correct its clock, and start it again.",
+    },
+    Alert {
+        name: "Fenced",
+        when: "quorate_condition{condition=\"fenced\"} == 1",
+        lasting: "15m",
+        pages: false,
+        meaning: "{{ $labels.instance }} may have lost acknowledged writes, and counts towards no quorum until it has repaired itself.",
+        cure: "Its log names the cause and any node that it is waiting for.",
+    },
+    Alert {
+        name: "CorruptFile",
+        when: "quorate_condition{condition=\"corrupt_file\"} == 1",
+        lasting: "15m",
+        pages: false,
+        meaning: "{{ $labels.instance }} has a corrupt table file and has not been able to rebuild the table.",
+        cure: "Start the replicas that are down. If the table has no other replica, restore it from a copy or truncate it.",
     },
     Alert {
         name: "DiskFilling",

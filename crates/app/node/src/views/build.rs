@@ -164,7 +164,7 @@ impl<W: World> Node<W> {
     ) -> Result<Option<Position>, RequestError> {
         let metadata = self.current_metadata();
         let pointing = Pointing::of(&metadata, view).ok_or_else(dropped)?;
-        let now = self.now_in_seconds();
+        let now = self.expiry_time();
         let page = self
             .page_of(&metadata, pointing.base(), range, after)
             .await?;
@@ -196,7 +196,7 @@ impl<W: World> Node<W> {
         if self.inner().requests.is_stopping() {
             return Err(RequestError::Bootstrapping("the node stops".to_owned()));
         }
-        let (target, now) = (ReadTarget::Range(range), self.now_in_seconds());
+        let (target, now) = (ReadTarget::Range(range), self.expiry_time());
         let mut command = ReadCommand {
             slices: vec![Slice::everything()],
             after,

@@ -47,7 +47,7 @@ impl<W: World> Node<W> {
         // gc_grace counts as at least the hints' window whenever ranges move.
         let age = grace + self.config().hints.window + AGE_MARGIN;
         let age = i64::try_from(age.as_micros()).unwrap_or(i64::MAX);
-        let now = self.world().unix_micros();
+        let now = self.expiry_micros();
         let settled = now.saturating_sub(age);
         // A deletion in the future could outlast that of the row, and hide the pointers of writes that win then.
         let until = closed.map_or(settled, |closed| closed.max(settled).min(now));
@@ -81,7 +81,7 @@ impl<W: World> Node<W> {
             return Ok(());
         };
         let of_base = &self.read_of_all(metadata, pointing.base());
-        let now = self.now_in_seconds();
+        let now = self.expiry_time();
         let judge = |pointer: Pointer| async move {
             Ok::<_, RequestError>(
                 match self

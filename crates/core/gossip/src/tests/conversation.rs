@@ -434,6 +434,18 @@ fn somebody_else_under_my_name_is_reported_once_and_not_believed() {
 }
 
 #[test]
+fn a_superseded_node_takes_its_identity_back_when_the_rival_falls_silent() {
+    let mut node = Node::new();
+    for word in ["a101.1", "+8", "a101.9", "+8", "a101.9"] {
+        node.step(word);
+        assert!(node.gossip.is_superseded(), "after {word}");
+    }
+    node.step("+3");
+    assert!(!node.gossip.is_superseded());
+    assert_eq!(node.out.join(" "), "Impostor(101) Outlived(102)");
+}
+
+#[test]
 fn a_life_that_began_with_a_wrong_clock_goes_on_after_the_one_that_peers_know() {
     let mut node = Node::new();
     node.gossip.outlive(Generation(900));

@@ -97,7 +97,21 @@ fn requests() -> Vec<PeerRequest> {
         },
     ];
     let from: Endpoint = "127.0.0.1:7000".parse().unwrap();
+    let progress = Progress {
+        incarnation: u64::MAX,
+        generation: Generation(2),
+        log_position: 3,
+        epoch: Epoch(4),
+    };
+    let exchange = ProgressExchange {
+        sender: Some(progress),
+        recipients: vec![
+            (HostId(Uuid::max()), Some(progress)),
+            (HostId(Uuid::nil()), None),
+        ],
+    };
     let gossip = gossip.into_iter().map(|message| PeerRequest::Gossip {
+        progress: (message != Message::Echo).then(|| Box::new(exchange.clone())),
         from: from.clone(),
         wall_micros: -3,
         message,

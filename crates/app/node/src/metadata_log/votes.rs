@@ -1,0 +1,105 @@
+//! Restores the metadata votes of a node whose data directory has gone back in time.
+//!
+//! A forgotten vote matters only for the next undecided slot. The node prepares that slot on enough other metadata
+//! replicas to intersect every majority, and accepts the highest proposal that they report. A value that was chosen
+//! with the forgotten vote is then on a majority again, and no older ballot can still succeed.
+
+use super::CommitError;
+use super::ROUND_TIMEOUT;
+use crate::Node;
+use crate::World;
+use crate::recovery::source_of;
+use futures_util::future::join_all;
+use quorate_coordinator::Source;
+use quorate_coordinator::sources_suffice;
+use quorate_gossip::EndpointState;
+use quorate_paxos::PrepareReply;
+use quorate_paxos::Reply;
+use quorate_paxos::Request;
+use quorate_types::Ballot;
+use quorate_types::Deadline;
+use quorate_types::HostId;
+
+impl<W: World> Node<W> {
+    /// Catches up with the metadata log and restores this node's vote for the next slot.
+    ///
+    /// # Errors
+    /// The reason why it has to be tried again.
+    pub(crate) async fn recover_metadata_votes(&self, seen: &mut Ballot) -> Result<(), String> {
+        let known = self.current_metadata();
+        let reachable = known.metadata_replicas.iter().copied();
+        let reachable = reachable.filter(|host| *host != self.me() && self.gossip().is_up(*host));
+        join_all(reachable.map(|host| self.catch_up_with(host))).await;
+
+        let metadata = self.current_metadata();
+        let replicas = &metadata.metadata_replicas;
+        let others: Vec<HostId> = replicas
+            .iter()
+            .copied()
+            .filter(|host| *host != self.me())
+            .collect();
+        let mut sources: Vec<Source> = others.iter().map(|host| source_of(self, *host)).collect();
+        let require = |sources: &[Source]| {
+            let missing = others
+                .iter()
+                .zip(sources)
+                .filter(|(_, source)| **source == Source::Unreachable);
+            if sources_suffice(replicas.len(), sources) {
+                Ok(())
+            } else {
+                Err(self.waiting_for_sources(missing.map(|(host, _)| *host)))
+            }
+        };
+        // A prepare preempts other proposers, so none is sent while it cannot succeed.
+        require(&sources)?;
+
+        let slot = metadata.epoch.next();
+        let micros = u64::try_from(self.world().unix_micros()).unwrap_or(0);
+        let prepare = Request::Prepare {
+            slot,
+            ballot: Ballot::after(*seen, micros, self.me()),
+        };
+        let deadline = Deadline(self.now().after(ROUND_TIMEOUT));
+        let replies = others
+            .iter()
+            .map(|host| self.ask_acceptor(*host, slot, prepare.clone(), deadline));
+        let mut highest = None;
+        for ((host, source), reply) in others.iter().zip(&mut sources).zip(join_all(replies).await)
+        {
+            let epoch = self.gossip().endpoint(*host).and_then(EndpointState::epoch);
+            let is_ahead = self.gossip().is_up(*host) && epoch > Some(metadata.epoch);
+            *source = match reply {
+                Some(Reply::Prepared {
+                    reply: PrepareReply::Promise { accepted },
+                    ..
+                }) => {
+                    highest = highest.max(accepted);
+                    Source::Healthy
+                }
+                Some(Reply::Prepared {
+                    reply: PrepareReply::Reject { promised },
+                    ..
+                }) => {
+                    *seen = promised.max(*seen);
+                    Source::Unreachable
+                }
+                None if *source == Source::Incomplete && !is_ahead => Source::Incomplete,
+                _ => Source::Unreachable,
+            };
+        }
+        require(&sources)?;
+
+        let accept = highest.map(|(ballot, value)| Request::Propose {
+            slot,
+            ballot,
+            value,
+        });
+        for request in accept.into_iter().chain([prepare]) {
+            match self.answer_log(request).await {
+                Ok(_) | Err(CommitError::Silent { .. }) => {}
+                Err(error) => return Err(error.to_string()),
+            }
+        }
+        Ok(())
+    }
+}
