@@ -25,6 +25,7 @@ use crate::world::WallClock;
 use bytes::Bytes;
 use futures_util::future::Either;
 use futures_util::future::select;
+pub(crate) use losses::DiskCopy;
 use quorate_cluster::Level;
 use quorate_coordinator::HintPolicy;
 use quorate_node::Identity;
@@ -224,6 +225,11 @@ impl Cluster {
         self.with(index, |station| {
             station.clock.set(offset_micros, drift_per_million);
         });
+    }
+
+    /// Sets a node's wall clock ahead by any amount; zero corrects it again.
+    pub(crate) fn set_clock_ahead(&self, index: NodeIndex, ahead: Duration) {
+        self.with(index, |station| station.clock.set_ahead(ahead));
     }
 
     /// Starts a node that is not running. `moved`: it comes back under another address, unless it has

@@ -2,11 +2,23 @@
 //! was.
 
 use crate::cluster::Cluster;
+use crate::cluster::DiskCopy;
 use crate::plan::Disaster;
 use crate::rng::Rng;
 
+/// Copies the disk that [`Disaster::OldCopy`] restores. This happens before the faults, so that all peers see the
+/// restart that follows: a restore can be detected only if a peer remembers something newer.
+pub(crate) async fn prepare(cluster: &Cluster) -> Result<Option<DiskCopy>, String> {
+    let plan = cluster.plan();
+    if plan.disaster != Some(Disaster::OldCopy) {
+        return Ok(None);
+    }
+    let node = Rng::stream(plan.seed, "copying", 0).index(plan.nodes);
+    cluster.copy_disk(node).await.map(Some)
+}
+
 /// Lets the plan's disaster happen, at some moment of the first half of the faults.
-pub(crate) async fn strike(cluster: Cluster) {
+pub(crate) async fn strike(cluster: Cluster, copy: Option<DiskCopy>) {
     let plan = cluster.plan();
     let Some(disaster) = plan.disaster else {
         return;
@@ -44,6 +56,11 @@ pub(crate) async fn strike(cluster: Cluster) {
             executor.sleep(plan.fault_time / 4).await;
             cluster.crash(node);
             cluster.start(node, false);
+        }
+        Disaster::OldCopy => {
+            if let Some(copy) = copy {
+                cluster.restore_disk(copy);
+            }
         }
         // The end of the faults brings it back.
         Disaster::LongAbsence => cluster.crash(node),

@@ -17,7 +17,7 @@ use quorate_types::TokenRange;
 use std::collections::BTreeMap;
 
 /// One node's disk.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct Disk {
     pub(crate) tables: BTreeMap<TableId, MemoryTable>,
     /// What of the tables is in files: all that is there without the log.
@@ -28,10 +28,14 @@ pub struct Disk {
     pub(crate) takes_old_plans: bool,
     pub(crate) hints: BTreeMap<HostId, HintQueue>,
     pub(crate) blobs: BTreeMap<String, Bytes>,
+    /// The number of writes in the commit log, including those that have been trimmed.
+    pub(crate) log_position: u64,
+    /// Whether the commit log was lost and has not been repaired since.
+    pub(crate) has_lost_log: bool,
 }
 
 /// The hints for one target, by number.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct HintQueue {
     pub(crate) last_number: u64,
     pub(crate) hints: BTreeMap<u64, Hint>,
@@ -47,6 +51,7 @@ impl Disk {
             return Err(EngineError::Stale(id));
         }
         table.apply(mutation);
+        self.log_position += 1;
         Ok(())
     }
 
@@ -80,6 +85,7 @@ impl Disk {
 
     /// The commit log is gone, and what it alone held; whether that was anything.
     pub(crate) fn lose_log(&mut self) -> bool {
+        (self.log_position, self.has_lost_log) = (0, true);
         let before = self.tables.clone();
         for (id, table) in &mut self.tables {
             *table = self.flushed.get(id).cloned().unwrap_or_default();

@@ -60,6 +60,12 @@ pub enum Drill {
     HintOutlastsDeletion,
     /// Rows are looked for by two cells, and no replica has both.
     CellsLieApart,
+    /// A replica is restored from a copy that has rows whose tombstones have been purged since.
+    CopyOutlastsDeletion,
+    /// The clock of one replica jumps past the expiry of live rows, and is corrected later.
+    ClockJumpsAhead,
+    /// Counters are deleted while their leader is down, and incremented after it returns.
+    LeaderMissesDeletion,
 }
 
 impl Drill {
@@ -74,6 +80,9 @@ impl Drill {
             PlantedBug::TakeLateRepairs => Self::RepairOutlastsDeletion,
             PlantedBug::TakeLateHints => Self::HintOutlastsDeletion,
             PlantedBug::TwoTestsSelect => Self::CellsLieApart,
+            PlantedBug::KeepOutdatedRows => Self::CopyOutlastsDeletion,
+            PlantedBug::TrustOwnClock => Self::ClockJumpsAhead,
+            PlantedBug::SkipCounterCatchUp => Self::LeaderMissesDeletion,
             _ => return None,
         })
     }
@@ -108,6 +117,9 @@ impl Drill {
             Self::RepairOutlastsDeletion => stage.repair_outlasts_deletion().await,
             Self::HintOutlastsDeletion => stage.hint_outlasts_deletion().await,
             Self::CellsLieApart => stage.cells_lie_apart().await,
+            Self::CopyOutlastsDeletion => stage.copy_outlasts_deletion().await,
+            Self::ClockJumpsAhead => stage.clock_jumps_ahead().await,
+            Self::LeaderMissesDeletion => stage.leader_misses_deletion().await,
         }
     }
 }
@@ -208,6 +220,56 @@ impl Stage {
         let found = self.ask(2, search.to_owned(), Quorum).await?;
         self.let_go()?;
         Ok(ROWS - found)
+    }
+
+    async fn copy_outlasts_deletion(&self) -> Result<usize, String> {
+        self.found(3).await?;
+        self.each(0, INSERT, All).await?;
+        let copy = self.0.copy_disk(LAGGARD).await?;
+        self.each(0, DELETE, All).await?;
+        self.forget_deletions().await?;
+        self.0.restore_disk(copy);
+        self.start(LAGGARD).await?;
+        self.each(0, SELECT, All).await
+    }
+
+    async fn clock_jumps_ahead(&self) -> Result<usize, String> {
+        self.found(3).await?;
+        self.ask(0, "ALTER TABLE ks.t ADD v int".to_owned(), One)
+            .await?;
+        self.each(0, "UPDATE ks.t USING TTL 7200 SET v = 1 WHERE k = ?", All)
+            .await?;
+        self.0.set_clock_ahead(LAGGARD, Duration::from_hours(3));
+        self.sleep(GRACE).await;
+        let compacted = self.0.request(LAGGARD, PATIENCE, |node| async move {
+            for table in node.tables("ks", "t") {
+                drop(node.compact(&table).await);
+            }
+        });
+        compacted
+            .await
+            .map_err(|error| format!("compaction ended as {error:?}"))?;
+        self.0.set_clock_ahead(LAGGARD, Duration::ZERO);
+        self.compare(0).await?;
+        Ok(ROWS - self.each(0, SELECT, All).await?)
+    }
+
+    async fn leader_misses_deletion(&self) -> Result<usize, String> {
+        const INCREMENT: &str = "UPDATE ks.n SET c = c + 1 WHERE k = ?";
+        self.found(3).await?;
+        let create = "CREATE TABLE ks.n (k int PRIMARY KEY, c counter)";
+        self.ask(0, create.to_owned(), One).await?;
+        self.each(LAGGARD, INCREMENT, All).await?;
+        // Only a clean stop keeps the leader's shard id.
+        self.0.stop(LAGGARD).await;
+        self.sleep(MOMENT).await;
+        self.each(0, "DELETE FROM ks.n WHERE k = ?", Quorum).await?;
+        self.start(LAGGARD).await?;
+        self.each(LAGGARD, INCREMENT, All).await?;
+        Ok(ROWS
+            - self
+                .each(0, "SELECT k, c FROM ks.n WHERE k = ?", All)
+                .await?)
     }
 
     /// The rows that are there when what was kept back has arrived after all were deleted, and that was forgotten.

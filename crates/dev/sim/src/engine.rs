@@ -303,6 +303,21 @@ impl Engine for SimEngine {
         }
     }
 
+    fn log_position(&self) -> u64 {
+        lock(&self.0.disk).log_position
+    }
+
+    fn lost_writes(&self) -> Option<String> {
+        let is_reported =
+            lock(&self.0.disk).has_lost_log && !PlantedBug::hides_losses(self.0.planted);
+        is_reported.then(|| "the commit log was missing".to_owned())
+    }
+
+    async fn clear_lost_writes(&self) -> Result<(), EngineError> {
+        lock(&self.0.disk).has_lost_log = false;
+        Ok(())
+    }
+
     fn read(
         &self,
         command: ReadCommand,
@@ -342,7 +357,10 @@ impl Engine for SimEngine {
     }
 
     async fn clear(&self, table: TableId, ranges: Vec<TokenRange>) -> Result<(), EngineError> {
-        if self.0.planted == Some(PlantedBug::KeepRanges) {
+        if matches!(
+            self.0.planted,
+            Some(PlantedBug::KeepRanges | PlantedBug::KeepOutdatedRows)
+        ) {
             return Ok(());
         }
         self.submit(Lane::Log, Effect::Clear(table, ranges)).await

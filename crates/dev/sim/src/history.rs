@@ -436,6 +436,8 @@ pub struct History {
     pub view_and_base: Option<(Table, Table)>,
     /// When a replica lost writes that it had acknowledged: at most once.
     pub log_lost_at: Option<u64>,
+    /// Whether that replica must be fenced, so that the loss does not affect what a quorum held.
+    pub is_loss_fenced: bool,
     /// What the nodes knew of the cluster, in order of time.
     pub metadata: Vec<MetadataSeen>,
     /// Changes of the schema.
@@ -496,11 +498,13 @@ impl History {
     }
 
     /// Whether a read must meet what so many replicas held at some time before it: R + W > N. One that
-    /// lost its log since then does not count.
+    /// lost its log since then does not count, unless a quorum held the write and the replica is fenced.
     pub fn must_meet(&self, holders: u32, since: u64, read: &Read) -> bool {
-        let lost = self
-            .log_lost_at
-            .is_some_and(|at| since <= at && at <= read.completed);
+        let is_repaired = self.is_loss_fenced && holders > self.replication_factor / 2;
+        let lost = !is_repaired
+            && self
+                .log_lost_at
+                .is_some_and(|at| since <= at && at <= read.completed);
         let readers = self.replicas_at(read.level);
         holders.saturating_sub(u32::from(lost)) + readers > self.replication_factor
     }

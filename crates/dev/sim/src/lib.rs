@@ -38,6 +38,7 @@ use executor::Executor;
 use executor::lock;
 use history::History;
 use network::Network;
+use plan::Disaster;
 use plan::Plan;
 use planted::PlantedBug;
 use rng::Rng;
@@ -110,13 +111,21 @@ impl fmt::Display for Report {
 }
 
 /// A world in which no node is started yet.
-fn create(plan: Plan, planted: Option<PlantedBug>, sink: Option<TraceSink>) -> Cluster {
+fn create(mut plan: Plan, planted: Option<PlantedBug>, sink: Option<TraceSink>) -> Cluster {
     let seed = plan.seed;
+    // This bug needs an undetected loss. Only the counters may then be held against it.
+    let is_loss_fenced = planted != Some(PlantedBug::KeepShardId);
+    if !is_loss_fenced {
+        plan.conditional_share = 0.0;
+        plan.disaster
+            .take_if(|disaster| *disaster == Disaster::OldCopy);
+    }
     let executor = Executor::new(Rng::stream(seed, "order", 0), Trace::new(sink));
     executor.note(format_args!("{plan:?}"));
     let history = Arc::new(Mutex::new(History {
         replication_factor: plan.replication_factor,
         moves: plan.late.is_some(),
+        is_loss_fenced,
         ..History::default()
     }));
     let network = Network::new(

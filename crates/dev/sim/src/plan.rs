@@ -66,6 +66,8 @@ pub enum Disaster {
         /// The node was stopped, so that nothing was in the log alone.
         after_clean_stop: bool,
     },
+    /// A node's disk is replaced with a copy from before its last restart.
+    OldCopy,
     /// A replica is away for longer than deletions must be kept, and hints are.
     LongAbsence,
     /// Two nodes lose power, and each comes back under the address of the other.
@@ -216,8 +218,8 @@ impl Plan {
             faults,
             fault_interval: millis(rng, 150, 2_500),
             fault_duration: millis(rng, 100, 4_000),
-            // No register outlives the loss of what a replica has promised.
-            conditional_share: if loses_log || loses_disk {
+            // A node with an empty disk does not take the place of the lost replica here.
+            conditional_share: if loses_disk {
                 0.0
             } else {
                 0.5 * Rng::stream(seed, "conditions", 0).unit()
@@ -323,6 +325,7 @@ fn disaster(rng: &mut Rng) -> Option<Disaster> {
             after_power_cut: coin,
         }),
         3 => Some(Disaster::LongAbsence),
+        4 if coin => Some(Disaster::OldCopy),
         _ => None,
     }
 }

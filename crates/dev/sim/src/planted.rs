@@ -19,7 +19,7 @@ pub enum PlantedBug {
     SkipReadRepair,
     /// A replica's acknowledgement counts for another one too: the network asks the wrong one.
     CountReplicaTwice,
-    /// A node goes on with its shards of counters whatever it may have lost.
+    /// A node goes on with its shards of counters after a loss that nothing detects.
     KeepShardId,
     /// A leader does not note the name of what it counts for a peer.
     ForgetOperations,
@@ -57,9 +57,22 @@ pub enum PlantedBug {
     SkipGather,
     /// A stale pointer of a view is deleted at the present time, not at its own timestamp.
     CleanPointersNow,
+    /// A node that has lost writes is not fenced.
+    IgnoreLostWrites,
+    /// A restored node keeps rows whose tombstones the other replicas have purged.
+    KeepOutdatedRows,
+    /// A node does not compare its clock with those of its peers.
+    TrustOwnClock,
+    /// A counter leader does not fetch the tombstones that it missed.
+    SkipCounterCatchUp,
 }
 
 impl PlantedBug {
+    /// Returns whether the bug keeps nodes from finding out that they have lost writes.
+    pub(crate) const fn hides_losses(bug: Option<Self>) -> bool {
+        matches!(bug, Some(Self::IgnoreLostWrites | Self::KeepShardId))
+    }
+
     /// What the cargo features say of the engine.
     pub const fn of_features() -> Option<Self> {
         if cfg!(feature = "planted-ack-before-sync") {

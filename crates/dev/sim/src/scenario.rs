@@ -12,7 +12,8 @@ use crate::checkers::replicas_equal_after_healing::Holdings;
 use crate::checkers::replicas_equal_after_healing::PartitionName;
 use crate::checkers::stored_hints_arrive;
 use crate::cluster::Cluster;
-use crate::disasters::strike;
+use crate::cluster::DiskCopy;
+use crate::disasters;
 use crate::engine::DiskProfile;
 use crate::executor::Group;
 use crate::executor::lock;
@@ -85,7 +86,13 @@ pub(crate) async fn run(cluster: Cluster, planted: Option<PlantedBug>) -> Vec<Vi
         cluster.trouble(trouble);
         return Vec::new();
     }
-    work_under_faults(&cluster).await;
+    match disasters::prepare(&cluster).await {
+        Ok(copy) => work_under_faults(&cluster, copy).await,
+        Err(trouble) => {
+            cluster.trouble(trouble);
+            return Vec::new();
+        }
+    }
     if let Err(trouble) = converge(&cluster).await {
         cluster.trouble(trouble);
         return Vec::new();
@@ -216,7 +223,7 @@ async fn everywhere(cluster: &Cluster, text: &str) -> Result<(), String> {
     }
 }
 
-async fn work_under_faults(cluster: &Cluster) {
+async fn work_under_faults(cluster: &Cluster, copy: Option<DiskCopy>) {
     let stopped = Arc::new(Mutex::new(false));
     let executor = cluster.executor();
     let clients = 0..cluster.plan().clients as u64;
@@ -247,7 +254,7 @@ async fn work_under_faults(cluster: &Cluster) {
             futures_util::future::join(changed, struck).await;
         })
     });
-    executor.spawn(Group::WORLD, strike(cluster.clone()));
+    executor.spawn(Group::WORLD, disasters::strike(cluster.clone(), copy));
     let nemesis = Nemesis::new(cluster.clone());
     executor.spawn(Group::WORLD, nemesis.clone().rage());
     executor.sleep(cluster.plan().fault_time).await;

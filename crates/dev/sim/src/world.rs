@@ -34,6 +34,8 @@ pub const CLOCK_ERROR_MAX: Duration = Duration::from_millis(100);
 pub struct WallClock {
     offset_micros: AtomicI64,
     drift_per_million: AtomicI64,
+    /// A gross error, to which [`CLOCK_ERROR_MAX`] does not apply.
+    ahead_micros: AtomicI64,
 }
 
 impl WallClock {
@@ -44,13 +46,21 @@ impl WallClock {
             .store(drift_per_million, Ordering::Relaxed);
     }
 
+    pub(crate) fn set_ahead(&self, ahead: Duration) {
+        self.ahead_micros
+            .store(ahead.as_micros() as i64, Ordering::Relaxed);
+    }
+
     /// What it shows at a true time.
     pub fn read(&self, now_micros: u64) -> i64 {
         let now = i64::try_from(now_micros).unwrap_or(i64::MAX);
         let drift = now / 1_000_000 * self.drift_per_million.load(Ordering::Relaxed);
         let most = CLOCK_ERROR_MAX.as_micros() as i64;
         let error = self.offset_micros.load(Ordering::Relaxed) + drift;
-        WALL_BEGIN_MICROS + now + error.clamp(-most, most)
+        WALL_BEGIN_MICROS
+            + now
+            + error.clamp(-most, most)
+            + self.ahead_micros.load(Ordering::Relaxed)
     }
 }
 

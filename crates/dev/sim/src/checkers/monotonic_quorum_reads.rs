@@ -24,7 +24,9 @@ pub fn check(history: &History, timeline: &Timeline<'_>) -> Vec<Violation> {
     let mut by_end = reads.clone();
     by_end.sort_by_key(|read| read.completed);
     let mut ended = by_end.into_iter().peekable();
-    let is_after_loss = |read: &Read| history.log_lost_at.is_some_and(|at| read.invoked > at);
+    let is_after_loss = |read: &Read| {
+        !history.is_loss_fenced && history.log_lost_at.is_some_and(|at| read.invoked > at)
+    };
     let mut shown: BTreeMap<(bool, Register), Version> = BTreeMap::new();
     let mut violations = Vec::new();
     for read in reads {

@@ -2,16 +2,72 @@
 
 use super::Cluster;
 use super::host_id;
+use crate::disk::Disk;
 use crate::executor::lock;
 use crate::network::NodeIndex;
+use crate::scenario::all_together;
+use crate::scenario::until;
 use quorate_cluster::Metadata;
 use quorate_cluster::NodeState;
 use quorate_request::Frontend;
 use quorate_types::ConsistencyLevel;
 use std::mem;
 use std::sync::Arc;
+use std::sync::Mutex;
+use std::time::Duration;
+
+/// How long peers get to store what they have heard of a restart.
+const PEERS_STORE_WITHIN: Duration = Duration::from_secs(10);
+
+/// A copy of a stopped node's disk.
+pub(crate) struct DiskCopy {
+    index: NodeIndex,
+    disk: Disk,
+}
 
 impl Cluster {
+    /// Stops a node, copies its disk, and starts it again.
+    pub(crate) async fn copy_disk(&self, index: NodeIndex) -> Result<DiskCopy, String> {
+        self.stop(index).await;
+        let disk = self
+            .disk(index)
+            .map(|disk| lock(&disk).clone())
+            .unwrap_or_default();
+        self.start(index, false);
+        until(
+            self,
+            Duration::from_mins(1),
+            "the copied node does not return",
+            all_together,
+        )
+        .await?;
+        self.executor().sleep(PEERS_STORE_WITHIN).await;
+        Ok(DiskCopy { index, disk })
+    }
+
+    /// Kills a node and starts it from the copy.
+    pub(crate) fn restore_disk(&self, DiskCopy { index, disk }: DiskCopy) {
+        self.crash(index);
+        let host = self.host(index);
+        let restored = Arc::new(Mutex::new(disk));
+        if let Some(lost) = self.with(index, |station| mem::replace(&mut station.disk, restored)) {
+            let lost = lock(&lost);
+            lock(&self.0.stored_hints)
+                .retain(|(target, hint)| *target != host && !lost.keeps_hint(*target, hint));
+        }
+        {
+            let mut history = lock(&self.0.history);
+            history.log_lost_at = Some(self.executor().now_micros());
+            // Its epoch goes back, but the states that it saw must still agree with everyone else's.
+            for seen in history.metadata.iter_mut().filter(|seen| seen.host == host) {
+                seen.host = host_id(index, 2);
+            }
+        }
+        self.executor()
+            .note(format_args!("n{index} is restored from a copy"));
+        self.start(index, false);
+    }
+
     /// Whether the node has the disk with which the cluster was founded. Another one makes it another
     /// node, which cannot take the place of the lost one while there are tables.
     pub fn is_member(&self, index: NodeIndex) -> bool {

@@ -92,7 +92,7 @@ impl Effect {
     pub(super) fn needs_room(&self) -> bool {
         match self {
             Self::Write(_) | Self::StoreHint { .. } => true,
-            Self::Blob(name, _) => name != "generation",
+            Self::Blob(name, _) => name != "generation" && name != "lineage",
             Self::Truncate(_)
             | Self::Clear(..)
             | Self::Sweep { .. }

@@ -2,9 +2,11 @@
 
 use crate::planted::PlantedBug;
 use crate::world::SimWorld;
+use bytes::Bytes;
 use quorate_data::EncodedMutation;
 use quorate_data::Mutation;
 use quorate_data::ReadCommand;
+use quorate_data::ReadTarget;
 use quorate_data::Row;
 use quorate_internode::PeerRequest;
 use quorate_internode::ProofMessage;
@@ -26,6 +28,22 @@ pub(super) fn forge(
     let (now_secs, grace_secs) = ((now_millis / 1_000) as u32, gc_grace.as_secs() as u32);
     match (bug, request) {
         (PlantedBug::ForgetOperations, PeerRequest::Increment { attempt, .. }) => *attempt = None,
+        (_, PeerRequest::Gossip { progress, .. }) if PlantedBug::hides_losses(Some(bug)) => {
+            *progress = None
+        }
+        (PlantedBug::TrustOwnClock, PeerRequest::Gossip { wall_micros, .. }) => {
+            *wall_micros = asked.world().unix_micros();
+        }
+        (PlantedBug::SkipCounterCatchUp | PlantedBug::KeepShardId, PeerRequest::Read(bytes)) => {
+            // Only a counter leader reads one partition without a purge time of its own.
+            if let Ok(mut command) = ReadCommand::decode(bytes.clone())
+                && command.purge_before_secs == u32::MAX
+                && matches!(command.target, ReadTarget::Partition(_))
+            {
+                command.target = ReadTarget::Partition(Bytes::from_static(b"no such key"));
+                *bytes = command.encode();
+            }
+        }
         (PlantedBug::ServeOldWrites, PeerRequest::Mutate(bytes)) => {
             if let Ok(mutation) = EncodedMutation::decode(bytes.clone()) {
                 *bytes = mutation.planned_under(epoch).bytes().clone();
