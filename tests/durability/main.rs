@@ -4,5 +4,7 @@ mod batches;
 mod clean_stop;
 mod damage;
 mod failing_log;
+mod fencing;
 mod kill;
+mod stalled_disk;
 mod truncate;

@@ -339,3 +339,45 @@ fn nothing_depends_on_a_full_node_and_a_new_one_can_join_beside_it() -> anyhow::
         Ok(())
     })
 }
+
+#[test]
+fn a_full_node_is_not_ready_and_full_replicas_do_not_block_a_join() -> anyhow::Result<()> {
+    const FULL: &str = "disk_free_bytes_min=1000000000000000";
+    let setup = Setup::nodes(3)
+        .set("hinted_handoff=false")
+        .set("num_tokens=2");
+    with_cluster(setup, async |cluster| {
+        let client = cluster.client().await?;
+        for statement in [
+            "CREATE KEYSPACE shop WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}",
+            "CREATE TABLE shop.t (k int PRIMARY KEY)",
+        ] {
+            client.execute(statement, ()).await?;
+        }
+        for number in [3, 2, 1] {
+            cluster.stop(number).await?;
+            cluster.set(number, FULL)?;
+            cluster.start(number)?;
+            cluster.settle().await?;
+            if number == 3 {
+                let (status, reason) = cluster.page(3, "/ready").await?;
+                ensure!(
+                    status == 503 && reason.contains("its disk is full"),
+                    "{reason}"
+                );
+                let client = cluster.client().await?;
+                for key in 0..50 {
+                    client
+                        .execute(&format!("INSERT INTO shop.t (k) VALUES ({key})"), ())
+                        .await?;
+                }
+            }
+        }
+        cluster.add()?;
+        cluster.settle().await?;
+        let client = cluster.client().await?;
+        let counted = client.execute("SELECT count(*) FROM shop.t", ()).await?;
+        assert_eq!(counted.single::<i64>()?, 50);
+        Ok(())
+    })
+}

@@ -1,0 +1,290 @@
+//! A replica that has lost acknowledged writes stays out of quorums and repairs itself.
+
+use anyhow::Context;
+use anyhow::ensure;
+use quorate_client::proto::Consistency;
+use quorate_tests::Cluster;
+use quorate_tests::Random;
+use quorate_tests::Setup;
+use quorate_tests::until;
+use quorate_tests::with_cluster;
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+const ROWS: usize = 100;
+const WITHIN: Duration = Duration::from_mins(1);
+const FENCED: &str = "quorate_condition{condition=\"fenced\"}";
+
+/// Three nodes without hints, so that only recovery can restore a write.
+fn setup() -> Setup {
+    Setup::nodes(3)
+        .set("hinted_handoff=false")
+        .set("num_tokens=2")
+}
+
+async fn create_table(cluster: &mut Cluster) -> anyhow::Result<()> {
+    let client = cluster.client().await?;
+    for statement in [
+        "CREATE KEYSPACE shop WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}",
+        "CREATE TABLE shop.locks (k int PRIMARY KEY, owner text)",
+    ] {
+        client.execute(statement, ()).await?;
+    }
+    cluster.settle().await
+}
+
+/// Takes every lock through node 1. With node 2 stopped, only nodes 1 and 3 have the result.
+async fn take_locks(cluster: &Cluster) -> anyhow::Result<()> {
+    let node = cluster.direct(1)?;
+    for key in 0..ROWS {
+        let insert =
+            format!("INSERT INTO shop.locks (k, owner) VALUES ({key}, 'ada') IF NOT EXISTS");
+        node.execute(&insert, Vec::new(), Consistency::Quorum)
+            .await?;
+    }
+    Ok(())
+}
+
+async fn count(cluster: &Cluster, number: u8, level: Consistency) -> anyhow::Result<usize> {
+    let node = cluster.direct(number)?;
+    Ok(node
+        .every_row("SELECT k FROM shop.locks", level, 1_000)
+        .await?
+        .len())
+}
+
+fn copy_directory(from: &Path, to: &Path) -> anyhow::Result<()> {
+    ensure!(
+        Command::new("cp")
+            .arg("-a")
+            .args([from, to])
+            .status()?
+            .success()
+    );
+    Ok(())
+}
+
+async fn until_logged(cluster: &Cluster, number: u8, text: &str) -> anyhow::Result<()> {
+    until(text, WITHIN, async || {
+        ensure!(
+            cluster.log(number)?.contains(text),
+            "node {number} has not logged it"
+        );
+        Ok(())
+    })
+    .await
+}
+
+/// With node 1 down, checks that node 3 is fenced and forms no quorum with node 2.
+async fn expect_no_quorum(cluster: &Cluster) -> anyhow::Result<()> {
+    until("node 2 reports the fence", WITHIN, async || {
+        let status = cluster.admin(2, &["status"]).await?;
+        ensure!(status.contains("is fenced"), "{status}");
+        Ok(())
+    })
+    .await?;
+    let stale = count(cluster, 2, Consistency::Quorum).await;
+    ensure!(stale.is_err(), "a quorum read returned {stale:?} rows");
+    let (node, steal) = (
+        cluster.direct(2)?,
+        "INSERT INTO shop.locks (k, owner) VALUES (0, 'bob') IF NOT EXISTS",
+    );
+    ensure!(
+        node.execute(steal, Vec::new(), Consistency::Quorum)
+            .await
+            .is_err()
+    );
+    let (status, reason) = cluster.page(3, "/ready").await?;
+    ensure!(status == 503 && reason.contains("fenced"), "{reason}");
+    ensure!(cluster.metric(3, FENCED).await? > 0.0);
+    Ok(())
+}
+
+/// Waits until node 3 has recovered, and checks that it has every row itself.
+async fn expect_recovery(cluster: &mut Cluster) -> anyhow::Result<()> {
+    until_logged(cluster, 3, "no longer fenced").await?;
+    cluster.settle().await?;
+    cluster.kill(1)?;
+    cluster.kill(2)?;
+    cluster.settle().await?;
+    assert_eq!(count(cluster, 3, Consistency::One).await?, ROWS);
+    Ok(())
+}
+
+#[test]
+fn a_restored_copy_is_fenced_until_it_has_repaired_itself() -> anyhow::Result<()> {
+    with_cluster(setup(), async |cluster| {
+        create_table(cluster).await?;
+        let data = cluster.data_directory(3)?;
+        let copy = data.with_extension("copy");
+        cluster.stop(3).await?;
+        copy_directory(&data, &copy)?;
+        cluster.start(3)?;
+        cluster.settle().await?;
+        cluster.stop(2).await?;
+        take_locks(cluster).await?;
+        let (node, create) = (
+            cluster.direct(1)?,
+            "CREATE TABLE shop.first (k int PRIMARY KEY)",
+        );
+        node.execute(create, Vec::new(), Consistency::One).await?;
+
+        cluster.kill(3)?;
+        cluster.kill(1)?;
+        fs::remove_dir_all(&data)?;
+        fs::rename(&copy, &data)?;
+        cluster.start(2)?;
+        cluster.start(3)?;
+        expect_no_quorum(cluster).await?;
+        let (node, create) = (
+            cluster.direct(2)?,
+            "CREATE TABLE shop.second (k int PRIMARY KEY)",
+        );
+        let forked = node.execute(create, Vec::new(), Consistency::One).await;
+        ensure!(forked.is_err(), "two entries were decided for one epoch");
+
+        cluster.start(1)?;
+        expect_recovery(cluster).await
+    })
+}
+
+/// Leaves node 3 without the commit log that held its copy of the locks, and node 1 down.
+async fn lose_commit_log(cluster: &mut Cluster) -> anyhow::Result<()> {
+    create_table(cluster).await?;
+    cluster.stop(2).await?;
+    take_locks(cluster).await?;
+    cluster.kill(3)?;
+    cluster.kill(1)?;
+    fs::remove_dir_all(cluster.data_directory(3)?.join("commitlog"))?;
+    cluster.start(2)?;
+    cluster.start(3)?;
+    expect_no_quorum(cluster).await
+}
+
+#[test]
+fn a_lost_commit_log_fences_the_node_across_restarts() -> anyhow::Result<()> {
+    with_cluster(setup(), async |cluster| {
+        lose_commit_log(cluster).await?;
+        cluster.kill(3)?;
+        cluster.start(3)?;
+        cluster.start(1)?;
+        expect_recovery(cluster).await
+    })
+}
+
+#[test]
+#[ignore = "release tier: process"]
+fn accept_data_loss_lifts_the_fence_without_the_missing_replica() -> anyhow::Result<()> {
+    with_cluster(setup(), async |cluster| {
+        lose_commit_log(cluster).await?;
+        until_logged(cluster, 3, "--accept-data-loss").await?;
+        cluster.kill(3)?;
+        cluster.start_with(3, &["--accept-data-loss"])?;
+        cluster.settle().await?;
+        assert_eq!(count(cluster, 3, Consistency::Quorum).await?, 0);
+        Ok(())
+    })
+}
+
+#[test]
+#[ignore = "release tier: process"]
+fn a_cluster_starts_from_copies_of_different_ages() -> anyhow::Result<()> {
+    with_cluster(setup(), async |cluster| {
+        create_table(cluster).await?;
+        for number in [3, 2, 1] {
+            if number == 1 {
+                take_locks(cluster).await?;
+            }
+            let data = cluster.data_directory(number)?;
+            cluster.stop(number).await?;
+            copy_directory(&data, &data.with_extension("copy"))?;
+            cluster.start(number)?;
+            cluster.settle().await?;
+        }
+        cluster.kill_all()?;
+        for number in 1..=3 {
+            let data = cluster.data_directory(number)?;
+            fs::remove_dir_all(&data)?;
+            fs::rename(data.with_extension("copy"), &data)?;
+            cluster.start(number)?;
+        }
+        until_logged(cluster, 2, "no longer fenced").await?;
+        until_logged(cluster, 3, "no longer fenced").await?;
+        cluster.settle().await?;
+        cluster.kill(1)?;
+        cluster.settle().await?;
+        assert_eq!(count(cluster, 3, Consistency::Quorum).await?, ROWS);
+        let client = cluster.client().await?;
+        client
+            .execute("CREATE TABLE shop.later (k int PRIMARY KEY)", ())
+            .await?;
+        Ok(())
+    })
+}
+
+#[test]
+fn a_clone_does_not_serve_beside_its_original() -> anyhow::Result<()> {
+    with_cluster(setup(), async |cluster| {
+        create_table(cluster).await?;
+        let data = cluster.data_directory(3)?;
+        let copy = data.with_extension("copy");
+        cluster.stop(3).await?;
+        copy_directory(&data, &copy)?;
+        cluster.start(3)?;
+        cluster.settle().await?;
+        let directory = format!("data_directory={}", copy.display());
+        let as_node_3 = ["--set", &directory, "--set", "rack=rack3"];
+        let clone = cluster.add_with(&as_node_3)?;
+        ensure!(!cluster.wait_for_end(clone, WITHIN).await?.success());
+        until_logged(cluster, clone, "is a copy of the node that is running").await?;
+
+        // While the original is frozen, the clone cannot be told from a node that has moved.
+        cluster.pause(3)?;
+        cluster.start_with(clone, &as_node_3)?;
+        until_logged(cluster, clone, "no longer fenced").await?;
+        take_locks(cluster).await?;
+        cluster.resume(3)?;
+        until_logged(cluster, 3, "this node is fenced").await?;
+        ensure!(cluster.page(3, "/ready").await?.0 == 503);
+        cluster.kill(clone)?;
+        expect_recovery(cluster).await
+    })
+}
+
+#[test]
+fn a_table_with_a_corrupt_file_is_rebuilt_from_the_other_replicas() -> anyhow::Result<()> {
+    with_cluster(setup(), async |cluster| {
+        create_table(cluster).await?;
+        let (node, mut random) = (cluster.direct(1)?, Random::new(Random::seed()));
+        for key in 0..ROWS {
+            let owner: Vec<String> = (0..50)
+                .map(|_| random.below(u64::MAX).to_string())
+                .collect();
+            let insert = format!(
+                "INSERT INTO shop.locks (k, owner) VALUES ({key}, '{}')",
+                owner.concat()
+            );
+            node.execute(&insert, Vec::new(), Consistency::All).await?;
+        }
+        cluster.stop(3).await?;
+        let data = cluster.data_directory(3)?;
+        let files = quorate_tests::paths_below(&data.join("rocksdb")).into_iter();
+        let tables =
+            files.filter(|path| path.extension().is_some_and(|extension| extension == "sst"));
+        let largest = tables.max_by_key(|path| path.metadata().map_or(0, |file| file.len()));
+        let path = largest.context("there is no SST file")?;
+        let mut bytes = fs::read(&path)?;
+        let middle = bytes.len() / 2;
+        *bytes.get_mut(middle).context("the file is empty")? ^= 0x10;
+        fs::write(&path, bytes)?;
+        cluster.start(3)?;
+        cluster.settle().await?;
+
+        ensure!(count(cluster, 1, Consistency::All).await.is_err());
+        expect_recovery(cluster).await?;
+        assert_eq!(fs::read_dir(data.join("quarantine"))?.count(), 1);
+        Ok(())
+    })
+}

@@ -1,0 +1,114 @@
+//! Requests avoid a replica whose fsync does not return.
+
+use anyhow::ensure;
+use quorate_client::proto::Consistency;
+use quorate_tests::Setup;
+use quorate_tests::binary;
+use quorate_tests::until;
+use quorate_tests::with_cluster;
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::Duration;
+
+const WITHIN: Duration = Duration::from_mins(1);
+
+/// A preloaded library that blocks fdatasync while the file `STALL` exists.
+const STALLING_SYNC: &str = r"
+#include <sys/syscall.h>
+#include <unistd.h>
+int fdatasync(int fd) {
+    while (access(STALL, F_OK) == 0) usleep(20000);
+    return syscall(SYS_fdatasync, fd);
+}
+";
+
+/// Returns a program that runs a node with [`STALLING_SYNC`].
+fn stalling_program(directory: &Path, stall: &Path) -> anyhow::Result<PathBuf> {
+    let [source, library, program] =
+        ["stall.c", "stall.so", "quorate"].map(|name| directory.join(name));
+    fs::write(&source, STALLING_SYNC)?;
+    let compiled = Command::new("cc")
+        .args([
+            "-shared",
+            "-fPIC",
+            &format!("-DSTALL=\"{}\"", stall.display()),
+            "-o",
+        ])
+        .args([&library, &source])
+        .status()?;
+    ensure!(compiled.success());
+    let script = format!(
+        "#!/bin/sh\nLD_PRELOAD='{}' exec '{}' \"$@\"\n",
+        library.display(),
+        binary()?.display()
+    );
+    fs::write(&program, script)?;
+    fs::set_permissions(&program, fs::Permissions::from_mode(0o700))?;
+    Ok(program)
+}
+
+#[test]
+fn batches_lwts_and_increments_succeed_with_one_stalled_disk() -> anyhow::Result<()> {
+    let directory = tempfile::tempdir()?;
+    let stall = directory.path().join("stall");
+    let program = stalling_program(directory.path(), &stall)?;
+    with_cluster(Setup::nodes(3), async |cluster| {
+        let client = cluster.client().await?;
+        for statement in [
+            "CREATE KEYSPACE shop WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}",
+            "CREATE TABLE shop.t (k int PRIMARY KEY, v int)",
+            "CREATE TABLE shop.n (k int PRIMARY KEY, c counter)",
+        ] {
+            client.execute(statement, ()).await?;
+        }
+        cluster.stop(3).await?;
+        cluster.install(3, Some(program))?;
+        cluster.start(3)?;
+        cluster.settle().await?;
+        let node = cluster.direct(1)?;
+
+        fs::write(&stall, "")?;
+        until("node 3 is reported", WITHIN, async || {
+            node.execute(
+                "INSERT INTO shop.t (k) VALUES (0)",
+                Vec::new(),
+                Consistency::Quorum,
+            )
+            .await?;
+            let status = node.status().await?;
+            // The node is marked down instead if the sync blocks the thread that gossips.
+            ensure!(
+                status
+                    .nodes
+                    .iter()
+                    .any(|node| node.conditions == ["disk_stalled"] || !node.up)
+            );
+            Ok(())
+        })
+        .await?;
+        for key in 1..=20 {
+            for statement in [
+                format!("INSERT INTO shop.t (k, v) VALUES ({key}, 1) IF NOT EXISTS"),
+                format!("UPDATE shop.n SET c = c + 1 WHERE k = {key}"),
+                format!(
+                    "BEGIN BATCH INSERT INTO shop.t (k) VALUES ({key}); INSERT INTO shop.t (k) VALUES (-{key}); APPLY BATCH"
+                ),
+            ] {
+                node.execute(&statement, Vec::new(), Consistency::Quorum)
+                    .await?;
+            }
+        }
+        let (status, reason) = cluster.page(3, "/ready").await?;
+        ensure!(status == 503, "{reason}");
+
+        fs::remove_file(&stall)?;
+        until("node 3 is ready again", WITHIN, async || {
+            ensure!(cluster.page(3, "/ready").await?.0 == 200);
+            Ok(())
+        })
+        .await
+    })
+}
