@@ -102,8 +102,9 @@ tidy:
 clippy:
 	@$(IN_ENV) cargo clippy --workspace --all-targets -- -D warnings
 
+# With the examples, cargo selects the same features as for clippy and reuses its work on the dependencies.
 doc:
-	@RUSTDOCFLAGS="-D warnings" $(IN_ENV) cargo doc --workspace --no-deps
+	@RUSTDOCFLAGS="-D warnings" $(IN_ENV) cargo doc --workspace --no-deps --lib --bins --examples
 
 lint:
 	@scripts/lint.py
