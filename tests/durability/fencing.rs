@@ -12,6 +12,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
+use uuid::Uuid;
 
 const ROWS: usize = 100;
 const WITHIN: Duration = Duration::from_mins(1);
@@ -178,10 +179,14 @@ fn a_lost_commit_log_fences_the_node_across_restarts() -> anyhow::Result<()> {
 #[ignore = "release tier: process"]
 fn accept_data_loss_lifts_the_fence_without_the_missing_replica() -> anyhow::Result<()> {
     with_cluster(setup(), async |cluster| {
+        let nodes = cluster.direct(1)?.status().await?.nodes.into_iter();
+        let mut lost = nodes.filter(|node| node.rack == "rack1");
+        let lost =
+            Uuid::from_slice(&lost.next().context("node 1 is unknown")?.host_id)?.to_string();
         lose_commit_log(cluster).await?;
-        until_logged(cluster, 3, "--accept-data-loss").await?;
+        until_logged(cluster, 3, &format!("waiting for {lost}")).await?;
         cluster.kill(3)?;
-        cluster.start_with(3, &["--accept-data-loss"])?;
+        cluster.start_with(3, &["--accept-data-loss", &lost])?;
         cluster.settle().await?;
         assert_eq!(count(cluster, 3, Consistency::Quorum).await?, 0);
         Ok(())
@@ -253,38 +258,61 @@ fn a_clone_does_not_serve_beside_its_original() -> anyhow::Result<()> {
     })
 }
 
+/// Writes all rows, stops a node, and flips a bit in the middle of its table file.
+async fn corrupt_table_file(cluster: &mut Cluster, number: u8) -> anyhow::Result<()> {
+    let (node, mut random) = (cluster.direct(1)?, Random::new(Random::seed()));
+    for key in 0..ROWS {
+        let owner: Vec<String> = (0..50)
+            .map(|_| random.below(u64::MAX).to_string())
+            .collect();
+        let insert = format!(
+            "INSERT INTO shop.locks (k, owner) VALUES ({key}, '{}')",
+            owner.concat()
+        );
+        node.execute(&insert, Vec::new(), Consistency::All).await?;
+    }
+    cluster.stop(number).await?;
+    let data = cluster.data_directory(number)?;
+    let files = quorate_tests::paths_below(&data.join("rocksdb")).into_iter();
+    let tables = files.filter(|path| path.extension().is_some_and(|extension| extension == "sst"));
+    let largest = tables.max_by_key(|path| path.metadata().map_or(0, |file| file.len()));
+    let path = largest.context("there is no SST file")?;
+    let mut bytes = fs::read(&path)?;
+    let middle = bytes.len() / 2;
+    *bytes.get_mut(middle).context("the file is empty")? ^= 0x10;
+    fs::write(&path, bytes)?;
+    Ok(())
+}
+
 #[test]
 fn a_table_with_a_corrupt_file_is_rebuilt_from_the_other_replicas() -> anyhow::Result<()> {
     with_cluster(setup(), async |cluster| {
         create_table(cluster).await?;
-        let (node, mut random) = (cluster.direct(1)?, Random::new(Random::seed()));
-        for key in 0..ROWS {
-            let owner: Vec<String> = (0..50)
-                .map(|_| random.below(u64::MAX).to_string())
-                .collect();
-            let insert = format!(
-                "INSERT INTO shop.locks (k, owner) VALUES ({key}, '{}')",
-                owner.concat()
-            );
-            node.execute(&insert, Vec::new(), Consistency::All).await?;
-        }
-        cluster.stop(3).await?;
-        let data = cluster.data_directory(3)?;
-        let files = quorate_tests::paths_below(&data.join("rocksdb")).into_iter();
-        let tables =
-            files.filter(|path| path.extension().is_some_and(|extension| extension == "sst"));
-        let largest = tables.max_by_key(|path| path.metadata().map_or(0, |file| file.len()));
-        let path = largest.context("there is no SST file")?;
-        let mut bytes = fs::read(&path)?;
-        let middle = bytes.len() / 2;
-        *bytes.get_mut(middle).context("the file is empty")? ^= 0x10;
-        fs::write(&path, bytes)?;
+        corrupt_table_file(cluster, 3).await?;
         cluster.start(3)?;
         cluster.settle().await?;
 
         ensure!(count(cluster, 1, Consistency::All).await.is_err());
         expect_recovery(cluster).await?;
-        assert_eq!(fs::read_dir(data.join("quarantine"))?.count(), 1);
+        assert_eq!(
+            fs::read_dir(cluster.data_directory(3)?.join("quarantine"))?.count(),
+            1
+        );
         Ok(())
+    })
+}
+
+#[test]
+#[ignore = "release tier: process"]
+fn a_corrupt_source_does_not_keep_another_node_fenced() -> anyhow::Result<()> {
+    with_cluster(setup(), async |cluster| {
+        create_table(cluster).await?;
+        corrupt_table_file(cluster, 2).await?;
+        cluster.kill(3)?;
+        fs::remove_dir_all(cluster.data_directory(3)?.join("commitlog"))?;
+        cluster.start(3)?;
+        cluster.start(2)?;
+        until_logged(cluster, 2, "no longer fenced").await?;
+        expect_recovery(cluster).await
     })
 }

@@ -132,18 +132,15 @@ impl<W: World> Node<W> {
         }
         let mut peers = self.inner().peer_clocks.ahead();
         let mut offsets = lock(&self.inner().peer_clocks.offsets);
-        match wall_micros {
-            Some(theirs) => {
-                offsets.insert(host, theirs.saturating_sub_unsigned(self.now().0));
-                let ahead = theirs.saturating_sub(self.world().unix_micros());
-                peers.insert(host, ahead);
-            }
-            None => {
-                peers.remove(&host);
-                // An isolated node keeps one reference, so that it still notices a jump of its own clock.
-                if offsets.len() > 1 {
-                    offsets.remove(&host);
-                }
+        if let Some(theirs) = wall_micros {
+            offsets.insert(host, theirs.saturating_sub_unsigned(self.now().0));
+            let ahead = theirs.saturating_sub(self.world().unix_micros());
+            peers.insert(host, ahead);
+        } else {
+            peers.remove(&host);
+            // An isolated node keeps one reference, so that it still notices a jump of its own clock.
+            if offsets.len() > 1 {
+                offsets.remove(&host);
             }
         }
         let trusted = CLOCK_TRUSTED.as_micros() as i64;

@@ -190,12 +190,12 @@ impl<W: World> Comparison<'_, W> {
         }
     }
 
-    fn command(&self, target: ReadTarget) -> ReadCommand {
+    pub(crate) fn command(&self, target: ReadTarget) -> ReadCommand {
         let now = self.node.expiry_time();
         ReadCommand::all_of((self.table, self.epoch), target, now, self.stride().bytes)
     }
 
-    fn deadline(&self) -> Deadline {
+    pub(crate) fn deadline(&self) -> Deadline {
         Deadline(self.node.now().after(PAGE_TIMEOUT))
     }
 

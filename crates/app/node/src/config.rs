@@ -21,8 +21,8 @@ pub struct NodeConfig {
     pub replaces: Option<HostId>,
     /// Whether a new node takes the place of a dead one that has its name.
     pub replace_same_name: bool,
-    /// Whether a fenced node repairs itself without waiting for replicas that are down.
-    pub accept_data_loss: bool,
+    /// The nodes that a fenced node does not wait for.
+    pub lost_for_good: Vec<HostId>,
     /// Tokens this node gets when it joins.
     pub num_tokens: u32,
     /// The level of requests that name none.
@@ -108,7 +108,7 @@ impl Default for NodeConfig {
             found_cluster: false,
             replaces: None,
             replace_same_name: false,
-            accept_data_loss: false,
+            lost_for_good: Vec::new(),
             num_tokens: 16,
             default_consistency: ConsistencyLevel::LocalQuorum,
             page_size: 5_000,

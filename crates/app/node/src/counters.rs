@@ -151,6 +151,16 @@ impl Counters {
         self.shard.store(Arc::new(random_bytes(world)));
     }
 
+    /// Starts new shards, unless another increment has already replaced this id. Every id adds a cell to each
+    /// counter that is incremented under it.
+    fn retire_shard_id<W: World>(&self, id: &[u8], world: &W) {
+        let current = self.shard.load();
+        if current[..] == *id {
+            self.shard
+                .compare_and_swap(&current, Arc::new(random_bytes(world)));
+        }
+    }
+
     /// Starts new shards and distrusts the records of earlier operations, after a loss of data.
     pub(crate) fn assume_lost_writes<W: World>(&self, world: &W) {
         self.begin_anew(world);

@@ -86,10 +86,11 @@ impl Fence {
         epoch: Epoch,
         is_restart: bool,
     ) -> Result<Self, String> {
-        let mut lineage = match world.load_blob(LINEAGE_BLOB)? {
-            Some(bytes) => Lineage::decode(&bytes).ok_or("the file 'lineage' is corrupt")?,
-            None => Lineage::default(),
-        };
+        // An unreadable lineage contradicts every report, so the peers will fence this node.
+        let stored = world.load_blob(LINEAGE_BLOB).ok().flatten();
+        let mut lineage = stored
+            .and_then(|bytes| Lineage::decode(&bytes))
+            .unwrap_or_default();
         let incarnation = world.random();
         lineage.begin(Progress {
             incarnation,
@@ -101,7 +102,8 @@ impl Fence {
             .persist_blob(LINEAGE_BLOB, lineage.encode().into())
             .await?;
         let stored = world
-            .load_blob(FENCE_BLOB)?
+            .load_blob(FENCE_BLOB)
+            .unwrap_or_else(|error| Some(error.into()))
             .filter(|reason| !reason.is_empty());
         let stored = stored.map(|reason| String::from_utf8_lossy(&reason).into_owned());
         // A node that belongs to no cluster has acknowledged nothing.

@@ -5,6 +5,7 @@ use crate::Node;
 use crate::World;
 use crate::fence::Cause;
 use bytes::Bytes;
+use quorate_engine::Engine;
 use quorate_gossip::ApplicationState;
 use quorate_gossip::Effect;
 use quorate_gossip::Generation;
@@ -159,7 +160,11 @@ impl<W: World> Node<W> {
                     self.world()
                         .send(&self.whoever_is_at(to), self.standing(), request);
                 }
-                Effect::Up(host) | Effect::Down(host) => self.peer_verdict(host),
+                Effect::Up(host) => self.peer_verdict(host),
+                Effect::Down(host) => {
+                    self.follow_clock(host, None);
+                    self.peer_verdict(host);
+                }
                 Effect::Restarted(host) => tracing::debug!(%host, "a peer has restarted"),
                 Effect::StateChanged(host, state) => self.peer_says(host, state),
                 Effect::Impostor { from, generation } => {
@@ -212,12 +217,10 @@ impl<W: World> Node<W> {
         if up {
             tracing::info!(peer, "peer is up");
             self.inner().hints.dispatch_soon();
-            self.inner().counters.suspect_missed_deletions(self);
         } else if self.is_fenced(host) {
             tracing::warn!(peer, "peer is fenced and is treated as down");
         } else {
             tracing::warn!(peer, "peer is down");
-            self.follow_clock(host, None);
         }
         self.notify_change();
     }

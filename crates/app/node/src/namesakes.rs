@@ -150,11 +150,13 @@ impl<W: World> Node<W> {
         let metadata = self.current_metadata();
         let me = metadata.nodes.get(&self.me());
         let is_leaving = me.is_some_and(|me| me.state == NodeState::Leaving);
-        let is_in_contact = is_leaving
-            && metadata
-                .present_nodes()
-                .all(|node| self.is_peer_up(node.host_id))
-            && self.missed_by().is_none();
+        // Only the side with the metadata majority can end the movement.
+        let replicas = &metadata.metadata_replicas;
+        let is_in_contact = replicas
+            .iter()
+            .filter(|host| self.is_peer_up(**host))
+            .count()
+            > replicas.len() / 2;
         let mut departure = lock(&self.inner().departure);
         if is_leaving {
             departure.observe(self.now(), is_in_contact);

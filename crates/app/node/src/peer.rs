@@ -431,6 +431,11 @@ impl PeerFailure {
         }
     }
 
+    /// Returns whether the replica failed on a corrupt file. Only RocksDB's message says so.
+    pub(crate) fn is_corruption(&self) -> bool {
+        self.message.contains("Corruption")
+    }
+
     /// What came cannot be read.
     pub(crate) fn damaged(what: impl Display) -> Self {
         Self::new(FailureReason::Unknown, &what.to_string())
@@ -634,7 +639,11 @@ impl<W: World> Handler for Node<W> {
         }
         self.heard_standing(from, standing);
         if let Err(refusal) = self.check_fence(from, &request) {
-            return failed(refusal);
+            return match request {
+                // The coordinator then tries the next leader.
+                PeerRequest::Increment { .. } => PeerReply::NotCounted,
+                _ => failed(refusal),
+            };
         }
         match request {
             PeerRequest::Mutate(mutation) => done(self.apply_for(from, mutation, None).await),

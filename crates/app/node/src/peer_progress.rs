@@ -31,16 +31,23 @@ pub(crate) struct PeerProgress {
 }
 
 impl PeerProgress {
-    pub(crate) fn load<W: World>(world: &W) -> Result<Self, String> {
-        let bytes = world.load_blob(BLOB)?.unwrap_or_default();
+    pub(crate) fn load<W: World>(world: &W) -> Self {
+        let stored = world.load_blob(BLOB).unwrap_or_else(|error| {
+            tracing::warn!(
+                error,
+                "failed to load the peers' progress; a restored peer may go undetected"
+            );
+            None
+        });
+        let bytes = stored.unwrap_or_default();
         let reports = bytes.chunks(16 + Progress::BYTES).filter_map(|entry| {
             let (host, progress) = entry.split_first_chunk()?;
             Some((HostId(Uuid::from_bytes(*host)), Progress::decode(progress)?))
         });
-        Ok(Self {
+        Self {
             reports: Mutex::new(reports.collect()),
             new_run: Notify::new(),
-        })
+        }
     }
 
     /// Returns the reports to attach to a gossip message for these nodes.

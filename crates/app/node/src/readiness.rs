@@ -129,7 +129,7 @@ impl<W: World> Node<W> {
     }
 
     /// A live peer by whose account this node misses something.
-    pub(crate) fn missed_by(&self) -> Option<HostId> {
+    fn missed_by(&self) -> Option<HostId> {
         let me = self.me().to_string();
         let gossip = self.gossip();
         let mut live = gossip.peers().filter(|(.., verdict)| verdict.up);

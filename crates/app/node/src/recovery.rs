@@ -4,21 +4,22 @@
 //!
 //! * **RC1** The fence is lifted only after every range has been compared with enough replicas to find each write
 //!   that a quorum acknowledged.
-//! * **RC2** A range whose repair watermark has advanced elsewhere is emptied before it is compared. Its rows may
-//!   have been deleted by tombstones that no longer exist.
+//! * **RC2** A range whose repair watermark has advanced elsewhere is emptied before it is compared, and only the
+//!   writes after that watermark are kept. Older rows may have been deleted by tombstones that no longer exist.
 //! * **RC3** A corrupt table is discarded only while healthy replicas can restore all of its ranges.
 
 mod sources;
+mod watermark;
 
+use crate::Condition;
 use crate::Node;
 use crate::World;
 use crate::comparing::Comparison;
 use crate::comparing::Occasion;
 use crate::fence::Cause;
+use crate::peer::PeerFailure;
 use quorate_engine::Engine;
 use quorate_gossip::Generation;
-use quorate_internode::ProofMessage;
-use quorate_internode::RangeErrand;
 use quorate_types::Ballot;
 use quorate_types::Epoch;
 use quorate_types::HostId;
@@ -34,8 +35,8 @@ use std::time::Duration;
 
 /// The pause after a step that failed or has to wait.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// The number of ever smaller parts of a range in which readable rows are looked for.
-const SALVAGE_PARTS_MAX: usize = 32;
+/// The number of comparisons that are spent on narrowing down the corrupt blocks of one range.
+const BISECTIONS_MAX: usize = 32;
 
 /// The service that lifts the fence.
 pub(crate) struct Recovery<W: World> {
@@ -188,10 +189,10 @@ impl<W: World> Recovery<W> {
             if set.contains(self.node.me()) {
                 let hosts = Sources::of(&self.node, &set).choose()?;
                 let comparison = self.comparison(table, metadata.epoch, hosts);
-                self.adopt_watermark(&comparison, part).await?;
+                watermark::adopt(&comparison, part).await?;
                 left_of_part = Some(part);
-                let compared = comparison.repair(&mut left_of_part, None).await;
-                outcome = compared.map(drop).map_err(|failure| failure.message);
+                let compared = repair_around_corruption(comparison, &mut left_of_part).await;
+                outcome = compared.map_err(|failure| failure.message);
             }
             let done = left_of_part.map_or(part.end().value(), TokenRange::start);
             *left = TokenRange::new(done, rest.end());
@@ -217,63 +218,22 @@ impl<W: World> Recovery<W> {
         }
     }
 
-    /// Empties the range if another replica has a newer repair watermark (**RC2**). That repair gave the others
-    /// everything that this replica held at the time.
-    async fn adopt_watermark(
-        &self,
-        comparison: &Comparison<'_, W>,
-        range: TokenRange,
-    ) -> Result<(), String> {
-        let (node, table) = (&self.node, comparison.table);
-        let states = comparison.ask_about(range, RangeErrand::Look).await;
-        let states = states.map_err(|failure| failure.message)?;
-        let watermarks = states.iter().map(|state| state.proof);
-        let newest = watermarks
-            .max_by_key(|proof| proof.purge_before_secs)
-            .unwrap_or_default();
-        let replicas = comparison.hosts.iter().zip(&states);
-        let behind =
-            replicas.filter(|(_, state)| state.proof.purge_before_secs < newest.purge_before_secs);
-        let behind: Vec<HostId> = behind.map(|(host, _)| *host).collect();
-        for host in behind {
-            if host == node.me() {
-                node.clear(BTreeMap::from([(table, vec![range])])).await?;
-                let note = RangeErrand::Note(ProofMessage {
-                    clock_secs: node.now_in_seconds().0,
-                    ..newest
-                });
-                let noted = node
-                    .state_of_range((table, comparison.epoch), range, note)
-                    .await;
-                noted.map_err(|failure| failure.message)?;
-            } else if node.is_fenced(host) {
-                return Err(format!(
-                    "waiting for {} to discard outdated rows",
-                    node.named(host)
-                ));
-            }
-        }
-        Ok(())
-    }
-
     /// Sends the readable rows of a corrupt table to the replicas that lack them. This is best effort: it saves
     /// writes at level ONE that reached no other replica.
     async fn salvage(&self, table: TableId) {
         for range in self.ranges_of(table) {
-            let mut parts = VecDeque::from([range]);
-            for _ in 0..SALVAGE_PARTS_MAX {
-                let metadata = self.node.current_metadata();
-                let set = metadata.replicas_in(table, range.end());
-                let Some((part, set)) = parts.pop_front().zip(set) else {
-                    break;
-                };
-                let others = Sources::of(&self.node, &set).healthy();
-                let mut comparison = self.comparison(table, metadata.epoch, others);
-                comparison.only_read.push(self.node.me());
-                let mut left = Some(part);
-                if comparison.repair(&mut left, None).await.is_err() {
-                    parts.extend(left.into_iter().flat_map(halves));
-                }
+            let metadata = self.node.current_metadata();
+            let Some(set) = metadata.replicas_in(table, range.end()) else {
+                return;
+            };
+            let others = Sources::of(&self.node, &set).healthy();
+            let mut comparison = self.comparison(table, metadata.epoch, others);
+            comparison.only_read.push(self.node.me());
+            if let Err(failure) = repair_readable_parts(&comparison, range).await {
+                tracing::warn!(
+                    failure.message,
+                    "failed to copy the readable rows of a corrupt table"
+                );
             }
         }
     }
@@ -326,6 +286,48 @@ impl<W: World> Recovery<W> {
         self.node.note_wait(&mut self.last_logged, message);
         self.node.world().sleep(RETRY_PAUSE).await;
     }
+}
+
+/// Repairs a range. Where another replica cannot read its file, the remaining replicas are compared without it:
+/// waiting would not bring those rows back, and that replica cannot rebuild while this one is fenced.
+async fn repair_around_corruption<W: World>(
+    mut comparison: Comparison<'_, W>,
+    left: &mut Option<TokenRange>,
+) -> Result<(), PeerFailure> {
+    let node = comparison.node;
+    let is_corrupt = |host: &HostId| node.has_condition(*host, Condition::CorruptFile);
+    let has_corrupt_source = !is_corrupt(&node.me()) && comparison.hosts.iter().any(is_corrupt);
+    let Some(range) = left.filter(|_| has_corrupt_source) else {
+        return comparison.repair(left, None).await.map(drop);
+    };
+    let unreadable = repair_readable_parts(&comparison, range).await?;
+    comparison
+        .hosts
+        .retain(|host| *host == node.me() || !is_corrupt(host));
+    for part in unreadable {
+        comparison.repair(&mut Some(part), None).await?;
+    }
+    *left = None;
+    Ok(())
+}
+
+/// Repairs ever smaller parts of a range, and returns those that may contain a corrupt block.
+async fn repair_readable_parts<W: World>(
+    comparison: &Comparison<'_, W>,
+    range: TokenRange,
+) -> Result<VecDeque<TokenRange>, PeerFailure> {
+    let mut parts = VecDeque::from([range]);
+    for _ in 0..BISECTIONS_MAX {
+        let mut left = parts.pop_front();
+        match comparison.repair(&mut left, None).await {
+            Ok(_) => {}
+            Err(failure) if failure.is_corruption() => {
+                parts.extend(left.into_iter().flat_map(halves));
+            }
+            Err(failure) => return Err(failure),
+        }
+    }
+    Ok(parts)
 }
 
 fn halves(range: TokenRange) -> impl Iterator<Item = TokenRange> {

@@ -195,7 +195,7 @@ impl<W: World> Node<W> {
             registers: Registers::open(&world).map_err(StartError::Disk)?,
             knowledge: RangeKnowledge::load(&world, config.purge_delay)
                 .map_err(StartError::Disk)?,
-            peer_progress: PeerProgress::load(&world).map_err(StartError::Disk)?,
+            peer_progress: PeerProgress::load(&world),
         };
         let node = Self::assemble(world, identity, config, metadata, log, gossip, stored);
         node.refuse_if_cloned().await?;

@@ -95,10 +95,10 @@ pub(crate) struct ServeArgs {
     /// damaged or refused. Rows stay as they are.
     #[arg(long)]
     renew_metadata: bool,
-    /// Lets a fenced node repair itself without the replicas that are down. Writes that only those replicas
-    /// still have are lost. Use it for one start, when they will never return.
-    #[arg(long)]
-    accept_data_loss: bool,
+    /// Lets a fenced node repair itself without this node, which will never return. Writes that only that
+    /// node still has are lost. May be repeated.
+    #[arg(long, value_name = "HOST_ID")]
+    accept_data_loss: Vec<Uuid>,
 }
 
 /// Runs a node until it is told to stop.
@@ -279,7 +279,7 @@ async fn open(
     // It would count for quorums with rows that it has acknowledged and does not have.
     anyhow::ensure!(
         is_new || settings.engine()?.has_tables(),
-        "the files of this node's tables are gone from {}/rocksdb: bring them back; or empty the data directory, and start with --replace {host_id} \
+        "the files of this node's tables are gone from {}/rocksdb: restore the whole data directory from one copy; or empty the data directory, and start with --replace {host_id} \
          to get the rows from the other replicas",
         settings.data_directory.display()
     );
@@ -312,7 +312,7 @@ async fn open(
     let config = NodeConfig {
         found_cluster: args.found_cluster,
         replaces: args.replace.map(HostId),
-        accept_data_loss: args.accept_data_loss,
+        lost_for_good: args.accept_data_loss.iter().copied().map(HostId).collect(),
         ..settings.node()?
     };
     let peers = Peers::new(PeersConfig {

@@ -451,6 +451,7 @@ impl Settings {
             seeds: self.seed_endpoints()?,
             found_cluster: false,
             replaces: None,
+            lost_for_good: Vec::new(),
             replace_same_name: self.replace_same_name,
             num_tokens: self.num_tokens,
             default_consistency: self.consistency()?,

@@ -62,6 +62,8 @@ pub enum Drill {
     CellsLieApart,
     /// A replica is restored from a copy that has rows whose tombstones have been purged since.
     CopyOutlastsDeletion,
+    /// A replica with an outdated repair watermark accepts writes at ONE before its restore is detected.
+    WritesPrecedeDetection,
     /// The clock of one replica jumps past the expiry of live rows, and is corrected later.
     ClockJumpsAhead,
     /// Counters are deleted while their leader is down, and incremented after it returns.
@@ -118,6 +120,7 @@ impl Drill {
             Self::HintOutlastsDeletion => stage.hint_outlasts_deletion().await,
             Self::CellsLieApart => stage.cells_lie_apart().await,
             Self::CopyOutlastsDeletion => stage.copy_outlasts_deletion().await,
+            Self::WritesPrecedeDetection => stage.writes_precede_detection().await,
             Self::ClockJumpsAhead => stage.clock_jumps_ahead().await,
             Self::LeaderMissesDeletion => stage.leader_misses_deletion().await,
         }
@@ -231,6 +234,19 @@ impl Stage {
         self.0.restore_disk(copy);
         self.start(LAGGARD).await?;
         self.each(0, SELECT, All).await
+    }
+
+    async fn writes_precede_detection(&self) -> Result<usize, String> {
+        self.found(NODES as u64).await?;
+        let copy = self.0.copy_disk(LAGGARD).await?;
+        self.forget_deletions().await?;
+        (0..LAGGARD).for_each(|node| self.0.crash(node));
+        self.0.restore_disk(copy);
+        self.sleep(GRACE).await;
+        self.each(LAGGARD, INSERT, One).await?;
+        (1..LAGGARD).for_each(|node| self.0.start(node, false));
+        self.start(0).await?;
+        Ok(ROWS - self.each(0, SELECT, All).await?)
     }
 
     async fn clock_jumps_ahead(&self) -> Result<usize, String> {

@@ -56,7 +56,7 @@ fn a_leader_that_missed_a_deletion_loses_no_later_increment() {
                 let isolate = |is_up| {
                     (1..=3)
                         .filter(|number| *number != leader)
-                        .for_each(|number| town.set_up(number, is_up))
+                        .for_each(|number| town.set_up(number, is_up));
                 };
                 // Without the others, this node has to lead.
                 isolate(false);
@@ -64,14 +64,14 @@ fn a_leader_that_missed_a_deletion_loses_no_later_increment() {
                     .await
                     .unwrap();
                 isolate(true);
-                town.sleep(std::time::Duration::from_secs(1)).await;
+                town.sleep(Duration::from_secs(1)).await;
                 town.set_up(leader, false);
                 let delete = "DELETE FROM ks.n WHERE k = 1";
                 town.execute(other, delete, ConsistencyLevel::Quorum)
                     .await
                     .unwrap();
                 town.set_up(leader, true);
-                town.sleep(std::time::Duration::from_secs(1)).await;
+                town.sleep(Duration::from_secs(1)).await;
                 node.inner().counters.suspect_missed_deletions(&node);
 
                 isolate(reaches_majority);

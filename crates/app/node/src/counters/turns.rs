@@ -302,7 +302,7 @@ async fn count<W: World>(
                 .is_err()
             {
                 // A new shard is newer than any tombstone.
-                counters.begin_anew(node.world());
+                counters.retire_shard_id(&era.leader(), node.world());
             }
             era = current_era();
             rows = read(node, command()).await.map_err(Trouble::Failed)?;

@@ -13,11 +13,14 @@ use futures_util::future::join_all;
 use quorate_coordinator::Source;
 use quorate_coordinator::sources_suffice;
 use quorate_gossip::EndpointState;
+use quorate_internode::PeerRequest;
 use quorate_paxos::PrepareReply;
 use quorate_paxos::Reply;
 use quorate_paxos::Request;
 use quorate_types::Ballot;
 use quorate_types::Deadline;
+use quorate_types::Epoch;
+use quorate_types::FailureReason;
 use quorate_types::HostId;
 
 impl<W: World> Node<W> {
@@ -83,7 +86,10 @@ impl<W: World> Node<W> {
                     *seen = promised.max(*seen);
                     Source::Unreachable
                 }
-                None if *source == Source::Incomplete && !is_ahead => Source::Incomplete,
+                None if is_ahead => Source::Unreachable,
+                None if *source == Source::Incomplete || self.is_silent(*host, slot).await => {
+                    Source::Incomplete
+                }
                 _ => Source::Unreachable,
             };
         }
@@ -101,5 +107,15 @@ impl<W: World> Node<W> {
             }
         }
         Ok(())
+    }
+
+    /// Returns whether a peer is reachable but does not vote, as after `--renew-metadata`.
+    async fn is_silent(&self, host: HostId, slot: Epoch) -> bool {
+        let ballot = Ballot::NONE;
+        let probe = PeerRequest::Metadata(Request::Prepare { slot, ballot });
+        let reply = self
+            .ask_peer(host, probe, Deadline(self.now().after(ROUND_TIMEOUT)))
+            .await;
+        reply.is_err_and(|failure| failure.reason == FailureReason::Unknown)
     }
 }

@@ -18,7 +18,7 @@ pub(crate) fn source_of<W: World>(node: &Node<W>, host: HostId) -> Source {
         .is_some_and(|movement| movement.dead.contains(&host));
     if !is_reachable(node, host) {
         // The operator has given the node up, so there is no point in waiting for it.
-        if is_dead || node.config().accept_data_loss {
+        if is_dead || node.config().lost_for_good.contains(&host) {
             Source::Incomplete
         } else {
             Source::Unreachable
@@ -126,7 +126,7 @@ impl<W: World> Node<W> {
     pub(crate) fn waiting_for_sources(&self, hosts: impl Iterator<Item = HostId>) -> String {
         let names: Vec<String> = hosts.map(|host| self.named(host)).collect();
         format!(
-            "waiting for {}; if lost for good, restart this node with --accept-data-loss",
+            "waiting for {}; if a node is lost for good, restart this one with --accept-data-loss HOST_ID",
             names.join(" and ")
         )
     }

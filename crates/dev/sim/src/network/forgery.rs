@@ -29,7 +29,7 @@ pub(super) fn forge(
     match (bug, request) {
         (PlantedBug::ForgetOperations, PeerRequest::Increment { attempt, .. }) => *attempt = None,
         (_, PeerRequest::Gossip { progress, .. }) if PlantedBug::hides_losses(Some(bug)) => {
-            *progress = None
+            *progress = None;
         }
         (PlantedBug::TrustOwnClock, PeerRequest::Gossip { wall_micros, .. }) => {
             *wall_micros = asked.world().unix_micros();
