@@ -60,6 +60,8 @@ pub enum Drill {
     HintOutlastsDeletion,
     /// Rows are looked for by two cells, and no replica has both.
     CellsLieApart,
+    /// One replica misses writes, and a second one loses them with its commit log.
+    QuorumOutlastsLog,
     /// A replica is restored from a copy that has rows whose tombstones have been purged since.
     CopyOutlastsDeletion,
     /// A replica with an outdated repair watermark accepts writes at ONE before its restore is detected.
@@ -82,6 +84,7 @@ impl Drill {
             PlantedBug::TakeLateRepairs => Self::RepairOutlastsDeletion,
             PlantedBug::TakeLateHints => Self::HintOutlastsDeletion,
             PlantedBug::TwoTestsSelect => Self::CellsLieApart,
+            PlantedBug::IgnoreLostWrites => Self::QuorumOutlastsLog,
             PlantedBug::KeepOutdatedRows => Self::CopyOutlastsDeletion,
             PlantedBug::TrustOwnClock => Self::ClockJumpsAhead,
             PlantedBug::SkipCounterCatchUp => Self::LeaderMissesDeletion,
@@ -119,6 +122,7 @@ impl Drill {
             Self::RepairOutlastsDeletion => stage.repair_outlasts_deletion().await,
             Self::HintOutlastsDeletion => stage.hint_outlasts_deletion().await,
             Self::CellsLieApart => stage.cells_lie_apart().await,
+            Self::QuorumOutlastsLog => stage.quorum_outlasts_log().await,
             Self::CopyOutlastsDeletion => stage.copy_outlasts_deletion().await,
             Self::WritesPrecedeDetection => stage.writes_precede_detection().await,
             Self::ClockJumpsAhead => stage.clock_jumps_ahead().await,
@@ -223,6 +227,18 @@ impl Stage {
         let found = self.ask(2, search.to_owned(), Quorum).await?;
         self.let_go()?;
         Ok(ROWS - found)
+    }
+
+    async fn quorum_outlasts_log(&self) -> Result<usize, String> {
+        self.found(3).await?;
+        self.without_laggard(INSERT).await?;
+        self.0.crash(1);
+        self.0.lose_log(1);
+        self.start(1).await?;
+        // The two replicas are now the only quorum of some rows.
+        self.0.crash(2);
+        self.sleep(REQUEST_TIMEOUT).await;
+        Ok(ROWS - self.each(0, SELECT, Quorum).await?)
     }
 
     async fn copy_outlasts_deletion(&self) -> Result<usize, String> {
