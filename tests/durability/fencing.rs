@@ -56,6 +56,15 @@ async fn count(cluster: &Cluster, number: u8, level: Consistency) -> anyhow::Res
         .len())
 }
 
+async fn host_id(cluster: &Cluster, number: u8) -> anyhow::Result<String> {
+    let address = cluster.internode_address(number)?;
+    let mut nodes = cluster.direct(number)?.status().await?.nodes.into_iter();
+    let node = nodes
+        .find(|node| node.address == address)
+        .context("the node is not a member")?;
+    Ok(Uuid::from_slice(&node.host_id)?.to_string())
+}
+
 fn copy_directory(from: &Path, to: &Path) -> anyhow::Result<()> {
     ensure!(
         Command::new("cp")
@@ -179,10 +188,7 @@ fn a_lost_commit_log_fences_the_node_across_restarts() -> anyhow::Result<()> {
 #[ignore = "release tier: process"]
 fn accept_data_loss_lifts_the_fence_without_the_missing_replica() -> anyhow::Result<()> {
     with_cluster(setup(), async |cluster| {
-        let nodes = cluster.direct(1)?.status().await?.nodes.into_iter();
-        let mut lost = nodes.filter(|node| node.rack == "rack1");
-        let lost =
-            Uuid::from_slice(&lost.next().context("node 1 is unknown")?.host_id)?.to_string();
+        let lost = host_id(cluster, 1).await?;
         lose_commit_log(cluster).await?;
         until_logged(cluster, 3, &format!("waiting for {lost}")).await?;
         cluster.kill(3)?;
@@ -314,5 +320,23 @@ fn a_corrupt_source_does_not_keep_another_node_fenced() -> anyhow::Result<()> {
         cluster.start(2)?;
         until_logged(cluster, 2, "no longer fenced").await?;
         expect_recovery(cluster).await
+    })
+}
+
+#[test]
+#[ignore = "release tier: process"]
+fn a_lost_node_can_be_replaced_while_another_has_a_corrupt_file() -> anyhow::Result<()> {
+    with_cluster(setup(), async |cluster| {
+        create_table(cluster).await?;
+        let lost = host_id(cluster, 2).await?;
+        corrupt_table_file(cluster, 3).await?;
+        cluster.kill(2)?;
+        cluster.start(3)?;
+        let replacement = cluster.add_with(&["--replace", &lost, "--set", "rack=rack2"])?;
+        cluster.settle().await?;
+        until_logged(cluster, 3, "no longer fenced").await?;
+        cluster.settle().await?;
+        assert_eq!(count(cluster, replacement, Consistency::All).await?, ROWS);
+        Ok(())
     })
 }

@@ -11,6 +11,8 @@
 //! * **CM2** A range is settled only when what its replicas have shown is durable, and none of them was started again meanwhile:
 //!   whoever loses the range forgets it then, and a log that is synced now and then may have lost what was copied.
 
+mod corruption;
+
 use crate::Node;
 use crate::World;
 use crate::peer::PeerFailure;

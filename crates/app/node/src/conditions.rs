@@ -134,10 +134,7 @@ impl<W: World> Node<W> {
         if names.is_empty() {
             tracing::info!("this node is healthy again");
         } else {
-            tracing::warn!(
-                conditions = names,
-                "the conditions of this node have changed"
-            );
+            tracing::warn!(conditions = names, "this node is unhealthy");
         }
         self.carry_out_gossip(effects, None);
         self.refresh_impaired();

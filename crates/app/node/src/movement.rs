@@ -556,6 +556,11 @@ impl<W: World> Node<W> {
             }
             let compared = match self.settling_hosts(&metadata, &set) {
                 Ok(hosts) => {
+                    // A replica that is down may return with the rows of a corrupt block.
+                    let is_complete = set
+                        .all()
+                        .all(|one| hosts.contains(&one.host_id) || is_dead(&metadata, one.host_id));
+                    let may_skip = |host| is_complete && set.is_natural(host);
                     let comparison = Comparison {
                         only_read: spared(&set, &hosts, |host| self.is_full(host)),
                         node: self,
@@ -564,7 +569,9 @@ impl<W: World> Node<W> {
                         hosts,
                         occasion: Occasion::Settling,
                     };
-                    let compared = comparison.repair(&mut left, None).await;
+                    let compared = comparison
+                        .repair_around_corruption(&mut left, may_skip)
+                        .await;
                     compared.map_err(|failure| failure.message)
                 }
                 Err(why) => Err(why),

@@ -90,7 +90,7 @@ impl PeerProgress {
         };
         if remembered.is_some_and(|report| node.fence().reveals_loss(report)) {
             node.raise_fence(Cause::LostWrites(format!(
-                "the data directory is older than node {} remembers",
+                "the data directory is out of date: node {} has recorded later progress",
                 node.named(from)
             )));
         }

@@ -11,13 +11,11 @@
 mod sources;
 mod watermark;
 
-use crate::Condition;
 use crate::Node;
 use crate::World;
 use crate::comparing::Comparison;
 use crate::comparing::Occasion;
 use crate::fence::Cause;
-use crate::peer::PeerFailure;
 use quorate_engine::Engine;
 use quorate_gossip::Generation;
 use quorate_types::Ballot;
@@ -25,18 +23,14 @@ use quorate_types::Epoch;
 use quorate_types::HostId;
 use quorate_types::Monotonic;
 use quorate_types::TableId;
-use quorate_types::Token;
 use quorate_types::TokenRange;
 use sources::Sources;
 pub(crate) use sources::source_of;
 use std::collections::BTreeMap;
-use std::collections::VecDeque;
 use std::time::Duration;
 
 /// The pause after a step that failed or has to wait.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// The number of comparisons that are spent on narrowing down the corrupt blocks of one range.
-const BISECTIONS_MAX: usize = 32;
 
 /// The service that lifts the fence.
 pub(crate) struct Recovery<W: World> {
@@ -69,6 +63,13 @@ impl<W: World> Recovery<W> {
     async fn recover_everything(&mut self, attempt: u64) {
         let node = self.node.clone();
         self.persist_fence().await;
+        for host in &node.config().lost_for_good {
+            if node.has_left(*host) {
+                tracing::warn!(%host, "--accept-data-loss names a node that is not in the cluster");
+            } else {
+                tracing::warn!(%host, "--accept-data-loss: recovery will not wait for this node");
+            }
+        }
         while node.gossip().is_superseded() {
             self.wait("another process is running with this node's host id; stop one of them")
                 .await;
@@ -99,7 +100,7 @@ impl<W: World> Recovery<W> {
         };
         self.outlast_writes().await;
         if !self.can_rebuild(table) {
-            // Another replica has failed meanwhile. Nothing has been discarded yet.
+            tracing::warn!("postponing the rebuild because another replica has become unhealthy");
             node.fence().lift(attempt);
             node.publish_conditions();
             return node.world().sleep(RETRY_PAUSE).await;
@@ -191,7 +192,9 @@ impl<W: World> Recovery<W> {
                 let comparison = self.comparison(table, metadata.epoch, hosts);
                 watermark::adopt(&comparison, part).await?;
                 left_of_part = Some(part);
-                let compared = repair_around_corruption(comparison, &mut left_of_part).await;
+                let compared = comparison
+                    .repair_around_corruption(&mut left_of_part, |host| host != self.node.me())
+                    .await;
                 outcome = compared.map_err(|failure| failure.message);
             }
             let done = left_of_part.map_or(part.end().value(), TokenRange::start);
@@ -229,7 +232,7 @@ impl<W: World> Recovery<W> {
             let others = Sources::of(&self.node, &set).healthy();
             let mut comparison = self.comparison(table, metadata.epoch, others);
             comparison.only_read.push(self.node.me());
-            if let Err(failure) = repair_readable_parts(&comparison, range).await {
+            if let Err(failure) = comparison.repair_readable_parts(range).await {
                 tracing::warn!(
                     failure.message,
                     "failed to copy the readable rows of a corrupt table"
@@ -286,54 +289,4 @@ impl<W: World> Recovery<W> {
         self.node.note_wait(&mut self.last_logged, message);
         self.node.world().sleep(RETRY_PAUSE).await;
     }
-}
-
-/// Repairs a range. Where another replica cannot read its file, the remaining replicas are compared without it:
-/// waiting would not bring those rows back, and that replica cannot rebuild while this one is fenced.
-async fn repair_around_corruption<W: World>(
-    mut comparison: Comparison<'_, W>,
-    left: &mut Option<TokenRange>,
-) -> Result<(), PeerFailure> {
-    let node = comparison.node;
-    let is_corrupt = |host: &HostId| node.has_condition(*host, Condition::CorruptFile);
-    let has_corrupt_source = !is_corrupt(&node.me()) && comparison.hosts.iter().any(is_corrupt);
-    let Some(range) = left.filter(|_| has_corrupt_source) else {
-        return comparison.repair(left, None).await.map(drop);
-    };
-    let unreadable = repair_readable_parts(&comparison, range).await?;
-    comparison
-        .hosts
-        .retain(|host| *host == node.me() || !is_corrupt(host));
-    for part in unreadable {
-        comparison.repair(&mut Some(part), None).await?;
-    }
-    *left = None;
-    Ok(())
-}
-
-/// Repairs ever smaller parts of a range, and returns those that may contain a corrupt block.
-async fn repair_readable_parts<W: World>(
-    comparison: &Comparison<'_, W>,
-    range: TokenRange,
-) -> Result<VecDeque<TokenRange>, PeerFailure> {
-    let mut parts = VecDeque::from([range]);
-    for _ in 0..BISECTIONS_MAX {
-        let mut left = parts.pop_front();
-        match comparison.repair(&mut left, None).await {
-            Ok(_) => {}
-            Err(failure) if failure.is_corruption() => {
-                parts.extend(left.into_iter().flat_map(halves));
-            }
-            Err(failure) => return Err(failure),
-        }
-    }
-    Ok(parts)
-}
-
-fn halves(range: TokenRange) -> impl Iterator<Item = TokenRange> {
-    let middle = range.start().midpoint(range.end().value());
-    let lower = TokenRange::new(range.start(), Token::new(middle));
-    lower
-        .into_iter()
-        .chain(TokenRange::new(middle, range.end()))
 }

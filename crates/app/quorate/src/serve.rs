@@ -329,7 +329,7 @@ async fn open(
     if args.renew_metadata {
         renew_metadata(&identity, &config, &peers, &blobs).await?;
     }
-    let engine = open_engine(settings, files, &blobs)?;
+    let engine = open_engine(settings, files, &blobs, host_id)?;
     let mut doubts = peers.doubts();
     let sandbox = settings.user_functions.then(Interpreter::default);
     let world = RealWorld::new(engine, blobs, peers, sandbox);
@@ -597,7 +597,12 @@ async fn advertised_to_drivers(
     })
 }
 
-fn open_engine(settings: &Settings, files: Files, blobs: &BlobStore) -> anyhow::Result<DiskEngine> {
+fn open_engine(
+    settings: &Settings,
+    files: Files,
+    blobs: &BlobStore,
+    host_id: HostId,
+) -> anyhow::Result<DiskEngine> {
     let tables = quorate_node::recorded_tables(|name| load_blob(blobs, name))
         .map_err(anyhow::Error::msg)
         .context("the metadata cannot be read")?;
@@ -605,10 +610,10 @@ fn open_engine(settings: &Settings, files: Files, blobs: &BlobStore) -> anyhow::
     config.table_files_max = i32::try_from(files.tables).unwrap_or(i32::MAX);
     let (engine, report) = DiskEngine::open(config, &tables).map_err(|error| {
         let advice = if error.to_string().contains("Corruption") {
-            " because its files are corrupt; move the data directory away and start with --replace HOST_ID to \
-             fetch the rows from the other replicas"
+            format!(" because its files are corrupt; move the data directory away and start with --replace {host_id} \
+             to fetch the rows from the other replicas")
         } else {
-            ""
+            String::new()
         };
         anyhow::Error::new(error).context(format!("the engine cannot be opened{advice}"))
     })?;

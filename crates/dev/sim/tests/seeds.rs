@@ -116,16 +116,13 @@ fn the_world_is_rough_enough_to_mean_something() {
 /// seeds, which takes longer. `quorate-sim --plant BUG --seeds 0..200` shows the current ones.
 const fn catching_seed(bug: PlantedBug) -> u64 {
     match bug {
+        PlantedBug::CountReplicaTwice => 1,
         PlantedBug::TakeOldPlans => 2,
         PlantedBug::KeepRanges => 3,
-        PlantedBug::PurgeEarly | PlantedBug::CountReplicaTwice => 4,
         PlantedBug::SkipGather | PlantedBug::CleanPointersNow => 6,
-        PlantedBug::SkipReadRepair => 9,
-        PlantedBug::DropHints => 17,
-        PlantedBug::ForgetPromises => 35,
-        PlantedBug::ForgetOperations => 43,
-        PlantedBug::OverlookWrites => 49,
-        PlantedBug::KeepShardId => 69,
+        PlantedBug::DropHints => 10,
+        PlantedBug::ForgetOperations | PlantedBug::OverlookWrites => 11,
+        PlantedBug::SkipReadRepair | PlantedBug::ForgetPromises => 15,
         _ => 0,
     }
 }
