@@ -104,7 +104,7 @@ clippy:
 
 # With the examples, cargo selects the same features as for clippy and reuses its work on the dependencies.
 doc:
-	@RUSTDOCFLAGS="-D warnings" $(IN_ENV) cargo doc --workspace --no-deps --lib --bins --examples
+	@RUSTDOCFLAGS="-D warnings" $(IN_ENV) cargo doc --workspace --no-deps --lib --bin quorate --examples
 
 lint:
 	@scripts/lint.py

@@ -5,7 +5,7 @@
 //! in the folder made here, which is searched before the system's, and there they are archives.
 //!
 //! Also links jemalloc's options into the program. `.cargo/config.toml` cannot supply them, because
-//! `cargo install --git` does not read that file.
+//! `cargo install --git` does not read that file. A check of the processor is linked in the same way.
 
 use std::error::Error;
 use std::path::Path;
@@ -15,6 +15,24 @@ use std::process::Command;
 /// Returns freed memory to the system within one second instead of ten: a control group counts it
 /// until then.
 const MALLOC_CONF: &str = "dirty_decay_ms:1000";
+
+/// Exits with a message if the processor lacks the instructions that RocksDB is compiled to use. RocksDB's static
+/// constructors already use them, so this has to run before those, and before `main`.
+const PROCESSOR_CHECK: &str = r#"
+#include <stdio.h>
+#include <stdlib.h>
+#ifdef __x86_64__
+#include <cpuid.h>
+__attribute__((constructor(101))) static void check_processor(void) {
+    unsigned eax, ebx, ecx, edx;
+    if (!__get_cpuid(1, &eax, &ebx, &ecx, &edx) || !(ecx & bit_SSE4_2) || !(ecx & bit_POPCNT)) {
+        fputs("error: this processor lacks the SSE 4.2 or POPCNT instructions; in a virtual machine, "
+              "choose the processor type x86-64-v2 or later\n", stderr);
+        _Exit(1);
+    }
+}
+#endif
+"#;
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed=build.rs");
@@ -32,7 +50,9 @@ fn main() -> Result<(), Box<dyn Error>> {
             .map_err(|error| format!("{linker} has no {archive}, install it: {error}"))?;
     }
     println!("cargo::rustc-link-search=native={}", folder.display());
-    link_malloc_conf(&linker, &folder)?;
+    let malloc_conf = format!("const char *malloc_conf = \"{MALLOC_CONF}\";\n");
+    link_c(&linker, &folder.join("malloc_conf.c"), &malloc_conf)?;
+    link_c(&linker, &folder.join("processor_check.c"), PROCESSOR_CHECK)?;
     if std::env::var("PROFILE")? == "release" {
         // A megabyte less; glibc understands it since 2.36.
         println!("cargo::rustc-link-arg-bins=-Wl,-z,pack-relative-relocs");
@@ -40,15 +60,12 @@ fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Defines the symbol from which jemalloc reads its options. In Rust this would need unsafe code.
-fn link_malloc_conf(compiler: &str, folder: &Path) -> Result<(), Box<dyn Error>> {
-    let (source, object) = (folder.join("malloc_conf.c"), folder.join("malloc_conf.o"));
-    std::fs::write(
-        &source,
-        format!("const char *malloc_conf = \"{MALLOC_CONF}\";\n"),
-    )?;
+/// Compiles C code and links it into the program. In Rust, the same definitions would need unsafe code.
+fn link_c(compiler: &str, source: &Path, code: &str) -> Result<(), Box<dyn Error>> {
+    let object = source.with_extension("o");
+    std::fs::write(source, code)?;
     let mut compile = Command::new(compiler);
-    compile.args(["-fPIC", "-c", "-o"]).args([&object, &source]);
+    compile.args(["-fPIC", "-c", "-o"]).arg(&object).arg(source);
     if !compile.status()?.success() {
         return Err(format!("{compiler} failed to compile {}", source.display()).into());
     }

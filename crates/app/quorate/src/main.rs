@@ -10,7 +10,6 @@ mod names;
 mod notify;
 mod operator;
 mod private;
-mod processor;
 mod renew;
 mod serve;
 mod settings;

@@ -11,7 +11,6 @@ use crate::operator::NodeOperator;
 use crate::operator::Order;
 use crate::private::keep_new_files_private;
 use crate::private::make_private;
-use crate::processor;
 use crate::renew::renew_metadata;
 use crate::settings::Identities;
 use crate::settings::Settings;
@@ -104,7 +103,6 @@ pub(crate) struct ServeArgs {
 /// Runs a node until it is told to stop.
 pub(crate) fn run(args: &ServeArgs) -> anyhow::Result<ExitCode> {
     let started = Instant::now();
-    processor::check()?;
     let settings = Settings::load(args.config.as_deref(), std::env::vars(), &args.settings)?;
     telemetry::start(&settings.log_format, &settings.log_filter)?;
     keep_new_files_private();
