@@ -48,7 +48,7 @@ endurance: build setup-test ## ten minutes of load on three nodes of 512 MiB eac
 		cargo test --workspace --test limits three_nodes_of_512 -- --include-ignored --nocapture'
 
 # tidy is not a prerequisite because it also runs as a test.
-test: setup-test fmt-check lint clippy doc ## the fast tier: format, lints and tests; run it for every change
+test: setup-test fmt-check lint clippy ## the fast tier: format, lints and tests; run it for every change
 	@$(IN_ENV) scripts/run_tests.py
 
 test-release: ## the release tier, or some parts of it: make test-release PARTS="fuzz budget"

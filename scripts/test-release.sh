@@ -41,7 +41,7 @@ busy_demo() {
 
 run_part() {
     case $1 in
-        lint) scripts/setup.sh test && tests/scripts/lint.sh ;;
+        lint) scripts/setup.sh test && make doc && tests/scripts/lint.sh ;;
         process | upgrade) rust_tests --part "$1" ;;
         drivers | wasm | processor) scripts/setup.sh "$1" && rust_tests --part "$1" ;;
         latte) scripts/setup.sh build latte && scripts/latte.sh && rust_tests --part latte ;;
