@@ -15,6 +15,7 @@
 use quorate_types::RequestError;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::sync::atomic::AtomicIsize;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -33,7 +34,9 @@ pub const RESULT_BYTES_MAX: usize = 256 << 20;
 /// What all clients of a node hold together.
 #[derive(Debug)]
 pub struct Memory {
-    used: AtomicUsize,
+    /// Signed because two threads of one connection can update it in another order than the connection's own
+    /// counter, which makes it negative for a moment.
+    used: AtomicIsize,
     bytes_max: usize,
     is_short: AtomicBool,
 }
@@ -73,7 +76,7 @@ impl Memory {
     /// A whole of so many bytes.
     pub fn new(bytes_max: usize) -> Arc<Self> {
         Arc::new(Self {
-            used: AtomicUsize::new(0),
+            used: AtomicIsize::new(0),
             bytes_max,
             is_short: AtomicBool::new(false),
         })
@@ -91,7 +94,7 @@ impl Memory {
 
     /// What all hold now, rounded down.
     pub fn used(&self) -> usize {
-        self.used.load(Ordering::Relaxed)
+        usize::try_from(self.used.load(Ordering::Relaxed)).unwrap_or(0)
     }
 
     /// The share of a new connection.
@@ -157,8 +160,7 @@ impl Share {
     /// Whether others are refused while this connection holds more than is free.
     pub fn is_in_the_way(&self) -> bool {
         let memory = &self.0.memory;
-        let used = memory.used.load(Ordering::Relaxed);
-        !self.is_modest() && used > memory.bytes_max / 8 * 7
+        !self.is_modest() && memory.used() > memory.bytes_max / 8 * 7
     }
 
     /// Counts so many bytes more, also when there is no room for them.
@@ -170,13 +172,14 @@ impl Share {
             return Ok(());
         }
         let memory = &account.memory;
-        let used = memory.used.fetch_add(added, Ordering::Relaxed) + added;
+        let others = memory
+            .used
+            .fetch_add(added.cast_signed(), Ordering::Relaxed);
+        let others = usize::try_from(others).unwrap_or(0);
         if memory.is_short() {
-            return Err(NoRoom {
-                bytes_max: used - added,
-            });
+            return Err(NoRoom { bytes_max: others });
         }
-        if used > memory.bytes_max {
+        if others + added > memory.bytes_max {
             return Err(NoRoom {
                 bytes_max: memory.bytes_max,
             });
@@ -191,7 +194,7 @@ impl Share {
         let subtracted = whole(before) - whole(before - bytes);
         if subtracted > 0 {
             let used = &account.memory.used;
-            used.fetch_sub(subtracted, Ordering::Relaxed);
+            used.fetch_sub(subtracted.cast_signed(), Ordering::Relaxed);
         }
     }
 }
@@ -258,7 +261,18 @@ mod tests {
     const MIB: usize = 1 << 20;
 
     fn used(memory: &Memory) -> usize {
-        memory.used.load(Ordering::Relaxed)
+        usize::try_from(memory.used.load(Ordering::Relaxed)).unwrap()
+    }
+
+    #[test]
+    fn a_release_that_overtakes_an_addition_rejects_no_request() {
+        let memory = Memory::new(64 * MIB);
+        let racing = memory.share();
+        // The first half of `add`, interrupted by a release on another thread.
+        racing.0.used.fetch_add(MIB, Ordering::Relaxed);
+        racing.subtract(MIB);
+        assert_eq!(memory.used(), 0);
+        assert!(memory.share().hold(FREE_BYTES).is_ok());
     }
 
     #[test]
