@@ -100,6 +100,10 @@ impl<W: World> Node<W> {
     }
 
     fn is_disk_stalled(&self) -> bool {
+        // The stalled sync may have blocked the thread that polls, so this must not depend on earlier calls.
+        if self.engine().current_sync_duration() >= self.config().write_timeout {
+            return true;
+        }
         let mut waiting_since = lock(&self.inner().conditions.waiting_since);
         let (batches, now) = (self.engine().batches_if_waiting(), self.now());
         if waiting_since.map(|(batches, _)| batches) != batches {

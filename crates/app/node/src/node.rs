@@ -24,6 +24,7 @@ use crate::peer_progress::PeerProgress;
 use crate::prepared::PreparedStatements;
 use crate::proving::RangeKnowledge;
 use crate::readiness::Readiness;
+use crate::readiness::STARTING;
 use crate::registers::Registers;
 use crate::traces::Traces;
 use crate::views::CLEANERS_MAX;
@@ -195,7 +196,7 @@ impl<W: World> Node<W> {
             cleaners: Semaphore::new(CLEANERS_MAX),
             serving: AtomicBool::new(false),
             has_retired: AtomicBool::new(false),
-            waits_for: ArcSwapOption::from_pointee("it has just been started".to_owned()),
+            waits_for: ArcSwapOption::from_pointee(STARTING.to_owned()),
             own_names: ArcSwap::default(),
             was_called: AtomicBool::new(false),
             changes: (AtomicU64::new(1), Notify::new()),

@@ -15,6 +15,8 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+/// The reason for not serving until startup has a more specific one.
+pub(crate) const STARTING: &str = "it has just been started";
 /// After this a node that serves is ready whatever its peers say: one of them may be wrong for ever.
 const PATIENCE: Duration = Duration::from_mins(1);
 /// One that reaches nobody waits for longer: what is wrong with it, a certificate for instance, would be wrong with the next one.
@@ -46,20 +48,22 @@ impl<W: World> Node<W> {
     /// Why not.
     pub fn readiness(&self) -> Result<(), String> {
         let readiness = &self.inner().readiness;
-        if let Some(reason) = self.inner().waits_for.load_full() {
+        let fence = self.fence().cause();
+        let waits_for = self.inner().waits_for.load_full();
+        if let Some(reason) = waits_for.filter(|reason| **reason != STARTING || fence.is_none()) {
             return Err(reason.to_string());
+        }
+        if let Some((cause, _)) = fence {
+            return Err(format!(
+                "it is fenced and is repairing itself: {}",
+                cause.description()
+            ));
         }
         let Some(since) = readiness.serves_since.get().filter(|_| self.is_serving()) else {
             return Err("it takes no more requests".to_owned());
         };
         if self.is_ending() {
             return Err("it is told to stop".to_owned());
-        }
-        if let Some((cause, _)) = self.fence().cause() {
-            return Err(format!(
-                "it is fenced and is repairing itself: {}",
-                cause.description()
-            ));
         }
         // If every node has a problem, sending clients away from all of them would only make it worse.
         if let Some(problem) = self.disk_problem(self.me()) {

@@ -23,6 +23,7 @@ use quorate_types::TokenRange;
 use std::future::Future;
 use std::ops::AddAssign;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The rows, hints and logs of one node. Futures complete when the effect is durable.
 pub trait Engine: Send + Sync + 'static {
@@ -59,6 +60,11 @@ pub trait Engine: Send + Sync + 'static {
     /// result stays the same.
     fn batches_if_waiting(&self) -> Option<u64> {
         None
+    }
+
+    /// Returns how long the commit log's current sync has been running, or zero if there is none.
+    fn current_sync_duration(&self) -> Duration {
+        Duration::ZERO
     }
 
     /// Returns the tables in which a corrupt file was found since the engine was opened.

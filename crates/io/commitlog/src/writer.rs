@@ -86,6 +86,11 @@ pub trait Sink: Send + 'static {
         may_wait: bool,
     ) -> Applied;
 
+    /// Called before each sync that [`Sink::synced`] reports.
+    fn sync_begins(&self, now: Instant) {
+        let _ = now;
+    }
+
     /// Hears how long the disk took for a sync.
     fn synced(&self, took: Duration) {
         let _ = took;

@@ -25,6 +25,7 @@ pub(crate) use control::forget_dirty;
 pub(crate) use control::submit_control;
 pub(crate) use control::take_turn;
 use std::time::Duration;
+use std::time::Instant;
 
 use crate::rocks::POSITION_KEY;
 use crate::rocks::position_value;
@@ -502,7 +503,12 @@ impl Sink for ApplySink {
         applied
     }
 
+    fn sync_begins(&self, now: Instant) {
+        *self.state.log.sync_began() = Some(now);
+    }
+
     fn synced(&self, took: Duration) {
+        *self.state.log.sync_began() = None;
         self.state.counts.syncs.record(took);
     }
 

@@ -398,6 +398,11 @@ impl Engine for DiskEngine {
         (waiting > 0).then_some(batches)
     }
 
+    fn current_sync_duration(&self) -> Duration {
+        let began = *self.inner.state.log.sync_began();
+        began.map_or(Duration::ZERO, |began| began.elapsed())
+    }
+
     fn corrupt_tables(&self) -> Vec<TableId> {
         let tables = self.inner.state.all_tables().into_iter();
         let corrupt = tables.filter(|table| table.corrupt_file().is_some());

@@ -22,6 +22,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::Mutex;
+use std::sync::MutexGuard;
 use std::sync::PoisonError;
 use std::sync::RwLock;
 use std::sync::atomic::AtomicBool;
@@ -29,6 +30,7 @@ use std::sync::atomic::AtomicU8;
 use std::sync::atomic::AtomicU32;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Instant;
 use tokio::sync::SetOnce;
 
 /// While memory is short, no larger write is taken, and no larger reply kept.
@@ -66,6 +68,7 @@ pub(crate) struct LogState {
     /// Commit batches completed since the start.
     pub(crate) batches: AtomicU64,
     end: Mutex<Option<LogPosition>>,
+    sync_began: Mutex<Option<Instant>>,
 }
 
 /// Whether writes are taken.
@@ -185,6 +188,13 @@ impl fmt::Debug for State {
 }
 
 impl LogState {
+    /// Locks the start time of the sync that is in progress, if any.
+    pub(crate) fn sync_began(&self) -> MutexGuard<'_, Option<Instant>> {
+        self.sync_began
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
     pub(crate) fn set_end(&self, end: LogPosition) {
         *self.end.lock().unwrap_or_else(PoisonError::into_inner) = Some(end);
     }

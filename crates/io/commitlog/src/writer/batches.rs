@@ -252,6 +252,9 @@ impl<S: Sink> Batches<S> {
     fn sync(&mut self) -> Result<(), LogError> {
         let begun = self.clock.now();
         let has_unsynced = self.log.has_unsynced();
+        if has_unsynced {
+            self.sink.sync_begins(begun);
+        }
         self.log.sync_and_mark_later()?;
         self.last_sync = self.clock.now();
         let took = self.last_sync - begun;
