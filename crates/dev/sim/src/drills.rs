@@ -231,9 +231,12 @@ impl Stage {
 
     async fn quorum_outlasts_log(&self) -> Result<usize, String> {
         self.found(3).await?;
-        self.without_laggard(INSERT).await?;
+        self.0.crash(LAGGARD);
+        self.each(0, INSERT, Quorum).await?;
+        // At once, because tombstone GC would flush the rows.
         self.0.crash(1);
         self.0.lose_log(1);
+        self.0.start(LAGGARD, false);
         self.start(1).await?;
         // The two replicas are now the only quorum of some rows.
         self.0.crash(2);
