@@ -13,7 +13,7 @@ install -D -m 755 "$program" "$root/usr/bin/quorate"
 install -D -m 644 "$here/debian/quorate.service" "$root/usr/lib/systemd/system/quorate.service"
 install -D -m 644 "$here/debian/quorate.sysusers" "$root/usr/lib/sysusers.d/quorate.conf"
 install -D -m 644 "$here/debian/quorate.sysctl" "$root/usr/lib/sysctl.d/60-quorate.conf"
-install -D -m 644 -t "$root/usr/share/doc/quorate" "$here"/../docs/operate/*.md "$here/../docs/security.md"
+install -D -m 644 -t "$root/usr/share/doc/quorate" "$here"/../docs/operate/*.md
 install -D -m 644 "$here/../LICENSE" "$root/usr/share/doc/quorate/copyright"
 # Not among the documents, which minimal images leave out.
 install -D -m 644 "$here/../config/quorate.toml" "$root/usr/share/quorate/quorate.toml"

@@ -197,7 +197,7 @@ check_examples() {
 check_git() {
     local crate=$work/git packages
     new_crate "$crate" "git = \"file://$top\", rev = \"$(git rev-parse HEAD)\""
-    snippets docs/compatibility.md >"$crate/src/main.rs"
+    snippets docs/reference/compatibility.md >"$crate/src/main.rs"
     packages=$(cargo tree --quiet --manifest-path "$crate/Cargo.toml" --edges normal,build --prefix none)
     grep -q '^quorate-client .*(file://' <<<"$packages" || fail "the driver did not come from git"
     if grep -i rocksdb <<<"$packages"; then

@@ -247,7 +247,7 @@ fn follow_the_page(title: &str, tools: &str, last_says: &[&str]) -> anyhow::Resu
         "no compiler for WebAssembly: run scripts/setup.sh wasm"
     );
     let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs");
-    let page = std::fs::read_to_string(docs.join("functions.md"))?;
+    let page = std::fs::read_to_string(docs.join("develop/functions.md"))?;
     let section = page.split("\n## ").find(|one| one.starts_with(title));
     let block = |language: &str| {
         let (_, rest) = section?.split_once(&format!("```{language}\n"))?;

@@ -1,4 +1,4 @@
-// A user aggregate in C: the standard deviation of doubles, in one pass. How to build and use it: docs/functions.md.
+// A user aggregate in C: the standard deviation of doubles, in one pass. How to build and use it: docs/develop/functions.md.
 //
 // Its state is a vector<double, 3>: how many values there were, their mean, and the sum of their squared distances from it.
 

@@ -1,4 +1,4 @@
-//! A user function in Rust: `slug('Hello, World!')` is `'hello-world'`. How to build and use it: `docs/functions.md`.
+//! A user function in Rust: `slug('Hello, World!')` is `'hello-world'`. How to build and use it: `docs/develop/functions.md`.
 
 use std::cell::RefCell;
 

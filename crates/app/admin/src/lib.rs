@@ -328,7 +328,7 @@ impl std::str::FromStr for Tables {
 pub async fn run(args: AdminArgs) -> anyhow::Result<ExitCode> {
     anyhow::ensure!(
         !matches!(args.verb, Verb::OfNodetool { .. }),
-        "that verb of nodetool is not needed here, or not there yet: docs/from-cassandra.md says what stands for it"
+        "that verb of nodetool is not needed here, or not there yet: docs/reference/cassandra.md says what stands for it"
     );
     let access = args.access.access()?;
     let mut service = ask::connect(&args.host, access.clone())

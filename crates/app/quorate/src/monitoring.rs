@@ -147,7 +147,7 @@ mod tests {
     use std::path::Path;
 
     fn documentation() -> String {
-        let mut text = "# Metrics\n\nWhat a node shows at `/metrics` on [`http_port`](monitoring.md), by the question that it answers. Made from the program's own catalogue, as are the [alert rules](../../deploy/monitoring/alerts.yaml) and the [dashboard](../../deploy/monitoring/dashboard.json); each node has those of its version at `/monitoring/`.\n".to_owned();
+        let mut text = "# Metrics\n\nWhat a node shows at `/metrics` on [`http_port`](../operate/monitoring.md), by the question that it answers. Made from the program's own catalogue, as are the [alert rules](../../deploy/monitoring/alerts.yaml) and the [dashboard](../../deploy/monitoring/dashboard.json); each node has those of its version at `/monitoring/`.\n".to_owned();
         let mut asked: Option<Question> = None;
         for metric in CATALOGUE {
             if asked != Some(metric.question) {
@@ -197,7 +197,7 @@ mod tests {
     fn what_is_committed_follows_from_the_catalogue() {
         let top = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..");
         for (file, made) in [
-            ("docs/operate/metrics.md", documentation()),
+            ("docs/reference/metrics.md", documentation()),
             ("deploy/monitoring/alerts.yaml", alerts()),
             ("deploy/monitoring/dashboard.json", dashboard()),
         ] {

@@ -5,7 +5,7 @@
 //! snapshot, and only collects candidates; each candidate is read again and decided on the writer
 //! thread, where nothing can be written in between. Its puts and deletes are therefore younger than
 //! all they replace and older than all that comes: none of RocksDB's sequence rules can revive what
-//! they hide. See `docs/decisions/0002-sweeps-through-the-writer.md`.
+//! they hide. See `docs/decisions/0002-tombstone-gc-through-the-writer.md`.
 //!
 //! ```text
 //!   leg:  watch writes ─▶ snapshot ─▶ scan partitions ─▶ candidates ─▶ writer: read, decide, write
