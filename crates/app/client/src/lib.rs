@@ -1,58 +1,72 @@
-//! The Rust driver of Quorate.
+//! The asynchronous Rust driver for Quorate.
 //!
-//! A [`Client`] finds the cluster's nodes from any one of them, keeps one connection to each that
-//! it uses, sends every request to a node that holds the data, and turns answers into rows or a
-//! typed [`ClientError`]. It retries only what may be repeated. It decides nothing about
-//! consistency: that is the server's work, which a [`Receipt`] tells of.
+//! This program runs against a local cluster started with `quorate dev 3`:
 //!
 //! ```no_run
-//! # async fn run() -> Result<(), quorate_client::ClientError> {
-//! use quorate_client::Client;
+//! use quorate_client::{Client, ClientError, RequestOptions};
 //!
-//! let client = Client::connect("127.0.0.1:9160").await?;
-//! let insert = client
-//!     .prepare("INSERT INTO shop.carts (user, item, count) VALUES (?, ?, ?)")
-//!     .await?;
-//! client
-//!     .execute_prepared(&insert, ("ada", "tea", 2_i32), Default::default())
-//!     .await?;
-//! let result = client
-//!     .execute("SELECT item, count FROM shop.carts WHERE user = ?", ("ada",))
-//!     .await?;
-//! for row in &result.rows {
-//!     let (item, count): (String, i32) = (row.get("item")?, row.get("count")?);
-//!     assert!(count > 0, "{item}");
+//! #[tokio::main]
+//! async fn main() -> Result<(), ClientError> {
+//!     let client = Client::connect("127.0.0.1:9160").await?;
+//!     let keyspace = "CREATE KEYSPACE IF NOT EXISTS shop \
+//!                     WITH replication = {'class': 'NetworkTopologyStrategy', 'dc1': 3}";
+//!     let table = "CREATE TABLE IF NOT EXISTS shop.carts \
+//!                  (user text, item text, quantity int, PRIMARY KEY (user, item))";
+//!     client.execute(keyspace, ()).await?;
+//!     client.execute(table, ()).await?;
+//!
+//!     let cql = "INSERT INTO shop.carts (user, item, quantity) VALUES (?, ?, ?)";
+//!     let insert = client.prepare(cql).await?;
+//!     client
+//!         .execute_prepared(&insert, ("ada", "tea", 2), RequestOptions::default())
+//!         .await?;
+//!
+//!     let cql = "SELECT item, quantity FROM shop.carts WHERE user = ?";
+//!     for row in &client.execute(cql, ("ada",)).await?.rows {
+//!         let (item, quantity): (String, i32) = (row.get("item")?, row.get("quantity")?);
+//!         println!("{item}: {quantity}");
+//!     }
+//!     Ok(())
 //! }
-//! # Ok(())
-//! # }
 //! ```
 //!
-//! # Which node
+//! A [`Client`] discovers the cluster from any one node and keeps one gRPC connection to each node
+//! that it uses. Clones share these connections. Use [`ClientBuilder`] to configure credentials,
+//! TLS and defaults, and [`RequestOptions`] to set the consistency level of one request or to
+//! request a [`Receipt`]. A failed request returns a [`ClientError`].
 //!
-//! A prepared statement whose partition key is bound goes to a replica of that key, first those
-//! of the local datacenter, in turn; every other request goes to the nodes in turn. Nodes that
-//! are down or unreachable come last.
+//! [`Client::execute`] returns only the first page of a result. [`Client::rows`] streams all pages.
 //!
-//! # What is repeated
+//! # Routing
 //!
-//! | what happened | what the driver does |
+//! A prepared statement whose partition key is fully bound goes to a replica of that partition,
+//! preferring the local datacenter. Other requests are distributed round-robin. Nodes that are down
+//! or unreachable are tried last.
+//!
+//! # Retries
+//!
+//! | Failure | Action |
 //! |---|---|
-//! | no connection, nothing was sent | the next node |
-//! | the connection broke after sending | the next node, if the statement is idempotent |
-//! | `Overloaded`, `IsBootstrapping` | the next node |
-//! | `Unavailable` | the next node, once |
-//! | `ReadTimeout` with enough answers but no data | the same node, once |
-//! | `WriteTimeout` of a batch log | the same node, once |
-//! | a failure because replicas went down, a server error | the next node, once, if idempotent |
-//! | `Unprepared` | prepares again and repeats, unseen |
-//! | nobody knows whether an increment with a name was counted | asks again until it is known ([`Operation`]) |
+//! | The connection failed before the request was sent | Try the next node |
+//! | The connection broke after the request was sent | Try the next node, if idempotent |
+//! | `Overloaded`, `IsBootstrapping` | Try the next node |
+//! | `Unavailable` | Try the next node, once |
+//! | `ReadTimeout` with enough responses but no data | Retry on the same node, once |
+//! | `WriteTimeout` while writing the batch log | Retry on the same node, once |
+//! | A server error, or replicas went down mid-request | Try the next node once, if idempotent |
+//! | `Unprepared` | Prepare the statement again and retry |
+//! | Unknown outcome of a request with an idempotency key | Retry until the outcome is known |
 //!
-//! SELECTs are idempotent, prepared statements if the server says so (an INSERT of plain values
-//! is: the driver gives each write its timestamp, so a repetition changes nothing), others if
-//! [`RequestOptions::idempotent`] says so. All of it happens within the request's timeout.
+//! All retries happen within the request's timeout.
 //!
-//! Start with [`Client`]; inside, with `client.rs`, then `run.rs`, `routing.rs`,
-//! `retry.rs` and `session.rs`.
+//! A `SELECT` counts as idempotent. A prepared statement is idempotent if the server reports it as
+//! such. That includes an `INSERT` of plain values, because the driver assigns the write timestamp
+//! and reuses it for retries. [`RequestOptions::idempotent`] overrides these defaults. To make a
+//! lightweight transaction or a counter update safe to retry, attach an idempotency key with
+//! [`Operation`].
+
+// To read the implementation, start with `client.rs`, then `run.rs`, `routing.rs`, `retry.rs` and
+// `session.rs`.
 
 mod access;
 mod batch;
