@@ -108,7 +108,7 @@ impl Asker {
                 }
                 Err(error) => {
                     let said = error.to_string();
-                    if said.contains("nobody remembers") {
+                    if said.contains("no longer recorded") {
                         return Known::Forgotten;
                     }
                     let ticket = said.split_once("SETTLE ").map(|(_, after)| {

@@ -71,7 +71,7 @@ fn an_explanation_has_rows_and_carries_the_statement_out() -> anyhow::Result<()>
         let client = cluster.client().await?;
         let insert = "EXPLAIN CONSISTENCY INSERT INTO shop.carts (user, count) VALUES (99, 1)";
         let select = "EXPLAIN CONSISTENCY SELECT * FROM shop.carts WHERE user = 99";
-        for (statement, outcome) in [(insert, "the write was carried out"), (select, "1 rows")] {
+        for (statement, outcome) in [(insert, "the write was executed"), (select, "1 rows")] {
             let explained = client.execute(statement, ()).await?;
             let lines = explained.rows.iter();
             let lines =

@@ -211,7 +211,7 @@ fn functions_that_never_end_fail_and_keep_nobody_waiting() -> anyhow::Result<()>
         let direct = cluster.direct(1)?;
         let ask = async |text: &str| direct.execute(text, Vec::new(), Consistency::One).await;
         let endless = "SELECT f(v, v) FROM shop.t WHERE k = 1";
-        is_refused(ask(endless).await, "more instructions");
+        is_refused(ask(endless).await, "instruction limit for one call");
 
         // On the thread of requests, the plain ones would get one answer for each round of all the others.
         let (failed, mut plain) = (Cell::new(0), 0);

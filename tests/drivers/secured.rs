@@ -129,7 +129,7 @@ fn clients_must_show_a_certificate_where_one_is_wanted() -> anyhow::Result<()> {
         .await?;
         let without = refusal(cluster, security.access()?).await?;
         // The node's reason, or what the driver makes of it when the connection was quicker to end.
-        let is_clear = ["CertificateRequired", "wants to see a certificate"];
+        let is_clear = ["CertificateRequired", "a client certificate"];
         ensure!(
             is_clear.iter().any(|words| without.contains(words)),
             "{without}"
@@ -186,7 +186,7 @@ fn shell_and_admin_log_in() -> anyhow::Result<()> {
             said(&good)
         );
         for (arguments, with, wanted) in [
-            (status.clone(), &[][..], "You have to log in"),
+            (status.clone(), &[][..], "You must log in"),
             (
                 [&status[..], &["-u", "bob"]].concat(),
                 &[("QUORATE_PASSWORD", "canary-bob")],
@@ -209,7 +209,7 @@ fn shell_and_admin_log_in() -> anyhow::Result<()> {
                 "incorrect",
             ),
             ([&status[..], &user].concat(), &[], "needs a password"),
-            ([&select[..], &tls].concat(), &[], "You have to log in"),
+            ([&select[..], &tls].concat(), &[], "You must log in"),
             (
                 [&select[..], &tls, &user].concat(),
                 &[("QUORATE_PASSWORD", "wrong")],

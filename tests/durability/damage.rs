@@ -57,7 +57,9 @@ fn a_flipped_bit_in_the_middle_of_the_log_refuses_the_start_and_is_named() -> an
         assert!(!status.success(), "the node ended with {status}");
         let log = cluster.log(1)?;
         let (_, rest) = log
-            .split_once(&format!("commit log damaged at segment {segment} offset "))
+            .split_once(&format!(
+                "commit log is corrupt at segment {segment} offset "
+            ))
             .with_context(|| format!("the damage is not named in: {log}"))?;
         let digits: String = rest.chars().take_while(char::is_ascii_digit).collect();
         let offset: usize = digits.parse()?;

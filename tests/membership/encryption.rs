@@ -51,9 +51,9 @@ fn a_node_that_the_authority_does_not_vouch_for_stays_outside() -> anyhow::Resul
             cluster.reissue(2, flaw)?;
             cluster.start(2)?;
             // The others do not believe it; a certificate of another host is no way in either.
-            logged(cluster, 1, &["no connection to a peer", "TLS", said]).await?;
+            logged(cluster, 1, &["failed to connect to a peer", "TLS", said]).await?;
             if flaw != Flaw::Misnamed {
-                logged(cluster, 1, &["a connection was refused", said]).await?;
+                logged(cluster, 1, &["rejected a connection", said]).await?;
             }
             let seen = cluster.direct(1)?.status().await?;
             let host = cluster.internode_address(2)?;
@@ -72,14 +72,14 @@ fn a_node_that_the_authority_does_not_vouch_for_stays_outside() -> anyhow::Resul
             cluster.set(2, &format!("internode_tls_{name}="))?;
         }
         cluster.start(2)?;
+        logged(cluster, 1, &["rejected a connection", "does not use TLS"]).await?;
+        logged(cluster, 1, &["failed to connect to a peer", "TLS"]).await?;
         logged(
             cluster,
-            1,
-            &["a connection was refused", "does not speak TLS"],
+            2,
+            &["failed to connect to a peer", "TLS is required"],
         )
-        .await?;
-        logged(cluster, 1, &["no connection to a peer", "TLS"]).await?;
-        logged(cluster, 2, &["no connection to a peer", "TLS is required"]).await
+        .await
     })
 }
 
@@ -109,7 +109,7 @@ fn certificates_change_under_load_and_no_request_fails() -> anyhow::Result<()> {
             .await?;
         }
         for number in 1..=3 {
-            logged(cluster, number, &["the certificates have changed"]).await?;
+            logged(cluster, number, &["reloaded the TLS certificates"]).await?;
         }
         ends.store(true, Ordering::Relaxed);
         load.await??;
@@ -126,7 +126,7 @@ fn sighup_reloads_certificates_and_does_not_stop_the_node() -> anyhow::Result<()
         cluster.reissue(1, Flaw::None)?;
         cluster.hang_up(1)?;
         logged(cluster, 1, &["received SIGHUP"]).await?;
-        logged(cluster, 1, &["the certificates have changed"]).await?;
+        logged(cluster, 1, &["reloaded the TLS certificates"]).await?;
         cluster.settle().await
     })
 }

@@ -63,7 +63,7 @@ fn a_seed_that_lost_its_disk_founds_no_second_cluster() -> anyhow::Result<()> {
         cluster.kill_all()?;
         std::fs::remove_dir_all(cluster.data_directory(1)?)?;
         cluster.start(1)?;
-        says(cluster, 1, "no cluster is known yet").await?;
+        says(cluster, 1, "no cluster found yet").await?;
         ensure!(cluster.direct(1)?.status().await.is_err(), "it serves");
 
         cluster.start(2)?;

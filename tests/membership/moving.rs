@@ -158,7 +158,7 @@ fn a_movement_goes_on_whoever_is_killed_in_whichever_step() -> anyhow::Result<()
         until_said(cluster, "Down").await?;
         cluster.admin(2, &["movement", "resume"]).await?;
         until_said(cluster, "settling").await?;
-        until_said(cluster, "is waited for").await?;
+        until_said(cluster, "to be up").await?;
         cluster.admin(2, &["movement", "pause"]).await?;
         start_again(cluster, 3).await?;
         kill_and_start(cluster, &load, new).await?;

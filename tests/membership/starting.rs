@@ -33,7 +33,7 @@ fn a_node_that_nobody_reaches_does_not_join_and_says_so() -> anyhow::Result<()> 
         // Nobody listens there.
         let wrong = format!("advertise_address={}", cluster.host(99));
         let number = cluster.add_with(&["--set", &wrong])?;
-        let reason = "no node of the cluster reaches this one";
+        let reason = "no node of the cluster has connected to this node";
         until("the node says why it waits", WITHIN, async || {
             let begun = Instant::now();
             let refused = cluster.direct(number)?.status().await;
@@ -71,7 +71,7 @@ fn a_node_does_not_change_its_datacenter() -> anyhow::Result<()> {
         let ended = cluster.wait_for_end(1, WITHIN).await?;
         ensure!(!ended.success(), "it ended with {ended}");
         let log = cluster.log(1)?;
-        ensure!(log.contains("placed for datacenter 'dc1'"), "{log}");
+        ensure!(log.contains("joined in datacenter 'dc1'"), "{log}");
         cluster.start(1)?;
         cluster.settle().await
     })

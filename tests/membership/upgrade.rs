@@ -197,7 +197,7 @@ fn a_node_that_is_upgraded_alone_does_not_change_the_metadata_of_legacy_nodes() 
 
         nodes.remove(2).kill().await?;
         let _upgraded = start(3, &quorate_tests::binary()?)?;
-        logs(3, "it runs a legacy build").await?;
+        logs(3, "runs a legacy build").await?;
 
         // A legacy build does not start once it has stored an entry of a later format.
         nodes.remove(1).kill().await?;

@@ -101,7 +101,7 @@ mod real_time {
             }
             for (observer, before) in (1..).zip(before) {
                 let log = cluster.log(observer)?.split_off(before);
-                for words in ["no connection to a peer", "peer is down"] {
+                for words in ["failed to connect to a peer", "peer is down"] {
                     let said = log
                         .lines()
                         .filter(|line| line.contains(words) && line.contains(&address));

@@ -77,7 +77,10 @@ fn grpc_on_the_port_for_drivers_is_answered_and_not_held() -> anyhow::Result<()>
         let refused = Direct::new(&native, Access::default())?.status().await;
         let refused = refused.err().map(|error| format!("{error:#}"));
         let refused = refused.unwrap_or_default();
-        ensure!(refused.contains("for drivers"), "{refused}");
+        ensure!(
+            refused.contains("serves the CQL native protocol"),
+            "{refused}"
+        );
         let before = cluster.resident_bytes(1)?;
         let (said, mut held) = (endless_headers(), Vec::new());
         let mut most = before;

@@ -25,8 +25,8 @@ pub struct AccessArgs {
     )]
     pub username: Option<String>,
 
-    /// Its password; without, it is asked for on the terminal. The environment keeps it from the list
-    /// of processes
+    /// The role's password; prompted for if omitted. Use the environment variable to keep it out of
+    /// the process list
     #[arg(
         short,
         long,
@@ -46,7 +46,7 @@ pub struct AccessArgs {
     )]
     pub tls_authority: Option<PathBuf>,
 
-    /// The certificate to show to nodes that want one (a PEM file)
+    /// The client certificate for nodes that require mutual TLS (a PEM file)
     #[arg(
         long,
         global = true,
@@ -55,7 +55,7 @@ pub struct AccessArgs {
     )]
     pub tls_certificate: Option<PathBuf>,
 
-    /// That certificate's key (a PEM file)
+    /// The private key of the client certificate (a PEM file)
     #[arg(long, global = true, env = "QUORATE_TLS_KEY", value_name = "FILE")]
     pub tls_key: Option<PathBuf>,
 }
@@ -89,7 +89,7 @@ impl AccessArgs {
         let Some(name) = &self.username else {
             ensure!(
                 self.password.is_none(),
-                "there is a password, but no name: give --username or QUORATE_USERNAME"
+                "a password was given without a role: set --username or QUORATE_USERNAME"
             );
             return Ok(access);
         };
@@ -105,7 +105,7 @@ impl AccessArgs {
         let shown = match (&self.tls_certificate, &self.tls_key) {
             (Some(certificate), Some(key)) => Some((read(certificate)?, read(key)?)),
             (None, None) => None,
-            _ => bail!("--tls-certificate and --tls-key go together"),
+            _ => bail!("--tls-certificate and --tls-key must be given together"),
         };
         let Some(authority) = &self.tls_authority else {
             ensure!(shown.is_none(), "--tls-certificate needs --tls-authority");
@@ -125,7 +125,7 @@ impl AccessArgs {
 /// There is none, or it cannot be read.
 pub fn ask_password(name: &str) -> anyhow::Result<String> {
     ensure!(std::io::stdin().is_terminal(), "{name} needs a password");
-    rpassword::prompt_password(format!("Password of {name}: "))
+    rpassword::prompt_password(format!("Password for {name}: "))
         .context("the password cannot be read")
 }
 

@@ -79,7 +79,9 @@ impl Access {
         };
         let value = (!role.contains(':')).then(sendable).flatten();
         let mut value = value.ok_or_else(|| {
-            ClientError::InvalidArgument("the name of a role that logs in has no ':'".to_owned())
+            ClientError::InvalidArgument(
+                "a role name that contains ':' cannot be used to log in".to_owned(),
+            )
         })?;
         value.set_sensitive(true);
         self.authorization = Some(value);
@@ -101,7 +103,7 @@ impl Access {
             .any(|word| failure.to_lowercase().contains(word));
         match &self.tls {
             Some(tls) if is_cut && !tls.has_identity => {
-                format!("{failure}; perhaps the node wants to see a certificate of the client")
+                format!("{failure}; the node may require a client certificate")
             }
             _ => failure,
         }

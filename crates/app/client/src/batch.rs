@@ -126,7 +126,7 @@ impl Entry {
         match (&self.values, &self.statement) {
             (Values::Positional(values), _) => Ok(values.clone()),
             (Values::Named(_), Statement::Text(_)) => {
-                Err("values by name need a prepared statement in a batch".to_owned())
+                Err("named values in a batch require a prepared statement".to_owned())
             }
             (Values::Named(_), Statement::Prepared(statement)) => statement
                 .markers()
@@ -136,7 +136,9 @@ impl Entry {
                     self.values
                         .of_marker(position, &marker.name)
                         .cloned()
-                        .ok_or_else(|| format!("no value for the marker '{}'", marker.name))
+                        .ok_or_else(|| {
+                            format!("no value was given for bind marker '{}'", marker.name)
+                        })
                 })
                 .collect(),
         }

@@ -200,7 +200,7 @@ fn check_datacenter(settings: &Settings, view: &crate::ClusterView) -> Result<()
         return Ok(());
     }
     Err(ClientError::InvalidArgument(format!(
-        "no node is in the datacenter '{wanted}'; there is {}",
+        "no node is in the datacenter '{wanted}'; known datacenters: {}",
         known.join(", ")
     )))
 }

@@ -367,6 +367,6 @@ impl Client {
 }
 
 fn wrong_answer() -> ClientError {
-    let message = "the node answered something else than was asked".to_owned();
+    let message = "the node sent a response of an unexpected type".to_owned();
     RequestError::Protocol(message).into()
 }

@@ -109,7 +109,7 @@ fn type_of(
 ) -> Result<CqlType, RequestError> {
     cql_type(name, &user_types(described)).ok_or_else(|| {
         RequestError::Protocol(format!(
-            "the column '{column}' has the type '{name}', which this driver does not know"
+            "column '{column}' has type '{name}', which this driver does not support"
         ))
     })
 }
@@ -264,7 +264,7 @@ mod tests {
         };
         assert_eq!(
             query_result(response).unwrap_err().to_string(),
-            "the column 'tags' has the type 'set<frozen<address>>', which this driver does not know"
+            "column 'tags' has type 'set<frozen<address>>', which this driver does not support"
         );
     }
 }

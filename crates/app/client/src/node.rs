@@ -103,7 +103,11 @@ impl Node {
                 Ok(session)
             }
             Err(error) => {
-                tracing::debug!(address = self.address, error, "not reachable");
+                tracing::debug!(
+                    address = self.address,
+                    error,
+                    "failed to connect to the node"
+                );
                 self.reconnect_in_background();
                 Err(error)
             }

@@ -112,7 +112,11 @@ impl fmt::Display for Receipt {
             self.answered, self.block_for, self.replication_factor, self.epoch
         )?;
         if self.reads > 1 {
-            write!(f, "\nreads        {} (replicas of the first)", self.reads)?;
+            write!(
+                f,
+                "\nreads        {} (replicas are shown for the first read)",
+                self.reads
+            )?;
         }
         self.write_replicas(f)?;
         if !self.digests.is_empty() {

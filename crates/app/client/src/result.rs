@@ -72,7 +72,11 @@ impl QueryResult {
     /// [`ClientError::InvalidArgument`] for the result of anything else.
     pub fn was_applied(&self) -> Result<bool, ClientError> {
         let row = self.rows.first();
-        let no_condition = || ClientError::InvalidArgument("it had no condition".to_owned());
+        let no_condition = || {
+            ClientError::InvalidArgument(
+                "the result has no [applied] column: the statement was not an LWT".to_owned(),
+            )
+        };
         row.ok_or_else(no_condition)?.get("[applied]")
     }
 

@@ -103,7 +103,7 @@ impl Inner {
         // for all.
         if bytes + 32 > REQUEST_BYTES_MAX {
             return Err(ClientError::InvalidArgument(format!(
-                "the request has {bytes} bytes, more than {REQUEST_BYTES_MAX} cannot be sent"
+                "the request is {bytes} bytes, which exceeds the limit of {REQUEST_BYTES_MAX} bytes"
             )));
         }
         tokio::time::timeout(job.timeout, self.settle(job))

@@ -692,7 +692,7 @@ async fn a_datacenter_that_no_node_is_in_is_refused() {
     let error = builder.datacenter("dc9").build().await.unwrap_err();
     assert_eq!(
         error.to_string(),
-        "no node is in the datacenter 'dc9'; there is dc1"
+        "no node is in the datacenter 'dc9'; known datacenters: dc1"
     );
     let nobody = Client::builder().build().await.unwrap_err();
     assert_eq!(nobody.to_string(), "expected at least one contact point");

@@ -102,7 +102,7 @@ impl Value {
 }
 
 fn mismatch(text: &str, cql_type: &CqlType) -> InvalidValue {
-    InvalidValue(format!("{text} is no value of type {cql_type}"))
+    InvalidValue(format!("{text} is not a valid value of type {cql_type}"))
 }
 
 fn integer(number: i64, cql_type: &CqlType) -> Result<Bytes, InvalidValue> {
@@ -259,7 +259,7 @@ macro_rules! integers_from_value {
                     return wanted("an integer", value, cql_type);
                 };
                 Self::try_from(*number)
-                    .map_err(|_| format!("{number} does not fit {}", stringify!($to)))
+                    .map_err(|_| format!("{number} is out of range for {}", stringify!($to)))
             }
         }
     )*};
@@ -329,7 +329,7 @@ impl FromValue for IpAddr {
     fn from_value(value: &Value, cql_type: &CqlType) -> Result<Self, String> {
         match quorate_value::Value::from_value(value, cql_type)? {
             quorate_value::Value::Inet(address) => Ok(address),
-            _ => wanted("an address", value, cql_type),
+            _ => wanted("an IP address", value, cql_type),
         }
     }
 }
@@ -339,11 +339,11 @@ impl FromValue for quorate_value::Value {
     fn from_value(value: &Value, cql_type: &CqlType) -> Result<Self, String> {
         let wire = value.to_wire(cql_type).map_err(|error| error.to_string())?;
         let (Some(wire), Some(scalar)) = (wire, cql_type.scalar()) else {
-            return wanted("a value that is not made of others", value, cql_type);
+            return wanted("a scalar value", value, cql_type);
         };
         Self::decode(scalar, &wire)
             .map_err(|error| error.to_string())?
-            .ok_or_else(|| "expected a value, got the empty one".to_owned())
+            .ok_or_else(|| "expected a value, got an empty (zero-length) value".to_owned())
     }
 }
 
@@ -394,7 +394,7 @@ mod tests {
     fn a_number_that_does_not_fit_is_refused() {
         assert_eq!(
             i8::from_value(&Value::Integer(300), &Scalar::Int.into()),
-            Err("300 does not fit i8".to_owned())
+            Err("300 is out of range for i8".to_owned())
         );
     }
 

@@ -71,7 +71,7 @@ pub(crate) async fn follow(client: Weak<Inner>, mut subscription: Subscription) 
         }
         tracing::debug!(
             address = subscription.address,
-            "no more news from this node"
+            "lost the subscription to cluster events; trying another node"
         );
         match another(&client).await {
             Some(found) => subscription = found,

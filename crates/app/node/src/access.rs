@@ -138,11 +138,11 @@ impl<W: World> Node<W> {
             let made = self.commit_superuser(&initial.name, &initial.password);
             match made.await {
                 Ok(()) => {
-                    tracing::info!(name = initial.name, "the first superuser is there");
+                    tracing::info!(name = initial.name, "created the initial superuser");
                     return;
                 }
                 Err(error) => {
-                    let what = format!("the first superuser cannot be made yet: {error}");
+                    let what = format!("cannot create the initial superuser yet: {error}");
                     self.note_wait(&mut said, what);
                 }
             }
@@ -192,7 +192,7 @@ pub(crate) fn has_secret(plan: &Plan) -> bool {
 /// A statement's text as traces and tables show it.
 pub(crate) fn shown_text<'a>(plan: &Plan, text: &'a str) -> &'a str {
     if has_secret(plan) {
-        "(a statement with a password)"
+        "(statement hidden because it contains a password)"
     } else {
         text
     }

@@ -142,7 +142,9 @@ impl<W: World> Node<W> {
     fn batch_keepers(&self, request: &WriteRequest) -> Result<Vec<HostId>, RequestError> {
         let metadata = &request.metadata;
         let me = metadata.nodes.get(&self.me());
-        let me = me.ok_or_else(|| RequestError::Server("this node is not known".to_owned()))?;
+        let me = me.ok_or_else(|| {
+            RequestError::Server("this node is not a member of the cluster".to_owned())
+        })?;
         let others = metadata
             .present_nodes()
             // Who comes or goes need not be there when it matters.
@@ -214,7 +216,10 @@ impl<W: World> Node<W> {
                 return;
             }
             if let Err(message) = self.replay_once().await {
-                tracing::warn!(message, "the batch log cannot be replayed");
+                tracing::warn!(
+                    error = message,
+                    "failed to replay the batch log; will retry"
+                );
             }
         }
     }
@@ -233,7 +238,11 @@ impl<W: World> Node<W> {
                 let live = live_rows(partition, now).map_err(|damage| damage.to_string())?;
                 for (_, row) in &live.rows {
                     if let Err(message) = self.replay_batch(&live.key, row).await {
-                        tracing::error!(key = ?live.key, message, "a batch cannot be forgotten");
+                        tracing::error!(
+                            key = format!("{:x}", live.key),
+                            error = message,
+                            "failed to remove a batch from the batch log; it will be replayed again"
+                        );
                     }
                 }
             }
@@ -262,7 +271,10 @@ impl<W: World> Node<W> {
                 return Ok(()); // BL2
             }
         } else {
-            tracing::error!(?key, "a kept batch is damaged; it is given up");
+            tracing::error!(
+                key = format!("{key:x}"),
+                "discarding a corrupt batch log entry; the batch may remain partly applied"
+            );
         }
         let forgotten = batch_tombstone(key, cell.timestamp, self.now_in_seconds().0);
         let applied = self.engine().apply(forgotten.into()).await;

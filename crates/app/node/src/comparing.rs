@@ -142,7 +142,7 @@ impl<W: World> Comparison<'_, W> {
         if let Some((done, gc_grace_secs)) = done.zip(gc_grace_secs) {
             let proved = self.prove(witnesses, done, gc_grace_secs, !is_known).await;
             if let Err(PeerFailure { message, .. }) = proved {
-                tracing::info!(table = %self.table, message, "deletions are kept longer");
+                tracing::info!(table = %self.table, error = message, "failed to record a completed repair; tombstones are kept until the next one");
             }
         }
         compared
@@ -275,7 +275,7 @@ impl<W: World> Comparison<'_, W> {
                     let stopped_at = stopped_at.map(Position::decode).transpose();
                     Ok((None, (digest, stopped_at.map_err(PeerFailure::damaged)?)))
                 }
-                _ => Err(PeerFailure::damaged("it sent no digest")),
+                _ => Err(PeerFailure::damaged("the replica did not return a digest")),
             }
         });
         let (own, digests): (Vec<_>, _) = try_join_all(asked).await?.into_iter().unzip();

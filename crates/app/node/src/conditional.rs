@@ -133,7 +133,9 @@ impl<W: World> Node<W> {
             .await?;
         match outcome {
             Outcome::Shown(rows) => Ok((rows, receipt)),
-            Outcome::Applied(_) => Err(RequestError::Server("a read wrote something".to_owned())),
+            Outcome::Applied(_) => Err(RequestError::Server(
+                "internal error: a serial read returned the result of a write".to_owned(),
+            )),
         }
     }
 
@@ -324,14 +326,21 @@ impl<W: World> Asking<'_, W> {
         match node.ask_peer(home, message, until).await {
             Ok(PeerReply::Register(reply)) => match Reply::decode(&reply) {
                 Ok(Reply::Answer(answer)) => return Some(answer),
-                other => tracing::error!(%home, ?other, "a home answered something else"),
+                Ok(_) => {
+                    tracing::error!(leader = %home, "the LWT leader sent an unexpected reply; trying another replica");
+                }
+                Err(error) => {
+                    tracing::error!(leader = %home, %error, "failed to decode the LWT leader's reply; trying another replica");
+                }
             },
             Ok(_) => {}
             Err(failure) if failure.did_nothing => {
                 self.tried.push(home);
                 return None;
             }
-            Err(failure) => tracing::debug!(%home, ?failure, "a home was lost"),
+            Err(failure) => {
+                tracing::debug!(leader = %home, error = failure.message, "no reply from the LWT leader; trying another replica");
+            }
         }
         self.tried.push(home);
         self.was_sent = true;
@@ -384,7 +393,7 @@ impl<W: World> Asking<'_, W> {
             }
             Answer::Shown(rows, told) => {
                 let rows = DataReply::decode(rows).map_err(|damage| {
-                    RequestError::Server(format!("the home's answer cannot be read: {damage}"))
+                    RequestError::Server(format!("cannot decode the reply of the partition's LWT leader: {damage}"))
                 })?;
                 Ok((Outcome::Shown(rows), receipt(&told)))
             }
@@ -427,15 +436,15 @@ impl<W: World> Asking<'_, W> {
                 datacenter: None,
             }),
             Answer::Overloaded => Err(RequestError::Overloaded(
-                "too many conditional requests of the partition wait already".to_owned(),
+                "too many LWTs are queued for this partition; retry later".to_owned(),
             )),
             Answer::Invalid(message) => Err(RequestError::Invalid(message)),
             Answer::Forgotten => Err(RequestError::Invalid(
-                "nobody remembers any more what became of that request".to_owned(),
+                "the outcome of this LWT is no longer recorded; read the row to check its current state".to_owned(),
             )),
             Answer::Failed(message) => Err(RequestError::Server(message)),
             Answer::Anew | Answer::Elsewhere(_) => Err(RequestError::Server(
-                "the partition's home is not to be found".to_owned(),
+                "no replica is available to lead LWTs for this partition; retry later".to_owned(),
             )),
         }
     }

@@ -416,7 +416,7 @@ impl Counters {
                 Some(Told::Promised) => return Ok(false),
                 Some(Told::WasCounted) => return Ok(true),
                 Some(Told::Refused(why) | Told::Failed(why)) => why,
-                Some(Told::Counted(_)) | None => "it took too long".to_owned(),
+                Some(Told::Counted(_)) | None => "the counter update timed out".to_owned(),
             };
         Err(PeerFailure::new(FailureReason::Unknown, &refused))
     }
@@ -560,17 +560,20 @@ async fn count<W: World>(
     let increment = &planned.mutation;
     let place = (increment.table, increment.key.clone());
     let increments = Increments::of(increment)
-        .map_err(|damage| RequestError::Server(format!("an increment is damaged: {damage}")))?;
+        .map_err(|damage| RequestError::Server(format!("a counter update is corrupt: {damage}")))?;
     let wish = Wish::Count(increments, attempt);
     let turns = &node.inner().counters.turns;
     match turns.wait(node, place, wish, request.deadline).await {
         Told::Counted(counted) => Ok(Some(counted)),
         Told::Refused(why) => {
-            tracing::debug!(why, "an increment is not counted here");
+            tracing::debug!(why, "this node declined to lead a counter update");
             Ok(None)
         }
         Told::Failed(message) => {
-            tracing::warn!(message, "an increment may not have been counted");
+            tracing::warn!(
+                error = message,
+                "a counter update failed and may or may not have been applied"
+            );
             Err(RequestError::WriteFailure {
                 level: request.level,
                 received: 0,
@@ -589,7 +592,7 @@ async fn count<W: World>(
 /// Nothing was counted.
 fn too_many_wait() -> RequestError {
     RequestError::Overloaded(
-        "too many increments of the partition wait already, or the disks of its replicas are full"
+        "too many counter updates are queued for this partition, or the disks of its replicas are full"
             .to_owned(),
     )
 }

@@ -37,7 +37,7 @@ impl Functions {
     ) -> Result<T, RequestError> {
         let sandbox = sandbox(node.world())?;
         let busy = || {
-            let message = "user functions keep the node busy: the request's time is up";
+            let message = "the request timed out while waiting to run a user-defined function: the node is busy with other function calls";
             RequestError::Overloaded(message.to_owned())
         };
         if deadline.has_passed(node.now()) {
@@ -59,7 +59,9 @@ impl Functions {
             done
         });
         let done = done.await;
-        done.map_err(|_| RequestError::Server("the function was not run".to_owned()))?
+        done.map_err(|_| {
+            RequestError::Server("internal error: the user-defined function was not run".to_owned())
+        })?
     }
 }
 

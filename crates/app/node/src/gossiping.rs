@@ -176,7 +176,7 @@ impl<W: World> Node<W> {
                     let node = self.clone();
                     self.world().spawn(async move {
                         if let Err(message) = persist_generation(node.world(), generation).await {
-                            tracing::warn!(message, "the generation cannot be written down");
+                            tracing::warn!(error = message, "failed to store the gossip generation; peers may ignore this node for a while after its next restart");
                         }
                         // The other process may have registered its own addresses.
                         if !node.has_left(node.me()) {
@@ -185,7 +185,7 @@ impl<W: World> Node<W> {
                     });
                 }
                 Effect::OtherCluster { from, cluster } => {
-                    tracing::warn!(%from, cluster, "a node of another cluster calls");
+                    tracing::warn!(%from, cluster, "ignoring gossip from a node of another cluster");
                 }
                 Effect::Implausible {
                     from,
@@ -193,7 +193,7 @@ impl<W: World> Node<W> {
                     generation,
                     version_max,
                 } => {
-                    tracing::warn!(%from, %host, %generation, %version_max, "impossible gossip was thrown away");
+                    tracing::warn!(%from, %host, %generation, %version_max, "ignoring gossip with an implausible generation or version; check the clock of that node");
                 }
             }
         }

@@ -135,7 +135,7 @@ impl<W: World> Node<W> {
         let node = self.clone();
         async move {
             if let Err(refusal) = node.may_hint(target) {
-                tracing::debug!(%target, ?refusal, "no hint is kept");
+                tracing::debug!(%target, ?refusal, "not storing a hint for this replica");
                 node.metrics().hints(HintFate::Refused, 1);
                 return Input::HintRefused(target);
             }
@@ -168,7 +168,7 @@ impl<W: World> Node<W> {
                     Input::HintStored(target)
                 }
                 Err(failure) => {
-                    tracing::error!(target = node.named(target), %failure, "a hint could not be stored");
+                    tracing::error!(target = node.named(target), %failure, "failed to store a hint; the replica will miss the write until it is repaired");
                     Input::HintFailed(target)
                 }
             }
@@ -226,7 +226,7 @@ impl<W: World> Node<W> {
             let page = match self.engine().hints(target, PAGE_BYTES_MAX).await {
                 Ok(page) => page,
                 Err(failure) => {
-                    tracing::error!(target = self.named(target), %failure, "hints cannot be read");
+                    tracing::error!(target = self.named(target), %failure, "failed to read hints; delivery will be retried");
                     return;
                 }
             };
@@ -257,7 +257,7 @@ impl<W: World> Node<W> {
                 Err(failure) => Err(failure),
             };
             if let Err(failure) = moved {
-                tracing::error!(target = self.named(target), %failure, "delivered hints cannot be forgotten");
+                tracing::error!(target = self.named(target), %failure, "failed to delete delivered hints; they will be delivered again");
                 return;
             }
             self.metrics().hints(HintFate::Expired, expired);
@@ -299,8 +299,8 @@ impl<W: World> Node<W> {
             tracing::warn!(
                 target = self.named(target),
                 count = left.len(),
-                message,
-                "hints were not taken; they are tried again"
+                error = message,
+                "failed to deliver hints; will retry"
             );
         }
         left.into_iter().map(|(hint, _)| hint).collect()
@@ -325,7 +325,7 @@ impl<W: World> Node<W> {
         match Mutation::decode(hint.mutation.clone()) {
             Ok(mutation) => self.write_late(mutation, hint.created_millis).await,
             Err(damage) => {
-                tracing::error!(%damage, "a hint is given up");
+                tracing::error!(%damage, "discarding a corrupt hint; the replica will miss the write until it is repaired");
                 true
             }
         }

@@ -12,6 +12,7 @@
 //!
 //! `records.rs` is what lies on disk; `legacy.rs` reads the oldest format, and `format.rs` detects newer ones.
 
+mod describe;
 mod format;
 mod legacy;
 mod propose;
@@ -84,8 +85,9 @@ pub enum CommitError {
     Refused(#[from] Refused),
     /// Too few metadata replicas answered in time. It may still become an entry.
     #[error(
-        "the metadata log has no majority: {answered} answered of {needed} that are needed; start those metadata replicas that are \
-         down, or see `quorate admin recover`"
+        "the metadata log has no majority: {answered} of the {needed} required metadata replicas \
+         responded; start the metadata replicas that are down, or see `quorate admin recover \
+         --help` if they are permanently lost"
     )]
     NoMajority {
         /// Replicas that answered.
@@ -94,7 +96,9 @@ pub enum CommitError {
         needed: u32,
     },
     /// Others were made or tried until its time was up. It may still become an entry.
-    #[error("other changes of the schema or the nodes, made or tried, took the time of this one")]
+    #[error(
+        "the change timed out because of concurrent schema or topology changes; it may still be applied"
+    )]
     Overtaken,
     /// This node's disk failed. It may work again.
     #[error("the metadata log cannot be written: {0}")]
@@ -103,7 +107,9 @@ pub enum CommitError {
     #[error("{0}")]
     Entry(String),
     /// This node has lost what it promised for some slots, and leaves them to the others.
-    #[error("this node does not vote until entry {until} of the metadata log is decided")]
+    #[error(
+        "this node does not vote on metadata changes until the other nodes have committed entry {until} of the metadata log"
+    )]
     Silent {
         /// The last such slot.
         until: Epoch,
@@ -231,7 +237,7 @@ fn read_files(
     }
     if metadata.epoch < log.last() {
         return Err(format!(
-            "the metadata state ends at epoch {}, the log at {}",
+            "the metadata log is incomplete: it can be replayed only to epoch {}, but ends at epoch {}",
             metadata.epoch,
             log.last()
         ));
@@ -256,11 +262,11 @@ fn read_files(
 /// to this very state: it is refused here only when it is of another cluster or a newer build.
 fn apply(metadata: &Metadata, entry: &[u8]) -> Result<(Metadata, Change, Uuid), String> {
     let epoch = metadata.epoch.next();
-    let refused = |why: String| format!("entry {epoch} of the metadata log is refused: {why}");
+    let refused = |why: String| format!("cannot apply entry {epoch} of the metadata log: {why}");
     let (entry, body) = EntryHeader::split(entry).map_err(refused)?;
     if !metadata.cluster_id.admits(entry.cluster) {
         return Err(refused(format!(
-            "it is of another cluster, {}",
+            "it belongs to another cluster, {}",
             entry.cluster
         )));
     }
@@ -271,7 +277,9 @@ fn apply(metadata: &Metadata, entry: &[u8]) -> Result<(Metadata, Change, Uuid), 
     };
     let (next, change) = applied.map_err(|why| refused(why.to_string()))?;
     if next.epoch != epoch || next.cluster_id != entry.cluster {
-        return Err(refused("it changes nothing, or another cluster".to_owned()));
+        return Err(refused(
+            "it has no effect or changes the cluster ID".to_owned(),
+        ));
     }
     Ok((next, change, entry.id))
 }
@@ -308,7 +316,7 @@ impl<W: World> Node<W> {
         let answer = self
             .on_own_task(async move { node.answer_locked(request).await })
             .await;
-        answer.unwrap_or_else(|| Err(CommitError::Disk("the node stops".to_owned())))
+        answer.unwrap_or_else(|| Err(CommitError::Disk("the node is shutting down".to_owned())))
     }
 
     async fn answer_locked(&self, request: Request) -> Result<Reply, CommitError> {
@@ -330,14 +338,18 @@ impl<W: World> Node<W> {
         {
             return Err(CommitError::Silent { until: silent });
         }
-        let is_learned = matches!(request, Request::Learn { .. });
+        let learned = match &request {
+            Request::Learn { value, .. } => Some(value.clone()),
+            Request::Propose { .. } | Request::Prepare { .. } | Request::Fetch { .. } => None,
+        };
         let mut log = state.log.clone();
         let answer = log
             .answer(request)
             .map_err(|disagreement| CommitError::Entry(disagreement.to_string()))?;
         if let Some(record) = answer.record() {
             self.persist(&mut state, log, record.clone()).await?;
-            if let (true, Some((metadata, change, id))) = (is_learned, next) {
+            if let (Some(entry), Some((metadata, change, id))) = (learned, next) {
+                describe::log_entry(metadata.epoch, &entry, &change);
                 self.follow(&mut state, metadata, change, id).await;
             }
         }
@@ -355,7 +367,7 @@ impl<W: World> Node<W> {
         records.note(record);
         let written = self.world().persist_blob(LOG_BLOB, records.encode()).await;
         written.map_err(|message| {
-            tracing::error!(message, "the metadata log cannot be written");
+            tracing::error!(error = message, "failed to write the metadata log; this node cannot apply schema or topology changes");
             CommitError::Disk(message)
         })?;
         (state.log, state.records) = (log, records);
@@ -368,7 +380,6 @@ impl<W: World> Node<W> {
             metadata.epoch == state.log.last(),
             "ML2: the state is at the log's last entry"
         );
-        tracing::info!(epoch = metadata.epoch.0, ?change, "metadata");
         state.applied.insert(id, (metadata.epoch, change));
         if state.applied.len() > ENTRIES_MAX as usize {
             let oldest = state
@@ -381,7 +392,7 @@ impl<W: World> Node<W> {
         if state.log.last().0 - state.log.floor().0 > 2 * ENTRIES_MAX
             && let Err(error) = self.fold(state, &metadata).await
         {
-            tracing::warn!(%error, "old entries of the metadata log stay for now");
+            tracing::warn!(%error, "failed to trim the metadata log; old entries are kept until the next attempt");
         }
         self.publish(metadata).await;
     }
@@ -437,7 +448,7 @@ impl<W: World> Node<W> {
         let name = &self.config().cluster_name;
         if metadata.cluster_name != *name {
             return Err(CommitError::Refused(Refused::Node(format!(
-                "expected cluster '{name}', a seed belongs to '{}'",
+                "this node's cluster_name is '{name}', but a seed belongs to cluster '{}'; check cluster_name and seeds",
                 metadata.cluster_name
             ))));
         }
@@ -445,7 +456,7 @@ impl<W: World> Node<W> {
         let mine = self.current_metadata().cluster_id;
         if !mine.admits(metadata.cluster_id) {
             return Err(CommitError::Refused(Refused::Node(format!(
-                "two clusters are named '{name}': this node belongs to {mine}, a seed to {}",
+                "two clusters are named '{name}': this node belongs to {mine}, but a seed belongs to {}; check the seeds setting",
                 metadata.cluster_id
             ))));
         }
@@ -555,7 +566,7 @@ impl<W: World> Node<W> {
                     if let Ok(PeerReply::MetadataSnapshot(Some(bytes))) = asked
                         && let Err(error) = self.install_snapshot(&bytes).await
                     {
-                        tracing::error!(%error, "a metadata snapshot cannot be taken over");
+                        tracing::error!(%error, "failed to install a metadata snapshot from a peer; this node's schema and topology are out of date");
                     }
                     return;
                 }
@@ -692,7 +703,7 @@ mod tests {
         assert!(foreign.contains("another cluster"), "{foreign}");
         let wrong = refusal(entry(cluster(7), keyspace(9)));
         assert!(
-            wrong.contains("entry 3 of the metadata log is refused"),
+            wrong.contains("cannot apply entry 3 of the metadata log"),
             "{wrong}"
         );
         assert!(

@@ -234,7 +234,7 @@ impl<W: World> Node<W> {
             };
             match done {
                 Err(why) => {
-                    tracing::warn!(why, "a movement takes longer");
+                    tracing::warn!(why, "a step of the range movement failed; will retry");
                     self.world().sleep(RETRY_PAUSE).await;
                 }
                 Ok(()) if metadata.movement.is_none() => moved.await,
@@ -250,7 +250,9 @@ impl<W: World> Node<W> {
     pub async fn abort_movement(&self) -> Result<(), RequestError> {
         let metadata = self.current_metadata();
         let Some(movement) = metadata.movement.as_ref().map(|movement| movement.id) else {
-            return Err(RequestError::Invalid("nothing moves".to_owned()));
+            return Err(RequestError::Invalid(
+                "no range movement is in progress".to_owned(),
+            ));
         };
         let abort = Transformation::Movement(MovementChange::Abort { movement });
         self.commit(abort).await?;
@@ -264,7 +266,9 @@ impl<W: World> Node<W> {
     pub async fn pause_movement(&self, is_paused: bool) -> Result<(), RequestError> {
         let metadata = self.current_metadata();
         let Some(movement) = metadata.movement.as_ref().map(|movement| movement.id) else {
-            return Err(RequestError::Invalid("nothing moves".to_owned()));
+            return Err(RequestError::Invalid(
+                "no range movement is in progress".to_owned(),
+            ));
         };
         let pause = MovementChange::Pause {
             movement,
@@ -283,7 +287,11 @@ impl<W: World> Node<W> {
     /// Says what keeps a table's rows from moving, and waits until it is worth another try.
     async fn stumble(&self, table: &TableSchema, why: &str) {
         let table = table.full_name();
-        tracing::warn!(table, why, "moving a range takes longer");
+        tracing::warn!(
+            table,
+            why,
+            "failed to stream or repair a moving range; will retry"
+        );
         self.note_obstacle(&format!("{table}: {why}"));
         self.world().sleep(RETRY_PAUSE).await;
     }
@@ -325,9 +333,9 @@ impl<W: World> Node<W> {
                 Ok(false) if hints == 0 => break,
                 Ok(_) => self.note_wait(
                     &mut said,
-                    format!("this node has left; it still delivers {hints} hints, and batches"),
+                    format!("this node has left the ring and is still delivering {hints} hints and any logged batches; do not stop it yet"),
                 ),
-                Err(why) => tracing::warn!(why, "the batch log cannot be read"),
+                Err(why) => tracing::warn!(why, "failed to read the batch log; decommissioning cannot finish until it is readable"),
             }
             self.inner().hints.dispatch_soon();
             self.world().sleep(RETRY_PAUSE).await;
@@ -365,7 +373,11 @@ impl<W: World> Node<W> {
         gives_way: bool,
     ) -> Result<(), String> {
         let (movement, step) = (movement.id, movement.step);
-        tracing::info!(movement = movement.0, step = step.name(), "ranges move");
+        tracing::info!(
+            movement = movement.0,
+            step = step.name(),
+            "starting a step of the range movement"
+        );
         let is_mine = |set: &ReplicaSet| match step {
             MovementStep::Copying => set.gaining().any(|one| one.host_id == host),
             MovementStep::Settling => set.next.is_some() && set.settler() == Some(host),
@@ -433,7 +445,7 @@ impl<W: World> Node<W> {
             if now != Some((movement, step)) {
                 break;
             }
-            tracing::warn!(%error, "what was done of a movement cannot be written down yet");
+            tracing::warn!(%error, "failed to record the progress of the range movement; will retry");
             self.world().sleep(RETRY_PAUSE).await;
         }
         Ok(())
@@ -449,7 +461,7 @@ impl<W: World> Node<W> {
         let metadata = self.current_metadata();
         let present = metadata.movement.as_ref().map(|one| (one.id, one.step));
         if present != Some((movement, step)) {
-            return Err("the movement has gone on without this node".to_owned());
+            return Err("the range movement has advanced or ended without this node".to_owned());
         }
         if metadata.table_by_id(table.id).is_none() {
             return Ok(None);
@@ -526,7 +538,7 @@ impl<W: World> Node<W> {
         sources: &[Arc<Replica>],
         command: &ReadCommand,
     ) -> Result<DataReply, String> {
-        let mut failed = "no replica that has the range is up".to_owned();
+        let mut failed = "no replica that holds the range is up".to_owned();
         let is_up = self.who_is_up();
         for source in sources.iter().filter(|source| is_up(source.host_id)) {
             let deadline = Deadline(self.now().after(PAGE_TIMEOUT));
@@ -589,7 +601,7 @@ impl<W: World> Node<W> {
         let is_up = self.who_is_up();
         if let Some(datacenter) = lacks_majority(metadata, set, &is_up) {
             return Err(format!(
-                "a majority of the replicas in {datacenter} is waited for"
+                "waiting for a majority of the replicas in datacenter {datacenter} to be up"
             ));
         }
         let is_given_up = |host| {
@@ -599,7 +611,10 @@ impl<W: World> Node<W> {
         let losing = set.losing().filter(|one| !is_given_up(one.host_id));
         let mut needed = set.gaining().chain(losing);
         if let Some(needed) = needed.find(|one| !is_up(one.host_id)) {
-            return Err(format!("{} is waited for", self.named(needed.host_id)));
+            return Err(format!(
+                "waiting for node {} to be up",
+                self.named(needed.host_id)
+            ));
         }
         let all = set.all().map(|one| one.host_id);
         Ok(all.filter(|host| is_up(*host)).collect())

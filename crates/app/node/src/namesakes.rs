@@ -179,7 +179,10 @@ impl<W: World> Node<W> {
             .persist_blob(LEAVING_BLOB, Bytes::from_static(stage))
             .await
         {
-            tracing::warn!(why, "this node will not start anew by itself");
+            tracing::warn!(
+                why,
+                "failed to record that this node is leaving; its data directory must be emptied by hand before it can join again"
+            );
         }
     }
 }

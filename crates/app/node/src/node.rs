@@ -262,7 +262,10 @@ impl<W: World> Node<W> {
             }
         }
         while let Err(why) = self.clear_gained(&metadata).await {
-            tracing::error!(why, "ranges that this node gains cannot be cleared");
+            tracing::error!(
+                why,
+                "failed to clear old data from the ranges that this node gains; will retry"
+            );
             self.world().sleep(ENGINE_RETRY_PAUSE).await;
         }
         self.note_handing_over(&known, &metadata).await;
@@ -277,7 +280,7 @@ impl<W: World> Node<W> {
     pub(crate) async fn engine_follows(&self, metadata: &Metadata) -> bool {
         let followed = self.engine().set_tables(engine_tables(metadata)).await;
         if let Err(failure) = &followed {
-            tracing::error!(%failure, epoch = metadata.epoch.0, "the engine cannot follow the schema");
+            tracing::error!(%failure, epoch = metadata.epoch.0, "failed to apply a schema change to local storage; will retry");
         }
         followed.is_ok()
     }

@@ -154,14 +154,14 @@ impl<W: World> Node<W> {
                 |state: &EndpointState| state.value(ApplicationState::Build).map(Level::of_build);
             let runs = self.gossip().endpoint(node.host_id).and_then(says);
             let why = if !self.is_peer_up(node.host_id) {
-                "is down, so nobody knows with which build it comes back: start it"
+                "is down, so its version cannot be checked: start it"
             } else if runs < Some(level) {
                 "runs an older build: upgrade it"
             } else {
                 continue;
             };
             return Err(RequestError::Invalid(format!(
-                "{} {why} first, or take it out",
+                "cannot finalize the upgrade: node {} {why} first, or remove it from the cluster",
                 node.internode
             )));
         }
@@ -206,7 +206,10 @@ impl<W: World> Node<W> {
         self.inner().peer_progress.close(self).await;
         if let Err(error) = self.inner().counters.close(self.world()).await {
             // Then the next start begins shards of another id.
-            tracing::warn!(error, "the id of this node's counter shards is not kept");
+            tracing::warn!(
+                error,
+                "failed to store this node's counter shard ID; the next start will use a new one"
+            );
         }
         Ok(())
     }

@@ -100,7 +100,9 @@ impl Passwords {
             SaltedHash::new(parts.format_for_version(bcrypt::Version::TwoA))
         };
         let hashed = self.in_turn(attempt, true, work).await?;
-        hashed.ok_or_else(|| RequestError::Server("the password cannot be hashed".to_owned()))
+        hashed.ok_or_else(|| {
+            RequestError::Server("internal error: failed to hash the password".to_owned())
+        })
     }
 
     /// Whether the password is the hash's; never without a hash, which takes as long.
@@ -179,9 +181,11 @@ impl Passwords {
         // Which name it is stays secret: names that exist and names that do not wait alike.
         let [name, ..] = self.digest([attempt.name]);
         let turn = self.turns.take(attempt.from, name, has_logged_in);
-        let turn = turn
-            .await
-            .ok_or_else(|| RequestError::Overloaded("too many passwords to check".to_owned()))?;
+        let turn = turn.await.ok_or_else(|| {
+            RequestError::Overloaded(
+                "too many login attempts are waiting for a password check; retry later".to_owned(),
+            )
+        })?;
         // The simulator has no threads: there, time stands still meanwhile.
         let Ok(runtime) = Handle::try_current() else {
             return Ok(work());
@@ -193,7 +197,9 @@ impl Passwords {
             done
         });
         let done = done.await;
-        done.map_err(|_| RequestError::Server("the password was not checked".to_owned()))
+        done.map_err(|_| {
+            RequestError::Server("internal error: the password check did not complete".to_owned())
+        })
     }
 }
 

@@ -113,7 +113,7 @@ impl<W: World> Node<W> {
             reply if is_answer(&reply) => Ok(reply),
             _ => Err(PeerFailure::new(
                 FailureReason::Unknown,
-                "it answered something else",
+                "the peer sent a reply of an unexpected type",
             )),
         }
     }
@@ -150,7 +150,10 @@ impl<W: World> Node<W> {
         if Box::pin(self.follow_within(from, epoch, patience)).await {
             return Ok(());
         }
-        let message = format!("it is of epoch {epoch}, known is {}", self.epoch());
+        let message = format!(
+            "the request needs metadata epoch {epoch}, but this node is still at epoch {}",
+            self.epoch()
+        );
         Err(PeerFailure::new(
             FailureReason::IncompatibleSchema,
             &message,
@@ -283,7 +286,7 @@ impl<W: World> Node<W> {
         let request = PeerRequest::Read(command.encode());
         match self.ask_peer(host, request, deadline).await? {
             PeerReply::Data(rows) => DataReply::decode(rows).map_err(PeerFailure::damaged),
-            _ => Err(PeerFailure::damaged("it sent no rows")),
+            _ => Err(PeerFailure::damaged("the replica's reply contains no data")),
         }
     }
 
@@ -332,7 +335,7 @@ impl<W: World> Node<W> {
         match select(read, pin!(self.world().sleep(timeout))).await {
             Either::Left((reply, _)) => reply,
             Either::Right(_) => {
-                let message = "nobody waits for it any more";
+                let message = "read cancelled: the coordinator's timeout expired";
                 Err(PeerFailure::new(FailureReason::Timeout, message))
             }
         }
@@ -347,7 +350,7 @@ impl<W: World> Node<W> {
         let refuse = |message: String| PeerFailure::new(FailureReason::Unknown, &message);
         let contents = self
             .system_table(table, &self.current_metadata(), None)
-            .ok_or_else(|| refuse(format!("{} is no system table", table.full_name())))?;
+            .ok_or_else(|| refuse(format!("{} is not a system table", table.full_name())))?;
         let reply = quorate_data::partition::read(&contents, &command)
             .map_err(|error| refuse(error.to_string()))?;
         Ok((command, reply))
@@ -388,7 +391,8 @@ impl<W: World> Node<W> {
             schema.options.gc_grace_secs()
         };
         if comes_too_late(created_millis, late_after, self.unix_millis()) {
-            let message = "it comes after its table's gc_grace";
+            let message =
+                "the write was rejected because it is older than the table's gc_grace_seconds";
             return Err(PeerFailure::new(FailureReason::Unknown, message));
         }
         let proof = self.newest_proof(mutation.table, TokenRange::only(token));
@@ -443,7 +447,8 @@ impl PeerFailure {
 
     /// Nothing was done.
     pub(crate) fn stale() -> Self {
-        let message = "it was planned before a change of the cluster that makes it void";
+        let message =
+            "the request was routed before a topology or schema change and is no longer valid";
         Self {
             is_stale: true,
             ..Self::new(FailureReason::Unknown, message)
@@ -455,11 +460,13 @@ impl<W: World> Node<W> {
     /// Whether a certificate is that of the node that shows it. Its authority may vouch for others too.
     fn believes(&self, caller: &Introduction, certificate: &Certificate) -> Result<(), String> {
         if !certificate.is_for_servers {
-            return Err("the caller's certificate is for clients only, not for nodes".to_owned());
+            return Err("the connecting node's certificate is for clients only; a node certificate must also allow server authentication".to_owned());
         }
         let name = self.config().node_certificate_name.as_ref();
         if let Some(name) = name.filter(|name| !certificate.is_valid_for(name)) {
-            return Err(format!("the caller's certificate is not valid for {name}"));
+            return Err(format!(
+                "the connecting node's certificate is not valid for {name} (node_certificate_name)"
+            ));
         }
         // A node that is down may come back elsewhere, with another certificate.
         let known = Some(caller.from).filter(|from| self.is_peer_up(*from));
@@ -467,7 +474,7 @@ impl<W: World> Node<W> {
         for address in known.iter().chain([&caller.address]) {
             if !certificate.is_valid_for(&address.host) {
                 return Err(format!(
-                    "node {} is reached at {address}, for which the caller's certificate is not valid",
+                    "the certificate of node {} is not valid for its address {address}",
                     caller.from
                 ));
             }
@@ -479,7 +486,7 @@ impl<W: World> Node<W> {
 fn not_found() -> PeerFailure {
     PeerFailure {
         did_nothing: true,
-        ..PeerFailure::new(FailureReason::NodeDown, "its address is not known")
+        ..PeerFailure::new(FailureReason::NodeDown, "the node's address is unknown")
     }
 }
 
@@ -581,7 +588,8 @@ impl<W: World> Node<W> {
             | PeerRequest::Repair { .. }
             | PeerRequest::Read(_)
             | PeerRequest::ReadDigest(_) => {
-                let message = "it is answered elsewhere".to_owned();
+                let message =
+                    "internal error: a data request arrived on the control connection".to_owned();
                 PeerReply::Failed {
                     reason: FailureReason::Unknown,
                     message,
@@ -600,7 +608,10 @@ impl<W: World> Handler for Node<W> {
         let name = &self.config().cluster_name;
         if caller.cluster_name != *name {
             // Whoever does not know its name need not learn it.
-            return Err("a node of another cluster answers here".to_owned());
+            return Err(
+                "the two nodes belong to different clusters; check cluster_name and seeds"
+                    .to_owned(),
+            );
         }
         let mine = self.current_metadata().cluster_id;
         if !mine.admits(caller.cluster) {
@@ -615,9 +626,10 @@ impl<W: World> Handler for Node<W> {
             self.believes(caller, certificate)?;
         }
         match caller.host {
-            Some(wanted) if wanted != self.me() => {
-                Err(format!("node {} answers here, not {wanted}", self.me()))
-            }
+            Some(wanted) if wanted != self.me() => Err(format!(
+                "this address belongs to node {}, not to node {wanted}",
+                self.me()
+            )),
             Some(_) | None => Ok(()),
         }
     }
@@ -634,7 +646,7 @@ impl<W: World> Handler for Node<W> {
             // The coordinator has given up on it, and keeps a hint for a write.
             return PeerReply::Failed {
                 reason: FailureReason::Timeout,
-                message: "its time was up before it was begun".to_owned(),
+                message: "the request timed out before the replica could start it".to_owned(),
             };
         }
         self.heard_standing(from, standing);

@@ -90,7 +90,8 @@ impl PreparedStatements {
         let bytes = plan_bytes(&statement.text) + statement.prepared.routine_bytes();
         if bytes > self.bytes_max {
             return Err(RequestError::Invalid(format!(
-                "The prepared statement takes {bytes} bytes of memory, more than all may take together, {}: send long lists and values for markers",
+                "The prepared statement needs {bytes} bytes of memory, but the prepared statement \
+                 cache holds only {} bytes: use bind markers for long lists and large values",
                 self.bytes_max
             )));
         }

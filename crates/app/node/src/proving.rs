@@ -162,7 +162,7 @@ impl<W: World> Node<W> {
             node.world().sleep(node.config().purge_delay / 2).await;
             node.knowledge().is_keeping.store(false, Ordering::Relaxed);
             if let Err(why) = node.keep_proofs().await {
-                tracing::warn!(why, "what was proved cannot be written down");
+                tracing::warn!(why, "failed to store the repair times; after a restart, tombstone GC may wait for another repair");
             }
         });
     }
@@ -203,7 +203,7 @@ impl<W: World> Node<W> {
         let (table, token) = (mutation.table, mutation.token());
         let proofs = self.knowledge().proofs.load_full();
         if proofs.is_overtaken(table, token, read_at, self.now_in_seconds()) {
-            let message = "it was read long ago: what deleted it may be forgotten";
+            let message = "the repair data was rejected as too old: tombstones that cover it may have been purged since it was read";
             return Err(PeerFailure::new(FailureReason::Timeout, message));
         }
         self.apply_planned(Access::Read, mutation).await
@@ -283,7 +283,7 @@ const fn is_near(clock_secs: u32, now: NowInSeconds) -> bool {
 fn clocks_differ() -> PeerFailure {
     PeerFailure::new(
         FailureReason::Unknown,
-        "the clocks of its replicas differ too much",
+        "the clocks of the replicas differ too much",
     )
 }
 
@@ -310,7 +310,9 @@ impl<W: World> Comparison<'_, W> {
             };
             match self.ask(*host, request).await? {
                 PeerReply::Range(state) => Ok(state),
-                _ => Err(PeerFailure::damaged("it did not say how far it is")),
+                _ => Err(PeerFailure::damaged(
+                    "the replica did not return its repair state",
+                )),
             }
         });
         // What one cannot be told the others are even so.
@@ -371,7 +373,7 @@ impl<W: World> Comparison<'_, W> {
         if !lives.eq(witnesses.scan.marks.iter().map(|(_, mark)| mark.life)) {
             return Err(PeerFailure::new(
                 FailureReason::NodeDown,
-                "a replica was started again meanwhile",
+                "a replica restarted during the repair",
             ));
         }
         Ok(states)

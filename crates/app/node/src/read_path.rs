@@ -168,7 +168,9 @@ impl<W: World> Node<W> {
             | ReadTarget::Copy(_)
             | ReadTarget::Registers(_)
             | ReadTarget::Points(..) => {
-                let message = "that is read from one replica alone".to_owned();
+                let message =
+                    "internal error: this kind of read cannot be coordinated across replicas"
+                        .to_owned();
                 Err(RequestError::Server(message).into())
             }
         }
@@ -212,7 +214,7 @@ impl<W: World> Node<W> {
             }
         }
         if is_empty {
-            return Err(RequestError::Server("the ring is empty".to_owned()).into());
+            return Err(RequestError::Server("no node owns any token range".to_owned()).into());
         }
         Ok((ring.finish(), summed))
     }
@@ -552,7 +554,7 @@ impl<W: World> Running<W> {
                 Ok(PeerReply::Data(bytes)) => match DataReply::decode(bytes) {
                     Ok(reply) => Input::Data(host, reply),
                     Err(damage) => {
-                        tracing::error!(%host, %damage, "a peer sent damaged rows");
+                        tracing::error!(%host, %damage, "a replica sent corrupt rows; its reply counts as a failure");
                         Input::Failed(host, FailureReason::Unknown)
                     }
                 },
@@ -606,7 +608,10 @@ impl OwnRead {
             (Ok(reply), None) => Input::Data(host, reply),
             (Err(failure), _) => {
                 if !failure.is_stale {
-                    tracing::warn!(failure.message, "a read failed here");
+                    tracing::warn!(
+                        error = failure.message,
+                        "a read failed on the local replica"
+                    );
                 }
                 failed(host, &failure)
             }

@@ -234,7 +234,7 @@ impl<W: World> Recovery<W> {
             comparison.only_read.push(self.node.me());
             if let Err(failure) = comparison.repair_readable_parts(range).await {
                 tracing::warn!(
-                    failure.message,
+                    error = failure.message,
                     "failed to copy the readable rows of a corrupt table"
                 );
             }

@@ -96,7 +96,13 @@ impl<W: World> Node<W> {
                     sum += self.repair_range(&table, range, Occasion::Routine).await;
                 }
             }
-            tracing::info!(?sum, "replicas were compared");
+            tracing::info!(
+                ranges = sum.ranges,
+                incomplete_ranges = sum.incomplete,
+                failed_ranges = sum.failed,
+                repaired_partitions = sum.partitions,
+                "finished a round of background repair"
+            );
         }
     }
 
@@ -150,7 +156,7 @@ impl<W: World> Node<W> {
                     .cloned(),
             );
             if set.next.is_some() {
-                why.insert("ranges move between the nodes".to_owned());
+                why.insert("a range movement is in progress".to_owned());
             }
             let down = set.natural.iter().filter(|one| !is_up(one.host_id));
             why.extend(down.map(|one| format!("{} is down", one.address)));
@@ -158,10 +164,13 @@ impl<W: World> Node<W> {
             why.extend(full.map(|one| format!("the disk of {} is full", one.address)));
         }
         if self.config().repair_interval.is_none() {
-            why.insert("repair_interval_ms is 0: they are compared when you ask for it".to_owned());
+            why.insert(
+                "background repair is off (repair_interval_ms is 0); run `quorate admin repair`"
+                    .to_owned(),
+            );
         }
         if why.is_empty() && known.unproved > 0 {
-            why.insert("it has not been their turn yet".to_owned());
+            why.insert("background repair has not reached these ranges yet".to_owned());
         }
         known.why.extend(why);
         known
@@ -231,7 +240,11 @@ impl<W: World> Node<W> {
             match compared {
                 Ok(partitions) => sum.partitions += partitions,
                 Err(PeerFailure { message, .. }) => {
-                    tracing::warn!(table = table.full_name(), message, "repair takes longer");
+                    tracing::warn!(
+                        table = table.full_name(),
+                        error = message,
+                        "an attempt to repair a range failed; its replicas may still be out of sync"
+                    );
                     tries += 1;
                     if tries == TRIES {
                         sum.failed = 1;

@@ -397,7 +397,7 @@ impl<W: World> Node<W> {
             return Ok(());
         }
         Err(RequestError::Bootstrapping(
-            "the node does not serve requests now".to_owned(),
+            "the node is starting or shutting down and does not accept requests".to_owned(),
         ))
     }
 
@@ -433,7 +433,7 @@ impl<W: World> Node<W> {
         }
         if in_flight >= in_flight_max {
             return Err(RequestError::Overloaded(format!(
-                "{in_flight} requests are in progress, the node takes no more"
+                "the node is overloaded: {in_flight} requests are in progress; retry later"
             )));
         }
         Ok(counted)

@@ -75,8 +75,7 @@ const SEED_TIMEOUT: Duration = Duration::from_secs(1);
 const WAIT_SAID_EVERY: Duration = Duration::from_secs(10);
 
 /// What a node hears that is not wanted any more.
-const LEFT: &str =
-    "it has left, or was replaced, or its join was aborted; start it with an empty data directory";
+const LEFT: &str = "it was decommissioned, removed or replaced, or its join was aborted; start it with an empty data directory";
 
 /// What a node that is to be replaced was heard to say, by this node or through others.
 #[derive(Debug, Default)]
@@ -118,18 +117,19 @@ pub enum StartError {
     Disk(String),
     /// There is nobody to ask for the cluster.
     #[error(
-        "no seeds are configured: name this node itself to found a cluster, or others to join one"
+        "no seeds are configured: set seeds to this node's own address to create a cluster, or to existing nodes to join one"
     )]
     NoSeeds,
     /// Clients of the new cluster would have to log in, and nobody could.
     #[error(
-        "authentication is on, and a new cluster has no role that could log in: name the first one with \
+        "authentication is on, but a new cluster has no role that can log in: set \
          initial_superuser and QUORATE_INITIAL_SUPERUSER_PASSWORD, or set authentication=false"
     )]
     NoSuperuser,
     /// Rows are placed by where a node stands.
     #[error(
-        "this node's rows were placed for datacenter '{datacenter}', rack '{rack}': set both to that again"
+        "this node joined in datacenter '{datacenter}', rack '{rack}', and its data is placed \
+         accordingly: restore these values in the datacenter and rack settings"
     )]
     Moved {
         /// Where it joined.
@@ -144,7 +144,7 @@ pub enum StartError {
     )]
     Cloned(Endpoint),
     /// The cluster does not take this node.
-    #[error("the cluster refuses this node: {0}")]
+    #[error("the cluster rejected this node: {0}")]
     Refused(String),
 }
 
@@ -163,7 +163,7 @@ impl<W: World> Node<W> {
                 .map_err(StartError::Disk)?;
         if metadata.epoch != Epoch::NONE && metadata.cluster_name != config.cluster_name {
             return Err(StartError::Disk(format!(
-                "this data belongs to cluster '{}', the configuration says '{}'",
+                "the data directory belongs to cluster '{}', but cluster_name is '{}'",
                 metadata.cluster_name, config.cluster_name
             )));
         }
@@ -340,7 +340,7 @@ impl<W: World> Node<W> {
                 match self.install_snapshot(bytes).await {
                     Err(error @ CommitError::Refused(_)) => return Err(start_error(error)),
                     Err(error) => {
-                        tracing::warn!(%error, "the cluster's metadata cannot be taken over yet");
+                        tracing::warn!(%error, "failed to install the cluster's metadata from a seed; will retry");
                         self.world().sleep(RETRY_PAUSE).await;
                         continue;
                     }
@@ -384,7 +384,7 @@ impl<W: World> Node<W> {
         }
         let (high, low) = (self.world().random(), self.world().random());
         let cluster_id = ClusterId(Uuid::from_u64_pair(high, low));
-        tracing::info!(cluster = self.config().cluster_name, %cluster_id, "founding the cluster");
+        tracing::info!(cluster = self.config().cluster_name, %cluster_id, "creating a new cluster");
         let founding = Transformation::Nodes(NodeChange::Initialize {
             cluster_id,
             cluster_name: self.config().cluster_name.clone(),
@@ -422,8 +422,9 @@ impl<W: World> Node<W> {
             self.world().sleep(SETTLE_ROUND).await;
             let me = &self.identity().internode;
             let what = format!(
-                "no node of the cluster reaches this one at {me}, so it does not join: look at advertise_address, \
-                 at what lets others through to that port, and at this node's certificate, if it has one"
+                "cannot join: no node of the cluster has connected to this node at {me}; check \
+                 advertise_address, the firewall rules for that port and, with TLS, this node's \
+                 certificate"
             );
             self.note_wait(&mut said, what);
         }
@@ -452,19 +453,22 @@ impl<W: World> Node<W> {
             }
             let joining = match self.config().replaces.or(namesake.map(|(host, _)| host)) {
                 Some(dead) if self.lives(dead, signs) => {
-                    let why = format!("node {dead} is up: it can leave, not be replaced");
+                    let why = format!(
+                        "node {dead} is up and cannot be replaced; to decommission it, run `quorate admin leave` on it"
+                    );
                     return Err(StartError::Refused(why));
                 }
                 Some(dead) if self.is_leaving(dead) => {
-                    let what = format!("node {dead} is about to leave: its place is not free yet");
+                    let what = format!(
+                        "node {dead} is leaving the cluster and cannot be replaced while that is in progress"
+                    );
                     self.note_wait(&mut said, what);
                     self.world().sleep(RANGES_PAUSE).await;
                     continue;
                 }
                 Some(dead) if self.is_peer_up(dead) || self.now().since(signs.begun) < SILENCE => {
-                    let what = format!(
-                        "whether node {dead} is dead will be known in half a minute at most"
-                    );
+                    let what =
+                        format!("waiting up to 30 seconds to confirm that node {dead} is down");
                     self.note_wait(&mut said, what);
                     self.world().sleep(RANGES_PAUSE).await;
                     continue;
@@ -482,7 +486,7 @@ impl<W: World> Node<W> {
                     | CommitError::Overtaken
                     | CommitError::Disk(_)),
                 ) => {
-                    tracing::warn!(%error, "joining takes longer");
+                    tracing::warn!(%error, "failed to join the cluster; will retry");
                     self.world().sleep(RETRY_PAUSE).await;
                 }
                 Err(_) if self.current_metadata().nodes.contains_key(&self.me()) => {}
@@ -507,14 +511,17 @@ impl<W: World> Node<W> {
         let silence = self.now().since(signs.begun.max(signs.heard));
         if let Some(left) = NAMESAKE_SILENCE.checked_sub(silence) {
             return Some(format!(
-                "this node is empty, and node {host} has its name: that one is replaced unless it is heard within {} s",
+                "this node has an empty data directory and the hostname of node {host}; it will \
+                 replace that node unless that node responds within {} s",
                 left.as_secs()
             ));
         }
         if state != NodeState::Joining {
             return self.would_lose_rows(host).map(|keyspace| format!(
-                "this node is empty, and node {host} has its name. Too few other replicas of keyspace {keyspace} are up to replace that one without a loss: \
-                 start them, or bring its disk back, or give its rows up with `quorate admin remove {host}`"
+                "this node has an empty data directory and the hostname of node {host}, but too \
+                 few other replicas of keyspace {keyspace} are up to replace that node without \
+                 data loss: start them, restore the old disk, or accept the loss with `quorate \
+                 admin remove {host}`"
             ));
         }
         Some(match self.give_up_join_of(host).await {
@@ -524,10 +531,10 @@ impl<W: World> Node<W> {
                     begun: self.now(),
                     ..SignsOfLife::default()
                 };
-                format!("node {host}, which was to join under this name, is taken out")
+                format!("removed node {host}, which had not finished joining under this hostname")
             }
             Err(error) => format!(
-                "node {host}, which was to join under this name, cannot be taken out yet: {error}"
+                "cannot yet remove node {host}, which had not finished joining under this hostname: {error}"
             ),
         })
     }
@@ -561,15 +568,15 @@ impl<W: World> Node<W> {
             }
             let what = match &metadata.movement {
                 Some(movement) => format!(
-                    "this node gets its ranges: movement {} is {}, and waits for {} nodes",
+                    "this node is bootstrapping: range movement {} is in step '{}' and is waiting for {} nodes",
                     movement.id,
                     movement.step.name(),
                     movement.waits_for.len()
                 ),
                 None if self.config().replaces.is_some() => {
-                    "this node listens for half a minute whether the one that it replaces still lives".to_owned()
+                    "waiting to confirm that the node to be replaced is down".to_owned()
                 }
-                None => "this node is about to get its ranges".to_owned(),
+                None => "this node is about to start bootstrapping".to_owned(),
             };
             self.note_wait(&mut said, what);
             let pause = pin!(self.world().sleep(RANGES_PAUSE));
@@ -596,11 +603,11 @@ impl<W: World> Node<W> {
                         are_dead: false,
                     };
                     if let Err(error) = self.change_layout(&out, None).await {
-                        tracing::warn!(%error, "this node cannot give up its place yet");
+                        tracing::warn!(%error, "failed to cancel the replacement of a node that is up again; will retry");
                         continue;
                     }
                     return Err(StartError::Refused(format!(
-                        "node {replaced}, which it was to replace, is back"
+                        "node {replaced}, which this node was to replace, is up again"
                     )));
                 }
                 if self.now().since(signs.begun) < SILENCE {
@@ -615,7 +622,7 @@ impl<W: World> Node<W> {
             if let Err(error) = self.change_layout(&nobody_leaves, None).await {
                 self.note_wait(
                     &mut said,
-                    format!("this node does not get its ranges yet: {error}"),
+                    format!("this node cannot start bootstrapping yet: {error}"),
                 );
             }
         }
@@ -626,7 +633,7 @@ impl<W: World> Node<W> {
         for seed in &self.config().seeds {
             if let Some(Some(bytes)) = self.ask_seed(seed).await {
                 if let Err(error) = self.install_snapshot(&bytes).await {
-                    tracing::warn!(%error, %seed, "a seed's metadata cannot be taken over");
+                    tracing::warn!(%error, %seed, "failed to install the cluster's metadata from a seed; continuing with the local copy");
                 }
                 return;
             }
@@ -654,7 +661,7 @@ impl<W: World> Node<W> {
             match self.commit(update).await {
                 Ok(_) => return,
                 Err(error @ CommitError::Refused(_)) if is_same(&self.current_metadata()) => {
-                    tracing::error!(%error, "this node's addresses cannot be written down");
+                    tracing::error!(%error, "failed to register this node's addresses in the cluster metadata; peers and clients may use the old ones");
                     return;
                 }
                 Err(_) => self.world().sleep(RETRY_PAUSE).await,
@@ -683,14 +690,14 @@ fn wait_for_cluster(founds: bool, founder: &Endpoint, silent: &[&Endpoint]) -> S
     let silent = silent.join(", ");
     if founds {
         format!(
-            "no cluster is known yet; one is founded when these seeds have said that they know none either, or with \
-             --found-cluster: {silent}"
+            "no cluster found yet; this node will create one when started with --found-cluster, \
+             or when these seeds confirm that they are not in a cluster either: {silent}"
         )
     } else if silent.is_empty() {
-        format!("no seed knows a cluster yet: waiting for {founder} to found it")
+        format!("no seed is in a cluster yet: waiting for {founder} to create it")
     } else {
         format!(
-            "waiting for {founder} to found the cluster, or for a seed that knows one; no answer from {silent}"
+            "waiting for {founder} to create the cluster, or for a seed that is already in one; no answer from {silent}"
         )
     }
 }

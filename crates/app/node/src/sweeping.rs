@@ -157,7 +157,7 @@ impl<W: World> Node<W> {
             }
             let written = self.write_down(due.iter().map(|(table, ..)| table));
             if let Err(failure) = written.await {
-                tracing::error!(%failure, "nothing is swept: it cannot be written down");
+                tracing::error!(%failure, "skipping tombstone GC: failed to store the repair times that it depends on");
                 continue;
             }
             swept.retain(|_, last| now.since(last.at) < SWEEP_AGE_MAX);
@@ -169,7 +169,7 @@ impl<W: World> Node<W> {
                 {
                     Ok(now) => swept.extend(now.map(|now| (place, now))),
                     Err(failure) => {
-                        tracing::error!(table = table.full_name(), %failure, "a sweep failed");
+                        tracing::error!(table = table.full_name(), %failure, "tombstone GC failed; will retry");
                     }
                 }
             }

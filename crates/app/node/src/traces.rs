@@ -191,13 +191,13 @@ fn activity_of(replica: &ReplicaReceipt) -> Option<String> {
         return None;
     }
     let said = match replica.answer {
-        None => "had not answered",
+        None => "had not responded yet",
         Some(Answer::Acknowledged) => "the write is durable",
         Some(Answer::Data) => "sent rows",
         Some(Answer::Digest) => "sent a digest",
         Some(Answer::Failed(_)) => "failed",
-        Some(Answer::Hinted) => "is down: a hint is kept for it",
-        Some(Answer::Repaired) => "lacked something, and was repaired",
+        Some(Answer::Hinted) => "is down; a hint was stored",
+        Some(Answer::Repaired) => "was out of sync and was repaired",
     };
     Some(format!("replica {}: {said}", replica.replica.address))
 }

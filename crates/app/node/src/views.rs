@@ -75,7 +75,7 @@ impl<W: World> Node<W> {
                 bytes += pointer.bytes();
                 if bytes > bytes_max {
                     return Err(RequestError::Invalid(format!(
-                        "Rejected an oversized mutation: what it writes to materialized views takes more than {bytes_max} bytes"
+                        "Rejected an oversized mutation: its materialized view updates exceed {bytes_max} bytes"
                     )));
                 }
                 pointers.push(pointer);
@@ -111,7 +111,8 @@ impl<W: World> Node<W> {
     ) -> Result<(), PeerFailure> {
         let written = self.point_to(metadata, late, late.epoch, ConsistencyLevel::Quorum);
         let failed = |error: RequestError| {
-            let message = format!("its pointers in a view cannot be written: {error}");
+            let message =
+                format!("failed to write the materialized view entries for the mutation: {error}");
             PeerFailure::new(FailureReason::Unknown, &message)
         };
         written.await.map_err(failed)

@@ -294,7 +294,7 @@ impl<W: World> Node<W> {
         let metadata = &request.metadata;
         let table = metadata
             .table_by_id(mutation.table)
-            .ok_or_else(|| RequestError::Invalid("the table was dropped meanwhile".to_owned()))?;
+            .ok_or_else(|| RequestError::Invalid("the table has been dropped".to_owned()))?;
         let keyspace = metadata
             .keyspace(&table.keyspace)
             .map_err(|missing| RequestError::Invalid(missing.to_string()))?;

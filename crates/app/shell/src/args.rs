@@ -14,11 +14,11 @@ pub struct ShellArgs {
     #[arg(value_name = "HOST")]
     pub(crate) positional_host: Option<String>,
 
-    /// The port of that node's service [default: 9160]
+    /// The node's gRPC port [default: 9160]
     #[arg(value_name = "PORT")]
     pub(crate) positional_port: Option<u16>,
 
-    /// Nodes to contact, host or host:port, separated by commas; one that answers is enough
+    /// Contact points, as a comma-separated list of HOST or HOST:PORT; one must be reachable
     #[arg(
         long,
         env = "QUORATE_HOST",
@@ -28,43 +28,43 @@ pub struct ShellArgs {
     )]
     pub(crate) host: Vec<String>,
 
-    /// As whom to come, and how to encrypt
+    /// Authentication and TLS options
     #[command(flatten)]
     pub(crate) access: AccessArgs,
 
-    /// Runs these statements and ends
+    /// Execute these statements and exit
     #[arg(short, long, value_name = "STATEMENTS", conflicts_with = "file")]
     pub(crate) execute: Option<String>,
 
-    /// Runs the statements of a file and ends
+    /// Execute the statements in a file and exit
     #[arg(short, long, value_name = "FILE")]
     pub(crate) file: Option<PathBuf>,
 
-    /// The keyspace of names without one
+    /// The default keyspace, as set by USE
     #[arg(short, long, value_name = "KEYSPACE")]
     pub(crate) keyspace: Option<String>,
 
-    /// The consistency level to begin with; without, the nodes' default
+    /// The initial consistency level; if omitted, the node's default applies
     #[arg(long, value_name = "LEVEL", value_parser = consistency_level)]
     pub(crate) consistency: Option<ConsistencyLevel>,
 
-    /// How rows are shown
+    /// The output format for results
     #[arg(long, value_enum, default_value_t = OutputFormat::Table)]
     pub(crate) format: OutputFormat,
 
-    /// Goes on after a statement that failed (with --execute, --file or a script on standard input)
+    /// Continue after a failed statement (with --execute, --file or a script on standard input)
     #[arg(long)]
     pub(crate) continue_on_error: bool,
 
-    /// No colours
+    /// Disable colored output
     #[arg(short = 'C', long)]
     pub(crate) no_color: bool,
 
-    /// Seconds that a request may take
+    /// The request timeout, in seconds
     #[arg(long, value_name = "SECONDS", default_value = "10", value_parser = seconds)]
     pub(crate) request_timeout: Duration,
 
-    /// Seconds that connecting may take
+    /// The connection timeout, in seconds
     #[arg(long, value_name = "SECONDS", default_value = "5", value_parser = seconds)]
     pub(crate) connect_timeout: Duration,
 }
@@ -96,10 +96,12 @@ fn consistency_level(name: &str) -> Result<ConsistencyLevel, String> {
 fn seconds(text: &str) -> Result<Duration, String> {
     let seconds: f64 = text
         .parse()
-        .map_err(|_| format!("expected seconds, got '{text}'"))?;
+        .map_err(|_| format!("expected a number of seconds, got '{text}'"))?;
     match Duration::try_from_secs_f64(seconds) {
         Ok(duration) if !duration.is_zero() => Ok(duration),
-        _ => Err(format!("expected seconds above 0, got '{text}'")),
+        _ => Err(format!(
+            "expected a number of seconds greater than 0, got '{text}'"
+        )),
     }
 }
 

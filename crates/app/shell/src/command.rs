@@ -143,7 +143,7 @@ pub(crate) fn parse_command(text: &str) -> Result<Command, String> {
         ("HISTORY", [count]) => Command::History(
             count
                 .parse()
-                .map_err(|_| format!("expected HISTORY and a number, got '{count}'"))?,
+                .map_err(|_| format!("HISTORY expects a number of entries, got '{count}'"))?,
         ),
         ("COPY", _) => Command::Copy(Box::new(CopyCommand::parse(text)?)),
         ("LOGIN", [role, password @ ..]) if password.len() < 2 => Command::Login {
@@ -152,7 +152,7 @@ pub(crate) fn parse_command(text: &str) -> Result<Command, String> {
         },
         _ => {
             return Err(format!(
-                "Improper {upper} command. HELP {upper} shows how it is written."
+                "Improper {upper} command. Type HELP {upper} for its syntax."
             ));
         }
     })
@@ -166,7 +166,7 @@ fn consistency(level: &str) -> Result<ConsistencyLevel, String> {
     level.parse().map_err(|_| {
         let names = ConsistencyLevel::EVERY.map(ConsistencyLevel::name);
         format!(
-            "'{level}' is no consistency level; there are {}",
+            "'{level}' is not a consistency level; valid levels are {}",
             names.join(", ")
         )
     })
@@ -176,7 +176,7 @@ fn serial_consistency(level: &str) -> Result<ConsistencyLevel, String> {
     match level.parse::<ConsistencyLevel>() {
         Ok(level) if level.is_serial() => Ok(level),
         _ => Err(format!(
-            "'{level}' is no serial consistency level; there are SERIAL, LOCAL_SERIAL"
+            "'{level}' is not a serial consistency level; valid levels are SERIAL, LOCAL_SERIAL"
         )),
     }
 }
@@ -195,7 +195,7 @@ fn paging(args: &[&str]) -> Result<Paging, String> {
         && let Ok(rows) = count.parse::<u32>()
     {
         if rows == 0 {
-            return Err("a page has at least one row".to_owned());
+            return Err("the page size must be at least 1".to_owned());
         }
         return Ok(Paging::Rows(rows));
     }
@@ -304,22 +304,22 @@ mod tests {
         let cases = [
             (
                 "SERIAL CONSISTENCY QUORUM",
-                "'QUORUM' is no serial consistency level; there are SERIAL, LOCAL_SERIAL",
+                "'QUORUM' is not a serial consistency level; valid levels are SERIAL, LOCAL_SERIAL",
             ),
             ("TRACING maybe", "expected TRACING ON or TRACING OFF"),
-            ("PAGING 0", "a page has at least one row"),
+            ("PAGING 0", "the page size must be at least 1"),
             ("SOURCE", "expected SOURCE 'file'"),
             (
                 "LOGIN",
-                "Improper LOGIN command. HELP LOGIN shows how it is written.",
+                "Improper LOGIN command. Type HELP LOGIN for its syntax.",
             ),
             (
                 "FORMAT yaml",
-                "'yaml' is no format; there are table, expanded, json, csv",
+                "'yaml' is not an output format; valid formats are table, expanded, json, csv",
             ),
             (
                 "EXIT now",
-                "Improper EXIT command. HELP EXIT shows how it is written.",
+                "Improper EXIT command. Type HELP EXIT for its syntax.",
             ),
         ];
         for (text, expected) in cases {

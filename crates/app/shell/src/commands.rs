@@ -65,7 +65,9 @@ impl Session {
                 self.output.results().write_all(text.as_bytes())?;
             }
             Command::History(_) => {
-                return Err(ShellError::command("HISTORY is for interactive sessions"));
+                return Err(ShellError::command(
+                    "HISTORY is available only in interactive sessions",
+                ));
             }
             Command::Login { role, password } => self.log_in(role, password).await?,
         }
@@ -218,7 +220,7 @@ impl Session {
             Show::Session(None) => self.print_last_trace()?,
             Show::Session(Some(_)) => {
                 return Err(ShellError::command(
-                    "traces are not stored, so they have no ids; SHOW SESSION shows the last one",
+                    "the shell does not look up traces by ID; use SHOW SESSION without an ID to show the last trace",
                 ));
             }
             Show::Replicas { token, keyspace } => self.show_replicas(token, keyspace).await?,
@@ -234,7 +236,9 @@ impl Session {
         let view = self.client().await?.cluster();
         let keyspace = keyspace
             .or_else(|| self.connection.keyspace())
-            .ok_or_else(|| ShellError::command("expected a keyspace, for none is in use"))?;
+            .ok_or_else(|| {
+                ShellError::command("no keyspace is in use; run SHOW REPLICAS token keyspace")
+            })?;
         if !view.keyspaces.contains_key(&keyspace) {
             return Err(ShellError::command(format!(
                 "'{keyspace}' not found in keyspaces"

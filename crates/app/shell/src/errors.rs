@@ -122,7 +122,7 @@ const fn summary(error: &RequestError) -> &'static str {
         | RequestError::ReadTimeout { .. } => {
             "Coordinator node timed out waiting for replica nodes' responses"
         }
-        RequestError::ConditionalUnknown { .. } => "Unknown outcome of a conditional write",
+        RequestError::ConditionalUnknown { .. } => "LWT outcome unknown",
         RequestError::ReadFailure { .. } => "Replica(s) failed to execute read",
         RequestError::WriteFailure { .. } => "Replica(s) failed to execute write",
         RequestError::FunctionFailure { .. } => "User Defined Function failure",

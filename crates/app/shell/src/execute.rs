@@ -28,11 +28,12 @@ impl Session {
             let last = self.last_unknown.clone();
             let (ticket, unknown) = last.ok_or_else(|| {
                 ShellError::command(
-                    "no outcome was unknown in this session; SETTLE ticket asks for another",
+                    "no LWT in this session has had an unknown outcome; use SETTLE ticket to check an LWT from another session",
                 )
             })?;
-            self.output
-                .message(&format!("Whether this was applied: {unknown}\n"))?;
+            self.output.message(&format!(
+                "Checking whether this statement was applied: {unknown}\n"
+            ))?;
             return self.run_settled(&format!("SETTLE {ticket}")).await;
         }
         self.run_settled(cql).await
@@ -190,7 +191,7 @@ impl Session {
         let receipts = mem::take(&mut self.last_receipts);
         if receipts.is_empty() {
             return Err(ShellError::command(
-                "no statement was traced yet; TRACING ON traces the next ones",
+                "no statement has been traced yet; run TRACING ON first",
             ));
         }
         let screen = self.output.screen(false);

@@ -27,13 +27,13 @@ use std::str::FromStr;
 /// How rows are shown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum OutputFormat {
-    /// Columns side by side.
+    /// An aligned table, as in cqlsh.
     Table,
-    /// A line for each value.
+    /// One line for each column value.
     Expanded,
-    /// An object a line.
+    /// One JSON object for each row.
     Json,
-    /// Comma-separated values under a header.
+    /// Comma-separated values with a header line.
     Csv,
 }
 
@@ -64,7 +64,7 @@ impl FromStr for OutputFormat {
             .find(|format| format.name().eq_ignore_ascii_case(name))
             .ok_or_else(|| {
                 let names = Self::EVERY.map(Self::name).join(", ");
-                format!("'{name}' is no format; there are {names}")
+                format!("'{name}' is not an output format; valid formats are {names}")
             })
     }
 }

@@ -3,83 +3,98 @@
 use crate::format::width;
 
 /// Topics with what they show: the shell's commands first, then CQL's statements.
-const TOPICS: [(&str, &str); 45] = [
+const TOPICS: [(&str, &str); 48] = [
     (
         "CAPTURE",
         "CAPTURE 'file' | CAPTURE OFF | CAPTURE\n\
-         Sends results to the end of a file instead of the screen, until CAPTURE OFF.",
+         Appends query results to a file instead of printing them, until CAPTURE OFF.",
     ),
     ("CLEAR", "CLEAR | CLS\nClears the screen."),
     (
         "CONSISTENCY",
         "CONSISTENCY [ANY | ONE | TWO | THREE | QUORUM | ALL | LOCAL_QUORUM | EACH_QUORUM |\n\
          SERIAL | LOCAL_SERIAL | LOCAL_ONE]\n\
-         Sets, or shows, how many replicas must answer.",
+         Sets the consistency level of later statements, or shows the current level.",
     ),
     (
         "COPY",
         "COPY table [(column, …)] FROM 'file' | STDIN [WITH option = value [AND …]]\n\
          COPY table [(column, …)] TO 'file' | STDOUT [WITH option = value [AND …]]\n\
-         Loads and writes CSV.\n\
-         Both: HEADER, DELIMITER, QUOTE, ESCAPE, NULL, DATETIMEFORMAT, DECIMALSEP, THOUSANDSSEP,\n\
+         Imports or exports CSV data.\n\
+         Common options: HEADER, DELIMITER, QUOTE, ESCAPE, NULL, DATETIMEFORMAT, DECIMALSEP, THOUSANDSSEP,\n\
          BOOLSTYLE, NUMPROCESSES, MAXATTEMPTS, REPORTFREQUENCY, ENCODING (utf8).\n\
-         FROM: SKIPROWS, MAXROWS, SKIPCOLS, MAXPARSEERRORS, MAXINSERTERRORS, ERRFILE, CHUNKSIZE,\n\
+         COPY FROM: SKIPROWS, MAXROWS, SKIPCOLS, MAXPARSEERRORS, MAXINSERTERRORS, ERRFILE, CHUNKSIZE,\n\
          MINBATCHSIZE, MAXBATCHSIZE, INGESTRATE, TTL, COMMENT, RESUME.\n\
-         TO: PAGESIZE, BEGINTOKEN, ENDTOKEN.\n\
-         FROM with HEADER = TRUE and no columns takes the columns from the header. An empty field\n\
-         is null. Rows that fail go to ERRFILE (import_ks_table.err), each under a line with the\n\
-         reason: load them with COMMENT = '#'. RESUME = TRUE goes on where a load was interrupted.\n\
-         STDIN ends with a line \\.",
+         COPY TO: PAGESIZE, BEGINTOKEN, ENDTOKEN.\n\
+         With HEADER = TRUE and no column list, COPY FROM takes the column names from the header.\n\
+         An empty field is null. Failed rows are written to ERRFILE (default import_ks_table.err),\n\
+         each after a comment line with the error; import that file with COMMENT = '#'.\n\
+         RESUME = TRUE continues an interrupted import.\n\
+         To end input from STDIN, enter a line that contains only \\.",
     ),
     (
         "DESCRIBE",
         "DESCRIBE CLUSTER | [FULL] SCHEMA | KEYSPACES | [ONLY] KEYSPACE [name] | TABLES | TABLE name |\n\
-         TYPES | FUNCTIONS | AGGREGATES | name    (DESC for short)\n\
-         Shows what there is, as statements that would make it again.",
+         INDEX name | MATERIALIZED VIEW name | TYPES | FUNCTIONS | AGGREGATES | name\n\
+         (DESC for short)\n\
+         Lists schema objects, or prints the CQL statements that create them.",
     ),
-    ("EXIT", "EXIT | QUIT\nEnds the shell."),
+    ("EXIT", "EXIT | QUIT\nExits the shell."),
     (
         "EXPAND",
-        "EXPAND [ON | OFF]\nShows rows with a line for each value.",
+        "EXPAND [ON | OFF]\nPrints each row vertically, with one line for each column.",
     ),
     (
         "EXPLAIN",
         "EXPLAIN CONSISTENCY statement;\n\
-         Carries the statement out and shows its receipt: replicas asked, answers, steps, and the\n\
-         guarantee that follows.",
+         Executes the statement and shows its receipt: the replicas contacted, their responses, the\n\
+         timing of each step and the resulting guarantee. This is not a dry run: writes are applied.",
     ),
     (
         "FORMAT",
-        "FORMAT [table | expanded | json | csv]\nSets, or shows, how rows are shown.",
+        "FORMAT [table | expanded | json | csv]\nSets the output format, or shows the current one.",
     ),
-    ("HELP", "HELP [topic …] | ?\nThis."),
-    ("HISTORY", "HISTORY [n]\nShows the last n entries (50)."),
+    (
+        "HELP",
+        "HELP [topic …] | ?\nShows help on the given topics, or lists all topics.",
+    ),
+    (
+        "HISTORY",
+        "HISTORY [n]\nShows the last n entries of the command history (default 50).",
+    ),
     (
         "LOGIN",
         "LOGIN role [password]\n\
-         Goes on as another role. Without a password, it is asked for.",
+         Logs in as another role. Prompts for the password if it is omitted.",
     ),
     (
         "PAGING",
-        "PAGING [ON | OFF | rows]\nStops after each page of rows; sets how many a page has.",
+        "PAGING [ON | OFF | rows]\nTurns paging of results on or off, or sets the page size.",
     ),
     (
         "RECEIPT",
-        "RECEIPT [ON | OFF]\nShows after each statement what it delivered.",
+        "RECEIPT [ON | OFF]\n\
+         Prints a receipt after each statement: the replicas that responded and the consistency\n\
+         guarantee that the request achieved.",
     ),
     (
         "SERIAL",
-        "SERIAL CONSISTENCY [SERIAL | LOCAL_SERIAL]\nSets, or shows, the level of conditions.",
+        "SERIAL CONSISTENCY [SERIAL | LOCAL_SERIAL]\n\
+         Sets the serial consistency level of lightweight transactions (LWTs), or shows it.",
     ),
     (
         "SHOW",
         "SHOW VERSION | HOST | SESSION | REPLICAS token [keyspace]\n\
-         SESSION shows the last trace again.",
+         Shows the shell and server versions, the connected node, the last trace, or the replicas\n\
+         of a token.",
     ),
-    ("SOURCE", "SOURCE 'file'\nRuns the statements of a file."),
+    (
+        "SOURCE",
+        "SOURCE 'file'\nExecutes the statements in a file.",
+    ),
     (
         "TRACING",
-        "TRACING [ON | OFF]\nShows after each statement what happened when, and where.",
+        "TRACING [ON | OFF]\nPrints a trace after each statement, with the time of each step.",
     ),
     (
         "ALTER_KEYSPACE",
@@ -99,6 +114,24 @@ const TOPICS: [(&str, &str); 45] = [
         "BEGIN [UNLOGGED | COUNTER] BATCH [USING TIMESTAMP n] statement; … APPLY BATCH;",
     ),
     (
+        "CREATE_AGGREGATE",
+        "CREATE [OR REPLACE] AGGREGATE [IF NOT EXISTS] name (type, …)\n  \
+         SFUNC function STYPE type [FINALFUNC function] [INITCOND value];\n\
+         DROP AGGREGATE [IF EXISTS] name [(type, …)];\n\
+         Defines an aggregate from user-defined functions (see HELP CREATE_FUNCTION). The state\n\
+         starts as INITCOND. For each row, SFUNC takes the state and the arguments and returns the\n\
+         new state. FINALFUNC converts the last state into the result.",
+    ),
+    (
+        "CREATE_FUNCTION",
+        "CREATE [OR REPLACE] FUNCTION [IF NOT EXISTS] name (argument type, …)\n  \
+         (CALLED | RETURNS NULL) ON NULL INPUT RETURNS type LANGUAGE wasm AS 'module';\n\
+         DROP FUNCTION [IF EXISTS] name [(type, …)];\n\
+         Defines a function whose body is a base64-encoded WebAssembly module. Java and JavaScript\n\
+         are not supported. The nodes must have user_functions = true, and callers need the EXECUTE\n\
+         permission.",
+    ),
+    (
         "CREATE_INDEX",
         "CREATE INDEX [IF NOT EXISTS] [name] ON table (column | keys(c) | values(c) | entries(c) | full(c))\n  \
          [USING 'sai' [WITH OPTIONS = {'case_sensitive': 'false'}]];    DROP INDEX [IF EXISTS] name;",
@@ -110,7 +143,7 @@ const TOPICS: [(&str, &str); 45] = [
     (
         "CREATE_ROLE",
         "CREATE ROLE [IF NOT EXISTS] name WITH PASSWORD = '…' AND LOGIN = true [AND SUPERUSER = true];\n\
-         ALTER ROLE and DROP ROLE change it and take it away.",
+         ALTER ROLE name WITH option = value [AND …];    DROP ROLE [IF EXISTS] name;",
     ),
     (
         "CREATE_TABLE",
@@ -123,6 +156,18 @@ const TOPICS: [(&str, &str); 45] = [
         "CREATE TYPE [IF NOT EXISTS] name (field type, …);    DROP TYPE [IF EXISTS] name;",
     ),
     (
+        "CREATE_VIEW",
+        "CREATE MATERIALIZED VIEW [IF NOT EXISTS] name AS SELECT column, … | * FROM table\n  \
+         WHERE column IS NOT NULL [AND …] PRIMARY KEY ((partition, …), clustering, …)\n  \
+         [WITH CLUSTERING ORDER BY (…) AND option = value];\n\
+         ALTER MATERIALIZED VIEW [IF EXISTS] name WITH option = value;\n\
+         DROP MATERIALIZED VIEW [IF EXISTS] name;\n\
+         A materialized view presents the rows of a table under another primary key. That key must\n\
+         contain all primary key columns of the table and at most one other column, and the WHERE\n\
+         clause must restrict each of them. A view is read-only, and can be queried once\n\
+         system.built_views lists it.",
+    ),
+    (
         "DELETE",
         "DELETE [column, …] FROM table [USING TIMESTAMP n] WHERE … [IF EXISTS | IF …];",
     ),
@@ -130,10 +175,11 @@ const TOPICS: [(&str, &str); 45] = [
     ("DROP_TABLE", "DROP TABLE [IF EXISTS] name;"),
     (
         "GRANT",
-        "GRANT ALL | CREATE | ALTER | DROP | SELECT | MODIFY | AUTHORIZE | DESCRIBE |\n  \
-         UNMASK | SELECT_MASKED \
-         ON ALL KEYSPACES | KEYSPACE name | TABLE name | ALL ROLES | ROLE name TO role;\n\
-         GRANT role TO role;    REVOKE … FROM role takes it back",
+        "GRANT ALL | CREATE | ALTER | DROP | SELECT | MODIFY | AUTHORIZE | DESCRIBE | EXECUTE |\n  \
+         UNMASK | SELECT_MASKED\n  \
+         ON ALL KEYSPACES | KEYSPACE name | TABLE name | ALL ROLES | ROLE name |\n  \
+         ALL FUNCTIONS [IN KEYSPACE name] | FUNCTION name(type, …) TO role;\n\
+         GRANT role TO role;    REVOKE … FROM role;",
     ),
     (
         "INSERT",
@@ -152,9 +198,11 @@ const TOPICS: [(&str, &str); 45] = [
     (
         "SETTLE",
         "SETTLE [ticket];\n\
-         Finds out what became of a conditional statement whose outcome was unknown: the last one, or that of the\n\
-         ticket in the error. true: it was applied. false: it was not, and never will be. Asks for MODIFY, and for an\n\
-         answer within ten minutes. While too few replicas are there, it is unknown still: ask again.",
+         Determines whether a lightweight transaction (LWT) with an unknown outcome was applied.\n\
+         The ticket is in the LWT's error message; without one, SETTLE checks the last such LWT of\n\
+         this session. It returns true if the LWT was applied, and false if it was not and never\n\
+         will be. SETTLE requires the MODIFY permission and must be run within ten minutes of the\n\
+         LWT. If too few replicas are up, the outcome is still unknown: run SETTLE again later.",
     ),
     ("TRUNCATE", "TRUNCATE [TABLE] name;"),
     (
@@ -166,7 +214,7 @@ const TOPICS: [(&str, &str); 45] = [
         "TYPES",
         "ascii bigint blob boolean counter date decimal double duration float inet int smallint text\n\
          time timestamp timeuuid tinyint uuid varchar varint\n\
-         list<t> set<t> map<t, t> tuple<t, …> vector<t, n> frozen<t>, and those of CREATE TYPE",
+         list<t> set<t> map<t, t> tuple<t, …> vector<t, n> frozen<t>, and user-defined types",
     ),
     (
         "BLOB_INPUT",
@@ -175,7 +223,7 @@ const TOPICS: [(&str, &str); 45] = [
     ("BOOLEAN_INPUT", "true, false"),
     (
         "DATE_INPUT",
-        "'2024-02-29', or days around 2147483648 for 1970-01-01",
+        "'2024-02-29', or an unsigned number of days, where 2147483648 is 1970-01-01",
     ),
     (
         "TIME_INPUT",
@@ -204,16 +252,17 @@ pub(crate) fn help(wanted: &[String]) -> Result<String, String> {
     if wanted.is_empty() {
         let (commands, cql) = TOPICS.split_at(COMMANDS);
         return Ok(format!(
-            "\nCommands of the shell\n=====================\n{}\nCQL\n===\n{}\n\
-             HELP topic shows one. Statements end with a semicolon, commands with the line.\n\n",
+            "\nShell commands\n==============\n{}\nCQL\n===\n{}\n\
+             Type HELP topic for details. CQL statements end with a semicolon; shell commands need none.\n\n",
             in_columns(commands),
             in_columns(cql)
         ));
     }
     let mut text = String::new();
     for name in wanted {
-        let (_, shown) = find(name)
-            .ok_or_else(|| format!("There is no help on '{name}'; HELP lists what there is."))?;
+        let (_, shown) = find(name).ok_or_else(|| {
+            format!("No help is available for '{name}'. Type HELP for a list of topics.")
+        })?;
         text.push_str(&["\n", shown, "\n\n"].concat());
     }
     Ok(text)
@@ -227,6 +276,13 @@ fn find(name: &str) -> Option<&'static (&'static str, &'static str)> {
         "ALTER_ROLE" | "DROP_ROLE" | "ROLE" | "ROLES" | "USER" | "CREATE_USER" => "CREATE_ROLE",
         "REVOKE" | "PERMISSIONS" => "GRANT",
         "LIST_ROLES" | "LIST_PERMISSIONS" => "LIST",
+        "VIEW"
+        | "VIEWS"
+        | "CREATE_MATERIALIZED_VIEW"
+        | "ALTER_MATERIALIZED_VIEW"
+        | "DROP_MATERIALIZED_VIEW" => "CREATE_VIEW",
+        "FUNCTION" | "FUNCTIONS" | "DROP_FUNCTION" => "CREATE_FUNCTION",
+        "AGGREGATE" | "AGGREGATES" | "DROP_AGGREGATE" => "CREATE_AGGREGATE",
         other => other,
     };
     TOPICS.iter().find(|(topic, _)| *topic == name)
@@ -262,6 +318,18 @@ mod tests {
             assert!(help(&[(*word).to_owned()]).is_ok(), "{word}");
         }
         assert!(help(&["NONSENSE".to_owned()]).is_err());
+    }
+
+    #[test]
+    fn views_and_functions_have_help() {
+        for (topic, syntax) in [
+            ("CREATE_MATERIALIZED_VIEW", "CREATE MATERIALIZED VIEW"),
+            ("FUNCTIONS", "LANGUAGE wasm"),
+            ("DROP_AGGREGATE", "DROP AGGREGATE"),
+        ] {
+            let page = help(&[topic.to_owned()]).unwrap();
+            assert!(page.contains(syntax), "{page}");
+        }
     }
 
     #[test]

@@ -49,7 +49,7 @@ pub(crate) async fn run(mut session: Session) -> anyhow::Result<ExitCode> {
         .history_ignore_dups(true)?
         .completion_type(CompletionType::List)
         .build();
-    let mut editor = LineEditor::with_config(config).context("the terminal can't be used")?;
+    let mut editor = LineEditor::with_config(config).context("cannot initialize the terminal")?;
     let helper = ShellHelper::new(Arc::clone(&session.connection), session.output.color());
     editor.set_helper(Some(helper));
     let history = history_path();
@@ -78,7 +78,7 @@ pub(crate) async fn run(mut session: Session) -> anyhow::Result<ExitCode> {
                 continue;
             }
             Err(ReadlineError::Eof) => break,
-            Err(error) => return Err(error).context("the terminal can't be read"),
+            Err(error) => return Err(error).context("cannot read from the terminal"),
         }
         if !is_complete(&open) {
             open.push('\n');

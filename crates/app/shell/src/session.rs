@@ -211,7 +211,7 @@ impl Session {
         Box::pin(async move {
             if self.source_depth == SOURCE_DEPTH_MAX {
                 return Err(ShellError::command(format!(
-                    "files SOURCE each other {SOURCE_DEPTH_MAX} deep; is it a circle?"
+                    "SOURCE commands are nested {SOURCE_DEPTH_MAX} deep; check whether the files include each other"
                 )));
             }
             let text = std::fs::read_to_string(path).map_err(|error| {

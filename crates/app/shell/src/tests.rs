@@ -144,9 +144,9 @@ async fn the_last_unknown_outcome_can_be_settled() {
         .await
         .unwrap();
     let said = sink.take();
-    assert!(said.contains("no outcome was unknown"), "{said}");
+    assert!(said.contains("no LWT in this session"), "{said}");
     assert!(said.contains("SETTLE 0xabcd"), "{said}");
-    assert!(said.contains("Whether this was applied: lost"), "{said}");
+    assert!(said.contains("this statement was applied: lost"), "{said}");
     assert!(said.contains("settled"), "{said}");
 }
 
@@ -172,7 +172,7 @@ async fn what_commands_set_goes_with_the_next_statements() {
     let said = sink.take();
     assert_eq!(said, "Receipts are off.\n\nguarantee    all of it\n\n");
     run(&mut session, "TRACING ON\nany;").await.unwrap();
-    assert!(sink.take().contains("Trace of the request"));
+    assert!(sink.take().contains("Request trace"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -188,7 +188,7 @@ async fn files_run_files_but_not_in_a_circle() {
     let (mut session, sink) = node.session(&[]);
     assert!(run(&mut session, &script).await.is_err());
     let said = sink.take();
-    assert!(said.contains("is it a circle?"), "{said}");
+    assert!(said.contains("include each other"), "{said}");
     assert_eq!(said.lines().count(), 1, "said once: {said}");
 }
 

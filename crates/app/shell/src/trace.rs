@@ -51,10 +51,7 @@ pub(crate) fn write_trace(
             Row::new(Arc::clone(&columns), values)
         })
         .collect();
-    writeln!(
-        out,
-        "\nTrace of the request (microseconds), from its receipt:"
-    )?;
+    writeln!(out, "\nRequest trace (times in microseconds):")?;
     let mut printer = printer(OutputFormat::Table, screen);
     printer.page(out, &columns, &rows)?;
     printer.end(out, None)
@@ -118,7 +115,7 @@ mod tests {
         assert_eq!(
             String::from_utf8(out).unwrap(),
             r"
-Trace of the request (microseconds), from its receipt:
+Request trace (times in microseconds):
 
  activity           | source      | source_elapsed
 --------------------+-------------+----------------

@@ -134,7 +134,7 @@ impl Transformation {
         let transformation = Self::read(&mut reader)?;
         reader.finish()?;
         if transformation.level() != level {
-            return corrupt(format!("the entry is not of level {level}"));
+            return corrupt(format!("the entry does not match its format level {level}"));
         }
         Ok(transformation)
     }
@@ -168,14 +168,14 @@ fn corrupt<T>(message: impl Into<String>) -> Result<T, CorruptMetadata> {
 /// The level that the version says, and what follows it.
 fn versioned(bytes: &[u8]) -> Result<(Level, Reader<'_>), CorruptMetadata> {
     let Some((version, rest)) = bytes.split_first() else {
-        return corrupt("no bytes");
+        return corrupt("the data is empty");
     };
     let Some(level) = Level::of_encoded(bytes) else {
-        return corrupt(format!("version {version} belongs to no level"));
+        return corrupt(format!("unknown format version {version}"));
     };
     if level > Level::NEWEST {
         return corrupt(format!(
-            "it is of level {level}, this build of level {}: the cluster needs a newer build",
+            "it has format level {level}, but this build reads levels up to {}: upgrade this node",
             Level::NEWEST
         ));
     }
@@ -186,7 +186,7 @@ fn versioned(bytes: &[u8]) -> Result<(Level, Reader<'_>), CorruptMetadata> {
 fn check(metadata: &Metadata) -> Result<(), CorruptMetadata> {
     for host_id in &metadata.metadata_replicas {
         if !metadata.nodes.contains_key(host_id) {
-            return corrupt(format!("metadata replica {host_id} is no node"));
+            return corrupt(format!("metadata replica {host_id} is not a known node"));
         }
     }
     // Whoever replaces a node has its tokens before that has gone.
@@ -204,12 +204,12 @@ fn check(metadata: &Metadata) -> Result<(), CorruptMetadata> {
         for table in keyspace.tables.values() {
             if table.keyspace != keyspace.name {
                 return corrupt(format!(
-                    "table {} lies in another keyspace",
+                    "table {} is stored under another keyspace",
                     table.full_name()
                 ));
             }
             if !ids.insert(table.id) {
-                return corrupt(format!("table id {} has two tables", table.id));
+                return corrupt(format!("table id {} is used by two tables", table.id));
             }
         }
     }
@@ -275,7 +275,7 @@ impl Coded for MovementStep {
         match u8::read(reader)? {
             1 => Ok(Self::Copying),
             2 => Ok(Self::Settling),
-            code => corrupt(format!("step of a movement {code}")),
+            code => corrupt(format!("unknown movement step {code}")),
         }
     }
 }
@@ -297,7 +297,7 @@ impl Coded for NodeState {
             2 => Ok(Self::Normal),
             3 => Ok(Self::Leaving),
             4 => Ok(Self::Left),
-            code => corrupt(format!("node state {code}")),
+            code => corrupt(format!("unknown node state {code}")),
         }
     }
 }

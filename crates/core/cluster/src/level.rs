@@ -70,7 +70,7 @@ impl Metadata {
             .find(|node| Level::of_build(&node.build) < level)
         {
             return Err(Refused::Node(format!(
-                "{} runs {}, which cannot read level {level}: upgrade it first, or take it out",
+                "node {} runs version {}, which cannot read format level {level}: upgrade it first, or remove it from the cluster",
                 old.internode, old.build
             )));
         }
@@ -84,7 +84,7 @@ impl Metadata {
             return Ok(());
         }
         Err(Refused::Node(format!(
-            "the cluster is at level {}, which {build} cannot read",
+            "the cluster is at format level {}, which version {build} cannot read: upgrade this node",
             self.level
         )))
     }
@@ -163,6 +163,11 @@ mod tests {
             level: Level(Level::NEWEST.0 + 1),
         };
         let refused = Transformation::decode(&Transformation::Nodes(newer).encode());
-        assert!(refused.unwrap_err().to_string().contains("a newer build"));
+        assert!(
+            refused
+                .unwrap_err()
+                .to_string()
+                .contains("upgrade this node")
+        );
     }
 }

@@ -18,7 +18,9 @@ impl Metadata {
         let mut warnings = self.too_few_nodes(name, coming.unwrap_or(&keyspace.replication));
         if coming.is_some() {
             warnings.push(format!(
-                "The replicas of keyspace {name} are being copied to where they will be; its new replication is shown when that is done"
+                "The data of keyspace {name} is being streamed to its new replicas; the new \
+                 replication settings take effect when that finishes (see `quorate admin \
+                 movement`)"
             ));
         }
         warnings

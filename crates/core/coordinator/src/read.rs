@@ -457,7 +457,7 @@ impl Read {
         match merge_replies(&self.command, &replies) {
             Ok(merged) => self.repair(&hosts, merged.reply, merged.repairs, effects),
             Err(damage) => {
-                let error = RequestError::Server(format!("a replica sent a damaged row: {damage}"));
+                let error = RequestError::Server(format!("a replica sent a corrupt row: {damage}"));
                 self.finish(Err(error), effects);
             }
         }

@@ -173,28 +173,28 @@ impl Receipt {
         let (answered, factor) = (self.answered, self.replication_factor);
         if let Some(decision) = &self.decision {
             let among = match decision.serial_level {
-                ConsistencyLevel::LocalSerial => "LOCAL_SERIAL request of this datacenter",
-                _ => "SERIAL request",
+                ConsistencyLevel::LocalSerial => "LOCAL_SERIAL read in this datacenter",
+                _ => "SERIAL read",
             };
             let held = match self.timestamp {
-                Some(_) => format!("; what it wrote is durable on {answered} of {factor} replicas"),
+                Some(_) => format!("; the write is durable on {answered} of {factor} replicas"),
                 None => String::new(),
             };
             return format!(
-                "linearizable: it took effect at one moment between request and answer, in one order with every conditional \
-                 write and {among} for the partition, and saw all writes acknowledged at QUORUM before{held}"
+                "linearizable: the request took effect atomically, in a single order with every \
+                 LWT and {among} of the partition, and saw all earlier writes acknowledged at \
+                 QUORUM{held}"
             );
         }
         match self.digests {
             None => self.write_guarantee(),
             Some(_) if self.overlaps_quorum_writes() => format!(
-                "every write acknowledged at QUORUM before this read began is seen: {answered} of \
-                 {factor} replicas were compared, and any majority of writers overlaps them"
+                "this read sees every write acknowledged at QUORUM before it began: {answered} of \
+                 {factor} replicas were compared, which overlaps every write quorum"
             ),
-            Some(_) => format!(
-                "the newest of {answered} of {factor} replicas; writes acknowledged elsewhere may \
-                 be missing"
-            ),
+            Some(_) => {
+                format!("read from {answered} of {factor} replicas; the result may be stale")
+            }
         }
     }
 
@@ -206,13 +206,12 @@ impl Receipt {
     fn write_guarantee(&self) -> String {
         let (answered, factor) = (self.answered, self.replication_factor);
         if answered == 0 {
-            return "kept as a hint only: no replica holds it yet, and no read sees it until one does"
+            return "stored only as a hint: no replica has the write yet, and reads will not see it until the hint is delivered"
                 .to_owned();
         }
         let overlap = factor.saturating_sub(answered) + 1;
         format!(
-            "durable on {answered} of {factor} replicas; every read that compares {overlap} or more \
-             replicas sees it"
+            "durable on {answered} of {factor} replicas; visible to every read from {overlap} or more replicas"
         )
     }
 

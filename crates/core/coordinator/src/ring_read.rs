@@ -292,7 +292,7 @@ fn same_hosts(one: &ReplicaSet, other: &ReplicaSet) -> bool {
 /// As replicas count them: static values alone are one.
 fn live_rows_of(partition: &PartitionData, now: NowInSeconds) -> Result<u32, RequestError> {
     let live = live_rows(partition, now).map_err(|damage| {
-        RequestError::Server(format!("a replica sent a damaged row: {damage}"))
+        RequestError::Server(format!("a replica sent a corrupt row: {damage}"))
     })?;
     let alone = usize::from(live.static_row.is_some());
     Ok(live.rows.len().max(alone) as u32)

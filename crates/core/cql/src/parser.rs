@@ -75,7 +75,7 @@ fn parse<'a, T>(
     let mut parser = Parser::new(text);
     if parser.tokens.len() > TOKENS_MAX {
         let message = format!(
-            "more than {TOKENS_MAX} words and signs: prepare the statement and bind long lists, or split it"
+            "the statement has more than {TOKENS_MAX} lexical tokens: split it, or prepare it and bind long lists as values"
         );
         parser.position = TOKENS_MAX;
         return Err(parser.explain(&parser.refuse(message)));

@@ -87,10 +87,10 @@ pub trait PairCursor {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError<E> {
     /// The store failed.
-    #[error("the store failed: {0}")]
+    #[error("storage error: {0}")]
     Store(E),
     /// An entry cannot be read; other replicas have it.
-    #[error("{source} (entry {key:02x?})")]
+    #[error("{source} (storage key 0x{key:x})")]
     CorruptFragment {
         /// Its storage key.
         key: Bytes,
@@ -98,7 +98,7 @@ pub enum ReadError<E> {
         source: CorruptFragment,
     },
     /// A storage key cannot be read.
-    #[error("{source} (entry {key:02x?})")]
+    #[error("{source} (storage key 0x{key:x})")]
     CorruptKey {
         /// The key.
         key: Bytes,

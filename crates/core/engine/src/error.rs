@@ -9,13 +9,13 @@ use quorate_types::Token;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum EngineError {
     /// No such table here (yet, or any more). Nothing was done.
-    #[error("table {0} is not known here")]
+    #[error("table {0} is unknown to this node")]
     UnknownTable(TableId),
     /// The mutation was planned before its table was truncated. Nothing was done.
-    #[error("table {0} was truncated since the write was planned")]
+    #[error("table {0} was truncated after the write began")]
     Stale(TableId),
     /// What is stored cannot be read; other replicas have it. Nothing was changed.
-    #[error("table {table} holds an entry that cannot be read: {what} (key {key:02x?})")]
+    #[error("table {table} contains a corrupt entry: {what} (storage key 0x{key:x})")]
     Corrupt {
         /// In which table.
         table: TableId,
@@ -39,7 +39,9 @@ pub enum EngineError {
         partition: Bytes,
     },
     /// The mutation does not fit in the log. Nothing was done.
-    #[error("mutation of {bytes} bytes, at most {bytes_max} fit in the commit log")]
+    #[error(
+        "the mutation is {bytes} bytes, which exceeds the commit log's limit of {bytes_max} bytes"
+    )]
     TooLarge {
         /// Its bytes.
         bytes: usize,
@@ -53,11 +55,11 @@ pub enum EngineError {
     #[error("the disk is full: {0}")]
     DiskFull(String),
     /// The engine is closed or closing. Nothing was done.
-    #[error("the engine is closed")]
+    #[error("the storage engine is shut down")]
     Closed,
     /// An earlier failure left the state on disk unknown: every write is refused until the engine
     /// is opened again.
-    #[error("the engine takes no more writes: {0}")]
+    #[error("the storage engine has failed and rejects writes until the node is restarted: {0}")]
     Poisoned(String),
     /// A file could not be read or written.
     #[error("{0}")]

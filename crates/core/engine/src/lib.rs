@@ -200,7 +200,7 @@ impl Room {
         if self >= wanted {
             return Ok(());
         }
-        let why = "writes are taken again when there is room";
+        let why = "writes are rejected until disk space is freed";
         Err(EngineError::DiskFull(why.to_owned()))
     }
 }

@@ -266,7 +266,7 @@ pub fn encode_request(
     });
     if was_cut || body_bytes > BODY_BYTES_MAX {
         out.truncate(start);
-        return Err(Unencodable("something longer than its length can say"));
+        return Err(Unencodable("a field or body that is too long to encode"));
     }
     Ok(())
 }
@@ -284,17 +284,17 @@ fn check_version(version: Version, frame: &RequestFrame) -> Result<(), Unencodab
     let (is_v3, is_below_v5) = (version < Version::V4, version < Version::V5);
     refuse(
         is_v3 && has_unset,
-        "an unset value, which version 3 has not",
+        "an unset value, which protocol version 3 does not support",
     )?;
     refuse(
         is_v3 && !frame.custom_payload.is_empty(),
-        "a custom payload, which version 3 has not",
+        "a custom payload, which protocol version 3 does not support",
     )?;
     let (keyspace, now_in_seconds) = match &frame.request {
         Request::Query { parameters, .. } | Request::Execute { parameters, .. } => {
             let names = parameters.names.as_ref().map(Vec::len);
             let differ = names.is_some_and(|names| names != parameters.values.len());
-            refuse(differ, "not as many names as values")?;
+            refuse(differ, "different numbers of names and values")?;
             (&parameters.keyspace, parameters.now_in_seconds)
         }
         Request::Batch(batch) => (&batch.keyspace, batch.now_in_seconds),
@@ -306,7 +306,7 @@ fn check_version(version: Version, frame: &RequestFrame) -> Result<(), Unencodab
     };
     refuse(
         is_below_v5 && (keyspace.is_some() || now_in_seconds.is_some()),
-        "a keyspace or a time of its own, which only version 5 has",
+        "a keyspace or now_in_seconds option, which requires protocol version 5",
     )
 }
 

@@ -208,8 +208,9 @@ fn encode<R>(
     });
     if body_bytes > BODY_BYTES_MAX {
         out.truncate(start);
-        let error =
-            format!("the response has {body_bytes} bytes, at most {BODY_BYTES_MAX} may be sent");
+        let error = format!(
+            "the response is {body_bytes} bytes, which exceeds the limit of {BODY_BYTES_MAX} bytes; use a smaller page size"
+        );
         let error = Response::Error(RequestError::Server(error).into());
         encode_response(version, &ResponseFrame::new(frame.stream, error), None, out);
     }

@@ -49,7 +49,7 @@ pub enum SegmentError {
         computed: u32,
     },
     /// The payload is no lz4 block of the length that the header names.
-    #[error("segment payload is no lz4 block of {bytes} bytes")]
+    #[error("segment payload is not a valid LZ4 block of {bytes} bytes")]
     Compression {
         /// That length.
         bytes: usize,

@@ -39,7 +39,7 @@ const SLOT_MAX: Epoch = Epoch(1 << 62);
 /// Two values for one slot: Paxos was broken (a disk lost what it had promised to keep).
 /// Nothing was changed; this node must stop.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("slot {slot} is decided here with another value than a peer reports")]
+#[error("this node and a peer have committed different values for log entry {slot}")]
 pub struct Disagreement {
     /// Which slot.
     pub slot: Epoch,
@@ -49,7 +49,7 @@ pub struct Disagreement {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RecoverError {
     /// Entries are missing.
-    #[error("found slot {found}, expected at most {next}")]
+    #[error("log entries are missing: found entry {found}, expected at most {next}")]
     Gap {
         /// The slot of the record.
         found: Epoch,
@@ -57,19 +57,19 @@ pub enum RecoverError {
         next: Epoch,
     },
     /// Two values for one slot.
-    #[error("two values are recorded for slot {slot}")]
+    #[error("two values are recorded for log entry {slot}")]
     TwoValues {
         /// Which slot.
         slot: Epoch,
     },
     /// No log could ever be so long.
-    #[error("slot {slot} is impossible")]
+    #[error("log entry number {slot} is out of range")]
     TooLarge {
         /// Which slot.
         slot: Epoch,
     },
     /// An acceptor went back: the records are not in the order in which they were made.
-    #[error("the acceptor of slot {slot} went back to a smaller ballot")]
+    #[error("the promised ballot of log entry {slot} decreases")]
     PromiseWentBack {
         /// Which slot.
         slot: Epoch,

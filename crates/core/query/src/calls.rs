@@ -137,7 +137,7 @@ impl Prepared {
             }
             if bytes > COMPUTED_BYTES_MAX {
                 return Err(invalid(format!(
-                    "The user functions of a statement may give at most {COMPUTED_BYTES_MAX} bytes"
+                    "The results of the user-defined functions in one statement may take at most {COMPUTED_BYTES_MAX} bytes"
                 )));
             }
             markers.push(value);

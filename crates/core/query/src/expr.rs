@@ -49,7 +49,12 @@ impl Typed {
     /// The type of an operand, which planning lets through only when it is a scalar.
     fn scalar(&self) -> Result<Scalar, RequestError> {
         let scalar = self.cql_type.scalar();
-        scalar.ok_or_else(|| invalid(format!("{} is no operand", self.cql_type)))
+        scalar.ok_or_else(|| {
+            invalid(format!(
+                "Values of type {} cannot be used in arithmetic",
+                self.cql_type
+            ))
+        })
     }
 }
 

@@ -218,11 +218,16 @@ impl Plan {
 }
 
 fn settle(ticket: &str, names: &Names<'_>) -> Result<Plan, RequestError> {
-    let refused = || invalid("the ticket is none that a conditional request has given");
+    let refused = || {
+        invalid(
+            "Invalid SETTLE ticket: use the ticket from the error of an LWT whose outcome is unknown",
+        )
+    };
     let bytes = parse_text(&Scalar::Blob.into(), ticket).map_err(|_| refused())?;
     let (place, request) = Place::of_ticket(&bytes).map_err(|_| refused())?;
     let table = names.metadata.table_by_id(place.table);
-    let table = table.ok_or_else(|| invalid("the table of that request is gone"))?;
+    let table = table
+        .ok_or_else(|| invalid("The table that this SETTLE ticket refers to has been dropped"))?;
     Ok(Plan::Settle {
         table: Arc::clone(table),
         place,

@@ -176,7 +176,8 @@ pub(crate) fn compile_where(
         }
         if judged.is_partly_served(table) {
             return Err(invalid(format!(
-                "{REQUIRES_FILTERING}. Ranges, IN and several conditions need none when each has an index USING 'sai'"
+                "{REQUIRES_FILTERING}. Range, IN and multiple restrictions do not need ALLOW \
+                 FILTERING if each restricted column has an index USING 'sai'"
             )));
         }
     }

@@ -218,7 +218,7 @@ impl<'a> Pointing<'a> {
                 let key = partition.key.clone();
                 let place = RowKey { key, clustering };
                 for cell in row.cells {
-                    let target = target_of(&cell).ok_or_else(|| damaged("it is no pointer"))?;
+                    let target = target_of(&cell).ok_or_else(|| damaged("invalid view entry"))?;
                     match found.last_mut() {
                         Some(last) if last.place == place && last.target == target => {
                             last.cells.push(cell);
@@ -467,7 +467,9 @@ fn value_of(values: &[(ColumnId, Bytes)], column: ColumnId) -> Option<&[u8]> {
 }
 
 fn damaged(what: impl Display) -> RequestError {
-    RequestError::Server(format!("a row of a view or its base is damaged: {what}"))
+    RequestError::Server(format!(
+        "a row of a materialized view or its base table is corrupt: {what}"
+    ))
 }
 
 #[cfg(test)]

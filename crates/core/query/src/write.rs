@@ -198,13 +198,13 @@ impl ModifyPlan {
         };
         if timestamp > limits.max {
             return Err(invalid(format!(
-                "timestamp {timestamp} is too far in the future, at most {} is taken now",
+                "timestamp {timestamp} is too far in the future; the current maximum is {} (microseconds since 1970)",
                 limits.max
             )));
         }
         let warning = (timestamp > limits.usual_max).then(|| {
             format!(
-                "The timestamp {timestamp} is far in the future: until then it hides all other writes to the same columns"
+                "The timestamp {timestamp} is far in the future: until that time, this write hides all other writes to the same columns"
             )
         });
         let stamp = Stamp {

@@ -60,7 +60,9 @@ pub struct Held {
 
 /// The clients of the node hold all they may: there may be room a moment later, or on another node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("The requests of all clients need more than {bytes_max} bytes of memory")]
+#[error(
+    "The node is overloaded: client requests need more than its limit of {bytes_max} bytes of memory; retry later"
+)]
 pub struct NoRoom {
     /// What all may take.
     pub bytes_max: usize,
@@ -131,7 +133,7 @@ impl Share {
     /// Whether the node takes writes: they stay in memory after their answer.
     pub fn check_writable(&self) -> Result<(), RequestError> {
         if self.0.memory.is_short() {
-            let why = "The node is near the limit of its memory, and takes no writes for a moment";
+            let why = "The node is close to its memory limit and is temporarily rejecting writes; retry later";
             return Err(RequestError::Overloaded(why.to_owned()));
         }
         Ok(())

@@ -68,7 +68,8 @@ pub enum RequestError {
     },
     /// A conditional request may be applied, now or later, or not.
     #[error(
-        "CAS operation result is unknown - proposal accepted by {received} but not a quorum. What became of it says: SETTLE {ticket}"
+        "CAS operation result is unknown - proposal accepted by {received} but not a quorum. To \
+         find out whether it was applied, run: SETTLE {ticket}"
     )]
     ConditionalUnknown {
         /// Its serial level.
@@ -288,11 +289,13 @@ fn conditional_timeout(
 ) -> String {
     if is_applied {
         return format!(
-            "The write is applied, but only {received} of {block_for} replicas have said so in time"
+            "The write is applied, but only {received} of the {block_for} required replicas acknowledged it in time"
         );
     }
     format!(
-        "CAS operation timed out: received {received} of {block_for} required responses after {contentions} contention retries. Nothing was written, nor will be"
+        "CAS operation timed out: received {received} of {block_for} required responses after \
+         {contentions} contention retries. Nothing was written, and the request will not be \
+         applied later"
     )
 }
 

@@ -276,7 +276,7 @@ fn decimal_of_f64(number: f64) -> Result<Decimal, Failure> {
 
 fn move_in_time(op: ArithmeticOp, a: &Value, b: &Value) -> Result<Value, Failure> {
     let Value::Duration(duration) = b else {
-        return Err(Failure::new("the second operand is no duration"));
+        return Err(Failure::new("the second operand is not a duration"));
     };
     let sign = if op == ArithmeticOp::Subtract { -1 } else { 1 };
     let (months, days) = (
@@ -297,7 +297,7 @@ fn move_in_time(op: ArithmeticOp, a: &Value, b: &Value) -> Result<Value, Failure
         }
         _ => None,
     };
-    moved.ok_or_else(|| Failure::new("the result is beyond what the type holds"))
+    moved.ok_or_else(|| Failure::new("the result is out of range for its type"))
 }
 
 fn check_precision(duration: Duration, name: &str, is_whole: bool) -> Result<(), Failure> {

@@ -63,7 +63,9 @@ fn cast_to_text(value: &Value) -> Result<String, InvalidValue> {
         }
         .to_plain()
         .map_err(|TooLarge| {
-            InvalidValue(format!("a decimal of scale {scale} is too long for text"))
+            InvalidValue(format!(
+                "a decimal of scale {scale} is too long to convert to text"
+            ))
         })?,
         other => format_java(other, 'T'),
     })
@@ -75,11 +77,7 @@ fn moment(millis: i64, to: Scalar) -> Result<Value, InvalidValue> {
     }
     time::date_of_days(millis.div_euclid(time::MILLIS_PER_DAY))
         .map(Value::Date)
-        .ok_or_else(|| {
-            InvalidValue(format!(
-                "the timestamp {millis} is beyond what a date holds"
-            ))
-        })
+        .ok_or_else(|| InvalidValue(format!("the timestamp {millis} is out of range for a date")))
 }
 
 fn cast_number(value: &Value, to: Scalar) -> Result<Value, InvalidValue> {

@@ -124,7 +124,11 @@ pub fn compose(cql_type: &CqlType, parts: Vec<Option<Bytes>>) -> Result<Bytes, I
     let refused = |why: &str| Err(InvalidValue(why.to_owned()));
     match cql_type.unfrozen() {
         CqlType::Tuple(_) | CqlType::UserType(_) => {}
-        CqlType::Scalar(_) => return Err(InvalidValue(format!("{cql_type} has no parts"))),
+        CqlType::Scalar(_) => {
+            return Err(InvalidValue(format!(
+                "{cql_type} is not a collection, tuple or user-defined type"
+            )));
+        }
         _ if parts.contains(&None) => return refused("null is not supported inside collections"),
         CqlType::Map(..) if !parts.len().is_multiple_of(2) => {
             return refused("each key of a map needs a value");
@@ -133,7 +137,7 @@ pub fn compose(cql_type: &CqlType, parts: Vec<Option<Bytes>>) -> Result<Bytes, I
     }
     if !parts.is_empty() && cql_type.part_type(parts.len() - 1).is_none() {
         return Err(InvalidValue(format!(
-            "{cql_type} has no {} parts",
+            "a value of type {cql_type} cannot have {} components",
             parts.len()
         )));
     }
@@ -166,7 +170,7 @@ pub fn parts<'a>(cql_type: &'a CqlType, wire: &'a [u8]) -> Result<Vec<Part<'a>>,
         }
         CqlType::Vector(element, dimensions) => vector(element, *dimensions, wire),
         CqlType::Scalar(_) | CqlType::Frozen(_) => {
-            Err(InvalidValue(format!("{cql_type} is no collection")))
+            Err(InvalidValue(format!("{cql_type} is not a collection")))
         }
     }
 }

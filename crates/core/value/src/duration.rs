@@ -74,13 +74,13 @@ impl Duration {
         let mut next = || vint::read_signed(|| bytes.next());
         let (Some(months), Some(days), Some(nanos)) = (next(), next(), next()) else {
             return Err(InvalidValue(format!(
-                "Expected three numbers for a duration, but the bytes end ({})",
+                "Expected three numbers for a duration, but the value is truncated ({} bytes)",
                 wire.len()
             )));
         };
         if bytes.next().is_some() {
             return Err(InvalidValue(format!(
-                "Expected three numbers for a duration, but more bytes follow ({})",
+                "Expected three numbers for a duration, but the value has trailing data ({} bytes)",
                 wire.len()
             )));
         }

@@ -39,9 +39,7 @@ pub fn exponential(function: Exponential, value: &Value) -> Result<Value, Invali
             (Decimal { scale, unscaled }, false)
         }
         _ => {
-            return Err(InvalidValue(
-                "only decimals and varints have digits".to_owned(),
-            ));
+            return Err(InvalidValue("expected a decimal or varint".to_owned()));
         }
     };
     if function != Exponential::Exp && number.sign() != Sign::Plus {

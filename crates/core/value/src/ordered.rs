@@ -43,7 +43,7 @@ const ESCAPE_ENDS: u8 = 0xFF;
 
 /// Bytes that no key of the type has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("key is damaged at byte {offset}: expected {what}")]
+#[error("key is corrupt at byte {offset}: expected {what}")]
 pub struct CorruptKey {
     /// Where reading stopped, counted from the start of what was given to read.
     pub offset: usize,

@@ -10,7 +10,7 @@ use std::path::PathBuf;
 #[non_exhaustive]
 pub enum LogError {
     /// The record is larger than half a segment. Nothing was appended; the log goes on.
-    #[error("record of {bytes} bytes, at most {bytes_max} fit")]
+    #[error("the record is {bytes} bytes, which exceeds the limit of {bytes_max} bytes")]
     Oversized {
         /// Bytes of the payload.
         bytes: usize,
@@ -18,11 +18,11 @@ pub enum LogError {
         bytes_max: usize,
     },
     /// A record must have at least one byte. Nothing was appended; the log goes on.
-    #[error("record without bytes")]
+    #[error("the record is empty")]
     EmptyRecord,
     /// Another segment cannot be made for now: the disk is full, or the process is out of files or
     /// memory. Nothing was appended; the log goes on, and a later append tries again.
-    #[error("commit log segment {segment} cannot be made for now: {source}")]
+    #[error("cannot create commit log segment {segment}: {source}")]
     NoSegment {
         /// The segment that could not be made.
         segment: u64,
@@ -31,14 +31,14 @@ pub enum LogError {
     },
     /// An earlier write or sync failed, so what is on disk is unknown. Every later append and sync
     /// fails like this one; only opening the directory again helps.
-    #[error("log stopped: {reason}")]
+    #[error("the commit log stopped after an error: {reason}")]
     Poisoned {
         /// The failure that poisoned the log.
         reason: String,
     },
     /// A file could not be read, written or synced. When it happened to an open log, the log is
     /// poisoned.
-    #[error("{action} {path}: {source}")]
+    #[error("failed to {action} {path}: {source}")]
     Io {
         /// What was being done.
         action: &'static str,
@@ -48,7 +48,7 @@ pub enum LogError {
         source: io::Error,
     },
     /// The log holds damage that no crash explains. Nothing was changed.
-    #[error("commit log damaged at {0}")]
+    #[error("the commit log is corrupt at {0}")]
     Damaged(Damage),
     /// A file is of another format version. Nothing was changed.
     #[error("{path} has format version {found}, this program reads version {expected}")]
@@ -67,7 +67,9 @@ pub enum LogError {
         path: PathBuf,
     },
     /// The configured segment size is out of bounds. Nothing was touched.
-    #[error("segment size of {bytes} bytes, expected {bytes_min} to {bytes_max}")]
+    #[error(
+        "the commit log segment size is {bytes} bytes, but must be between {bytes_min} and {bytes_max} bytes"
+    )]
     SegmentBytes {
         /// The size asked for.
         bytes: u32,

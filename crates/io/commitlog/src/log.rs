@@ -381,7 +381,7 @@ impl CommitLog {
     }
 
     fn poison_with(&mut self, error: LogError) -> LogError {
-        tracing::error!(%error, "commit log stopped");
+        tracing::error!(%error, "the commit log failed; this node rejects writes until it is restarted");
         self.poison = Some(error.to_string());
         error
     }

@@ -148,7 +148,7 @@ impl Worker {
                 thread: Some(thread),
             }),
             Err(error) => {
-                tracing::warn!(%error, "no thread to prepare commit log segments");
+                tracing::warn!(%error, "failed to start the thread that preallocates commit log segments; writes may be slower");
                 None
             }
         }

@@ -28,7 +28,7 @@ const WINDOW_BYTES: usize = 256 << 10;
 #[non_exhaustive]
 pub enum RecordFileError {
     /// The file could not be read, written or synced. A writer is poisoned by it, a reader ends.
-    #[error("{action} {path}: {source}")]
+    #[error("failed to {action} {path}: {source}")]
     Io {
         /// What was being done.
         action: &'static str,
@@ -38,7 +38,7 @@ pub enum RecordFileError {
         source: io::Error,
     },
     /// The file's header is unreadable or of another kind or version. Nothing was read.
-    #[error("{path} is no record file this program reads: {reason}")]
+    #[error("{path} is not a record file that this version can read: {reason}")]
     Header {
         /// The file.
         path: PathBuf,
@@ -46,7 +46,7 @@ pub enum RecordFileError {
         reason: String,
     },
     /// A record is unreadable. The reader goes on at `resumes_at`.
-    #[error("{path} damaged at offset {offset}, readable again at {resumes_at}")]
+    #[error("{path} is corrupt from offset {offset} to offset {resumes_at}")]
     Damaged {
         /// The file.
         path: PathBuf,
@@ -56,7 +56,7 @@ pub enum RecordFileError {
         resumes_at: u64,
     },
     /// The record is empty or too long. Nothing was written.
-    #[error("record of {bytes} bytes, expected 1 to {bytes_max}")]
+    #[error("the record is {bytes} bytes, but must be between 1 and {bytes_max} bytes")]
     RecordBytes {
         /// Bytes of the payload.
         bytes: usize,
@@ -64,7 +64,7 @@ pub enum RecordFileError {
         bytes_max: usize,
     },
     /// An earlier write or sync failed; what is on disk is unknown.
-    #[error("{path} takes no more records: an earlier write failed")]
+    #[error("cannot append to {path}: an earlier write failed")]
     Poisoned {
         /// The file.
         path: PathBuf,

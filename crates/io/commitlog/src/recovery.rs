@@ -235,7 +235,7 @@ fn take_inventory(disk: &dyn Disk, config: &LogConfig) -> Result<Inventory, LogE
                 .push(id);
             }
             None => {
-                tracing::warn!(directory = %config.directory.display(), name, "not a file of the log, left alone");
+                tracing::warn!(directory = %config.directory.display(), name, "ignoring an unknown file in the commit log directory");
             }
         }
     }
@@ -369,7 +369,7 @@ fn judge(written: &[Found], first_pristine: Option<&Found>) -> Judgement {
 
 fn report(judgement: &Judgement) {
     for damage in &judgement.damage {
-        tracing::error!(%damage, "commit log damaged, the rest of the segment is left out");
+        tracing::error!(%damage, "the commit log is corrupt; skipping the rest of the segment");
     }
     if let Some(TornTail {
         position,

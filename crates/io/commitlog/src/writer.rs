@@ -249,7 +249,7 @@ impl<S: Sink> Drop for Turn<'_, S> {
             return;
         }
         let mut queue = self.shared.lock();
-        let reason = || "the log's sink panicked".to_owned();
+        let reason = || "the thread that applies commit log records panicked".to_owned();
         queue.failure.get_or_insert_with(reason);
         self.shared.call(&mut queue);
         drop(queue);

@@ -37,7 +37,11 @@ pub(crate) fn execute(
     let statement = match request.statement {
         Some(Kind::Cql(text)) => Statement::Text(text),
         Some(Kind::PreparedId(id)) => Statement::Prepared(statement_id(&id)?),
-        None => return Err(RequestError::Protocol("expected a statement".to_owned())),
+        None => {
+            return Err(RequestError::Protocol(
+                "the request contains neither CQL text nor a prepared statement ID".to_owned(),
+            ));
+        }
     };
     Ok(Execute {
         statement,
@@ -61,7 +65,12 @@ pub(crate) fn batch(
         let statement = match entry.statement {
             Some(Kind::Cql(text)) => Statement::Text(text),
             Some(Kind::PreparedId(id)) => Statement::Prepared(statement_id(&id)?),
-            None => return Err(RequestError::Protocol("expected a statement".to_owned())),
+            None => {
+                return Err(RequestError::Protocol(
+                    "a batch entry contains neither CQL text nor a prepared statement ID"
+                        .to_owned(),
+                ));
+            }
         };
         Ok((
             statement,
@@ -97,7 +106,9 @@ fn options(
     let timestamp = options.timestamp.map(WriteTimestamp::new).transpose();
     let operation = (!options.operation.is_empty()).then(|| {
         let id = Uuid::from_slice(&options.operation).map_err(|_| {
-            RequestError::Protocol("the name of an operation is a UUID of 16 bytes".to_owned())
+            RequestError::Protocol(
+                "the idempotency key (the operation field) must be a UUID of 16 bytes".to_owned(),
+            )
         })?;
         Ok::<_, RequestError>(Operation {
             id,

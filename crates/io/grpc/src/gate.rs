@@ -127,7 +127,9 @@ impl Caller {
     /// Of a call that came through the gate.
     pub(crate) fn of<T>(call: &tonic::Request<T>) -> Result<Self, Status> {
         let caller = call.extensions().get::<Self>().cloned();
-        caller.ok_or_else(|| Status::internal("the call did not come through the gate"))
+        caller.ok_or_else(|| {
+            Status::internal("internal error: the call has no authentication context")
+        })
     }
 }
 
@@ -301,7 +303,8 @@ async fn admit<F: Frontend>(
     mut call: Request<Body>,
 ) -> Result<(Request<Body>, Option<HealthCall>), Status> {
     let peer = call.extensions().get::<Peer<Kept>>().cloned();
-    let peer = peer.ok_or_else(|| Status::internal("the call came by no connection"))?;
+    let peer =
+        peer.ok_or_else(|| Status::internal("internal error: the call has no connection"))?;
     let Kept {
         share,
         unsent,
@@ -311,7 +314,9 @@ async fn admit<F: Frontend>(
     let mut health_call = None;
     if call.uri().path().starts_with(HEALTH) {
         let allowed = health_calls.try_acquire_owned();
-        let refused = |_| Status::resource_exhausted("too many such calls at once");
+        let refused = |_| {
+            Status::resource_exhausted("too many concurrent health check calls on this connection")
+        };
         health_call = Some(HealthCall {
             traffic: peer.traffic,
             _permit: allowed.map_err(refused)?,
@@ -319,7 +324,7 @@ async fn admit<F: Frontend>(
     } else if let Some(what) = frontend.waits_for() {
         // Before that nobody can tell who may do what.
         return Err(Status::unavailable(format!(
-            "this node does not serve yet: {what}"
+            "this node cannot serve requests yet: {what}"
         )));
     } else {
         let proving = peer.visitor.proves();
@@ -526,7 +531,7 @@ impl http_body::Body for Measured {
                 Err(frame) => Poll::Ready(Some(Ok(frame))),
             },
             Poll::Pending if !this.is_between_messages() && this.poll_late(context) => {
-                let message = "the message did not arrive in time";
+                let message = "timed out while receiving the request message";
                 Poll::Ready(Some(Err(Status::deadline_exceeded(message))))
             }
             other => other,

@@ -22,14 +22,12 @@ pub(crate) async fn login_of(
     let refused = |message: &str| RequestError::Authentication(message.to_owned());
     let value = headers.get("authorization").ok_or_else(|| {
         refused(
-            "You have to log in: the call has no credentials (for quorate's own programs: -u ROLE)",
+            "You must log in: the call has no credentials (with quorate shell or quorate admin, use -u ROLE)",
         )
     })?;
-    let (name, password) = value
-        .to_str()
-        .ok()
-        .and_then(credentials)
-        .ok_or_else(|| refused("The call's credentials are not of the kind 'Basic'"))?;
+    let (name, password) = value.to_str().ok().and_then(credentials).ok_or_else(|| {
+        refused("The authorization header must contain valid 'Basic' credentials")
+    })?;
     let from = from.map_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED), |from| from.ip());
     frontend.authenticate(name, password, from).await.map(Some)
 }

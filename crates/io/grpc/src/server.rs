@@ -57,7 +57,7 @@ pub enum ServeError {
     #[error("the gRPC listener stopped: {0}")]
     Transport(#[from] tonic::transport::Error),
     /// The descriptors are damaged: the build is broken.
-    #[error("reflection cannot be served: {0}")]
+    #[error("failed to start gRPC reflection: {0}")]
     Reflection(#[from] tonic_reflection::server::Error),
 }
 

@@ -106,7 +106,11 @@ fn answered<T>(outcome: Outcome<T>, caller: &Caller) -> Result<Response<T>, Stat
 async fn carried_through<T: Send + 'static>(
     work: impl Future<Output = Result<Response<T>, Status>> + Send + 'static,
 ) -> Result<Response<T>, Status> {
-    let broken = |_| errors::status(&RequestError::Server("the request broke".to_owned()));
+    let broken = |_| {
+        errors::status(&RequestError::Server(
+            "internal error: the request was aborted".to_owned(),
+        ))
+    };
     tokio::spawn(work).await.map_err(broken)?
 }
 
@@ -264,7 +268,7 @@ fn beside_others<T>(outcome: Outcome<T>, caller: &Caller) -> Outcome<T> {
     // Only reads hold much: whatever else was done is said to be done.
     if held.bytes() > FREE_BYTES && used > bytes_max && used > 2 * held.bytes() {
         return Err(RequestError::Overloaded(format!(
-            "The answers that this connection has not taken hold {used} bytes of memory"
+            "Unread responses on this connection hold {used} bytes of memory; read them before sending more requests"
         )));
     }
     Ok((answer, held))
@@ -429,7 +433,9 @@ async fn answer<F: Frontend>(
         Some(Kind::Batch(request)) => batch(frontend, request, caller, None)
             .await
             .map(|(response, held)| (Answer::Execute(response), held)),
-        None => Err(RequestError::Protocol("expected a request".to_owned())),
+        None => Err(RequestError::Protocol(
+            "the session message contains no request".to_owned(),
+        )),
     };
     let outcome = beside_others(outcome, caller);
     let (response, held) = outcome.unwrap_or_else(|error| {

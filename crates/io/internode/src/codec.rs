@@ -46,7 +46,7 @@ use uuid::Uuid;
 
 /// A message that a peer cannot have meant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("a peer's message lacks or garbles {0}")]
+#[error("malformed message from a peer: {0} is missing or invalid")]
 pub(crate) struct Malformed(&'static str);
 
 pub(crate) fn request_to_proto(request: PeerRequest) -> RequestBody {
@@ -136,7 +136,7 @@ pub(crate) fn request_from_proto(body: Option<RequestBody>) -> Result<PeerReques
             epoch: Epoch(request.epoch),
             range: TokenRange::new(request.start, Token::new(request.end))
                 .ok_or(Malformed("a range"))?,
-            errand: match request.errand.ok_or(Malformed("an errand"))? {
+            errand: match request.errand.ok_or(Malformed("the range command"))? {
                 ErrandKind::Look(_) => RangeErrand::Look,
                 ErrandKind::Keep(_) => RangeErrand::Keep,
                 ErrandKind::Note(proof) => RangeErrand::Note(proof_from_proto(proof)),
@@ -168,7 +168,7 @@ pub(crate) fn request_from_proto(body: Option<RequestBody>) -> Result<PeerReques
             level: u16::try_from(increment.consistency)
                 .ok()
                 .and_then(|code| ConsistencyLevel::from_code(code).ok())
-                .ok_or(Malformed("the level of an increment"))?,
+                .ok_or(Malformed("the consistency level of a counter update"))?,
             attempt: increment
                 .attempt
                 .as_ref()
@@ -177,7 +177,11 @@ pub(crate) fn request_from_proto(body: Option<RequestBody>) -> Result<PeerReques
         },
         RequestBody::PromiseIncrement(promise) => PeerRequest::PromiseIncrement {
             mutation: promise.mutation,
-            attempt: attempt_from_proto(&promise.attempt.ok_or(Malformed("an attempt"))?)?,
+            attempt: attempt_from_proto(
+                &promise
+                    .attempt
+                    .ok_or(Malformed("the attempt of a counter update"))?,
+            )?,
         },
     })
 }
@@ -423,7 +427,7 @@ fn delta_from_proto(delta: proto::GossipDelta) -> Result<Delta, Malformed> {
     let mut state = EndpointState::new(Generation(delta.generation));
     state.heartbeat = HeartbeatVersion(delta.heartbeat);
     for fact in delta.facts {
-        let code = u16::try_from(fact.state).map_err(|_| Malformed("a gossiped fact"))?;
+        let code = u16::try_from(fact.state).map_err(|_| Malformed("a gossip state"))?;
         let value = VersionedValue {
             value: fact.value,
             version: HeartbeatVersion(fact.version),

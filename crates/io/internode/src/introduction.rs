@@ -80,7 +80,7 @@ pub(crate) fn read(metadata: &MetadataMap) -> Result<Introduction, Status> {
         cluster_name: text(CLUSTER_NAME_KEY).ok_or_else(|| expected("the cluster's name"))?,
         host: match id(WANTED_KEY) {
             None => None,
-            Some(host) => Some(HostId(host.ok_or_else(|| expected("the host id wanted"))?)),
+            Some(host) => Some(HostId(host.ok_or_else(|| expected("the target host id"))?)),
         },
         cluster: id(CLUSTER_KEY)
             .flatten()

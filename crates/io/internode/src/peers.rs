@@ -423,8 +423,8 @@ async fn open_stream(config: &PeersConfig, to: &Destination) -> Result<Opened, U
     let mut call = tonic::Request::new(ReceiverStream::new(outgoing));
     let introduction = config.introduction(to);
     introduction::write(&introduction, call.metadata_mut());
-    let of_caller =
-        secret::draw().ok_or_else(|| Unopened::unwanted("no randomness is to be had"))?;
+    let of_caller = secret::draw()
+        .ok_or_else(|| Unopened::unwanted("the system's random number generator failed"))?;
     secret::put_nonce(call.metadata_mut(), &of_caller);
     let mut client = InternodeClient::new(channel)
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
@@ -432,7 +432,7 @@ async fn open_stream(config: &PeersConfig, to: &Destination) -> Result<Opened, U
     let answer = client.exchange(call).await?;
     if introduction::answerer_is_legacy(&introduction, answer.metadata()) {
         return Err(Unopened::unwanted(
-            "it runs a legacy build, which supports only an offline upgrade: stop and upgrade every node",
+            "the peer runs a legacy build, which supports only an offline upgrade: stop and upgrade every node",
         ));
     }
     if let Some(secret) = &config.secret {
@@ -456,7 +456,8 @@ fn prove(
     of_caller: Nonce,
     answered: &MetadataMap,
 ) -> Result<Vec<u8>, Unopened> {
-    let stranger = || Unopened::unwanted("it does not know this node's internode_secret");
+    let stranger =
+        || Unopened::unwanted("the peer does not have the same internode_secret as this node");
     let stream = Stream {
         introduction,
         of_caller,
@@ -534,7 +535,10 @@ impl From<tonic::Status> for Unopened {
         }
         let unwanted = [Code::PermissionDenied, Code::FailedPrecondition];
         if unwanted.contains(&status.code()) {
-            return Self::unwanted(&format!("it refuses this node: {}", status.message()));
+            return Self::unwanted(&format!(
+                "the peer rejected this node: {}",
+                status.message()
+            ));
         }
         Self::broken(&status)
     }
@@ -557,10 +561,10 @@ impl Outages {
             *unwanted == is_unwanted && (!is_unwanted || at.elapsed() < COMPLAINT_INTERVAL)
         });
         if is_said {
-            tracing::debug!(%peer, %error, "no connection to a peer");
+            tracing::debug!(%peer, %error, "failed to connect to a peer");
         } else {
             said.insert(peer.clone(), (Instant::now(), is_unwanted));
-            tracing::warn!(%peer, %error, "no connection to a peer");
+            tracing::warn!(%peer, %error, "failed to connect to a peer");
         }
         drop(said);
         if !is_unwanted {
@@ -654,7 +658,7 @@ fn deliver(waiting: &Waiting, batch: proto::ReplyBatch) {
                 reply: body,
             }),
             Err(malformed) => {
-                tracing::error!(%malformed, "a reply cannot be read");
+                tracing::error!(%malformed, "failed to decode a peer's reply; the request fails");
                 Err(CallError::Broken)
             }
         };

@@ -170,7 +170,7 @@ async fn receive<H: Handler>(
         // An error means that the server has stopped.
         Ok(_) => drop(streams.send(guest).await),
         // Whoever went without a word, or was sent away.
-        Err(error) => tracing::debug!(%error, "a connection was not begun"),
+        Err(error) => tracing::debug!(%error, "an internode connection ended before its handshake"),
     }
 }
 
@@ -202,7 +202,8 @@ impl<H: Handler> Internode for Service<H> {
         request: Request<Streaming<proto::RequestBatch>>,
     ) -> Result<Response<Self::ExchangeStream>, Status> {
         let peer = request.extensions().get::<Peer<()>>().cloned();
-        let peer = peer.ok_or_else(|| Status::internal("the call came by no connection"))?;
+        let peer =
+            peer.ok_or_else(|| Status::internal("internal error: the call has no connection"))?;
         let caller = Caller {
             introduction: introduction::read(request.metadata())?,
             certificate: peer.certificate,
@@ -262,7 +263,8 @@ fn draw_nonces(metadata: &MetadataMap) -> Result<(Nonce, Nonce), Status> {
     let of_caller = secret::nonce_of(metadata);
     let of_caller = of_caller.ok_or_else(|| Status::invalid_argument("expected a nonce"))?;
     let of_answerer = secret::draw();
-    let of_answerer = of_answerer.ok_or_else(|| Status::internal("no randomness is to be had"))?;
+    let of_answerer = of_answerer
+        .ok_or_else(|| Status::internal("the system's random number generator failed"))?;
     Ok((of_caller, of_answerer))
 }
 
@@ -276,7 +278,7 @@ async fn prove(
     if secret.is_proved(Side::Caller, stream, &first.proof) {
         return Ok(());
     }
-    let message = "the caller does not know this node's internode_secret";
+    let message = "the connecting node does not have the same internode_secret";
     Err(Status::permission_denied(message))
 }
 
@@ -362,7 +364,7 @@ async fn answer<H: Handler>(
     let answer = match codec::request_from_proto(request.body) {
         Ok(body) => handler.handle(from, standing, timeout, body).await,
         Err(malformed) => {
-            tracing::warn!(%from, %malformed, "a request cannot be read");
+            tracing::warn!(%from, %malformed, "failed to decode a peer's request; rejecting it");
             PeerReply::Failed {
                 reason: FailureReason::Unknown,
                 message: malformed.to_string(),
@@ -387,6 +389,8 @@ async fn answer<H: Handler>(
     // One message too large would end the stream, and with it every other call.
     Some(reply(PeerReply::Failed {
         reason: FailureReason::Unknown,
-        message: format!("the reply has {bytes} bytes, at most {PAYLOAD_BYTES_MAX} can be sent"),
+        message: format!(
+            "the reply is {bytes} bytes, which exceeds the limit of {PAYLOAD_BYTES_MAX} bytes"
+        ),
     }))
 }

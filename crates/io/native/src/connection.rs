@@ -345,7 +345,8 @@ impl<F: Frontend> Connection<F> {
         if self.phase != Phase::Ready {
             self.newcomer_bytes += bytes;
             if self.newcomer_bytes > NEWCOMER_BYTES_MAX {
-                let message = "Too much was sent before the connection was ready".to_owned();
+                let message =
+                    "Too much data was sent before STARTUP and authentication completed".to_owned();
                 self.refuse_for_good(0, &RequestError::Protocol(message));
             }
         }
@@ -419,7 +420,7 @@ impl<F: Frontend> Connection<F> {
                 Ok(Some(Received::Frame(header, ..)))
                     if working >= IN_FLIGHT_MAX && is_work(&header) =>
                 {
-                    let message = "Too many requests of the connection are in progress".to_owned();
+                    let message = "Too many requests are in progress on this connection".to_owned();
                     self.refuse(header.stream, &RequestError::Overloaded(message));
                 }
                 Ok(Some(Received::Frame(header, body, held))) => {

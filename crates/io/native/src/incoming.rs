@@ -184,7 +184,7 @@ impl Incoming {
                 if head.is_none() && !is_whole {
                     // What cannot be counted is not taken.
                     return Err(RequestError::Protocol(
-                        "the first segment of a frame holds less than its header".to_owned(),
+                        "the first segment of a frame is shorter than the frame header".to_owned(),
                     ));
                 }
                 if let Some((refused, bytes)) = self.refused(head, is_whole)? {
@@ -201,7 +201,7 @@ impl Incoming {
                 return match envelopes.pop()? {
                     Some((header, body)) => Ok(Some(self.whole(header, body))),
                     None => Err(RequestError::Protocol(
-                        "a self-contained segment holds a part of a frame".to_owned(),
+                        "a self-contained segment contains an incomplete frame".to_owned(),
                     )),
                 };
             }

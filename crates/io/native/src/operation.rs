@@ -20,7 +20,10 @@ pub(crate) fn of_payload(
         return Ok(None);
     };
     let id = Uuid::from_slice(id).map_err(|_| {
-        RequestError::Invalid(format!("{KEY} is a UUID of 16 bytes, not of {}", id.len()))
+        RequestError::Invalid(format!(
+            "{KEY} must be a UUID of 16 bytes, got {} bytes",
+            id.len()
+        ))
     })?;
     Ok(Some(Operation {
         id,

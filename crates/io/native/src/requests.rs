@@ -142,7 +142,7 @@ impl<F: Frontend> Work<F> {
                 )))
             }
             other => Err(RequestError::Server(format!(
-                "{} is answered elsewhere",
+                "internal error: unexpected {} message",
                 other.opcode().name()
             ))),
         }

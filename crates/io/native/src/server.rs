@@ -170,8 +170,9 @@ async fn refuse_grpc(stream: TcpStream, frontend: &impl Frontend) {
     let metadata = frontend.metadata();
     let me = metadata.nodes.get(&frontend.host_id());
     let port = me.map_or(String::new(), |node| format!(", at {}", node.client));
-    let message =
-        format!("this port is for drivers of the CQL native protocol; gRPC has its own{port}");
+    let message = format!(
+        "this port serves the CQL native protocol; gRPC clients such as quorate shell must use the gRPC port{port}"
+    );
     refuse_calls(stream, &message).await;
 }
 

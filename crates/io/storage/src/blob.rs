@@ -71,11 +71,11 @@ impl BlobStore {
             let write = BlobWrite { path, bytes, done };
             self.writes
                 .send(write)
-                .map_err(|_| io::Error::other("the blob thread has ended"))
+                .map_err(|_| io::Error::other("the thread that writes state files has stopped"))
         });
         async move {
             queued?;
-            let lost = |_| io::Error::other("the blob thread has ended");
+            let lost = |_| io::Error::other("the thread that writes state files has stopped");
             answer.await.map_err(lost)?
         }
     }
@@ -85,7 +85,7 @@ impl BlobStore {
         if name.is_empty() || name.starts_with('.') || !name.bytes().all(plain) {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidInput,
-                format!("'{name}' is no name of a blob"),
+                format!("'{name}' is not a valid name for a state file"),
             ));
         }
         Ok(self.directory.join(name))
@@ -120,7 +120,7 @@ pub(crate) fn read_checked(path: &Path) -> io::Result<Option<Vec<u8>>> {
     if !checks {
         return Err(io::Error::new(
             io::ErrorKind::InvalidData,
-            format!("{} is damaged: its checksum does not match", path.display()),
+            format!("{} is corrupt: its checksum does not match", path.display()),
         ));
     }
     bytes.truncate(content);

@@ -56,7 +56,7 @@ fn for_space(
         )
     });
     if let Err(error) = done {
-        tracing::warn!(table = %table.id, %error, "the space of forgotten ranges comes back later");
+        tracing::warn!(table = %table.id, %error, "failed to free the disk space of ranges that this node no longer owns; a later compaction will free it");
     }
 }
 

@@ -147,7 +147,7 @@ impl DiskEngine {
                 lost_writes: report.lost_writes.clone(),
             }),
         };
-        let failed = |error| EngineError::Io(format!("start a thread: {error}"));
+        let failed = |error| EngineError::Io(format!("failed to start a thread: {error}"));
         let mut threads = spawn_readers(&state, &readers, read_threads).map_err(failed)?;
         threads.push(spawn_watcher(Arc::clone(&state), watching).map_err(failed)?);
         threads.push(spawn_indexer(Arc::clone(&state), writer.clone()).map_err(failed)?);
@@ -230,8 +230,9 @@ impl DiskEngine {
         };
         if let Err(Item::Write(write)) = self.inner.writer.submit(Item::Write(write)) {
             let refused = self.inner.state.health.check_writable().err();
-            let refused =
-                refused.unwrap_or(EngineError::Overloaded("too many writes wait for the log"));
+            let refused = refused.unwrap_or(EngineError::Overloaded(
+                "too many writes are waiting for the commit log",
+            ));
             write.ack.answer(Err(refused));
         }
     }
@@ -258,7 +259,7 @@ impl DiskEngine {
         let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
         if name.is_empty() || !name.bytes().all(plain) {
             return Err(EngineError::Io(format!(
-                "'{name}' is no name of a snapshot"
+                "'{name}' is not a valid snapshot name"
             )));
         }
         let path = state.config.snapshots_directory().join(name);
@@ -337,7 +338,7 @@ impl DiskEngine {
         });
         let started = started
             .map(drop)
-            .map_err(|error| EngineError::Io(format!("start a thread: {error}")));
+            .map_err(|error| EngineError::Io(format!("failed to start a thread: {error}")));
         async move {
             started?;
             answer.await.unwrap_or(Err(EngineError::Closed))
@@ -584,7 +585,7 @@ fn update_table(state: &State, table: &Table, schema: &Arc<TableSchema>) {
     if changed && let Some(family) = table.handle(&state.db) {
         let set = state.db.set_options_cf(&family, &options);
         if let Err(error) = set {
-            tracing::warn!(table = %schema.full_name(), %error, "compression stays as it was");
+            tracing::warn!(table = %schema.full_name(), %error, "failed to change the table's compression; the previous setting stays in effect");
         }
     }
 }
@@ -670,7 +671,7 @@ impl Inner {
         if self.state.health.disk_full.load(Relaxed) {
             // A turn may be waiting for room.
             return Err(EngineError::DiskFull(
-                "memtables stay in the log".to_owned(),
+                "memtables were not flushed; their data will be replayed from the commit log at the next start".to_owned(),
             ));
         }
         let written = take_turn(&self.state, &self.writer, |_| Ok(()));
@@ -699,7 +700,7 @@ impl Inner {
             std::mem::take(&mut *self.threads.lock().unwrap_or_else(PoisonError::into_inner));
         for thread in threads {
             if thread.join().is_err() {
-                tracing::error!("a thread of the engine panicked");
+                tracing::error!("a storage engine thread panicked");
             }
         }
     }

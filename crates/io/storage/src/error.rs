@@ -6,7 +6,10 @@ use std::io::ErrorKind;
 
 /// What an operation on files failed with.
 pub(crate) fn io(action: &str, path: &std::path::Path, source: &std::io::Error) -> EngineError {
-    of_file(format!("{action} {}: {source}", path.display()), source)
+    of_file(
+        format!("failed to {action} {}: {source}", path.display()),
+        source,
+    )
 }
 
 fn of_file(message: String, source: &std::io::Error) -> EngineError {
@@ -25,7 +28,7 @@ pub(crate) fn rocksdb(action: &str, source: &rocksdb::Error) -> EngineError {
     if is_disk_full(source) {
         EngineError::DiskFull(source.to_string())
     } else {
-        EngineError::Io(format!("{action}: {source}"))
+        EngineError::Io(format!("failed to {action}: {source}"))
     }
 }
 

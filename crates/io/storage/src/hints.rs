@@ -116,7 +116,7 @@ impl Hints {
         let thread = thread::Builder::new()
             .name("hints".to_owned())
             .spawn(move || worker.run(&queue))
-            .map_err(|error| error::io("start the thread of", &directory, &error))?;
+            .map_err(|error| error::io("start the thread for", &directory, &error))?;
         Ok(Self {
             jobs: Mutex::new(Some(jobs)),
             queue_bytes_max: config.memory.queue_bytes,
@@ -216,7 +216,8 @@ impl Hints {
     }
 
     fn submit(&self, bytes: usize, job: HintJob) -> Result<(), EngineError> {
-        const FULL: EngineError = EngineError::Overloaded("too many hints wait for the disk");
+        const FULL: EngineError =
+            EngineError::Overloaded("too many hints are waiting to be written to disk");
         let jobs = self.jobs.lock().unwrap_or_else(PoisonError::into_inner);
         let jobs = jobs.as_ref().ok_or(EngineError::Closed)?;
         let queued = self.queued_bytes.fetch_add(bytes, Relaxed);

@@ -267,7 +267,9 @@ pub(crate) fn put_all(entries: &Entries, family: &Family<'_>, batch: &mut WriteB
 fn failed(stop: Stop) -> EngineError {
     match stop {
         Stop::Failed(error) => error,
-        Stop::WouldBlock => EngineError::Io("a read of the disk would have waited".to_owned()),
+        Stop::WouldBlock => {
+            EngineError::Io("internal error: an index read would have blocked".to_owned())
+        }
     }
 }
 

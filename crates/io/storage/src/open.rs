@@ -175,7 +175,8 @@ fn refused(error: &LogError) -> EngineError {
 
 fn describe_torn_tail(torn: &TornTail) -> String {
     format!(
-        "the log stops in the middle of a write at {}, as after a crash ({} later records of that write were never synced and are left out)",
+        "the commit log ends in an incomplete write at {}, which is normal after a crash ({} \
+         later records of that write were never synced and were skipped)",
         torn.position, torn.records_after
     )
 }
@@ -283,7 +284,8 @@ fn go_on_after_known_positions(state: &State, log: &mut CommitLog) -> Result<(),
     let Some(known) = known.filter(|known| *known > log.end()) else {
         return Ok(());
     };
-    tracing::warn!(log = %log.end(), files = %known, "the commit log ends before what the files hold: its end, or all of it, was lost, and with it the writes that no file holds");
+    tracing::warn!(log = %log.end(), files = %known, "the commit log ends before the position recorded in the SSTables: all or part of it was \
+         lost, together with any writes that had not been flushed");
     record_lost_writes(&state.config, "the end of the commit log was missing")?;
     log.go_on_after(known).map_err(|error| refused(&error))
 }
@@ -401,6 +403,6 @@ fn after(position: LogPosition) -> LogPosition {
 }
 
 fn corrupt(position: LogPosition, report: &mut OpenReport) {
-    tracing::error!(%position, "a record of the commit log is no mutation; it is left out");
+    tracing::error!(%position, "skipping a commit log record that cannot be decoded; its write is lost on this node");
     report.records_corrupt += 1;
 }

@@ -257,7 +257,9 @@ impl Readers {
         let is_bulk = is_bulk(&job.command);
         let jobs = queue.of(is_bulk);
         if jobs.len() >= QUEUE_MAX {
-            return Err(EngineError::Overloaded("too many reads wait for the disk"));
+            return Err(EngineError::Overloaded(
+                "too many reads are waiting for the disk",
+            ));
         }
         jobs.push_back(job);
         let changed = if is_bulk {
@@ -335,7 +337,7 @@ fn answer_job(state: &State, job: Job) {
         Ok(reply) => state.health.check_memory(|| reply.bytes()).map(|()| reply),
         Err(Stop::Failed(error)) => Err(error),
         Err(Stop::WouldBlock) => Err(EngineError::Io(
-            "a read that may wait for the disk was told that it would".to_owned(),
+            "internal error: a disk read would have blocked".to_owned(),
         )),
     };
     drop(job.done.send(reply));

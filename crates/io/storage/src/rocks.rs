@@ -222,7 +222,7 @@ fn merge(existing: Option<&[u8]>, operands: &MergeOperands) -> Option<Vec<u8>> {
         merge_or_quarantine(existing, operands.iter())
     }));
     if merged.is_err() {
-        tracing::error!("the merge of a row panicked; the table takes no more writes");
+        tracing::error!("merging a row panicked; the table rejects further writes");
     }
     merged.ok()
 }
@@ -238,7 +238,7 @@ impl EventListener for Background {
         if !IS_NICE.replace(true)
             && let Err(error) = rustix::process::nice(COMPACTION_NICENESS)
         {
-            tracing::warn!(%error, "compactions have the priority of requests");
+            tracing::warn!(%error, "failed to lower compaction thread priority; compaction may delay requests");
         }
     }
 

@@ -103,14 +103,18 @@ pub(crate) fn make_room_for_start(config: &EngineConfig) {
 /// RocksDB does not get over a table that was half made.
 pub(crate) fn check_room_for_tables(config: &EngineConfig) -> Result<(), EngineError> {
     if Space::of(&config.directory).is_ok_and(|space| space.free_bytes < TABLE_CHANGE_BYTES) {
-        return Err(EngineError::DiskFull("tables cannot be changed".to_owned()));
+        return Err(EngineError::DiskFull(
+            "schema changes cannot be applied on this node".to_owned(),
+        ));
     }
     Ok(())
 }
 
 fn give_up_spare(config: &EngineConfig) {
     if fs::remove_file(config.spare_file()).is_ok() {
-        tracing::warn!("the disk is full: the spare file is given up");
+        tracing::warn!(
+            "the disk is full: deleted the reserve file so that tables can still be dropped or truncated"
+        );
     }
 }
 
@@ -159,9 +163,23 @@ fn look(state: &State, has_spare: &mut bool) {
     };
     state.health.set_room(room);
     if room == Room::Everything && before != room {
-        tracing::info!(free, "there is room on the disk again: writes are taken");
+        tracing::info!(
+            free_bytes = free,
+            "disk space is available again; accepting writes"
+        );
     } else if room < before {
-        tracing::error!(free, wanted = upper(mark), room_for = ?room, "the disk is nearly full: writes are refused until there is room");
+        let still_accepted = match room {
+            Room::Nothing => "no writes",
+            Room::Deletions => "deletions",
+            Room::Repairs => "deletions and repairs",
+            Room::Everything => "all writes",
+        };
+        tracing::error!(
+            free_bytes = free,
+            required_bytes = upper(mark),
+            still_accepted,
+            "the disk is nearly full: rejecting writes until space is freed"
+        );
     }
     let spare = (mark / 2).min(FLUSHED_BYTES_MAX);
     if room == Room::Nothing {
@@ -173,7 +191,7 @@ fn look(state: &State, has_spare: &mut bool) {
     {
         *has_spare = true;
         if let Err(error) = make_spare(config, spare) {
-            tracing::warn!(%error, "there is no spare file for the day that the disk is full");
+            tracing::warn!(%error, "failed to create the reserve file; if the disk fills up, dropping or truncating tables may fail");
         }
     }
 }

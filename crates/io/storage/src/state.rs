@@ -215,12 +215,12 @@ impl Health {
         }
         if self.disk_full.load(Relaxed) {
             return Err(EngineError::DiskFull(
-                "memtables cannot be written to files".to_owned(),
+                "memtables cannot be flushed".to_owned(),
             ));
         }
         if self.memtables_full.load(Relaxed) {
             return Err(EngineError::Overloaded(
-                "too many writes wait in memory for their files",
+                "too many memtables are waiting to be flushed",
             ));
         }
         self.room().check(Room::Deletions)
@@ -229,7 +229,7 @@ impl Health {
     /// Whether so many bytes may wait in a queue. Peers ask too, whose clients this node does not count.
     pub(crate) fn check_memory(&self, bytes: impl FnOnce() -> usize) -> Result<(), EngineError> {
         if self.memory_short.load(Relaxed) && bytes() > SMALL_BYTES_MAX {
-            return Err(EngineError::Overloaded("memory is short"));
+            return Err(EngineError::Overloaded("the node is low on memory"));
         }
         Ok(())
     }
@@ -305,7 +305,7 @@ impl Health {
         let error = error::rocksdb(action, error);
         if matches!(error, EngineError::DiskFull(_)) {
             if !self.disk_full.swap(true, Relaxed) {
-                tracing::error!(%error, "writes are refused until there is room");
+                tracing::error!(%error, "the disk is full: rejecting writes until space is freed");
             }
             return error;
         }

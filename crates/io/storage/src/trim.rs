@@ -47,7 +47,7 @@ pub(crate) fn spawn_trimmer(
             }
             resume_after_full_disk(&state);
             if let Err(error) = trim(&state, &writer) {
-                tracing::warn!(%error, "the commit log could not be trimmed");
+                tracing::warn!(%error, "failed to delete old commit log segments; will retry");
             }
         }
     };
@@ -59,7 +59,7 @@ pub(crate) fn spawn_trimmer(
 pub(crate) fn resume_after_full_disk(state: &State) {
     if state.health.disk_full.load(Relaxed) && state.db.resume().is_ok() {
         state.health.disk_full.store(false, Relaxed);
-        tracing::info!("memtables can be written to files again");
+        tracing::info!("memtables can be flushed again");
     }
 }
 

@@ -125,12 +125,14 @@ impl Seat {
         // A socket is woken where it was registered.
         let socket = match socket.into_std() {
             Ok(socket) => socket,
-            Err(error) => return tracing::warn!(%error, "a connection cannot be handed on"),
+            Err(error) => {
+                return tracing::warn!(%error, "failed to hand a connection to a worker thread; closing it");
+            }
         };
         core.runtime.spawn(async move {
             match TcpStream::from_std(socket) {
                 Ok(socket) => serve(socket).await,
-                Err(error) => tracing::warn!(%error, "a connection cannot be taken over"),
+                Err(error) => tracing::warn!(%error, "failed to register a connection with a worker thread; closing it"),
             }
         });
     }

@@ -142,7 +142,7 @@ impl Door {
             match listener.accept().await {
                 Ok(accepted) => break accepted,
                 Err(error) => {
-                    tracing::warn!(port = self.0.name, %error, "a connection cannot be accepted");
+                    tracing::warn!(port = self.0.name, %error, "failed to accept a connection");
                     tokio::time::sleep(ACCEPT_PAUSE).await;
                 }
             }
@@ -247,7 +247,7 @@ impl Visitor {
         if refusals.len() >= REFUSALS_MAX || refusals.contains_key(&(address, reason.clone())) {
             return;
         }
-        tracing::warn!(from = %address, port = door.name, reason, "a connection was refused");
+        tracing::warn!(from = %address, port = door.name, reason, "rejected a connection");
         refusals.insert((address, reason), Instant::now());
     }
 

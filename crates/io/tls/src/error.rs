@@ -22,7 +22,7 @@ pub enum TlsError {
         error: io::Error,
     },
     /// A file holds no PEM of the kind that is needed.
-    #[error("{path} has no usable {expected} in PEM")]
+    #[error("{path} contains no usable {expected} in PEM format")]
     NotPem {
         /// Which.
         path: PathBuf,
@@ -38,7 +38,7 @@ pub enum TlsError {
         error: rustls::Error,
     },
     /// The authority's certificates cannot be believed.
-    #[error("authority {authority}: {reason}")]
+    #[error("CA file {authority}: {reason}")]
     Authority {
         /// Its file.
         authority: PathBuf,
@@ -51,16 +51,16 @@ pub enum TlsError {
 #[derive(Debug, thiserror::Error)]
 pub enum HandshakeError {
     /// The other side speaks something else; here is its socket, with what it said still unread.
-    #[error("the other side does not speak TLS")]
+    #[error("the peer does not use TLS")]
     Plaintext(TcpStream),
     /// The handshake failed; the other side was told why.
     #[error("the TLS handshake failed: {0}")]
     Failed(#[source] io::Error),
     /// The other side went away, as port scanners and probes do.
-    #[error("the other side went away")]
+    #[error("the peer disconnected during the TLS handshake")]
     Gone,
     /// The other side took too long.
-    #[error("the TLS handshake took too long")]
+    #[error("the TLS handshake timed out")]
     TimedOut,
 }
 
@@ -80,31 +80,31 @@ pub fn refusal_of(error: &(dyn Error + 'static)) -> Option<String> {
 fn in_words(error: &rustls::Error) -> String {
     let flaw = match error {
         rustls::Error::AlertReceived(AlertDescription::CertificateRequired) => {
-            return "the other side wants to see a certificate (CertificateRequired)".to_owned();
+            return "the peer requires a client certificate (CertificateRequired)".to_owned();
         }
         rustls::Error::AlertReceived(alert) => {
-            return format!("the other side refuses this one ({alert:?})");
+            return format!("the peer rejected the connection (TLS alert {alert:?})");
         }
         rustls::Error::InvalidMessage(_) => {
-            return "the other side does not speak it".to_owned();
+            return "the peer does not use TLS".to_owned();
         }
         rustls::Error::InvalidCertificate(flaw) => flaw,
         other => return other.to_string(),
     };
     match flaw {
         CertificateError::UnknownIssuer => {
-            "no authority that is believed here vouches for the certificate (UnknownIssuer)".to_owned()
+            "the certificate is not signed by a trusted CA (UnknownIssuer)".to_owned()
         }
         CertificateError::ExpiredContext { time, not_after } => {
             let days = time.as_secs().saturating_sub(not_after.as_secs()) / SECONDS_OF_DAY;
-            format!("the certificate has expired, {days} days ago")
+            format!("the certificate has expired ({days} days ago)")
         }
         CertificateError::NotValidYetContext { .. } => {
-            "the certificate is not valid yet: is a clock wrong?".to_owned()
+            "the certificate is not valid yet; check the clocks of both hosts".to_owned()
         }
         // Of webpki, which rustls hands on as it is.
         CertificateError::Other(other) if format!("{other:?}").contains("UnsupportedCertVersion") => {
-            "the certificate is of version 1, which names no host: make one of version 3 with subjectAltName"
+            "X.509 version 1 certificates are not supported: issue a version 3 certificate with a subjectAltName"
                 .to_owned()
         }
         other => other.to_string(),

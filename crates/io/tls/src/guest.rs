@@ -45,7 +45,8 @@ pub struct Guest<T> {
 }
 
 fn had_to_go() -> io::Error {
-    let message = "the connection had to make room for others";
+    let message =
+        "the connection was evicted because too many connections are waiting to authenticate";
     io::Error::new(io::ErrorKind::ConnectionAborted, message)
 }
 
@@ -164,7 +165,7 @@ impl<T> Guest<T> {
         }
         while leaves.as_mut().poll(context).is_ready() {
             if !visitor.is_proving() {
-                let message = "the connection did not say in time whose it is";
+                let message = "the connection did not complete its handshake and login in time";
                 return Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, message)));
             }
             // It waits for an answer, not the other way round.

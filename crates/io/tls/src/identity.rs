@@ -142,13 +142,16 @@ impl Identity {
                     refused = None;
                     if changed {
                         warned = None;
-                        tracing::info!(files = ?self.0.files, "the certificates have changed");
+                        tracing::info!(certificate = %self.0.files.certificate.display(), "reloaded the TLS certificates");
                     }
                 }
                 Err(error) => {
                     let error = error.to_string();
                     if refused.as_ref() != Some(&error) {
-                        tracing::error!(error, "the changed certificates are not used");
+                        tracing::error!(
+                            error,
+                            "failed to reload the TLS certificates; the previous ones stay in use"
+                        );
                         refused = Some(error);
                     }
                 }
@@ -166,9 +169,9 @@ impl Identity {
         };
         if let Some(left) = ends.checked_sub(now) {
             let days = left / SECONDS_OF_DAY;
-            tracing::warn!(certificate = %path, days, "a certificate ends soon: connections will be refused then");
+            tracing::warn!(certificate = %path, days, "a certificate expires soon; renew it, or new connections will be rejected");
         } else {
-            tracing::error!(certificate = %path, "a certificate has ended: connections are refused");
+            tracing::error!(certificate = %path, "a certificate has expired; new connections are rejected until it is renewed");
         }
     }
 
@@ -253,7 +256,9 @@ impl Identity {
         }
         if !shown.is_for_servers || !current.is_for_clients(own, between) {
             flaws.push(format!(
-                "{} must be vouched for by the authority, and be for servers and for clients (extended key usage): a node calls, and is called",
+                "{} must be signed by the configured CA and allow both server and client \
+                 authentication (extended key usage), because nodes both accept and open \
+                 connections",
                 path.display()
             ));
         }

@@ -96,8 +96,7 @@ async fn shake_hands(
                 visitor.note_refusal(&error);
             }
             if let HandshakeError::Plaintext(socket) = error {
-                let message =
-                    "TLS is required on this port (for quorate's own programs: --tls-authority)";
+                let message = "TLS is required on this port (with quorate shell or quorate admin, use --tls-ca)";
                 refuse_calls(socket, message).await;
             }
             None

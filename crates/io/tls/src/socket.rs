@@ -31,7 +31,7 @@ const PARTING_TIMEOUT: Duration = Duration::from_secs(1);
 /// the other side is gone without a word, or takes nothing any more.
 pub(crate) fn set_up(socket: &TcpStream) {
     if let Err(error) = try_set_up(socket) {
-        tracing::debug!(%error, "a socket cannot be set up");
+        tracing::debug!(%error, "failed to set socket options");
     }
 }
 

@@ -124,10 +124,11 @@ fn compile(text: &str) -> Result<Compiled, String> {
     let mut letters = text.as_bytes().to_vec();
     letters.retain(|letter| !letter.is_ascii_whitespace());
     let binary = STANDARD.decode(letters);
-    let binary = binary.map_err(|error| format!("the body is no base64: {error}"))?;
+    let binary =
+        binary.map_err(|error| format!("the function body is not valid base64: {error}"))?;
     if binary.len() > MODULE_BYTES_MAX {
         return Err(format!(
-            "the module has {} bytes, at most {MODULE_BYTES_MAX} are allowed",
+            "the module is {} bytes, which exceeds the limit of {MODULE_BYTES_MAX} bytes",
             binary.len()
         ));
     }
@@ -145,9 +146,14 @@ fn compile(text: &str) -> Result<Compiled, String> {
         .set_max_cached_stacks(1);
     let engine = Engine::new(&config);
     let module = Module::new(&engine, binary);
-    let module = module.map_err(|error| format!("the module is refused: {}", said(&error)))?;
+    let module = module.map_err(|error| {
+        format!(
+            "the WebAssembly module is invalid or unsupported: {}",
+            said(&error)
+        )
+    })?;
     if module.imports().len() > 0 {
-        return Err("the module imports something: nothing is there to be imported".to_owned());
+        return Err("the module has imports, which are not allowed".to_owned());
     }
     Ok(Compiled { engine, module })
 }
@@ -160,7 +166,9 @@ impl Instance for Running {
         })?;
         self.memory
             .write(&mut self.store, address as usize, input)
-            .map_err(|_| "`alloc` gave no room for its arguments")?;
+            .map_err(
+                |_| "`alloc` returned an address at which the arguments do not fit in memory",
+            )?;
         let place = metered(&mut self.store, fuel, |store| {
             self.function.call(store, (address, length))
         })?;
@@ -184,7 +192,7 @@ fn metered<T>(
     let result = store.set_fuel(*fuel).and_then(|()| run(store));
     *fuel = store.get_fuel().unwrap_or(0);
     result.map_err(|error| match error.as_trap_code() {
-        Some(TrapCode::OutOfFuel) => "it takes more instructions than a call may".to_owned(),
+        Some(TrapCode::OutOfFuel) => "it exceeded the instruction limit for one call".to_owned(),
         _ => said(&error),
     })
 }

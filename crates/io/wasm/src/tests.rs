@@ -41,13 +41,13 @@ fn a_function_gets_its_input_and_names_its_output() {
 
 #[test]
 fn what_is_no_module_of_ours_is_refused() {
-    fails(&"return 1;".into(), "no base64");
-    fails(&"AAAA".into(), "the module is refused");
+    fails(&"return 1;".into(), "not valid base64");
+    fails(&"AAAA".into(), "module is invalid");
     fails(&body(ALLOC), "does not export `memory`");
     fails(&body(r#"(memory (export "memory") 1)"#), "`alloc");
     let other = format!(r#"(memory (export "memory") 1) {ALLOC} (func (export "f"))"#);
     fails(&body(&other), "`f(i32, i32) -> i64`");
-    fails(&module("(i32.const 1)", ""), "the module is refused");
+    fails(&module("(i32.const 1)", ""), "module is invalid");
 }
 
 #[test]
@@ -86,14 +86,14 @@ fn whatever_runs_for_ever_runs_out_of_fuel() {
         body(&allocates),
     ] {
         let said = run(&module, b"").unwrap_err();
-        assert!(said.contains("more instructions"), "WA2: {said}");
+        assert!(said.contains("instruction limit"), "WA2: {said}");
     }
 }
 
 #[test]
 fn clearing_memory_is_paid_for() {
     let fill = "(memory.fill (i32.const 0) (i32.const 0) (i32.const 65536)) ".repeat(200);
-    fails(&module(&format!("{fill} {ECHO}"), ""), "more instructions");
+    fails(&module(&format!("{fill} {ECHO}"), ""), "instruction limit");
     let mut fuel = FUEL;
     Interpreter::default()
         .start(&module(ECHO, ""), "f", &mut fuel)
@@ -116,13 +116,13 @@ fn traps_and_lies_are_errors() {
         );
     }
     let said = run(&module(ECHO, ""), &vec![0; 70_000]).unwrap_err();
-    assert!(said.contains("no room"), "{said}");
+    assert!(said.contains("do not fit in memory"), "{said}");
 }
 
 #[test]
 fn modules_memories_and_tables_are_bounded() {
     let large = format!(r#"(data "{}")"#, "x".repeat(MODULE_BYTES_MAX));
-    fails(&module(ECHO, &large), "at most 262144");
+    fails(&module(ECHO, &large), "limit of 262144");
     let with = |pages: usize| {
         body(&format!(
             r#"(memory (export "memory") {pages}) {ALLOC} (func (export "f") (param i32 i32) (result i64)

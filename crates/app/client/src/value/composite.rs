@@ -145,7 +145,7 @@ fn fields<'v>(
         Some(parts) if is_one && !value.is_null() && cql_type.part_type(count).is_none() => {
             Ok(parts)
         }
-        _ => wanted(&format!("a tuple of {count}"), value, cql_type),
+        _ => wanted(&format!("a tuple of {count} elements"), value, cql_type),
     }
 }
 
@@ -231,7 +231,7 @@ mod tests {
         let pair = CqlType::tuple([Scalar::Int.into(), Scalar::Int.into()]);
         assert_eq!(
             <(i32, i32)>::from_value(&Value::Null, &pair),
-            Err("expected a tuple of 2, got null".to_owned())
+            Err("expected a tuple of 2 elements, got null".to_owned())
         );
     }
 

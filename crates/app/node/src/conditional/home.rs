@@ -233,7 +233,7 @@ impl<W: World> Node<W> {
             return match ask.wish {
                 Wish::Settle => Answer::Forgotten,
                 Wish::Read(_) | Wish::Write { .. } => {
-                    Answer::Failed("the request was named by a clock that runs ahead".to_owned())
+                    Answer::Failed("the LWT's request ID has a timestamp in the future; check that the clocks of the clients and nodes are synchronized".to_owned())
                 }
             };
         }
@@ -271,7 +271,9 @@ impl<W: World> Node<W> {
             return answer;
         }
         let answer = waiting.give_up().or_else(|| told.try_recv().ok());
-        answer.unwrap_or_else(|| Answer::Failed("the request's answer is lost".to_owned()))
+        answer.unwrap_or_else(|| {
+            Answer::Failed("internal error: the LWT ended without a result".to_owned())
+        })
     }
 
     /// As [`Node::ask_here`], for a peer.

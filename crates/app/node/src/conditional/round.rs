@@ -191,8 +191,7 @@ impl<W: World> Rounds<W> {
                     continue;
                 }
                 Err(Obstacle::EndOfTime) => {
-                    let message =
-                        "a row has the latest timestamp that there is: no later write can be seen";
+                    let message = "the LWT cannot be applied: a row in the partition has the maximum timestamp, so no later write would be visible";
                     for one in &requests {
                         one.refuse(Answer::Invalid(message.to_owned()));
                     }
@@ -219,7 +218,7 @@ impl<W: World> Rounds<W> {
                 }
                 Err(Obstacle::Behind(hosts)) => self.behind.extend(hosts),
                 Err(Obstacle::Failed(why)) => {
-                    tracing::debug!(why, "a round of conditional requests failed");
+                    tracing::debug!(why, "a Paxos round failed");
                 }
             }
             // Two homes must not stay in step.
@@ -254,7 +253,8 @@ impl<W: World> Rounds<W> {
         let metadata = node.current_metadata();
         let electors = Node::<W>::electors(&metadata, &self.place)?;
         let table = metadata.table_by_id(self.place.table);
-        let table = table.ok_or_else(|| RequestError::Invalid("the table is gone".to_owned()))?;
+        let table =
+            table.ok_or_else(|| RequestError::Invalid("the table has been dropped".to_owned()))?;
         let (me, is_up, latencies) = (node.me(), node.who_is_up(), node.latencies());
         let mut others: Vec<&Arc<Replica>> = electors
             .replicas
@@ -379,7 +379,9 @@ impl<W: World> Rounds<W> {
         let is_batch = matches!(waiting.ask.wish, Wish::Write { is_batch: true, .. });
         let statements = waiting.statements.iter().map(|(plan, values)| {
             let (Plan::Rows(rows) | Plan::ExplainConsistency(rows)) = &plan.prepared.plan else {
-                return Err(RequestError::Invalid("it writes no rows".to_owned()));
+                return Err(RequestError::Invalid(
+                    "an LWT must be an INSERT, UPDATE or DELETE statement".to_owned(),
+                ));
             };
             Ok((rows, values.as_slice(), None))
         });
@@ -438,7 +440,7 @@ impl<W: World> Rounds<W> {
             }
         };
         if !scene.electors.electorate.contains(self.node.me()) {
-            let why = "this node is no replica of it".to_owned();
+            let why = "this node is not a replica of the partition".to_owned();
             for one in requests {
                 one.refuse(Answer::Failed(why.clone()));
             }
@@ -697,7 +699,11 @@ impl<W: World> Rounds<W> {
                 Verdict::Nothing | Verdict::Uncertain => None,
             };
             let Some((host, reply)) = next else {
-                let failed = || Obstacle::Failed("no majority accepts it".to_owned());
+                let failed = || {
+                    Obstacle::Failed(
+                        "a majority of the replicas did not accept the Paxos proposal".to_owned(),
+                    )
+                };
                 return Err(outbid.map_or_else(failed, Obstacle::Outbid));
             };
             // Whoever gave no answer may have accepted it.
@@ -723,7 +729,7 @@ impl<W: World> Rounds<W> {
         if let ([only], false) = (items, takes_along) {
             let bytes_max = self.node.config().mutation_bytes_max;
             only.waiting.forbid(format!(
-                "Rejected an oversized mutation ({bytes}/{bytes_max}) of a conditional request"
+                "Rejected an oversized mutation ({bytes}/{bytes_max}) of an LWT; the sizes are in bytes"
             ));
             self.judged_max = 1;
         } else if items.len() > 1 {

@@ -274,7 +274,7 @@ fn plain_writes_before_it_are_seen_even_those_of_the_future() {
         let [warning] = &answer.warnings[..] else {
             panic!("{:?}", answer.warnings)
         };
-        assert!(warning.contains("of the future"), "{warning}");
+        assert!(warning.contains("in the future"), "{warning}");
         let read = ask(town, 3, "SELECT v FROM ks.t WHERE k = 1", Quorum).await;
         assert_eq!(
             shown(&read.unwrap()),
@@ -286,7 +286,7 @@ fn plain_writes_before_it_are_seen_even_those_of_the_future() {
         let text = "INSERT INTO ks.t (k, v) VALUES (2, 2) IF NOT EXISTS";
         let refused = ask(town, 1, text, Quorum).await.unwrap_err();
         assert!(
-            refused.to_string().contains("latest timestamp"),
+            refused.to_string().contains("maximum timestamp"),
             "{refused}"
         );
     });

@@ -105,7 +105,12 @@ impl Turns {
         wish: Wish,
         deadline: Deadline,
     ) -> impl Future<Output = Told> + use<W> {
-        let given_up = || Told::Failed("it came too late, or the node is stopping".to_owned());
+        let given_up = || {
+            Told::Failed(
+                "the counter update timed out in the queue, or the node is shutting down"
+                    .to_owned(),
+            )
+        };
         let (tell, told) = oneshot::channel();
         let first = {
             let mut turns = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -129,7 +134,7 @@ impl Turns {
                     tell,
                 });
             } else {
-                let why = "too much waits for the partition".to_owned();
+                let why = "too many counter updates are queued for this partition".to_owned();
                 // The receiver is here.
                 let _ = tell.send(Told::Refused(why));
             }
@@ -181,7 +186,9 @@ async fn first_turn<W: World>(node: Node<W>, place: Place, wish: Wish) -> Told {
         let world = node.world().clone();
         world.spawn(take_turns(node, place, waiting));
     }
-    told.unwrap_or_else(|| Told::Failed("nothing was done".to_owned()))
+    told.unwrap_or_else(|| {
+        Told::Failed("internal error: the counter update ended without a result".to_owned())
+    })
 }
 
 /// Does what waits for a partition, turn by turn, until nothing does.
@@ -215,7 +222,7 @@ async fn take_turn<W: World>(node: &Node<W>, place: &Place, wishes: &[Wish]) -> 
     // Whoever comes next must not wait for ever.
     let outcome = counted
         .await
-        .unwrap_or_else(|_| Err("the turn panicked".to_owned()));
+        .unwrap_or_else(|_| Err("internal error: a batch of counter updates panicked".to_owned()));
     outcome.unwrap_or_else(|why| {
         // Whatever was tried may be there or not.
         node.inner().counters.known.forget();
@@ -270,7 +277,7 @@ async fn count<W: World>(
     let (table, key) = place;
     let metadata = node.current_metadata();
     let schema = metadata.table_by_id(*table);
-    let dropped = || Trouble::Failed("the table was dropped meanwhile".to_owned());
+    let dropped = || Trouble::Failed("the table has been dropped".to_owned());
     let schema = schema.ok_or_else(dropped)?;
     let counters = &node.inner().counters;
     let known = &counters.known;
@@ -314,7 +321,7 @@ async fn count<W: World>(
         .current_metadata()
         .replicas_in(*table, Token::of_key(key));
     if !replicas.is_some_and(|set| set.is_natural(node.me())) {
-        let refused = || Told::Refused("this node does not replicate it".to_owned());
+        let refused = || Told::Refused("this node is not a replica of the partition".to_owned());
         return Ok(wishes.iter().map(|_| refused()).collect());
     }
     let decisions = decide(node, wishes, &before);
@@ -341,9 +348,9 @@ async fn count<W: World>(
         match decision {
             Decision::Promise => Told::Promised,
             Decision::Refuse(why) => Told::Refused(why.to_owned()),
-            Decision::Misnamed => {
-                Told::Failed("an operation's name was given to other increments before".to_owned())
-            }
+            Decision::Misnamed => Told::Failed(
+                "the idempotency key was already used for a different counter update".to_owned(),
+            ),
             Decision::Count if wishes.len() == 1 => Told::Counted(written.clone()),
             // Its own rows, not those of all: each brings them to the replicas.
             Decision::Count => Told::Counted(wish.part_of(&written).into()),
@@ -371,7 +378,7 @@ fn decide<W: World>(node: &Node<W>, wishes: &[Wish], before: &Before) -> Vec<Dec
             return Decision::Count;
         };
         let Ok(named_at) = operation::judge(attempt.operation, node.world().unix_micros()) else {
-            return Decision::Refuse("the operation was named too long ago or too far ahead");
+            return Decision::Refuse("the idempotency key is too old or too far in the future");
         };
         let suffix = row_suffix(&operation::clustering(attempt.operation));
         let record = match before {
@@ -382,11 +389,15 @@ fn decide<W: World>(node: &Node<W>, wishes: &[Wish], before: &Before) -> Vec<Dec
             _ if record.counted == Some(wish.digest()) => Decision::WasCounted,
             _ if record.counted.is_some() => Decision::Misnamed,
             _ if named_at < node.inner().counters.remembers_since(node.world()) => {
-                Decision::Refuse("the node may have forgotten another attempt")
+                Decision::Refuse(
+                    "this node may have lost its record of an earlier attempt with this idempotency key",
+                )
             }
             Wish::Count(..) if attempt.is_latest(&record) => Decision::Count,
             Wish::Promise(..) if attempt.is_later(&record) => Decision::Promise,
-            Wish::Count(..) | Wish::Promise(..) => Decision::Refuse("a later attempt has asked"),
+            Wish::Count(..) | Wish::Promise(..) => {
+                Decision::Refuse("a later attempt with the same idempotency key is in progress")
+            }
         }
     };
     wishes.iter().map(decide).collect()

@@ -64,7 +64,7 @@ impl<W: World> Node<W> {
         let outcome = self
             .on_own_task(async move { node.settle(transformation).await })
             .await;
-        outcome.unwrap_or_else(|| Err(CommitError::Disk("the node stops".to_owned())))
+        outcome.unwrap_or_else(|| Err(CommitError::Disk("the node is shutting down".to_owned())))
     }
 
     async fn settle(

@@ -17,7 +17,7 @@ use quorate_types::ClusterId;
 use quorate_types::Epoch;
 use uuid::Uuid;
 
-const CUT_SHORT: &str = "the log's file is cut short";
+const CUT_SHORT: &str = "the metadata log file is truncated";
 
 /// The value of a slot: what was asked for, where, and in which proposal.
 #[derive(Debug, Clone, PartialEq)]
@@ -48,7 +48,7 @@ impl EntryHeader {
     /// Splits an encoded entry into its header and its encoded transformation.
     pub(super) fn split(mut bytes: &[u8]) -> Result<(Self, &[u8]), String> {
         let mut id = || {
-            let id = bytes.try_get_u128().map_err(|_| "it is too short")?;
+            let id = bytes.try_get_u128().map_err(|_| "the entry is truncated")?;
             Ok::<_, String>(Uuid::from_u128(id))
         };
         let (cluster, id) = (ClusterId(id()?), id()?);

@@ -27,14 +27,14 @@ impl<W: World> Node<W> {
         let invalid = |message: String| Err(RequestError::Invalid(message));
         let metadata = self.current_metadata();
         if let Some(host) = lost.iter().find(|host| self.is_peer_up(**host)) {
-            return invalid(format!("node {host} is up"));
+            return invalid(format!("node {host} is up, so it cannot be declared lost"));
         }
         let up = metadata
             .metadata_replicas
             .iter()
             .filter(|host| self.is_peer_up(**host));
         if up.count() > metadata.metadata_replicas.len() / 2 {
-            return invalid("a majority of those that decide is up: see 'remove'".to_owned());
+            return invalid("a majority of the metadata replicas is up, so recovery is not needed; use `quorate admin remove` to remove dead nodes".to_owned());
         }
         // Whoever is down and not lost may know of later changes, or be with others elsewhere.
         let mut present = metadata.present_nodes();
@@ -42,7 +42,7 @@ impl<W: World> Node<W> {
             present.find(|node| !lost.contains(&node.host_id) && !self.is_peer_up(node.host_id));
         if let Some(node) = unknown {
             return invalid(format!(
-                "node {} is down: start it, or name it as lost too",
+                "node {} is down: start it, or add it to the list of lost nodes",
                 self.named(node.host_id)
             ));
         }
@@ -55,7 +55,7 @@ impl<W: World> Node<W> {
         let newer = told.find(|(_, state, _)| epoch_of(state) > Some(metadata.epoch));
         if let Some((host, ..)) = newer {
             return invalid(format!(
-                "{} knows of later changes: ask that node, or again in a moment",
+                "node {} has newer metadata: run the command on that node, or retry in a moment",
                 self.named(host)
             ));
         }
@@ -67,8 +67,8 @@ impl<W: World> Node<W> {
         self.check_can_decide(&deciders)?;
         tracing::warn!(
             epoch = recovered.epoch.0,
-            ?lost,
-            "others decide about the metadata from now on"
+            lost = super::describe::list(lost),
+            "forced metadata recovery: removing the lost nodes from the metadata replicas"
         );
         self.install_state(&recovered.encode(), Some(metadata.epoch))
             .await?;
@@ -83,7 +83,8 @@ impl<W: World> Node<W> {
             }
             self.world().sleep(LOOK_INTERVAL).await;
         }
-        let message = "this node has recovered, and too few others have heard of it yet";
+        let message = "the metadata was recovered on this node, but a majority of the new metadata replicas \
+             has not confirmed it yet; check `quorate admin describecluster`";
         Err(RequestError::Server(message.to_owned()))
     }
 }

@@ -53,7 +53,7 @@ impl Renewal {
             || others.is_some_and(|others| others != state.cluster_id)
         {
             return Err(format!(
-                "cluster '{}' ({}) is another one",
+                "the metadata belongs to another cluster, '{}' ({})",
                 state.cluster_name, state.cluster_id
             ));
         }

@@ -55,7 +55,7 @@ impl<W: World> Node<W> {
             if let Some(relief) = self.relief(&metadata)
                 && let Err(error) = self.commit(Transformation::Nodes(relief)).await
             {
-                tracing::warn!(%error, "failed to exchange a metadata replica");
+                tracing::warn!(%error, "failed to replace a metadata replica that is down; will retry");
             }
             let Some(movement) = &metadata.movement else {
                 harmed_since = None;
@@ -74,14 +74,14 @@ impl<W: World> Node<W> {
             }
             tracing::warn!(
                 movement = movement.id.0,
-                is_wronged,
-                "the movement is aborted: nodes that it needs are down, or this one was taken for dead"
+                treated_as_dead = is_wronged,
+                "aborting the range movement: nodes that it needs are down, or it treats this running node as dead"
             );
             let abort = MovementChange::Abort {
                 movement: movement.id,
             };
             if let Err(error) = self.commit(Transformation::Movement(abort)).await {
-                tracing::warn!(%error, "the movement cannot be aborted");
+                tracing::warn!(%error, "failed to abort the range movement; will retry");
             }
         }
     }

@@ -116,14 +116,16 @@ impl<W: World> Node<W> {
         planned: Option<Epoch>,
     ) -> Result<(), RequestError> {
         if matches!(change, LayoutChange::Join { .. }) {
-            return invalid("a node joins when it is started, with seeds of this cluster");
+            return invalid(
+                "a join can be planned but not applied: to add a node, start it with the seeds of this cluster",
+            );
         }
         self.catch_up().await;
         let metadata = self.current_metadata();
         if let Some(planned) = planned {
             if planned > metadata.epoch {
                 return invalid(format!(
-                    "nothing was planned for epoch {planned}: it is {} now",
+                    "the plan's epoch {planned} is later than the cluster's current epoch {}; run `quorate admin plan` again",
                     metadata.epoch
                 ));
             }
@@ -177,7 +179,9 @@ impl<W: World> Node<W> {
                 let alive = hosts.iter().find(lives);
                 if let Some(host) = alive.filter(|_| *are_dead) {
                     return invalid(format!(
-                        "node {host} is up, or was a moment ago: it can leave by itself, with all that it has. If it has just died, try again in half a minute"
+                        "node {host} is up, or was a moment ago: run `quorate admin leave` on it \
+                         to decommission it without losing data. If it has just failed, retry in \
+                         30 seconds"
                     ));
                 }
                 let dead = are_dead.then(|| hosts.clone()).unwrap_or_default();
@@ -186,7 +190,9 @@ impl<W: World> Node<W> {
             LayoutChange::Rack { host, rack } => {
                 let node = metadata.nodes.get(host);
                 let Some(node) = node.filter(|node| node.rack != *rack) else {
-                    return invalid(format!("node {host} stands in rack {rack} already"));
+                    return invalid(format!(
+                        "node {host} is already in rack {rack}, or is not in this cluster"
+                    ));
                 };
                 let place = Place {
                     rack: rack.clone(),
@@ -201,7 +207,7 @@ impl<W: World> Node<W> {
                 let places = rebalanced(&metadata);
                 if places.is_empty() {
                     return invalid(
-                        "every node owns about as much as it should already, as far as racks of different sizes let it",
+                        "the cluster is already as balanced as the sizes of its racks allow",
                     );
                 }
                 Transformation::Movement(MovementChange::Place { places, planned })
@@ -287,7 +293,7 @@ impl<W: World> Node<W> {
         let is_short = |node: &&NodePlan| node.free.is_some_and(|free| node.gained > free);
         if let Some(node) = plan.nodes.values().find(is_short) {
             return invalid(format!(
-                "{} would get about {} bytes, and its disk has room for {}: add a node first",
+                "node {} would receive about {} bytes, but has only {} bytes of disk space available: add a node first",
                 node.address,
                 node.gained,
                 node.free.unwrap_or_default()
@@ -341,7 +347,7 @@ fn check_up(next: &Metadata, is_up: impl Fn(HostId) -> bool) -> Result<(), Reque
             });
             if let Some(missed) = missed {
                 return invalid(format!(
-                    "rows of keyspace {} cannot move while {} is down: start it; or take out, or replace, all that are dead at once",
+                    "cannot move the data of keyspace {} while node {} is down: start it, or remove or replace all dead nodes in one operation",
                     keyspace.name, missed.address
                 ));
             }

@@ -165,7 +165,10 @@ impl<W: World> Node<W> {
     /// What an earlier life, or an earlier try, has copied for a movement. The rows are there: they were logged.
     pub(super) fn copied_before(&self, movement: Epoch) -> BTreeSet<(TableId, TokenRange)> {
         let kept = self.world().load_blob(COPIED_BLOB).unwrap_or_else(|why| {
-            tracing::warn!(why, "copying begins anew");
+            tracing::warn!(
+                why,
+                "failed to load the saved streaming progress; streaming restarts from the beginning"
+            );
             None
         });
         let done = kept.and_then(|bytes| decode(movement, &bytes));

@@ -68,9 +68,9 @@ impl<W: World> Node<W> {
             block_for = block_for.max(plan.contacts.len() as u32);
         }
         let read = NearestRead::new(&command, block_for > 1);
-        let (read, nearest) = read
-            .zip(request.nearest.as_ref())
-            .ok_or_else(|| RequestError::Server("nothing is searched".to_owned()))?;
+        let (read, nearest) = read.zip(request.nearest.as_ref()).ok_or_else(|| {
+            RequestError::Server("internal error: the ANN query has no search vector".to_owned())
+        })?;
         let held = nearest.share.as_ref().map(Share::nothing);
         let search = Search {
             node: self,

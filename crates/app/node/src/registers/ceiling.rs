@@ -32,7 +32,7 @@ impl Ceiling {
             None => 0,
             Some(bytes) => {
                 let micros = <[u8; 8]>::try_from(&bytes[..]);
-                u64::from_be_bytes(micros.map_err(|_| format!("the file {BLOB} is damaged"))?)
+                u64::from_be_bytes(micros.map_err(|_| format!("the file {BLOB} is corrupt"))?)
             }
         };
         Ok(Self {
@@ -68,7 +68,7 @@ impl Ceiling {
             node.world().clone().spawn(async move {
                 let ceiling = &node.inner().registers.ceiling;
                 if let Err(why) = ceiling.raise(&node, micros + LEFT_MICROS_MIN).await {
-                    tracing::warn!(why, "the ceiling of promises cannot be raised");
+                    tracing::warn!(why, "failed to store the upper bound of Paxos ballots; LWTs on this node may fail");
                 }
             });
         }

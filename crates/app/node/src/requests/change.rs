@@ -86,7 +86,9 @@ impl<W: World> Node<W> {
         let committed = self.commit(Transformation::Schema(truncation)).await;
         let (_, metadata) = committed.map_err(|error| match error {
             CommitError::Refused(_) => error.into(),
-            unknown => RequestError::Truncate(format!("{unknown}; it may still be done")),
+            unknown => {
+                RequestError::Truncate(format!("{unknown}; the table may still be truncated"))
+            }
         })?;
         loop {
             let hosts = metadata.present_nodes().map(|node| node.host_id);
@@ -98,7 +100,9 @@ impl<W: World> Node<W> {
             }
             if deadline.has_passed(self.now()) {
                 return Err(RequestError::Truncate(
-                    "too few replicas have done it in time; the others do it before they answer anything else".to_owned(),
+                    "the truncation is committed, but too few replicas confirmed it in time; the \
+                     others will apply it before they serve the table again"
+                        .to_owned(),
                 ));
             }
             self.world().sleep(TRUNCATE_PAUSE).await;

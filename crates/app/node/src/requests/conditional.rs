@@ -45,7 +45,9 @@ impl<W: World> Node<W> {
         // C2 compile.
         let plans = statements.iter().map(|(cached, values, names)| {
             let (Plan::Rows(rows) | Plan::ExplainConsistency(rows)) = &cached.prepared.plan else {
-                return Err(RequestError::Invalid("it writes no rows".to_owned()));
+                return Err(RequestError::Invalid(
+                    "an LWT must be an INSERT, UPDATE or DELETE statement".to_owned(),
+                ));
             };
             Ok((rows, *values, *names))
         });
@@ -84,7 +86,9 @@ impl<W: World> Node<W> {
                 let ahead = written_at.saturating_sub(unix_micros(self)) / 1_000_000;
                 if ahead > 0 {
                     warnings.push(format!(
-                        "The partition holds rows with timestamps of the future: this write got one that is later, {ahead} s from now. Until then, plain writes and deletions of what is written on conditions there have no effect."
+                        "The partition contains timestamps in the future, so this LWT was given a \
+                         timestamp {ahead} s from now. Until then, non-LWT writes and deletions \
+                         have no effect on the data that LWTs write to this partition."
                     ));
                 }
                 None

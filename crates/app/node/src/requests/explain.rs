@@ -13,23 +13,22 @@ pub(super) fn explained(outcome: &Outcome, receipt: Option<&Receipt>) -> ResultS
     let done = match outcome {
         Outcome::Rows(rows) if is_verdict(rows) => match rows.rows.as_slice() {
             [row] if row.first() == Some(&Some(Bytes::from_static(&[1]))) => {
-                "the conditions held: it is applied".to_owned()
+                "the conditions were met: the write was applied".to_owned()
             }
-            _ => "a condition did not hold: nothing was written".to_owned(),
+            _ => "a condition was not met: nothing was written".to_owned(),
         },
-        Outcome::Rows(rows) => format!(
-            "the read was carried out: {} rows, not shown",
-            rows.rows.len()
-        ),
+        Outcome::Rows(rows) => {
+            format!("the read was executed: {} rows, not shown", rows.rows.len())
+        }
         Outcome::Void | Outcome::SetKeyspace(_) | Outcome::SchemaChange(_) => {
-            "the write was carried out".to_owned()
+            "the write was executed".to_owned()
         }
     };
     let mut lines = vec![("outcome", done)];
     if let Some(receipt) = receipt {
         lines.extend(lines_of(receipt));
     } else {
-        let alone = "this node answered alone, from what it knows itself".to_owned();
+        let alone = "answered from this node's local state; no replicas were contacted".to_owned();
         lines.push(("guarantee", alone));
     }
     explanation(lines)

@@ -88,7 +88,8 @@ impl<W: World> Node<W> {
         if let Some(Operation { id, .. }) = operation {
             if increments.is_empty() || !mutations.is_empty() {
                 return Err(RequestError::Invalid(
-                    "Only what adds to counters, and does nothing else, can have the name of an operation"
+                    "An idempotency key (operation ID) can be used only with an LWT or with a \
+                     request that consists only of counter increments and decrements"
                         .to_owned(),
                 ));
             }

@@ -76,8 +76,10 @@ impl<W: World> Node<W> {
             for table in unbuilt.iter().filter(|_| self.builds(&metadata)) {
                 let view = table.full_name();
                 match self.build(table.id, &mut progress).await {
-                    Ok(()) => tracing::info!(view, "a view is built"),
-                    Err(error) => tracing::warn!(view, %error, "the build of a view must wait"),
+                    Ok(()) => tracing::info!(view, "finished building a materialized view"),
+                    Err(error) => {
+                        tracing::warn!(view, %error, "failed to continue building a materialized view; will retry");
+                    }
                 }
             }
             let pause = pin!(self.world().sleep(RETRY_PAUSE));
@@ -149,7 +151,7 @@ impl<W: World> Node<W> {
         match hosts.iter().zip(passed).find(|(_, has)| !has) {
             None => Ok(()),
             Some((host, _)) => Err(RequestError::Server(format!(
-                "{} does not answer",
+                "node {} is not responding",
                 self.named(*host)
             ))),
         }
@@ -176,7 +178,9 @@ impl<W: World> Node<W> {
                 let key = partition.key.clone();
                 match pointing.pointer(RowKey { key, clustering }, &row, clock) {
                     Ok(pointer) => pointers.extend(pointer),
-                    Err(why) => tracing::warn!(%why, "a row is left out of a view"),
+                    Err(why) => {
+                        tracing::warn!(%why, "skipping a row that cannot be stored in the materialized view");
+                    }
                 }
             }
         }
@@ -194,7 +198,9 @@ impl<W: World> Node<W> {
         after: Option<Position>,
     ) -> Result<DataReply, RequestError> {
         if self.inner().requests.is_stopping() {
-            return Err(RequestError::Bootstrapping("the node stops".to_owned()));
+            return Err(RequestError::Bootstrapping(
+                "the node is shutting down".to_owned(),
+            ));
         }
         let (target, now) = (ReadTarget::Range(range), self.expiry_time());
         let mut command = ReadCommand {

@@ -65,7 +65,7 @@ impl<W: World> Node<W> {
             if let Ok(_permit) = node.inner().cleaners.try_acquire()
                 && let Err(error) = node.clean(&metadata, stale).await
             {
-                tracing::debug!(%error, "stale pointers of a view stay for now");
+                tracing::debug!(%error, "failed to delete stale materialized view entries");
             }
         });
     }
@@ -128,7 +128,7 @@ impl<W: World> Node<W> {
                         && let Err(error) = self.clean_range(table.id, range).await
                     {
                         let view = table.full_name();
-                        tracing::info!(view, %error, "stale pointers stay for now");
+                        tracing::info!(view, %error, "failed to delete stale materialized view entries; will retry later");
                     }
                 }
             }

@@ -99,7 +99,9 @@ impl<W: World> Node<W> {
             };
             if self.now() >= until {
                 return Err(RequestError::Invalid(format!(
-                    "Materialized view {} is still being built ({:.0} % done), which takes every replica of its keyspace; it can be read when system.built_views lists it",
+                    "Materialized view {} is still being built ({:.0} % done). The build needs \
+                     all replicas of the keyspace to be up; the view can be read once it is \
+                     listed in system.built_views",
                     request.table.full_name(),
                     (100.0 * (1.0 - left.fraction())).max(0.0)
                 )));

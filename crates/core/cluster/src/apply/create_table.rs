@@ -80,7 +80,7 @@ impl Metadata {
     pub(super) fn check_room_for_table(&self) -> Result<(), Refused> {
         if self.table_count() >= TABLES_MAX {
             return invalid(format!(
-                "The cluster has {TABLES_MAX} tables, and may have no more"
+                "Cannot create the table: the cluster has reached the limit of {TABLES_MAX} tables"
             ));
         }
         Ok(())

@@ -72,7 +72,7 @@ impl Metadata {
         check_modifiable(&definition.keyspace)?;
         if self.level < Level::INDEXES {
             return invalid(
-                "Indexes need every node upgraded, and the upgrade finalized: quorate admin finalize",
+                "Indexes require format level 3: upgrade all nodes, then run `quorate admin finalize`",
             );
         }
         let Some(keyspace) = self.keyspaces.get(&definition.keyspace) else {
@@ -103,7 +103,7 @@ impl Metadata {
                 ));
             }
             None if table.indexes.len() >= INDEXES_MAX => {
-                return invalid(format!("A table may have {INDEXES_MAX} indexes"));
+                return invalid(format!("A table can have at most {INDEXES_MAX} indexes"));
             }
             None => {}
         }
@@ -153,7 +153,7 @@ impl Metadata {
                 || class != IndexClass::Sai)
         {
             return invalid(
-                "An index of vectors is made USING 'sai', on a regular column of floats",
+                "A vector index requires USING 'sai' and a regular (not static or primary key) column of type vector<float, n>",
             );
         }
         check_options(&index, class, table, column)?;
@@ -305,18 +305,20 @@ fn check_options(
         };
         if !values.is_empty() && !values.iter().any(|one| one.eq_ignore_ascii_case(value)) {
             return invalid(format!(
-                "Illegal value '{value}' for the index option '{option}': it takes {}",
+                "Illegal value '{value}' for the index option '{option}': valid values are {}",
                 values.join(", ")
             ));
         }
         let needs = match of {
-            Of::Texts if !index.is_of_texts(table) => "texts",
+            Of::Texts if !index.is_of_texts(table) => "text values",
             // Keys name rows by their bytes.
             Of::Texts if column.is_primary_key() => "columns outside of the primary key",
             Of::Vectors if index.similarity(table).is_none() => "vectors",
             Of::Anything | Of::Texts | Of::Vectors => continue,
         };
-        return invalid(format!("The index option '{option}' is for {needs}"));
+        return invalid(format!(
+            "The index option '{option}' applies only to {needs}"
+        ));
     }
     Ok(())
 }

@@ -73,7 +73,7 @@ impl Metadata {
             match self.nodes.get_mut(host_id) {
                 Some(node) if node.state == NodeState::Normal => node.state = NodeState::Leaving,
                 Some(node) if node.state == NodeState::Left => {
-                    return refused(format!("node {host_id} has left already"));
+                    return refused(format!("node {host_id} has already left the cluster"));
                 }
                 Some(node) => return refused(format!("node {host_id} is {}", node.state)),
                 None => return refused(format!("node {host_id} is not in this cluster")),
@@ -84,12 +84,12 @@ impl Metadata {
         }
         if let Some(host_id) = dead.difference(&leaving).next() {
             return refused(format!(
-                "node {host_id} does not leave, so it cannot be dead"
+                "node {host_id} cannot be declared dead unless it is also being removed"
             ));
         }
         let mut nodes = self.nodes.values();
         if !nodes.any(|node| node.state == NodeState::Normal) {
-            return refused("no node would stay");
+            return refused("cannot remove the last node of the cluster");
         }
         let is_there = |host_id: &HostId, _: &mut _| !late.contains(host_id);
         let waiting: BTreeMap<_, _> = self.waiting.extract_if(.., is_there).collect();
@@ -130,7 +130,7 @@ impl Metadata {
         let changed = self.layout.changed;
         if planned < changed {
             return refused(format!(
-                "who replicates what has changed in epoch {changed}, after this was planned: plan it again"
+                "the plan is out of date: replica placement changed in epoch {changed}; run `quorate admin plan` again"
             ));
         }
         Ok(())
@@ -202,7 +202,7 @@ impl Metadata {
             };
             if moving.iter().any(|(_, set)| has_none(set)) {
                 return refused(format!(
-                    "rows of keyspace {} would have no replica any more",
+                    "data of keyspace {} would have no replica left",
                     keyspace.name
                 ));
             }
@@ -306,7 +306,7 @@ impl Metadata {
         match &self.movement {
             None => Ok(()),
             Some(movement) => refused(format!(
-                "ranges are moving already (movement {}, {}); wait for its end, or abort it",
+                "a range movement is already in progress (movement {}, {}); wait for it to finish, or run `quorate admin movement abort`",
                 movement.id,
                 movement.step.name()
             )),
@@ -343,7 +343,9 @@ impl Metadata {
             };
             if let Some((left, factor, place)) = short {
                 return refused(format!(
-                    "{left} nodes would stay{place}, and keyspace {} ({tables}) has {factor} replicas there: add a node first, or lower its replication",
+                    "only {left} nodes would remain{place}, but keyspace {} ({tables}) has \
+                     replication factor {factor}: add a node first, or lower the replication \
+                     factor",
                     keyspace.name
                 ));
             }

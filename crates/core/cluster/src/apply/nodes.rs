@@ -42,7 +42,7 @@ impl Metadata {
                 return Ok(Change::None);
             }
             return refused(format!(
-                "cluster '{}' exists already; a node joins it instead of initialising it",
+                "cluster '{}' exists already; this node must join it instead of creating it",
                 self.cluster_name
             ));
         }
@@ -77,7 +77,7 @@ impl Metadata {
         replaces: Option<HostId>,
     ) -> Result<Change, Refused> {
         if self.nodes.is_empty() {
-            return refused("there is no cluster to join yet; it has to be initialised first");
+            return refused("there is no cluster to join yet; the first node must create it");
         }
         if self.already_has(node) {
             return Ok(Change::None);
@@ -85,11 +85,11 @@ impl Metadata {
         if let Some(known) = self.nodes.get(&node.host_id) {
             return refused(match known.state {
                 NodeState::Left => format!(
-                    "node {} left this cluster; to come back it needs an empty data directory and a new host id",
+                    "node {} left this cluster; to join again, start it with an empty data directory, which gives it a new host id",
                     node.host_id
                 ),
                 NodeState::Joining | NodeState::Normal | NodeState::Leaving => format!(
-                    "node {} is in this cluster already, with other attributes; it has to be updated, not joined",
+                    "node {} is already a member of this cluster with different attributes and cannot join again",
                     node.host_id
                 ),
             });
@@ -132,7 +132,7 @@ impl Metadata {
         }
         if (&known.datacenter, &known.rack) != (&node.datacenter, &node.rack) {
             return refused(format!(
-                "node {dead} stands in datacenter '{}', rack '{}': whoever replaces it must stand there too",
+                "node {dead} is in datacenter '{}', rack '{}'; its replacement must be in the same datacenter and rack",
                 known.datacenter, known.rack
             ));
         }
@@ -195,11 +195,12 @@ impl Metadata {
             .find(|known| known.internode == node.internode)
         {
             Some(known) if known.state == NodeState::Joining => refused(format!(
-                "the address {} belongs to node {}, which was to join: take that out first, with `quorate admin remove {}`",
+                "the address {} belongs to node {}, which has not finished joining: remove that node first with `quorate admin remove {}`",
                 node.internode, known.host_id, known.host_id
             )),
             Some(known) => refused(format!(
-                "the address {} belongs to node {}, this is node {}: start it with the data directory of that node or, if that is lost, with --replace {}",
+                "the address {} belongs to node {}, but this is node {}: start it with the data \
+                 directory of that node or, if that is lost, with --replace {}",
                 node.internode, known.host_id, node.host_id, known.host_id
             )),
             None => Ok(()),

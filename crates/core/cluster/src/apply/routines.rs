@@ -113,7 +113,8 @@ impl Metadata {
             return Ok(());
         }
         invalid(format!(
-            "User functions need level {}, the cluster is at level {}: upgrade all nodes, then `quorate admin finalize`",
+            "User-defined functions require format level {}, but the cluster is at level {}: \
+             upgrade all nodes, then run `quorate admin finalize`",
             Level::ROUTINES,
             self.level
         ))
@@ -188,11 +189,13 @@ pub(super) fn first_routines<'a>(
 fn check_declaration(routine: &Routine) -> Result<(), Refused> {
     let (title, name) = (routine.kind().title(), &routine.name);
     if routine.types().any(CqlType::is_too_large) {
-        return invalid(format!("{title} '{name}' has a type of too many others"));
+        return invalid(format!(
+            "{title} '{name}' uses a type that is nested too deeply or has too many components"
+        ));
     }
     if routine.full_name().signature().len() > SIGNATURE_BYTES_MAX {
         return invalid(format!(
-            "A name and the types of its arguments may take at most {SIGNATURE_BYTES_MAX} bytes"
+            "The signature of a function (its name and argument types) may take at most {SIGNATURE_BYTES_MAX} bytes"
         ));
     }
     if !is_plain_name(name) {

@@ -224,7 +224,7 @@ impl Keyspace {
             }
             if cql_type.is_too_large() {
                 return invalid(format!(
-                    "The type of column {} has too many others inside one another",
+                    "The type of column {} is nested too deeply or has too many components",
                     column.name
                 ));
             }
@@ -251,7 +251,7 @@ fn field_type(types: &UserTypes, cql_type: &CqlType) -> Result<CqlType, Refused>
 fn check_size(user_type: &UserType) -> Result<(), Refused> {
     if CqlType::UserType(Arc::new(user_type.clone())).is_too_large() {
         return invalid(format!(
-            "The type {}.{} is made of too many others",
+            "The type {}.{} is nested too deeply or has too many components",
             user_type.keyspace, user_type.name
         ));
     }

@@ -36,7 +36,8 @@ impl Metadata {
     pub(super) fn change_views(&mut self, change: &ViewChange) -> Result<Change, Refused> {
         if self.level < Level::VIEWS {
             return invalid(format!(
-                "Materialized views need format level 3, the cluster is at level {}: finalize its upgrade first",
+                "Materialized views require format level 3, but the cluster is at level {}: \
+                 upgrade all nodes, then run `quorate admin finalize`",
                 self.level
             ));
         }
@@ -149,7 +150,7 @@ impl Metadata {
         }
         if self.views_of(base.id).len() >= VIEWS_MAX {
             return invalid(format!(
-                "Table {} has {VIEWS_MAX} materialized views, and may have no more",
+                "Table {} has reached the limit of {VIEWS_MAX} materialized views",
                 base.full_name()
             ));
         }

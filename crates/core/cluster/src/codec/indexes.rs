@@ -41,12 +41,12 @@ pub(super) fn read(
         let has_column = |index: &IndexSchema| table.column_by_id(index.column).is_some();
         let ascend = indexes.is_sorted_by(|one, next| one.id < next.id);
         if indexes.is_empty() || !ascend || !indexes.iter().all(has_column) {
-            return corrupt(format!("the indexes of table {}", table.full_name()));
+            return corrupt(format!("invalid indexes on table {}", table.full_name()));
         }
         Arc::make_mut(table).indexes = indexes;
     }
     match all.keys().next() {
-        Some(table) => corrupt(format!("indexes of {table}, which is no table")),
+        Some(table) => corrupt(format!("indexes refer to unknown table {table}")),
         None => Ok(()),
     }
 }
@@ -78,6 +78,6 @@ impl Coded for IndexTarget {
     fn read(reader: &mut Reader<'_>) -> Result<Self, CorruptMetadata> {
         let code = u8::read(reader)?;
         let found = Self::EVERY.into_iter().find(|one| *one as u8 == code);
-        found.map_or_else(|| corrupt(format!("target of an index {code}")), Ok)
+        found.map_or_else(|| corrupt(format!("unknown index target {code}")), Ok)
     }
 }

@@ -179,7 +179,7 @@ fn transformation(reader: &mut Reader<'_>) -> Decoded<Transformation> {
         }));
     }
     match reader.peek() {
-        Some(code @ AUTHORED..) => corrupt(format!("legacy transformation {code}")),
+        Some(code @ AUTHORED..) => corrupt(format!("unknown legacy transformation {code}")),
         _ => Coded::read(reader),
     }
 }

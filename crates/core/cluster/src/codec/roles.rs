@@ -45,7 +45,7 @@ impl Coded for SaltedHash {
 
     fn read(reader: &mut Reader<'_>) -> Result<Self, CorruptMetadata> {
         // The bytes stay out of the message: they may be a secret.
-        Self::new(String::read(reader)?).map_or_else(|| corrupt("a text that is no hash"), Ok)
+        Self::new(String::read(reader)?).map_or_else(|| corrupt("invalid password hash"), Ok)
     }
 }
 
@@ -78,7 +78,7 @@ impl Coded for Permission {
             8 => Self::Execute,
             9 => Self::Unmask,
             10 => Self::SelectMasked,
-            code => return corrupt(format!("permission {code}")),
+            code => return corrupt(format!("unknown permission {code}")),
         })
     }
 }
@@ -119,7 +119,7 @@ impl Coded for Resource {
             7 => Self::AllFunctions,
             8 => Self::Functions(Coded::read(reader)?),
             9 => Self::Function(Coded::read(reader)?),
-            code => return corrupt(format!("resource {code}")),
+            code => return corrupt(format!("unknown resource {code}")),
         })
     }
 }
@@ -134,12 +134,12 @@ pub(super) fn check(metadata: &Metadata) -> Result<(), CorruptMetadata> {
             .find(|name| !metadata.roles.contains_key(*name))
         {
             return corrupt(format!(
-                "role {} is a member of {missing}, no role",
+                "role {} is a member of unknown role {missing}",
                 role.name
             ));
         }
         if role.permissions.values().any(BTreeSet::is_empty) {
-            return corrupt(format!("role {} has a grant of nothing", role.name));
+            return corrupt(format!("role {} has an empty grant", role.name));
         }
     }
     // Roles whose memberships are all checked, again and again: what is left has a circle.

@@ -34,11 +34,13 @@ pub(super) fn read_into(
 ) -> Result<(), CorruptMetadata> {
     metadata.routines = read_keyed(reader, |routine: &Arc<Routine>| routine.full_name())?;
     if let Err(name) = metadata.renew_routines() {
-        return corrupt(format!("a routine needs {name}"));
+        return corrupt(format!(
+            "a function or aggregate refers to unknown type {name}"
+        ));
     }
     for (name, routine) in &metadata.routines {
         if metadata.returned_by(routine).as_ref() != Ok(&routine.returns) {
-            return corrupt(format!("aggregate {name} does not suit its functions"));
+            return corrupt(format!("aggregate {name} does not match its functions"));
         }
     }
     Ok(())
@@ -67,7 +69,7 @@ impl Coded for RoutineKind {
         match u8::read(reader)? {
             1 => Ok(Self::Function),
             2 => Ok(Self::Aggregate),
-            code => corrupt(format!("kind of routine {code}")),
+            code => corrupt(format!("unknown function kind {code}")),
         }
     }
 }

@@ -47,7 +47,7 @@ impl Coded for Arc<Keyspace> {
         // Only now it is known what the types are made of that are named.
         match keyspace.renew(None) {
             Ok(()) => Ok(Self::new(keyspace)),
-            Err(name) => corrupt(format!("user type {name}")),
+            Err(name) => corrupt(format!("unknown user type {name}")),
         }
     }
 }
@@ -76,7 +76,7 @@ impl Coded for ReplicationStrategy {
                 factors: Coded::read(reader)?,
             }),
             3 => Ok(Self::Local),
-            code => corrupt(format!("replication strategy {code}")),
+            code => corrupt(format!("unknown replication strategy {code}")),
         }
     }
 }
@@ -127,7 +127,7 @@ pub(super) fn check_columns(head: &TableHead, columns: &[Column]) -> Result<(), 
     let dropped = head.dropped_columns.iter().map(|column| column.id);
     for id in columns.iter().map(|column| column.id).chain(dropped) {
         if id >= head.next_column_id || !ids.insert(id) {
-            return corrupt(format!("table {}: column id {}", head.name, id.0));
+            return corrupt(format!("table {}: invalid column id {}", head.name, id.0));
         }
     }
     let mut names = BTreeSet::new();
@@ -145,7 +145,10 @@ pub(super) fn check_columns(head: &TableHead, columns: &[Column]) -> Result<(), 
             ColumnKind::Static | ColumnKind::Regular => true,
         };
         if !in_order || !names.insert(&column.name) {
-            return corrupt(format!("table {}: column '{}'", head.name, column.name));
+            return corrupt(format!(
+                "table {}: invalid column '{}'",
+                head.name, column.name
+            ));
         }
     }
     if partition == 0 {
@@ -203,7 +206,7 @@ impl Coded for ColumnKind {
             }),
             3 => Ok(Self::Static),
             4 => Ok(Self::Regular),
-            code => corrupt(format!("column kind {code}")),
+            code => corrupt(format!("unknown column kind {code}")),
         }
     }
 }

@@ -152,7 +152,7 @@ fn cut_bytes_are_refused_at_every_length() {
 fn another_version_is_refused_by_number() {
     let mut bytes = small().encode().to_vec();
     bytes[0] = 3;
-    let expected = "corrupt metadata: version 3 belongs to no level";
+    let expected = "corrupt metadata: unknown format version 3";
     assert_eq!(Metadata::decode(&bytes).unwrap_err().to_string(), expected);
     assert_eq!(
         Transformation::decode(&bytes).unwrap_err().to_string(),
@@ -174,7 +174,7 @@ fn contradicting_states_are_refused() {
         contradiction(|metadata| {
             metadata.metadata_replicas.insert(stranger);
         }),
-        format!("metadata replica {stranger} is no node"),
+        format!("metadata replica {stranger} is not a known node"),
         "MC2"
     );
     let doubled = contradiction(|metadata| {
@@ -196,19 +196,19 @@ fn contradicting_states_are_refused() {
     };
     assert_eq!(
         broken(|table| table.next_column_id.0 = 1),
-        "table t: column id 1"
+        "table t: invalid column id 1"
     );
     assert_eq!(
         broken(|table| table.dropped_columns[0].id.0 = 0),
-        "table t: column id 0"
+        "table t: invalid column id 0"
     );
     assert_eq!(
         broken(|table| "other".clone_into(&mut table.keyspace)),
-        "table other.t lies in another keyspace"
+        "table other.t is stored under another keyspace"
     );
     assert_eq!(
         broken(|table| table.options.crc_check_chance = f64::NAN),
-        "number NaN"
+        "invalid number NaN"
     );
 }
 
@@ -524,7 +524,7 @@ fn an_author_has_no_author() {
         asked: Box::new(asked),
     };
     let bytes = authored(authored(drop)).encode();
-    let expected = CorruptMetadata("an author's author".to_owned());
+    let expected = CorruptMetadata("an entry has two authors".to_owned());
     assert_eq!(Transformation::decode(&bytes), Err(expected));
 }
 
@@ -643,9 +643,7 @@ fn keys_that_repeat_or_descend_are_refused() {
         bytes.extend([0; 8]);
         assert_eq!(
             Metadata::decode(&bytes),
-            Err(CorruptMetadata(
-                "a key that is not after the one before it".to_owned()
-            ))
+            Err(CorruptMetadata("map keys are out of order".to_owned()))
         );
     }
 }

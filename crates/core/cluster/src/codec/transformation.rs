@@ -46,7 +46,7 @@ macro_rules! coded_enum {
                 })*
                 match u8::read(reader)? {
                     $($code => Ok(Self::$variant { $($field: Coded::read(reader)?),* }),)*
-                    code => corrupt(format!("{} {code}", $what)),
+                    code => corrupt(format!("unknown {} {code}", $what)),
                 }
             }
         }
@@ -58,7 +58,7 @@ coded_enum!(Transformation, "transformation" {
     18 => Authored { author, asked },
 } 1..=3 | 23 | 27 | 30 => Nodes, 4..=9 | 19..=22 | 31..=32 | 40..=41 => Schema, 11..=17 => Role, 24..=26 | 28..=29 => Movement, 45..=48 => View);
 
-coded_enum!(NodeChange, "change of nodes" {
+coded_enum!(NodeChange, "node change" {
     1 => Initialize { cluster_id, cluster_name, first, num_tokens },
     2 => Join { node, num_tokens },
     3 => Update { host_id, internode, client, native, datacenter, rack, build },
@@ -67,7 +67,7 @@ coded_enum!(NodeChange, "change of nodes" {
     30 => Finalize { level },
 });
 
-coded_enum!(MovementChange, "change of movements" {
+coded_enum!(MovementChange, "movement change" {
     24 => Start { leaving, dead, late },
     25 => Report { movement, step, host },
     26 => Abort { movement },
@@ -75,7 +75,7 @@ coded_enum!(MovementChange, "change of movements" {
     29 => Place { places, planned },
 });
 
-coded_enum!(SchemaChange, "change of the schema" {
+coded_enum!(SchemaChange, "schema change" {
     4 => CreateKeyspace { name, replication, durable_writes, if_not_exists },
     5 => AlterKeyspace { name, replication, durable_writes, if_exists },
     6 => DropKeyspace { name, if_exists },
@@ -92,7 +92,7 @@ coded_enum!(SchemaChange, "change of the schema" {
     41 => DropIndex { keyspace, table, name, if_exists },
 });
 
-coded_enum!(RoleChange, "change of roles" {
+coded_enum!(RoleChange, "role change" {
     11 => Create { name, can_login, is_superuser, salted_hash, if_not_exists },
     12 => Alter { name, can_login, is_superuser, salted_hash, if_exists },
     13 => Drop { name, if_exists },
@@ -102,7 +102,7 @@ coded_enum!(RoleChange, "change of roles" {
     17 => RevokePermissions { role, resource, permissions },
 });
 
-coded_enum!(ViewChange, "change of views" {
+coded_enum!(ViewChange, "view change" {
     45 => Create { definition, if_not_exists },
     46 => Alter { keyspace, name, options, if_exists },
     47 => Drop { keyspace, name, if_exists },
@@ -122,7 +122,7 @@ impl Coded for Box<Transformation> {
 
     fn read(reader: &mut Reader<'_>) -> Result<Self, CorruptMetadata> {
         if reader.peek() == Some(AUTHORED) {
-            return corrupt("an author's author");
+            return corrupt("an entry has two authors");
         }
         Transformation::read(reader).map(Self::new)
     }
@@ -211,7 +211,7 @@ impl Coded for TableChange {
                 mask: Coded::read(reader)?,
                 if_exists: Coded::read(reader)?,
             }),
-            code => corrupt(format!("table change {code}")),
+            code => corrupt(format!("unknown table change {code}")),
         }
     }
 }
@@ -238,7 +238,7 @@ impl Coded for Property {
                 text: Coded::read(reader)?,
             }),
             2 => Ok(Self::Map(Coded::read(reader)?)),
-            code => corrupt(format!("property {code}")),
+            code => corrupt(format!("unknown property kind {code}")),
         }
     }
 }

@@ -116,6 +116,6 @@ fn read_type(reader: &mut Reader<'_>, depth_left: usize) -> Result<CqlType, Corr
             let dimensions = u16::read(reader)?;
             CqlType::vector(read_type(reader, depth_left)?, dimensions)
         }
-        _ => return corrupt(format!("type {code}")),
+        _ => return corrupt(format!("unknown type {code}")),
     })
 }

@@ -51,12 +51,15 @@ pub(super) fn read(
                     .get(&view.base_name)
                     .is_some_and(|base| is_view_of(table, view, base))
             {
-                return corrupt(format!("view {} does not fit its base", table.full_name()));
+                return corrupt(format!(
+                    "view {} does not match its base table",
+                    table.full_name()
+                ));
             }
         }
     }
     match views.keys().next() {
-        Some(id) => corrupt(format!("view {id} is no table")),
+        Some(id) => corrupt(format!("view {id} has no table definition")),
         None => Ok(()),
     }
 }
@@ -106,7 +109,7 @@ impl Coded for ViewTest {
         let code = u8::read(reader)?;
         match (1_u8..).zip(TESTS).find(|(known, _)| *known == code) {
             Some((_, test)) => Ok(test),
-            None => corrupt(format!("test of a view {code}")),
+            None => corrupt(format!("unknown view restriction {code}")),
         }
     }
 }

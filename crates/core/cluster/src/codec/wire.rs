@@ -54,7 +54,7 @@ impl<'a> Reader<'a> {
         let taken = self.take(N)?;
         taken
             .try_into()
-            .map_err(|_| CorruptMetadata("a slice of another length".to_owned()))
+            .map_err(|_| CorruptMetadata("a field has the wrong length".to_owned()))
     }
 
     pub(super) fn finish(&self) -> Result<(), CorruptMetadata> {
@@ -129,7 +129,7 @@ impl Coded for bool {
         match u8::read(reader)? {
             0 => Ok(false),
             1 => Ok(true),
-            byte => corrupt(format!("truth value {byte}")),
+            byte => corrupt(format!("invalid boolean {byte}")),
         }
     }
 }
@@ -144,7 +144,7 @@ impl Coded for f64 {
         if value.is_finite() {
             Ok(value)
         } else {
-            corrupt(format!("number {value}"))
+            corrupt(format!("invalid number {value}"))
         }
     }
 }
@@ -166,7 +166,7 @@ impl Coded for Token {
 
     fn read(reader: &mut Reader<'_>) -> Result<Self, CorruptMetadata> {
         match i64::read(reader)? {
-            i64::MIN => corrupt("the ring's minimum as a token"),
+            i64::MIN => corrupt("the minimum token is used as a node's token"),
             value => Ok(Self::new(value)),
         }
     }
@@ -180,7 +180,7 @@ fn write_count(count: usize, out: &mut Vec<u8>) {
 
 fn read_count(reader: &mut Reader<'_>) -> Result<usize, CorruptMetadata> {
     let count = u32::read(reader)?;
-    usize::try_from(count).map_or_else(|_| corrupt(format!("count {count}")), Ok)
+    usize::try_from(count).map_or_else(|_| corrupt(format!("invalid count {count}")), Ok)
 }
 
 impl Coded for String {
@@ -192,7 +192,7 @@ impl Coded for String {
     fn read(reader: &mut Reader<'_>) -> Result<Self, CorruptMetadata> {
         let count = read_count(reader)?;
         let bytes = reader.take(count)?.to_vec();
-        Self::from_utf8(bytes).map_or_else(|_| corrupt("a text that is no UTF-8"), Ok)
+        Self::from_utf8(bytes).map_or_else(|_| corrupt("a string is not valid UTF-8"), Ok)
     }
 }
 
@@ -308,7 +308,7 @@ pub(super) fn read_keyed_with<K: Ord, V>(
         let value = read(reader)?;
         let key = key(&value);
         if map.last_key_value().is_some_and(|(last, _)| *last >= key) {
-            return corrupt("a key that is not after the one before it");
+            return corrupt("map keys are out of order");
         }
         map.insert(key, value);
     }

@@ -303,7 +303,7 @@ fn a_text_of_too_many_tokens_is_refused_before_it_is_a_tree() {
     parsed(&list(99_990));
     let message = refusal(&list(100_000));
     assert!(
-        message.contains("more than 200000 words and signs"),
+        message.contains("more than 200000 lexical tokens"),
         "{message}"
     );
     // White space is free, and a comment is one token however long it is.
@@ -400,6 +400,6 @@ fn tokens_are_counted_no_further_than_they_are_parsed() {
         let text = format!("SELECT * FROM t {}", piece.repeat(TOKENS_MAX));
         assert_eq!(count_tokens(&text), TOKENS_MAX + 1);
         let refusal = parse_statement(&text).unwrap_err().to_string();
-        assert!(refusal.contains("words and signs"), "{refusal}");
+        assert!(refusal.contains("lexical tokens"), "{refusal}");
     }
 }

@@ -63,11 +63,11 @@ const COUNTED: ColumnId = ColumnId(1);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum BadOperation {
     /// Its name does not say when it was given.
-    #[error("an operation is named by a time UUID, {0} is none")]
+    #[error("the idempotency key (operation ID) must be a time UUID (version 1), but {0} is not")]
     NoTime(Uuid),
     /// Nobody can tell any more whether it was counted.
     #[error(
-        "operation {0} was named too long ago or too far ahead: it must be at most 5 minutes old and 10 seconds ahead"
+        "idempotency key {0} is too old or too far in the future: its time must be at most 5 minutes ago and at most 10 seconds ahead"
     )]
     OutOfTime(Uuid),
 }

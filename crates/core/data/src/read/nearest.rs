@@ -100,7 +100,7 @@ impl NearestRows {
         failing: impl Fn(&PartitionData) -> Result<BTreeSet<Bytes>, RequestError>,
     ) -> Result<(), RequestError> {
         let damaged =
-            |damage| RequestError::Server(format!("a replica sent a damaged row: {damage}"));
+            |damage| RequestError::Server(format!("a replica sent a corrupt row: {damage}"));
         // Of their own, or a few rows would keep many replies in memory.
         let copy = |entry: &Entry| Entry {
             suffix: Bytes::copy_from_slice(&entry.suffix),
@@ -123,7 +123,7 @@ impl NearestRows {
                 self.offer(self.probe.closeness(vector), (key, &row.suffix), entries);
                 if self.bytes > FOUND_BYTES_MAX {
                     return Err(RequestError::Invalid(format!(
-                        "The nearest rows take more than {FOUND_BYTES_MAX} bytes: ask for fewer"
+                        "The result of the ANN query exceeds {FOUND_BYTES_MAX} bytes: use a smaller LIMIT"
                     )));
                 }
             }

@@ -18,7 +18,7 @@ use uuid::Uuid;
 
 /// Bytes that are no message about registers.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("message about a register is damaged at byte {offset}: {what}")]
+#[error("Paxos message is corrupt at byte {offset}: {what}")]
 pub struct CorruptMessage {
     /// Where reading stopped.
     pub offset: usize,

@@ -154,7 +154,7 @@ impl GenericCall {
         let elements = || elements.clone().filter_map(|(_, part)| *part);
         let scalar = || {
             let element = cql_type.part_type(0).and_then(CqlType::scalar);
-            element.ok_or_else(|| invalid(format!("{cql_type} has no numbers")))
+            element.ok_or_else(|| invalid(format!("The elements of {cql_type} are not numeric")))
         };
         let of_number = |error: quorate_value::ArithmeticError| invalid(error.to_string());
         Ok(match self.function {
@@ -180,14 +180,16 @@ impl GenericCall {
                 extreme.finish()
             }
             Generic::CollectionSum => {
-                let mut sum = Sum::new(scalar()?).ok_or_else(|| invalid("no numbers"))?;
+                let mut sum = Sum::new(scalar()?)
+                    .ok_or_else(|| invalid("The elements of the collection are not numeric"))?;
                 for element in elements() {
                     sum.add(element).map_err(of_number)?;
                 }
                 Some(sum.finish())
             }
             _ => {
-                let mut average = Average::new(scalar()?).ok_or_else(|| invalid("no numbers"))?;
+                let mut average = Average::new(scalar()?)
+                    .ok_or_else(|| invalid("The elements of the collection are not numeric"))?;
                 for element in elements() {
                     average.add(element).map_err(of_number)?;
                 }

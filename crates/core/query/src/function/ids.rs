@@ -33,7 +33,7 @@ fn edge(timestamp: &[u8], extra_ticks: i64, low: u64) -> Result<Bytes, RequestEr
         .and_then(|ticks| ticks.checked_add(TICKS_TO_1970 + extra_ticks))
         .and_then(|ticks| u64::try_from(ticks).ok())
         .filter(|ticks| *ticks < 1 << 60)
-        .ok_or_else(|| invalid("The timestamp is outside of what a timeuuid can express"))?;
+        .ok_or_else(|| invalid("The timestamp is out of range for a timeuuid"))?;
     let high = (ticks & 0xFFFF_FFFF) << 32
         | ((ticks >> 32) & 0xFFFF) << 16
         | 0x1000

@@ -95,7 +95,7 @@ pub(super) fn compute(
         Value::Varint(_) | Value::Decimal { .. } => exact(function, value)?,
         _ => {
             return Err(invalid(format!(
-                "{} does not take {cql_type}",
+                "Function {} does not accept an argument of type {cql_type}",
                 function.name()
             )));
         }

@@ -33,8 +33,8 @@ pub(super) fn millis(from: Scalar, wire: &[u8]) -> Result<Option<i64>, RequestEr
 /// The date of a moment, in UTC.
 pub(super) fn date_of_millis(millis: i64) -> Result<Bytes, RequestError> {
     let days = millis.div_euclid(MILLIS_OF_DAY) + DAY_OF_1970;
-    let days = u32::try_from(days)
-        .map_err(|_| invalid("The timestamp is outside of what a date can express"))?;
+    let days =
+        u32::try_from(days).map_err(|_| invalid("The timestamp is out of range for a date"))?;
     Ok(Bytes::copy_from_slice(&days.to_be_bytes()))
 }
 

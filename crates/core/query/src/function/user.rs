@@ -81,7 +81,7 @@ impl Runner {
         if self.fuel_used >= RUNNER_FUEL_MAX {
             return Err(failed(
                 function,
-                "the functions of this statement have taken all the time they may: ask for fewer rows, or in pages",
+                "the statement exceeded its instruction limit for user-defined functions: select fewer rows or use a smaller page size",
             ));
         }
         self.input.clear();
@@ -135,16 +135,16 @@ fn value_of(output: &[u8], cql_type: &CqlType) -> Result<Option<Bytes>, String> 
     let value = match framed.map(|(length, value)| (i32::from_be_bytes(*length), value)) {
         Some((-1, [])) => return Ok(None),
         Some((length, value)) if usize::try_from(length) == Ok(value.len()) => value,
-        _ => return Err("its output is not one value behind its length".to_owned()),
+        _ => return Err("its output is not a single length-prefixed value".to_owned()),
     };
     if value.len() > RESULT_BYTES_MAX {
-        return Err(format!("it gave more than {RESULT_BYTES_MAX} bytes"));
+        return Err(format!("it returned more than {RESULT_BYTES_MAX} bytes"));
     }
     let valid = cql_type.validate(value);
     let value = valid.and_then(|()| cql_type.canonical(&Bytes::copy_from_slice(value)));
     value
         .map(Some)
-        .map_err(|error| format!("it gave no value of type {cql_type}: {error}"))
+        .map_err(|error| format!("it returned an invalid value for type {cql_type}: {error}"))
 }
 
 fn failed(routine: &Routine, why: &str) -> RequestError {

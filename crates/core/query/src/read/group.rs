@@ -436,7 +436,8 @@ fn check_size(bytes: usize, bytes_max: usize) -> Result<(), RequestError> {
         return Ok(());
     }
     Err(invalid(format!(
-        "The result needs more than {bytes_max} bytes of memory, all that one request may take: ask for fewer rows or columns, or in pages"
+        "The result needs more than {bytes_max} bytes of memory, the limit for one request: \
+         select fewer rows or columns, or use a smaller page size"
     )))
 }
 

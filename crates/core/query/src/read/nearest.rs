@@ -215,7 +215,8 @@ impl Found {
         // Only a serial read stops. The rest would be of another moment, and the nearest of both those of none.
         if reply.stopped_at.is_some() {
             return Err(invalid(
-                "A Top-K query at a serial consistency level cannot read so many rows at one moment: restrict the clustering columns, or use QUORUM",
+                "A Top-K query at a serial consistency level cannot read this many rows \
+                 atomically: restrict the clustering columns, or use QUORUM",
             ));
         }
         rows.take(reply, filters.now, |rows| filters.failing(rows))

@@ -27,15 +27,15 @@ use quorate_value::partition_key_components;
 const ROW_END: u8 = 0x38;
 
 pub(super) fn corrupt_fragment(error: &CorruptFragment) -> RequestError {
-    RequestError::Server(format!("a replica's answer cannot be read: {error}"))
+    RequestError::Server(format!("cannot decode a replica's response: {error}"))
 }
 
 fn corrupt_key(error: &CorruptKey) -> RequestError {
-    RequestError::Server(format!("a replica's answer cannot be read: {error}"))
+    RequestError::Server(format!("cannot decode a replica's response: {error}"))
 }
 
 fn corrupt_partition_key(error: &InvalidValue) -> RequestError {
-    RequestError::Server(format!("a replica's answer cannot be read: {error}"))
+    RequestError::Server(format!("cannot decode a replica's response: {error}"))
 }
 
 impl Shape {

@@ -39,7 +39,7 @@ impl Named {
         // One key that is too long has a refusal of its own.
         if named.count > 1 && named.value_bytes.saturating_add(overhead) > BYTES_MAX {
             return Err(invalid(format!(
-                "The IN restrictions name {} keys or rows together, more than one statement may",
+                "The IN restrictions select {} keys or rows in combination, which is too many for one statement: split the statement",
                 named.count
             )));
         }
@@ -61,7 +61,7 @@ mod tests {
         let refused = Named::ONE.times(thousand()).unwrap().times(thousand());
         assert_eq!(
             refused.unwrap_err().to_string(),
-            "The IN restrictions name 1000000 keys or rows together, more than one statement may"
+            "The IN restrictions select 1000000 keys or rows in combination, which is too many for one statement: split the statement"
         );
     }
 

@@ -32,7 +32,9 @@ pub(super) fn create(
         ([only], _) => Ok(only),
         ([], None) => Err("Only CUSTOM indexes can be created without specifying a target column"),
         (_, None) => Err("Only CUSTOM indexes support multiple columns"),
-        (_, Some(_)) => Err("An index has one column: create one for each, and use them together"),
+        (_, Some(_)) => Err(
+            "An index can cover only one column: create one index for each column; a query can combine them",
+        ),
     };
     let target = target.map_err(invalid)?;
     let definition = IndexDefinition {

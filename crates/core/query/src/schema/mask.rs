@@ -65,7 +65,7 @@ pub(super) fn compile(
         )));
     }
     let Expr::Call { arguments, .. } = typed.expr else {
-        return Err(invalid(format!("{shown} is no call")));
+        return Err(invalid(format!("{shown} is not a function call")));
     };
     let others = arguments.iter().skip(1);
     if !others.clone().all(Expr::is_pure) {

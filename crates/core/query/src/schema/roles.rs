@@ -231,7 +231,7 @@ impl Said {
 fn given(password: &str) -> Result<Password, RequestError> {
     if password.is_empty() || password.contains('\0') || password.len() > PASSWORD_BYTES_MAX {
         return Err(invalid(format!(
-            "A password has 1 to {PASSWORD_BYTES_MAX} bytes and no NUL character"
+            "A password must be 1 to {PASSWORD_BYTES_MAX} bytes long and must not contain a NUL character"
         )));
     }
     Ok(Password::Given(Plain(password.to_owned())))

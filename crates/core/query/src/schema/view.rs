@@ -250,7 +250,7 @@ fn constant(
     let expr = Compiler::for_terms(names, base, &mut markers).term(term, receiver)?;
     if !expr.is_pure() {
         return Err(invalid(format!(
-            "The WHERE clause of a materialized view compares with constants only (got {term})"
+            "The WHERE clause of a materialized view can compare columns only with constants (got {term})"
         )));
     }
     let mut scope = Scope {

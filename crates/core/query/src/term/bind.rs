@@ -207,7 +207,7 @@ fn converted(
     let parts = parts.iter().enumerate().map(|(index, part)| {
         let Some(part_type) = cql_type.part_type(index) else {
             return Err(invalid(format!(
-                "{name} is of type {cql_type}, which has no part {}",
+                "{name} is of type {cql_type}, which has no component {}",
                 index + 1
             )));
         };

@@ -119,7 +119,8 @@ impl<'p> Conditional<'p> {
             }
         }
         let first = parts.first();
-        let first = first.ok_or_else(|| invalid("a batch without statements has no conditions"))?;
+        let first = first
+            .ok_or_else(|| invalid("A conditional batch must contain at least one statement"))?;
         let table = first.plan.table();
         if parts.iter().any(|part| part.plan.table().id != table.id) {
             return Err(invalid("Batch with conditions cannot span multiple tables"));

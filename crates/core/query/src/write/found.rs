@@ -32,7 +32,7 @@ impl Found {
     pub fn add(&mut self, command: &ReadCommand, reply: &DataReply) -> Result<(), RequestError> {
         for data in &reply.partitions {
             let live = live_rows(data, command.now).map_err(|error| {
-                RequestError::Server(format!("a replica's answer cannot be read: {error}"))
+                RequestError::Server(format!("cannot decode a replica's response: {error}"))
             })?;
             let partition = self.0.entry((command.table, live.key)).or_default();
             partition.extend(live.static_row.map(|row| (None, row)));

@@ -217,14 +217,18 @@ fn parts_are_bound_as_loosely_as_values() {
         (
             "t",
             Parts(vec![Null, Null, Null]),
-            "t is of type frozen<tuple<int, text>>, which has no part 3",
+            "t is of type frozen<tuple<int, text>>, which has no component 3",
         ),
         (
             "i",
             Parts(vec![Integer(1)]),
-            "i is of type int, which has no part 1",
+            "i is of type int, which has no component 1",
         ),
-        ("i", Parts(vec![]), "int has no parts"),
+        (
+            "i",
+            Parts(vec![]),
+            "int is not a collection, tuple or user-defined type",
+        ),
     ] {
         let insert = format!("INSERT INTO f (k, {column}) VALUES (1, ?)");
         let refused = world.run_with(&insert, &[value]).unwrap_err().to_string();
@@ -335,7 +339,7 @@ fn types_are_judged_as_they_are_written() {
     let error = world.error(&format!("CREATE TABLE deep (k int PRIMARY KEY, v {deep})"));
     assert_eq!(
         error,
-        "The type of column v has too many others inside one another"
+        "The type of column v is nested too deeply or has too many components"
     );
 }
 

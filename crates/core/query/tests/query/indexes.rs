@@ -130,9 +130,9 @@ fn what_cannot_be_indexed_is_refused() {
          CREATE CUSTOM INDEX ON t (w) => requires specifiying the index class
          CREATE INDEX ON t (w) USING 'lucene' => use 'sai'
          CREATE INDEX ON t (w) USING 'sai' WITH OPTIONS = {'stem': 'en'} => [stem] are not understood
-         CREATE INDEX ON t (w) USING 'sai' WITH OPTIONS = {'ascii': 'maybe'} => it takes true, false
-         CREATE INDEX ON t (s) USING 'sai' WITH OPTIONS = {'ascii': true} => is for texts
-         CREATE INDEX ON t (w) USING 'sai' WITH OPTIONS = {'similarity_function': 'cosine'} => is for vectors
+         CREATE INDEX ON t (w) USING 'sai' WITH OPTIONS = {'ascii': 'maybe'} => valid values are true, false
+         CREATE INDEX ON t (s) USING 'sai' WITH OPTIONS = {'ascii': true} => applies only to text values
+         CREATE INDEX ON t (w) USING 'sai' WITH OPTIONS = {'similarity_function': 'cosine'} => applies only to vectors
          DROP INDEX other => Index 'ks.other' doesn't exist",
     );
 }
@@ -185,7 +185,10 @@ fn the_nearest_rows_come_first() {
         );
     // Replies of two moments.
     world.reply_rows = 1;
-    refuse(&mut world, &format!("{search} => at one moment"));
+    refuse(
+        &mut world,
+        &format!("{search} => this many rows atomically"),
+    );
     refuse(
         &mut world,
         "SELECT d FROM t ORDER BY e ANN OF [1, 0] => must have a limit

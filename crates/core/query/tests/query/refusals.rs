@@ -59,7 +59,7 @@ fn short_lists_do_not_name_more_together_than_memory_holds() {
     ] {
         assert_eq!(
             world.run(&statement).unwrap_err().to_string(),
-            "The IN restrictions name 1000000 keys or rows together, more than one statement may"
+            "The IN restrictions select 1000000 keys or rows in combination, which is too many for one statement: split the statement"
         );
     }
 }

@@ -224,7 +224,7 @@ fn slow_functions_end_the_page_or_else_the_statement() {
     ];
     for (statement, _) in statements {
         assert!(
-            world.error(statement).contains("all the time they may"),
+            world.error(statement).contains("its instruction limit"),
             "UF2"
         );
     }
@@ -235,7 +235,7 @@ fn slow_functions_end_the_page_or_else_the_statement() {
     assert_eq!(world.rows("SELECT total(v), count(*) FROM t"), "90 45");
     let many = vec!["plus(1, 1)"; 50].join(", ");
     let said = world.error(&format!("SELECT v FROM t WHERE k IN ({many})"));
-    assert!(said.contains("all the time they may"), "UF2");
+    assert!(said.contains("its instruction limit"), "UF2");
     assert!(
         world
             .error(&format!("SELECT {many} FROM t"))
@@ -258,8 +258,8 @@ fn what_functions_give_is_not_believed() {
     fill(&mut world, 1, 1);
     refuse(
         &mut world,
-        "SELECT short('abc') FROM t => execution of 'ks.short(text)' failed: it gave no value of type int
-         SELECT unframed() FROM t => not one value behind its length
+        "SELECT short('abc') FROM t => execution of 'ks.short(text)' failed: it returned an invalid value for type int
+         SELECT unframed() FROM t => not a single length-prefixed value
          SELECT huge() FROM t => more than 1048576 bytes
          SELECT grown(v) FROM t => its state takes more than 65536 bytes
          UPDATE t SET v = trap(1) WHERE k = 0 AND c = 0 => it trapped",
@@ -341,8 +341,8 @@ fn nothing_of_them_is_written_before_the_level_has_them() {
     world.metadata.level = Level(2);
     refuse(
         &mut world,
-        "fn f() int = sum => need level 3
-         GRANT EXECUTE ON ALL FUNCTIONS TO r => need level 3",
+        "fn f() int = sum => require format level 3
+         GRANT EXECUTE ON ALL FUNCTIONS TO r => require format level 3",
     );
     authored(&mut world, "r", KEYSPACE).unwrap();
     assert!(

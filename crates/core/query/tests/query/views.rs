@@ -121,7 +121,7 @@ fn what_is_no_view_is_refused() {
         ),
         (
             "* FROM t WHERE # AND d = cast(now() AS text) PRIMARY KEY (k, c, d)",
-            "constants only",
+            "only with constants",
         ),
         (
             "* FROM t WHERE # PRIMARY KEY (k, d, c) WITH CLUSTERING ORDER BY (d ASC)",
@@ -146,7 +146,7 @@ fn there_are_no_views_below_level_3() {
     let mut world = World::with(&["CREATE TABLE t (k int PRIMARY KEY)"]);
     world.metadata.level = Level(2);
     let view = "CREATE MATERIALIZED VIEW m AS SELECT * FROM t WHERE k = 1 PRIMARY KEY (k)";
-    assert!(world.error(view).contains("need format level 3"));
+    assert!(world.error(view).contains("require format level 3"));
 }
 
 #[test]

@@ -135,7 +135,7 @@ pub(super) const VIEWS: [Definition; 4] = [
     },
     Definition {
         name: "indexes",
-        comment: "indexes, and how far this node has built them",
+        comment: "indexes and their build progress on this node",
         partition_key: "keyspace_name text",
         clustering: "index_name text",
         others: "column_name text; entries_written bigint; is_building boolean; \

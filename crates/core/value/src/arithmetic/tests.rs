@@ -188,12 +188,12 @@ fn durations_move_dates_and_timestamps() {
         ),
         (
             "date 5881580-07-11 + duration 1d",
-            "the operation 'date + duration' failed: the result is beyond what the type holds",
+            "the operation 'date + duration' failed: the result is out of range for its type",
         ),
         (
             "timestamp 9223372036854775807 + duration 1d",
-            "the operation 'timestamp + duration' failed: the result is beyond what the type \
-             holds",
+            "the operation 'timestamp + duration' failed: the result is out of range for its \
+             type",
         ),
         (
             "duration 1d + date 2024-01-31",

@@ -131,7 +131,7 @@ fn text_is_as_a_literal_without_quotes() {
         Scalar::Decimal,
         "1e2147483647",
         Scalar::Text,
-        "a decimal of scale -2147483647 is too long for text",
+        "a decimal of scale -2147483647 is too long to convert to text",
     );
 }
 
@@ -156,7 +156,7 @@ fn moments_become_days_and_back() {
         Scalar::Timestamp,
         "9223372036854775807",
         Scalar::Date,
-        "the timestamp 9223372036854775807 is beyond what a date holds",
+        "the timestamp 9223372036854775807 is out of range for a date",
     );
 }
 

@@ -112,8 +112,8 @@ fn damaged_bytes_are_refused() {
         message(&[0, 0xF1, 0, 0, 0, 0, 0]),
         "The duration days must be a 32 bits integer but was: 2147483648"
     );
-    assert!(message(&[2, 4, 0x80]).contains("bytes end"));
-    assert!(message(&[2, 4, 6, 0]).contains("more bytes"));
+    assert!(message(&[2, 4, 0x80]).contains("is truncated"));
+    assert!(message(&[2, 4, 6, 0]).contains("trailing data"));
 }
 
 #[test]

@@ -246,7 +246,7 @@ fn verdict_of(answer: &Answer, deed: Deed) -> Verdict {
                 Verdict::Never
             };
         }
-        Ok(Err(error)) if error.to_string().contains("nobody remembers") => {
+        Ok(Err(error)) if error.to_string().contains("no longer recorded") => {
             return Verdict::Unknown;
         }
         Ok(Err(error)) if is_refusal(error) => return Verdict::Never,
@@ -318,7 +318,7 @@ pub(crate) async fn settle_finally(
     for (decision, ticket) in open {
         match settle(cluster, a_node(), decision, &ticket).await {
             // Whoever starts again remembers nothing of what was before.
-            Err(why) if !why.contains("nobody remembers") => return Err(why),
+            Err(why) if !why.contains("no longer recorded") => return Err(why),
             _ => {}
         }
     }

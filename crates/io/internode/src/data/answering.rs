@@ -47,7 +47,7 @@ pub(crate) async fn answer<H: Handler>(
     let caller = match opened {
         Ok(Ok(caller)) => caller,
         Ok(Err(refusal)) => return peer.visitor.note_refusal(refusal),
-        Err(error) => return tracing::debug!(%error, "a data connection was not opened"),
+        Err(error) => return tracing::debug!(%error, "failed to open a data connection"),
     };
     let still_admitted = || handler.admit(&caller, certificate);
     let served = serve(guest, &handler, caller.from, still_admitted, ending);

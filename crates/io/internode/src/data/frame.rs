@@ -39,7 +39,7 @@ const ROOM_BYTES: usize = 32 << 10;
 
 /// A frame that a peer cannot have meant. What follows it cannot be understood.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("expected {0}")]
+#[error("malformed frame from a peer: expected {0}")]
 pub(crate) struct Malformed(&'static str);
 
 /// A request as it came.
@@ -110,7 +110,10 @@ pub(crate) fn put_reply(id: u64, standing: Standing, reply: &PeerReply, out: &mu
             out.put_slice(rows);
         }
         PeerReply::Data(rows) | PeerReply::Register(rows) => {
-            let message = format!("the reply has {} bytes, which is too much", rows.len());
+            let message = format!(
+                "the reply is {} bytes, which exceeds the internode message limit",
+                rows.len()
+            );
             put_failure(id, standing, FailureReason::Unknown, &message, out);
         }
         PeerReply::Digest(digest) => {
@@ -118,9 +121,9 @@ pub(crate) fn put_reply(id: u64, standing: Standing, reply: &PeerReply, out: &mu
             out.put_u128(digest.0);
         }
         PeerReply::Failed { reason, message } => put_failure(id, standing, *reason, message, out),
-        other => {
-            let message = format!("no frame carries {other:?}");
-            put_failure(id, standing, FailureReason::Unknown, &message, out);
+        _ => {
+            let message = "internal error: this reply cannot be sent on a data connection";
+            put_failure(id, standing, FailureReason::Unknown, message, out);
         }
     }
 }
@@ -188,7 +191,7 @@ struct Head {
 
 fn read_head(frame: &mut Bytes) -> Result<Head, Malformed> {
     if frame.len() < HEAD_BYTES {
-        return Err(Malformed("a whole head"));
+        return Err(Malformed("a complete header"));
     }
     Ok(Head {
         kind: frame.get_u8(),
@@ -204,7 +207,7 @@ fn read_head(frame: &mut Bytes) -> Result<Head, Malformed> {
 pub(crate) fn read_request(mut frame: Bytes) -> Result<Asked, Malformed> {
     let Head { kind, id, standing } = read_head(&mut frame)?;
     if frame.len() < 8 {
-        return Err(Malformed("the time that is left"));
+        return Err(Malformed("a timeout"));
     }
     let timeout = Duration::from_micros(frame.get_u64());
     let request = match kind {

@@ -36,22 +36,23 @@ pub(super) async fn introduce(
     config: &PeersConfig,
     introduction: &Introduction,
 ) -> Result<(), Unopened> {
-    let of_caller =
-        secret::draw().ok_or_else(|| Unopened::unwanted("no randomness is to be had"))?;
+    let of_caller = secret::draw()
+        .ok_or_else(|| Unopened::unwanted("the system's random number generator failed"))?;
     connection.write_all(&[FIRST_BYTE]).await?;
     send(connection, &hello(introduction, &of_caller)).await?;
     let challenge: proto::DataChallenge = receive(connection).await.map_err(|error| match error
         .kind()
     {
         // As a node does that wants TLS.
-        io::ErrorKind::InvalidData => {
-            Unopened::unwanted("it speaks something else: is TLS required there?")
-        }
+        io::ErrorKind::InvalidData => Unopened::unwanted(
+            "the peer replied in an unknown protocol; check whether it requires TLS",
+        ),
         _ => error.into(),
     })?;
     let mut proof = Vec::new();
     if let Some(secret) = &config.secret {
-        let stranger = || Unopened::unwanted("it does not know this node's internode_secret");
+        let stranger =
+            || Unopened::unwanted("the peer does not have the same internode_secret as this node");
         let stream = Stream {
             introduction,
             of_caller,
@@ -68,7 +69,7 @@ pub(super) async fn introduce(
     match verdict.refusal {
         None => Ok(()),
         Some(refusal) => Err(Unopened::unwanted(&format!(
-            "it refuses this node: {refusal}"
+            "the peer rejected this node: {refusal}"
         ))),
     }
 }
@@ -83,11 +84,11 @@ pub(super) async fn hear(
     let mut first = [0];
     connection.read_exact(&mut first).await?;
     let hello: proto::DataHello = receive(connection).await?;
-    let garbled = || io::Error::new(io::ErrorKind::InvalidData, "no introduction");
+    let garbled = || io::Error::new(io::ErrorKind::InvalidData, "invalid handshake message");
     let introduction = introduction_of(&hello).ok_or_else(garbled)?;
     let of_caller = Nonce::try_from(&hello.nonce[..]).map_err(|_| garbled())?;
-    let of_answerer =
-        secret::draw().ok_or_else(|| io::Error::other("no randomness is to be had"))?;
+    let of_answerer = secret::draw()
+        .ok_or_else(|| io::Error::other("the system's random number generator failed"))?;
     let stream = Stream {
         introduction: &introduction,
         of_caller,
@@ -105,7 +106,7 @@ pub(super) async fn hear(
     let admitted = if is_known {
         admit(&introduction)
     } else {
-        Err("the caller does not know this node's internode_secret".to_owned())
+        Err("the connecting node does not have the same internode_secret".to_owned())
     };
     let refusal = admitted.as_ref().err().cloned();
     send(connection, &proto::DataVerdict { refusal }).await?;
@@ -155,7 +156,10 @@ async fn send(
 async fn receive<M: Message + Default>(connection: &mut (impl AsyncRead + Unpin)) -> io::Result<M> {
     let length = connection.read_u32().await?;
     if length > OPENING_BYTES_MAX {
-        return Err(io::Error::new(io::ErrorKind::InvalidData, "no opening"));
+        return Err(io::Error::new(
+            io::ErrorKind::InvalidData,
+            "the handshake message is too long",
+        ));
     }
     let mut body = vec![0; length as usize];
     connection.read_exact(&mut body).await?;

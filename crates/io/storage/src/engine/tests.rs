@@ -456,7 +456,7 @@ fn damage_in_the_middle_of_the_log_refuses_the_start() {
     drop(engine);
     crash::flip(&place.path().join("commitlog"), b"UNMISTAKABLE", 4);
     let error = DiskEngine::open(config(place.path()), &[schema(1, 0)]).unwrap_err();
-    assert!(error.to_string().contains("damaged at segment"), "{error}");
+    assert!(error.to_string().contains("corrupt at segment"), "{error}");
     let mut skipping = config(place.path());
     skipping.log.damage_policy = DamagePolicy::Skip;
     let (engine, report) = DiskEngine::open(skipping, &[schema(1, 0)]).unwrap();

@@ -242,7 +242,7 @@ impl TargetFiles {
         let mut reader = match RecordFileReader::open(self.path(number)) {
             Ok(reader) => Some(reader),
             Err(error @ RecordFileError::Header { .. }) => {
-                tracing::error!(%error, "hints are lost");
+                tracing::error!(%error, "skipping an unreadable hint file; the replica will miss its writes until it is repaired");
                 None
             }
             Err(error) => return Err(failed(&error)),
@@ -257,7 +257,7 @@ impl TargetFiles {
             let (offset, record) = match read {
                 Ok(read) => read,
                 Err(error @ RecordFileError::Damaged { .. }) => {
-                    tracing::error!(%error, "hints are lost");
+                    tracing::error!(%error, "skipping corrupt hints; the replica will miss their writes until it is repaired");
                     return None;
                 }
                 Err(error) => return Some(Err(failed(&error))),
@@ -307,7 +307,7 @@ fn number_of(path: &Path) -> Option<u64> {
 fn load_mark(directory: &Path) -> HintPosition {
     let path = directory.join(MARK);
     let bytes = read_checked(&path).unwrap_or_else(|error| {
-        tracing::warn!(%error, "hints will be delivered again");
+        tracing::warn!(%error, "failed to read the hint delivery position; some hints will be delivered again");
         None
     });
     let read = |bytes: Vec<u8>| {

@@ -48,7 +48,7 @@ impl HintWorker {
         for entry in fs::read_dir(&directory).map_err(failed)? {
             let entry = entry.map_err(failed)?;
             let Some(target) = target_of(&entry.path()) else {
-                tracing::warn!(path = %entry.path().display(), "not the hints of a node, left alone");
+                tracing::warn!(path = %entry.path().display(), "ignoring an unknown entry in the hints directory");
                 continue;
             };
             targets.insert(target, TargetFiles::open(entry.path())?);
@@ -156,7 +156,7 @@ impl HintWorker {
             if let Some(files) = self.targets.get_mut(&target)
                 && let Err(error) = files.sync()
             {
-                tracing::error!(%error, "hints could not be stored");
+                tracing::error!(%error, "failed to sync hints to disk; the replica may miss their writes until it is repaired");
                 failed.insert(target, error);
             }
             self.publish(target);

@@ -74,7 +74,7 @@ pub(crate) fn spawn_indexer(
                 match keep_up(&state, &writer, &table) {
                     Ok(()) | Err(EngineError::Closed | EngineError::UnknownTable(_)) => {}
                     Err(error) => {
-                        tracing::warn!(table = %table.id, %error, "work on indexes is put off");
+                        tracing::warn!(table = %table.id, %error, "failed to build or clean up the table's indexes; will retry");
                         period = RETRY_PAUSE;
                     }
                 }
@@ -261,7 +261,7 @@ impl Work<'_> {
         })?;
         self.table.suspects.note_deleted(gone);
         if entries > STALE_MIN {
-            tracing::info!(table = %self.table.id, index = id.0, entries, "an index is built");
+            tracing::info!(table = %self.table.id, index = id.0, entries, "finished building an index");
             self.state.flush(self.table)?;
         }
         Ok(())

@@ -90,7 +90,7 @@ pub(super) fn clean(
         for held in waiting.deleted {
             let [from, to] = [&[][..], END].map(|end| Some(held.generation.key(&[end])));
             if let Err(error) = state.db.suggest_compact_range_cf(pairs.family(), from, to) {
-                tracing::warn!(table = %table.id, %error, "the space of an index comes back later");
+                tracing::warn!(table = %table.id, %error, "failed to free the disk space of obsolete index entries; a later compaction will free it");
             }
         }
     }

@@ -32,6 +32,7 @@ use quorate_data::reconcile::SweepVerdict;
 use quorate_engine::EngineError;
 use quorate_engine::PurgePolicy;
 use quorate_types::TokenRange;
+use quorate_value::text::Hex;
 use std::sync::Arc;
 
 /// Entries read from one snapshot; a leg ends with the partition in which it reads so many.
@@ -188,7 +189,7 @@ impl Sweeper<'_> {
     fn entry(&mut self, current: &mut Option<PartitionScan>, key: &[u8], fragment: &[u8]) {
         if current.is_none() {
             let Ok((_, _, suffix)) = split_key(key) else {
-                self.corrupt(key, "no storage key");
+                self.corrupt(key, "invalid storage key");
                 return;
             };
             let prefix = key.strip_suffix(suffix).unwrap_or(key);
@@ -215,7 +216,7 @@ impl Sweeper<'_> {
             }
             // It says what became of requests, whatever became of their rows.
             Some(EntryKind::Register) => Ok(()),
-            None => Err("no entry kind".to_owned()),
+            None => Err("unknown entry kind".to_owned()),
         };
         if let Err(what) = read {
             partition.unreadable = true;
@@ -225,7 +226,7 @@ impl Sweeper<'_> {
 
     fn corrupt(&mut self, key: &[u8], what: &str) {
         self.report.entries_corrupt += 1;
-        tracing::warn!(table = %self.table.id, key = ?key, what, "an entry cannot be read; it is left alone");
+        tracing::warn!(table = %self.table.id, key = %Hex(key), error = what, "tombstone GC is skipping a corrupt entry");
     }
 
     fn verdict(&self, fragment: &[u8], covering: Option<Tombstone>) -> Result<bool, String> {
@@ -350,7 +351,7 @@ fn failed(stop: Stop) -> EngineError {
     match stop {
         Stop::Failed(error) => error,
         Stop::WouldBlock => {
-            EngineError::Io("a scan that may wait for the disk was told that it would".to_owned())
+            EngineError::Io("internal error: a disk scan would have blocked".to_owned())
         }
     }
 }

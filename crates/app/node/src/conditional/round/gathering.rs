@@ -159,7 +159,10 @@ impl<W: World> Rounds<W> {
                     return Err(match (outbid, unreadable) {
                         (Some(ballot), _) => Obstacle::Outbid(ballot),
                         (None, Some(why)) => Obstacle::Unreadable(why),
-                        _ => Obstacle::Failed("no majority promises anything".to_owned()),
+                        _ => Obstacle::Failed(
+                            "a majority of the replicas did not promise the Paxos ballot"
+                                .to_owned(),
+                        ),
                     });
                 }
             };
@@ -255,7 +258,7 @@ impl<W: World> Rounds<W> {
                     sent.err().map(|failure| failure.message)
                 };
                 if let Some(why) = failed {
-                    tracing::debug!(%host, why, "a replica does not take what it lacks");
+                    tracing::debug!(%host, why, "failed to repair a replica during a Paxos round");
                     return Some(host);
                 }
             }

@@ -114,7 +114,7 @@ fn a_node_that_stays_gets_another_place_when_its_rows_are_there() {
     let node = &after.nodes[&host(2)];
     assert_eq!((node.tokens.len(), &*node.rack), (2, "r2"));
     assert!(!after.stands_in(host(2), "dc1", "r1"));
-    assert!(refusal(&after, &place(3, &[1], "r1")).contains("plan it again"));
+    assert!(refusal(&after, &place(3, &[1], "r1")).contains("plan is out of date"));
     let abort = MovementChange::Abort {
         movement: moving.epoch,
     };
@@ -277,12 +277,12 @@ fn a_node_leaves_when_others_have_its_rows() {
     assert_eq!(hosts(&after).len(), 3);
     assert_eq!(
         refusal(&after, &start(&[1])),
-        "0x2200 2 nodes would stay, and keyspace k (k.t) has 3 replicas there: add a node first, or lower its replication"
+        "0x2200 only 2 nodes would remain, but keyspace k (k.t) has replication factor 3: add a node first, or lower the replication factor"
     );
     assert_eq!(
         refusal(&copying, &start(&[3])),
         format!(
-            "0x2200 ranges are moving already (movement {}, copying); wait for its end, or abort it",
+            "0x2200 a range movement is already in progress (movement {}, copying); wait for it to finish, or run `quorate admin movement abort`",
             copying.epoch
         )
     );
@@ -297,7 +297,7 @@ fn who_replaces_a_dead_node_has_its_tokens_and_nothing_else_moves() {
             dead: host(dead),
         })
     };
-    assert!(refusal(&before, &replace(3, "r9")).contains("must stand there too"));
+    assert!(refusal(&before, &replace(3, "r9")).contains("same datacenter and rack"));
     assert!(refusal(&before, &replace(9, "r1")).contains("is not in this cluster"));
     let waiting = applied(&before, &replace(3, "r1")).unwrap();
     let copying = applied(&waiting, &start(&[])).unwrap();
@@ -432,7 +432,7 @@ fn a_node_that_does_not_come_in_lets_no_other_leave() {
         dead: BTreeSet::new(),
         late: BTreeSet::from([host(4)]),
     });
-    assert!(refusal(&waiting, &without).contains("2 nodes would stay"));
+    assert!(refusal(&waiting, &without).contains("2 nodes would remain"));
 }
 
 #[test]

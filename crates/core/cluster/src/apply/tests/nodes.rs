@@ -65,7 +65,7 @@ fn a_cluster_is_initialised_once() {
     let other = testing::node(2, "dc1", "r1");
     assert_eq!(
         refusal(&metadata, &initialize("prod", other)),
-        "0x2200 cluster 'prod' exists already; a node joins it instead of initialising it"
+        "0x2200 cluster 'prod' exists already; this node must join it instead of creating it"
     );
     assert_eq!(
         refusal(&Metadata::empty("test"), &initialize("prod", first.clone())),
@@ -77,7 +77,7 @@ fn a_cluster_is_initialised_once() {
     );
     assert_eq!(
         refusal(&empty, &join(first)),
-        "0x2200 there is no cluster to join yet; it has to be initialised first"
+        "0x2200 there is no cluster to join yet; the first node must create it"
     );
 }
 
@@ -96,13 +96,13 @@ fn a_join_may_be_retried_and_conflicts_are_refused() {
     };
     check(
         testing::node(2, "dc1", "r2"),
-        "node 00000000-0000-0000-0000-000000000002 is in this cluster already, with other attributes; it has to be updated, not joined",
+        "node 00000000-0000-0000-0000-000000000002 is already a member of this cluster with different attributes and cannot join again",
     );
     let mut stranger = testing::node(3, "dc1", "r1");
     stranger.internode = metadata.nodes[&host(1)].internode.clone();
     check(
         stranger,
-        "the address 10.0.0.1:7000 belongs to node 00000000-0000-0000-0000-000000000001, this is node 00000000-0000-0000-0000-000000000003: start it with the data directory of that node or, if that is lost, with --replace 00000000-0000-0000-0000-000000000001",
+        "the address 10.0.0.1:7000 belongs to node 00000000-0000-0000-0000-000000000001, but this is node 00000000-0000-0000-0000-000000000003: start it with the data directory of that node or, if that is lost, with --replace 00000000-0000-0000-0000-000000000001",
     );
     let (token, owner) = metadata.ring().entries()[0];
     check(
@@ -134,7 +134,7 @@ fn a_node_that_left_does_not_come_back() {
     let node = testing::node(2, "dc1", "r1");
     assert_eq!(
         refusal(&metadata, &join(node.clone())),
-        "0x2200 node 00000000-0000-0000-0000-000000000002 left this cluster; to come back it needs an empty data directory and a new host id"
+        "0x2200 node 00000000-0000-0000-0000-000000000002 left this cluster; to join again, start it with an empty data directory, which gives it a new host id"
     );
     assert_eq!(
         refusal(&metadata, &update(&node)),

@@ -91,7 +91,7 @@ impl Reader {
         }
         if targets.len().saturating_mul(slices.len()) > NAMED_MAX {
             return Err(invalid(format!(
-                "The IN restrictions name {} rows together, more than the {NAMED_MAX} that one statement may",
+                "The IN restrictions select {} rows in combination, which exceeds the limit of {NAMED_MAX} for one statement",
                 targets.len().saturating_mul(slices.len())
             )));
         }
@@ -208,7 +208,7 @@ impl Reader {
     pub(super) fn accept(&mut self, replies: Vec<DataReply>) -> Result<(), RequestError> {
         if replies.len() != self.asked {
             return Err(RequestError::Server(format!(
-                "{} replies came to {} reads",
+                "internal error: received {} replies for {} reads",
                 replies.len(),
                 self.asked
             )));
