@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# Puts the program and its service into a machine, or below another root folder:
+# Installs the quorate binary and its systemd service on this machine, or under the directory ROOT:
 #
 #   install.sh PROGRAM [ROOT]
 #
-# The configuration stays if there is one. Nothing is started. scripts/package.sh makes a Debian package and a tarball of the same.
+# It keeps an existing configuration and does not start the node. scripts/package.sh builds a Debian package and a tarball from the same files.
 set -euo pipefail
-program=${1:?the path of the quorate binary}
+program=${1:?usage: install.sh PROGRAM [ROOT], where PROGRAM is the path of the quorate binary}
 root=${2:-}
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 
@@ -15,7 +15,7 @@ install -D -m 644 "$here/debian/quorate.sysusers" "$root/usr/lib/sysusers.d/quor
 install -D -m 644 "$here/debian/quorate.sysctl" "$root/usr/lib/sysctl.d/60-quorate.conf"
 install -D -m 644 -t "$root/usr/share/doc/quorate" "$here"/../docs/operate/*.md
 install -D -m 644 "$here/../LICENSE" "$root/usr/share/doc/quorate/copyright"
-# Not among the documents, which minimal images leave out.
+# Not in /usr/share/doc, which minimal images exclude.
 install -D -m 644 "$here/../config/quorate.toml" "$root/usr/share/quorate/quorate.toml"
 if [[ -z $root ]]; then
     sh "$here/debian/postinst" configure

@@ -1,8 +1,8 @@
 #cloud-config
-# The same for every machine. Change the seeds, and see that the package is at /opt/quorate.deb. More: docs/operate/install.md.
+# Use the same file on every machine. Edit the seeds, and provide the package at /opt/quorate.deb. See docs/operate/install.md.
 #
-# No secret stands here, since any program on a machine can ask the cloud for its user-data. The node refuses to start,
-# and is tried again, until its three files for TLS are in /etc/quorate and the first password in /etc/default/quorate.
+# Any program on the machine can read user-data, so this file contains no secrets. The node fails to start, and systemd
+# retries it, until the three TLS files are in /etc/quorate and the initial superuser's password is in /etc/default/quorate.
 package_update: true
 packages: [chrony, curl, openssl]
 
@@ -21,9 +21,9 @@ write_files:
 
 runcmd:
   - set -e
-  # The rack is the machine's zone, where the cloud tells one.
+  # Use the availability zone as the rack, if the cloud provides one.
   - cloud-init query --format 'rack = "{{ v1.availability_zone or "rack1" }}"' >>/etc/quorate/quorate.toml
-  # Here: mount the data disk at /var/lib/quorate, and fetch the package unless it is part of the image.
+  # Add commands here to mount the data disk at /var/lib/quorate, and to download the package if the image lacks it.
   - apt-get install -y -o DPkg::Lock::Timeout=600 /opt/quorate.deb
-  # Here: fetch the secrets from whatever keeps them, unless you bring them by hand.
+  # Add commands here to fetch the secrets from your secret store, unless you copy them manually.
   - systemctl enable --now --no-block quorate

@@ -1,4 +1,4 @@
-# Machines are drained one pod at a time: the next goes when the last is ready again.
+# Allows one eviction at a time. The next pod is evicted only after the previous one is ready again.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

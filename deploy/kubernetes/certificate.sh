@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Makes the files of the secret quorate-tls in FOLDER/secret, valid for a year:
+# Creates the files for the secret quorate-tls in FOLDER/secret. The certificate is valid for one year.
 #
 #   certificate.sh FOLDER [NAMESPACE]
 #
-# The first call also makes an authority, whose key is FOLDER/authority.key; later ones renew the certificate with it,
+# The first run also creates a CA, whose key is FOLDER/authority.key. Later runs use that CA to renew the certificate
 # for the same namespace.
 set -euo pipefail
 if [[ ${1:--} == -* ]]; then

@@ -1,7 +1,7 @@
-# Three nodes in three zones; docs/operate/kubernetes.md leads through it.
+# Deploys three nodes in three zones. See docs/operate/kubernetes.md.
 #
-# The namespace and the secrets quorate-superuser and quorate-tls are made beforehand. The namespace is not listed
-# here, since `kubectl delete -k` would then take the volumes with it.
+# Create the namespace and the secrets quorate-superuser and quorate-tls first. The namespace is not listed
+# here, because `kubectl delete -k` would then delete the volumes too.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: quorate

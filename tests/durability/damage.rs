@@ -79,7 +79,7 @@ fn a_flipped_bit_in_the_middle_of_the_log_refuses_the_start_and_is_named() -> an
         ensure!((1..rows).contains(&left), "{left} of {rows} rows are left");
         let log = cluster.log(1)?;
         ensure!(
-            log.contains("was left out"),
+            log.contains("skipped a corrupt part of the commit log"),
             "what was left out is not logged"
         );
         Ok(())

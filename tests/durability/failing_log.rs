@@ -68,7 +68,7 @@ fn a_node_whose_log_fails_ends_and_the_others_go_on_without_it() -> anyhow::Resu
         let log = cluster.log(3)?;
         let last = log.lines().last().unwrap_or_default();
         ensure!(
-            last.starts_with("error: this node can write no more and has stopped: "),
+            last.starts_with("error: the node stopped because it can no longer write: "),
             "its last words are: {last}"
         );
         until("the others know", Duration::from_secs(5), async || {

@@ -154,7 +154,7 @@ fn writes_stop_before_the_disk_is_full_and_go_on_when_a_table_is_dropped() -> an
         }
         until_refusing(cluster, true).await?;
         let (status, said) = cluster.page(1, "/ready").await?;
-        ensure!(status == 200 && said.contains("its disk is full"), "{said}");
+        ensure!(status == 200 && said.contains("the disk is full"), "{said}");
         ensure!(
             cluster
                 .metric(1, "quorate_dropped_total{reason=\"disk_full\"}")
@@ -316,9 +316,14 @@ fn nothing_depends_on_a_full_node_and_a_new_one_can_join_beside_it() -> anyhow::
                     .await?;
             }
         }
-        ensure!(cluster.admin(2, &["status"]).await?.contains("out of room"));
+        ensure!(
+            cluster
+                .admin(2, &["status"])
+                .await?
+                .contains("out of disk space")
+        );
         let restarted = cluster.admin(2, &["restart", "--rolling"]).await;
-        ensure!(restarted.is_err_and(|why| why.to_string().contains("out of room")));
+        ensure!(restarted.is_err_and(|why| why.to_string().contains("out of disk space")));
         cluster.add()?;
         cluster.settle().await?;
         rows.expect(1..=30).await?;
@@ -362,7 +367,7 @@ fn a_full_node_is_not_ready_and_full_replicas_do_not_block_a_join() -> anyhow::R
             if number == 3 {
                 let (status, reason) = cluster.page(3, "/ready").await?;
                 ensure!(
-                    status == 503 && reason.contains("its disk is full"),
+                    status == 503 && reason.contains("the disk is full"),
                     "{reason}"
                 );
                 let client = cluster.client().await?;

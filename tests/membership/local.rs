@@ -144,7 +144,7 @@ fn a_local_cluster_says_which_node_has_ended_and_goes_on() -> anyhow::Result<()>
         }
         signal(process_at(&network.host(2))?, "KILL")?;
         local
-            .until_said("node 2 has ended: signal: 9 (SIGKILL)")
+            .until_said("node 2 exited: signal: 9 (SIGKILL)")
             .await?;
         process_at(&network.host(1))?;
         signal(local.process.id(), "TERM")?;

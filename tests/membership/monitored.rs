@@ -295,7 +295,7 @@ fn the_port_answers_while_the_engine_is_opened() -> anyhow::Result<()> {
         cluster.start(1)?;
         until("it says what it does", MINUTE, async || {
             let (status, why) = cluster.page(1, "/ready").await?;
-            ensure!(status == 503 && why.contains("replays"), "{why}");
+            ensure!(status == 503 && why.contains("replaying"), "{why}");
             Ok(())
         })
         .await?;

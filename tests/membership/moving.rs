@@ -53,7 +53,7 @@ fn nodes_come_leave_and_are_replaced_and_no_request_fails() -> anyhow::Result<()
             ensure!(count(cluster, number).await? == written, "node {number}");
         }
         let said = cluster.admin(1, &["movement"]).await?;
-        ensure!(said.trim() == "Nothing moves", "{said}");
+        ensure!(said.trim() == "No range movement is in progress", "{said}");
         Ok(())
     })
 }
@@ -92,7 +92,7 @@ async fn until_said(cluster: &Cluster, what: &str) -> anyhow::Result<()> {
 async fn until_nothing_moves(cluster: &Cluster) -> anyhow::Result<()> {
     until("nothing moves", Duration::from_mins(10), async || {
         let said = cluster.admin(1, &["movement"]).await?;
-        ensure!(said.trim() == "Nothing moves", "{said}");
+        ensure!(said.trim() == "No range movement is in progress", "{said}");
         Ok(())
     })
     .await
@@ -170,7 +170,7 @@ fn a_movement_goes_on_whoever_is_killed_in_whichever_step() -> anyhow::Result<()
         // All four stay.
         cluster.settle().await?;
         leave_and_look_away(cluster, "settling").await?;
-        until_said(cluster, "Nothing moves").await?;
+        until_said(cluster, "No range movement is in progress").await?;
         let status = cluster.admin(2, &["status"]).await?;
         ensure!(status.matches("UN").count() == 3, "{status}");
         cluster.stop(3).await?;
@@ -283,7 +283,7 @@ fn a_movement_waits_when_it_is_told_to() -> anyhow::Result<()> {
         cluster.admin(2, &["movement", "resume"]).await?;
         cluster.settle().await?;
         let plan = cluster.admin(new, &["plan", "leave"]).await?;
-        ensure!(plan.contains("would get other replicas"), "{plan}");
+        ensure!(plan.contains("would change replicas"), "{plan}");
         let written = usize::try_from(load.end().await?)?;
         ensure!(count(cluster, new).await? == written);
         Ok(())

@@ -1,4 +1,4 @@
-# An authority for this cluster alone, since whoever it vouches for is taken for a node.
+# A dedicated CA for this cluster, because any certificate that it signs is trusted as a node's.
 apiVersion: cert-manager.io/v1
 kind: Issuer
 metadata:
@@ -16,7 +16,7 @@ spec:
   isCA: true
   commonName: Quorate authority
   duration: 87600h # ten years
-  privateKey: {rotationPolicy: Never} # with a new key, pods and drivers would refuse one another
+  privateKey: {rotationPolicy: Never} # a new CA key would make pods and drivers reject each other's certificates
 ---
 apiVersion: cert-manager.io/v1
 kind: Issuer
@@ -25,7 +25,7 @@ metadata:
 spec:
   ca: {secretName: quorate-authority}
 ---
-# One certificate for all pods, which call and are called.
+# One certificate for all pods, which act as both TLS clients and TLS servers.
 apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:

@@ -102,6 +102,7 @@ fn parse_help(command: &str, help: &str) -> (Facts, Vec<String>) {
             );
             continue;
         }
+        let first_fact = facts.len();
         let (flags, values): (Vec<&str>, Vec<&str>) =
             words.iter().partition(|word| word.starts_with('-'));
         let argument = if let Some(flag) = flags.last() {
@@ -141,6 +142,15 @@ fn parse_help(command: &str, help: &str) -> (Facts, Vec<String>) {
             .into_iter()
             .flat_map(|list| list.split(", "));
         facts.extend(values.map(|value| format!("{argument} accepts {value}")));
+        // A renamed flag keeps its facts under the old name for as long as that is a listed alias.
+        let aliases =
+            annotation(description, "alias").or_else(|| annotation(description, "aliases"));
+        let own_facts: Vec<String> = facts.iter().skip(first_fact).cloned().collect();
+        for alias in aliases.into_iter().flat_map(|list| list.split(", ")) {
+            for fact in &own_facts {
+                facts.push(fact.replacen(argument.as_str(), alias, 1));
+            }
+        }
     }
     // The usage line names a flag, or a group of flags, only if it is required.
     for word in usage(help) {
@@ -283,6 +293,7 @@ Options:
         ("<KEYSPACE>", "[KEYSPACE]"),
         ("text, json", "text, yaml, json"),
         ("    --all", "-a, --all"),
+        ("--all              Everything", "--any  Any [alias: --all]"),
         ("Options:\n", "Options:\n      --new <N>  New\n"),
     ] {
         assert!(!is_break(from, to), "not a break: {from} -> {to}");

@@ -37,9 +37,10 @@ pub struct AccessArgs {
     )]
     pub password: Option<Secret>,
 
-    /// Encrypts, and believes nodes that these authorities vouch for (a PEM file)
+    /// Use TLS, and verify the server against this CA bundle (a PEM file)
     #[arg(
-        long,
+        long = "tls-ca",
+        visible_alias = "tls-authority",
         global = true,
         env = "QUORATE_TLS_AUTHORITY",
         value_name = "FILE"
@@ -108,7 +109,7 @@ impl AccessArgs {
             _ => bail!("--tls-certificate and --tls-key must be given together"),
         };
         let Some(authority) = &self.tls_authority else {
-            ensure!(shown.is_none(), "--tls-certificate needs --tls-authority");
+            ensure!(shown.is_none(), "--tls-certificate requires --tls-ca");
             return Ok(None);
         };
         let tls = Tls::new(read(authority)?);
@@ -154,6 +155,14 @@ mod tests {
         let args = parse(&["-u", "ann", "-p", "open sesame"]).unwrap();
         assert!(!format!("{args:?}").contains("sesame"));
         assert!(args.access().is_ok());
+    }
+
+    #[test]
+    fn the_ca_flag_has_two_names() {
+        for flag in ["--tls-ca", "--tls-authority"] {
+            let args = parse(&[flag, "ca.pem"]).unwrap();
+            assert_eq!(args.tls_authority, Some(PathBuf::from("ca.pem")), "{flag}");
+        }
     }
 
     #[test]

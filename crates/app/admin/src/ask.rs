@@ -143,16 +143,16 @@ async fn apply(
     let now = until_over(service, begun, leaves).await?;
     if id != 0 && now.aborted == id {
         return Err(Status::aborted(
-            "the movement was taken back: everything is as it was. If no operator did it, the nodes' logs say which node was down",
+            "the range movement was aborted, and replica placement is unchanged. Unless an operator aborted it, check the nodes' logs for the node that was down",
         ));
     }
     let done = match change {
         LayoutChange::Remove { host_ids } => return Ok(Report::Removed { removed: host_ids }),
         LayoutChange::Leave { .. } => return Ok(Report::movement(now)),
-        LayoutChange::Rack { rack } => format!(
-            "Done. Set rack to {rack} in the node's configuration before it is started again"
-        ),
-        _ => "Done: all rows are where they belong now".to_owned(),
+        LayoutChange::Rack { rack } => {
+            format!("Done. Set rack to {rack} in the node's configuration before its next start")
+        }
+        _ => "Done: all data has been moved to its new replicas".to_owned(),
     };
     Ok(Report::movement(now).with_end(done))
 }
@@ -167,7 +167,7 @@ async fn repair(service: &mut Service, request: proto::RepairRequest) -> Result<
             // It only tells how far it is.
             let _ = writeln!(
                 std::io::stderr(),
-                "{} of {} ranges compared",
+                "{} of {} ranges repaired",
                 now.ranges,
                 now.ranges_total
             );
@@ -175,7 +175,9 @@ async fn repair(service: &mut Service, request: proto::RepairRequest) -> Result<
         last = now;
     }
     if last.ranges < last.ranges_total {
-        return Err(Status::aborted("the node stopped before all was compared"));
+        return Err(Status::aborted(
+            "the node stopped before the repair was complete; run the repair again",
+        ));
     }
     Ok(Report::repaired(&last))
 }
@@ -184,9 +186,11 @@ async fn repair(service: &mut Service, request: proto::RepairRequest) -> Result<
 async fn finalize(service: &mut Service) -> Result<Report, Status> {
     let is_older = |level| {
         Status::failed_precondition(format!(
-            "the asked node runs a build of level {level}: upgrade it first"
+            "cannot finalize: this node runs an older release (format level {level}); upgrade it first"
         ))
     };
+    let before = service.status(proto::StatusRequest::default()).await?;
+    let level_before = before.get_ref().level;
     let level = match service.finalize(proto::FinalizeRequest {}).await {
         Ok(answer) => answer.get_ref().level,
         Err(status) if status.code() == Code::Unimplemented => return Err(is_older(1)),
@@ -201,7 +205,10 @@ async fn finalize(service: &mut Service) -> Result<Report, Status> {
     if newest > Some(level) {
         return Err(is_older(level));
     }
-    Ok(Report::Finalized { level })
+    Ok(Report::Finalized {
+        level,
+        is_raised: level > level_before,
+    })
 }
 
 /// Asks the node of a name, which the one of `service` knows.
@@ -216,7 +223,7 @@ pub(crate) async fn ask_named(
     nodes.retain(|node| node.state != "Left" && is_called(&node.address, name));
     let [node] = &nodes[..] else {
         return Err(Status::not_found(format!(
-            "{} nodes are called {name}: `quorate admin status` shows their addresses",
+            "{} nodes match '{name}', expected exactly one; use an address from `quorate admin status`",
             nodes.len()
         )));
     };
@@ -289,8 +296,10 @@ pub(crate) async fn ask(service: &mut Service, host: &str, verb: &Verb) -> Resul
             service.drain(proto::DrainRequest {}).await?;
             Report::Drained { drained: true }
         }
-        Verb::OfNodetool { .. } | Verb::Restart { .. } => {
-            return Err(Status::unimplemented("no verb of one question"));
+        Verb::Restart { .. } => {
+            return Err(Status::unimplemented(
+                "restart cannot be sent as a single request",
+            ));
         }
         Verb::Repair { tables, why } => {
             let Tables { keyspace, table } = tables.unwrap_or_default();
@@ -332,7 +341,7 @@ pub(crate) async fn ask(service: &mut Service, host: &str, verb: &Verb) -> Resul
         } => {
             let request = proto::AbortMovementRequest {};
             let taken_back = service.abort_movement(request).await?.into_inner();
-            let done = "Taken back: everything is as it was".to_owned();
+            let done = "Aborted the range movement: replica placement is unchanged".to_owned();
             Report::movement(taken_back).with_end(done)
         }
         Verb::ListPendingHints => {

@@ -37,12 +37,15 @@
 
 mod ask;
 mod layout;
+mod nodetool;
 mod report;
 mod restart;
 mod text;
 
 #[cfg(test)]
 mod tests;
+
+pub use nodetool::nodetool_equivalent;
 
 use anyhow::Context;
 use clap::Args;
@@ -59,7 +62,7 @@ const REFUSED: u8 = 2;
 /// Which node to ask, what, and how to print it.
 #[derive(Debug, Clone, Args)]
 pub struct AdminArgs {
-    /// The node to ask, HOST or HOST:PORT
+    /// Node to connect to, as HOST or HOST:PORT
     #[arg(
         long,
         global = true,
@@ -70,7 +73,7 @@ pub struct AdminArgs {
     /// As whom to ask, and how to encrypt
     #[command(flatten)]
     pub access: AccessArgs,
-    /// How to print the answer
+    /// Output format
     #[arg(long, global = true, value_enum, default_value_t)]
     pub output: Output,
     /// What to ask
@@ -81,10 +84,10 @@ pub struct AdminArgs {
 /// For whom an answer is printed.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
 pub enum Output {
-    /// Aligned columns, for people
+    /// Human-readable text
     #[default]
     Text,
-    /// One object on one line, for programs
+    /// One JSON object on a single line
     Json,
 }
 
@@ -92,113 +95,108 @@ pub enum Output {
 #[derive(Debug, Clone, PartialEq, Eq, Subcommand)]
 #[command(rename_all = "lower")]
 pub enum Verb {
-    /// Every node: up or down, state, load, share of the ring
+    /// Show the status, state, load and ring ownership of every node
     Status {
-        /// Whose replication the shares count; without, the bare ring's
+        /// Show effective ownership for this keyspace, taking its replication into account
         keyspace: Option<String>,
     },
-    /// Every token of the ring
+    /// List every token in the ring
     Ring,
-    /// Name, epoch, schema, who decides the metadata, who lags behind
+    /// Show the cluster name, schema version, metadata replicas and each node's epoch
     DescribeCluster,
-    /// What gossip knows of each node
+    /// Show the gossip state of every node
     GossipInfo,
-    /// The replicas of a partition
+    /// List the replicas of a partition
     GetEndpoints {
-        /// The keyspace
+        /// Keyspace name
         keyspace: String,
-        /// The table
+        /// Table name
         table: String,
-        /// The partition key as text, its components separated by ':'
+        /// Partition key; separate the components of a composite key with ':'
         key: String,
     },
-    /// Sizes and counts of tables on the asked node, and how far their indexes are built
+    /// Show table statistics and index build progress on the node
     TableStats {
-        /// KEYSPACE or KEYSPACE.TABLE; without, every table
+        /// KEYSPACE or KEYSPACE.TABLE (default: all tables)
         tables: Option<Tables>,
     },
-    /// Writes what is in memory to files
+    /// Flush the node's memtables to disk
     Flush {
-        /// KEYSPACE or KEYSPACE.TABLE; without, every table
+        /// KEYSPACE or KEYSPACE.TABLE (default: all tables)
         tables: Option<Tables>,
     },
-    /// Purges what may go, then compacts
+    /// Remove purgeable tombstones and expired cells on the node, then compact its files
     Compact {
-        /// KEYSPACE or KEYSPACE.TABLE; without, every table
+        /// KEYSPACE or KEYSPACE.TABLE (default: all tables)
         tables: Option<Tables>,
     },
-    /// Sends clients elsewhere and flushes: the node can be stopped then
+    /// Stop serving requests and flush all memtables, so that the node can be stopped
     Drain,
-    /// Has the asked node end, and waits until whatever runs it (systemd, Kubernetes) has started it again and it is ready
+    /// Restart the node and wait until it is ready
+    ///
+    /// The node exits, and its supervisor (such as systemd or Kubernetes) must start it again. The
+    /// command refuses to begin while any node is down or unhealthy.
     Restart {
-        /// Every node of the cluster, one after the other
+        /// Restart every node in the cluster, one at a time
         #[arg(long)]
         rolling: bool,
     },
-    /// Ends an upgrade: the new formats are written from now on, and there is no way back to the old build
+    /// Complete an upgrade by switching to the new formats; you cannot roll back afterwards
     Finalize,
-    /// Hints that wait on the asked node for others
+    /// List the hints that the node stores for other nodes
     ListPendingHints,
-    /// Compares all replicas with one another, and gives each what it lacks
+    /// Run anti-entropy repair now, on all ranges in the cluster
     Repair {
-        /// KEYSPACE or KEYSPACE.TABLE; without, every table
+        /// KEYSPACE or KEYSPACE.TABLE (default: all tables)
         tables: Option<Tables>,
-        /// Only say since when the replicas of the asked node's ranges are known to be equal, and what keeps them from it
+        /// Do not repair; show when the node's ranges were last fully repaired and what blocks repair
         #[arg(long)]
         why: bool,
     },
-    /// Hands the asked node's rows to the others and takes it out of the cluster; waits for the end
-    #[command(alias = "decommission")]
+    /// Decommission the node: stream its data to other nodes and wait until it has left
+    #[command(visible_alias = "decommission")]
     Leave,
-    /// Takes dead nodes out of the cluster; waits for the end. What they alone had is lost
-    #[command(alias = "removenode")]
+    /// Remove dead nodes from the cluster
+    ///
+    /// The command waits until their ranges have been streamed from the remaining replicas. Data
+    /// that only the dead nodes had is lost.
+    #[command(visible_alias = "removenode")]
     Remove {
-        /// The dead nodes' host ids, as `status` shows them
+        /// Host IDs of the dead nodes, as shown by `status`
         #[arg(required = true)]
         host_ids: Vec<Uuid>,
     },
-    /// Says what a change of nodes or replication would move, and how to begin it
+    /// Show how much data a topology or replication change would move (dry run)
     Plan {
         /// The change
         #[command(subcommand)]
         change: LayoutChange,
     },
-    /// Begins a change of nodes or replication, and waits for its end
+    /// Start a topology or replication change and wait until it completes
     Apply {
         /// The change
         #[command(subcommand)]
         change: LayoutChange,
-        /// Refuse it when who replicates what has changed since this epoch, which `plan` names
+        /// Fail if replica placement has changed since this epoch, as printed by `plan`
         #[arg(long, global = true)]
         epoch: Option<u64>,
     },
-    /// Has others decide about nodes and schema when most of those that did are lost for good
+    /// Force a new metadata quorum after most metadata replicas are permanently lost
+    ///
+    /// List every node that is down, then remove or replace those nodes. This is unsafe if any of
+    /// them is still running, because the cluster would split in two. The most recent schema or
+    /// topology change may be lost.
     Recover {
-        /// The lost nodes' host ids, as `status` shows them
+        /// Host IDs of the lost nodes, as shown by `status`
         #[arg(required = true)]
         host_ids: Vec<Uuid>,
     },
-    /// What moves between the nodes, how far it is and who is waited for
-    #[command(alias = "netstats")]
+    /// Show, pause, resume or abort the current range movement (streaming)
+    #[command(visible_alias = "netstats")]
     Movement {
-        /// What to do about it
+        /// Action to take (default: show the progress)
         #[arg(value_enum)]
         action: Option<MovementAction>,
-    },
-    /// Verbs that only nodetool has
-    #[command(
-        name = "assassinate",
-        hide = true,
-        aliases = [
-            "bootstrap", "cleanup", "clearsnapshot", "compactionstats",
-            "garbagecollect", "info", "listsnapshots", "move", "proxyhistograms", "rebuild",
-            "scrub", "snapshot", "tablehistograms", "tpstats", "upgradesstables", "version",
-        ]
-    )]
-    OfNodetool {
-        /// What goes with it there
-        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
-        rest: Vec<String>,
     },
 }
 
@@ -206,35 +204,35 @@ pub enum Verb {
 #[derive(Debug, Clone, PartialEq, Eq, Subcommand)]
 #[command(rename_all = "lower")]
 pub enum LayoutChange {
-    /// One more node. It joins when it is started: this can only be planned
+    /// Add a node (for `plan` only: a new node joins automatically when it starts)
     Join {
-        /// Its rack; without, that of the asked node
+        /// Rack of the new node; if empty, the rack of the node given by --host
         #[arg(long, default_value = "")]
         rack: String,
     },
-    /// A node leaves
+    /// Decommission a live node
     Leave {
-        /// Its address, its name, or the first part of that (a pod's name); without, the asked node
+        /// Address, hostname or pod name of the node (default: the node given by --host)
         node: Option<String>,
     },
-    /// Dead nodes are taken out
+    /// Remove dead nodes
     Remove {
-        /// Their host ids, as `status` shows them
+        /// Host IDs of the dead nodes, as shown by `status`
         #[arg(required = true)]
         host_ids: Vec<Uuid>,
     },
-    /// The asked node stands in another rack: set that in its configuration too, before it is started again
+    /// Move the node to another rack; update its `rack` setting before its next start
     Rack {
-        /// Which
+        /// Name of the new rack
         rack: String,
     },
-    /// Every node owns about as much as it should, also after others have left
+    /// Move tokens to even out ownership, for example after nodes have left
     Rebalance,
-    /// A keyspace has so many replicas in each datacenter
+    /// Change the replication factors of a keyspace
     Replication {
-        /// Which
+        /// Keyspace name
         keyspace: String,
-        /// DATACENTER=REPLICAS, each
+        /// Replication factor for each datacenter, as DATACENTER=REPLICAS
         #[arg(required = true)]
         factors: Vec<Factor>,
     },
@@ -288,11 +286,11 @@ impl std::fmt::Display for LayoutChange {
 /// What is done about a movement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum MovementAction {
-    /// Has it wait
+    /// Pause the movement
     Pause,
-    /// Has it go on
+    /// Resume a paused movement
     Resume,
-    /// Takes it back: everybody keeps what they had, and nodes that were to join are out
+    /// Roll back the movement: nodes keep their previous ranges, and joining nodes are removed
     Abort,
 }
 
@@ -326,10 +324,6 @@ impl std::str::FromStr for Tables {
 /// # Errors
 /// The node cannot be reached, or the answer cannot be printed.
 pub async fn run(args: AdminArgs) -> anyhow::Result<ExitCode> {
-    anyhow::ensure!(
-        !matches!(args.verb, Verb::OfNodetool { .. }),
-        "that verb of nodetool is not needed here, or not there yet: docs/reference/cassandra.md says what stands for it"
-    );
     let access = args.access.access()?;
     let mut service = ask::connect(&args.host, access.clone())
         .await
@@ -360,7 +354,10 @@ pub async fn run(args: AdminArgs) -> anyhow::Result<ExitCode> {
         }
         Err(status) => {
             let reason = access.reason_of(&status);
-            return Err(anyhow::anyhow!("{} did not answer: {reason}", args.host));
+            return Err(anyhow::anyhow!(
+                "the request to {} failed: {reason}",
+                args.host
+            ));
         }
     };
     let printed = match args.output {

@@ -49,6 +49,9 @@ pub(crate) enum Report {
     },
     Finalized {
         level: u32,
+        /// False if the cluster had this level already.
+        #[serde(skip)]
+        is_raised: bool,
     },
     Restarted {
         restarted: Vec<String>,
@@ -266,9 +269,9 @@ impl Report {
         Self::Plan {
             epoch: answer.epoch,
             next: match change {
-                LayoutChange::Join { .. } => "Start the node to begin it".to_owned(),
+                LayoutChange::Join { .. } => "To apply this plan, start the new node".to_owned(),
                 change => format!(
-                    "Begin it with: quorate admin --host {host} apply {change} --epoch {}",
+                    "To apply this plan, run: quorate admin --host {host} apply {change} --epoch {}",
                     answer.epoch
                 ),
             },

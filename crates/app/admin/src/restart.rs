@@ -28,7 +28,7 @@ pub(crate) async fn restart(
     let nodes = asked.into_inner().nodes;
     if let Some(why) = missing(&nodes) {
         return Err(Status::failed_precondition(format!(
-            "{why}: with one node less, requests may fail. Nothing was restarted"
+            "{why}, so requests could fail if another node stops. Nothing was restarted"
         )));
     }
     let hosts = if is_rolling {
@@ -69,7 +69,7 @@ fn missing(nodes: &[proto::status_response::Node]) -> Option<String> {
     })?;
     let what = match missing {
         node if !node.up => "down".to_owned(),
-        node if node.full => "out of room on its disk".to_owned(),
+        node if node.full => "out of disk space".to_owned(),
         node if !node.conditions.is_empty() => {
             format!("unhealthy ({})", node.conditions.join(", "))
         }
@@ -86,7 +86,9 @@ async fn until_ready(host: &str, access: &Access) -> Result<(), Status> {
         let why = match look(host, access).await {
             Ok(None) => return Ok(()),
             Ok(Some(why)) => why,
-            Err(error) => format!("it does not answer ({error}); whatever runs it has to start it"),
+            Err(error) => format!(
+                "no response ({error}); check that its supervisor (such as systemd or Kubernetes) restarts it"
+            ),
         };
         if begun.elapsed() >= READY_WITHIN {
             let message = format!("{host} is not ready: {why}. No other node was restarted");

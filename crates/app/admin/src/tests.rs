@@ -5,6 +5,8 @@ use crate::Output;
 use crate::Tables;
 use crate::Verb;
 use crate::ask;
+use crate::report::Report;
+use crate::text;
 use bytes::Bytes;
 use clap::Parser;
 use quorate_client::proto;
@@ -23,7 +25,7 @@ struct Line {
     args: AdminArgs,
 }
 
-fn parse(line: &str) -> Result<AdminArgs, clap::Error> {
+pub(crate) fn parse(line: &str) -> Result<AdminArgs, clap::Error> {
     let words = std::iter::once("admin").chain(line.split_whitespace());
     Line::try_parse_from(words).map(|line| line.args)
 }
@@ -71,9 +73,6 @@ fn options_stand_before_or_after_the_verb() {
             ("10.0.0.1", Output::Json)
         );
     }
-    assert!(
-        parse("cleanup -j 2 shop").is_ok_and(|args| matches!(args.verb, Verb::OfNodetool { .. }))
-    );
     for wrong in [
         "",
         "stats",
@@ -513,6 +512,25 @@ async fn the_json_of_each_verb_is_as_documented() {
     ] {
         assert_eq!(json(&address, line).await, expected, "{line}");
     }
+}
+
+#[tokio::test]
+async fn finalize_reports_whether_an_upgrade_was_in_progress() {
+    let address = serve().await;
+    let mut service = ask::connect(&address, quorate_client::Access::default())
+        .await
+        .unwrap();
+    let report = ask::ask(&mut service, &address, &Verb::Finalize).await;
+    assert_eq!(
+        text::of(&report.unwrap()),
+        "No upgrade was in progress: the cluster is already at format level 2"
+    );
+    assert_eq!(json(&address, "finalize").await, r#"{"level":2}"#);
+    let raised = Report::Finalized {
+        level: 3,
+        is_raised: true,
+    };
+    assert!(text::of(&raised).starts_with("Finalized the upgrade"));
 }
 
 #[tokio::test]

@@ -31,7 +31,7 @@ pub(crate) fn of(report: &Report) -> String {
         } => {
             let head = format!("Cluster: {cluster}   Epoch: {epoch}\n\n");
             let upgrade = (level < build_level).then(|| format!(
-                "\nThe cluster writes level {level}, this build could write level {build_level}: `quorate admin finalize` ends the upgrade\n"
+                "\nAn upgrade is in progress: the cluster is at format level {level}, and this node supports level {build_level}. Once all nodes are upgraded, run `quorate admin finalize`\n"
             ));
             head + &status(nodes, keyspace.is_some()) + &upgrade.unwrap_or_default()
         }
@@ -59,7 +59,7 @@ pub(crate) fn of(report: &Report) -> String {
             Size(*bytes_before),
             Size(*bytes_after)
         ),
-        Report::Finalized { level } => format!("Finalized: the cluster is at level {level}"),
+        Report::Finalized { level, is_raised } => finalized(*level, *is_raised),
         Report::Restarted { restarted } => format!("Restarted {}", restarted.join(", ")),
         Report::Drained { .. } => "Drained: the node can be stopped".to_owned(),
         Report::Repaired {
@@ -70,19 +70,24 @@ pub(crate) fn of(report: &Report) -> String {
             partitions,
         } => {
             let mut said = format!(
-                "Compared {} in {ranges} ranges: {partitions} partitions lacked something and got it",
-                counted(*tables, "table")
+                "Repaired {} ({ranges} ranges): {partitions} {} out of sync",
+                counted(*tables, "table"),
+                if *partitions == 1 {
+                    "partition was"
+                } else {
+                    "partitions were"
+                }
             );
             if *incomplete > 0 {
                 let _ = write!(
                     said,
-                    "\n{incomplete} ranges had a replica that was down: repair again when it is up"
+                    "\n{incomplete} ranges had a replica that was down; repair again when it is up"
                 );
             }
             if *failed > 0 {
                 let _ = write!(
                     said,
-                    "\n{failed} ranges were not compared to the end: the node's log says why"
+                    "\n{failed} ranges could not be repaired; see the node's log for the cause"
                 );
             }
             said
@@ -97,27 +102,27 @@ pub(crate) fn of(report: &Report) -> String {
         } => {
             let head = [
                 ("Address", Side::Left),
-                ("Gets about", Side::Right),
-                ("Loses about", Side::Right),
-                ("Has room for", Side::Right),
+                ("Gains (est.)", Side::Right),
+                ("Loses (est.)", Side::Right),
+                ("Free space", Side::Right),
             ];
             let rows = nodes.iter().map(|node| {
-                let address = node.address.as_deref().unwrap_or("the new node");
+                let address = node.address.as_deref().unwrap_or("(new node)");
                 let free = node.free.map(|free| Size(free).to_string());
                 [
                     address.to_owned(),
                     Size(node.gained).to_string(),
                     Size(node.lost).to_string(),
-                    free.unwrap_or_else(|| "?".to_owned()),
+                    free.unwrap_or_else(|| "unknown".to_owned()),
                 ]
             });
             let rows = columns(head, rows);
             format!(
-                "Epoch {epoch}: {moving} of {ranges} ranges would get other replicas\n{rows}\n{next}"
+                "Epoch {epoch}: {moving} of {ranges} ranges would change replicas\n{rows}\n{next}"
             )
         }
         Report::Removed { removed } => format!(
-            "Removed {}: what only they had is gone",
+            "Removed {}; any data that had no other replica is lost",
             counted(u32::try_from(removed.len()).unwrap_or(u32::MAX), "node")
         ),
         Report::Movement(movement) => moved(movement) + &progress(movement),
@@ -125,17 +130,25 @@ pub(crate) fn of(report: &Report) -> String {
     }
 }
 
+fn finalized(level: u32, is_raised: bool) -> String {
+    if is_raised {
+        format!("Finalized the upgrade: the cluster is now at format level {level}")
+    } else {
+        format!("No upgrade was in progress: the cluster is already at format level {level}")
+    }
+}
+
 fn equality(tables: &[Equality]) -> String {
-    let head = ["Table", "Ranges", "All equal", "What keeps them"].map(|name| (name, Side::Left));
+    let head = ["Table", "Ranges", "Last full repair", "Blocked by"].map(|name| (name, Side::Left));
     let rows = tables.iter().map(|known| {
         let since = known.oldest_secs.map(|secs| {
             let secs = u64::from(secs);
             Age { secs }.to_string()
         });
         let equal = match (known.ranges, known.unproved, since) {
-            (0, ..) => "has one replica".to_owned(),
+            (0, ..) => "not needed (no shared ranges)".to_owned(),
             (_, 0, Some(since)) => since,
-            (ranges, unproved, _) => format!("{unproved} of {ranges} never"),
+            (ranges, unproved, _) => format!("never ({unproved} of {ranges} ranges)"),
         };
         [
             format!("{}.{}", known.keyspace, known.table),
@@ -155,18 +168,18 @@ pub(crate) fn moved(movement: &Movement) -> String {
     let (id, step) = match (movement.id, &movement.step) {
         (Some(id), Some(step)) => (id, step),
         _ if movement.state == "Left" => {
-            return "The node has left, and still finishes what it owes the others: do not stop it yet"
+            return "The node has left the ring but is still delivering hints and batches: do not stop it yet"
                 .to_owned();
         }
         _ if movement.state == "Retired" => {
-            return "The node has left: it can be stopped".to_owned();
+            return "The node has left the cluster and can be stopped".to_owned();
         }
         _ => {
             if let Some(end) = &movement.end {
                 return end.clone();
             }
             return format!(
-                "Nothing moves{}",
+                "No range movement is in progress{}",
                 list("Waiting to join", &movement.joining)
             );
         }
@@ -176,8 +189,8 @@ pub(crate) fn moved(movement: &Movement) -> String {
         "Movement {id}: {step}{paused}{}{}{}{}{}{}",
         list("Joining", &movement.joining),
         list("Leaving", &movement.leaving),
-        list("Other racks or cuts of the ring", &movement.placed),
-        list("Replication changes", &movement.keyspaces),
+        list("Changing rack or tokens", &movement.placed),
+        list("Changing replication", &movement.keyspaces),
         list("Waiting for", &movement.waits_for),
         list("Down", &movement.down),
     )
@@ -186,17 +199,17 @@ pub(crate) fn moved(movement: &Movement) -> String {
 /// How far nodes are with the step, a line for each.
 pub(crate) fn progress(movement: &Movement) -> String {
     let done = match movement.step.as_deref() {
-        Some("settling") => "compared",
-        _ => "copied",
+        Some("settling") => "repaired",
+        _ => "streamed",
     };
     let lines = movement.progress.iter().map(|one| {
         if let Some(obstacle) = &one.obstacle {
-            return format!("\n{} is held up by {obstacle}", one.address);
+            return format!("\n{} is retrying after an error: {obstacle}", one.address);
         }
         let left = one.bytes_total.saturating_sub(one.bytes);
         let rate = one.bytes_per_second.max(1);
         format!(
-            "\n{} has {done} {} of about {}, {} a second: {} s left",
+            "\n{} has {done} {} of about {} at {}/s, {} s remaining",
             one.address,
             Size(one.bytes),
             Size(one.bytes_total),
@@ -283,7 +296,7 @@ fn status(nodes: &[Node], is_effective: bool) -> String {
         out.extend([
             "\n",
             &node.address,
-            " is out of room on its disk: it takes no new rows\n",
+            " is out of disk space and is rejecting writes\n",
         ]);
     }
     for node in nodes {
@@ -297,7 +310,9 @@ fn status(nodes: &[Node], is_effective: bool) -> String {
 /// Describes a node's condition. One that only a newer release knows is shown by its name.
 fn explain(condition: &str) -> &str {
     match condition {
-        "fenced" => "is fenced: it counts towards no quorum until it has repaired itself",
+        "fenced" => {
+            "is fenced: it may have lost writes, and does not count towards quorums until it has repaired itself"
+        }
         "disk_stalled" => "has a stalled disk: requests avoid it",
         "corrupt_file" => {
             "has a corrupt table file: it rebuilds the table once enough healthy replicas are up"
@@ -380,24 +395,33 @@ fn gossip(endpoints: &[GossipEndpoint]) -> String {
             endpoint.heartbeat
         );
         for (name, value) in &endpoint.states {
-            let _ = writeln!(out, "  {name}: {value}");
+            let _ = writeln!(out, "  {name}: {}", gossip_value(name, value));
         }
     }
     out
+}
+
+/// Gives sizes their unit, and marks empty values.
+fn gossip_value(name: &str, value: &str) -> String {
+    match (name, value.parse::<u64>()) {
+        ("Load" | "Free", Ok(bytes)) => Size(bytes).to_string(),
+        _ if value.is_empty() => "(none)".to_owned(),
+        _ => value.to_owned(),
+    }
 }
 
 fn stats(tables: &[Table]) -> String {
     let head = [
         ("Keyspace", Side::Left),
         ("Table", Side::Left),
-        ("Keys (estimate)", Side::Right),
+        ("Rows (estimate)", Side::Right),
         ("On disk", Side::Right),
-        ("In memory", Side::Right),
+        ("Memtables", Side::Right),
         ("Files", Side::Right),
         ("Reads", Side::Right),
         ("Writes", Side::Right),
-        ("Sweeps", Side::Right),
-        ("Swept", Side::Right),
+        ("Tombstone GC runs", Side::Right),
+        ("Entries purged", Side::Right),
     ];
     let rows = tables.iter().map(|table| {
         [
@@ -431,8 +455,11 @@ fn indexes(tables: &[Table]) -> String {
         table.indexes.iter().map(move |index| {
             let state = match (index.is_built, index.building.map(|share| share * 100.0)) {
                 (true, None) => "built".to_owned(),
-                (true, Some(done)) => format!("built, and {done:.0} % anew"),
-                (false, done) => format!("{:.0} % built: reads scan", done.unwrap_or(0.0)),
+                (true, Some(done)) => format!("built; rebuilding ({done:.0}%)"),
+                (false, done) => format!(
+                    "building ({:.0}%); queries scan the table",
+                    done.unwrap_or(0.0)
+                ),
             };
             [
                 index.name.clone(),
@@ -563,6 +590,13 @@ Host ID                               Address         Status  Hints  Files     S
 "
         );
         assert_eq!(hints(&[], 0), "This node has no pending hints");
+    }
+
+    #[test]
+    fn gossip_sizes_have_units_and_empty_values_are_marked() {
+        assert_eq!(gossip_value("Free", "2048"), "2.0 KiB");
+        assert_eq!(gossip_value("Epoch", "2048"), "2048");
+        assert_eq!(gossip_value("Missed", ""), "(none)");
     }
 
     #[test]

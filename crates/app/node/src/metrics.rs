@@ -557,6 +557,7 @@ impl<W: World> Node<W> {
             }
         }
         without.read(samples, &catalogue::WITHOUT_QUORUM);
+        near.read(samples, &catalogue::AT_RISK);
         near.read(samples, &catalogue::ONE_FAILURE_AWAY);
         bytes.read(samples, &catalogue::TABLE_BYTES);
         tombstones.read(samples, &catalogue::TOMBSTONES);

@@ -16,7 +16,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// The reason for not serving until startup has a more specific one.
-pub(crate) const STARTING: &str = "it has just been started";
+pub(crate) const STARTING: &str = "the node is starting";
 /// After this a node that serves is ready whatever its peers say: one of them may be wrong for ever.
 const PATIENCE: Duration = Duration::from_mins(1);
 /// One that reaches nobody waits for longer: what is wrong with it, a certificate for instance, would be wrong with the next one.
@@ -55,15 +55,15 @@ impl<W: World> Node<W> {
         }
         if let Some((cause, _)) = fence {
             return Err(format!(
-                "it is fenced and is repairing itself: {}",
+                "the node is fenced and is repairing itself: {}",
                 cause.description()
             ));
         }
         let Some(since) = readiness.serves_since.get().filter(|_| self.is_serving()) else {
-            return Err("it takes no more requests".to_owned());
+            return Err("the node no longer accepts requests".to_owned());
         };
         if self.is_ending() {
-            return Err("it is told to stop".to_owned());
+            return Err("the node is shutting down".to_owned());
         }
         // If every node has a problem, sending clients away from all of them would only make it worse.
         if let Some(problem) = self.disk_problem(self.me()) {
@@ -86,9 +86,9 @@ impl<W: World> Node<W> {
     /// Describes a problem of a node's disk that makes it count as one failed replica.
     pub fn disk_problem(&self, host: HostId) -> Option<&'static str> {
         if self.is_full(host) {
-            Some("its disk is full, writes are refused")
+            Some("the disk is full, so writes are rejected")
         } else if self.has_condition(host, Condition::DiskStalled) {
-            Some("its disk is stalled")
+            Some("the disk is stalled")
         } else if self.has_condition(host, Condition::CorruptFile) {
             Some("a table has a corrupt file")
         } else {
@@ -119,17 +119,19 @@ impl<W: World> Node<W> {
         let mut others = others.filter(|node| node.host_id != self.me()).peekable();
         others.peek()?;
         if !others.any(|node| is_up(node.host_id)) && served < ALONE_PATIENCE {
-            return Some("it reaches no other node".to_owned());
+            return Some("the node cannot reach any other node".to_owned());
         }
         if served >= PATIENCE {
             return None;
         }
         if served < self.config().gossip_interval * ROUNDS_HEARD {
-            return Some("its peers have hardly heard of it".to_owned());
+            return Some("waiting for the other nodes to mark this node up".to_owned());
         }
         let peer = self.missed_by()?;
         let peer = self.named(peer);
-        Some(format!("{peer} takes it for down, or has writes for it"))
+        Some(format!(
+            "waiting for {peer} to mark this node up and deliver its hints"
+        ))
     }
 
     /// A live peer by whose account this node misses something.

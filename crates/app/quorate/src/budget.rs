@@ -104,9 +104,9 @@ impl Budget {
             } else if said.is_none_or(|said| said.elapsed() >= SAID_EVERY) {
                 said = Some(Instant::now());
                 tracing::warn!(
-                    taken,
-                    self.limit,
-                    "memory is short: writes and large reads are refused for a moment"
+                    used_mib = taken >> 20,
+                    limit_mib = self.limit >> 20,
+                    "memory is low: rejecting writes and large reads until usage drops"
                 );
             }
             monitor

@@ -46,16 +46,16 @@ const LOG_END_BYTES: u64 = 65_536;
 /// What a local cluster is started with.
 #[derive(Args)]
 pub(crate) struct DevArgs {
-    /// How many nodes, 1 to 20.
+    /// Number of nodes, from 1 to 20
     nodes: u8,
-    /// Where their data goes; a directory that is there is used again.
+    /// Directory for the nodes' data and logs; existing data is reused
     #[arg(long, default_value = "quorate-dev")]
     data_directory: PathBuf,
-    /// Forgets what the directory holds.
+    /// Delete the data directory first and start an empty cluster
     #[arg(long)]
     fresh: bool,
-    /// A setting for every node, as `page_size=100`. `listen_address` is the first one's; the others
-    /// have the addresses that follow.
+    /// Override a setting on every node, such as `page_size=100`; may be repeated. `listen_address`
+    /// applies to the first node, and the others use consecutive addresses
     #[arg(long = "set", value_name = "NAME=VALUE")]
     settings: Vec<String>,
 }
@@ -85,13 +85,13 @@ pub(crate) async fn run(args: DevArgs) -> anyhow::Result<ExitCode> {
 
 /// Removes what an earlier cluster left, unless it still runs.
 fn forget(directory: &Path) -> anyhow::Result<()> {
-    let cannot = || format!("{} cannot be removed", directory.display());
+    let cannot = || format!("cannot remove {}", directory.display());
     for node in std::fs::read_dir(directory).with_context(cannot)? {
         let lock = node.with_context(cannot)?.path().join("commitlog/lock");
         let lock = File::open(lock).map(|lock| lock.try_lock());
         ensure!(
             !matches!(lock, Ok(Err(TryLockError::WouldBlock))),
-            "a cluster runs in {}, stop it first; nothing was removed",
+            "a cluster is running in {}, so nothing was removed; stop it before using --fresh",
             directory.display()
         );
     }
@@ -106,7 +106,7 @@ fn check_first_node(directory: &Path) -> anyhow::Result<()> {
     };
     ensure!(
         has_data(1) || !(2..=20).any(has_data),
-        "the data of node 1 in {} is gone, and that of others is there; bring it back, or begin anew with --fresh",
+        "{} has data for other nodes but not for node 1; restore its node1 directory, or start an empty cluster with --fresh",
         directory.display()
     );
     Ok(())
@@ -129,7 +129,7 @@ async fn run_nodes(args: &DevArgs, nodes: &mut Vec<Node>) -> anyhow::Result<Exit
         client.unwrap_or_default()
     );
     join_all(nodes.iter_mut().map(Node::end)).await;
-    Err(anyhow!("every node has ended"))
+    Err(anyhow!("all nodes have exited"))
 }
 
 /// One node: a process that was started here.
@@ -147,19 +147,22 @@ impl Node {
     fn start(args: &DevArgs, number: u8) -> anyhow::Result<Self> {
         let directory = args.data_directory.join(format!("node{number}"));
         std::fs::create_dir_all(&directory)
-            .with_context(|| format!("{} cannot be made", directory.display()))?;
+            .with_context(|| format!("cannot create {}", directory.display()))?;
         let log = directory.join("log");
         let log_file = File::options().create(true).append(true).open(&log);
-        let log_file = log_file.with_context(|| format!("{} cannot be opened", log.display()))?;
+        let log_file = log_file.with_context(|| format!("cannot open {}", log.display()))?;
         let life_begins = log_file.metadata()?.len();
         let mut command =
-            Command::new(std::env::current_exe().context("this program has no path")?);
+            Command::new(std::env::current_exe().context("cannot locate the quorate executable")?);
         command.arg("serve").stdout(Stdio::piped()).stderr(log_file);
         for setting in settings(args, number)? {
             command.args(["--set", &setting]);
         }
-        let mut process = command.spawn().context("a node cannot be started")?;
-        let output = process.stdout.take().context("a node has no output")?;
+        let mut process = command.spawn().context("cannot start a node process")?;
+        let output = process
+            .stdout
+            .take()
+            .context("cannot read the node's output")?;
         let output = pipe::Receiver::from_owned_fd(OwnedFd::from(output))?;
         Ok(Self {
             number,
@@ -193,7 +196,7 @@ impl Node {
     async fn end(&mut self) {
         while let Ok(Some(_)) = self.said.next_line().await {}
         let (number, why) = (self.number, self.why_it_ended());
-        eprintln!("node {number} has ended: {why}");
+        eprintln!("node {number} exited: {why}");
     }
 
     /// The error that the process ended with, or its status. Its output has ended already.
@@ -229,8 +232,8 @@ fn settings(args: &DevArgs, number: u8) -> anyhow::Result<Vec<String>> {
     let first = first.unwrap_or("127.0.0.1");
     let address = first.parse::<Ipv4Addr>().ok();
     let address = address.and_then(|first| first.to_bits().checked_add(u32::from(number) - 1));
-    let address =
-        address.with_context(|| format!("listen_address is '{first}', expected one of IPv4"))?;
+    let address = address
+        .with_context(|| format!("listen_address is '{first}', expected an IPv4 address"))?;
     let cores = thread::available_parallelism().map_or(1, usize::from);
     let mut settings = vec![
         format!("seeds={first}"),
@@ -271,7 +274,7 @@ fn stop(nodes: &mut [Node]) {
         // One that somebody paused must go on to end.
         let told = kill(id, Signal::SIGTERM).and_then(|()| kill(id, Signal::SIGCONT));
         if let Err(error) = told {
-            eprintln!("node {number} cannot be told to stop: {error}");
+            eprintln!("cannot send SIGTERM to node {number}: {error}");
         }
     }
     for Node {
@@ -279,7 +282,7 @@ fn stop(nodes: &mut [Node]) {
     } in nodes
     {
         if let Err(error) = process.wait() {
-            eprintln!("node {number} cannot be waited for: {error}");
+            eprintln!("cannot wait for node {number} to exit: {error}");
         }
     }
 }

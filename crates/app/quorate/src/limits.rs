@@ -34,7 +34,7 @@ impl Files {
     /// gRPC clients as are wanted, if there are enough.
     pub(crate) fn deal_out(drivers: usize, clients: usize) -> Self {
         let limit = raise_files().unwrap_or_else(|error| {
-            tracing::warn!(%error, "the limit of open files cannot be raised");
+            tracing::warn!(%error, "cannot raise the open file limit; assuming a limit of 1024");
             1_024
         });
         let wanted = [drivers as u64, clients as u64, PEERS_MAX];
@@ -44,7 +44,7 @@ impl Files {
                 limit,
                 drivers = files.native,
                 grpc = files.client,
-                "the limit of open files is low, so only so many clients may connect; raise it"
+                "the open file limit is low, so fewer client connections are allowed than configured; raise it with `ulimit -n` or LimitNOFILE"
             );
         }
         files

@@ -10,6 +10,8 @@ mod names;
 mod notify;
 mod operator;
 mod private;
+#[cfg(test)]
+mod reference;
 mod renew;
 mod serve;
 mod settings;
@@ -24,7 +26,7 @@ use std::process::ExitCode;
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-/// A leaderless, replicated, wide-column database that says what consistency it delivered.
+/// A leaderless, replicated, wide-column database.
 #[derive(Parser)]
 #[command(version, about)]
 struct Cli {
@@ -34,13 +36,13 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Runs a node.
+    /// Run a node
     Serve(serve::ServeArgs),
-    /// Opens the CQL shell.
+    /// Open the CQL shell
     Shell(quorate_shell::ShellArgs),
-    /// Asks a node for its state, or tells it to do something.
+    /// Inspect and manage a cluster (the equivalent of nodetool)
     Admin(quorate_admin::AdminArgs),
-    /// Runs a cluster of several nodes on this machine, for trying things out.
+    /// Run a local cluster for development and testing
     Dev(dev::DevArgs),
 }
 
@@ -48,7 +50,11 @@ enum Command {
 const FAILURE: &str = "error: ";
 
 fn main() -> ExitCode {
-    let outcome = match Cli::parse().command {
+    let cli = match Cli::try_parse() {
+        Ok(cli) => cli,
+        Err(error) => return refuse(&error),
+    };
+    let outcome = match cli.command {
         Command::Serve(args) => serve::run(&args),
         Command::Shell(args) => run(quorate_shell::run(args)),
         Command::Admin(args) => run(quorate_admin::run(args)),
@@ -58,6 +64,20 @@ fn main() -> ExitCode {
         eprintln!("{FAILURE}{error:#}");
         ExitCode::FAILURE
     })
+}
+
+/// Reports a command line that was not parsed. This includes `--help` and `--version`.
+fn refuse(error: &clap::Error) -> ExitCode {
+    let is_admin = std::env::args_os()
+        .nth(1)
+        .is_some_and(|word| word == "admin");
+    match quorate_admin::nodetool_equivalent(error) {
+        Some(message) if is_admin => {
+            eprintln!("{FAILURE}{message}");
+            ExitCode::FAILURE
+        }
+        _ => error.exit(),
+    }
 }
 
 fn run(program: impl Future<Output = anyhow::Result<ExitCode>>) -> anyhow::Result<ExitCode> {

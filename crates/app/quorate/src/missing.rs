@@ -35,23 +35,24 @@ pub(crate) fn check(
     let mut missing = Vec::new();
     if let Some(error) = unmade {
         let directory = settings.data_directory.display();
-        let why = format!("{directory} cannot be made: {error}");
+        let why = format!("cannot create {directory}: {error}");
         missing.push(Missing::new("data_directory", why, "quorate-data"));
     }
     if settings.seeds.is_empty() {
-        let why = "it names this node, to found a cluster, or nodes of the cluster to join";
+        let why = "list this node to create a new cluster, or existing nodes to join their cluster";
         missing.push(Missing::new("seeds", why, settings.advertised()));
     }
     let founds = founds_cluster || settings.is_only_seed();
     if settings.authentication && founds && settings.superuser().is_none() {
-        let variables = format!("{PASSWORD_VARIABLE}='a password of yours' ");
+        let variables = format!("{PASSWORD_VARIABLE}='choose a password' ");
         let name = &settings.initial_superuser;
         let mut role = if name.is_empty() {
-            let why =
-                "clients must log in, and a new cluster has no role yet: this is the first one";
+            let why = "authentication is on, so a new cluster needs the name and password of its first superuser";
             Missing::new("initial_superuser", why, "admin")
         } else {
-            let why = format!("the role {name} is to be made, and needs one");
+            let why = format!(
+                "set this environment variable to the password for the initial superuser {name}"
+            );
             Missing {
                 flags: String::new(),
                 ..Missing::new(PASSWORD_VARIABLE, why, "")
@@ -70,7 +71,7 @@ pub(crate) fn check(
     let flags: String = missing.iter().map(|one| one.flags.as_str()).collect();
     let command: Vec<String> = command.map(|word| quoted(&without_secret(word))).collect();
     Err(anyhow!(
-        "this node cannot start yet, for want of{}\nwith all of that:\n  {variables}{}{flags}",
+        "the node cannot start until these settings are provided:{}\nfor example:\n  {variables}{}{flags}",
         lines.collect::<String>(),
         command.join(" "),
     ))
@@ -112,7 +113,7 @@ mod tests {
         for setting in ["data_directory: ", "seeds: ", "initial_superuser: "] {
             assert!(all.contains(&format!("\n  {setting}")), "{all}");
         }
-        let command = "  QUORATE_INITIAL_SUPERUSER_PASSWORD='a password of yours' quorate serve --set 'internode_secret=…' \
+        let command = "  QUORATE_INITIAL_SUPERUSER_PASSWORD='choose a password' quorate serve --set 'internode_secret=…' \
                        --set data_directory=quorate-data --set seeds=127.0.0.1 --set initial_superuser=admin";
         assert_eq!(all.lines().last(), Some(command));
     }

@@ -50,12 +50,12 @@ const NUMBERS_KEPT: Duration = Duration::from_secs(1);
 const STATE_INTERVAL: Duration = Duration::from_secs(1);
 /// What there is to see.
 const PAGES: &str = "\
-/live                       whether this process is to be left alone
-/ready                      whether it serves, and another node may be stopped
-/version                    the build that runs
-/metrics                    numbers, for Prometheus
-/monitoring/alerts.yaml     rules for Prometheus
-/monitoring/dashboard.json  a dashboard for Grafana
+/live                       liveness check: 503 if the process needs a restart
+/ready                      readiness check: 200 if the node is serving and the next node may be restarted
+/version                    version of the running build
+/metrics                    metrics in the Prometheus format
+/monitoring/alerts.yaml     Prometheus alert rules
+/monitoring/dashboard.json  Grafana dashboard
 ";
 
 /// What is known of this process: little at first.
@@ -110,7 +110,7 @@ impl Monitor {
             workers: OnceLock::new(),
             started: Instant::now(),
             started_at: SystemTime::now(),
-            stage: Mutex::new(Stage::Opening("it looks its own name up")),
+            stage: Mutex::new(Stage::Opening("starting: resolving this node's address")),
             memory: OnceLock::new(),
             beats: OnceLock::new(),
             numbers: Mutex::default(),
@@ -118,7 +118,7 @@ impl Monitor {
     }
 
     pub(crate) fn opens_files(&self) {
-        let what = "it opens its files and replays the commit log";
+        let what = "starting: opening data files and replaying the commit log";
         *self.stage() = Stage::Opening(what);
         notify::tell(&format!("STATUS={what}"));
     }
@@ -132,7 +132,7 @@ impl Monitor {
         match &*self.stage() {
             Stage::Opening(what) => Err((*what).to_owned()),
             Stage::Open(node) => Ok(node.clone()),
-            Stage::Over => Err("it ends".to_owned()),
+            Stage::Over => Err("the node is shutting down".to_owned()),
         }
     }
 
@@ -208,7 +208,7 @@ impl Monitor {
             "/monitoring/dashboard.json" => file("application/json", monitoring::dashboard()),
             _ => Page::plain(
                 StatusCode::NOT_FOUND,
-                format!("there is no such page; there are:\n{PAGES}"),
+                format!("page not found; the available pages are:\n{PAGES}"),
             ),
         }
     }
@@ -225,7 +225,7 @@ impl Monitor {
         let (status, why) = match (given, self.node()) {
             (None, _) => (
                 StatusCode::UNAUTHORIZED,
-                "log in with a role and its password".to_owned(),
+                "authentication required: send a role name and password with HTTP basic authentication".to_owned(),
             ),
             (_, Err(why)) => (StatusCode::SERVICE_UNAVAILABLE, why),
             (Some((name, password)), Ok(node)) => {
@@ -258,11 +258,11 @@ impl Monitor {
             ),
             (
                 node.conditions_of(me).contains(&Condition::ClockAhead),
-                "; its clock is ahead, tombstone GC is paused",
+                "; the clock is ahead of the cluster, so tombstone GC is paused",
             ),
             (
                 self.memory.get().is_some_and(|memory| memory.is_short()),
-                "; its memory is short, writes are refused",
+                "; memory is low, so writes are rejected",
             ),
         ] {
             if is_so {
@@ -280,10 +280,15 @@ impl Monitor {
         let still = Duration::from_secs(now.saturating_sub(last));
         let short = self.short_for.load(Relaxed);
         if short >= STOOD_STILL_AFTER.as_secs() {
-            return Err(format!("memory has been short for {short} s"));
+            return Err(format!(
+                "memory has been low for {short} s; restart the node"
+            ));
         }
         if still >= STOOD_STILL_AFTER {
-            return Err(format!("a thread did nothing for {} s", still.as_secs()));
+            return Err(format!(
+                "a worker thread has been stuck for {} s; restart the node",
+                still.as_secs()
+            ));
         }
         Ok(())
     }

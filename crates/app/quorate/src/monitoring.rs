@@ -142,12 +142,10 @@ pub(crate) fn dashboard() -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::env;
-    use std::fs;
-    use std::path::Path;
+    use crate::reference::assert_current;
 
     fn documentation() -> String {
-        let mut text = "# Metrics\n\nWhat a node shows at `/metrics` on [`http_port`](../operate/monitoring.md), by the question that it answers. Made from the program's own catalogue, as are the [alert rules](../../deploy/monitoring/alerts.yaml) and the [dashboard](../../deploy/monitoring/dashboard.json); each node has those of its version at `/monitoring/`.\n".to_owned();
+        let mut text = "# Metrics\n\n<!-- Generated from crates/app/node/src/metrics/catalogue.rs. Do not edit. -->\n\nEach node exports these metrics in the Prometheus format at `/metrics` on its [HTTP port](../operate/monitoring.md). It also serves the alert rules and the Grafana dashboard for its version at `/monitoring/alerts.yaml` and `/monitoring/dashboard.json`. The repository has copies of both in `deploy/monitoring`.\n".to_owned();
         let mut asked: Option<Question> = None;
         for metric in CATALOGUE {
             if asked != Some(metric.question) {
@@ -155,7 +153,7 @@ mod tests {
                 let question = metric.question.text();
                 let _ = write!(
                     text,
-                    "\n## {question}\n| metric | labels | kind | what it says |\n|---|---|---|---|\n"
+                    "\n## {question}\n\n| Metric | Labels | Type | Description |\n|---|---|---|---|\n"
                 );
             }
             let (name, labels) = (metric.name, metric.labels.join(", "));
@@ -166,7 +164,7 @@ mod tests {
                 metric.help
             );
         }
-        text.push_str("\n## Alerts\nIn Prometheus their names begin with `Quorate`. Those in bold are worth waking somebody.\n\n| alert | what it means | what to do first |\n|---|---|---|\n");
+        text.push_str("\n## Alerts\n\nIn Prometheus, each name has the prefix `Quorate`. Alerts in bold have the severity `page`; the others have the severity `ticket`.\n\n| Alert | Meaning | First action |\n|---|---|---|\n");
         for alert in ALERTS {
             let bold = if alert.pages { "**" } else { "" };
             let meaning = alert
@@ -195,23 +193,8 @@ mod tests {
 
     #[test]
     fn what_is_committed_follows_from_the_catalogue() {
-        let top = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..");
-        for (file, made) in [
-            ("docs/reference/metrics.md", documentation()),
-            ("deploy/monitoring/alerts.yaml", alerts()),
-            ("deploy/monitoring/dashboard.json", dashboard()),
-        ] {
-            let file = top.join(file);
-            if env::var_os("WRITE_MONITORING").is_some() {
-                fs::create_dir_all(file.parent().unwrap()).unwrap();
-                fs::write(&file, &made).unwrap();
-            }
-            let committed = fs::read_to_string(&file).unwrap_or_default();
-            assert!(
-                committed == made,
-                "{} is old: run this test with WRITE_MONITORING=1",
-                file.display()
-            );
-        }
+        assert_current("docs/reference/metrics.md", &documentation());
+        assert_current("deploy/monitoring/alerts.yaml", &alerts());
+        assert_current("deploy/monitoring/dashboard.json", &dashboard());
     }
 }

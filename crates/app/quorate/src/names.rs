@@ -77,7 +77,7 @@ pub(crate) fn address_of_interface(name: &str) -> anyhow::Result<IpAddr> {
         .into_iter()
         .filter(|at| !is_near_only(at));
     own.min_by_key(IpAddr::is_ipv6)
-        .with_context(|| format!("there is no interface {name} with an address"))
+        .with_context(|| format!("network interface {name} does not exist or has no address"))
 }
 
 /// The address at which a listener answers and to which its name leads, if there is one by now.

@@ -19,7 +19,7 @@ pub(crate) fn is_wanted() -> bool {
 pub(crate) fn tell(what: &str) {
     let told = env::var_os("NOTIFY_SOCKET").map(|socket| send(&socket, what));
     if let Some(Err(error)) = told {
-        tracing::warn!(%error, "systemd cannot be told how this node is");
+        tracing::warn!(%error, "cannot send a status notification to systemd");
     }
 }
 

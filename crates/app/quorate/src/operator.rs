@@ -55,9 +55,9 @@ impl NodeOperator {
         let tables = self.0.tables(keyspace, table);
         if tables.is_empty() && !(keyspace.is_empty() && table.is_empty()) {
             return Err(Status::not_found(if table.is_empty() {
-                format!("there is no keyspace {keyspace} with tables")
+                format!("keyspace {keyspace} does not exist or has no tables")
             } else {
-                format!("there is no table {keyspace}.{table}")
+                format!("table {keyspace}.{table} does not exist")
             }));
         }
         Ok(tables)
@@ -120,7 +120,8 @@ impl NodeOperator {
         use proto::layout_change::Change;
         let me = self.0.identity();
         let change = change.change;
-        let change = change.ok_or_else(|| Status::invalid_argument("a change is missing"))?;
+        let change = change
+            .ok_or_else(|| Status::invalid_argument("the request does not specify a change"))?;
         Ok(match change {
             Change::Join(join) => LayoutChange::Join {
                 rack: if join.rack.is_empty() {
@@ -153,7 +154,7 @@ impl NodeOperator {
 }
 
 fn ends() -> Status {
-    Status::unavailable("the node ends already")
+    Status::unavailable("the node is already shutting down")
 }
 
 impl Operator for NodeOperator {
@@ -546,7 +547,7 @@ impl Operator for NodeOperator {
 fn hosts_of(ids: &[Bytes]) -> Result<BTreeSet<HostId>, Status> {
     let hosts = ids.iter().map(|id| Uuid::from_slice(id).map(HostId));
     let hosts = hosts.collect::<Result<_, _>>();
-    hosts.map_err(|_| Status::invalid_argument("a host id has 16 bytes"))
+    hosts.map_err(|_| Status::invalid_argument("invalid host ID: expected a UUID of 16 bytes"))
 }
 
 fn state_name(state: ApplicationState) -> String {
@@ -566,7 +567,7 @@ fn key_of_text(table: &TableSchema, text: &str) -> Result<Bytes, Status> {
     };
     if parts.len() != columns.len() {
         return Err(Status::invalid_argument(format!(
-            "expected {} components separated by ':', got {}",
+            "invalid partition key: expected {} components separated by ':', got {}",
             columns.len(),
             parts.len()
         )));

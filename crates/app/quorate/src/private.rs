@@ -30,7 +30,7 @@ pub(crate) fn make_private(directory: &Path) -> io::Result<()> {
         if mode & OTHERS != 0 {
             let private = Permissions::from_mode(mode & !OTHERS);
             if let Err(error) = fs::set_permissions(&path, private) {
-                tracing::warn!(path = %path.display(), %error, "others may be able to read this, and it cannot be changed");
+                tracing::warn!(path = %path.display(), %error, "cannot restrict the permissions of this path; other users may be able to read it");
             }
         }
         if found.is_dir() {

@@ -33,7 +33,7 @@ pub(crate) async fn renew_metadata(
     blobs: &BlobStore,
 ) -> anyhow::Result<()> {
     if quorate_node::recorded_tables(|name| load_blob(blobs, name)).is_ok() {
-        tracing::info!("the metadata log is whole; it is not fetched anew");
+        tracing::info!("the metadata log is intact; ignoring --renew-metadata");
         return Ok(());
     }
     let mut renewal = Renewal::new(identity.host_id, &config.cluster_name);
@@ -44,7 +44,7 @@ pub(crate) async fn renew_metadata(
     let seeds: Vec<(Option<HostId>, Endpoint)> = seeds.map(|seed| (None, seed.clone())).collect();
     ensure!(
         !seeds.is_empty(),
-        "this node is its own only seed; name another node of the cluster with --set seeds=…"
+        "--renew-metadata needs a seed other than this node; add one with --set seeds=HOST"
     );
     let mut tries = 0_u32;
     loop {
@@ -60,7 +60,7 @@ pub(crate) async fn renew_metadata(
             let nodes: Vec<String> = missing.iter().map(|(_, at)| at.to_string()).collect();
             tracing::info!(
                 nodes = nodes.join(", "),
-                "asking for the metadata log; each of these must answer, and have a metadata log that is whole"
+                "fetching the metadata log; waiting for each of these nodes to respond with an intact copy"
             );
         }
         for (host, address) in missing {
@@ -70,7 +70,7 @@ pub(crate) async fn renew_metadata(
                 renewal
                     .heard(host, &state)
                     .map_err(anyhow::Error::msg)
-                    .with_context(|| format!("what {address} knows cannot be taken over"))?;
+                    .with_context(|| format!("cannot use the metadata from {address}"))?;
             }
         }
         tries += 1;
@@ -79,14 +79,14 @@ pub(crate) async fn renew_metadata(
     let mut silent = 0;
     for (host, address, question) in renewal.voters() {
         let answer = ask(peers, Some(host), &address, question).await;
-        let answer = answer.with_context(|| format!("{address} does not answer any more"))?;
+        let answer = answer.with_context(|| format!("{address} stopped responding while the metadata log was fetched; retry when it is up"))?;
         silent += usize::from(matches!(answer, PeerReply::Failed { .. }));
     }
     for (name, bytes) in renewal.files(silent) {
         let written = blobs.persist(name, bytes.to_vec()).await;
-        written.with_context(|| format!("the file '{name}' cannot be written"))?;
+        written.with_context(|| format!("cannot write the file '{name}' in the data directory"))?;
     }
-    tracing::info!("the metadata log was fetched anew");
+    tracing::info!("replaced the metadata log with a copy from the other nodes");
     Ok(())
 }
 

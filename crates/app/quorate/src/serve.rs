@@ -76,26 +76,26 @@ const QUIET_WITHIN: Duration = Duration::from_secs(10);
 /// What a node is started with.
 #[derive(Args)]
 pub(crate) struct ServeArgs {
-    /// The configuration file; see config/quorate.toml for every setting.
+    /// Path of the configuration file (TOML)
     #[arg(long, env = "QUORATE_CONFIG")]
     config: Option<PathBuf>,
-    /// Sets one setting, as `page_size=100`; wins over file and environment.
+    /// Set a setting, such as `memory_bytes=4GiB`. Overrides the file and the environment; may be repeated
     #[arg(long = "set", value_name = "NAME=VALUE")]
     settings: Vec<String>,
-    /// Founds a cluster although some seeds do not answer. For one node, once: two that are told so found
-    /// two clusters.
+    /// Create a new cluster without waiting for unreachable seeds. Use it once, on one node only: two
+    /// nodes started with this flag create two separate clusters
     #[arg(long)]
     found_cluster: bool,
-    /// Takes the place of a dead node: the id that `quorate admin status` shows for it. For a new, empty data
-    /// directory.
+    /// Replace the dead node with this host ID, as shown by `quorate admin status`. Requires an empty
+    /// data directory
     #[arg(long, value_name = "HOST_ID")]
     replace: Option<Uuid>,
-    /// Fetches the metadata log from the other nodes before it starts: for a node that says its own is
-    /// damaged or refused. Rows stay as they are.
+    /// Fetch the metadata log from the other nodes before starting. Use it if the node reports that its
+    /// own copy is corrupt or was rejected. Table data is not changed
     #[arg(long)]
     renew_metadata: bool,
-    /// Lets a fenced node repair itself without this node, which will never return. Writes that only that
-    /// node still has are lost. May be repeated.
+    /// Let a fenced node finish repairing itself without the given node, which is permanently lost.
+    /// Writes that only the lost node had are not recovered. May be repeated
     #[arg(long, value_name = "HOST_ID")]
     accept_data_loss: Vec<Uuid>,
 }
@@ -177,7 +177,7 @@ async fn serve(
     tokio::select! {
         up = node.bring_up() => up?,
         () = &mut told_to_stop => {
-            tracing::info!("stopped before the cluster was found");
+            tracing::info!("stopped before startup was complete");
             return Ok(());
         }
         reason = node.out_of_service() => return Err(cannot_write(&reason)),
@@ -227,7 +227,7 @@ async fn serve(
     };
     notify::tell("STOPPING=1");
     if let Err(failure) = servers.quiet(&node, delay).await {
-        tracing::error!(%failure, "the engine was not closed cleanly; the next start replays its log");
+        tracing::error!(%failure, "the storage engine did not shut down cleanly; the next start will replay the commit log");
     }
     servers.close().await;
     ended
@@ -242,18 +242,18 @@ fn deal_out_memory(settings: &Settings, monitor: &Arc<Monitor>) -> anyhow::Resul
         clients_mib = budget.clients >> 20,
         memtables_mib = budget.engine.write_buffer_bytes >> 20,
         cache_mib = budget.engine.block_cache_bytes >> 20,
-        "limits"
+        "resource limits"
     );
     let memory = Memory::new(budget.clients);
     monitor.watch_memory(&memory);
     let guarded = budget.guard(Arc::clone(monitor), Arc::clone(&memory));
-    guarded.context("a thread cannot be started")?;
+    guarded.context("cannot start the memory monitor thread")?;
     Ok(memory)
 }
 
 /// Only a start tells what the disk holds: whoever runs this process starts it again.
 fn cannot_write(reason: &str) -> anyhow::Error {
-    anyhow::anyhow!("this node can write no more and has stopped: {reason}")
+    anyhow::anyhow!("the node stopped because it can no longer write: {reason}")
 }
 
 /// A node that is open, and what it will serve with.
@@ -277,14 +277,14 @@ async fn open(
     // It would count for quorums with rows that it has acknowledged and does not have.
     anyhow::ensure!(
         is_new || settings.engine()?.has_tables(),
-        "the files of this node's tables are gone from {}/rocksdb: restore the whole data directory from one copy; or empty the data directory, and start with --replace {host_id} \
-         to get the rows from the other replicas",
+        "this node's table files are missing from {}/rocksdb; restore the whole data directory from a single backup, or empty it and start with --replace {host_id} \
+         to stream the data from the other replicas",
         settings.data_directory.display()
     );
     let identities = settings.identities()?;
     identities
         .keep_current()
-        .context("SIGHUP cannot be handled")?;
+        .context("cannot install the SIGHUP handler")?;
     monitor.watch_certificates(&identities);
     settings.warn_of_open_doors();
     settings.warn_of_own_certificate(identities.internode.as_ref());
@@ -296,7 +296,7 @@ async fn open(
     };
     let pages = Arc::clone(monitor);
     quorate_http::start(listener, move |asked| Arc::clone(&pages).show(asked))
-        .context("a thread cannot be started")?;
+        .context("cannot start the HTTP server thread")?;
     notify::tell("READY=1");
     let identity = Identity {
         host_id,
@@ -358,11 +358,12 @@ async fn open(
 
 /// Locks the data directory against other nodes until the returned file is closed.
 fn lock_directory(directory: &Path) -> anyhow::Result<File> {
-    let lock = File::open(directory).context("the data directory cannot be opened")?;
+    let lock = File::open(directory)
+        .with_context(|| format!("cannot open the data directory {}", directory.display()))?;
     // Some network file systems cannot lock a directory. The commit log's own lock file still applies there.
     anyhow::ensure!(
         !matches!(lock.try_lock(), Err(TryLockError::WouldBlock)),
-        "{} is in use by another process",
+        "the data directory {} is in use by another process; stop that process or change data_directory",
         directory.display()
     );
     Ok(lock)
@@ -381,20 +382,27 @@ fn open_blobs(settings: &Settings, args: &ServeArgs) -> anyhow::Result<(BlobStor
         )?;
     }
     let lock = lock_directory(directory)?;
-    make_private(&settings.data_directory)
-        .context("the data directory cannot be looked through")?;
-    let open = || BlobStore::open(directory).context("the small files cannot be opened");
+    make_private(&settings.data_directory).with_context(|| {
+        format!(
+            "cannot check the file permissions in {}",
+            directory.display()
+        )
+    })?;
+    let open = || {
+        BlobStore::open(directory)
+            .with_context(|| format!("cannot open the metadata files in {}", directory.display()))
+    };
     let mut blobs = open()?;
     // This precedes every step that may write, including --renew-metadata.
     quorate_node::check_format(|name| load_blob(&blobs, name))?;
     if settings.replace_same_name && quorate_node::may_start_anew(|name| load_blob(&blobs, name)) {
         tracing::warn!(
-            "this node has left the cluster, and others have its rows: it is emptied, and joins as a new one"
+            "this node was decommissioned and replace_same_name is set: erasing its data and joining as a new node"
         );
         settings
             .engine()?
             .erase()
-            .context("the data directory cannot be emptied")?;
+            .with_context(|| format!("cannot erase the data directory {}", directory.display()))?;
         blobs = open()?;
     }
     let is_new = !quorate_node::knows_cluster(|name| load_blob(&blobs, name));
@@ -503,7 +511,7 @@ impl Servers {
             let _ = self.internode.await;
         };
         if tokio::time::timeout(GOODBYE, goodbye).await.is_err() {
-            tracing::debug!("some connections were still open");
+            tracing::debug!("closing connections that were still open at shutdown");
         }
         tracing::info!("stopped");
     }
@@ -513,15 +521,16 @@ impl Servers {
 async fn host_id(blobs: &BlobStore) -> anyhow::Result<HostId> {
     if let Some(bytes) = blobs
         .load(HOST_ID_BLOB)
-        .context("the host id cannot be read")?
+        .context("cannot read the file 'host-id' in the data directory")?
     {
         return Ok(HostId(
-            Uuid::from_slice(&bytes).context("the host id is damaged")?,
+            Uuid::from_slice(&bytes)
+                .context("the file 'host-id' in the data directory is corrupt")?,
         ));
     }
     let fresh = Uuid::new_v4();
     let written = blobs.persist(HOST_ID_BLOB, fresh.as_bytes().to_vec()).await;
-    written.context("the host id cannot be written")?;
+    written.context("cannot write the file 'host-id' in the data directory")?;
     Ok(HostId(fresh))
 }
 
@@ -544,7 +553,7 @@ async fn tell_own_names(node: Node<RealWorld>, seeds: Vec<Endpoint>, listens: So
 fn advertised(settings: &Settings, listener: &TcpListener) -> anyhow::Result<Endpoint> {
     let port = listener
         .local_addr()
-        .context("the listener has no address")?
+        .context("cannot determine the address of a listening socket")?
         .port();
     Ok(Endpoint {
         host: settings.advertised().to_owned(),
@@ -566,7 +575,7 @@ async fn advertised_to_drivers(
         let (listens, begun) = (listener.local_addr()?.ip(), Instant::now());
         tracing::info!(
             name = named.host,
-            "waiting until this node's name leads here"
+            "waiting for DNS to resolve advertise_address to this node"
         );
         loop {
             if let Some(own) = own_address(&named, listens).await {
@@ -577,7 +586,7 @@ async fn advertised_to_drivers(
             }
             anyhow::ensure!(
                 begun.elapsed() < NAMED_WITHIN,
-                "advertise_address {} does not lead to this node",
+                "timed out waiting for advertise_address {} to resolve to this node; check its DNS record",
                 named.host
             );
             tokio::time::sleep(NAME_INTERVAL).await;
@@ -585,10 +594,10 @@ async fn advertised_to_drivers(
     }
     let mut addresses = tokio::net::lookup_host((named.host.as_str(), named.port))
         .await
-        .with_context(|| format!("advertise_address {} cannot be looked up", named.host))?;
+        .with_context(|| format!("cannot resolve advertise_address {}", named.host))?;
     let address = addresses
         .next()
-        .with_context(|| format!("advertise_address {} has no address", named.host))?;
+        .with_context(|| format!("advertise_address {} resolves to no IP address", named.host))?;
     Ok(Endpoint {
         host: address.ip().to_string(),
         port: named.port,
@@ -603,17 +612,17 @@ fn open_engine(
 ) -> anyhow::Result<DiskEngine> {
     let tables = quorate_node::recorded_tables(|name| load_blob(blobs, name))
         .map_err(anyhow::Error::msg)
-        .context("the metadata cannot be read")?;
+        .context("cannot read the cluster metadata")?;
     let mut config = settings.engine()?;
     config.table_files_max = i32::try_from(files.tables).unwrap_or(i32::MAX);
     let (engine, report) = DiskEngine::open(config, &tables).map_err(|error| {
         let advice = if error.to_string().contains("Corruption") {
             format!(" because its files are corrupt; move the data directory away and start with --replace {host_id} \
-             to fetch the rows from the other replicas")
+             to stream the data from the other replicas")
         } else {
             String::new()
         };
-        anyhow::Error::new(error).context(format!("the engine cannot be opened{advice}"))
+        anyhow::Error::new(error).context(format!("cannot open the storage engine{advice}"))
     })?;
     log_report(&report);
     Ok(engine)
@@ -623,21 +632,21 @@ fn log_report(report: &OpenReport) {
     tracing::info!(
         replayed = report.records_replayed,
         already_durable = report.records_durable,
-        of_unknown_tables = report.records_of_unknown_tables,
+        skipped_for_dropped_tables = report.records_of_unknown_tables,
         took_ms = report.duration.as_millis() as u64,
-        "engine open; {}",
+        "storage engine opened; {}",
         report.guarantee
     );
     if let Some(torn) = &report.torn_tail {
         tracing::info!(
             torn,
-            "the commit log ended in the middle of a write, as after a crash"
+            "discarded an incomplete write at the end of the commit log; this is normal after a crash"
         );
     }
     for damage in &report.damage {
         tracing::error!(
             damage,
-            "a part of the commit log was left out; the node will fetch the lost writes from other replicas"
+            "skipped a corrupt part of the commit log; the node will fetch the lost writes from other replicas"
         );
     }
 }
@@ -662,7 +671,9 @@ pub(crate) async fn told_to_stop() {
         signal(SignalKind::terminate()),
         signal(SignalKind::interrupt()),
     ) else {
-        tracing::error!("signals cannot be listened for; stop this process with SIGKILL");
+        tracing::error!(
+            "cannot install the SIGTERM and SIGINT handlers; only SIGKILL can stop this process"
+        );
         return std::future::pending().await;
     };
     tokio::select! {

@@ -4,8 +4,11 @@
 //! contradictory setting refuses the start and is named.
 
 mod doors;
+mod input;
 mod tls;
 
+#[cfg(test)]
+pub(crate) use input::DOCUMENTED;
 pub(crate) use tls::Identities;
 
 use crate::budget::Budget;
@@ -16,6 +19,7 @@ use crate::names::address_of_interface;
 use anyhow::Context;
 use anyhow::bail;
 use anyhow::ensure;
+use input::Input;
 use quorate_commitlog::DamagePolicy;
 use quorate_commitlog::SyncMode;
 use quorate_coordinator::HintPolicy;
@@ -32,10 +36,8 @@ use std::fmt;
 use std::io;
 use std::path::Path;
 use std::path::PathBuf;
-use std::sync::LazyLock;
 use std::thread;
 use std::time::Duration;
-use strsim::jaro;
 use toml::Table;
 use toml::Value;
 
@@ -238,24 +240,15 @@ impl Settings {
         environment: impl Iterator<Item = (String, String)>,
         flags: &[String],
     ) -> anyhow::Result<Self> {
-        let mut table = match file {
-            Some(path) => {
-                let text = read_named(path)
-                    .and_then(|text| String::from_utf8(text).map_err(io::Error::other))
-                    .with_context(|| {
-                        format!("the configuration {} cannot be read", path.display())
-                    })?;
-                let known = text.parse::<Table>().map_err(anyhow::Error::from);
-                let known = known.and_then(|table| {
-                    table
-                        .keys()
-                        .try_for_each(|name| known_kind(name).map(drop))?;
-                    Ok(table)
-                });
-                known.with_context(|| format!("in {}", path.display()))?
-            }
-            None => Table::new(),
-        };
+        let mut input = Input::default();
+        if let Some(path) = file {
+            let text = read_named(path)
+                .and_then(|text| String::from_utf8(text).map_err(io::Error::other))
+                .with_context(|| {
+                    format!("the configuration file {} cannot be read", path.display())
+                })?;
+            input.add_file(path, &text)?;
+        }
         let mut password = Secret::default();
         for (name, value) in environment {
             if name == PASSWORD_VARIABLE {
@@ -266,41 +259,50 @@ impl Settings {
                 continue;
             }
             if let Some(setting) = name.strip_prefix(ENVIRONMENT_PREFIX) {
-                set(&mut table, &setting.to_lowercase(), &value)
-                    .with_context(|| format!("in the environment's {name}"))?;
+                let origin = format!("environment variable {name}");
+                input.add(&setting.to_lowercase(), Value::String(value), origin)?;
             }
         }
         for flag in flags {
             let (name, value) = flag
                 .split_once('=')
                 .with_context(|| format!("expected --set name=value, got '{flag}'"))?;
-            set(&mut table, name, value).with_context(|| format!("in --set {flag}"))?;
+            // The origin omits the value, which may be a secret.
+            input.add(name, Value::from(value), format!("--set {name}"))?;
         }
-        let mut settings: Self = table.try_into().context("in the configuration")?;
+        let mut settings = input.settings()?;
         settings.initial_superuser_password = password;
         if let Some(interface) = settings.advertise_address.strip_prefix("interface:") {
-            let address = address_of_interface(interface).context("in advertise_address")?;
+            let address = address_of_interface(interface).context("invalid advertise_address");
+            let address = address.map_err(|error| input.locate(error))?;
             settings.advertise_address = address.to_string();
         }
-        settings.check()?;
+        settings.check().map_err(|error| input.locate(error))?;
         Ok(settings)
     }
 
     fn check(&self) -> anyhow::Result<()> {
-        ensure!(!self.cluster_name.is_empty(), "cluster_name is empty");
-        ensure!(!self.datacenter.is_empty(), "datacenter is empty");
+        ensure!(
+            !self.cluster_name.is_empty(),
+            "cluster_name is empty, expected a name"
+        );
+        ensure!(
+            !self.datacenter.is_empty(),
+            "datacenter is empty, expected a name"
+        );
         ensure!(
             !self.rack.is_empty(),
-            "rack is empty: replicas are spread by it. On Kubernetes it is the pod's zone, see docs/operate/kubernetes.md"
+            "rack is empty, but replica placement requires one. On Kubernetes, it comes from the pod's zone label; see docs/operate/kubernetes.md"
         );
         ensure!(
             self.authentication || !self.metrics_login,
-            "metrics_login is set, but not authentication"
+            "metrics_login = true requires authentication = true"
         );
         ensure!(
             self.memory_bytes == 0 || self.memory_bytes >= MEMORY_BYTES_MIN,
-            "memory_bytes is {}, expected 0 or at least {MEMORY_BYTES_MIN}",
-            self.memory_bytes
+            "memory_bytes is {} bytes, expected 0 (automatic) or at least {} MiB",
+            self.memory_bytes,
+            MEMORY_BYTES_MIN >> 20
         );
         ensure!(
             (1..=256).contains(&self.num_tokens),
@@ -320,7 +322,7 @@ impl Settings {
                 .skip(index + 1)
                 .find(|(_, other)| other == port && *port != 0);
             if let Some((other, _)) = same {
-                anyhow::bail!("{name} and {other} are both {port}");
+                anyhow::bail!("{name} and {other} are both {port}; each needs its own port");
             }
         }
         ensure!(
@@ -328,16 +330,24 @@ impl Settings {
             "phi_threshold is {}, expected more than 0",
             self.phi_threshold
         );
-        ensure!(self.gossip_interval_ms > 0, "gossip_interval_ms is 0");
-        ensure!(self.hint_bytes_per_second > 0, "hint_bytes_per_second is 0");
+        ensure!(
+            self.gossip_interval_ms > 0,
+            "gossip_interval_ms is 0, expected at least 1 ms"
+        );
+        ensure!(
+            self.hint_bytes_per_second > 0,
+            "hint_bytes_per_second is 0, expected at least 1 byte"
+        );
         ensure!(
             u64::from(self.commit_log_segment_bytes) <= self.commit_log_bytes_max,
-            "commit_log_segment_bytes is more than commit_log_bytes_max"
+            "commit_log_segment_bytes ({} bytes) must not exceed commit_log_bytes_max ({} bytes)",
+            self.commit_log_segment_bytes,
+            self.commit_log_bytes_max
         );
         let everywhere = ["0.0.0.0", "::"].contains(&self.listen_address.as_str());
         ensure!(
             !everywhere || !self.advertise_address.is_empty(),
-            "listen_address is {}: advertise_address must say where other nodes and clients reach this one",
+            "listen_address is {}, so advertise_address must be set to the address at which other nodes and clients reach this node",
             self.listen_address
         );
         self.check_superuser()?;
@@ -355,8 +365,9 @@ impl Settings {
         );
         ensure!(
             self.client_memory_bytes == 0 || self.client_memory_bytes >= CLIENT_BYTES_MIN,
-            "client_memory_bytes is {}, expected 0 or at least {CLIENT_BYTES_MIN}",
-            self.client_memory_bytes
+            "client_memory_bytes is {} bytes, expected 0 (automatic) or at least {} MiB",
+            self.client_memory_bytes,
+            CLIENT_BYTES_MIN >> 20
         );
         self.sync_mode()?;
         self.damage_policy()?;
@@ -374,7 +385,7 @@ impl Settings {
         let password = &self.initial_superuser_password.0;
         ensure!(
             password.len() <= PASSWORD_BYTES_MAX && !password.contains('\0'),
-            "{PASSWORD_VARIABLE} is longer than {PASSWORD_BYTES_MAX} bytes, or has a NUL character"
+            "{PASSWORD_VARIABLE} must be at most {PASSWORD_BYTES_MAX} bytes long and must not contain a NUL character"
         );
         Ok(())
     }
@@ -428,7 +439,7 @@ impl Settings {
     fn consistency(&self) -> anyhow::Result<ConsistencyLevel> {
         self.default_consistency
             .parse()
-            .context("in default_consistency")
+            .context("invalid default_consistency")
     }
 
     fn seed_endpoints(&self) -> anyhow::Result<Vec<Endpoint>> {
@@ -439,7 +450,7 @@ impl Settings {
                 host: seed.clone(),
                 port: self.internode_port,
             }),
-            Err(error) => Err(error).context("in seeds"),
+            Err(error) => Err(error).context("invalid entry in seeds"),
         });
         seeds.collect()
     }
@@ -494,7 +505,7 @@ impl Settings {
 
     /// Names and values as text.
     fn shown(&self) -> anyhow::Result<Vec<(String, String)>> {
-        let table = Table::try_from(self).context("the settings cannot be listed")?;
+        let table = Table::try_from(self).context("cannot list the settings")?;
         let text = |value: &Value| {
             value
                 .as_str()
@@ -575,74 +586,6 @@ fn is_of_kubernetes(name: &str, value: &str) -> bool {
         || name.ends_with("_PORT") && value.contains("://")
 }
 
-/// Sets a value given as text. Its kind is the default's: the file's own syntax for lists, plain
-/// text for strings.
-fn set(table: &mut Table, name: &str, text: &str) -> anyhow::Result<()> {
-    let value = match known_kind(name)? {
-        Kind::Text => Value::String(text.to_owned()),
-        Kind::List => Value::Array(
-            text.split(',')
-                .map(str::trim)
-                .filter(|part| !part.is_empty())
-                .map(Value::from)
-                .collect(),
-        ),
-        Kind::Integer => Value::Integer(
-            text.parse()
-                .with_context(|| format!("{name} is '{text}', expected an integer"))?,
-        ),
-        Kind::Float => Value::Float(
-            text.parse()
-                .with_context(|| format!("{name} is '{text}', expected a number"))?,
-        ),
-        Kind::Boolean => Value::Boolean(
-            text.parse()
-                .with_context(|| format!("{name} is '{text}', expected true or false"))?,
-        ),
-    };
-    table.insert(name.to_owned(), value);
-    Ok(())
-}
-
-enum Kind {
-    Text,
-    List,
-    Integer,
-    Float,
-    Boolean,
-}
-
-/// The kind of a setting, read off the documented file: the one place where all of them stand.
-fn known_kind(name: &str) -> anyhow::Result<Kind> {
-    static DOCUMENTED: LazyLock<Table> = LazyLock::new(documented);
-    let likely = || {
-        let names = DOCUMENTED.keys();
-        let likely = names.max_by(|a, b| jaro(a, name).total_cmp(&jaro(b, name)));
-        let likely = likely.filter(|likely| jaro(likely, name) > 0.8);
-        likely.map_or_else(String::new, |likely| format!("; did you mean {likely}?"))
-    };
-    let value = DOCUMENTED
-        .get(name)
-        .with_context(|| format!("there is no setting '{name}'{}", likely()))?;
-    Ok(match value {
-        Value::String(_) | Value::Datetime(_) | Value::Table(_) => Kind::Text,
-        Value::Array(_) => Kind::List,
-        Value::Integer(_) => Kind::Integer,
-        Value::Float(_) => Kind::Float,
-        Value::Boolean(_) => Kind::Boolean,
-    })
-}
-
-/// `config/quorate.toml` with its commented settings taken for set.
-fn documented() -> Table {
-    let text = include_str!("../../../../config/quorate.toml");
-    let settings: String = text
-        .lines()
-        .map(|line| line.strip_prefix("#:").unwrap_or(line))
-        .fold(String::new(), |all, line| all + line + "\n");
-    settings.parse().unwrap_or_default()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -650,12 +593,6 @@ mod tests {
     fn load(flags: &[&str]) -> anyhow::Result<Settings> {
         let flags: Vec<String> = flags.iter().map(|flag| (*flag).to_owned()).collect();
         Settings::load(None, std::iter::empty(), &flags)
-    }
-
-    #[test]
-    fn the_documented_file_states_every_default() {
-        let documented: Settings = documented().try_into().unwrap();
-        assert_eq!(documented, Settings::default());
     }
 
     #[test]

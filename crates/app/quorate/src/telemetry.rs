@@ -35,7 +35,7 @@ impl<S: Subscriber> Layer<S> for Counting {
 
 /// Starts logging.
 pub(crate) fn start(format: &str, filter: &str) -> anyhow::Result<()> {
-    let filter = EnvFilter::try_new(filter).context("in log_filter")?;
+    let filter = EnvFilter::try_new(filter).context("invalid log_filter")?;
     let lines = tracing_subscriber::fmt::layer()
         .with_writer(std::io::stderr)
         .log_internal_errors(true);
@@ -48,7 +48,7 @@ pub(crate) fn start(format: &str, filter: &str) -> anyhow::Result<()> {
     let all = tracing_subscriber::registry().with(filter).with(Counting);
     all.with(lines)
         .try_init()
-        .context("logging cannot be started")?;
+        .context("cannot initialize logging")?;
     let said = panic::take_hook();
     panic::set_hook(Box::new(move |panicked| {
         PANICS.fetch_add(1, Relaxed);

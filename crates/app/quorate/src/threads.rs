@@ -44,7 +44,7 @@ pub(crate) fn runtime() -> anyhow::Result<Runtime> {
     Builder::new_current_thread()
         .enable_all()
         .build()
-        .context("a runtime cannot be started")
+        .context("cannot start the event loop of a worker thread")
 }
 
 impl Threads {
@@ -63,7 +63,7 @@ impl Threads {
                 drop(ending);
             };
             let thread = thread::Builder::new().name(format!("core-{number}"));
-            thread.spawn(run).context("a thread cannot be started")?;
+            thread.spawn(run).context("cannot start a worker thread")?;
         }
         Ok(Self {
             cores: Cores::new(runtimes),

@@ -58,7 +58,9 @@ impl RealWorld {
 pub(crate) fn load_blob(blobs: &BlobStore, name: &str) -> Result<Option<Bytes>, String> {
     match blobs.load(name) {
         Ok(bytes) => Ok(bytes.map(Bytes::from)),
-        Err(error) => Err(format!("the file '{name}' cannot be read: {error}")),
+        Err(error) => Err(format!(
+            "cannot read the file '{name}' in the data directory: {error}"
+        )),
     }
 }
 
@@ -145,6 +147,8 @@ impl World for RealWorld {
 
     async fn persist_blob(&self, name: &str, bytes: Bytes) -> Result<(), String> {
         let written = self.blobs.persist(name, bytes.to_vec()).await;
-        written.map_err(|error| format!("the file '{name}' cannot be written: {error}"))
+        written.map_err(|error| {
+            format!("cannot write the file '{name}' in the data directory: {error}")
+        })
     }
 }

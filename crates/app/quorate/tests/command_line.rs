@@ -19,6 +19,14 @@ fn it_says_its_version() {
 }
 
 #[test]
+fn a_missing_nodetool_command_prints_its_equivalent() {
+    let output = quorate(&["admin", "cleanup", "-j", "2"]);
+    let message = String::from_utf8(output.stderr).unwrap();
+    assert_eq!(output.status.code(), Some(1));
+    assert!(message.contains("cleanup is automatic"), "{message}");
+}
+
+#[test]
 fn what_it_does_not_know_is_named() {
     let output = quorate(&["server"]);
     let said = String::from_utf8(output.stderr).unwrap();

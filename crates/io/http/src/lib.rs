@@ -102,7 +102,7 @@ pub fn start<P: Future<Output = Page> + Send>(
     let thread = thread::Builder::new().name("http".to_owned());
     thread.spawn(move || {
         if let Err(error) = runtime.block_on(serve(listener, Arc::new(show))) {
-            tracing::error!(%error, "the port for monitoring is not served");
+            tracing::error!(%error, "the HTTP server failed; health checks and metrics are unavailable until the node is restarted");
         }
     })?;
     Ok(())
@@ -153,7 +153,7 @@ async fn answer<P: Future<Output = Page> + Send>(
     };
     let service = service_fn(async |request: Request<Incoming>| {
         if request.method() != Method::GET && request.method() != Method::HEAD {
-            let why = "pages are read with GET\n";
+            let why = "method not allowed: use GET or HEAD\n";
             let mut refusal = response(Page::plain(StatusCode::METHOD_NOT_ALLOWED, why));
             let allowed = HeaderValue::from_static("GET, HEAD");
             refusal.headers_mut().insert(ALLOW, allowed);
@@ -173,7 +173,7 @@ async fn answer<P: Future<Output = Page> + Send>(
         .max_buf_size(REQUEST_BYTES_MAX)
         .serve_connection(TokioIo::new(connection), service);
     if let Err(error) = served.await {
-        tracing::debug!(%error, "somebody who asked for a page has gone");
+        tracing::debug!(%error, "an HTTP connection failed before the response was sent");
     }
 }
 

@@ -18,3 +18,20 @@ fn hundreds_of_tables_make_fewer_than_ten_thousand_series() {
         assert_eq!(text.matches(of_others).count(), 9);
     });
 }
+
+#[test]
+fn ranges_at_risk_is_exported_under_both_names() {
+    with_nodes(1, async |town| {
+        town.create_table(1, 0);
+        let mut samples = Samples::default();
+        town.node(1).read_metrics(&mut samples);
+        let text = samples.text();
+        for name in [
+            "quorate_ranges_at_risk",
+            "quorate_ranges_one_failure_from_it",
+        ] {
+            let series = format!("\n{name}{{keyspace=\"ks\"}} 0\n");
+            assert!(text.contains(&series), "{text}");
+        }
+    });
+}

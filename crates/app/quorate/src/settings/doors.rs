@@ -19,7 +19,7 @@ impl Settings {
         let bytes = self.internode_secret.0.len();
         ensure!(
             bytes == 0 || bytes >= SECRET_BYTES_MIN,
-            "internode_secret has {bytes} bytes, expected at least {SECRET_BYTES_MIN}: `openssl rand -hex 32` makes a good one"
+            "internode_secret is {bytes} bytes long, expected at least {SECRET_BYTES_MIN}; generate one with `openssl rand -hex 32`"
         );
         Ok(())
     }
@@ -41,22 +41,22 @@ impl Settings {
         if self.internode_tls_certificate.as_os_str().is_empty() {
             let port = self.internode_port;
             open.push(if has_secret {
-                format!("what nodes say to one another at {host}:{port} is not encrypted: see internode_tls_certificate")
+                format!("internode traffic on {host}:{port} is not encrypted; set internode_tls_certificate to enable TLS")
             } else {
                 format!(
-                    "whoever can reach {host}:{port} can read and change everything, the hashes of passwords too: set internode_tls_certificate, or internode_secret at least"
+                    "the internode port is unauthenticated: anyone who can reach {host}:{port} can read and modify all data, including password hashes; set internode_tls_certificate, or at least internode_secret"
                 )
             });
         }
         let has_authority = !self.client_tls_authority.as_os_str().is_empty();
         if !self.authentication && !has_authority {
             open.push(format!(
-                "whoever can reach {host}:{} or {host}:{} may do everything: authentication is off",
+                "authentication is off: anyone who can reach {host}:{} or {host}:{} has full access; set authentication = true",
                 self.native_port, self.client_port
             ));
         } else if self.authentication && self.client_tls_certificate.as_os_str().is_empty() {
             open.push(format!(
-                "passwords of clients reach {host} as they are, for everybody on the way to read: see client_tls_certificate"
+                "client passwords are sent to {host} in plaintext; set client_tls_certificate to enable TLS"
             ));
         }
         open
@@ -88,8 +88,8 @@ mod tests {
             ""
         );
         let open = doors(&["listen_address=10.0.0.1"]);
-        assert!(open.contains("10.0.0.1:7000 can read and change everything"));
-        assert!(open.contains("passwords of clients"));
+        assert!(open.contains("10.0.0.1:7000 can read and modify all data"));
+        assert!(open.contains("client passwords"));
         let secret = "internode_secret=0123456789abcdef";
         let guarded = doors(&["listen_address=10.0.0.1", secret, "authentication=false"]);
         assert!(guarded.contains("not encrypted") && guarded.contains("authentication is off"));

@@ -11,6 +11,8 @@ use tokio::signal::unix::signal;
 
 /// What gRPC clients may ask for by name (RFC 7301).
 const HTTP_2: &[&str] = &["h2"];
+/// The context of an error in the files for clients.
+const CLIENT_FILES: &str = "cannot load the files in the client_tls_* settings";
 
 /// What a node shows of itself, to whom.
 #[derive(Debug)]
@@ -60,10 +62,11 @@ impl Settings {
                 .transpose()
         };
         Ok(Identities {
-            client: load(client.clone(), HTTP_2).context("in client_tls_…")?,
-            native: load(client, &[]).context("in client_tls_…")?,
-            http: load(for_anybody, &[]).context("in client_tls_…")?,
-            internode: load(internode, HTTP_2).context("in internode_tls_…")?,
+            client: load(client.clone(), HTTP_2).context(CLIENT_FILES)?,
+            native: load(client, &[]).context(CLIENT_FILES)?,
+            http: load(for_anybody, &[]).context(CLIENT_FILES)?,
+            internode: load(internode, HTTP_2)
+                .context("cannot load the files in the internode_tls_* settings")?,
         })
     }
 
@@ -84,7 +87,7 @@ impl Settings {
         // A node that believed anybody would be no better than one without TLS.
         ensure!(
             files.as_ref().is_none_or(|files| files.authority.is_some()),
-            "internode_tls_certificate is set, but not internode_tls_authority: nodes know each other by it"
+            "internode_tls_certificate is set, but internode_tls_authority is not; set it to the CA bundle that verifies other nodes"
         );
         Ok(files)
     }
@@ -94,7 +97,10 @@ impl Settings {
         let name = Some(self.internode_tls_name.as_str()).filter(|name| !name.is_empty());
         let flaws = internode.map(|own| own.flaws_as_node(self.advertised(), name));
         for flaw in flaws.into_iter().flatten() {
-            tracing::error!(flaw, "other nodes will refuse this one's certificate");
+            tracing::error!(
+                flaw,
+                "other nodes will reject this node's certificate; replace internode_tls_certificate"
+            );
         }
     }
 
@@ -104,7 +110,7 @@ impl Settings {
         let internode = self.internode_tls()?;
         ensure!(
             self.internode_tls_name.is_empty() || internode.is_some(),
-            "internode_tls_name is set, but not internode_tls_certificate"
+            "internode_tls_name is set, but internode_tls_certificate is not; set both or neither"
         );
         Ok(())
     }
@@ -122,7 +128,10 @@ fn files(named: [(&str, &PathBuf); 3]) -> anyhow::Result<Option<TlsFiles>> {
         return Ok(None);
     };
     for (name, path) in [(certificate_name, certificate), (key_name, key)] {
-        ensure!(!path.as_os_str().is_empty(), "{set} is set, but not {name}");
+        ensure!(
+            !path.as_os_str().is_empty(),
+            "{set} is set, so {name} must be set too"
+        );
     }
     Ok(Some(TlsFiles {
         certificate: certificate.clone(),

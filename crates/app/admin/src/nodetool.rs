@@ -1,0 +1,191 @@
+//! Answers each nodetool command that `quorate admin` lacks with its equivalent in Quorate.
+//!
+//! These commands are unknown to the argument parser, so that it never suggests one of them.
+
+use clap::error::ContextKind;
+use clap::error::ContextValue;
+use clap::error::ErrorKind;
+
+/// Command names separated by spaces, and what to do instead.
+const EQUIVALENTS: &[(&str, &str)] = &[
+    (
+        "assassinate",
+        "to remove a dead node, run `quorate admin remove HOST_ID`",
+    ),
+    (
+        "bootstrap join",
+        "a new node bootstraps automatically when it starts; `quorate admin movement` shows the progress",
+    ),
+    (
+        "cleanup",
+        "cleanup is automatic: a node drops the ranges that it no longer owns, and compaction frees the space",
+    ),
+    (
+        "move",
+        "tokens are assigned automatically; to even out ownership, run `quorate admin apply rebalance`",
+    ),
+    (
+        "rebuild",
+        "ALTER KEYSPACE streams the data to the new replicas automatically; `quorate admin movement` shows the progress",
+    ),
+    (
+        "snapshot clearsnapshot listsnapshots restore",
+        "snapshots are not implemented; the shell's COPY command exports and imports rows, without TTLs or write times",
+    ),
+    (
+        "enablebackup disablebackup statusbackup",
+        "incremental backups are not implemented; the shell's COPY TO exports rows, without TTLs or write times",
+    ),
+    (
+        "import refresh",
+        "SSTables cannot be loaded; import CSV files with the shell's COPY FROM",
+    ),
+    (
+        "garbagecollect",
+        "to purge tombstones and expired cells now, run `quorate admin compact`",
+    ),
+    (
+        "scrub verify",
+        "a node that finds a corrupt file rebuilds the table from other replicas; `quorate admin status` lists affected nodes",
+    ),
+    (
+        "upgradesstables",
+        "upgrades do not rewrite data files; complete an upgrade with `quorate admin finalize`",
+    ),
+    (
+        "compactionstats compactionhistory",
+        "see quorate_compaction_pending_bytes and quorate_level0_files_max at /metrics on the HTTP port",
+    ),
+    (
+        "enableautocompaction disableautocompaction statusautocompaction getcompactionthroughput \
+         setcompactionthroughput getcompactionthreshold setcompactionthreshold \
+         getconcurrentcompactors setconcurrentcompactors",
+        "compaction is automatic and has no settings",
+    ),
+    (
+        "stop",
+        "compactions cannot be stopped; to stop the node, send it SIGTERM",
+    ),
+    (
+        "stopdaemon",
+        "to stop the node, send it SIGTERM, for example with `systemctl stop quorate`",
+    ),
+    (
+        "info",
+        "run `quorate admin status` for state and load; memory and cache figures are at /metrics on the HTTP port",
+    ),
+    (
+        "version",
+        "run `quorate --version`; a running node reports its version at /version on the HTTP port",
+    ),
+    (
+        "tpstats",
+        "see quorate_worker_busy_seconds_total, quorate_requests_in_flight and quorate_dropped_total at /metrics on the HTTP port",
+    ),
+    (
+        "proxyhistograms",
+        "see quorate_request_duration_seconds at /metrics on the HTTP port",
+    ),
+    (
+        "tablehistograms cfhistograms",
+        "see quorate_table_duration_seconds at /metrics on the HTTP port",
+    ),
+    ("cfstats", "run `quorate admin tablestats`"),
+    ("describering", "run `quorate admin ring`"),
+    ("failuredetector", "run `quorate admin gossipinfo`"),
+    (
+        "repair_admin",
+        "run `quorate admin repair --why` to see the repair status of each table",
+    ),
+    (
+        "rebuild_index",
+        "drop the index and create it again; `quorate admin tablestats` shows the progress of the build",
+    ),
+    (
+        "clientstats",
+        "run SELECT * FROM system_views.clients in the shell",
+    ),
+    (
+        "viewbuildstatus",
+        "run SELECT * FROM system.view_builds_in_progress in the shell",
+    ),
+    (
+        "gcstats",
+        "Quorate has no JVM; see quorate_memory_bytes at /metrics on the HTTP port",
+    ),
+    (
+        "enablehandoff disablehandoff pausehandoff resumehandoff statushandoff",
+        "change the hinted_handoff setting and restart the node; `quorate admin listpendinghints` shows stored hints",
+    ),
+    (
+        "truncatehints",
+        "hints cannot be deleted by hand; `quorate admin listpendinghints` shows stored hints",
+    ),
+    (
+        "enablebinary disablebinary enablegossip disablegossip",
+        "to take the node out of service, run `quorate admin drain`; restart it to bring it back",
+    ),
+    (
+        "statusbinary statusgossip",
+        "run `quorate admin status`, or request /ready on the HTTP port",
+    ),
+    (
+        "getstreamthroughput setstreamthroughput",
+        "streaming throttles itself; to suspend it, run `quorate admin movement pause`",
+    ),
+    (
+        "getlogginglevels setlogginglevel",
+        "change the log_filter setting and restart the node",
+    ),
+    (
+        "gettimeout settimeout getmaxhintwindow setmaxhintwindow getseeds reloadseeds setcachecapacity",
+        "SELECT * FROM system_views.settings shows the settings; to change one, edit the configuration and restart the node",
+    ),
+    (
+        "reloadssl",
+        "changed certificates are reloaded automatically; to reload them now, send the node SIGHUP",
+    ),
+    (
+        "resetlocalschema reloadlocalschema",
+        "nodes catch up with the schema automatically; `quorate admin describecluster` shows the epoch of each node",
+    ),
+];
+
+/// Returns the message to print instead of a parser error, if the unknown subcommand is nodetool's.
+pub fn nodetool_equivalent(error: &clap::Error) -> Option<String> {
+    if error.kind() != ErrorKind::InvalidSubcommand {
+        return None;
+    }
+    let Some(ContextValue::String(given)) = error.get(ContextKind::InvalidSubcommand) else {
+        return None;
+    };
+    let (_, equivalent) = EQUIVALENTS
+        .iter()
+        .find(|(names, _)| names.split(' ').any(|name| name == given.as_str()))?;
+    Some(format!("there is no `{given}` command: {equivalent}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::parse;
+
+    #[test]
+    fn each_missing_command_gets_its_own_equivalent() {
+        for (names, equivalent) in EQUIVALENTS {
+            for name in names.split(' ') {
+                let error = parse(&format!("--host 127.0.0.1 {name} -j 2 shop")).unwrap_err();
+                let expected = format!("there is no `{name}` command: {equivalent}");
+                assert_eq!(nodetool_equivalent(&error), Some(expected));
+            }
+        }
+    }
+
+    #[test]
+    fn other_mistakes_keep_the_parsers_message() {
+        for line in ["stats", "flush a.b.c", "status --snapshot"] {
+            let error = parse(line).unwrap_err();
+            assert_eq!(nodetool_equivalent(&error), None, "{line}");
+        }
+    }
+}

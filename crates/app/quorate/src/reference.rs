@@ -1,0 +1,181 @@
+//! Generates the manual's reference pages for settings and for the command line, and tests that the
+//! committed pages are current. `WRITE_MONITORING=1` rewrites them.
+
+use crate::Cli;
+use crate::settings::DOCUMENTED;
+use clap::Arg;
+use clap::Command;
+use clap::CommandFactory;
+use std::env;
+use std::fmt::Write;
+use std::fs;
+use std::path::Path;
+
+const SETTINGS_INTRODUCTION: &str = r#"# Settings
+
+<!-- Generated from config/quorate.toml by crates/app/quorate/src/reference.rs. Do not edit. -->
+
+A node reads its settings at startup from three sources. Each source overrides the ones above it.
+
+| Source | Example |
+|---|---|
+| The TOML file given by `--config` or `QUORATE_CONFIG` | `memory_bytes = "4GiB"` |
+| An environment variable: `QUORATE_` and the name in upper case | `QUORATE_MEMORY_BYTES=4GiB` |
+| A flag of `quorate serve` | `--set memory_bytes=4GiB` |
+
+The node refuses to start if a name is unknown or a value is invalid. `SELECT * FROM system_views.settings` shows the values of a running node, with sizes in bytes and durations in milliseconds.
+
+| Type | Settings | Accepted values |
+|---|---|---|
+| Size | Names that contain `_bytes` | A number of bytes, or a number with a unit: `B`, `KiB`, `MiB`, `GiB`, `TiB` (powers of 1,024; also `Ki`, `Mi`, `Gi`, `Ti`), or `kB`, `MB`, `GB`, `TB` (powers of 1,000) |
+| Duration | Names that end in `_ms` | A number of milliseconds, or a number with a unit: `ms`, `s`, `m` or `min`, `h`, `d` |
+| List | `seeds` | A TOML array of strings, or values separated by commas |
+
+In the file, put a value with a unit in double quotes. Units are not case-sensitive, and the number may have a fraction, as in `"1.5GiB"`. Releases up to 0.3.0 do not accept units, so use plain numbers while you may still roll back to one of them.
+"#;
+
+const CLI_INTRODUCTION: &str = "# Command line
+
+<!-- Generated from the --help texts by crates/app/quorate/src/reference.rs. Do not edit. -->
+
+Quorate is a single program, `quorate`. Every command prints its help with `--help`. The options of `quorate admin` also apply to each of its subcommands.
+";
+
+/// Fails unless the file, given by its path in the repository, has the generated content.
+pub(crate) fn assert_current(file: &str, generated: &str) {
+    let top = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..");
+    let path = top.join(file);
+    if env::var_os("WRITE_MONITORING").is_some() {
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(&path, generated).unwrap();
+    }
+    let is_current = fs::read_to_string(&path).is_ok_and(|committed| committed == generated);
+    assert!(
+        is_current,
+        "{file} is out of date: run `WRITE_MONITORING=1 cargo test -p quorate --bin quorate committed`"
+    );
+}
+
+/// Escapes text for a cell of a Markdown table.
+fn cell(text: &str) -> String {
+    text.replace('|', "\\|").replace('\n', " ")
+}
+
+/// Returns a table for each section of the documented file. A setting's description is the comment
+/// directly above it.
+fn settings_page() -> String {
+    let mut page = SETTINGS_INTRODUCTION.to_owned();
+    let mut comment: Vec<&str> = Vec::new();
+    for line in DOCUMENTED.lines() {
+        if let Some(title) = line.strip_prefix("# --- ") {
+            let title = title.trim_end_matches(['-', ' ']);
+            let _ = writeln!(
+                page,
+                "\n## {title}\n\n| Setting | Default | Description |\n|---|---|---|"
+            );
+        } else if let Some(setting) = line.strip_prefix("#:") {
+            let (name, default) = setting.split_once(" = ").unwrap();
+            assert!(!comment.is_empty(), "{name} has no comment");
+            let description = cell(&comment.join(" "));
+            let _ = writeln!(page, "| `{name}` | `{default}` | {description} |");
+            comment.clear();
+        } else if let Some(text) = line.strip_prefix("# ") {
+            comment.push(text);
+        } else {
+            comment.clear();
+        }
+    }
+    page
+}
+
+/// Returns a help text with the final period that clap removes.
+fn sentence(text: Option<&clap::builder::StyledStr>) -> String {
+    let text = text.map(ToString::to_string).unwrap_or_default();
+    format!("{}.", text.trim_end().trim_end_matches('.'))
+}
+
+/// Returns the table row of an argument or an option.
+fn argument_row(argument: &Arg) -> String {
+    let syntax = match argument.get_short() {
+        Some(short) => format!("-{short}, {argument}"),
+        None => argument.to_string(),
+    };
+    let mut parts = vec![sentence(argument.get_long_help().or(argument.get_help()))];
+    // A flag without a value has the default "false", which says nothing.
+    if argument.get_action().takes_values() {
+        for value in argument.get_possible_values() {
+            parts.push(match value.get_help() {
+                Some(help) => format!("`{}`: {}", value.get_name(), sentence(Some(help))),
+                None => format!("Accepts `{}`.", value.get_name()),
+            });
+        }
+        for default in argument.get_default_values() {
+            let default = default.to_string_lossy();
+            if !default.is_empty() {
+                parts.push(format!("Default: `{default}`."));
+            }
+        }
+    }
+    if let Some(variable) = argument.get_env() {
+        let variable = variable.to_string_lossy();
+        parts.push(format!("Environment variable: `{variable}`."));
+    }
+    for alias in argument.get_visible_aliases().unwrap_or_default() {
+        parts.push(format!("Alias: `--{alias}`."));
+    }
+    format!("| `{}` | {} |\n", cell(&syntax), cell(&parts.join(" ")))
+}
+
+/// Adds the sections of a command's subcommands, recursively.
+fn add_subcommands(page: &mut String, parent: &Command, depth: usize) {
+    for command in parent.get_subcommands() {
+        if command.is_hide_set() || command.get_name() == "help" {
+            continue;
+        }
+        let marks = "#".repeat(depth);
+        let name = command.get_bin_name().unwrap();
+        let about = sentence(command.get_long_about().or(command.get_about()));
+        let usage = command.clone().render_usage().to_string();
+        let usage = usage.trim_start_matches("Usage:").trim();
+        let _ = writeln!(page, "\n{marks} {name}\n\n{about}\n\n```text\n{usage}\n```");
+        for alias in command.get_visible_aliases() {
+            let _ = writeln!(page, "\nAlias: `{alias}`.");
+        }
+        let mut rows = String::new();
+        for argument in command.get_arguments() {
+            let is_inherited = parent
+                .get_arguments()
+                .any(|other| other.is_global_set() && other.get_id() == argument.get_id());
+            if !is_inherited && !argument.is_hide_set() && argument.get_long() != Some("help") {
+                rows.push_str(&argument_row(argument));
+            }
+        }
+        if !rows.is_empty() {
+            page.push_str("\n| Argument | Description |\n|---|---|\n");
+            page.push_str(&rows);
+        }
+        add_subcommands(page, command, depth + 1);
+    }
+}
+
+fn cli_page() -> String {
+    let mut program = Cli::command();
+    program.build();
+    let mut page = CLI_INTRODUCTION.to_owned();
+    add_subcommands(&mut page, &program, 2);
+    page
+}
+
+#[test]
+fn committed_settings_reference_is_current() {
+    let page = settings_page();
+    assert!(page.contains("\n| `page_size` | `5000` | The "), "{page}");
+    assert_current("docs/reference/settings.md", &page);
+}
+
+#[test]
+fn committed_cli_reference_is_current() {
+    let page = cli_page();
+    assert!(page.contains("\n### quorate admin status\n"), "{page}");
+    assert_current("docs/reference/cli.md", &page);
+}
