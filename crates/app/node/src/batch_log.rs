@@ -9,7 +9,7 @@
 //!
 //! * **BL1** What is refused is in no log: everything that can refuse a batch is asked before.
 //! * **BL2** A batch is forgotten when each of its mutations is settled (**CW4** of the coordinator's
-//!   writes) or gc_grace of its table is over, and not before.
+//!   writes) or gc_grace of its table is over, and not before. View entries have no such limit.
 //! * **BL3** A mutation is sent by the plan under which its batch was logged: what a TRUNCATE voids of the one it voids of the other.
 
 use crate::Node;

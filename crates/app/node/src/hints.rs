@@ -9,6 +9,7 @@ use crate::World;
 use crate::metrics::HintFate;
 use crate::node::lock;
 use crate::peer::PeerFailure;
+use crate::views::accepts_late_writes;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::future::join_all;
@@ -377,9 +378,11 @@ impl<W: World> Node<W> {
             .ok()
             .map(|(table, _, _)| table);
         let metadata = self.current_metadata();
-        let current = table
-            .and_then(|table| metadata.table_by_id(table))
-            .map_or(hint.gc_grace_secs, |table| self.grace_secs(table));
+        let table = table.and_then(|table| metadata.table_by_id(table));
+        if table.is_some_and(|table| accepts_late_writes(table)) {
+            return false;
+        }
+        let current = table.map_or(hint.gc_grace_secs, |table| self.grace_secs(table));
         let grace_secs = current.min(hint.gc_grace_secs);
         comes_too_late(hint.created_millis, grace_secs, self.expiry_millis())
     }

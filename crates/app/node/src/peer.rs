@@ -4,6 +4,7 @@ use crate::Node;
 use crate::World;
 use crate::hints::predates_legacy_truncation;
 use crate::metrics::Dropped;
+use crate::views::accepts_late_writes;
 use bytes::Bytes;
 use futures_util::future::Either;
 use futures_util::future::select;
@@ -390,13 +391,14 @@ impl<W: World> Node<W> {
             // Nobody has told a replica to come what the others have forgotten.
             schema.options.gc_grace_secs()
         };
-        if comes_too_late(created_millis, late_after, self.unix_millis()) {
+        let can_resurrect = !accepts_late_writes(schema);
+        if can_resurrect && comes_too_late(created_millis, late_after, self.unix_millis()) {
             let message =
                 "the write was rejected because it is older than the table's gc_grace_seconds";
             return Err(PeerFailure::new(FailureReason::Unknown, message));
         }
         let proof = self.newest_proof(mutation.table, TokenRange::only(token));
-        if created_millis / 1_000 < u64::from(proof.purge_before_secs) {
+        if can_resurrect && created_millis / 1_000 < u64::from(proof.purge_before_secs) {
             // All replicas were equal long after it was made; what deleted its rows may be forgotten.
             return Ok(());
         }

@@ -10,12 +10,14 @@ use crate::comparing::Occasion;
 use crate::peer::PeerFailure;
 use futures_util::Stream;
 use futures_util::StreamExt;
+use futures_util::future::Either;
 use futures_util::stream;
 use quorate_cluster::TableSchema;
 use quorate_types::HostId;
 use quorate_types::NowInSeconds;
 use quorate_types::TokenRange;
 use std::collections::BTreeSet;
+use std::future::ready;
 use std::ops::AddAssign;
 use std::sync::Arc;
 use std::time::Duration;
@@ -130,6 +132,24 @@ impl<W: World> Node<W> {
             Some((sum, (node, ranges, sum)))
         });
         (count, stream::iter([Repaired::default()]).chain(told))
+    }
+
+    /// Like [`Node::repair`], and then restores missing entries in the views of these tables.
+    pub fn repair_with_views(
+        &self,
+        tables: &[Arc<TableSchema>],
+    ) -> (u64, impl Stream<Item = Repaired> + Send + 'static + use<W>) {
+        let (table_ranges, sums) = self.repair(tables);
+        let (view_ranges, additions) = self.repair_views(tables);
+        let steps = sums.map(Either::Left).chain(additions.map(Either::Right));
+        let sums = steps.scan(Repaired::default(), |sum, step| {
+            match step {
+                Either::Left(so_far) => *sum = so_far,
+                Either::Right(addition) => *sum += addition,
+            }
+            ready(Some(*sum))
+        });
+        (table_ranges + view_ranges, sums)
     }
 
     /// Since when the replicas of a table's ranges that lie here, and elsewhere too, are known to be equal.

@@ -16,6 +16,7 @@
 mod build;
 mod clean;
 mod read;
+mod repair;
 
 pub(crate) use clean::CLEANERS_MAX;
 
@@ -198,6 +199,12 @@ impl<W: World> Node<W> {
         let (now, mut views) = (self.current_metadata(), planned.views());
         views.any(|(table, _)| now.table_by_id(table.id).is_none())
     }
+}
+
+/// Returns whether writes to a table are delivered however late they are. A view entry cannot resurrect a row,
+/// because the base row decides, whereas a dropped entry would hide its row (**VN1**).
+pub(crate) const fn accepts_late_writes(table: &TableSchema) -> bool {
+    table.view.is_some()
 }
 
 /// Whether a mutation is one of a view.

@@ -11,6 +11,7 @@ use crate::hints::predates_legacy_truncation;
 use crate::in_progress::InProgress;
 use crate::in_progress::Unanswered;
 use crate::peer::PeerFailure;
+use crate::views::accepts_late_writes;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::future::Shared;
@@ -237,7 +238,9 @@ impl<W: World> Node<W> {
             return true;
         }
         let late_after = self.grace_secs(table);
-        if comes_too_late(created_millis, late_after, self.expiry_millis()) {
+        if !accepts_late_writes(table)
+            && comes_too_late(created_millis, late_after, self.expiry_millis())
+        {
             return true;
         }
         let started = self.now();

@@ -410,7 +410,7 @@ impl Operator for NodeOperator {
     ) -> Result<impl Stream<Item = proto::RepairResponse> + Send + 'static, Status> {
         let tables = self.tables(&request.keyspace, &request.table)?;
         let count = tables.len() as u32;
-        let (ranges_total, repaired) = self.0.repair(&tables);
+        let (ranges_total, repaired) = self.0.repair_with_views(&tables);
         Ok(repaired.map(move |repaired| proto::RepairResponse {
             tables: count,
             ranges: repaired.ranges,

@@ -36,6 +36,7 @@ use quorate_query::view::RowKey;
 use quorate_types::Deadline;
 use quorate_types::Epoch;
 use quorate_types::HostId;
+use quorate_types::NowInSeconds;
 use quorate_types::RequestError;
 use quorate_types::TableId;
 use quorate_types::Token;
@@ -101,6 +102,8 @@ impl<W: World> Node<W> {
             return Ok(());
         };
         self.drain_replicas(&metadata, pointing.base()).await?;
+        self.build_from_pending_replicas(&metadata, pointing, left)
+            .await?;
         let created = pointing.view().created;
         let is_own = progress.created.replace(created) == Some(created);
         progress
@@ -157,8 +160,43 @@ impl<W: World> Node<W> {
         }
     }
 
+    /// Writes the entries for the rows of pending replicas, which reads do not ask. A write that timed out may have
+    /// reached only such a replica, and becomes visible when the movement ends.
+    pub(super) async fn build_from_pending_replicas(
+        &self,
+        metadata: &Arc<Metadata>,
+        pointing: Pointing<'_>,
+        unbuilt: TokenRange,
+    ) -> Result<(), RequestError> {
+        for (range, set) in metadata.ranges_of(pointing.base()) {
+            let Some(range) = range.intersection(unbuilt) else {
+                continue;
+            };
+            let hosts = set.all().map(|replica| replica.host_id);
+            let pending: Vec<HostId> = hosts.filter(|host| !set.is_natural(*host)).collect();
+            for host in pending {
+                let mut command = self.page_command(pointing.base(), range, None);
+                command.epoch = metadata.epoch;
+                loop {
+                    let deadline = Deadline(self.now().after(self.config().range_timeout));
+                    let page = self.read_from(host, &command, deadline).await;
+                    let page = page.map_err(|failure| {
+                        RequestError::Server(self.blame(host, failure).message)
+                    })?;
+                    self.write_entries(metadata, pointing, &page, command.now)
+                        .await?;
+                    command.after = page.stopped_at;
+                    if command.after.is_none() {
+                        break;
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Writes the pointers of some rows; gives where the next ones begin.
-    async fn build_page(
+    pub(super) async fn build_page(
         &self,
         view: TableId,
         range: TokenRange,
@@ -170,6 +208,18 @@ impl<W: World> Node<W> {
         let page = self
             .page_of(&metadata, pointing.base(), range, after)
             .await?;
+        self.write_entries(&metadata, pointing, &page, now).await?;
+        Ok(page.stopped_at)
+    }
+
+    /// Writes the entries for a page of the base table to all replicas of the view.
+    async fn write_entries(
+        &self,
+        metadata: &Arc<Metadata>,
+        pointing: Pointing<'_>,
+        page: &DataReply,
+        now: NowInSeconds,
+    ) -> Result<(), RequestError> {
         let (clock, mut pointers) = (self.next_timestamp().micros(), Vec::new());
         for partition in &page.partitions {
             let live = live_rows(partition, now);
@@ -184,9 +234,8 @@ impl<W: World> Node<W> {
                 }
             }
         }
-        let level = every_replica(&metadata, pointing.table());
-        self.write_pointers(&metadata, pointers, level).await?;
-        Ok(page.stopped_at)
+        let level = every_replica(metadata, pointing.table());
+        self.write_pointers(metadata, pointers, level).await
     }
 
     /// The next rows of a range, as all replicas have them together.
@@ -202,6 +251,17 @@ impl<W: World> Node<W> {
                 "the node is shutting down".to_owned(),
             ));
         }
+        let command = self.page_command(table, range, after);
+        let request = self.read_of_all(metadata, table);
+        Ok(self.read(&request, command).await?.0)
+    }
+
+    fn page_command(
+        &self,
+        table: &TableSchema,
+        range: TokenRange,
+        after: Option<Position>,
+    ) -> ReadCommand {
         let (target, now) = (ReadTarget::Range(range), self.expiry_time());
         let mut command = ReadCommand {
             slices: vec![Slice::everything()],
@@ -209,8 +269,7 @@ impl<W: World> Node<W> {
             ..ReadCommand::all_of((table.id, table.epoch), target, now, PAGE_BYTES)
         };
         command.limits.rows = POINTERS_AT_ONCE as u32;
-        let request = self.read_of_all(metadata, table);
-        Ok(self.read(&request, command).await?.0)
+        command
     }
 
     /// A read that begins now, is no client's, and leaves on every replica what it gives.

@@ -135,7 +135,11 @@ impl<W: World> Node<W> {
         }
     }
 
+    /// Adds the missing entries for a range of the base table, and deletes the stale ones in that range of the view.
     async fn clean_range(&self, view: TableId, range: TokenRange) -> Result<(), RequestError> {
+        if let Err(error) = self.repair_entries(view, range, true).await {
+            tracing::info!(%view, %error, "postponing the repair of a view's entries");
+        }
         let mut after = None;
         loop {
             let (begun, metadata) = (self.now(), self.current_metadata());

@@ -5,6 +5,7 @@ use crate::testing::Town;
 use crate::testing::host;
 use crate::testing::with_nodes;
 use bytes::Bytes;
+use futures_util::StreamExt;
 use quorate_cluster::Level;
 use quorate_cluster::Transformation;
 use quorate_cluster::ViewChange;
@@ -378,5 +379,84 @@ fn a_clustering_column_is_found_in_a_partition_key_however_it_is_spelled() {
             let select = format!("SELECT k FROM ks.by_price WHERE price IN ({prices})");
             assert_eq!(pages(town, &select, Quorum, 9).await, [[Some(7)]]);
         }
+    });
+}
+
+const SET_V: &str = "UPDATE ks.r SET v = 1 WHERE k = 7 AND c = 0";
+
+#[test]
+fn a_view_entry_is_delivered_after_the_views_gc_grace() {
+    with_base(async |town| {
+        let view = format!("{BY_V} WITH gc_grace_seconds = 10");
+        town.tell(&with_view(town, &view));
+        let (node, metadata) = (town.node(1), town.node(1).current_metadata());
+        let mut mutations = vec![mutation_of(town, SET_V)];
+        node.add_pointers(&metadata, &mut mutations).unwrap();
+        let created_millis = node.unix_millis();
+        town.sleep(Duration::from_hours(5)).await;
+        for mutation in mutations {
+            assert!(node.write_late(mutation, created_millis).await);
+        }
+        assert_eq!(under(town, 1).await, [7], "VN1");
+    });
+}
+
+#[test]
+fn the_build_finds_a_row_that_only_a_pending_replica_has() {
+    with_base(async |town| {
+        let alter = |count| {
+            town.changed(&format!(
+                "ALTER KEYSPACE ks WITH replication = {{'class': 'SimpleStrategy', 'replication_factor': {count}}}"
+            ))
+        };
+        town.tell(&Town::moved(alter(2)));
+        town.tell(&alter(3));
+        let (node, row) = (town.node(1), mutation_of(town, SET_V));
+        let set = node.peek().replicas_in(row.table, row.token()).unwrap();
+        let mut nodes = town.nodes().into_iter();
+        let pending = nodes.find(|node| !set.is_natural(node.me())).unwrap();
+        pending.apply_here(row.into()).await.unwrap();
+
+        town.tell(&with_view(town, BY_V));
+        let metadata = node.current_metadata();
+        let view = metadata.table("ks", "by_v").unwrap().id;
+        let pointing = Pointing::of(&metadata, view).unwrap();
+        let built = node.build_from_pending_replicas(&metadata, pointing, TokenRange::FULL);
+        built.await.unwrap();
+        town.tell(&Town::moved(metadata.as_ref().clone()));
+        let select = "SELECT k FROM ks.by_v WHERE v = 1";
+        let rows = pages(town, select, ConsistencyLevel::All, 9).await;
+        assert_eq!(rows, [[Some(7)]], "VN1");
+    });
+}
+
+/// A base row whose entry is on no replica of the view.
+async fn lose_entry(town: &Town) {
+    run(town, SET_V).await;
+    town.tell(&with_view(town, BY_V));
+    assert!(under(town, 1).await.is_empty());
+}
+
+#[test]
+fn repair_of_the_base_restores_a_lost_view_entry() {
+    with_base(async |town| {
+        lose_entry(town).await;
+        let node = town.node(1);
+        let (ranges, sums) = node.repair_with_views(&node.tables("ks", "r"));
+        let sum = *sums.collect::<Vec<_>>().await.last().unwrap();
+        assert_eq!((sum.ranges, sum.failed, sum.incomplete), (ranges, 0, 0));
+        assert_eq!(under(town, 1).await, [7]);
+    });
+}
+
+#[test]
+fn a_lost_view_entry_returns_within_a_week() {
+    with_base(async |town| {
+        lose_entry(town).await;
+        for node in town.nodes() {
+            node.world().spawn(node.clone().clean_views());
+        }
+        town.sleep(Duration::from_hours(7 * 24 + 1)).await;
+        assert_eq!(under(town, 1).await, [7]);
     });
 }
