@@ -1,7 +1,10 @@
 //! Who may join.
 
 use anyhow::ensure;
+use quorate_client::proto::Consistency;
 use quorate_tests::Setup;
+use quorate_tests::rows_of;
+use quorate_tests::wire;
 use quorate_tests::with_cluster;
 use std::time::Duration;
 
@@ -33,6 +36,35 @@ fn data_of_another_cluster_refuses_the_start() -> anyhow::Result<()> {
         for part in ["'other'", "'quorate'"] {
             assert!(log.contains(part), "{part} is not in: {log}");
         }
+        Ok(())
+    })
+}
+
+#[test]
+#[ignore = "release tier: process"]
+fn a_node_joins_although_a_row_exceeds_64_mib() -> anyhow::Result<()> {
+    let setup = Setup::nodes(1).of_usual_size();
+    with_cluster(setup, async |cluster| {
+        let (client, node) = (cluster.client().await?, cluster.direct(1)?);
+        for statement in [
+            "CREATE KEYSPACE shop WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 2}",
+            "CREATE TABLE shop.t (k int PRIMARY KEY, m map<int, blob>)",
+        ] {
+            client.execute(statement, ()).await?;
+        }
+        for key in 0..10 {
+            let update = format!("UPDATE shop.t SET m[{key}] = ? WHERE k = 7");
+            let value = wire(vec![key; 7 << 20]);
+            node.execute(&update, vec![value], Consistency::One).await?;
+        }
+        let second = cluster.add()?;
+        cluster.settle().await?;
+        cluster.stop(1).await?;
+        let select = "SELECT m[0], m[9] FROM shop.t WHERE k = 7";
+        let second = cluster.direct(second)?;
+        let read = second.execute(select, Vec::new(), Consistency::One).await?;
+        let expected = [0, 9].map(|key| wire(vec![key; 7 << 20]));
+        ensure!(rows_of(read).concat() == expected);
         Ok(())
     })
 }

@@ -187,12 +187,12 @@ async fn many_large_replies_at_once_do_not_break_the_stream() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_reply_that_no_message_can_carry_fails_alone() {
+async fn a_reply_may_be_larger_than_any_request() {
     let _clock = hold_clock();
     let (_, to, peers) = start().await;
     let too_many = crate::peers::MESSAGE_BYTES_MAX;
     let (large, small) = tokio::join!(read(&peers, &to, too_many), read(&peers, &to, 10));
-    assert!(matches!(large, Ok(PeerReply::Failed { .. })));
+    assert!(large == Ok(data(too_many)));
     assert_eq!(small, Ok(data(10)));
 }
 

@@ -5,6 +5,7 @@ use super::frame;
 use super::opening;
 use crate::message::Handler;
 use crate::message::PeerReply;
+use crate::peers::MESSAGE_BYTES_MAX;
 use crate::secret::Secret;
 use crate::server::Ending;
 use crate::server::IN_FLIGHT_MAX;
@@ -44,13 +45,20 @@ pub(crate) async fn answer<H: Handler>(
         opened = opened => opened,
         () = ending.clone().grace() => return,
     };
-    let caller = match opened {
-        Ok(Ok(caller)) => caller,
+    let (caller, reply_bytes_max) = match opened {
+        Ok(Ok(opened)) => opened,
         Ok(Err(refusal)) => return peer.visitor.note_refusal(refusal),
         Err(error) => return tracing::debug!(%error, "failed to open a data connection"),
     };
     let still_admitted = || handler.admit(&caller, certificate);
-    let served = serve(guest, &handler, caller.from, still_admitted, ending);
+    let served = serve(
+        guest,
+        &handler,
+        caller.from,
+        reply_bytes_max,
+        still_admitted,
+        ending,
+    );
     if let Err(error) = served.await {
         tracing::debug!(from = %caller.from, %error, "a data connection broke");
     }
@@ -60,6 +68,7 @@ async fn serve<H: Handler>(
     guest: Guest<()>,
     handler: &H,
     from: quorate_types::HostId,
+    reply_bytes_max: usize,
     still_admitted: impl Fn() -> Result<(), String>,
     ending: Ending,
 ) -> io::Result<()> {
@@ -76,7 +85,7 @@ async fn serve<H: Handler>(
             Some(answered) = working.next(), if ready.len() < UNSENT_BYTES_MAX => {
                 let standing = handler.standing();
                 let put = |(id, reply): (u64, PeerReply), ready: &mut BytesMut| {
-                    frame::put_reply(id, standing, &reply, ready);
+                    frame::put_reply(id, standing, &reply, reply_bytes_max, ready);
                 };
                 put(answered, &mut ready);
                 let mut count = 1;
@@ -106,7 +115,7 @@ async fn serve<H: Handler>(
                     cluster = handler.cluster();
                     still_admitted().map_err(io::Error::other)?;
                 }
-                while let Some(frame) = frame::take(&mut received).map_err(io::Error::other)? {
+                while let Some(frame) = frame::take(&mut received, MESSAGE_BYTES_MAX).map_err(io::Error::other)? {
                     let asked = frame::read_request(frame).map_err(io::Error::other)?;
                     working.push(async move {
                         let (standing, timeout) = (asked.standing, asked.timeout);

@@ -29,6 +29,9 @@ const FAILED: u8 = 4;
 const REGISTER_REPLY: u8 = 5;
 const STALE: u8 = 6;
 
+/// The limit for a reply. It exceeds that for requests because a row is read as a whole, and can grow beyond the
+/// size of any one write.
+pub(crate) const REPLY_BYTES_MAX: usize = 1 << 30;
 /// Kind, id, epoch and clock.
 const HEAD_BYTES: usize = 1 + 8 + 8 + 8;
 const LENGTH_BYTES: usize = 4;
@@ -96,13 +99,19 @@ pub(crate) fn put_request(
     }
 }
 
-/// Appends a reply.
-pub(crate) fn put_reply(id: u64, standing: Standing, reply: &PeerReply, out: &mut BytesMut) {
+/// Appends a reply, or a failure if it exceeds `bytes_max`, which is the most that the caller accepts.
+pub(crate) fn put_reply(
+    id: u64,
+    standing: Standing,
+    reply: &PeerReply,
+    bytes_max: usize,
+    out: &mut BytesMut,
+) {
     match reply {
         PeerReply::Done => put_head(DONE, id, standing, 0, out),
         PeerReply::Stale => put_head(STALE, id, standing, 0, out),
         PeerReply::Data(rows) | PeerReply::Register(rows)
-            if rows.len() <= MESSAGE_BYTES_MAX - HEAD_BYTES =>
+            if rows.len() <= bytes_max - HEAD_BYTES =>
         {
             let is_data = matches!(reply, PeerReply::Data(_));
             let kind = if is_data { DATA } else { REGISTER_REPLY };
@@ -151,14 +160,14 @@ fn put_head(kind: u8, id: u64, standing: Standing, more_bytes: usize, out: &mut 
 }
 
 /// Takes the next frame off what was received, if it is there in whole; else makes some room for it.
-pub(crate) fn take(received: &mut BytesMut) -> Result<Option<Bytes>, Malformed> {
+pub(crate) fn take(received: &mut BytesMut, bytes_max: usize) -> Result<Option<Bytes>, Malformed> {
     let Some(length) = received.first_chunk() else {
         make_room(ROOM_BYTES / 4, received);
         return Ok(None);
     };
     let bytes = u32::from_be_bytes(*length) as usize;
-    if bytes > MESSAGE_BYTES_MAX {
-        return Err(Malformed("a frame of at most 64 MiB"));
+    if bytes > bytes_max {
+        return Err(Malformed("a frame within the size limit"));
     }
     if let Some(missing) = (LENGTH_BYTES + bytes).checked_sub(received.len())
         && missing > 0
@@ -168,7 +177,12 @@ pub(crate) fn take(received: &mut BytesMut) -> Result<Option<Bytes>, Malformed> 
         return Ok(None);
     }
     received.advance(LENGTH_BYTES);
-    Ok(Some(received.split_to(bytes).freeze()))
+    let frame = received.split_to(bytes).freeze();
+    if bytes > MESSAGE_BYTES_MAX {
+        // The remainder would keep the frame's memory allocated.
+        *received = BytesMut::from(&received[..]);
+    }
+    Ok(Some(frame))
 }
 
 /// Where frames are received.
@@ -258,7 +272,7 @@ mod tests {
     const TIMEOUT: Duration = Duration::from_millis(2);
 
     fn taken(mut bytes: BytesMut) -> Bytes {
-        let frame = take(&mut bytes).unwrap().unwrap();
+        let frame = take(&mut bytes, MESSAGE_BYTES_MAX).unwrap().unwrap();
         assert!(bytes.is_empty());
         frame
     }
@@ -296,13 +310,21 @@ mod tests {
             },
         ] {
             let mut out = BytesMut::new();
-            put_reply(7, STANDING, &reply, &mut out);
+            put_reply(7, STANDING, &reply, REPLY_BYTES_MAX, &mut out);
             let answered = Answered {
                 standing: STANDING,
                 reply,
             };
             assert_eq!(read_reply(taken(out)), Ok((7, answered)));
         }
+    }
+
+    #[test]
+    fn a_reply_above_the_callers_limit_becomes_a_failure() {
+        let (mut out, reply) = (BytesMut::new(), PeerReply::Data(vec![0; 100].into()));
+        put_reply(7, STANDING, &reply, 100, &mut out);
+        let (_, answered) = read_reply(taken(out)).unwrap();
+        assert!(matches!(answered.reply, PeerReply::Failed { .. }));
     }
 
     /// The worked example of `docs/formats/data-frames.md`.
@@ -313,7 +335,7 @@ mod tests {
         let mut out = BytesMut::new();
         let request = PeerRequest::Mutate(Bytes::from_static(b"\xAB\xCD"));
         put_request(1, standing, TIMEOUT, &request, &mut out);
-        put_reply(1, standing, &PeerReply::Done, &mut out);
+        put_reply(1, standing, &PeerReply::Done, REPLY_BYTES_MAX, &mut out);
         let document = include_str!("../../../../../docs/formats/data-frames.md");
         let example = document.split("```hex\n").nth(1).unwrap();
         let example = example.split("```").next().unwrap();
@@ -334,15 +356,15 @@ mod tests {
         put_request(7, STANDING, TIMEOUT, &request, &mut out);
         let mut received = BytesMut::new();
         for byte in out {
-            assert_eq!(take(&mut received), Ok(None));
+            assert_eq!(take(&mut received, MESSAGE_BYTES_MAX), Ok(None));
             received.put_u8(byte);
         }
-        assert!(take(&mut received).unwrap().is_some());
+        assert!(take(&mut received, MESSAGE_BYTES_MAX).unwrap().is_some());
         let mut large = BytesMut::from(&(MESSAGE_BYTES_MAX as u32).to_be_bytes()[..]);
-        assert_eq!(take(&mut large), Ok(None));
+        assert_eq!(take(&mut large, MESSAGE_BYTES_MAX), Ok(None));
         assert!(large.capacity() <= 2 * ROOM_BYTES_MAX);
         let mut too_large = BytesMut::from(&u32::MAX.to_be_bytes()[..]);
-        assert!(take(&mut too_large).is_err());
+        assert!(take(&mut too_large, MESSAGE_BYTES_MAX).is_err());
     }
 
     #[test]

@@ -379,7 +379,7 @@ async fn exchange(lane: &Lane, connection: Connection) -> io::Result<Ended> {
                 if read? == 0 {
                     return Ok(Ended::ByPeer);
                 }
-                while let Some(frame) = frame::take(&mut received).map_err(io::Error::other)? {
+                while let Some(frame) = frame::take(&mut received, frame::REPLY_BYTES_MAX).map_err(io::Error::other)? {
                     let (id, answered) = frame::read_reply(frame).map_err(io::Error::other)?;
                     if let Some(reply) = waiting.take(id) {
                         reply.tell(Ok(answered));

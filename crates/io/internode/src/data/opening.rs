@@ -8,7 +8,9 @@
 //! ```
 
 use super::FIRST_BYTE;
+use super::frame::REPLY_BYTES_MAX;
 use crate::message::Introduction;
+use crate::peers::MESSAGE_BYTES_MAX;
 use crate::peers::PeersConfig;
 use crate::peers::Unopened;
 use crate::proto;
@@ -75,12 +77,12 @@ pub(super) async fn introduce(
 }
 
 /// Hears who calls, and makes sure that it knows the secret. `admit` says what else speaks against it. Whoever is refused is
-/// told why, in the words that are given back.
+/// told why, in the words that are given back. Also returns the size of the largest reply that the caller accepts.
 pub(super) async fn hear(
     connection: &mut (impl AsyncRead + AsyncWrite + Unpin),
     secret: Option<&Secret>,
     admit: impl FnOnce(&Introduction) -> Result<(), String>,
-) -> io::Result<Result<Introduction, String>> {
+) -> io::Result<Result<(Introduction, usize), String>> {
     let mut first = [0];
     connection.read_exact(&mut first).await?;
     let hello: proto::DataHello = receive(connection).await?;
@@ -110,7 +112,9 @@ pub(super) async fn hear(
     };
     let refusal = admitted.as_ref().err().cloned();
     send(connection, &proto::DataVerdict { refusal }).await?;
-    Ok(admitted.map(|()| introduction))
+    let reply_bytes_max =
+        (hello.reply_bytes_max as usize).clamp(MESSAGE_BYTES_MAX, REPLY_BYTES_MAX);
+    Ok(admitted.map(|()| (introduction, reply_bytes_max)))
 }
 
 fn hello(introduction: &Introduction, nonce: &Nonce) -> proto::DataHello {
@@ -122,6 +126,7 @@ fn hello(introduction: &Introduction, nonce: &Nonce) -> proto::DataHello {
         cluster: id(introduction.cluster.0),
         wanted: introduction.host.map(|host| id(host.0)),
         nonce: nonce.to_vec().into(),
+        reply_bytes_max: REPLY_BYTES_MAX as u32,
     }
 }
 
