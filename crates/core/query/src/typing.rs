@@ -148,7 +148,9 @@ impl<'a> Compiler<'a> {
     ) -> Result<Expr, RequestError> {
         steps::count();
         match (node.written, node.parts.as_slice()) {
-            (Expression::Tuple(_), [of]) => self.receive(of, receiver),
+            (Expression::Tuple(_), [of]) if !node.is_tuple_of_one(receiver.cql_type) => {
+                self.receive(of, receiver)
+            }
             (Expression::Literal(literal), _)
                 if literal.kind == LiteralKind::String
                     && matches!(receiver.cql_type, CqlType::Tuple(_)) =>

@@ -49,7 +49,8 @@ pub(super) fn compile(
     }
     let mut next = 0;
     let mut directions = Vec::new();
-    for ordering in &select.order_by {
+    let orderings = distinct(&select.order_by);
+    for ordering in &orderings {
         let reversed = one(table, clause, ordering, &mut next)?;
         directions.push(reversed);
     }
@@ -59,7 +60,7 @@ pub(super) fn compile(
     }
     compiled.reversed = reversed;
     if clause.partitions.has_in() {
-        compiled.sort = sort_columns(table, select, slots);
+        compiled.sort = sort_columns(table, &orderings, slots);
     }
     Ok(compiled)
 }
@@ -93,9 +94,28 @@ fn one(
     Ok((ordering.direction == Direction::Descending) != descending)
 }
 
-fn sort_columns(table: &TableSchema, select: &ast::Select, slots: &mut Slots) -> Vec<SortColumn> {
+/// Returns each column once, at its first position and with the last direction given for it.
+fn distinct(written: &[ast::Ordering]) -> Vec<&ast::Ordering> {
+    let mut orderings: Vec<&ast::Ordering> = Vec::new();
+    for ordering in written {
+        match orderings
+            .iter_mut()
+            .find(|known| known.column == ordering.column)
+        {
+            Some(known) => *known = ordering,
+            None => orderings.push(ordering),
+        }
+    }
+    orderings
+}
+
+fn sort_columns(
+    table: &TableSchema,
+    orderings: &[&ast::Ordering],
+    slots: &mut Slots,
+) -> Vec<SortColumn> {
     let mut sort = Vec::new();
-    for ordering in &select.order_by {
+    for ordering in orderings {
         let name = &ordering.column;
         if let Some((position, column)) = table.position(name).zip(table.column(name)) {
             sort.push(SortColumn {

@@ -287,7 +287,7 @@ impl<'a> Judged<'a> {
     pub(crate) fn fit(&self, wanted: &CqlType) -> Fit {
         let wanted = wanted.unfrozen();
         let suits = match (self.written, self.parts.as_slice()) {
-            (Expression::Tuple(_), [of]) => return of.fit(wanted),
+            (Expression::Tuple(_), [of]) if !self.is_tuple_of_one(wanted) => return of.fit(wanted),
             (Expression::List(_), _) => matches!(wanted, CqlType::List(_) | CqlType::Vector(..)),
             (Expression::Set(_), []) => matches!(wanted, CqlType::Set(_) | CqlType::Map(..)),
             (Expression::Set(_), _) => matches!(wanted, CqlType::Set(_)),
@@ -315,6 +315,23 @@ impl<'a> Judged<'a> {
         } else {
             Fit::No
         }
+    }
+
+    /// Returns whether `(x)` is a tuple with one component where this type is wanted, and not `x` in parentheses.
+    pub(crate) fn is_tuple_of_one(&self, wanted: &CqlType) -> bool {
+        let CqlType::Tuple(components) = wanted.unfrozen() else {
+            return false;
+        };
+        let is_nested = matches!(
+            components.first().map(CqlType::unfrozen),
+            Some(CqlType::Tuple(_))
+        );
+        let is_tuple = |part: &Self| {
+            let own = part.own.cql_type();
+            matches!(part.written, Expression::Tuple(_))
+                || own.is_some_and(|own| matches!(own.unfrozen(), CqlType::Tuple(_)))
+        };
+        is_nested || !self.parts.iter().any(is_tuple)
     }
 
     /// What stands inside the parentheses around it, if any.
