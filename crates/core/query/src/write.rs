@@ -13,6 +13,7 @@ mod delete;
 mod found;
 mod insert;
 mod json;
+mod restamp;
 mod rows;
 mod update;
 
@@ -40,6 +41,7 @@ use crate::term::Context;
 use crate::term::TimestampLimits;
 use crate::term::bind_markers;
 use change::Change;
+use change::ListOrder;
 use condition::If;
 use json::JsonSource;
 use quorate_cluster::TableSchema;
@@ -49,6 +51,7 @@ use quorate_data::Mutation;
 use quorate_types::NowInSeconds;
 use quorate_types::RequestError;
 use quorate_types::WriteTimestamp;
+use quorate_value::CqlType;
 use std::sync::Arc;
 
 /// The longest time to live, 20 years.
@@ -112,6 +115,7 @@ struct Stamp {
     timestamp: i64,
     expiring: Option<Expiring>,
     now: NowInSeconds,
+    list_order: ListOrder,
 }
 
 impl ModifyPlan {
@@ -125,17 +129,13 @@ impl ModifyPlan {
         self.table.is_counter() && self.kind == StatementKind::Update
     }
 
-    /// Whether the statement says its own timestamp.
-    pub fn has_timestamp(&self) -> bool {
-        self.timestamp.is_some()
-    }
-
     /// The mutations, one per partition that is written; none when every value was unset or an IN
     /// list was empty.
     /// What [`Self::reads`] asked for must be `found`.
     pub fn bind(&self, context: &mut Context<'_>, found: &Found) -> Result<Writes, RequestError> {
         let markers = bind_markers(&self.markers, context)?;
-        let (mutations, warning) = self.bind_values(&markers, context, found)?;
+        let (mutations, warning) =
+            self.bind_values(&markers, context, found, ListOrder::default())?;
         let (mutations, increments) = if self.is_increment() {
             (Vec::new(), mutations)
         } else {
@@ -151,16 +151,17 @@ impl ModifyPlan {
 
     /// As [`Self::bind`], with the markers converted already: mutations, or increments if it
     /// [is one](Self::is_increment), and what the client should know.
-    pub(crate) fn bind_values(
+    fn bind_values(
         &self,
         markers: &[Bound],
         context: &mut Context<'_>,
         found: &Found,
+        list_order: ListOrder,
     ) -> Result<(Vec<Mutation>, Option<String>), RequestError> {
         let (now, default_timestamp) = (context.now, context.timestamp);
         let limits = context.timestamps;
         self.in_scope(markers, context, |scope| {
-            self.bind_in(scope, now, default_timestamp, limits, found)
+            self.bind_in(scope, now, default_timestamp, limits, found, list_order)
         })
     }
 
@@ -191,6 +192,7 @@ impl ModifyPlan {
         default_timestamp: WriteTimestamp,
         limits: TimestampLimits,
         found: &Found,
+        list_order: ListOrder,
     ) -> Result<(Vec<Mutation>, Option<String>), RequestError> {
         let timestamp = match &self.timestamp {
             None => default_timestamp,
@@ -211,8 +213,14 @@ impl ModifyPlan {
             timestamp: timestamp.micros(),
             expiring: self.expiring(now, scope)?,
             now,
+            list_order,
         };
         Ok((self.mutations(stamp, scope, found)?, warning))
+    }
+
+    fn appends_to_list(&self) -> bool {
+        let mut assigned = self.statics.iter().chain(&self.regulars);
+        assigned.any(|one| matches!(one.change, Change::Added(CqlType::List(_), _)))
     }
 
     /// Whether two executions with the same values and timestamp write the same.

@@ -4,6 +4,7 @@ use super::Found;
 use super::ModifyPlan;
 use super::Unmarked;
 use super::assignment::using;
+use super::change::ListOrder;
 use crate::error::invalid;
 use crate::expr::Expr;
 use crate::expr::Scope;
@@ -294,6 +295,8 @@ pub(super) struct Merged {
     written_bytes: usize,
     /// The first that a statement gave.
     warning: Option<String>,
+    /// For the next statement.
+    list_order: ListOrder,
 }
 
 impl Merged {
@@ -308,7 +311,13 @@ impl Merged {
         self.tables
             .entry(table.id)
             .or_insert_with(|| Arc::clone(table));
-        let (mutations, warning) = plan.bind_values(markers, context, found)?;
+        let (mutations, warning) = plan.bind_values(markers, context, found, self.list_order)?;
+        self.list_order = match self.list_order {
+            ListOrder::Statement(index) if !plan.appends_to_list() => {
+                ListOrder::Statement(index + 1)
+            }
+            _ => ListOrder::Last,
+        };
         self.warning = self.warning.take().or(warning);
         for mutation in mutations {
             self.written_bytes += mutation.encoded_len();

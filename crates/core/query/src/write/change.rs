@@ -27,6 +27,25 @@ use uuid::Uuid;
 /// 2010-01-01, in the time of UUIDs: 100 ns since 1582.
 const MIRROR_TICKS: u64 = (1_262_304_000 + 12_219_292_800) * 10_000_000;
 
+/// Room between the lists of two statements of a batch, in the time of UUIDs. It holds 16 million elements.
+const STATEMENT_TICKS: usize = 1_000;
+
+/// Where a statement puts the elements of a list that it replaces. The statements of a batch share a timestamp, so
+/// none of them deletes what another writes, and their lists are concatenated.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum ListOrder {
+    /// After the lists of this many earlier statements, at positions that are the same in every execution.
+    Statement(usize),
+    /// After the elements that an earlier statement has appended.
+    Last,
+}
+
+impl Default for ListOrder {
+    fn default() -> Self {
+        Self::Statement(0)
+    }
+}
+
 /// What a column gets.
 #[derive(Debug, Clone)]
 pub(super) enum Change {
@@ -145,12 +164,11 @@ impl Change {
                     row.column_deletions.push((column, before));
                 }
                 if let Bound::Value(value) = value {
-                    let paths = |count| {
-                        if is_whole {
-                            first_paths(count, stamp.timestamp)
-                        } else {
-                            next_paths(count, false, scope)
+                    let paths = |count| match stamp.list_order {
+                        ListOrder::Statement(index) if is_whole => {
+                            first_paths(count, stamp.timestamp, index)
                         }
+                        _ => next_paths(count, false, scope),
                     };
                     for (path, value) in elements(cql_type, &value, paths)? {
                         row.cells.push(stamp.cell(column, Some(path), Some(value)));
@@ -352,10 +370,11 @@ fn path_of_field(index: usize) -> Bytes {
 }
 
 /// Paths of the elements of a list that has no others: the same for every write at that time.
-fn first_paths(count: usize, timestamp: i64) -> Vec<Bytes> {
+fn first_paths(count: usize, timestamp: i64, statement: usize) -> Vec<Bytes> {
     let [_, _, node @ ..] = timestamp.to_be_bytes();
     let first = Uuid::new_v1(Timestamp::from_gregorian_time(MIRROR_TICKS, 0), &node);
-    let ids = (0..moments(count)).map(|moment| numbered(first, moment * TICKS, 0));
+    let ids = (0..moments(count))
+        .map(|moment| numbered(first, statement * STATEMENT_TICKS + moment * TICKS, 0));
     list_paths(ids.collect(), count)
 }
 

@@ -10,6 +10,7 @@ use super::batch::Merged;
 use super::batch::with_values;
 use super::condition::If;
 use super::condition::Wanted;
+use super::restamp::restamp;
 use crate::ResultSet;
 use crate::error::invalid;
 use crate::expr::Scope;
@@ -124,11 +125,6 @@ impl<'p> Conditional<'p> {
         let table = first.plan.table();
         if parts.iter().any(|part| part.plan.table().id != table.id) {
             return Err(invalid("Batch with conditions cannot span multiple tables"));
-        }
-        if is_batch && parts.iter().any(|part| part.plan.has_timestamp()) {
-            return Err(invalid(
-                "Cannot provide custom timestamp for conditional BATCH",
-            ));
         }
         let mut keys = BTreeSet::new();
         for part in &parts {
@@ -317,7 +313,11 @@ impl<'p> Conditional<'p> {
         }
         let table = self.table;
         let written = merged.finish(BatchKind::Unlogged)?.mutations.pop();
-        let written = written.unwrap_or_else(|| Mutation::new(table.id, table.epoch, Bytes::new()));
+        let mut written =
+            written.unwrap_or_else(|| Mutation::new(table.id, table.epoch, Bytes::new()));
+        if self.parts.len() > 1 {
+            restamp(&mut written, context.timestamp.micros())?;
+        }
         Ok(Mutation {
             key: self.key.clone(),
             ..written

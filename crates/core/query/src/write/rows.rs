@@ -68,8 +68,12 @@ impl ModifyPlan {
         if self.needs_rows() {
             return self.changes_of_found(&keys, &rows, stamp, scope, found);
         }
-        let static_row = changed(&self.statics, stamp, scope, None)?;
+        let mut static_row = self.changed_statics(rows.len(), stamp, scope, None)?;
         let mut row = changed(&self.regulars, stamp, scope, None)?;
+        if self.is_increment() {
+            sum_increments(&mut static_row);
+            sum_increments(&mut row);
+        }
         // Rows of compact tables live by their values, if they can have any.
         let lives = !self.table.is_compact || self.table.regulars().is_empty();
         if self.kind == StatementKind::Insert && self.writes_rows && lives {
@@ -99,6 +103,26 @@ impl ModifyPlan {
             mutation
         });
         Ok(mutations.filter(|m| !m.entries.is_empty()).collect())
+    }
+
+    /// Returns the static row. As in Cassandra, increments and list additions apply once for each row that is named.
+    #[inline]
+    fn changed_statics(
+        &self,
+        rows: usize,
+        stamp: Stamp,
+        scope: &mut Scope<'_>,
+        before: Option<&Row>,
+    ) -> Result<Row, RequestError> {
+        let mut row = changed(&self.statics, stamp, scope, before)?;
+        if rows > 1 && self.statics.iter().any(|one| !one.change.is_pure()) {
+            Named::ONE.times(std::iter::repeat_n(row.value_bytes(), rows))?;
+            for _ in 1..rows {
+                let again = changed(&self.statics, stamp, scope, before)?;
+                row.cells.extend(again.cells);
+            }
+        }
+        Ok(row)
     }
 
     /// The framed clusterings of the rows that are written.
@@ -137,8 +161,8 @@ impl ModifyPlan {
         for key in keys {
             let mut mutation = self.mutation(key.clone());
             let before = found.static_row(self.table.id, key);
-            let static_row = changed(&self.statics, stamp, scope, before)?;
-            if !static_row.is_empty() {
+            let static_row = self.changed_statics(rows.len(), stamp, scope, before)?;
+            if !static_row.is_empty() && (!rows.is_empty() || !self.writes_rows) {
                 mutation.insert(static_suffix(), &static_row);
             }
             for place in rows {
@@ -198,6 +222,23 @@ fn delete_slice(mutation: &mut Mutation, slice: &Slice, deletion: &Row, tombston
         Some(row) => mutation.insert(row_suffix(&row), deletion),
         None => mutation.insert_range_tombstone(slice, tombstone),
     }
+}
+
+/// Adds up the increments of each counter. Encoding the row would keep only the greatest.
+fn sum_increments(row: &mut Row) {
+    let delta = |cell: &Cell| match &cell.state {
+        CellState::Live(value) => value[..].try_into().map_or(0, i64::from_be_bytes),
+        CellState::Expiring(..) | CellState::Tombstone { .. } => 0,
+    };
+    row.cells.sort_by_key(|cell| cell.column);
+    row.cells.dedup_by(|next, sum| {
+        let is_same = next.column == sum.column;
+        if is_same {
+            let total = delta(sum).wrapping_add(delta(next));
+            sum.state = CellState::Live(Bytes::copy_from_slice(&total.to_be_bytes()));
+        }
+        is_same
+    });
 }
 
 /// Puts a cell into a row in the place of the one that it replaces.
