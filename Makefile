@@ -8,7 +8,7 @@ SHELL := bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
 .NOTPARALLEL: # one cargo at a time, and the order of prerequisites matters
-.PHONY: help demo test test-release check build install package image kubernetes upgrade endurance verify bench budget compare soak fuzz rocksdb setup setup-test fmt-check tidy clippy doc lint
+.PHONY: help demo test test-release check build install package image kubernetes upgrade endurance verify bench budget compare soak fuzz rocksdb setup setup-test fmt-check tidy clippy doc docs lint
 
 IN_ENV := scripts/env.sh
 
@@ -81,6 +81,9 @@ soak: setup ## 10,000 seeds of the simulator, or SEEDS=from..to (up to an hour o
 
 fuzz: setup ## the codec of the native protocol against a minute of malformed input per target
 	@scripts/fuzz.sh
+
+docs: ## the manual as a searchable site; prints where
+	@scripts/docs.sh
 
 rocksdb: setup ## the RocksDB library, once per machine (4 minutes on two processors)
 	@$(IN_ENV) bash -c 'echo "RocksDB: $$ROCKSDB_LIB_DIR"'
