@@ -92,7 +92,7 @@ rows=$(($(wc -l <"$work/flights.csv") - 1))
 (
     # Half way: when node 1 holds about half of the rows.
     while :; do
-        held=$(admin 1 --output json tablestats demo.flights | sed -n 's/.*"keys_estimated": *\([0-9]*\).*/\1/p' | head -n 1)
+        held=$(admin 1 --output json tablestats demo.flights | sed -n 's/.*"rows_estimated": *\([0-9]*\).*/\1/p' | head -n 1)
         if ((${held:-0} >= rows / 2)); then break; fi
         sleep 0.1
     done

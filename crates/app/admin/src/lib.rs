@@ -17,7 +17,7 @@
 //! | `describecluster`, `recover` | `name`, `partitioner`, `epoch`, `schema_version`, `metadata_replicas`, `epochs`: (`epoch`, `addresses`), `unreachable`, `keyspaces`: name to replication |
 //! | `gossipinfo` | `endpoints`: `host_id`, `generation`, `heartbeat`, `up`, `phi`, `states`: name to value |
 //! | `getendpoints` | `token`, `endpoints`: `address`, `host_id` |
-//! | `tablestats` | `tables`: `keyspace`, `table`, `keys_estimated`, `bytes_on_disk`, `memtable_bytes`, `files`, `reads`, `writes`, `sweeps`, `swept_entries`, `indexes`: `name`, `column`, `is_built`, `building` (0 to 1; null when it is not), `entries_written` |
+//! | `tablestats` | `tables`: `keyspace`, `table`, `keys_estimated` (partitions), `rows_estimated`, `bytes_on_disk`, `memtable_bytes`, `files`, `reads`, `writes`, `sweeps`, `swept_entries`, `indexes`: `name`, `column`, `is_built`, `building` (0 to 1; null when it is not), `entries_written` |
 //! | `flush` | `tables`: how many |
 //! | `compact` | `tables`, `entries_read`, `entries_purged`, `bytes_before`, `bytes_after` |
 //! | `drain` | `drained`: true |

@@ -197,6 +197,7 @@ impl Admin for Node {
             keyspace,
             table,
             keys_estimated: 1,
+            rows_estimated: 9,
             bytes_on_disk: 2,
             memtable_bytes: 3,
             files: 4,
@@ -461,7 +462,7 @@ async fn the_json_of_each_verb_is_as_documented() {
         ),
         (
             "tablestats shop.carts",
-            r#"{"tables":[{"keyspace":"shop","table":"carts","keys_estimated":1,"bytes_on_disk":2,"memtable_bytes":3,"files":4,"reads":5,"writes":6,"sweeps":7,"swept_entries":8,"indexes":[]}]}"#,
+            r#"{"tables":[{"keyspace":"shop","table":"carts","keys_estimated":1,"rows_estimated":9,"bytes_on_disk":2,"memtable_bytes":3,"files":4,"reads":5,"writes":6,"sweeps":7,"swept_entries":8,"indexes":[]}]}"#,
         ),
         ("flush", r#"{"tables":3}"#),
         (

@@ -414,6 +414,7 @@ fn stats(tables: &[Table]) -> String {
     let head = [
         ("Keyspace", Side::Left),
         ("Table", Side::Left),
+        ("Partitions (estimate)", Side::Right),
         ("Rows (estimate)", Side::Right),
         ("On disk", Side::Right),
         ("Memtables", Side::Right),
@@ -428,6 +429,7 @@ fn stats(tables: &[Table]) -> String {
             table.keyspace.clone(),
             table.table.clone(),
             table.keys_estimated.to_string(),
+            table.rows_estimated.to_string(),
             Size(table.bytes_on_disk).to_string(),
             Size(table.memtable_bytes).to_string(),
             table.files.to_string(),
@@ -546,7 +548,6 @@ mod tests {
 Cluster: quorate   Epoch: 12
 
 Datacenter: dc1
-===============
 Status=Up/Down
 |/ State=Normal/Leaving/Joining/Left (X)
 --  Address         Client address       Load  Tokens  Owns (effective)  Host ID                               Rack
@@ -554,7 +555,6 @@ UN  127.0.0.1:7000  127.0.0.1:9160  104.3 KiB      16             33.3%  0000000
 DL  127.0.0.2:7000  127.0.0.2:9160  208.6 KiB      16             33.3%  00000000-0000-0000-0000-000000000002  r1
 
 Datacenter: dc2
-===============
 Status=Up/Down
 |/ State=Normal/Leaving/Joining/Left (X)
 --  Address         Client address       Load  Tokens  Owns (effective)  Host ID                               Rack

@@ -40,6 +40,7 @@ mod registers;
 mod repairing;
 mod requests;
 mod room;
+mod size_estimates;
 mod startup;
 mod sweeping;
 mod system_tables;

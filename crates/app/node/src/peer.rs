@@ -350,7 +350,7 @@ impl<W: World> Node<W> {
     ) -> Result<(ReadCommand, DataReply), PeerFailure> {
         let refuse = |message: String| PeerFailure::new(FailureReason::Unknown, &message);
         let contents = self
-            .system_table(table, &self.current_metadata(), None)
+            .system_table(table, &self.current_metadata(), None, Vec::new())
             .ok_or_else(|| refuse(format!("{} is not a system table", table.full_name())))?;
         let reply = quorate_data::partition::read(&contents, &command)
             .map_err(|error| refuse(error.to_string()))?;

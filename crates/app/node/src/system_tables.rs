@@ -43,11 +43,14 @@ const GOSSIP_FACTS: [(ApplicationState, &str); 6] = [
 
 impl<W: World> Node<W> {
     /// A system table as it is now; `None` when the table is none of the server's own.
+    ///
+    /// The tables of size estimates show `sizes`, which the caller provides because they take disk reads.
     pub(crate) fn system_table(
         &self,
         table: &TableSchema,
         metadata: &Metadata,
         login: Option<&Login>,
+        sizes: Vec<SizeEstimate>,
     ) -> Option<MemoryTable> {
         if !quorate_system::is_system_keyspace(&table.keyspace) {
             return None;
@@ -80,7 +83,7 @@ impl<W: World> Node<W> {
             prepared: only_if(name == "prepared_statements", || self.prepared_views()),
             clients: only_if(name == "clients", || self.inner().clients.views()),
             settings: only_if(name == "settings", || self.config().shown_settings.clone()),
-            sizes: only_if(name.ends_with("_estimates"), || self.sizes(metadata)),
+            sizes,
             indexes: only_if(name == "indexes" || name == "IndexInfo", || {
                 self.indexes(metadata)
             }),
@@ -149,22 +152,6 @@ impl<W: World> Node<W> {
             })
         });
         views.collect()
-    }
-
-    fn sizes(&self, metadata: &Metadata) -> Vec<SizeEstimate> {
-        let tables = metadata.keyspaces.values();
-        tables
-            .flat_map(|keyspace| keyspace.tables.values())
-            .map(|table| {
-                let stats = self.engine().table_stats(table.id);
-                SizeEstimate {
-                    keyspace: table.keyspace.clone(),
-                    table: table.name.clone(),
-                    partitions: stats.keys_estimated,
-                    partition_bytes_mean: stats.bytes_on_disk / stats.keys_estimated.max(1),
-                }
-            })
-            .collect()
     }
 }
 

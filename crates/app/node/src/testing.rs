@@ -27,6 +27,8 @@ use quorate_data::EncodedMutation;
 use quorate_data::Mutation;
 use quorate_data::ReadCommand;
 use quorate_data::memory::MemoryTable;
+use quorate_data::partition::PartitionEstimate;
+use quorate_data::partition::estimate_partitions;
 use quorate_engine::Engine;
 use quorate_engine::EngineError;
 use quorate_engine::Hint;
@@ -662,6 +664,16 @@ impl Engine for TestEngine {
 
     async fn compact(&self, _: TableId) -> Result<(), EngineError> {
         Ok(())
+    }
+
+    async fn estimate_partitions(
+        &self,
+        table: TableId,
+        ranges: Vec<TokenRange>,
+    ) -> Result<PartitionEstimate, EngineError> {
+        let stored = lock(&self.0);
+        let rows = stored.tables.get(&table).unwrap();
+        Ok(estimate_partitions(rows, &ranges, rows.len() as u64).unwrap())
     }
 
     fn table_stats(&self, _: TableId) -> TableStats {

@@ -293,12 +293,14 @@ impl Operator for NodeOperator {
         })
     }
 
-    fn table_stats(
+    async fn table_stats(
         &self,
-        request: &proto::TableStatsRequest,
+        request: proto::TableStatsRequest,
     ) -> Result<proto::TableStatsResponse, Status> {
-        let tables = self.tables(&request.keyspace, &request.table)?;
-        let tables = tables.iter().map(|table| {
+        let selected = self.tables(&request.keyspace, &request.table)?;
+        let mut tables = Vec::with_capacity(selected.len());
+        for table in &selected {
+            let partitions = self.0.estimate_partitions(table).await;
             let stats = self.0.table_stats(table);
             let indexes = self.0.indexes_of(table).into_iter();
             let indexes = indexes.map(|index| proto::table_stats_response::Index {
@@ -308,10 +310,11 @@ impl Operator for NodeOperator {
                 building: index.building,
                 entries_written: index.entries_written,
             });
-            proto::table_stats_response::Table {
+            tables.push(proto::table_stats_response::Table {
                 keyspace: table.keyspace.clone(),
                 table: table.name.clone(),
-                keys_estimated: stats.keys_estimated,
+                keys_estimated: partitions,
+                rows_estimated: stats.entries_estimated,
                 bytes_on_disk: stats.bytes_on_disk,
                 memtable_bytes: stats.memtable_bytes,
                 files: stats.files,
@@ -320,11 +323,9 @@ impl Operator for NodeOperator {
                 sweeps: stats.sweeps,
                 swept_entries: stats.swept_entries,
                 indexes: indexes.collect(),
-            }
-        });
-        Ok(proto::TableStatsResponse {
-            tables: tables.collect(),
-        })
+            });
+        }
+        Ok(proto::TableStatsResponse { tables })
     }
 
     async fn flush(&self, request: proto::FlushRequest) -> Result<proto::FlushResponse, Status> {

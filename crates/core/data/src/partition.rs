@@ -11,6 +11,7 @@
 
 mod choosing;
 mod copying;
+mod estimate;
 mod indexed;
 mod lists;
 mod range_tombstones;
@@ -37,6 +38,8 @@ use quorate_value::CorruptKey;
 use scan::PartitionScan;
 use scan::Scan;
 
+pub use estimate::PartitionEstimate;
+pub use estimate::estimate_partitions;
 pub use indexed::Built;
 pub use indexed::is_stale;
 pub use range_tombstones::RangeTombstones;

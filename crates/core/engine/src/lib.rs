@@ -15,6 +15,7 @@ use quorate_cluster::TableSchema;
 use quorate_data::DataReply;
 use quorate_data::EncodedMutation;
 use quorate_data::ReadCommand;
+use quorate_data::partition::PartitionEstimate;
 use quorate_types::Epoch;
 use quorate_types::HostId;
 use quorate_types::NowInSeconds;
@@ -131,6 +132,13 @@ pub trait Engine: Send + Sync + 'static {
 
     /// Numbers of a table.
     fn table_stats(&self, table: TableId) -> TableStats;
+
+    /// Estimates the number and size of a table's partitions in `ranges` by reading a sample of them.
+    fn estimate_partitions(
+        &self,
+        table: TableId,
+        ranges: Vec<TokenRange>,
+    ) -> impl Future<Output = Result<PartitionEstimate, EngineError>> + Send;
 
     /// How far an index of a table is, by its id. An engine without indexes scans, and answers the same.
     fn index_state(&self, _table: TableId, _index: Epoch) -> IndexState {
@@ -253,7 +261,7 @@ pub struct WriteMark {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct TableStats {
     /// Entries (rows, static rows, deletions), as RocksDB estimates them.
-    pub keys_estimated: u64,
+    pub entries_estimated: u64,
     /// Bytes of files.
     pub bytes_on_disk: u64,
     /// Bytes of memtables.

@@ -18,6 +18,10 @@ use crate::table_by_id;
 use quorate_data::memory::MemoryTable;
 use quorate_types::TableId;
 
+pub use sizes::primary_fraction;
+pub use sizes::selects_size_estimate;
+pub use sizes::shows_size_estimates;
+
 /// The rows of a system table; `None` when the id is of none.
 pub fn contents(table: TableId, snapshot: &Snapshot<'_>) -> Option<MemoryTable> {
     let table = table_by_id(table)?;

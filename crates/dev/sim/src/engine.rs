@@ -29,6 +29,7 @@ use quorate_data::ReadCommand;
 use quorate_data::ReadTarget;
 use quorate_data::memory::MemoryTable;
 use quorate_data::partition;
+use quorate_data::partition::PartitionEstimate;
 use quorate_data::partition::ReadError;
 use quorate_engine::Engine;
 use quorate_engine::EngineError;
@@ -423,6 +424,18 @@ impl Engine for SimEngine {
         Ok(())
     }
 
+    async fn estimate_partitions(
+        &self,
+        table: TableId,
+        ranges: Vec<TokenRange>,
+    ) -> Result<PartitionEstimate, EngineError> {
+        let disk = lock(&self.0.disk);
+        let rows = disk.tables.get(&table);
+        let rows = rows.ok_or(EngineError::UnknownTable(table))?;
+        partition::estimate_partitions(rows, &ranges, rows.len() as u64)
+            .map_err(|error| EngineError::Io(error.to_string()))
+    }
+
     fn table_stats(&self, table: TableId) -> TableStats {
         let state = lock(&self.0.state);
         let counters = state.counters.get(&table).copied().unwrap_or_default();
@@ -430,7 +443,7 @@ impl Engine for SimEngine {
         let known = disk.tables.get(&table);
         TableStats {
             tombstones_read: 0,
-            keys_estimated: known.map_or(0, |table| table.len() as u64),
+            entries_estimated: known.map_or(0, |table| table.len() as u64),
             bytes_on_disk: known.map_or(0, MemoryTable::bytes),
             memtable_bytes: 0,
             files: u64::from(known.is_some()),

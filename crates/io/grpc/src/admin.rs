@@ -33,8 +33,8 @@ pub trait Operator: Clone + Send + Sync + 'static {
     /// Numbers of tables.
     fn table_stats(
         &self,
-        request: &proto::TableStatsRequest,
-    ) -> Result<proto::TableStatsResponse, Status>;
+        request: proto::TableStatsRequest,
+    ) -> impl Future<Output = Result<proto::TableStatsResponse, Status>> + Send;
     /// Writes memtables to files.
     fn flush(
         &self,
@@ -158,7 +158,8 @@ impl<F: Frontend, O: Operator> Admin for AdminService<F, O> {
     ) -> Result<Response<proto::TableStatsResponse>, Status> {
         self.admit(&request)?;
         self.operator
-            .table_stats(request.get_ref())
+            .table_stats(request.into_inner())
+            .await
             .map(Response::new)
     }
 

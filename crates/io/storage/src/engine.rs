@@ -34,6 +34,7 @@ use crate::space::spawn_watcher;
 use crate::state::State;
 use crate::stats::Figures;
 use crate::stats::SAMPLED;
+use crate::stats::estimate_partitions;
 use crate::stats::figures;
 use crate::stats::table_stats;
 use crate::sweep;
@@ -47,6 +48,7 @@ use quorate_commitlog::spawn_writer;
 use quorate_data::DataReply;
 use quorate_data::EncodedMutation;
 use quorate_data::ReadCommand;
+use quorate_data::partition::PartitionEstimate;
 use quorate_engine::Engine;
 use quorate_engine::EngineError;
 use quorate_engine::Hint;
@@ -99,6 +101,8 @@ struct Inner {
     threads: Mutex<Vec<JoinHandle<()>>>,
     /// One change of the tables at a time.
     tables_turn: Mutex<()>,
+    /// Held while partitions are sampled, so that concurrent queries do not start a thread each.
+    sampling: tokio::sync::Mutex<()>,
     record_bytes_max: usize,
     lost_writes: Option<String>,
 }
@@ -143,6 +147,7 @@ impl DiskEngine {
                 stop_watching,
                 threads: Mutex::new(Vec::new()),
                 tables_turn: Mutex::new(()),
+                sampling: tokio::sync::Mutex::new(()),
                 record_bytes_max,
                 lost_writes: report.lost_writes.clone(),
             }),
@@ -502,6 +507,19 @@ impl Engine for DiskEngine {
             |_| TableStats::default(),
             |table| table_stats(&self.inner.state, &table),
         )
+    }
+
+    async fn estimate_partitions(
+        &self,
+        table: TableId,
+        ranges: Vec<TokenRange>,
+    ) -> Result<PartitionEstimate, EngineError> {
+        let _sampling = self.inner.sampling.lock().await;
+        let estimate = self.on_thread("sample", move |inner| {
+            let table = inner.state.table(table)?;
+            estimate_partitions(&inner.state, &table, &ranges)
+        });
+        estimate.await
     }
 
     fn index_state(&self, table: TableId, index: Epoch) -> IndexState {

@@ -196,7 +196,7 @@ fn asks_for_one_row(command: &ReadCommand) -> bool {
     is_partition && matches!(&command.slices[..], [slice] if slice.as_point().is_some())
 }
 
-fn refused(table: TableId, error: ReadError<Stop>) -> Stop {
+pub(crate) fn refused(table: TableId, error: ReadError<Stop>) -> Stop {
     let corrupt = |key: Bytes, what: String| EngineError::Corrupt { table, key, what };
     Stop::Failed(match error {
         ReadError::Store(stop) => return stop,

@@ -1,9 +1,17 @@
 //! Numbers of the engine and of its tables. Decides nothing.
 
+use crate::pairs::Stop;
+use crate::pairs::StoredPairs;
+use crate::pairs::Tier;
+use crate::read::refused;
 use crate::state::State;
 use crate::table::Table;
+use quorate_data::partition;
+use quorate_data::partition::PartitionEstimate;
+use quorate_engine::EngineError;
 use quorate_engine::Latencies;
 use quorate_engine::TableStats;
+use quorate_types::TokenRange;
 use rocksdb::properties;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
@@ -95,10 +103,29 @@ pub(crate) fn table_stats(state: &State, table: &Table) -> TableStats {
         };
         let files = state.db.get_column_family_metadata_cf(&family);
         let entries_a_row = table.indexes().map_or(0, |it| it.generation_count()) as u64;
-        stats.keys_estimated = property(properties::ESTIMATE_NUM_KEYS) / (1 + entries_a_row);
+        stats.entries_estimated = property(properties::ESTIMATE_NUM_KEYS) / (1 + entries_a_row);
         stats.memtable_bytes = property(properties::CUR_SIZE_ALL_MEM_TABLES);
         stats.bytes_on_disk = files.size;
         stats.files = u64::try_from(files.file_count).unwrap_or(u64::MAX);
     }
     stats
+}
+
+/// Samples the partitions of a table in `ranges`. Blocks on the disk.
+pub(crate) fn estimate_partitions(
+    state: &State,
+    table: &Table,
+    ranges: &[TokenRange],
+) -> Result<PartitionEstimate, EngineError> {
+    let entries = table_stats(state, table).entries_estimated;
+    let family = table
+        .handle(&state.db)
+        .ok_or(EngineError::UnknownTable(table.id))?;
+    let tier = Tier::Disk { fill_cache: false };
+    let pairs = StoredPairs::new(&state.db, table.id, family, tier, None);
+    let estimate = partition::estimate_partitions(&pairs, ranges, entries);
+    estimate.map_err(|error| match refused(table.id, error) {
+        Stop::Failed(error) => error,
+        Stop::WouldBlock => EngineError::Io("the partition sample is incomplete".to_owned()),
+    })
 }

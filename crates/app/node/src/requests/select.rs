@@ -5,6 +5,7 @@ use crate::Node;
 use crate::World;
 use crate::read_path::NearestRequest;
 use crate::read_path::ReadRequest;
+use crate::size_estimates::size_estimates;
 use crate::system_tables::read_system_table;
 use crate::traces;
 use futures_util::future::join_all;
@@ -57,7 +58,8 @@ impl<W: World> Node<W> {
                 }),
         };
         let login = request.options.login.as_ref();
-        let mut system_table = self.system_table(plan.table(), &request.metadata, login);
+        let mut system_table =
+            self.system_table(plan.table(), &request.metadata, login, Vec::new());
         let mut receipt: Option<Receipt> = None;
         let nothing = || {
             request
@@ -84,6 +86,11 @@ impl<W: World> Node<W> {
                 if plan.table().keyspace == traces::KEYSPACE {
                     self.gather_traces(plan.table(), &commands, &request.metadata, table)
                         .await;
+                }
+                if quorate_system::shows_size_estimates(plan.table()) {
+                    let sizes = Box::pin(size_estimates(self, &request.metadata, &commands)).await;
+                    let filled = self.system_table(plan.table(), &request.metadata, login, sizes);
+                    *table = filled.unwrap_or_default();
                 }
                 let replies = read_system_table(table, &commands)?;
                 if execution.calls_functions() {

@@ -1,7 +1,7 @@
 //! `system.size_estimates` and `system.table_estimates`: how much lies in each of this node's primary
 //! ranges, for jobs that split a table into parts.
 //!
-//! What is known of a table is its size on the whole node; it is shared out by the ranges' lengths.
+//! The node estimates one total for all of its primary ranges, which is divided by the ranges' lengths.
 
 use crate::SizeEstimate;
 use crate::Snapshot;
@@ -9,7 +9,51 @@ use crate::rows::Rows;
 use crate::rows::Wire;
 use crate::rows::bigint;
 use crate::rows::text;
+use quorate_cluster::Metadata;
+use quorate_cluster::TableSchema;
+use quorate_data::Bound;
+use quorate_data::ReadCommand;
+use quorate_data::ReadTarget;
+use quorate_data::Slice;
+use quorate_types::HostId;
 use quorate_types::Token;
+use quorate_value::Scalar;
+use quorate_value::ordered::encode_component;
+
+/// Returns whether the rows of this system table come from [`Snapshot::sizes`].
+pub fn shows_size_estimates(table: &TableSchema) -> bool {
+    table.keyspace == "system"
+        && matches!(table.name.as_str(), "size_estimates" | "table_estimates")
+}
+
+/// Returns whether a read of the size estimates can include rows that describe `table`.
+pub fn selects_size_estimate(command: &ReadCommand, table: &TableSchema) -> bool {
+    if let ReadTarget::Partition(keyspace) = &command.target
+        && keyspace.as_ref() != table.keyspace.as_bytes()
+    {
+        return false;
+    }
+    // The table's name is the first clustering column.
+    let mut prefix = Vec::new();
+    encode_component(
+        &Scalar::Text.into(),
+        table.name.as_bytes(),
+        false,
+        &mut prefix,
+    );
+    let rows = Slice {
+        start: Bound::starting(&prefix, true),
+        end: Bound::ending(&prefix, true),
+    };
+    command.slices.iter().any(|slice| slice.overlaps(&rows))
+}
+
+/// Returns the fraction of the ring that the primary ranges of a node cover.
+pub fn primary_fraction(metadata: &Metadata, host: HostId) -> f64 {
+    let ranges = primary_ranges(metadata, host);
+    let tokens = ranges.iter().map(|range| length(range.after, range.to));
+    tokens.sum::<f64>() / u64::MAX as f64
+}
 
 pub(super) fn size_estimates(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
     put_estimates(rows, snapshot, &[]);
@@ -20,10 +64,15 @@ pub(super) fn table_estimates(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
 }
 
 fn put_estimates(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>, more: &[(&'static str, Wire)]) {
-    let ranges = primary_ranges(snapshot);
+    let ranges = primary_ranges(snapshot.metadata, snapshot.local.host_id);
     for size in &snapshot.sizes {
+        // Rounding the running total keeps the sum right when there are more ranges than partitions.
+        let (mut share, mut assigned) = (0.0_f64, 0_u64);
         for range in &ranges {
-            let mut values = estimate(size, range).to_vec();
+            share += range.share;
+            let total = (size.partitions as f64 * share).round() as u64;
+            let mut values = estimate(size, range, total.saturating_sub(assigned)).to_vec();
+            assigned = total;
             values.extend_from_slice(more);
             rows.put(&values);
         }
@@ -38,12 +87,12 @@ struct PrimaryRange {
     share: f64,
 }
 
-fn primary_ranges(snapshot: &Snapshot<'_>) -> Vec<PrimaryRange> {
-    let entries = snapshot.metadata.ring().entries();
+fn primary_ranges(metadata: &Metadata, host: HostId) -> Vec<PrimaryRange> {
+    let entries = metadata.ring().entries();
     let before = entries.last().into_iter().chain(entries);
     let mut ranges: Vec<PrimaryRange> = before
         .zip(entries)
-        .filter(|(_, (_, owner))| *owner == snapshot.local.host_id)
+        .filter(|(_, (_, owner))| *owner == host)
         .map(|((after, _), (to, _))| PrimaryRange {
             after: *after,
             to: *to,
@@ -67,8 +116,11 @@ fn length(after: Token, to: Token) -> f64 {
     }
 }
 
-fn estimate(size: &SizeEstimate, range: &PrimaryRange) -> [(&'static str, Wire); 6] {
-    let partitions = (size.partitions as f64 * range.share).round() as u64;
+fn estimate(
+    size: &SizeEstimate,
+    range: &PrimaryRange,
+    partitions: u64,
+) -> [(&'static str, Wire); 6] {
     [
         ("keyspace_name", text(&size.keyspace)),
         ("table_name", text(&size.table)),

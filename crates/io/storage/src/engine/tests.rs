@@ -87,6 +87,19 @@ fn a_write_is_read_back_at_once() {
     assert!(stats.files > 0 && stats.bytes_on_disk > 0);
 }
 
+#[test]
+fn partition_estimate_counts_each_partition_once_across_files_and_memtables() {
+    let place = place();
+    let (engine, _) = open(place.path(), &[schema(1, 0)]);
+    for rows in [0..10, 10..20] {
+        block_on(engine.flush(None)).unwrap();
+        let writes = rows.flat_map(|c| (0..30_u8).map(move |key| insert(1, &[key], c, b"v", 1)));
+        block_on(engine.apply_many(writes.collect())).unwrap();
+    }
+    let estimate = engine.estimate_partitions(table_id(1), vec![TokenRange::FULL]);
+    assert_eq!(block_on(estimate).unwrap().partitions, 30);
+}
+
 /// What a replica accepts, with and without the rows.
 fn accepted(micros: u64, is_decided: bool) -> EncodedMutation {
     let mut rows = mutation(1, b"k");
