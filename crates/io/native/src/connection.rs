@@ -127,6 +127,7 @@ pub(crate) async fn run<F: Frontend>(
     let mut sending = Sending::default();
     let outcome: io::Result<()> = async {
         loop {
+            let was_ready = connection.phase == Phase::Ready;
             // What was sent makes room.
             connection.outgoing.count();
             if connection.has_due(working.len()) {
@@ -154,6 +155,10 @@ pub(crate) async fn run<F: Frontend>(
             working.begin(&mut arrived, sleeping, |done| {
                 connection.finish(done, &mut silence);
             })?;
+            if !was_ready {
+                // If STARTUP has completed the handshake, the idle timeout replaces its deadline.
+                connection.postpone_silence(&mut silence);
+            }
             connection.watch_arrival(working.len(), &mut silence);
             connection.outgoing.seal();
             let owes = sending.owes(&connection.outgoing.ready);
@@ -670,3 +675,6 @@ impl<F: Frontend> Connection<F> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

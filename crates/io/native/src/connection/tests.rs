@@ -1,0 +1,195 @@
+//! Tests the handshake deadline, the idle timeout and the connection limit without authentication.
+
+use super::*;
+use crate::NativeConfig;
+use quorate_cluster::Metadata;
+use quorate_request::Batch;
+use quorate_request::Connected;
+use quorate_request::Execute;
+use quorate_request::Login;
+use quorate_request::Memory;
+use quorate_request::Options;
+use quorate_request::PreparedStatement;
+use quorate_tls::Cores;
+use quorate_tls::Door;
+use quorate_types::HostId;
+use std::net::IpAddr;
+use tokio::io::DuplexStream;
+use tokio::net::TcpListener;
+use tokio::net::TcpStream;
+use tokio::sync::watch;
+use uuid::Uuid;
+
+/// Frames of protocol version 4.
+const STARTUP: &[u8] =
+    b"\x04\x00\x00\x00\x01\x00\x00\x00\x16\x00\x01\x00\x0bCQL_VERSION\x00\x053.0.0";
+const OPTIONS: &[u8] = &[4, 0, 0, 0, 5, 0, 0, 0, 0];
+
+/// Opcodes of responses.
+const ERROR: u8 = 0;
+const READY: u8 = 2;
+const SUPPORTED: u8 = 6;
+
+/// A node without authentication that runs no statements.
+#[derive(Clone)]
+struct FakeNode;
+
+fn unsupported<T: Send>() -> impl Future<Output = Result<T, RequestError>> + Send {
+    std::future::ready(Err(RequestError::Server("not supported".to_owned())))
+}
+
+impl Frontend for FakeNode {
+    async fn execute(&self, _: Execute) -> Result<quorate_request::Response, RequestError> {
+        unsupported().await
+    }
+
+    async fn prepare(&self, _: String, _: Options) -> Result<PreparedStatement, RequestError> {
+        unsupported().await
+    }
+
+    async fn batch(&self, _: Batch) -> Result<quorate_request::Response, RequestError> {
+        unsupported().await
+    }
+
+    fn waits_for(&self) -> Option<Arc<String>> {
+        None
+    }
+
+    fn requires_authentication(&self) -> bool {
+        false
+    }
+
+    async fn authenticate(&self, _: String, _: String, _: IpAddr) -> Result<Login, RequestError> {
+        unsupported().await
+    }
+
+    fn note_connection(&self, _: Weak<dyn Connected>) {}
+
+    fn metadata(&self) -> Arc<Metadata> {
+        Arc::new(Metadata::empty("test"))
+    }
+
+    fn is_up(&self, _: HostId) -> bool {
+        true
+    }
+
+    fn is_ready(&self, _: HostId) -> bool {
+        true
+    }
+
+    fn host_id(&self) -> HostId {
+        HostId(Uuid::nil())
+    }
+
+    fn changed(&self, _: u64) -> impl Future<Output = u64> + Send {
+        std::future::pending()
+    }
+}
+
+/// Serves in-memory connections, of which one at a time may be ready.
+struct Server {
+    shared: Arc<Shared<FakeNode>>,
+    door: Door,
+    /// Dropping this would stop the connections.
+    _stop: watch::Sender<bool>,
+}
+
+impl Server {
+    fn new(idle_timeout: Option<Duration>) -> Self {
+        let (stop, stops) = watch::channel(false);
+        Self {
+            shared: Arc::new(Shared {
+                frontend: FakeNode,
+                config: NativeConfig {
+                    idle_timeout,
+                    ..NativeConfig::default()
+                },
+                events: broadcast::channel(1).0,
+                memory: Memory::new(64 << 20),
+                stops,
+            }),
+            door: Door::new("test", 1, Cores::here()),
+            _stop: stop,
+        }
+    }
+
+    async fn connect(&self) -> DuplexStream {
+        // The socket is only needed to obtain a connection slot.
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let _socket = TcpStream::connect(address).await.unwrap();
+        let (_, peer, visitor) = self.door.accept(&listener).await;
+        let (client, server) = tokio::io::duplex(4_096);
+        let shared = Arc::clone(&self.shared);
+        tokio::spawn(async move {
+            let (reader, writer) = tokio::io::split(server);
+            let session = Session::new(peer, None, false);
+            Box::pin(run(reader, writer, session, visitor, &shared)).await
+        });
+        client
+    }
+}
+
+/// Sends a frame and returns the opcode of the response.
+async fn request(client: &mut DuplexStream, frame: &[u8]) -> u8 {
+    client.write_all(frame).await.unwrap();
+    response(client).await
+}
+
+/// Reads a frame and returns its opcode.
+async fn response(client: &mut DuplexStream) -> u8 {
+    let mut header = [0_u8; 9];
+    client.read_exact(&mut header).await.unwrap();
+    let [_, _, _, _, opcode, length @ ..] = header;
+    let mut body = vec![0_u8; u32::from_be_bytes(length) as usize];
+    client.read_exact(&mut body).await.unwrap();
+    opcode
+}
+
+/// Sends nothing for `duration` of virtual time. Returns whether the server closed the connection.
+async fn is_closed_within(client: &mut DuplexStream, duration: Duration) -> bool {
+    tokio::time::pause();
+    let mut rest = Vec::new();
+    let closed = tokio::time::timeout(duration, client.read_to_end(&mut rest)).await;
+    tokio::time::resume();
+    closed.is_ok()
+}
+
+#[tokio::test]
+async fn idle_connection_stays_open_after_startup() {
+    let server = Server::new(None);
+    let mut client = server.connect().await;
+    assert_eq!(request(&mut client, STARTUP).await, READY);
+    assert!(!is_closed_within(&mut client, Duration::from_hours(48)).await);
+    assert_eq!(request(&mut client, OPTIONS).await, SUPPORTED);
+}
+
+#[tokio::test]
+async fn configured_idle_timeout_starts_at_startup() {
+    let server = Server::new(Some(Duration::from_hours(3)));
+    let mut client = server.connect().await;
+    assert_eq!(request(&mut client, STARTUP).await, READY);
+    assert!(!is_closed_within(&mut client, Duration::from_hours(2)).await);
+    assert!(is_closed_within(&mut client, Duration::from_hours(2)).await);
+}
+
+#[tokio::test]
+async fn connection_without_startup_is_closed_at_the_handshake_deadline() {
+    let server = Server::new(None);
+    let mut client = server.connect().await;
+    assert_eq!(request(&mut client, OPTIONS).await, SUPPORTED);
+    assert!(is_closed_within(&mut client, INTRODUCED_WITHIN + GRACE).await);
+}
+
+#[tokio::test]
+async fn idle_connection_counts_against_the_connection_limit() {
+    let server = Server::new(None);
+    let mut idle = server.connect().await;
+    assert_eq!(request(&mut idle, STARTUP).await, READY);
+    assert!(!is_closed_within(&mut idle, Duration::from_hours(1)).await);
+    let mut refused = server.connect().await;
+    assert_eq!(request(&mut refused, STARTUP).await, READY);
+    assert_eq!(response(&mut refused).await, ERROR);
+    assert!(is_closed_within(&mut refused, GRACE).await);
+    assert_eq!(request(&mut idle, OPTIONS).await, SUPPORTED);
+}
