@@ -156,12 +156,16 @@ def altered(session):
     session.execute("INSERT INTO shop.growing (k, v) VALUES (1, 'one')")
     select = session.prepare("SELECT * FROM shop.growing WHERE k = ?")
     expect(tuple(session.execute(select, [1]).one()), (1, "one"), "the row before")
+    metadata_id = select.result_metadata_id
     session.execute("ALTER TABLE shop.growing ADD u int")
     session.execute("UPDATE shop.growing SET u = 7 WHERE k = 1")
     # Each node prepared it before, and learns of the column by itself.
     for host in session.cluster.metadata.all_hosts():
         row = session.execute(select, [1], host=host).one()
         expect(row._asdict(), {"k": 1, "u": 7, "v": "one"}, "the row after")
+    # Protocol versions before 5 have no result metadata id.
+    if metadata_id is not None:
+        expect(select.result_metadata_id != metadata_id, True, "whether the metadata id changed")
     say("altered: a prepared statement gives a new column")
 
 

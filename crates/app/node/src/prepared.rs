@@ -22,10 +22,25 @@ pub(crate) struct CachedStatement {
     pub(crate) schema_epoch: Epoch,
     /// Its result columns have changed since somebody prepared it.
     pub(crate) have_columns_changed: bool,
-    /// And nobody has prepared it again: clients that keep columns must.
+    /// Its result columns or markers have changed, and no client has prepared it again since.
     pub(crate) is_outdated: bool,
     /// Whether it is among those that are kept.
     pub(crate) is_kept: bool,
+}
+
+impl CachedStatement {
+    /// Returns whether a client may have cached other result columns than those of `replanned`.
+    pub(crate) fn columns_change_with(&self, replanned: &Prepared) -> bool {
+        self.have_columns_changed
+            || replanned.result_metadata_id != self.prepared.result_metadata_id
+    }
+
+    /// Returns whether a client must prepare the statement again once `replanned` is its plan.
+    pub(crate) fn is_outdated_by(&self, replanned: &Prepared) -> bool {
+        self.is_outdated
+            || replanned.result_metadata_id != self.prepared.result_metadata_id
+            || replanned.markers != self.prepared.markers
+    }
 }
 
 /// The statements that clients have prepared here.

@@ -19,6 +19,8 @@ mod context;
 mod explain;
 mod modify;
 mod select;
+#[cfg(test)]
+mod tests;
 
 use crate::Condition;
 use crate::Node;
@@ -146,7 +148,8 @@ impl<W: World> Node<W> {
         let schema_epoch = metadata.schema_epoch;
         let before = self.inner().prepared.get(&prepared.id);
         let cached = CachedStatement {
-            have_columns_changed: before.is_some_and(|before| before.have_columns_changed),
+            have_columns_changed: before
+                .is_some_and(|before| before.columns_change_with(&prepared)),
             is_outdated: false,
             is_kept: true,
             prepared,
@@ -518,14 +521,13 @@ impl<W: World> Node<W> {
         if cached.schema_epoch != metadata.schema_epoch {
             let keyspace = cached.keyspace.as_deref();
             let prepared = quorate_query::prepare(&cached.text, metadata, keyspace)?;
-            let differs = prepared.result_metadata_id != cached.prepared.result_metadata_id;
             cached = statements.insert(CachedStatement {
+                have_columns_changed: cached.columns_change_with(&prepared),
+                is_outdated: cached.is_outdated_by(&prepared),
                 prepared,
                 text: cached.text.clone(),
                 schema_epoch: metadata.schema_epoch,
                 keyspace: cached.keyspace.clone(),
-                have_columns_changed: cached.have_columns_changed || differs,
-                is_outdated: cached.is_outdated || differs,
                 is_kept: true,
             })?;
         }

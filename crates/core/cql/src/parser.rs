@@ -121,8 +121,6 @@ struct Parser<'a> {
     /// Whether bare names mean columns in the expression that is being read.
     reads_columns: bool,
     markers: usize,
-    /// Whether the markers so far have names.
-    markers_named: Option<bool>,
 }
 
 /// Looking at tokens and taking them.
@@ -138,7 +136,6 @@ impl<'a> Parser<'a> {
             operators,
             reads_columns: false,
             markers,
-            markers_named: None,
         }
     }
 
@@ -274,7 +271,6 @@ impl<'a> Parser<'a> {
 
     /// `?` or `:name`, when one comes next.
     fn marker(&mut self) -> Parsed<Option<BindMarker>> {
-        let start = self.position;
         let name = if self.accept(":") {
             Some(self.identifier()?)
         } else if self.accept("?") {
@@ -282,12 +278,6 @@ impl<'a> Parser<'a> {
         } else {
             return Ok(None);
         };
-        let named = name.is_some();
-        if self.markers_named.is_some_and(|before| before != named) {
-            let message = "bind markers with and without names cannot be mixed in one statement";
-            return Err(Self::refuse_at(start, message));
-        }
-        self.markers_named = Some(named);
         let index = self.markers;
         self.markers += 1;
         Ok(Some(BindMarker { index, name }))

@@ -172,11 +172,24 @@ fn prepare_with(
 
 fn result_metadata_id(columns: &[ColumnSpec]) -> [u8; 16] {
     let mut hashed = Vec::new();
+    let mut add = |part: &str| {
+        hashed.extend_from_slice(part.as_bytes());
+        hashed.push(0);
+    };
+    let mut user_types = Vec::new();
     for column in columns {
-        let type_name = column.cql_type.to_string();
-        for part in [&*column.keyspace, &column.table, &column.name, &type_name] {
-            hashed.extend_from_slice(part.as_bytes());
-            hashed.push(0);
+        add(&column.keyspace);
+        add(&column.table);
+        add(&column.name);
+        add(&column.cql_type.to_string());
+        column.cql_type.collect_user_types(&mut user_types);
+    }
+    // The name of a user type does not change with its fields, but drivers decode by the fields.
+    for user_type in &user_types {
+        add(&user_type.name);
+        for (name, cql_type) in &user_type.fields {
+            add(name);
+            add(&cql_type.to_string());
         }
     }
     murmur3(&hashed).to_be_bytes()

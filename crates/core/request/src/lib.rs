@@ -76,8 +76,9 @@ pub struct Options {
     pub serial_consistency: Option<ConsistencyLevel>,
     /// By which second expiry is judged and TTLs count; `None`: the node's clock.
     pub now: Option<NowInSeconds>,
-    /// The client keeps a prepared statement's result columns as they were when it prepared it, and
-    /// cannot be told that they have changed: it must be made to prepare it again.
+    /// The client caches the metadata of prepared statements, so it must prepare a statement again
+    /// when that changes. This includes protocol version 5, because some drivers take a new result
+    /// metadata id only from the response to PREPARE.
     pub keeps_columns: bool,
     /// Whether what happens is to be written down in `system_traces`.
     pub trace: bool,

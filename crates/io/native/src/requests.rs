@@ -243,7 +243,7 @@ impl<F: Frontend> Work<F> {
             keyspace: keyspace.or_else(|| self.session.keyspace()),
             timestamp: timestamp.map_err(|error| RequestError::Invalid(error.to_string()))?,
             now: now.transpose()?,
-            keeps_columns: self.version < Version::V5,
+            keeps_columns: true,
             trace: self.tracing,
             receipt: self.wants_receipt,
             operation: self.operation,

@@ -183,8 +183,8 @@ fn a_prepared_statement_knows_its_markers() {
     assert!(prepared.result_columns.is_empty());
     let prepared = world
         .prepare("SELECT v FROM p WHERE b = :bee AND a = 1 LIMIT ?")
-        .unwrap_err();
-    assert_eq!(prepared.code(), 0x2000, "both kinds of marker");
+        .unwrap();
+    assert_eq!(markers(&prepared), "bee text, [limit] int");
     let prepared = world.prepare("SELECT v AS x, token(a, b) FROM p WHERE b = :bee AND a = :a AND token(a, b) > :t LIMIT :n").unwrap();
     assert_eq!(markers(&prepared), "bee text, a int, t bigint, n int");
     assert_eq!(prepared.partition_key_markers, Some(vec![1, 0]));
@@ -272,6 +272,28 @@ fn an_alter_makes_a_plan_stale_by_its_epoch() {
     world.ok("INSERT INTO u (k, v, w) VALUES (1, 2, 'x')");
     let result = world.execute(&before.plan, &[]).unwrap().unwrap();
     assert_eq!(crate::support::shown(&result), "1 2");
+}
+
+#[test]
+fn result_metadata_id_changes_with_columns_and_with_fields_of_user_types() {
+    let mut world = World::with(&[
+        "CREATE TYPE point (x int)",
+        "CREATE TYPE place (at frozen<point>)",
+        "CREATE TABLE m (k int PRIMARY KEY, places list<frozen<place>>)",
+    ]);
+    let id = |world: &World, query| world.prepare(query).unwrap().result_metadata_id;
+    let key_only = id(&world, "SELECT k FROM m");
+    for change in [
+        "ALTER TABLE m ADD w int",
+        "ALTER TYPE place ADD label text",
+        "ALTER TYPE point ADD y int",
+        "ALTER TYPE point RENAME y TO z",
+    ] {
+        let before = id(&world, "SELECT * FROM m");
+        world.ok(change);
+        assert_ne!(id(&world, "SELECT * FROM m"), before, "{change}");
+        assert_eq!(id(&world, "SELECT k FROM m"), key_only, "{change}");
+    }
 }
 
 #[test]

@@ -1,0 +1,3 @@
+//! Tests of client requests on in-process nodes.
+
+mod prepared;
