@@ -96,6 +96,7 @@ pub use schema::Keyspace;
 pub use schema::Mask;
 pub use schema::SYSTEM_KEYSPACES;
 pub use schema::TableSchema;
+pub use schema::is_replicated_system_keyspace;
 pub use schema::is_system_keyspace;
 pub use system_tables::BATCHES_VALUE;
 pub use system_tables::batches_table;

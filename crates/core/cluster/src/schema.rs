@@ -39,6 +39,12 @@ pub fn is_system_keyspace(name: &str) -> bool {
     SYSTEM_KEYSPACES.contains(&name)
 }
 
+/// Returns whether `name` is a system keyspace whose replication operators must set in Cassandra.
+/// ALTER KEYSPACE accepts these for the sake of setup scripts, but changes nothing.
+pub fn is_replicated_system_keyspace(name: &str) -> bool {
+    matches!(name, "system_auth" | "system_distributed" | "system_traces")
+}
+
 /// A namespace of tables that are replicated alike.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Keyspace {

@@ -57,7 +57,8 @@ impl<W: World> Node<W> {
         let (change, metadata) = self
             .commit(authored(request.options, transformation))
             .await?;
-        let warnings = metadata.warnings(&change);
+        let mut warnings = metadata.warnings(&change);
+        warnings.extend(plan.no_effect_warning());
         let outcome = match schema_change(&change) {
             None => Outcome::Void,
             Some((change, keyspace, target)) => {

@@ -1,3 +1,4 @@
 //! Tests of client requests on in-process nodes.
 
 mod prepared;
+mod system_keyspaces;

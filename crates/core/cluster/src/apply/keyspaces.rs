@@ -10,6 +10,7 @@ use crate::Refused;
 use crate::ReplicationStrategy;
 use crate::Resource;
 use crate::TableSchema;
+use crate::is_replicated_system_keyspace;
 use crate::is_system_keyspace;
 use crate::placement::RingMembers;
 use quorate_types::TableId;
@@ -87,6 +88,13 @@ impl Metadata {
         durable_writes: Option<bool>,
         if_exists: bool,
     ) -> Result<Change, Refused> {
+        if is_replicated_system_keyspace(name) {
+            if let Some(written) = replication {
+                ReplicationStrategy::parse(name, written, &self.datacenters(), None)?;
+            }
+            // No-ops never enter the metadata log, so nodes of earlier releases never see this.
+            return Ok(Change::None);
+        }
         check_modifiable(name)?;
         let Some(old) = self.keyspaces.get(name) else {
             return missing_keyspace(name, if_exists);

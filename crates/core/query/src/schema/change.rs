@@ -28,6 +28,7 @@ use quorate_cluster::TableSchema;
 use quorate_cluster::Transformation;
 use quorate_cluster::TypeChange;
 use quorate_cluster::ViewChange;
+use quorate_cluster::is_replicated_system_keyspace;
 use quorate_cluster::keyspace_properties;
 use quorate_cql::ast;
 use quorate_cql::ast::AlterTableOperation;
@@ -73,6 +74,20 @@ impl SchemaPlan {
             _ => {}
         }
         change
+    }
+
+    /// Returns the warning for a statement that is accepted only for compatibility with Cassandra.
+    pub fn no_effect_warning(&self) -> Option<String> {
+        match &self.template {
+            Transformation::Schema(SchemaChange::AlterKeyspace { name, .. })
+                if is_replicated_system_keyspace(name) =>
+            {
+                Some(format!(
+                    "ALTER KEYSPACE {name} is not needed and has no effect: Quorate's system keyspaces have no replication to configure"
+                ))
+            }
+            _ => None,
+        }
     }
 
     /// What whoever runs it must have.

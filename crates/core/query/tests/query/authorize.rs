@@ -157,6 +157,7 @@ const MATRIX: &[(&str, &str, &str, &str)] = &[
     ("GRANT SELECT ON KEYSPACE a TO nobody",   "AUTHORIZE", "keyspace a", "root admin owner everywhere in_a"),
     ("GRANT SELECT ON ALL KEYSPACES TO nobody", "AUTHORIZE", "all keyspaces", "root admin everywhere"),
     // The system's own.
+    ("ALTER KEYSPACE system_auth WITH durable_writes = true", "ALTER", "keyspace system_auth", "root admin"),
     ("SELECT * FROM system_traces.sessions",   "SELECT", "table system_traces.sessions", "root admin"),
     ("SELECT * FROM system.prepared_statements", "SELECT", "table system.prepared_statements", "root admin"),
     ("SELECT * FROM system_auth.roles",        "SELECT", "table system_auth.roles", "root admin"),
@@ -230,9 +231,10 @@ fn nobody_writes_what_is_the_systems() {
             "system_auth",
         ),
         ("DROP KEYSPACE system_schema", "system_schema"),
+        ("DROP KEYSPACE system_auth", "system_auth"),
         (
-            "ALTER KEYSPACE system_auth WITH durable_writes = false",
-            "system_auth",
+            "ALTER KEYSPACE system WITH durable_writes = false",
+            "system",
         ),
     ] {
         let refused = format!("{keyspace} keyspace is not user-modifiable.");
