@@ -5,6 +5,7 @@ mod application;
 mod canary;
 mod clients;
 mod cqlsh;
+mod default_grpc_client;
 mod examples;
 mod go;
 mod java;

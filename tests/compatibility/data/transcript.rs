@@ -136,6 +136,7 @@ fn value(cell: &proto::Value) -> String {
             let parts: Vec<String> = parts.parts.iter().map(value).collect();
             format!("[{}]", parts.join(", "))
         }
+        Some(typed) => format!("{typed:?}"),
     }
 }
 

@@ -341,6 +341,7 @@ impl Client {
                 .map(|(id, _)| Bytes::copy_from_slice(id.as_bytes()))
                 .unwrap_or_default(),
             operation_repeated: operation.is_some_and(|(_, was_asked)| was_asked),
+            typed_values: false,
         }
     }
 

@@ -50,7 +50,17 @@ fn value_from_proto(value: proto::Value) -> Value {
         Some(Kind::Boolean(value)) => Value::Boolean(value),
         Some(Kind::Integer(number)) => Value::Integer(number),
         Some(Kind::Floating(number)) => Value::Floating(number),
-        Some(Kind::Text(text)) => Value::Text(text),
+        // The driver never asks for typed values. Their text form is equivalent.
+        Some(
+            Kind::Text(text)
+            | Kind::Decimal(text)
+            | Kind::Varint(text)
+            | Kind::Uuid(text)
+            | Kind::Inet(text),
+        ) => Value::Text(text),
+        Some(Kind::Date(date)) => Value::Text(date.to_string()),
+        Some(Kind::Time(time)) => Value::Text(time.to_string()),
+        Some(Kind::Duration(duration)) => Value::Text(duration.to_string()),
         Some(Kind::Wire(bytes)) => Value::Wire(bytes),
         Some(Kind::Parts(of)) => Value::Parts(of.parts.into_iter().map(value_from_proto).collect()),
     }

@@ -70,6 +70,7 @@ pub use plan::prepare;
 pub use plan::prepare_statement;
 pub use quorate_cql::ast::BatchKind;
 pub use read::Filters;
+pub use read::MessageLimit;
 pub use read::SelectExecution;
 pub use read::SelectPlan;
 pub use result::ResultSet;

@@ -6,6 +6,7 @@ mod execution;
 mod filter;
 mod group;
 mod ids;
+mod message_limit;
 mod nearest;
 mod order;
 mod paging;
@@ -13,6 +14,7 @@ mod rows;
 
 pub(crate) use compile::select;
 pub use execution::SelectExecution;
+pub use message_limit::MessageLimit;
 pub use nearest::Filters;
 
 use crate::authorize::of_table;

@@ -29,6 +29,7 @@ use quorate_coordinator::Receipt;
 use quorate_query::BatchKind;
 use quorate_query::BoundValue;
 use quorate_query::ColumnSpec;
+use quorate_query::MessageLimit;
 use quorate_query::ResultSet;
 use quorate_types::ConsistencyLevel;
 use quorate_types::Epoch;
@@ -64,6 +65,8 @@ pub struct Options {
     pub page_size: Option<u32>,
     /// Where the page before ended.
     pub paging_state: Option<Bytes>,
+    /// The size limit of the message that carries a page; `None` if the protocol has none.
+    pub message_limit: Option<MessageLimit>,
     /// The keyspace of names without one.
     pub keyspace: Option<String>,
     /// What writes carry that name no timestamp.

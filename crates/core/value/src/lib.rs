@@ -56,4 +56,5 @@ pub use partition_key::partition_key;
 pub use partition_key::partition_key_components;
 pub use scalar::InvalidValue;
 pub use scalar::Scalar;
+pub use time::year_month_day;
 pub use value::Value;

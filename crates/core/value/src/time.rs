@@ -110,6 +110,12 @@ pub(crate) fn days_of_date(date: u32) -> i64 {
     i64::from(date) - DATE_OFFSET
 }
 
+/// Returns the year, month and day of a date, given as the number in its wire encoding.
+pub fn year_month_day(date: u32) -> (i32, u32, u32) {
+    let Civil { year, month, day } = Civil::from_days(days_of_date(date));
+    (year as i32, month as u32, day as u32)
+}
+
 /// The date of so many days since 1970. `None`: beyond what a date holds.
 pub(crate) fn date_of_days(days: i64) -> Option<u32> {
     u32::try_from(days.checked_add(DATE_OFFSET)?).ok()

@@ -1,13 +1,14 @@
 //! Proto messages to the words of requests, and results back.
 
+use crate::page_limit::PAGE_LIMIT;
 use crate::proto;
+use crate::values;
+use crate::values::ValueFormat;
 use bytes::Bytes;
 use proto::Consistency;
 use proto::execute_response::Result as ResultKind;
-use proto::value::Kind;
 use quorate_cluster::RoutineKind;
 use quorate_query::BatchKind;
-use quorate_query::BoundValue;
 use quorate_query::ColumnSpec;
 use quorate_query::ResultSet;
 use quorate_request::Batch;
@@ -24,8 +25,6 @@ use quorate_types::RequestError;
 use quorate_types::WriteTimestamp;
 use quorate_value::CqlType;
 use quorate_value::UserType;
-use quorate_value::Value;
-use quorate_value::parts;
 use std::time::Duration;
 use uuid::Uuid;
 
@@ -45,7 +44,7 @@ pub(crate) fn execute(
     };
     Ok(Execute {
         statement,
-        values: request.values.into_iter().map(bound_value).collect(),
+        values: values::from_proto(request.values)?,
         names: (!request.names.is_empty()).then_some(request.names),
         options: options(request.options, timeout)?,
     })
@@ -72,10 +71,7 @@ pub(crate) fn batch(
                 ));
             }
         };
-        Ok((
-            statement,
-            entry.values.into_iter().map(bound_value).collect(),
-        ))
+        Ok((statement, values::from_proto(entry.values)?))
     });
     Ok(Batch {
         kind,
@@ -120,6 +116,7 @@ fn options(
         consistency: consistency.level(),
         page_size: (options.page_size > 0).then_some(options.page_size),
         paging_state: (!options.paging_state.is_empty()).then_some(options.paging_state),
+        message_limit: Some(PAGE_LIMIT),
         keyspace: (!options.keyspace.is_empty()).then_some(options.keyspace),
         timestamp: timestamp.map_err(|error| RequestError::Invalid(error.to_string()))?,
         receipt: options.receipt,
@@ -136,23 +133,14 @@ fn options(
     })
 }
 
-fn bound_value(value: proto::Value) -> BoundValue {
-    match value.kind {
-        None => BoundValue::Null,
-        Some(Kind::Boolean(value)) => BoundValue::Boolean(value),
-        Some(Kind::Integer(value)) => BoundValue::Integer(value),
-        Some(Kind::Floating(value)) => BoundValue::Floating(value),
-        Some(Kind::Text(text)) => BoundValue::Text(text),
-        Some(Kind::Wire(bytes)) => BoundValue::Wire(bytes),
-        Some(Kind::Unset(_)) => BoundValue::Unset,
-        Some(Kind::Parts(of)) => BoundValue::Parts(of.parts.into_iter().map(bound_value).collect()),
-    }
-}
-
-pub(crate) fn response(response: Response, receipt_wanted: bool) -> proto::ExecuteResponse {
+pub(crate) fn response(
+    response: Response,
+    receipt_wanted: bool,
+    format: ValueFormat,
+) -> proto::ExecuteResponse {
     let result = match response.outcome {
         Outcome::Void => ResultKind::Void(proto::Void {}),
-        Outcome::Rows(rows) => ResultKind::Rows(rows_to_proto(rows)),
+        Outcome::Rows(rows) => ResultKind::Rows(rows_to_proto(rows, format)),
         Outcome::SetKeyspace(keyspace) => ResultKind::Keyspace(keyspace),
         Outcome::SchemaChange(change) => {
             let mut told = proto::SchemaChange {
@@ -183,13 +171,13 @@ pub(crate) fn response(response: Response, receipt_wanted: bool) -> proto::Execu
     }
 }
 
-fn rows_to_proto(set: ResultSet) -> proto::Rows {
+fn rows_to_proto(set: ResultSet, format: ValueFormat) -> proto::Rows {
     let columns = set.columns;
     let rows = set.rows.into_iter().map(|row| proto::Row {
         values: row
             .into_iter()
             .zip(columns.iter())
-            .map(|(cell, column)| value(&column.cql_type, cell))
+            .map(|(cell, column)| values::to_proto(&column.cql_type, cell, format))
             .collect(),
     });
     proto::Rows {
@@ -228,43 +216,6 @@ pub(crate) fn user_type(user_type: &UserType) -> proto::UserType {
             })
             .collect(),
     }
-}
-
-/// A cell, or a part of one, in the kind that its type has in answers. Types without a kind of their own, empty
-/// values and damage travel as wire bytes.
-fn value(cql_type: &CqlType, cell: Option<Bytes>) -> proto::Value {
-    let Some(bytes) = cell else {
-        return proto::Value { kind: None };
-    };
-    let Some(scalar) = cql_type.scalar() else {
-        let kind = match parts(cql_type, &bytes) {
-            Ok(parts) => Kind::Parts(proto::Parts {
-                parts: parts
-                    .into_iter()
-                    .map(|(of, part)| value(of, part.map(|part| bytes.slice_ref(part))))
-                    .collect(),
-            }),
-            Err(_) => Kind::Wire(bytes),
-        };
-        return proto::Value { kind: Some(kind) };
-    };
-    let kind = match Value::decode(scalar, &bytes) {
-        Ok(Some(Value::Boolean(value))) => Kind::Boolean(value),
-        Ok(Some(Value::Tinyint(value))) => Kind::Integer(i64::from(value)),
-        Ok(Some(Value::Smallint(value))) => Kind::Integer(i64::from(value)),
-        Ok(Some(Value::Int(value))) => Kind::Integer(i64::from(value)),
-        Ok(Some(
-            Value::Bigint(value)
-            | Value::Counter(value)
-            | Value::Timestamp(value)
-            | Value::Time(value),
-        )) => Kind::Integer(value),
-        Ok(Some(Value::Float(value))) => Kind::Floating(f64::from(value)),
-        Ok(Some(Value::Double(value))) => Kind::Floating(value),
-        Ok(Some(Value::Text(text) | Value::Ascii(text))) => Kind::Text(text),
-        Ok(_) | Err(_) => Kind::Wire(bytes),
-    };
-    proto::Value { kind: Some(kind) }
 }
 
 pub(crate) fn prepared(statement: &PreparedStatement) -> proto::PrepareResponse {

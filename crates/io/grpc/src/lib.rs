@@ -10,10 +10,12 @@ mod convert;
 mod errors;
 mod gate;
 mod login;
+mod page_limit;
 mod receipt;
 mod server;
 mod service;
 mod snapshot;
+mod values;
 
 pub use admin::Operator;
 pub use login::credentials;

@@ -9,6 +9,7 @@ use crate::gate::Unsent;
 use crate::proto;
 use crate::proto::quorate_server::Quorate;
 use crate::snapshot;
+use crate::values::ValueFormat;
 use futures_util::FutureExt;
 use futures_util::Stream;
 use futures_util::StreamExt;
@@ -249,15 +250,20 @@ async fn execute<F: Frontend>(
 ) -> Outcome<proto::ExecuteResponse> {
     let _request = caller.share.hold(request.encoded_len())?;
     let wanted = wants_receipt(&request);
+    let format = ValueFormat::of(request.options.as_ref());
     let mut request = convert::execute(request, timeout)?;
     request.options.login.clone_from(&caller.login);
     request.options.share = Some(caller.share.clone());
-    Ok(finish(frontend.execute(request).await?, wanted))
+    Ok(finish(frontend.execute(request).await?, wanted, format))
 }
 
-fn finish(mut response: quorate_request::Response, wanted: bool) -> (proto::ExecuteResponse, Held) {
+fn finish(
+    mut response: quorate_request::Response,
+    wanted: bool,
+    format: ValueFormat,
+) -> (proto::ExecuteResponse, Held) {
     let held = std::mem::take(&mut response.held);
-    (convert::response(response, wanted), held)
+    (convert::response(response, wanted, format), held)
 }
 
 /// The outcome, if there is room for it beside the answers that the client has not taken. What is small
@@ -320,10 +326,11 @@ async fn batch<F: Frontend>(
         .options
         .as_ref()
         .is_some_and(|options| options.receipt);
+    let format = ValueFormat::of(request.options.as_ref());
     let mut request = convert::batch(request, timeout)?;
     request.options.login.clone_from(&caller.login);
     request.options.share = Some(caller.share.clone());
-    Ok(finish(frontend.batch(request).await?, wanted))
+    Ok(finish(frontend.batch(request).await?, wanted, format))
 }
 
 /// Runs a statement page after page; ends with the last page or the first error.

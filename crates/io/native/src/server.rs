@@ -123,6 +123,7 @@ async fn accept_all<F: Frontend>(
 ) {
     let (guests_max, cores) = (listener.config.connections_max, listener.cores.clone());
     let door = Door::new("native_port", guests_max, cores);
+    door.set_backlog(&listener.socket);
     loop {
         let (stream, peer, visitor) = door.accept(&listener.socket).await;
         let (shared, identity) = (Arc::clone(shared), listener.identity.clone());

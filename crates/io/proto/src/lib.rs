@@ -7,6 +7,7 @@
 mod codec;
 mod consistency;
 mod error;
+mod text;
 #[allow(
     missing_docs,
     unreachable_pub,

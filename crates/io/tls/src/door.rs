@@ -20,6 +20,7 @@ use crate::Cores;
 use crate::cores::Seat;
 use crate::socket::set_up;
 use futures_util::task::AtomicWaker;
+use socket2::SockRef;
 use std::collections::BTreeMap;
 use std::collections::VecDeque;
 use std::fmt::Display;
@@ -59,6 +60,8 @@ const REFUSAL_INTERVAL: Duration = Duration::from_secs(10);
 const REFUSALS_MAX: usize = 100;
 /// Newcomers at once: a quarter as many as there may be guests, and no more than this.
 const NEWCOMERS_MAX: usize = 1_024;
+/// The listen backlog that a socket has by default.
+const BACKLOG_MIN: usize = 128;
 
 /// Counts the connections of a port. A clone is another handle to the same.
 #[derive(Debug, Clone)]
@@ -134,6 +137,23 @@ impl Door {
     fn newcomers(&self) -> MutexGuard<'_, VecDeque<Arc<Newcomer>>> {
         let newcomers = self.0.newcomers.lock();
         newcomers.unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Sizes the listen backlog for the port's connection limit, up to 4,096. When the backlog is full,
+    /// a client waits at least a second for its SYN to be sent again.
+    ///
+    /// A larger backlog would let a flood of silent connections delay other clients, because
+    /// [`Door::accept`] slows down while too many handshakes are pending.
+    pub fn set_backlog(&self, listener: &TcpListener) {
+        let backlog = (4 * self.0.newcomers_max).max(BACKLOG_MIN);
+        // On a socket that already listens, this only changes the backlog.
+        if let Err(error) = SockRef::from(listener).listen(backlog as i32) {
+            tracing::warn!(
+                port = self.0.name,
+                %error,
+                "failed to raise the listen backlog; bursts of connections may be delayed"
+            );
+        }
     }
 
     /// Waits for the next connection and lets it in, after a moment if there are too many newcomers.
@@ -344,6 +364,19 @@ mod tests {
 
     fn must_go(visitor: &Visitor) -> bool {
         visitor.sent_away().now_or_never().is_some()
+    }
+
+    #[tokio::test]
+    async fn backlog_holds_a_burst_of_connections_that_are_not_accepted_yet() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        Door::new("test", 10_000, Cores::here()).set_backlog(&listener);
+        let address = listener.local_addr().unwrap();
+        // With a full backlog, `connect` would never complete.
+        let connect = || tokio::time::timeout(Duration::from_secs(30), TcpStream::connect(address));
+        let burst = (0..3 * BACKLOG_MIN).map(|_| connect());
+        for connected in futures_util::future::join_all(burst).await {
+            connected.unwrap().unwrap();
+        }
     }
 
     #[tokio::test]

@@ -33,6 +33,7 @@ pub fn incoming<T: Send + Sync + 'static>(
     door: Door,
     keep: impl Fn() -> T + Send + Sync + 'static,
 ) -> Vec<impl Stream<Item = io::Result<Guest<T>>>> {
+    door.set_backlog(&listener);
     let cores = door.cores().runtimes();
     let (guests, accepted): (Vec<_>, Vec<_>) = cores.map(|_| mpsc::channel(16)).unzip();
     tokio::spawn(async move {

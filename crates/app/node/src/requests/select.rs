@@ -38,6 +38,9 @@ impl<W: World> Node<W> {
         let mut execution = self.with_context(request, values, names, |context| {
             plan.bind(&request.metadata, context, page_size, paging_state)
         })?;
+        if let Some(limit) = request.options.message_limit {
+            execution.limit_message(limit);
+        }
         let timeout = if plan.names_partitions() {
             self.config().read_timeout
         } else {

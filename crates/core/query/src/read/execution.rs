@@ -24,6 +24,8 @@ use super::group::Collector;
 use super::group::OutputRow;
 use super::group::SortPlace;
 use super::group::SortedPage;
+use super::message_limit::MessageBudget;
+use super::message_limit::MessageLimit;
 use super::nearest::Filters;
 use super::nearest::Found;
 use super::paging::PagingState;
@@ -65,9 +67,12 @@ pub struct SelectExecution {
     /// Rows (groups) until the page is full; `u64::MAX`: not paged.
     page_left: u64,
     page_bytes_max: usize,
+    message: Option<MessageBudget>,
     current: Option<Current>,
     /// Behind the last row that was looked at.
     resume: Option<Resume>,
+    /// Where the page ends if the newest row or group does not fit into the message.
+    before_row: Option<Resume>,
     state: State,
     warnings: Vec<String>,
     /// Whether replicas test all that is tested.
@@ -239,6 +244,8 @@ impl SelectExecution {
             warnings: begin::warnings(&shape),
             state: State::Reading,
             resume: None,
+            before_row: None,
+            message: None,
             shape,
             reader,
             filters,
@@ -251,6 +258,12 @@ impl SelectExecution {
             page_bytes_max,
             current,
         })
+    }
+
+    /// Ends the page before the row that would exceed `limit`. Must be called before the first read.
+    /// Has no effect on a result that is not paged.
+    pub fn limit_message(&mut self, limit: MessageLimit) {
+        self.message = Some(MessageBudget::new(limit));
     }
 
     /// Until the first read: what replicas pick out, when more than one of its tests could lead.
@@ -355,6 +368,11 @@ impl SelectExecution {
         if carried.is_none() {
             let (all, last) = self.collector.finish()?;
             rows = all;
+            if let (Some(page), Some(message)) = (&mut self.sorted_page, &mut self.message) {
+                let columns = &self.shape.columns;
+                let excess = rows.iter().position(|row| !message.admit(columns, row));
+                *page = excess.map_or(*page, |fitting| (*page).min(fitting as u64));
+            }
             if let Some((place, key)) =
                 last_of_page(&mut rows, last, self.sorted_page, &self.reader)
             {
@@ -601,7 +619,7 @@ impl SelectExecution {
         };
         current.rows_seen += 1;
         let sorted_suffix = (!self.shape.sort.is_empty()).then(|| suffix.clone());
-        self.resume = Some(Resume {
+        let previous = self.resume.replace(Resume {
             index: current.index,
             taken: current.taken,
             position: Position {
@@ -613,6 +631,9 @@ impl SelectExecution {
         });
         if !is_wanted {
             return Ok(());
+        }
+        if !self.collector.has_open_group() {
+            self.before_row = previous;
         }
         match self.shape.grouping {
             Grouping::None => {
@@ -668,6 +689,15 @@ impl SelectExecution {
     /// Counts a row of the result against the limits.
     fn count_row(&mut self) {
         if self.page_left != u64::MAX {
+            if let Some(message) = &mut self.message
+                && let Some(row) = self.collector.last_row()
+                && !message.admit(&self.shape.columns, row)
+            {
+                self.collector.remove_last_row();
+                self.resume = self.before_row.take();
+                self.state = State::PageFull;
+                return;
+            }
             self.page_left -= 1;
             if self.collector.bytes() >= self.page_bytes_max || self.collector.is_tired() {
                 self.page_left = 0;

@@ -126,6 +126,16 @@ impl Collector {
         self.bytes
     }
 
+    /// Returns the row that was added last.
+    pub(super) fn last_row(&self) -> Option<&[Option<Bytes>]> {
+        self.rows.last().map(|last| last.row.as_slice())
+    }
+
+    /// Removes the row that was added last.
+    pub(super) fn remove_last_row(&mut self) {
+        self.bytes -= self.rows.pop().map_or(0, |last| last.bytes);
+    }
+
     /// Whether user functions have done enough for a page.
     pub(super) fn is_tired(&self) -> bool {
         self.runner.as_deref().is_some_and(Runner::is_tired)

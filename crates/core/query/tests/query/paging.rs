@@ -6,6 +6,7 @@ use crate::support::shown;
 use bytes::Bytes;
 use proptest::prelude::*;
 use quorate_query::BoundValue;
+use quorate_query::MessageLimit;
 use quorate_query::Plan;
 use quorate_query::RowPlan;
 use quorate_query::SelectPlan;
@@ -185,6 +186,31 @@ fn the_rows_do_not_depend_on_the_size_of_pages_or_replies() {
             }
         }
         world.page_bytes_max = usize::MAX;
+    }
+}
+
+#[test]
+fn message_limit_ends_a_page_before_the_row_that_exceeds_it() {
+    let mut world = world();
+    for query in QUERIES {
+        (world.page_size, world.reply_rows) = (None, u32::MAX);
+        let whole = world.rows(query);
+        let count = whole.split(" / ").count();
+        world.page_size = Some(1_000);
+        // The first row of a page is kept even if it is larger than the limit.
+        for (bytes_max, rows) in [(5, 1), (20, 2), (39, 3)] {
+            world.message_limit = Some(MessageLimit {
+                bytes_max,
+                row_bytes: |_, _| 10,
+            });
+            for reply_rows in [1, 2, u32::MAX] {
+                world.reply_rows = reply_rows;
+                let case = format!("{query} in {bytes_max} bytes, replies of {reply_rows}");
+                let first = world.page(&select(&world, query), &[], None).unwrap();
+                assert_eq!(first.rows.len(), count.min(rows), "{case}");
+                assert_eq!(world.rows(query), whole, "{case}");
+            }
+        }
     }
 }
 

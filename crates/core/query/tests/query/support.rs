@@ -28,6 +28,7 @@ use quorate_query::BoundValue;
 use quorate_query::Conditional;
 use quorate_query::Context;
 use quorate_query::Found;
+use quorate_query::MessageLimit;
 use quorate_query::Plan;
 use quorate_query::Prepared;
 use quorate_query::ResultSet;
@@ -168,6 +169,7 @@ pub(crate) struct World {
     pub(crate) page_size: Option<u32>,
     pub(crate) result_bytes_max: usize,
     pub(crate) page_bytes_max: usize,
+    pub(crate) message_limit: Option<MessageLimit>,
     keyspace: Option<String>,
     /// Who asks.
     pub(crate) actor: Option<&'static str>,
@@ -205,6 +207,7 @@ impl World {
             pauses: false,
             result_bytes_max: usize::MAX,
             page_bytes_max: usize::MAX,
+            message_limit: None,
             page_size: None,
             keyspace: None,
             actor: None,
@@ -465,6 +468,9 @@ impl World {
         let bind =
             |context: &mut Context<'_>| plan.bind(&self.metadata, context, self.page_size, state);
         let mut execution = self.in_context(values, bind)?;
+        if let Some(limit) = self.message_limit {
+            execution.limit_message(limit);
+        }
         for _ in 0..10_000 {
             execution.lend(Some(Arc::new(Words)));
             let reads = execution.next_reads();
