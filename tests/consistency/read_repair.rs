@@ -121,8 +121,7 @@ fn a_quorum_read_of_a_page_repairs_the_page_and_not_the_partition() -> anyhow::R
             assert_eq!(page.len(), 5);
             cluster.kill(2)?;
             let held = sorted(cluster, 3, EVERYTHING).await?;
-            // One row more was read, to know whether a page follows.
-            ensure!(held.len() <= 6, "{} rows were repaired", held.len());
+            ensure!(held.len() == 5, "{} rows were repaired", held.len());
             assert_eq!(held.get(..5), Some(&*shown(&page)));
             Ok(())
         },

@@ -580,7 +580,7 @@ async fn batches(node: &Direct) -> Vec<String> {
 }
 
 #[test]
-fn a_paging_state_that_is_not_this_querys_is_refused() -> anyhow::Result<()> {
+fn paging_state_that_is_corrupt_or_does_not_fit_the_table_is_refused() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(1), async |cluster| {
         let node = set_up(cluster).await?;
         let paged = |state: Bytes| proto::Options {
@@ -619,7 +619,8 @@ fn a_paging_state_that_is_not_this_querys_is_refused() -> anyhow::Result<()> {
             let problem = problem(outcome, PROTOCOL, "Invalid value for the paging state");
             problems.extend(problem.map(|problem| format!("{state:?}: {problem}")));
         }
-        let other = "SELECT * FROM shop.carts WHERE user = 2";
+        // The partition key of this table is a uuid, and the state's is an int.
+        let other = "SELECT * FROM system_traces.sessions";
         let outcome = node.execute_with(other, Vec::new(), paged(state)).await;
         problems.extend(problem(
             outcome,

@@ -47,7 +47,7 @@ pub struct QueryResult {
     pub columns: Vec<ColumnSpec>,
     /// The rows of this page.
     pub rows: Vec<Row>,
-    /// Set when more rows follow: give it back in the options for the next page.
+    /// Set when more rows may follow: give it back in the options for the next page, which may be empty.
     pub paging_state: Option<Bytes>,
     /// What the server wants known besides.
     pub warnings: Vec<String>,

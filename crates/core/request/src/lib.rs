@@ -12,6 +12,7 @@ pub use memory::FREE_BYTES;
 pub use memory::Held;
 pub use memory::Memory;
 pub use memory::NoRoom;
+pub use memory::PAGE_BYTES;
 pub use memory::RESULT_BYTES_MAX;
 pub use memory::SLOW_AFTER;
 pub use memory::SLOW_BYTES;

@@ -30,6 +30,10 @@ pub const SLOW_AFTER: Duration = Duration::from_secs(5);
 pub const SLOW_BYTES: usize = 256 << 10;
 /// What the result of one request may take, at most.
 pub const RESULT_BYTES_MAX: usize = 256 << 20;
+/// The size that a page may always reach.
+pub const PAGE_BYTES: usize = 4 << 20;
+/// The size that a page may reach if the node has plenty of memory.
+const LARGE_PAGE_BYTES: usize = 128 << 20;
 
 /// What all clients of a node hold together.
 #[derive(Debug)]
@@ -122,6 +126,18 @@ impl Share {
     /// What the result of one request may take.
     pub fn result_bytes_max(&self) -> usize {
         (self.0.memory.bytes_max / 2).min(RESULT_BYTES_MAX)
+    }
+
+    /// Returns the size at which a page ends now, even if it has fewer rows than were asked for.
+    ///
+    /// A page may take a quarter of the clients' memory while half of that memory is free. The other
+    /// half stays available for pages of the usual size.
+    pub fn page_bytes_max(&self) -> usize {
+        let memory = &self.0.memory;
+        if memory.is_short() || memory.used() > memory.bytes_max / 2 {
+            return PAGE_BYTES;
+        }
+        (memory.bytes_max / 4).clamp(PAGE_BYTES, LARGE_PAGE_BYTES)
     }
 
     /// Nothing yet, for what is still arriving: the node counts it, but it does not keep the connection from

@@ -51,7 +51,9 @@ fn deleted_rows_do_not_fill_a_page() {
         }
         let all = page(town, 2).await;
         assert_eq!(all.rows.len(), 2);
-        assert_eq!(all.paging_state, None, "nothing follows");
+        assert!(all.paging_state.is_some(), "the page is full");
+        let short = page(town, 3).await;
+        assert_eq!((short.rows.len(), short.paging_state), (2, None));
         let one = page(town, 1).await;
         assert_eq!(one.rows.len(), 1);
         assert!(one.paging_state.is_some());

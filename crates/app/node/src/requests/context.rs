@@ -7,12 +7,10 @@ use crate::World;
 use crate::world::random_bytes;
 use quorate_query::BoundValue;
 use quorate_query::Context;
+use quorate_request::PAGE_BYTES;
 use quorate_request::RESULT_BYTES_MAX;
 use quorate_request::Share;
 use uuid::Uuid;
-
-/// Bytes of a page, about.
-const PAGE_BYTES_MAX: usize = 4 << 20;
 
 impl<W: World> Node<W> {
     /// Lends what binding needs: the values, and what a statement may ask of the moment it runs in.
@@ -41,7 +39,7 @@ impl<W: World> Node<W> {
             uuids: &mut uuids,
             time_uuids: &mut time_uuids,
             now_millis: request.now_millis,
-            page_bytes_max: PAGE_BYTES_MAX,
+            page_bytes_max: PAGE_BYTES,
             result_bytes_max: share.map_or(RESULT_BYTES_MAX, Share::result_bytes_max),
         })
     }

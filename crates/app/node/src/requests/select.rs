@@ -85,6 +85,12 @@ impl<W: World> Node<W> {
             if request.level.is_serial() && commands.len() > 1 {
                 return Err(one_partition_only());
             }
+            // Many programs take a short page for the last one, so a page grows while memory allows.
+            if let Some(share) = &request.options.share
+                && request.options.message_limit.is_none()
+            {
+                execution.set_page_bytes_max(share.page_bytes_max());
+            }
             if let Some(table) = &mut system_table {
                 if plan.table().keyspace == traces::KEYSPACE {
                     self.gather_traces(plan.table(), &commands, &request.metadata, table)

@@ -6,12 +6,16 @@
 //! ```
 //!
 //! A reply may stop anywhere (its `stopped_at`); a page may end in the middle of a reply. So the
-//! execution keeps the partition it is in, and after each row the place behind it. When the page
-//! is full it looks on in what is at hand for a row that would follow: only then, or when the
-//! replies end without saying that they are complete, there is a next page.
+//! execution keeps the partition it is in, and after each row the place behind it.
+//!
+//! A page with all the rows that were asked for has a paging state even if no row follows, as in
+//! Cassandra: a program that pages by hand would otherwise start again from the first row. The
+//! exceptions are also Cassandra's: LIMIT is reached, or the last partition that the query names
+//! cannot give another row.
 
 mod begin;
 mod reader;
+mod resumption;
 
 use super::Grouping;
 use super::RowLimits;
@@ -29,6 +33,7 @@ use super::message_limit::MessageLimit;
 use super::nearest::Filters;
 use super::nearest::Found;
 use super::paging::PagingState;
+use super::paging::refused;
 use super::rows::corrupt_fragment;
 use crate::ResultSet;
 use crate::expr::RowValues;
@@ -80,6 +85,8 @@ pub struct SelectExecution {
     /// Of a sorted result: rows of a page.
     sorted_page: Option<u64>,
     is_paged: bool,
+    /// Whether the page has as many rows as were asked for.
+    has_all_rows: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -137,7 +144,7 @@ impl Current {
     }
 }
 
-/// Cuts a sorted result to its page: gives back the place of the last row, and its partition, when there are more.
+/// Cuts a sorted result to its page: gives back the place of the last row, and its partition, when the page is full.
 fn last_of_page(
     rows: &mut Vec<OutputRow>,
     places: Vec<SortPlace>,
@@ -145,7 +152,7 @@ fn last_of_page(
     reader: &Reader,
 ) -> Option<(SortPlace, Bytes)> {
     let page = usize::try_from(page?).ok()?;
-    if rows.len() <= page {
+    if rows.len() < page {
         return None;
     }
     rows.truncate(page);
@@ -194,23 +201,25 @@ impl SelectExecution {
         let mut reader = Reader::new(&shape, metadata, now, choice, &mut scope)?;
         let resumed = paging_state
             .filter(|state| !state.is_empty())
-            .map(|state| PagingState::decode(state, fingerprint))
+            .map(|state| resumption::decode(&shape, state, fingerprint))
             .transpose()?;
         let (mut current, mut after, mut sums) = (None, None, None);
         match resumed {
             Some(state) if is_sorted => {
                 limits.total = state.rows_left;
+                let index = reader.find_partition(state.index, &state.position.key);
                 after = Some(SortPlace {
                     values: state.carried.unwrap_or_default(),
-                    index: state.index,
+                    index: index.ok_or_else(refused)?,
                     suffix: state.position.suffix,
                 });
             }
             Some(state) => {
                 limits.total = state.rows_left;
-                reader.resume(state.index, &state.position)?;
-                if state.position.suffix != Position::END {
-                    let mut standing = Current::at(&shape, state.index, &state.position)?;
+                if let Some((index, position)) = reader.resume(state.index, state.position)?
+                    && position.suffix != Position::END
+                {
+                    let mut standing = Current::at(&shape, index, &position)?;
                     standing.taken = state.taken;
                     current = Some(standing);
                 }
@@ -240,6 +249,7 @@ impl SelectExecution {
             picks_exactly,
             sorted_page: page_rows.filter(|_| is_sorted),
             is_paged: page_rows.is_some(),
+            has_all_rows: false,
             collector,
             warnings: begin::warnings(&shape),
             state: State::Reading,
@@ -264,6 +274,11 @@ impl SelectExecution {
     /// Has no effect on a result that is not paged.
     pub fn limit_message(&mut self, limit: MessageLimit) {
         self.message = Some(MessageBudget::new(limit));
+    }
+
+    /// Replaces [`Context::page_bytes_max`] for the rest of the page.
+    pub const fn set_page_bytes_max(&mut self, bytes: usize) {
+        self.page_bytes_max = bytes;
     }
 
     /// Until the first read: what replicas pick out, when more than one of its tests could lead.
@@ -359,7 +374,10 @@ impl SelectExecution {
     pub fn finish(mut self) -> Result<ResultSet, RequestError> {
         let (mut rows, mut next, mut carried) = (Vec::new(), None, None);
         let mut rows_left = self.limits.total;
-        if self.state == State::PageFull {
+        if self.has_all_rows {
+            let resume = self.resume.take();
+            next = resume.filter(|resume| !self.ends_last_partition(resume));
+        } else if self.state == State::PageFull {
             next = self.resume.take();
             if self.shape.grouping == Grouping::Everything {
                 carried = Some(self.collector.sums());
@@ -410,12 +428,17 @@ impl SelectExecution {
         })
     }
 
+    /// Returns whether `resume` is in the last partition that the query names, and no row can follow.
+    fn ends_last_partition(&self, resume: &Resume) -> bool {
+        self.reader.is_last_partition(resume.index)
+            && (resume.position.suffix == Position::END || self.shape.table.clustering().is_empty())
+    }
+
     fn rows_wanted(&self) -> u64 {
         let is_exact = (self.filters.is_empty() || self.picks_exactly)
             && self.shape.grouping == Grouping::None;
         if is_exact && self.shape.sort.is_empty() {
-            // One beyond the page says whether there is a next.
-            self.limits.total.min(self.page_left.saturating_add(1))
+            self.limits.total.min(self.page_left)
         } else {
             u64::MAX
         }
@@ -618,6 +641,10 @@ impl SelectExecution {
             return Ok(());
         };
         current.rows_seen += 1;
+        if self.page_left == 0 && !is_wanted {
+            // The next page begins after the last returned row, because its filters may differ.
+            return Ok(());
+        }
         let sorted_suffix = (!self.shape.sort.is_empty()).then(|| suffix.clone());
         let previous = self.resume.replace(Resume {
             index: current.index,
@@ -699,6 +726,7 @@ impl SelectExecution {
                 return;
             }
             self.page_left -= 1;
+            self.has_all_rows = self.page_left == 0;
             if self.collector.bytes() >= self.page_bytes_max || self.collector.is_tired() {
                 self.page_left = 0;
             }

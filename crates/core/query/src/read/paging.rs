@@ -5,9 +5,12 @@
 //!   version 1 · fingerprint 8 · index 4 · rows left 8 · taken 8 · [carried: length 4, …] · position … · crc32 4
 //! ```
 //!
-//! The fingerprint covers the table, the statement and its values, so that a state cannot be
-//! applied to another query by mistake. Numbers are big endian. Version 2 is with, version 1 without what is
-//! carried: the sums so far of aggregates, or what a sorted result comes after.
+//! Numbers are big endian. Version 2 has carried values and version 1 does not. They are the partial
+//! results of aggregates, or the sort key of the last row of a sorted result.
+//!
+//! The fingerprint covers the table, the statement and its values. Partial aggregates are valid only
+//! for the same fingerprint; a position is valid for any query of the table. Release 0.3.0 refuses
+//! every state with another fingerprint, so the way it is computed must not change.
 
 use bytes::Bytes;
 use quorate_data::Position;
@@ -92,8 +95,8 @@ impl PagingState {
         Bytes::from(out)
     }
 
-    /// Reads [`Self::encode`] for the query with this fingerprint.
-    pub(super) fn decode(bytes: &[u8], fingerprint: u64) -> Result<Self, RequestError> {
+    /// Reads [`Self::encode`].
+    pub(super) fn decode(bytes: &[u8]) -> Result<Self, RequestError> {
         let end = bytes.len().checked_sub(CRC_BYTES).ok_or_else(refused)?;
         let (content, crc) = bytes.split_at(end);
         if crc32fast::hash(content).to_be_bytes() != crc {
@@ -117,7 +120,7 @@ impl PagingState {
             position: Position::decode(Bytes::copy_from_slice(position)).map_err(|_| refused())?,
             carried,
         };
-        if state.fingerprint == fingerprint && state.rows_left > 0 {
+        if state.rows_left > 0 {
             Ok(state)
         } else {
             Err(refused())

@@ -16,6 +16,7 @@ mod indexes;
 mod json;
 mod masks;
 mod paging;
+mod paging_states;
 mod refusals;
 mod rows;
 mod select;

@@ -3,6 +3,7 @@
 
 use super::super::Shape;
 use super::super::choice::ROWS_READ_MAX;
+use super::super::paging::refused;
 use crate::error::invalid;
 use crate::expr::Scope;
 use crate::view::Pointing;
@@ -111,31 +112,58 @@ impl Reader {
         })
     }
 
-    /// Begins at a place that an earlier page ended at.
-    pub(super) fn resume(&mut self, index: u32, position: &Position) -> Result<(), RequestError> {
-        let index = index as usize;
-        let key: &Bytes = &position.key;
-        let is_ours = position.token == Token::of_key(key)
-            && match self.targets.get(index) {
-                Some(ReadTarget::Partition(known)) => known == key,
-                Some(ReadTarget::Range(range)) => range.contains(position.token),
-                _ => false,
-            };
-        if !is_ours {
-            return Err(RequestError::Protocol(
-                "Invalid value for the paging state".to_owned(),
-            ));
+    /// Continues after the position at which an earlier page ended, in the target with `index`.
+    ///
+    /// The targets differ from those of the earlier page if a bound value has changed. As in
+    /// Cassandra, a query of one partition then continues after the same clustering, and a list of
+    /// partitions that lacks the position's key has no more rows.
+    ///
+    /// Returns the index and position in the current targets, or `None` if the position is before
+    /// or after all of them.
+    pub(super) fn resume(
+        &mut self,
+        index: u32,
+        mut position: Position,
+    ) -> Result<Option<(u32, Position)>, RequestError> {
+        if position.token != Token::of_key(&position.key) {
+            return Err(refused());
         }
-        self.next = index + 1;
-        let is_partition = matches!(self.targets.get(index), Some(ReadTarget::Partition(_)));
-        if !(is_partition && position.suffix == Position::END) {
+        let found = match self.targets.as_slice() {
+            [ReadTarget::Range(range)] if position.token.value() <= range.start() => {
+                return Ok(None);
+            }
+            [ReadTarget::Range(range)] => range.contains(position.token).then_some(0),
+            [ReadTarget::Partition(key)] => {
+                position.token = Token::of_key(key);
+                position.key.clone_from(key);
+                Some(0)
+            }
+            _ => self.find_partition(index, &position.key),
+        };
+        let Some(index) = found else {
+            self.next = self.targets.len();
+            return Ok(None);
+        };
+        self.next = index as usize + 1;
+        if self.partition(index).is_none() || position.suffix != Position::END {
             self.pending.push_back(Pending {
-                index,
+                index: index as usize,
                 after: Some(position.clone()),
                 reply: None,
             });
         }
-        Ok(())
+        Ok(Some((index, position)))
+    }
+
+    /// Returns the index of the target with this partition key. Tries `likely` first.
+    pub(super) fn find_partition(&self, likely: u32, key: &Bytes) -> Option<u32> {
+        let mut indexes = std::iter::once(likely).chain(0..self.targets.len() as u32);
+        indexes.find(|index| self.partition(*index) == Some(key))
+    }
+
+    /// Returns whether the target with this index is the last of a list of partitions.
+    pub(super) fn is_last_partition(&self, index: u32) -> bool {
+        index as usize + 1 == self.targets.len() && self.partition(index).is_some()
     }
 
     pub(super) fn is_finished(&self) -> bool {
