@@ -6,6 +6,7 @@ mod canary;
 mod clients;
 mod cqlsh;
 mod default_grpc_client;
+mod documented_certificates;
 mod examples;
 mod go;
 mod java;
