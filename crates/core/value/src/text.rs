@@ -8,6 +8,7 @@ mod composite;
 pub(crate) mod float;
 mod json;
 mod moment;
+mod zone;
 
 use crate::CqlType;
 use crate::Duration;

@@ -1,5 +1,6 @@
 //! Dates, times of day and timestamps as text. Without a zone, UTC is meant.
 
+use super::zone;
 use crate::time::Civil;
 use crate::time::MILLIS_PER_DAY;
 use std::fmt::Write as _;
@@ -44,8 +45,9 @@ impl Scanner<'_> {
         Some(number * 10_i64.pow(9 - digits))
     }
 
-    /// `yyyy-MM-dd`; years of more than four digits, or before the year 0, have a sign.
-    fn date(&mut self) -> Option<Civil> {
+    /// `yyyy-MM-dd`; years of more than four digits, or before the year 0, have a sign. The month and the day
+    /// have at least `least_digits`.
+    fn date(&mut self, least_digits: usize) -> Option<Civil> {
         let (negative, most) = if self.eat('-') {
             (true, 9)
         } else if self.eat('+') {
@@ -54,18 +56,13 @@ impl Scanner<'_> {
             (false, 4)
         };
         let year = self.digits(4, most)?;
-        let month = self.eat('-').then(|| self.digits(2, 2))??;
-        let day = self.eat('-').then(|| self.digits(2, 2))??;
+        let month = self.eat('-').then(|| self.digits(least_digits, 2))??;
+        let day = self.eat('-').then(|| self.digits(least_digits, 2))??;
         Civil::new(if negative { -year } else { year }, month, day)
     }
 
-    /// `+hhmm`, `+hh:mm`, `+hh`, perhaps after `UTC` or `GMT`, or a name, all perhaps after a space: minutes east.
-    fn zone(&mut self) -> Option<i64> {
-        self.eat(' ');
-        if let Some((_, hours)) = ZONES.iter().find(|(name, _)| *name == self.rest) {
-            self.rest = "";
-            return Some(hours * 60);
-        }
+    /// `+hhmm`, `+hh:mm` or `+hh`, optionally after `UTC` or `GMT`. Returns the minutes east of UTC.
+    fn offset(&mut self) -> Option<i64> {
         for name in ["UTC", "GMT"] {
             self.rest = self.rest.strip_prefix(name).unwrap_or(self.rest);
         }
@@ -87,23 +84,6 @@ impl Scanner<'_> {
     }
 }
 
-/// Names of zones that everybody understands alike, and their hours east of Greenwich.
-const ZONES: [(&str, i64); 13] = [
-    ("Z", 0),
-    ("UTC", 0),
-    ("GMT", 0),
-    ("CET", 1),
-    ("CEST", 2),
-    ("EST", -5),
-    ("EDT", -4),
-    ("CST", -6),
-    ("CDT", -5),
-    ("MST", -7),
-    ("MDT", -6),
-    ("PST", -8),
-    ("PDT", -7),
-];
-
 /// A whole number, as dates and times may be written instead: digits, perhaps after a `-`.
 pub(crate) fn is_whole_number(text: &str) -> bool {
     let digits = text.strip_prefix('-').unwrap_or(text);
@@ -113,7 +93,7 @@ pub(crate) fn is_whole_number(text: &str) -> bool {
 /// Days since 1970 from `yyyy-MM-dd`.
 pub(crate) fn parse_date(text: &str) -> Option<i64> {
     let mut scanner = Scanner { rest: text };
-    let civil = scanner.date()?;
+    let civil = scanner.date(2)?;
     scanner.rest.is_empty().then(|| civil.to_days())
 }
 
@@ -136,7 +116,7 @@ pub(crate) fn parse_time(text: &str) -> Option<i64> {
 /// millisecond is left off.
 pub(crate) fn parse_timestamp(text: &str) -> Option<i64> {
     let mut scanner = Scanner { rest: text };
-    let days = scanner.date()?.to_days();
+    let days = scanner.date(1)?.to_days();
     let mut second = 0;
     let mut millis = 0;
     let time_follows = |rest: &str| {
@@ -146,25 +126,27 @@ pub(crate) fn parse_timestamp(text: &str) -> Option<i64> {
     };
     if time_follows(scanner.rest) {
         let _ = scanner.eat('T') || scanner.eat(' ');
-        let hours = scanner.digits(2, 2)?;
-        let minutes = scanner.eat(':').then(|| scanner.digits(2, 2))??;
+        let hours = scanner.digits(1, 2)?;
+        let minutes = scanner.eat(':').then(|| scanner.digits(1, 2))??;
         let mut seconds = 0;
         if scanner.eat(':') {
-            seconds = scanner.digits(2, 2)?;
+            seconds = scanner.digits(1, 2)?;
             if scanner.eat('.') {
                 millis = scanner.billionths()? / 1_000_000;
             }
         }
-        if hours >= 24 || minutes >= 60 || seconds >= 60 {
+        let is_end_of_day = (hours, minutes, seconds, millis) == (24, 0, 0, 0);
+        if hours >= 24 && !is_end_of_day || minutes >= 60 || seconds >= 60 {
             return None;
         }
         second = (hours * 60 + minutes) * 60 + seconds;
     }
     if !scanner.rest.is_empty() {
-        second -= scanner.zone()? * 60;
-    }
-    if !scanner.rest.is_empty() {
-        return None;
+        scanner.eat(' ');
+        second -= match zone::seconds_east(scanner.rest, days * 86_400 + second) {
+            Some(seconds) => seconds,
+            None => scanner.offset().filter(|_| scanner.rest.is_empty())? * 60,
+        };
     }
     // The day that the least timestamp is of begins before it.
     let total = i128::from(days) * i128::from(MILLIS_PER_DAY) + i128::from(second * 1_000 + millis);
