@@ -43,7 +43,7 @@ pub const NESTING_MAX: u32 = 64;
 pub const OPERATORS_MAX: u32 = 128;
 
 /// How many tokens a text may have; a comment is one.
-pub const TOKENS_MAX: usize = 200_000;
+pub const TOKENS_MAX: usize = 300_000;
 
 /// How many tokens of a text are looked at when it is parsed: one more than [`TOKENS_MAX`] at most.
 pub fn count_tokens(text: &str) -> usize {

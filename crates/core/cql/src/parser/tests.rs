@@ -303,7 +303,7 @@ fn a_text_of_too_many_tokens_is_refused_before_it_is_a_tree() {
     parsed(&list(99_990));
     let message = refusal(&list(100_000));
     assert!(
-        message.contains("more than 200000 lexical tokens"),
+        message.contains("more than 300000 lexical tokens"),
         "{message}"
     );
     // White space is free, and a comment is one token however long it is.
