@@ -7,6 +7,7 @@ use super::ClusteringRestriction;
 use super::Condition;
 use super::ConditionTest;
 use super::Filter;
+use super::Partitions;
 use super::Restriction;
 use super::Where;
 use super::clustering_filter;
@@ -90,9 +91,9 @@ impl Where {
                 .iter()
                 .any(|one| one.column == self.key_columns + at)
         };
-        // Slices are conditions like the others, unless they alone choose the rows of named partitions.
-        let are_conditions =
-            self.partitions.is_scan() || (0..table.clustering().len()).any(is_filtered);
+        // Slices are conditions like the others, unless they alone choose the rows of named partitions or of a token range.
+        let scans_everything = matches!(self.partitions, Partitions::Scan { token: None });
+        let are_conditions = scans_everything || (0..table.clustering().len()).any(is_filtered);
         let is_indexed = |at| {
             let index = index_for(table, self.key_columns + at, WHOLE);
             is_filtered(at) || index.is_some_and(|it| it.class.is_some())

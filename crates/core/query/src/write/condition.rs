@@ -23,6 +23,7 @@ use quorate_cql::ast::IfClause;
 use quorate_cql::ast::InValues;
 use quorate_cql::ast::Operator;
 use quorate_cql::ast::Target;
+use quorate_data::ColumnId;
 use quorate_types::RequestError;
 use quorate_value::CqlType;
 use quorate_value::Scalar;
@@ -52,6 +53,7 @@ pub(super) enum Wanted {
 pub(super) struct Condition {
     /// The column's place among all.
     pub(super) column: usize,
+    pub(super) id: ColumnId,
     pub(super) is_static: bool,
     column_type: CqlType,
     part: Part,
@@ -219,6 +221,7 @@ impl Condition {
         let position = table.position(name).unwrap_or_default();
         Ok(Self {
             column: position,
+            id: column.id,
             is_static: column.is_static(),
             column_type: whole.clone(),
             part,
@@ -270,22 +273,25 @@ impl Condition {
         value: Option<&Bytes>,
         wanted: Option<&Bytes>,
     ) -> Result<bool, RequestError> {
-        let Some(wanted) = wanted else {
+        // A non-frozen collection without elements is null.
+        let is_empty = |wanted: &&Bytes| {
+            self.non_frozen_collection().is_some() && wanted.iter().all(|byte| *byte == 0)
+        };
+        let Some(wanted) = wanted.filter(|wanted| !is_empty(wanted)) else {
+            let operand = match wanted.and(self.non_frozen_collection()) {
+                Some(kind) => format!("an empty {kind}"),
+                None => "null".to_owned(),
+            };
             return match operator {
                 Operator::Equal => Ok(value.is_none()),
                 Operator::NotEqual => Ok(value.is_some()),
                 _ => Err(invalid(format!(
-                    "Invalid comparison with null for operator \"{}\"",
+                    "Invalid comparison with {operand} for operator \"{}\"",
                     operator.as_str()
                 ))),
             };
         };
-        // Of elements that are written one by one there are none.
-        let empty = Bytes::from_static(&[0; 4]);
-        let has_elements = matches!(self.part, Part::Whole)
-            && self.cql_type.is_multi_cell()
-            && !matches!(self.cql_type, CqlType::UserType(_));
-        let Some(value) = value.or(has_elements.then_some(&empty)) else {
+        let Some(value) = value else {
             return Ok(operator == Operator::NotEqual);
         };
         let order = self.cql_type.compare(value, wanted);
@@ -298,6 +304,16 @@ impl Condition {
             Operator::GreaterOrEqual => order.is_ge(),
             _ => false,
         })
+    }
+
+    /// Returns the kind of collection, if the condition compares a whole non-frozen one.
+    const fn non_frozen_collection(&self) -> Option<&'static str> {
+        match (&self.part, &self.cql_type) {
+            (Part::Whole, CqlType::List(_)) => Some("list"),
+            (Part::Whole, CqlType::Set(_)) => Some("set"),
+            (Part::Whole, CqlType::Map(..)) => Some("map"),
+            _ => None,
+        }
     }
 
     fn contains(&self, value: &Bytes, wanted: &Bytes, is_key: bool) -> Result<bool, RequestError> {
@@ -461,6 +477,14 @@ impl Test {
 }
 
 impl Wanted {
+    /// Returns the conditions on columns.
+    pub(super) fn conditions(&self) -> &[Condition] {
+        match self {
+            Self::Absence | Self::Existence => &[],
+            Self::Conditions(conditions) => conditions,
+        }
+    }
+
     /// Whether it holds of a row, as SELECT * shows it; `exists` says whether it is there: SELECT * shows partitions without
     /// rows too.
     pub(super) fn holds(

@@ -4,6 +4,8 @@
 //! The client's node binds them to find the partition, and again to show the answer; the partition's home binds them to judge
 //! and to write, under a timestamp that is only known there.
 
+mod result;
+
 use super::Found;
 use super::ModifyPlan;
 use super::batch::Merged;
@@ -212,8 +214,7 @@ impl<'p> Conditional<'p> {
 
     /// The rows whose own content is looked at.
     fn tested_rows(&self) -> BTreeSet<&Bytes> {
-        let tested = self.parts.iter().filter(|part| part.plan.is_conditional());
-        tested.filter_map(|part| part.row.as_ref()).collect()
+        self.parts.iter().filter_map(Part::tested_row).collect()
     }
 
     fn conditions(&self) -> impl Iterator<Item = &'p If> {
@@ -323,64 +324,6 @@ impl<'p> Conditional<'p> {
             ..written
         })
     }
-
-    /// What the client sees. `refused_by`: the rows of which a condition did not hold.
-    pub fn result(
-        &self,
-        refused_by: Option<&DataReply>,
-        metadata: &Metadata,
-        context: &mut Context<'_>,
-    ) -> Result<ResultSet, RequestError> {
-        let alone = |is_applied| verdict(self.table, is_applied);
-        let (Some(rows), Some(condition)) = (refused_by, self.conditions().next()) else {
-            return Ok(alone(true));
-        };
-        let tested = self.tested_rows();
-        let only = (!tested.is_empty()).then_some(&tested);
-        let shown = Self::shown(condition, rows, only, metadata, context)?;
-        if shown.rows.is_empty() {
-            return Ok(alone(false));
-        }
-        let places = self.shown_columns(&shown.columns);
-        let columns = places.iter().filter_map(|place| shown.columns.get(*place));
-        let columns = std::iter::once(applied(self.table)).chain(columns.cloned());
-        let rows = shown.rows.iter().map(|row| {
-            let values = places
-                .iter()
-                .map(|place| row.get(*place).cloned().flatten());
-            std::iter::once(Some(said(false))).chain(values).collect()
-        });
-        Ok(ResultSet {
-            columns: columns.collect(),
-            rows: rows.collect(),
-            paging_state: None,
-            warnings: Vec::new(),
-        })
-    }
-
-    /// Which of all columns a refusal shows: those that conditions name, of each statement the rows' before the partition's; of a batch the
-    /// primary key too. Whoever asks for a whole row sees all.
-    fn shown_columns(&self, all: &[ColumnSpec]) -> Vec<usize> {
-        let mut named = Vec::new();
-        for condition in self.conditions() {
-            match &condition.wants {
-                Wanted::Absence | Wanted::Existence => return (0..all.len()).collect(),
-                Wanted::Conditions(conditions) => {
-                    for is_static in [false, true] {
-                        let own = conditions.iter().filter(|one| one.is_static == is_static);
-                        named.extend(own.map(|one| one.column));
-                    }
-                }
-            }
-        }
-        let keys = all.iter().enumerate().filter_map(|(place, shown)| {
-            let column = self.table.column(&shown.name)?;
-            (self.is_batch && column.is_primary_key()).then_some(place)
-        });
-        let mut seen = BTreeSet::new();
-        let places = keys.chain(named);
-        places.filter(|place| seen.insert(*place)).collect()
-    }
 }
 
 impl<'p> Part<'p> {
@@ -395,6 +338,13 @@ impl<'p> Part<'p> {
             markers,
             row: row.map(|clustering| row_suffix(&clustering)),
         })
+    }
+
+    /// Returns the row that the statement names, unless its conditions are on static columns only.
+    fn tested_row(&self) -> Option<&Bytes> {
+        let conditions = self.plan.condition.as_ref()?.wants.conditions();
+        let tests_row = conditions.is_empty() || conditions.iter().any(|one| !one.is_static);
+        self.row.as_ref().filter(|_| tests_row)
     }
 
     fn keys(&self, context: &mut Context<'_>) -> Result<Vec<Bytes>, RequestError> {
@@ -427,12 +377,19 @@ pub fn verdict(table: &TableSchema, is_applied: bool) -> ResultSet {
 /// Of one row, it cannot be wanted that it is there, that it is not, and something of its columns.
 fn judge_mixture(parts: &[Part<'_>]) -> Result<(), RequestError> {
     let mut by_row: BTreeMap<Option<&Bytes>, &Wanted> = BTreeMap::new();
-    for part in parts {
-        let Some(condition) = &part.plan.condition else {
-            continue;
-        };
-        let wants = &condition.wants;
-        let other = by_row.insert(part.row.as_ref(), wants);
+    let tests = parts.iter().flat_map(|part| {
+        let wants = part
+            .plan
+            .condition
+            .as_ref()
+            .map(|condition| &condition.wants);
+        let mut conditions = wants.iter().flat_map(|wants| wants.conditions());
+        let static_row = conditions.any(|one| one.is_static).then_some(None);
+        let rows = std::iter::once(part.tested_row()).chain(static_row);
+        rows.filter_map(move |row| Some((row, wants?)))
+    });
+    for (row, wants) in tests {
+        let other = by_row.insert(row, wants);
         let refused = match (other, wants) {
             (Some(Wanted::Absence), Wanted::Existence)
             | (Some(Wanted::Existence), Wanted::Absence) => {

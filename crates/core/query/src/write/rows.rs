@@ -158,15 +158,17 @@ impl ModifyPlan {
         found: &Found,
     ) -> Result<Vec<Mutation>, RequestError> {
         let mut mutations = Vec::with_capacity(keys.len());
+        // An index can refer to an element that the same statement adds to a new row.
+        let empty = Row::default();
         for key in keys {
             let mut mutation = self.mutation(key.clone());
-            let before = found.static_row(self.table.id, key);
+            let before = found.static_row(self.table.id, key).or(Some(&empty));
             let static_row = self.changed_statics(rows.len(), stamp, scope, before)?;
             if !static_row.is_empty() && (!rows.is_empty() || !self.writes_rows) {
                 mutation.insert(static_suffix(), &static_row);
             }
             for place in rows {
-                let before = found.row(self.table.id, key, place);
+                let before = found.row(self.table.id, key, place).or(Some(&empty));
                 let row = changed(&self.regulars, stamp, scope, before)?;
                 if !row.is_empty() {
                     mutation.insert(row_suffix(place), &row);

@@ -87,7 +87,8 @@ fn parts_of_collections_are_compared() {
          UPDATE c SET z = {2} WHERE k = 1 IF m CONTAINS KEY 'z' => false {'a': 1, 'b': 2}
          UPDATE c SET f = [1] WHERE k = 1 IF f = [] => true
          UPDATE c SET l = null WHERE k = 1 IF l > [5] => true
-         UPDATE c SET l = null WHERE k = 1 IF l < [5] AND l = [] AND l = null => true
+         UPDATE c SET l = null WHERE k = 1 IF l = [] AND l = null => true
+         UPDATE c SET l = null WHERE k = 1 IF l < [5] => false null
          UPDATE c SET l = null WHERE k = 1 IF l >= [5] => false null",
     );
     assert!(

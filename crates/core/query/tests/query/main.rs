@@ -7,6 +7,7 @@
 
 mod authorize;
 mod binding;
+mod cassandra;
 mod collections;
 mod composites;
 mod conditions;
