@@ -12,7 +12,7 @@
 #   latte        the load generator
 #   wasm         the WebAssembly examples
 #   processor    the tests on emulated processors
-#   go, node, shellcheck   these tools alone
+#   go, java, node, shellcheck   these tools alone
 #
 # Debian packages need root, or sudo without a password. Otherwise the script prints the command to
 # run and fails.
@@ -87,8 +87,11 @@ check() { # job
         drivers)
             check go
             check node
-            need_program javac default-jdk-headless "compiles the Java test programs"
-            need_program mvn maven "downloads the Java driver"
+            check java
+            ;;
+        java)
+            need_program javac default-jdk-headless "compiles the Java test programs, and runs Cassandra"
+            need_program mvn maven "downloads the Java driver and Cassandra"
             ;;
         latte)
             need_program pkg-config pkg-config "compiles latte"

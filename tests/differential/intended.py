@@ -1,0 +1,43 @@
+"""The differences from Cassandra that are intended. docs/reference/cassandra.md lists them for users.
+
+The generator avoids three more:
+
+- Lists with the same timestamp. Cassandra concatenates two lists that separate requests write with one timestamp, so a
+  retried INSERT duplicates the elements.
+- Decimals with trailing zeros in a clustering column, which Quorate returns in a normal form.
+- Tuples with trailing nulls in a clustering column, which Quorate returns without them. Drivers read both alike.
+"""
+
+import re
+
+SERVER_ERROR, READ_FAILURE = 0x0000, 0x1300
+# Statements that Cassandra rejects and Quorate supports.
+EXTENSIONS = {
+    "Cannot page queries with both ORDER BY and a IN": "ORDER BY with IN and paging",
+    "SELECT DISTINCT queries must only request partition key": "DISTINCT with IN and ORDER BY",
+    "IN on the clustering key columns is not supported with conditional": "IN beside a condition in a batch",
+}
+# Cassandra reports these only when it gets to the value, which depends on the data.
+INVALID_VALUES = re.compile("Invalid (comparison with|'unset' value in condition|null value for|negative list index)")
+
+
+def reason(request, cassandra, quorate, control):
+    """Returns the name of the intended difference that these answers show, if any."""
+    text = str(request)
+    if control and "error" not in quorate and quorate["rows"] == control.get("rows"):
+        return "an index query returns what Cassandra returns without the index"
+    if cassandra.get("error") in (SERVER_ERROR, READ_FAILURE):
+        return "Cassandra fails with an internal error"
+    if "error" in cassandra:
+        message = (control if control and "error" in control else cassandra)["message"]
+        return next((name for start, name in EXTENSIONS.items() if start in message and "error" not in quorate), None)
+    if "error" in quorate:
+        is_unreached = " IN ()" in text or cassandra["rows"][:1] and cassandra["rows"][0][0] == "00"
+        if is_unreached and INVALID_VALUES.match(quorate["message"]):
+            return "an invalid value is rejected even if it is not needed"
+        return None
+    if "LegacyTimeUUIDType" in str(cassandra["columns"]) and cassandra["rows"] == quorate["rows"]:
+        return "min and max of a timeuuid have the type timeuuid"
+    if "FROM durations" in text and str(quorate).replace(b'"0ns"'.hex(), b'""'.hex()) == str(cassandra):
+        return "the JSON of a zero duration is 0ns"
+    return None

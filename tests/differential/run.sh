@@ -1,0 +1,23 @@
+#!/usr/bin/env bash
+# Starts Apache Cassandra and one Quorate node on loopback, and runs compare.py against both. Run it through
+# scripts/env.sh. Arguments go to compare.py.
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/../.."
+readonly host=127.0.249.2
+cargo build --quiet --workspace --bin quorate --example cassandra
+
+work=$(mktemp -d)
+"$CARGO_TARGET_DIR/debug/quorate" serve --set "data_directory=$work/data" --set "listen_address=$host" \
+    --set "seeds=$host" --set authentication=false --set commit_log_sync=periodic \
+    --set "internode_secret=a secret for this test" 2>"$work/log" &
+node=$!
+coproc CASSANDRA { "$CARGO_TARGET_DIR/debug/examples/cassandra"; }
+input=${CASSANDRA[1]}
+trap 'exec {input}>&-; kill "$node"; wait; rm -rf "$work"' EXIT
+
+read -r address <&"${CASSANDRA[0]}"
+until grep -q ' serving' "$work/log"; do
+    kill -0 "$node" || { cat "$work/log" && exit 1; }
+    sleep 0.1
+done
+python3 -B tests/differential/compare.py "${address%:*}" "$host" "$@"
