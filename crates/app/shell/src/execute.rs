@@ -3,6 +3,7 @@
 use crate::describe::write_description;
 use crate::errors::ShellError;
 use crate::format::OutputFormat;
+use crate::format::escape_controls;
 use crate::format::printer;
 use crate::session::Session;
 use crate::trace::write_trace;
@@ -93,8 +94,13 @@ impl Session {
                 None => break,
             }
         }
-        let columns = self.output.screen(false).columns;
-        Ok(write_description(self.output.results(), &rows, columns)?)
+        let screen = self.output.screen(false);
+        let mut text = Vec::new();
+        write_description(&mut text, &rows, screen.columns)?;
+        if screen.is_terminal {
+            text = escape_controls(&String::from_utf8_lossy(&text)).into_bytes();
+        }
+        Ok(self.output.results().write_all(&text)?)
     }
 
     async fn print_pages(

@@ -11,6 +11,7 @@ mod width;
 pub(crate) use csv::Dialect;
 pub(crate) use csv::write_record;
 pub(crate) use style::Style;
+pub(crate) use width::escape_controls;
 pub(crate) use width::fit;
 pub(crate) use width::printable;
 pub(crate) use width::width;
@@ -78,6 +79,8 @@ pub(crate) struct Screen {
     pub(crate) columns: Option<usize>,
     /// Whether each page of rows is looked at alone, so that it needs its own header.
     pub(crate) is_paged: bool,
+    /// Whether the output goes to a terminal, which must not receive control characters from data.
+    pub(crate) is_terminal: bool,
 }
 
 /// Writes the pages of one result.
@@ -97,7 +100,7 @@ pub(crate) fn printer(format: OutputFormat, screen: Screen) -> Box<dyn Printer> 
         OutputFormat::Table => Box::new(table::Table::new(screen)),
         OutputFormat::Expanded => Box::new(expanded::Expanded::new(screen)),
         OutputFormat::Json => Box::new(json::Json),
-        OutputFormat::Csv => Box::new(csv::Csv::default()),
+        OutputFormat::Csv => Box::new(csv::Csv::new(screen)),
     }
 }
 

@@ -22,12 +22,13 @@ const TOPICS: [(&str, &str); 48] = [
          COPY table [(column, …)] TO 'file' | STDOUT [WITH option = value [AND …]]\n\
          Imports or exports CSV data.\n\
          Common options: HEADER, DELIMITER, QUOTE, ESCAPE, NULL, DATETIMEFORMAT, DECIMALSEP, THOUSANDSSEP,\n\
-         BOOLSTYLE, NUMPROCESSES, MAXATTEMPTS, REPORTFREQUENCY, ENCODING (utf8).\n\
+         BOOLSTYLE, NUMPROCESSES, MAXATTEMPTS, REPORTFREQUENCY, ENCODING, ESCAPEFORMULAS.\n\
          COPY FROM: SKIPROWS, MAXROWS, SKIPCOLS, MAXPARSEERRORS, MAXINSERTERRORS, ERRFILE, CHUNKSIZE,\n\
-         MINBATCHSIZE, MAXBATCHSIZE, INGESTRATE, TTL, COMMENT, RESUME.\n\
+         MINBATCHSIZE, MAXBATCHSIZE, INGESTRATE, TTL, COMMENT, RESUME, FORMAT, TRIM.\n\
          COPY TO: PAGESIZE, BEGINTOKEN, ENDTOKEN.\n\
-         With HEADER = TRUE and no column list, COPY FROM takes the column names from the header.\n\
-         An empty field is null. Failed rows are written to ERRFILE (default import_ks_table.err),\n\
+         COPY FROM detects the delimiter, encoding, header and quoting style; options override this.\n\
+         Without a column list, it takes the column names from the header.\n\
+         An empty field is null, and \"\" is empty text. Failed rows are written to ERRFILE (default import_ks_table.err),\n\
          each after a comment line with the error; import that file with COMMENT = '#'.\n\
          RESUME = TRUE continues an interrupted import.\n\
          To end input from STDIN, enter a line that contains only \\.",

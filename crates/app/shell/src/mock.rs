@@ -142,3 +142,15 @@ pub(crate) fn rows(rows: Vec<Vec<proto::Value>>, paging_state: &str) -> proto::E
         ..Default::default()
     }
 }
+
+/// The answer to COPY's query of `system_schema.columns`.
+pub(crate) fn column_kinds(kinds: &[(&str, &str)]) -> Response {
+    let kinds = kinds
+        .iter()
+        .map(|(name, kind)| vec![text(name), text(kind)]);
+    let mut response = rows(kinds.collect(), "");
+    if let Some(proto::execute_response::Result::Rows(rows)) = &mut response.result {
+        rows.columns = vec![column("column_name", "text"), column("kind", "text")];
+    }
+    Response::Execute(response)
+}

@@ -4,6 +4,7 @@
 
 use crate::format::Screen;
 use crate::format::Style;
+use crate::format::escape_controls;
 use crate::terminal::Terminal;
 use std::fs::File;
 use std::fs::OpenOptions;
@@ -81,8 +82,9 @@ impl Output {
 
     /// Says something about what happened.
     pub(crate) fn message(&mut self, text: &str) -> io::Result<()> {
+        let text = escape_controls(text);
         if self.is_for_programs {
-            return self.note(text);
+            return self.note(&text);
         }
         writeln!(self.results, "{text}")?;
         self.results.flush()
@@ -97,7 +99,7 @@ impl Output {
     /// Says what went wrong.
     pub(crate) fn error(&mut self, text: &str) -> io::Result<()> {
         self.flush()?;
-        let text = Style::Error.paint(text, self.error_color);
+        let text = Style::Error.paint(&escape_controls(text), self.error_color);
         writeln!(self.errors, "{text}")
     }
 
@@ -117,7 +119,13 @@ impl Output {
             color: self.color,
             columns: self.terminal.as_ref().and_then(|t| t.columns()),
             is_paged,
+            is_terminal: self.is_terminal(),
         }
+    }
+
+    /// Returns whether standard output is a terminal.
+    pub(crate) const fn is_terminal(&self) -> bool {
+        self.terminal.is_some()
     }
 
     pub(crate) const fn color(&self) -> bool {

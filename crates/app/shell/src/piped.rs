@@ -1,12 +1,17 @@
 //! A script on standard input: statements run as soon as they are whole, and what COPY FROM STDIN
 //! reads follows its line, as in the files that other shells of this kind take.
 
+use crate::copy::needs_decoding;
 use crate::errors::ShellError;
 use crate::script::is_complete;
+use crate::script::normalize;
+use crate::script::read_script;
 use crate::script::units;
+use crate::script::utf8;
 use crate::session::Flow;
 use crate::session::Session;
 use std::io;
+use std::io::BufRead;
 
 /// What errors of statements that came by --execute or a pipe are headed with.
 pub(crate) const STDIN_NAME: &str = "<stdin>";
@@ -14,6 +19,12 @@ pub(crate) const STDIN_NAME: &str = "<stdin>";
 /// Runs standard input.
 pub(crate) async fn run(session: &mut Session) -> Result<Flow, ShellError> {
     session.is_piped = true;
+    let is_encoded =
+        tokio::task::spawn_blocking(|| io::stdin().lock().fill_buf().map(needs_decoding));
+    if is_encoded.await.map_err(io::Error::other)?? {
+        let text = read_script(Box::new(io::stdin()), STDIN_NAME, &mut session.output)?;
+        return session.run_script(&text, STDIN_NAME).await;
+    }
     let mut script = Script::default();
     loop {
         let line = tokio::task::spawn_blocking(next_line)
@@ -22,6 +33,7 @@ pub(crate) async fn run(session: &mut Session) -> Result<Flow, ShellError> {
         let Some(line) = line else {
             break;
         };
+        let line = utf8(line, STDIN_NAME, script.lines)?;
         for text in script.add(&line) {
             if run_text(session, &text).await? == Flow::Exit {
                 return Ok(Flow::Exit);
@@ -35,9 +47,9 @@ async fn run_text(session: &mut Session, text: &Text) -> Result<Flow, ShellError
     session.run_part(&text.text, STDIN_NAME, text.line).await
 }
 
-fn next_line() -> io::Result<Option<String>> {
-    let mut line = String::new();
-    let count = io::stdin().read_line(&mut line)?;
+fn next_line() -> io::Result<Option<Vec<u8>>> {
+    let mut line = Vec::new();
+    let count = io::stdin().lock().read_until(b'\n', &mut line)?;
     Ok((count > 0).then_some(line))
 }
 
@@ -68,6 +80,13 @@ impl Script {
         let is_first = self.pending.text.is_empty();
         self.pending.text.push_str(line);
         self.lines += 1;
+        // The line may continue a string, so the whole pending text is normalized.
+        if line
+            .trim_end_matches("\r\n")
+            .contains(['\r', '\u{feff}', '\u{a0}'])
+        {
+            self.pending.text = normalize(std::mem::take(&mut self.pending.text));
+        }
         // Without a semicolon only commands end, which take one line, or few.
         if is_first || self.is_ready || line.contains(';') || starts_command(&self.pending.text) {
             self.is_ready = is_complete(&self.pending.text);
@@ -145,6 +164,14 @@ mod tests {
                 (2, "HELP\n".to_owned()),
                 (4, "SELECT 2".to_owned()),
             ]
+        );
+    }
+
+    #[test]
+    fn piped_script_may_have_a_bom_and_cr_line_ends() {
+        assert_eq!(
+            run(&["\u{feff}-- load\rSELECT 1;\r"]),
+            [(0, "   -- load\nSELECT 1;\n".to_owned())]
         );
     }
 

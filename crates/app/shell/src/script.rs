@@ -9,11 +9,18 @@
 //! * **U1** Units are in order and do not overlap; what is between them is blank or a comment.
 //! * **U2** Only the last unit can be incomplete.
 
+mod text;
+
+pub(crate) use text::normalize;
+pub(crate) use text::read_script;
+pub(crate) use text::utf8;
+
 use crate::command::is_command_word;
 use crate::copy;
 use quorate_cql::Ending;
 use quorate_cql::Token;
 use quorate_cql::TokenKind;
+use quorate_cql::Unterminated;
 use quorate_cql::split_statements;
 use quorate_cql::tokenize;
 use std::ops::Range;
@@ -54,6 +61,16 @@ pub(crate) fn units(text: &str) -> Vec<Unit> {
             index += 1;
             continue;
         }
+        if first.kind == TokenKind::Unterminated(Unterminated::Comment) {
+            // An unclosed comment hides the rest of the script, which must not pass unnoticed.
+            units.push(Unit {
+                range: first.range.clone(),
+                end: text.len(),
+                kind: UnitKind::Statement,
+                is_complete: false,
+            });
+            break;
+        }
         let before = units.len();
         if is_command_word(word) {
             units.push(command(text, &tokens, index));
@@ -74,14 +91,22 @@ pub(crate) fn units(text: &str) -> Vec<Unit> {
 
 /// Whether a line editor can hand the text over: every unit in it is whole.
 pub(crate) fn is_complete(text: &str) -> bool {
-    match units(text).last() {
-        Some(last) => last.is_complete,
-        // Blank, or comments; of an open comment the editor wants the rest.
-        None => !matches!(
-            tokenize(text).last().map(|token| token.kind),
-            Some(TokenKind::Unterminated(_))
-        ),
-    }
+    units(text).last().is_none_or(|last| last.is_complete)
+}
+
+/// Returns the error message for an incomplete unit at the start of `rest`, the end of a script.
+pub(crate) fn incomplete_statement(rest: &str) -> String {
+    const MESSAGE: &str = "Incomplete statement at end of file";
+    let Some(TokenKind::Unterminated(open)) = tokenize(rest).last().map(|token| token.kind) else {
+        return MESSAGE.to_owned();
+    };
+    let opening = match open {
+        Unterminated::Comment => "a comment (/*)",
+        Unterminated::String => "a string (')",
+        Unterminated::DollarString => "a string ($$)",
+        Unterminated::QuotedIdentifier => "a quoted name (\")",
+    };
+    format!("{MESSAGE}: {opening} is never closed")
 }
 
 /// The line, counted from 1, of a byte of the text.
@@ -244,6 +269,13 @@ mod tests {
         assert_eq!(cut("COPY ks.t FROM"), ["C:COPY ks.t FROM…"]);
         assert_eq!(cut("COPY ks.t FROM STDIN\n"), ["C:COPY ks.t FROM STDIN"]);
         assert_eq!(cut("COPY ks.t TO 'x' WITH"), ["C:COPY ks.t TO 'x' WITH…"]);
+    }
+
+    #[test]
+    fn unclosed_comment_is_an_incomplete_unit() {
+        assert_eq!(cut("/* load\nSELECT 1;"), ["S:/* load\nSELECT 1;…"]);
+        assert_eq!(cut("SELECT 1; /* x"), ["S:SELECT 1", "S:/* x…"]);
+        assert_eq!(cut("HELP\n/* x"), ["C:HELP", "S:/* x…"]);
     }
 
     #[test]

@@ -14,7 +14,9 @@ use crate::format::OutputFormat;
 use crate::output::Output;
 use crate::script::Unit;
 use crate::script::UnitKind;
+use crate::script::incomplete_statement;
 use crate::script::line_of;
+use crate::script::read_script;
 use crate::script::units;
 use quorate_client::Access;
 use quorate_client::Client;
@@ -146,7 +148,8 @@ impl Session {
         let body = text.get(unit.range.clone()).unwrap_or_default();
         let flow = match unit.kind {
             UnitKind::Statement if !unit.is_complete => {
-                return Err(ShellError::command("Incomplete statement at end of file"));
+                let rest = text.get(unit.range.start..).unwrap_or_default();
+                return Err(ShellError::Command(incomplete_statement(rest)));
             }
             UnitKind::Statement => self.run_statement(body).await.map(|()| Flow::Continue)?,
             UnitKind::Command => {
@@ -214,11 +217,13 @@ impl Session {
                     "SOURCE commands are nested {SOURCE_DEPTH_MAX} deep; check whether the files include each other"
                 )));
             }
-            let text = std::fs::read_to_string(path).map_err(|error| {
+            let file = std::fs::File::open(path).map_err(|error| {
                 ShellError::command(format!("Could not open '{}': {error}", path.display()))
             })?;
+            let name = path.display().to_string();
+            let text = read_script(Box::new(file), &name, &mut self.output)?;
             self.source_depth += 1;
-            let result = self.run_script(&text, &path.display().to_string()).await;
+            let result = self.run_script(&text, &name).await;
             self.source_depth -= 1;
             result
         })

@@ -5,6 +5,7 @@ use crate::mock::MockNode;
 use crate::mock::Sink;
 use crate::mock::carts;
 use crate::mock::column;
+use crate::mock::column_kinds;
 use crate::mock::int;
 use crate::mock::rows;
 use crate::mock::session;
@@ -269,6 +270,7 @@ impl Table {
             Request::Prepare(prepare) => return Ok(Response::Prepare(prepared(&prepare.cql))),
             Request::Execute(execute) => match &execute.statement {
                 Some(Statement::PreparedId(id)) => vec![ordered(id, &execute.values)],
+                Some(Statement::Cql(_)) => return Ok(column_kinds(&[("k", "partition_key")])),
                 other => panic!("{other:?}"),
             },
             Request::Batch(batch) => batch
@@ -422,7 +424,7 @@ async fn a_load_writes_every_row_though_requests_fail_in_between() {
         "{said}"
     );
     assert!(said.contains(" seconds (0 skipped)."), "{said}");
-    assert!(said.contains("requests were repeated."), "{said}");
+    assert!(said.contains("requests were retried."), "{said}");
     assert_eq!(table.rows.lock().unwrap().len(), 200);
     let last = Some(Kind::Text("tea 1999".to_owned()));
     assert_eq!(table.values(199)[1], last);
@@ -444,7 +446,7 @@ async fn rows_before_one_without_an_end_are_written() {
     assert!(refused.is_err());
     let said = sink.take();
     assert!(
-        said.contains("is a quote missing?") && said.contains("line 3"),
+        said.contains("A closing quote may be missing") && said.contains("line 3"),
         "{said}"
     );
     assert_eq!(table.rows.lock().unwrap().len(), 1);
@@ -489,12 +491,13 @@ async fn rows_that_fail_are_put_aside_with_their_reason() {
     let said = sink.take();
     assert!(said.contains("2 rows imported from 1 files"), "{said}");
     assert!(said.contains("Failed to import 4 rows"), "{said}");
+    assert!(said.contains("line 3, column v: invalid input"), "{said}");
     let rejects = rejects(folder.path());
-    assert!(rejects.starts_with("k,item,v\n# row "), "{rejects}");
+    assert!(rejects.starts_with("k,item,v\n# line "), "{rejects}");
     for expected in [
-        "# row 1: InvalidRequest: Error from server: code=2200 [Invalid query] message=\"13 is refused\"\n13,a,1\n",
-        "# row 2: ParseError: field 3: Unable to make int from 'x'\n14,b,x\n",
-        "# row 3: ParseError: Invalid row length 2 should be 3\n15,c\n",
+        "# line 2: InvalidRequest: Error from server: code=2200 [Invalid query] message=\"13 is refused\"\n13,a,1\n",
+        "# line 3, column v: invalid input for type int: 'x'\n14,b,x\n",
+        "# line 4: expected 3 fields, but found 2 in '15,c'.\n15,c\n",
         "\n13,e,5\n",
     ] {
         assert!(rejects.contains(expected), "{rejects}");

@@ -1,4 +1,4 @@
-//! Reads the COPY command. Decides nothing about what it does.
+//! Parses the COPY command.
 
 use super::options::CopyOptions;
 use super::options::Direction;
@@ -15,32 +15,31 @@ use std::path::PathBuf;
 pub(crate) struct CopyCommand {
     pub(crate) keyspace: Option<String>,
     pub(crate) table: String,
-    /// `None`: those of the header, or all of the table.
+    /// The column list. Without one, the header's columns or all columns are used.
     pub(crate) columns: Option<Vec<String>>,
     pub(crate) direction: Direction,
-    /// `None`: standard input or output.
+    /// The file, or `None` for STDIN and STDOUT.
     pub(crate) file: Option<PathBuf>,
     pub(crate) options: CopyOptions,
 }
 
 impl CopyCommand {
-    /// Reads a command; the error says what was expected.
+    /// Parses a command.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         parse(text).map_err(|error| match error {
-            Unread::More(expected) => format!("expected {expected} at the end of COPY"),
-            Unread::Wrong(message) => message,
+            ParseError::Incomplete(expected) => format!("expected {expected} at the end of COPY"),
+            ParseError::Invalid(message) => message,
         })
     }
 }
 
-/// Whether nothing must follow for the text to be a COPY command. What can't become one is whole:
-/// more of it would not help.
+/// Returns whether a COPY command needs no more input. An invalid command counts as complete.
 pub(crate) fn is_whole(text: &str) -> bool {
-    // What follows the line of one that reads standard input is data.
-    !matches!(parse(text), Err(Unread::More(_))) || reads_stdin(text)
+    // The lines after COPY FROM STDIN are data.
+    !matches!(parse(text), Err(ParseError::Incomplete(_))) || reads_stdin(text)
 }
 
-/// Whether the text says that data follows on standard input.
+/// Returns whether the text is a COPY FROM STDIN command, valid or not.
 pub(super) fn reads_stdin(text: &str) -> bool {
     let words = words(text);
     let is =
@@ -50,12 +49,12 @@ pub(super) fn reads_stdin(text: &str) -> bool {
         && pairs.any(|pair| matches!(pair, [one, next] if is(one, "FROM") && is(next, "STDIN")))
 }
 
-/// Why a text was not read as a COPY command.
+/// A syntax error in a COPY command.
 #[derive(Debug, PartialEq, Eq)]
-enum Unread {
-    /// It ends too early.
-    More(&'static str),
-    Wrong(String),
+enum ParseError {
+    /// The command ends where this element is expected.
+    Incomplete(&'static str),
+    Invalid(String),
 }
 
 struct Parser<'t> {
@@ -63,7 +62,7 @@ struct Parser<'t> {
     tokens: std::iter::Peekable<std::vec::IntoIter<Token>>,
 }
 
-fn parse(text: &str) -> Result<CopyCommand, Unread> {
+fn parse(text: &str) -> Result<CopyCommand, ParseError> {
     let tokens: Vec<Token> = tokenize(text)
         .into_iter()
         .filter(|token| token.kind != TokenKind::Comment)
@@ -87,9 +86,8 @@ fn parse(text: &str) -> Result<CopyCommand, Unread> {
     let direction = parser.direction()?;
     let file = parser.file(direction)?;
     let options = parser.options()?;
-    if let Some((token, piece)) = parser.next() {
-        let _ = token;
-        return Err(Unread::Wrong(format!(
+    if let Some((_, piece)) = parser.next() {
+        return Err(ParseError::Invalid(format!(
             "expected the end of COPY, got '{piece}'"
         )));
     }
@@ -99,7 +97,7 @@ fn parse(text: &str) -> Result<CopyCommand, Unread> {
         columns,
         direction,
         file,
-        options: CopyOptions::new(direction, &options).map_err(Unread::Wrong)?,
+        options: CopyOptions::new(direction, &options).map_err(ParseError::Invalid)?,
     })
 }
 
@@ -119,23 +117,23 @@ impl Parser<'_> {
         self.tokens.next_if(is_it).is_some()
     }
 
-    fn expect(&mut self, word: &'static str) -> Result<(), Unread> {
+    fn expect(&mut self, word: &'static str) -> Result<(), ParseError> {
         if self.accept(word) {
             return Ok(());
         }
         Err(self.unexpected(word))
     }
 
-    fn unexpected(&mut self, expected: &'static str) -> Unread {
+    fn unexpected(&mut self, expected: &'static str) -> ParseError {
         match self.next() {
             Some((token, piece)) if !is_open(&token) => {
-                Unread::Wrong(format!("expected {expected}, got '{piece}'"))
+                ParseError::Invalid(format!("expected {expected}, got '{piece}'"))
             }
-            Some(_) | None => Unread::More(expected),
+            Some(_) | None => ParseError::Incomplete(expected),
         }
     }
 
-    fn name(&mut self, what: &'static str) -> Result<String, Unread> {
+    fn name(&mut self, what: &'static str) -> Result<String, ParseError> {
         let is_name = |token: &Token| {
             matches!(
                 token.kind,
@@ -154,7 +152,7 @@ impl Parser<'_> {
         }
     }
 
-    fn columns(&mut self) -> Result<Vec<String>, Unread> {
+    fn columns(&mut self) -> Result<Vec<String>, ParseError> {
         let mut columns = vec![self.name("a column")?];
         while self.accept(",") {
             columns.push(self.name("a column")?);
@@ -163,7 +161,7 @@ impl Parser<'_> {
         Ok(columns)
     }
 
-    fn direction(&mut self) -> Result<Direction, Unread> {
+    fn direction(&mut self) -> Result<Direction, ParseError> {
         if self.accept("FROM") {
             return Ok(Direction::From);
         }
@@ -173,7 +171,7 @@ impl Parser<'_> {
         Err(self.unexpected("FROM or TO"))
     }
 
-    fn file(&mut self, direction: Direction) -> Result<Option<PathBuf>, Unread> {
+    fn file(&mut self, direction: Direction) -> Result<Option<PathBuf>, ParseError> {
         let (expected, standard) = match direction {
             Direction::From => ("a file name in quotes, or STDIN", "STDIN"),
             Direction::To => ("a file name in quotes, or STDOUT", "STDOUT"),
@@ -191,18 +189,20 @@ impl Parser<'_> {
         }
     }
 
-    fn options(&mut self) -> Result<Vec<(String, String)>, Unread> {
+    fn options(&mut self) -> Result<Vec<(String, String)>, ParseError> {
         let mut options = Vec::new();
         if !self.accept("WITH") {
             return Ok(options);
         }
         loop {
             let Some((token, name)) = self.next() else {
-                return Err(Unread::More("an option"));
+                return Err(ParseError::Incomplete("an option"));
             };
-            // Keywords too: NULL is an option.
+            // Keywords are accepted, because NULL is the name of an option.
             if !name.chars().all(|c| c.is_ascii_alphabetic() || c == '_') || is_open(&token) {
-                return Err(Unread::Wrong(format!("expected an option, got '{name}'")));
+                return Err(ParseError::Invalid(format!(
+                    "expected an option, got '{name}'"
+                )));
             }
             self.expect("=")?;
             options.push((name.to_ascii_uppercase(), self.value()?));
@@ -212,17 +212,17 @@ impl Parser<'_> {
         }
     }
 
-    /// A value: a string, or a word or number, which may have a sign.
-    fn value(&mut self) -> Result<String, Unread> {
+    /// Parses an option value: a string, a word, or a number with an optional minus sign.
+    fn value(&mut self) -> Result<String, ParseError> {
         let sign = if self.accept("-") { "-" } else { "" };
         match self.next() {
-            None => Err(Unread::More("a value")),
-            Some((token, _)) if is_open(&token) => Err(Unread::More("a value")),
+            None => Err(ParseError::Incomplete("a value")),
+            Some((token, _)) if is_open(&token) => Err(ParseError::Incomplete("a value")),
             Some((token, piece)) => match token.kind {
                 TokenKind::String => Ok(unquoted(&piece, '\'')),
-                TokenKind::Symbol | TokenKind::Unknown => {
-                    Err(Unread::Wrong(format!("expected a value, got '{piece}'")))
-                }
+                TokenKind::Symbol | TokenKind::Unknown => Err(ParseError::Invalid(format!(
+                    "expected a value, got '{piece}'"
+                ))),
                 _ => Ok(format!("{sign}{piece}")),
             },
         }
@@ -238,7 +238,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_command_is_read_with_its_names_and_options() {
+    fn parses_names_and_options() {
         let command = CopyCommand::parse(
             "copy Shop.\"Carts\" (user, \"Item\") from '/tmp/it''s.csv' \
              with header = true and null='NA' and MAXROWS = -1 and delimiter='\\t'",
@@ -253,8 +253,11 @@ mod tests {
         assert_eq!(command.direction, Direction::From);
         assert_eq!(command.file, Some("/tmp/it's.csv".into()));
         let options = command.options;
-        assert!(options.header);
-        assert_eq!((options.null.as_str(), options.delimiter), ("NA", b'\t'));
+        assert_eq!(options.header, Some(true));
+        assert_eq!(
+            (options.null.as_str(), options.delimiter),
+            ("NA", Some(b'\t'))
+        );
         assert_eq!(options.max_rows, None);
         let plain = CopyCommand::parse("COPY t TO STDOUT").unwrap();
         assert_eq!(
@@ -264,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_is_whole_when_more_is_not_needed() {
+    fn incomplete_commands_need_more_input() {
         for open in [
             "COPY",
             "COPY t",
@@ -289,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_named() {
+    fn syntax_errors_name_the_expected_token() {
         for (text, expected) in [
             ("COPY t", "expected FROM or TO at the end of COPY"),
             ("COPY t FORM 'x'", "expected FROM or TO, got 'FORM'"),

@@ -1,38 +1,36 @@
-//! COPY FROM: prepares the statement, lets the reader read and the loader write, and keeps the books.
+//! COPY FROM: opens the input, prepares the writes, runs the load and reports its outcome.
 //!
-//! What a file says of counters is added to them. Nothing of it can be done twice without harm, so rows go one by
-//! one, without a timestamp, and those of which nobody knows whether they were counted are left to the user.
+//! Counter values are added to the counters. An increment is not idempotent, so each row is sent
+//! alone and without a timestamp, and a row with an unknown outcome goes to the error file.
 
 use super::CopyCommand;
-use super::books::Books;
 use super::load::Loader;
-use super::load::Settled;
+use super::load::WriteResult;
+use super::open::open;
+use super::open::warning;
 use super::options::CopyOptions;
+use super::outcome::Outcome;
 use super::progress::Progress;
 use super::qualified;
-use super::reader;
 use super::reader::Event;
 use super::reader::Events;
-use super::reader::Plan;
-use super::reader::Records;
+use super::reader::Reader;
 use super::rejects::Rejects;
-use super::resume::Mark;
-use super::resume::MarkFile;
+use super::resume::Checkpoint;
+use super::resume::CheckpointFile;
 use super::resume::Prefix;
 use super::source::Source;
-use super::values::Field;
+use super::table::Column;
+use super::table::Writes;
+use super::table::columns_of;
 use crate::errors::ShellError;
+use crate::format::escape_controls;
+use crate::output::Output;
 use crate::session::Session;
-use csv::ByteRecord;
 use quorate_client::Client;
-use quorate_client::ColumnSpec;
-use quorate_client::PreparedStatement;
 use quorate_client::RequestOptions;
-use quorate_cql::quote_identifier;
-use quorate_value::Scalar;
 use std::io;
 use std::io::IsTerminal;
-use std::io::Read;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -40,14 +38,13 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::sync::mpsc;
+use tokio::task::JoinError;
 use tokio::task::JoinSet;
 use tokio::time::Interval;
 
-/// Between two marks of how far the load is.
-const MARKED_EVERY: Duration = Duration::from_secs(1);
+const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Between two looks at whether there is something to show.
-const LOOKED_EVERY: Duration = Duration::from_millis(100);
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Session {
     pub(super) async fn copy_from(
@@ -59,393 +56,263 @@ impl Session {
     ) -> Result<(), ShellError> {
         let table = qualified(keyspace, &command.table);
         let options = command.options.clone();
+        let known = columns_of(client, keyspace, &command.table).await?;
         if command.file.is_none() && io::stdin().is_terminal() {
             self.output
                 .message("[Use \\. on a line by itself to end input]")?;
         }
-        let mark = source.path().zip(source.bytes()).map(|(path, bytes)| Mark {
-            source: path.to_owned(),
-            bytes,
-            rows: 0,
-        });
+        let checkpoint = source
+            .path()
+            .zip(source.bytes())
+            .map(|(path, bytes)| Checkpoint {
+                source: path.to_owned(),
+                bytes,
+                rows: 0,
+            });
         let name = format!("import_{keyspace}_{}", command.table);
         let rejects_path = options.error_file.clone();
         let rejects_path = rejects_path.unwrap_or_else(|| PathBuf::from(format!("{name}.err")));
-        let mark_file = MarkFile::new(rejects_path.with_file_name(format!("{name}.resume")));
-        let resumed = self.resumed(&options, mark.as_ref(), &mark_file)?;
+        let checkpoint_file =
+            CheckpointFile::new(rejects_path.with_file_name(format!("{name}.resume")));
+        let resumed = self.resumed_records(&options, checkpoint.as_ref(), &checkpoint_file)?;
 
-        let bytes = source.bytes();
-        let read = source.into_read();
-        let (records, header) = open_records(read, options.clone()).await?;
-        let (columns, statement) = self
-            .prepare_write(client, &table, &command, header.as_ref())
+        let (size, position) = (source.bytes(), Arc::new(AtomicU64::new(0)));
+        let read = source.into_read(Arc::clone(&position));
+        let opening = tokio::task::spawn_blocking(move || open(read, &command, &known));
+        let opened = opening.await.map_err(|error| task_failed(&error))?;
+        let opened = opened.map_err(|reason| ShellError::Command(unreadable(&reason)))?;
+        let writes = self
+            .prepare_writes(client, &table, &opened.converter.columns, &options)
             .await?;
+        for message in &opened.messages {
+            self.output.note(&escape_controls(message))?;
+        }
 
-        let first = resumed.max(options.skip_rows);
-        let position = Arc::new(AtomicU64::new(0));
-        let plan = Plan {
-            fields: fields(&columns, &options, &statement),
-            statement: statement.clone(),
-            options: options.clone(),
-            first,
-            position: Arc::clone(&position),
-        };
-        let (sender, events) = Events::channel();
-        let reading = tokio::task::spawn_blocking(move || reader::read(&plan, records, &sender));
-        let loader = Loader {
-            client: client.clone(),
-            statement,
-            options: self.load_options(),
-            attempts_max: options.attempts_max,
-            retries: AtomicU64::new(0),
-        };
-        let books = Books {
+        let first = resumed.max(opened.skip_rows);
+        let header = opened.header.map(|header| header.raw);
+        let outcome = Outcome {
             prefix: Prefix::starting_at(first),
-            rejects: Rejects::new(rejects_path, options.dialect(), header, options.resume),
-            mark: mark.map(|mark| (mark, mark_file)),
+            rejects: Rejects::new(
+                rejects_path,
+                opened.dialect,
+                options.comment,
+                header,
+                options.resume,
+            ),
+            checkpoint: checkpoint.map(|checkpoint| (checkpoint, checkpoint_file)),
             imported: 0,
             parse_errors: 0,
             insert_errors: 0,
             retries: 0,
             bytes: position,
-            progress: Progress::new(bytes, options.report_every),
+            progress: Progress::new(size, options.report_every),
             stopped_by: None,
         };
-        let books = load(Arc::new(loader), events, books, &options).await?;
-        let was_read = match reading.await {
-            Ok(result) => result.map_err(|error| not_read(&error)),
-            Err(error) => Err(error.to_string()),
+        // MAXROWS counts from SKIPROWS, so that a resumed load ends at the same record.
+        let end = options
+            .max_rows
+            .map_or(u64::MAX, |rows| opened.skip_rows.saturating_add(rows));
+        let reader = Reader {
+            records: opened.records,
+            converter: opened.converter,
+            writes: writes.clone(),
+            options: options.clone(),
+            wanted: first..end,
         };
-        self.conclude(books, was_read, first)
+        let (sender, events) = Events::channel();
+        let reading = tokio::task::spawn_blocking(move || reader.run(&sender));
+        let loader = Loader {
+            client: client.clone(),
+            writes,
+            options: self.load_options(),
+            attempts_max: options.attempts_max,
+            retries: AtomicU64::new(0),
+        };
+        let outcome = load(
+            Arc::new(loader),
+            events,
+            outcome,
+            &options,
+            &mut self.output,
+        )
+        .await?;
+        let read_error = reading.await.map_err(|error| task_failed(&error))?.err();
+        self.report(outcome, read_error.as_deref().map(unreadable), first)
     }
 
-    /// Plans the INSERT, or UPDATE of counters, and says what is loaded; the fields of a record come along.
-    async fn prepare_write(
+    /// Prepares the statements and announces the load.
+    async fn prepare_writes(
         &mut self,
         client: &Client,
         table: &str,
-        command: &CopyCommand,
-        header: Option<&ByteRecord>,
-    ) -> Result<(Vec<String>, PreparedStatement), ShellError> {
-        let known = client.prepare(&format!("SELECT * FROM {table}")).await?;
-        let columns = columns(command, header, known.result_columns())?;
-        let wanted: Vec<&str> = columns
-            .iter()
-            .filter(|column| !command.options.skip_columns.contains(column))
-            .map(String::as_str)
-            .collect();
-        let is_counter = |column: &&str| {
-            let mut known = known.result_columns().iter();
-            known.any(|spec| spec.name == **column && spec.cql_type == Scalar::Counter)
-        };
-        let (counters, keys): (Vec<&str>, _) = wanted.iter().partition(|column| is_counter(column));
-        let cql = if counters.is_empty() {
-            insert(table, &wanted, command.options.ttl_secs)
-        } else if command.options.resume {
-            // What came after the last mark would be counted again.
-            return Err(ShellError::command("RESUME is not for counters"));
-        } else {
-            add(table, &counters, &keys)
-        };
-        let statement = client.prepare(&cql).await?;
+        columns: &[Column],
+        options: &CopyOptions,
+    ) -> Result<Writes, ShellError> {
+        if options.resume && columns.iter().any(Column::is_counter) {
+            return Err(ShellError::command(
+                "RESUME cannot be used with counters, because some rows would be counted twice",
+            ));
+        }
+        let writes = Writes::prepare(client, table, columns, options.ttl_secs).await?;
+        let names: Vec<&str> = columns.iter().map(|column| column.name.as_str()).collect();
         self.output.message(&format!(
             "\nStarting copy of {table} with columns [{}].",
-            wanted.join(", ")
+            names.join(", ")
         ))?;
-        Ok((columns, statement))
+        Ok(writes)
     }
 
-    /// What every request of a load is sent with. The statement knows whether it may be repeated.
+    /// Returns the options for the writes of a load. The prepared statement decides idempotence.
     fn load_options(&self) -> RequestOptions {
         RequestOptions {
             receipt: false,
             page_size: None,
             idempotent: None,
-            // The work is for the whole cluster.
+            // Each write is routed to a replica, not to the shell's node.
             coordinator: None,
             ..self.request_options()
         }
     }
 
-    /// How many records an interrupted load has settled.
-    fn resumed(
+    /// Returns the number of records that an interrupted load completed, if RESUME is set.
+    fn resumed_records(
         &mut self,
         options: &CopyOptions,
-        mark: Option<&Mark>,
-        file: &MarkFile,
+        checkpoint: Option<&Checkpoint>,
+        file: &CheckpointFile,
     ) -> Result<u64, ShellError> {
         if !options.resume {
             return Ok(0);
         }
-        let Some(mark) = mark else {
-            return Err(ShellError::command("RESUME needs a file"));
+        let Some(checkpoint) = checkpoint else {
+            return Err(ShellError::command("RESUME cannot be used with STDIN"));
         };
-        let found = file
-            .load(&mark.source, mark.bytes)
+        let saved = file
+            .load(&checkpoint.source, checkpoint.bytes)
             .map_err(ShellError::Command)?;
-        let (rows, text) = if let Some(mark) = found {
-            (mark.rows, format!("Resuming after {} rows.", mark.rows))
-        } else {
-            let text = "Nothing to resume: loading from the beginning.";
-            (0, text.to_owned())
-        };
-        self.output.message(&text)?;
-        Ok(rows)
+        self.output.message(&match &saved {
+            Some(saved) => format!("Resuming after {} rows.", saved.rows),
+            None => "No checkpoint was found. The file is loaded from the beginning.".to_owned(),
+        })?;
+        Ok(saved.map_or(0, |saved| saved.rows))
     }
 
-    /// Says how it went.
-    fn conclude(
+    /// Prints the summary of a load, and returns an error if any record was not imported.
+    fn report(
         &mut self,
-        mut books: Books,
-        was_read: Result<(), String>,
+        mut outcome: Outcome,
+        read_error: Option<String>,
         skipped: u64,
     ) -> Result<(), ShellError> {
-        books.progress.finish();
-        books.rejects.flush()?;
-        let failed = books.rejects.count();
-        let stopped = books.stopped_by.take();
-        let is_done = was_read.is_ok() && stopped.is_none();
-        if let Some((mark, file)) = &mut books.mark {
-            mark.rows = books.prefix.records();
-            let kept = if is_done {
+        outcome.progress.finish();
+        outcome.rejects.flush()?;
+        let is_complete = read_error.is_none() && outcome.stopped_by.is_none();
+        if let Some((checkpoint, file)) = &mut outcome.checkpoint {
+            checkpoint.rows = outcome.prefix.records();
+            let updated = if is_complete {
                 file.remove()
             } else {
-                file.save(mark)
+                file.save(checkpoint)
             };
-            if let Err(error) = kept {
-                let path = file.path().display();
-                self.output
-                    .note(&format!("Could not write '{path}': {error}"))?;
+            if let Err(error) = updated {
+                let text = format!(
+                    "could not update the checkpoint '{}': {error}",
+                    file.path().display()
+                );
+                self.output.note(&escape_controls(&warning(&text)))?;
             }
         }
-        let retries = books.retries;
-        if retries > 0 {
+        if outcome.retries > 0 {
             self.output
-                .message(&format!("{retries} requests were repeated."))?;
+                .message(&format!("{} requests were retried.", outcome.retries))?;
         }
+        // Scripts written for cqlsh match this line.
         self.output.message(&format!(
             "{} rows imported from 1 files in {:.3} seconds ({skipped} skipped).",
-            books.imported,
-            books.progress.elapsed().as_secs_f64()
+            outcome.imported,
+            outcome.progress.elapsed().as_secs_f64()
         ))?;
-        was_read.map_err(ShellError::Command)?;
-        if let Some(why) = stopped {
-            return Err(ShellError::Command(why));
+        let errors = [
+            read_error,
+            outcome.stopped_by.take(),
+            outcome.rejects.summary(),
+        ];
+        let errors: Vec<String> = errors.into_iter().flatten().collect();
+        if errors.is_empty() {
+            Ok(())
+        } else {
+            Err(ShellError::Command(errors.join("\n")))
         }
-        if failed > 0 {
-            return Err(ShellError::command(format!(
-                "Failed to import {failed} rows; they are in '{}', each with its reason",
-                books.rejects.path().display()
-            )));
-        }
-        Ok(())
     }
 }
 
-/// Writes what the reader sends, many requests at once, until there is no more.
+/// Writes the rows that the reader sends, with many concurrent requests.
 async fn load(
     loader: Arc<Loader>,
     mut events: mpsc::Receiver<(Event, OwnedSemaphorePermit)>,
-    mut books: Books,
+    mut outcome: Outcome,
     options: &CopyOptions,
-) -> Result<Books, ShellError> {
+    output: &mut Output,
+) -> Result<Outcome, ShellError> {
     let requests_max = options.requests_max();
-    let mut requests: JoinSet<(OwnedSemaphorePermit, Settled)> = JoinSet::new();
+    let mut requests: JoinSet<(OwnedSemaphorePermit, WriteResult)> = JoinSet::new();
     let mut is_read = false;
-    let mut marks = every(MARKED_EVERY);
-    let mut looks = every(LOOKED_EVERY);
-    // Does not matter for the load itself, so a folder that can't be written to is no error.
-    let mut can_mark = true;
+    let mut checkpoints = every(CHECKPOINT_INTERVAL);
+    let mut updates = every(PROGRESS_INTERVAL);
+    // A load can succeed without checkpoints, so a read-only directory is not an error.
+    let mut can_checkpoint = true;
     while !(is_read && requests.is_empty()) {
-        let has_room = requests.len() < requests_max;
+        let has_capacity = requests.len() < requests_max;
         tokio::select! {
             Some(done) = requests.join_next(), if !requests.is_empty() => {
-                let (_room, settled) =
-                    done.map_err(|error| ShellError::command(error.to_string()))?;
-                books.settle(settled)?;
+                let (_permit, result) = done.map_err(|error| task_failed(&error))?;
+                outcome.add_result(result)?;
             }
-            event = events.recv(), if has_room && !is_read => match event {
-                Some((Event::Rows(rows), room)) => {
+            event = events.recv(), if has_capacity && !is_read => match event {
+                Some((Event::Rows(rows), permit)) => {
                     let loader = Arc::clone(&loader);
-                    requests.spawn(async move { (room, loader.write(rows).await) });
+                    requests.spawn(async move { (permit, loader.write(rows).await) });
                 }
-                Some((Event::Bad { index, record, why }, _room)) => {
-                    books.bad(index, &record, &why)?;
+                Some((Event::Invalid { index, raw, reason }, _permit)) => {
+                    outcome.add_invalid(index, &raw, &reason)?;
+                }
+                Some((Event::Blank { index }, _permit)) => outcome.prefix.complete(index),
+                Some((Event::Warning(text), _permit)) => {
+                    let text = warning(&text);
+                    outcome.progress.suspend(|| output.note(&escape_controls(&text)))?;
                 }
                 None => is_read = true,
             },
-            _ = looks.tick() => {
-                books.retries = loader.retries.load(Ordering::Relaxed);
-                books.show()?;
+            _ = updates.tick() => {
+                outcome.retries = loader.retries.load(Ordering::Relaxed);
+                outcome.show_progress()?;
             }
-            _ = marks.tick(), if can_mark => can_mark = books.write_mark().is_ok(),
+            _ = checkpoints.tick(), if can_checkpoint => {
+                can_checkpoint = outcome.save_checkpoint().is_ok();
+            }
         }
-        if books.stopped_by.is_none() {
-            books.check(options);
+        if outcome.stopped_by.is_none() {
+            outcome.check_limits(options);
         }
-        if books.stopped_by.is_some() && !is_read {
+        if outcome.stopped_by.is_some() && !is_read {
             is_read = true;
             events.close();
         }
     }
-    books.retries = loader.retries.load(Ordering::Relaxed);
-    Ok(books)
+    outcome.retries = loader.retries.load(Ordering::Relaxed);
+    Ok(outcome)
 }
 
-/// Opens CSV where it may block.
-async fn open_records(
-    source: Box<dyn Read + Send>,
-    options: CopyOptions,
-) -> Result<(Records, Option<ByteRecord>), ShellError> {
-    tokio::task::spawn_blocking(move || reader::open(source, &options))
-        .await
-        .map_err(|error| ShellError::command(error.to_string()))?
-        .map_err(|error| ShellError::Command(not_read(&error)))
+fn unreadable(reason: &str) -> String {
+    format!("could not read the input of COPY: {reason}")
 }
 
-fn not_read(why: &str) -> String {
-    format!("Can't read the data: {why}")
+fn task_failed(error: &JoinError) -> ShellError {
+    ShellError::command(format!("internal error in COPY: {error}"))
 }
 
 fn every(period: Duration) -> Interval {
     let mut interval = tokio::time::interval_at(tokio::time::Instant::now() + period, period);
     interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     interval
-}
-
-/// What the fields of a record are, in their order.
-fn columns(
-    command: &CopyCommand,
-    header: Option<&ByteRecord>,
-    known: &[ColumnSpec],
-) -> Result<Vec<String>, ShellError> {
-    if let Some(columns) = &command.columns {
-        return Ok(columns.clone());
-    }
-    let all = || known.iter().map(|column| column.name.clone());
-    let Some(header) = header else {
-        return Ok(all().collect());
-    };
-    let names = header.iter().map(|name| {
-        let name = String::from_utf8_lossy(name);
-        let name = name.trim_start_matches('\u{feff}').trim();
-        let found = all().find(|column| column == name);
-        let found = found.or_else(|| all().find(|column| *column == name.to_lowercase()));
-        let is_skipped = command.options.skip_columns.iter().any(|skip| skip == name);
-        found
-            .or_else(|| is_skipped.then(|| name.to_owned()))
-            .ok_or_else(|| {
-                ShellError::command(format!(
-                    "the header names '{name}', which is no column of {}; \
-                     list the columns: COPY {} (…) FROM",
-                    command.table, command.table
-                ))
-            })
-    });
-    names.collect()
-}
-
-/// One for each field of a record, with the place of its marker.
-fn fields(
-    columns: &[String],
-    options: &CopyOptions,
-    statement: &PreparedStatement,
-) -> Vec<Option<(usize, Field)>> {
-    columns
-        .iter()
-        .map(|column| {
-            let mut markers = statement.markers().iter().enumerate();
-            if options.skip_columns.contains(column) {
-                return None;
-            }
-            let (place, marker) = markers.find(|(_, marker)| marker.name == *column)?;
-            Some((place, Field::new(marker.cql_type.clone(), options)))
-        })
-        .collect()
-}
-
-fn insert(table: &str, columns: &[&str], ttl_secs: Option<u32>) -> String {
-    let names: Vec<String> = columns.iter().map(|name| quote_identifier(name)).collect();
-    let markers = vec!["?"; columns.len()];
-    let ttl = ttl_secs.map_or_else(String::new, |secs| format!(" AND TTL {secs}"));
-    format!(
-        "INSERT INTO {table} ({}) VALUES ({}) USING TIMESTAMP ?{ttl}",
-        names.join(", "),
-        markers.join(", ")
-    )
-}
-
-fn add(table: &str, counters: &[&str], keys: &[&str]) -> String {
-    let added = counters.iter().map(|name| quote_identifier(name));
-    let added: Vec<String> = added.map(|name| format!("{name} = {name} + ?")).collect();
-    let keys = keys.iter().map(|name| quote_identifier(name));
-    let keys: Vec<String> = keys.map(|name| format!("{name} = ?")).collect();
-    format!(
-        "UPDATE {table} SET {} WHERE {}",
-        added.join(", "),
-        keys.join(" AND ")
-    )
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn known() -> Vec<ColumnSpec> {
-        ["k", "Item", "v"]
-            .map(|name| ColumnSpec {
-                keyspace: "ks".to_owned(),
-                table: "t".to_owned(),
-                name: name.to_owned(),
-                cql_type: Scalar::Int.into(),
-            })
-            .to_vec()
-    }
-
-    fn columns_of(command: &str, header: Option<&[&str]>) -> Result<Vec<String>, String> {
-        let command = CopyCommand::parse(command).unwrap();
-        let header = header.map(|names| ByteRecord::from(names.to_vec()));
-        columns(&command, header.as_ref(), &known()).map_err(|error| error.to_string())
-    }
-
-    #[test]
-    fn columns_come_from_the_command_the_header_or_the_table() {
-        assert_eq!(
-            columns_of("COPY t (v, k) FROM STDIN", Some(&["x", "y"])).unwrap(),
-            ["v", "k"]
-        );
-        assert_eq!(
-            columns_of("COPY t FROM STDIN", Some(&["\u{feff}V", " Item", "k"])).unwrap(),
-            ["v", "Item", "k"]
-        );
-        assert_eq!(
-            columns_of("COPY t FROM STDIN", None).unwrap(),
-            ["k", "Item", "v"]
-        );
-        let refused = columns_of("COPY t FROM STDIN", Some(&["k", "x"])).unwrap_err();
-        assert!(
-            refused.contains("'x', which is no column of t"),
-            "{refused}"
-        );
-        let skipped = columns_of("COPY t FROM STDIN WITH SKIPCOLS = 'x'", Some(&["k", "x"]));
-        assert_eq!(skipped.unwrap(), ["k", "x"]);
-    }
-
-    #[test]
-    fn the_insert_gives_each_row_its_time() {
-        let columns = ["k", "Item"];
-        assert_eq!(
-            insert("ks.t", &columns, None),
-            "INSERT INTO ks.t (k, \"Item\") VALUES (?, ?) USING TIMESTAMP ?"
-        );
-        assert!(insert("ks.t", &columns, Some(60)).ends_with("USING TIMESTAMP ? AND TTL 60"));
-    }
-
-    #[test]
-    fn counters_are_added_to() {
-        assert_eq!(
-            add("ks.t", &["n", "M"], &["k", "c"]),
-            "UPDATE ks.t SET n = n + ?, \"M\" = \"M\" + ? WHERE k = ? AND c = ?"
-        );
-    }
 }

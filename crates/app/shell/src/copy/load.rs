@@ -1,64 +1,64 @@
-//! Writes rows: one request for each group, again while failures may pass.
+//! Writes rows with one request for each group, and retries after transient failures.
 //!
 //! # Invariants
 //!
-//! * **CL1** A row is settled once: written, or failed with its reason.
-//! * **CL2** A row that the server refuses takes none of its group along.
-//! * **CL3** What may have happened is repeated only if that does no harm.
+//! * **CL1** Each row has exactly one result: written, or failed with a reason.
+//! * **CL2** A row that the server rejects does not fail the other rows of its group.
+//! * **CL3** A request that may have been applied is retried only if it is idempotent.
 
-use super::backoff;
-use super::did_nothing;
-use super::may_pass;
 use super::reader::ImportRow;
+use super::retry::backoff;
+use super::retry::is_transient;
+use super::retry::was_not_applied;
+use super::table::Writes;
 use crate::errors::describe;
 use quorate_client::Batch;
 use quorate_client::Client;
 use quorate_client::ClientError;
-use quorate_client::PreparedStatement;
 use quorate_client::RequestOptions;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering;
 
-/// Writes rows of one COPY.
+/// Writes the rows of one COPY.
 pub(super) struct Loader {
     pub(super) client: Client,
-    pub(super) statement: PreparedStatement,
+    pub(super) writes: Writes,
     pub(super) options: RequestOptions,
     pub(super) attempts_max: u32,
-    /// How often something was tried again.
+    /// The number of retried requests.
     pub(super) retries: AtomicU64,
 }
 
-/// What became of a group.
+/// The results of the rows of a group.
 #[derive(Debug, Default)]
-pub(super) struct Settled {
+pub(super) struct WriteResult {
     pub(super) written: Vec<u64>,
     pub(super) failed: Vec<(ImportRow, String)>,
 }
 
 impl Loader {
     /// Writes the rows of a group.
-    pub(super) async fn write(&self, rows: Vec<ImportRow>) -> Settled {
-        let mut settled = Settled::default();
+    pub(super) async fn write(&self, rows: Vec<ImportRow>) -> WriteResult {
+        let mut result = WriteResult::default();
         match self.try_write(&rows).await {
-            Ok(()) => settled.written.extend(rows.iter().map(|row| row.index)),
-            Err(error) if rows.len() == 1 || may_pass(&error) => {
-                let why = describe(&error);
-                settled
+            Ok(()) => result.written.extend(rows.iter().map(|row| row.index)),
+            Err(error) if rows.len() == 1 || is_transient(&error) => {
+                let reason = describe(&error);
+                result
                     .failed
-                    .extend(rows.into_iter().map(|row| (row, why.clone())));
+                    .extend(rows.into_iter().map(|row| (row, reason.clone())));
             }
-            // CL2: one of them is wrong; which one shows alone.
+            // Write the rows one by one to find the invalid ones (CL2).
             Err(_) => {
                 for row in rows {
                     match self.try_write(std::slice::from_ref(&row)).await {
-                        Ok(()) => settled.written.push(row.index),
-                        Err(error) => settled.failed.push((row, describe(&error))),
+                        Ok(()) => result.written.push(row.index),
+                        Err(error) => result.failed.push((row, describe(&error))),
                     }
                 }
             }
         }
-        settled
+        result
     }
 
     async fn try_write(&self, rows: &[ImportRow]) -> Result<(), ClientError> {
@@ -69,12 +69,12 @@ impl Loader {
                 Err(error) => error,
             };
             attempt += 1;
-            let is_worth_it = if self.statement.is_idempotent() {
-                may_pass(&error)
+            let can_retry = if self.writes.get(false).statement.is_idempotent() {
+                is_transient(&error)
             } else {
-                did_nothing(&error)
+                was_not_applied(&error)
             };
-            if !is_worth_it || attempt >= self.attempts_max {
+            if !can_retry || attempt >= self.attempts_max {
                 return Err(error);
             }
             self.retries.fetch_add(1, Ordering::Relaxed);
@@ -87,14 +87,19 @@ impl Loader {
         let options = self.options.clone();
         if let [row] = rows {
             let values = row.values.clone();
-            let sent = self
-                .client
-                .execute_prepared(&self.statement, values, options);
+            let sent = self.client.execute_prepared(
+                &self.writes.get(row.is_static_only).statement,
+                values,
+                options,
+            );
             return sent.await.map(|_| ());
         }
         let mut batch = Batch::unlogged().options(options);
         for row in rows {
-            batch.push_prepared(&self.statement, row.values.clone());
+            batch.push_prepared(
+                &self.writes.get(row.is_static_only).statement,
+                row.values.clone(),
+            );
         }
         self.client.batch(batch).await.map(|_| ())
     }

@@ -1,10 +1,18 @@
-//! What follows WITH in a COPY command.
+//! The options in the WITH clause of COPY. An option that COPY FROM can detect is `None` unless
+//! the user specifies it.
 
+use super::csv::Syntax;
+use super::decode::encoding_named;
+use super::escapes::Escapes;
+use super::values::SPREADSHEET_FORMAT;
+use super::values::Separators;
 use crate::format::Dialect;
+use encoding_rs::Encoding;
+use encoding_rs::UTF_8;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Which way rows go.
+/// The direction of a COPY.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Direction {
     From,
@@ -20,69 +28,83 @@ impl Direction {
     }
 }
 
-/// The options of one COPY, with their defaults.
-#[derive(Debug, Clone, PartialEq)]
-pub(crate) struct CopyOptions {
-    /// Whether the first record names the columns.
-    pub(crate) header: bool,
-    pub(crate) delimiter: u8,
-    pub(crate) quote: u8,
-    pub(crate) escape: u8,
-    /// The text of null. Empty fields are null besides, where the type is not text.
-    pub(crate) null: String,
-    /// How timestamps are written, in the words of strftime.
-    pub(crate) datetime_format: Option<String>,
-    pub(crate) decimal_separator: char,
-    pub(crate) thousands_separator: Option<char>,
-    /// The words for true and false.
-    pub(crate) booleans: Option<(String, String)>,
-    /// Requests under way at once are this many times [`REQUESTS_PER_PROCESS`].
-    pub(crate) processes: u32,
-    /// Tries of a request before it counts as failed.
-    pub(crate) attempts_max: u32,
-    /// How often progress is shown; `None`: as suits where it is shown.
-    pub(crate) report_every: Option<Duration>,
-
-    pub(crate) skip_rows: u64,
-    /// `None`: all.
-    pub(crate) max_rows: Option<u64>,
-    pub(crate) skip_columns: Vec<String>,
-    /// `None`: any number.
-    pub(crate) parse_errors_max: Option<u64>,
-    pub(crate) insert_errors_max: Option<u64>,
-    pub(crate) error_file: Option<PathBuf>,
-    /// Records that are looked at together to find rows of one partition.
-    pub(crate) chunk_rows: usize,
-    pub(crate) batch_rows_min: usize,
-    pub(crate) batch_rows_max: usize,
-    /// Rows a second; `None`: as fast as the cluster takes them.
-    pub(crate) ingest_rate: Option<u64>,
-    pub(crate) ttl_secs: Option<u32>,
-    /// Lines that begin with it are no records.
-    pub(crate) comment: Option<u8>,
-    pub(crate) resume: bool,
-
-    pub(crate) page_rows: u32,
-    /// Tokens above this one.
-    pub(crate) begin_token: Option<i64>,
-    /// Tokens up to this one.
-    pub(crate) end_token: Option<i64>,
+/// The value of the FORMAT option.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum FileFormat {
+    Csv,
+    /// CSV with both levels of escapes that cqlsh writes.
+    Cqlsh,
+    /// JSON Lines.
+    Json,
 }
 
-/// Requests under way at once, of each of NUMPROCESSES.
-pub(crate) const REQUESTS_PER_PROCESS: u32 = 128;
+/// The options of one COPY.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct CopyOptions {
+    pub(super) format: Option<FileFormat>,
+    pub(super) encoding: Option<&'static Encoding>,
+    pub(super) header: Option<bool>,
+    pub(super) delimiter: Option<u8>,
+    /// The quote character, or `None` if quoting is disabled.
+    pub(super) quote: Option<u8>,
+    pub(super) escape: Option<u8>,
+    pub(super) trim: Option<bool>,
+    pub(super) escape_formulas: bool,
+    /// The null marker. An empty field is also null, unless the column is text.
+    pub(super) null: String,
+    /// A strftime format.
+    pub(super) datetime_format: Option<String>,
+    pub(super) separators: Option<Separators>,
+    /// The words for true and false.
+    pub(super) booleans: Option<(String, String)>,
+    /// NUMPROCESSES, which scales the number of concurrent requests.
+    pub(super) processes: u32,
+    /// The number of attempts before a request fails.
+    pub(super) attempts_max: u32,
+    /// The interval between progress reports. The default depends on the terminal.
+    pub(super) report_every: Option<Duration>,
+
+    pub(super) skip_rows: u64,
+    pub(super) max_rows: Option<u64>,
+    pub(super) skip_columns: Vec<String>,
+    pub(super) parse_errors_max: Option<u64>,
+    pub(super) insert_errors_max: Option<u64>,
+    pub(super) error_file: Option<PathBuf>,
+    /// The number of records within which rows of one partition are batched.
+    pub(super) chunk_rows: usize,
+    pub(super) batch_rows_min: usize,
+    pub(super) batch_rows_max: usize,
+    /// The maximum number of rows per second.
+    pub(super) ingest_rate: Option<u64>,
+    pub(super) ttl_secs: Option<u32>,
+    /// The character that starts a comment line.
+    pub(super) comment: Option<u8>,
+    pub(super) resume: bool,
+
+    pub(super) page_rows: u32,
+    /// The exclusive lower bound of the exported tokens.
+    pub(super) begin_token: Option<i64>,
+    /// The inclusive upper bound of the exported tokens.
+    pub(super) end_token: Option<i64>,
+}
+
+/// The number of concurrent writes for each unit of NUMPROCESSES.
+const REQUESTS_PER_PROCESS: u32 = 128;
 
 impl Default for CopyOptions {
     fn default() -> Self {
         Self {
-            header: false,
-            delimiter: b',',
-            quote: b'"',
-            escape: b'\\',
+            format: None,
+            encoding: None,
+            header: None,
+            delimiter: None,
+            quote: Some(b'"'),
+            escape: None,
+            trim: None,
+            escape_formulas: false,
             null: String::new(),
             datetime_format: None,
-            decimal_separator: '.',
-            thousands_separator: None,
+            separators: None,
             booleans: None,
             processes: 4,
             attempts_max: 12,
@@ -107,14 +129,15 @@ impl Default for CopyOptions {
     }
 }
 
-/// Options of both directions.
-const BOTH: [&str; 14] = [
+/// The options of both directions.
+const BOTH: [&str; 15] = [
     "BOOLSTYLE",
     "DATETIMEFORMAT",
     "DECIMALSEP",
     "DELIMITER",
     "ENCODING",
     "ESCAPE",
+    "ESCAPEFORMULAS",
     "HEADER",
     "MAXATTEMPTS",
     "NULL",
@@ -125,10 +148,11 @@ const BOTH: [&str; 14] = [
     "THOUSANDSSEP",
 ];
 
-const FROM: [&str; 13] = [
+const FROM: [&str; 15] = [
     "CHUNKSIZE",
     "COMMENT",
     "ERRFILE",
+    "FORMAT",
     "INGESTRATE",
     "MAXBATCHSIZE",
     "MAXINSERTERRORS",
@@ -138,12 +162,13 @@ const FROM: [&str; 13] = [
     "RESUME",
     "SKIPCOLS",
     "SKIPROWS",
+    "TRIM",
     "TTL",
 ];
 
 const TO: [&str; 3] = ["BEGINTOKEN", "ENDTOKEN", "PAGESIZE"];
 
-/// The options that a direction has.
+/// Returns the names of the options of a direction.
 pub(crate) fn option_names(direction: Direction) -> impl Iterator<Item = &'static str> {
     let own: &[&str] = match direction {
         Direction::From => &FROM,
@@ -153,7 +178,7 @@ pub(crate) fn option_names(direction: Direction) -> impl Iterator<Item = &'stati
 }
 
 impl CopyOptions {
-    /// Reads options, their names in upper case.
+    /// Parses options whose names are in upper case.
     pub(crate) fn new(direction: Direction, given: &[(String, String)]) -> Result<Self, String> {
         let unknown: Vec<&str> = given
             .iter()
@@ -173,31 +198,79 @@ impl CopyOptions {
                 .set(name, value)
                 .map_err(|expected| format!("{name} must be {expected}, not '{value}'"))?;
         }
-        if options.quote == options.delimiter || options.escape == options.delimiter {
-            return Err("DELIMITER must differ from QUOTE and ESCAPE".to_owned());
+        let is_given = |wanted: &str| given.iter().any(|(name, _)| name == wanted);
+        if let Some(separators) = &mut options.separators
+            && separators.thousands == Some('.')
+            && !is_given("DECIMALSEP")
+        {
+            separators.decimal = ',';
         }
+        // Spreadsheets do not know backslash escapes, so `\"` could end a field and start a formula.
+        if options.escape_formulas && options.format != Some(FileFormat::Cqlsh) {
+            options.escape = options.escape.or(options.quote);
+        }
+        options.check(direction)?;
         Ok(options)
     }
 
-    /// Sets one option; the error says what its value must be.
+    /// Checks the combination of options.
+    fn check(&self, direction: Direction) -> Result<(), &'static str> {
+        let Dialect {
+            delimiter,
+            quote,
+            escape,
+        } = self.dialect();
+        if quote == delimiter || escape == delimiter {
+            return Err("DELIMITER must differ from QUOTE and ESCAPE");
+        }
+        if self
+            .separators
+            .is_some_and(|separators| separators.thousands == Some(separators.decimal))
+        {
+            return Err("DECIMALSEP must differ from THOUSANDSSEP");
+        }
+        if self.format == Some(FileFormat::Cqlsh) && escape != b'\\' {
+            return Err("ESCAPE must be '\\' with FORMAT = 'cqlsh'");
+        }
+        let format = self.datetime_format.as_deref().unwrap_or_default();
+        match direction {
+            Direction::To if self.encoding.is_some_and(|encoding| encoding != UTF_8) => {
+                Err("ENCODING must be utf8 in COPY TO")
+            }
+            Direction::To if self.quote.is_none() => Err("QUOTE cannot be empty in COPY TO"),
+            Direction::To if format.eq_ignore_ascii_case(SPREADSHEET_FORMAT) => {
+                Err("DATETIMEFORMAT = 'excel' is available only in COPY FROM")
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Sets one option. The error describes the valid values.
     fn set(&mut self, name: &str, value: &str) -> Result<(), &'static str> {
         match name {
-            "HEADER" => self.header = boolean(value)?,
+            "FORMAT" => self.format = Some(file_format(value)?),
+            "HEADER" => self.header = Some(boolean(value)?),
+            "TRIM" => self.trim = Some(boolean(value)?),
+            "ESCAPEFORMULAS" => self.escape_formulas = boolean(value)?,
             "RESUME" => self.resume = boolean(value)?,
-            "DELIMITER" => self.delimiter = byte(value)?,
-            "QUOTE" => self.quote = byte(value)?,
-            "ESCAPE" => self.escape = byte(value)?,
+            "DELIMITER" => self.delimiter = Some(byte(value)?),
+            "QUOTE" if value.is_empty() => self.quote = None,
+            "QUOTE" => self.quote = Some(byte(value)?),
+            "ESCAPE" => self.escape = Some(byte(value)?),
             "COMMENT" => self.comment = Some(byte(value)?),
             "NULL" | "NULLVAL" => value.clone_into(&mut self.null),
             "DATETIMEFORMAT" => self.datetime_format = Some(value.to_owned()),
             "DECIMALSEP" => {
-                self.decimal_separator = character(value)?.ok_or("one character")?;
+                self.separators.get_or_insert(Separators::CQL).decimal =
+                    character(value)?.ok_or("one character")?;
             }
-            "THOUSANDSSEP" => self.thousands_separator = character(value)?,
+            "THOUSANDSSEP" => {
+                self.separators.get_or_insert(Separators::CQL).thousands = character(value)?;
+            }
             "BOOLSTYLE" => self.booleans = Some(booleans(value)?),
             "ENCODING" => {
-                let is_utf8 = matches!(value.to_ascii_lowercase().as_str(), "utf8" | "utf-8");
-                is_utf8.then_some(()).ok_or("utf8")?;
+                let expected = "the name of an encoding, such as utf8, utf-16 or cp1252";
+                self.encoding = Some(encoding_named(value).ok_or(expected)?);
             }
             "NUMPROCESSES" => self.processes = positive::<u32>(value)?.min(32),
             "MAXATTEMPTS" => self.attempts_max = positive(value)?,
@@ -223,24 +296,49 @@ impl CopyOptions {
             "PAGESIZE" => self.page_rows = positive(value)?,
             "BEGINTOKEN" => self.begin_token = token(value)?,
             "ENDTOKEN" => self.end_token = token(value)?,
-            _ => return Err("an option that there is"),
+            _ => return Err("a known option"),
         }
         Ok(())
     }
 
-    /// The characters that have a meaning.
-    pub(crate) const fn dialect(&self) -> Dialect {
+    /// Returns the special characters for writing.
+    pub(super) fn dialect(&self) -> Dialect {
         Dialect {
-            delimiter: self.delimiter,
-            quote: self.quote,
-            escape: self.escape,
-            comment: self.comment,
+            delimiter: self.delimiter.unwrap_or(b','),
+            quote: self.quote.unwrap_or(b'"'),
+            escape: self.escape.unwrap_or(b'\\'),
         }
     }
 
-    /// Requests under way at once.
+    /// Returns the syntax for reading a file with this delimiter.
+    pub(super) fn syntax(&self, delimiter: u8) -> Syntax {
+        let is_cqlsh = self.format == Some(FileFormat::Cqlsh);
+        Syntax {
+            delimiter,
+            quote: self.quote,
+            comment: self.comment,
+            trim: self.trim == Some(true),
+            escapes: match self.escape {
+                _ if is_cqlsh => Escapes::Cqlsh,
+                Some(escape) if Some(escape) != self.quote => Escapes::Everywhere(escape),
+                _ => Escapes::None,
+            },
+            detects_escapes: self.escape.is_none() && self.quote.is_some() && !is_cqlsh,
+        }
+    }
+
+    /// Returns the maximum number of concurrent writes.
     pub(crate) fn requests_max(&self) -> usize {
         (self.processes * REQUESTS_PER_PROCESS) as usize
+    }
+}
+
+fn file_format(value: &str) -> Result<FileFormat, &'static str> {
+    match value.to_ascii_lowercase().as_str() {
+        "csv" => Ok(FileFormat::Csv),
+        "cqlsh" => Ok(FileFormat::Cqlsh),
+        "json" => Ok(FileFormat::Json),
+        _ => Err("csv, cqlsh or json"),
     }
 }
 
@@ -275,29 +373,29 @@ fn booleans(value: &str) -> Result<(String, String), &'static str> {
         Some((yes, no)) if yes.trim() != no.trim() => {
             Ok((yes.trim().to_owned(), no.trim().to_owned()))
         }
-        _ => Err("two words with a comma between, for true and false"),
+        _ => Err("the words for true and false, separated by a comma"),
     }
 }
 
 fn number(value: &str) -> Result<u64, &'static str> {
-    value.parse().map_err(|_| "a number, 0 or more")
+    value.parse().map_err(|_| "a non-negative integer")
 }
 
 fn positive<T: std::str::FromStr + Default + PartialOrd>(value: &str) -> Result<T, &'static str> {
     match value.parse::<T>() {
         Ok(number) if number > T::default() => Ok(number),
-        _ => Err("a number above 0"),
+        _ => Err("a positive integer"),
     }
 }
 
-/// A limit; -1 is none.
+/// Parses a limit. -1 means no limit.
 fn limit(value: &str) -> Result<Option<u64>, &'static str> {
     match value.parse::<i64>() {
         Ok(-1) => Ok(None),
         Ok(number) => u64::try_from(number)
             .map(Some)
-            .map_err(|_| "a number, or -1 for no limit"),
-        Err(_) => Err("a number, or -1 for no limit"),
+            .map_err(|_| "a non-negative integer, or -1 for no limit"),
+        Err(_) => Err("a non-negative integer, or -1 for no limit"),
     }
 }
 
@@ -309,8 +407,8 @@ fn token(value: &str) -> Result<Option<i64>, &'static str> {
 }
 
 fn seconds(value: &str) -> Result<Duration, &'static str> {
-    let seconds: f64 = value.parse().map_err(|_| "seconds")?;
-    Duration::try_from_secs_f64(seconds).map_err(|_| "seconds")
+    let seconds: f64 = value.parse().map_err(|_| "a number of seconds")?;
+    Duration::try_from_secs_f64(seconds).map_err(|_| "a number of seconds")
 }
 
 #[cfg(test)]
@@ -326,7 +424,7 @@ mod tests {
     }
 
     #[test]
-    fn options_take_the_place_of_defaults() {
+    fn options_override_defaults() {
         let options = from(&[
             ("HEADER", "True"),
             ("NULL", "NA"),
@@ -339,7 +437,7 @@ mod tests {
             ("TTL", "60"),
         ])
         .unwrap();
-        assert!(options.header);
+        assert_eq!(options.header, Some(true));
         assert_eq!(options.parse_errors_max, Some(10));
         assert_eq!(options.insert_errors_max, None);
         assert_eq!(options.requests_max(), 256);
@@ -351,7 +449,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_value_is_refused_with_its_option() {
+    fn invalid_value_error_names_the_option() {
         for (name, value, expected) in [
             (
                 "HEADER",
@@ -366,14 +464,18 @@ mod tests {
             (
                 "CHUNKSIZE",
                 "0",
-                "CHUNKSIZE must be a number above 0, not '0'",
+                "CHUNKSIZE must be a positive integer, not '0'",
             ),
             (
                 "MAXROWS",
                 "-2",
-                "MAXROWS must be a number, or -1 for no limit, not '-2'",
+                "MAXROWS must be a non-negative integer, or -1 for no limit, not '-2'",
             ),
-            ("ENCODING", "latin1", "ENCODING must be utf8, not 'latin1'"),
+            (
+                "FORMAT",
+                "xml",
+                "FORMAT must be csv, cqlsh or json, not 'xml'",
+            ),
             (
                 "DELIMITER",
                 "\"",

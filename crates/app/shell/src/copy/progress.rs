@@ -1,4 +1,4 @@
-//! How far a COPY is, for people: a bar on a terminal, lines elsewhere.
+//! Displays the progress of COPY: a bar on a terminal, and periodic lines otherwise.
 
 use indicatif::ProgressBar;
 use indicatif::ProgressStyle;
@@ -8,10 +8,10 @@ use std::io::Write;
 use std::time::Duration;
 use std::time::Instant;
 
-/// Between two lines where there is no terminal.
+/// The interval between progress lines if there is no terminal.
 const LINES_EVERY: Duration = Duration::from_secs(5);
 
-/// Between two drawings of a bar.
+/// The interval between updates of the bar.
 const DRAWN_EVERY: Duration = Duration::from_millis(200);
 
 /// Shows progress on standard error.
@@ -23,18 +23,18 @@ pub(super) struct Progress {
     last_rows: u64,
 }
 
-/// Where a COPY is.
+/// The progress at one point in time.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Point {
     pub(super) rows: u64,
-    /// Of the whole that progress was told of.
+    /// The position, in the unit of the total given to [`Progress::new`].
     pub(super) position: u64,
     pub(super) failed: u64,
     pub(super) retries: u64,
 }
 
 impl Progress {
-    /// Of a whole of so many bytes or parts; `None` when nobody knows.
+    /// Creates a display. `total` counts bytes or token ranges, and is `None` if unknown.
     pub(super) fn new(total: Option<u64>, every: Option<Duration>) -> Self {
         let is_terminal = io::stderr().is_terminal();
         let started = Instant::now();
@@ -51,12 +51,12 @@ impl Progress {
         }
     }
 
-    /// Since the beginning.
+    /// Returns the time since the start.
     pub(super) fn elapsed(&self) -> Duration {
         self.started.elapsed()
     }
 
-    /// Shows a point, if it is time.
+    /// Updates the display if the interval has elapsed.
     pub(super) fn show(&mut self, point: Point) -> io::Result<()> {
         let since = self.last.elapsed();
         if since < self.every {
@@ -77,7 +77,15 @@ impl Progress {
         }
     }
 
-    /// Takes the bar away.
+    /// Hides the bar while `print` runs.
+    pub(super) fn suspend<T>(&self, print: impl FnOnce() -> T) -> T {
+        match &self.bar {
+            Some(bar) => bar.suspend(print),
+            None => print(),
+        }
+    }
+
+    /// Removes the bar.
     pub(super) fn finish(&self) {
         if let Some(bar) = &self.bar {
             bar.finish_and_clear();
@@ -129,7 +137,7 @@ fn text(point: Point, rate: u64, mean: u64) -> String {
     text
 }
 
-/// A number with its thousands apart.
+/// Formats a number with thousands separators.
 fn grouped(number: u64) -> String {
     let digits = number.to_string();
     let mut out = String::new();
@@ -147,7 +155,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn progress_reads_as_a_line() {
+    fn progress_line_shows_counts_and_rates() {
         let point = Point {
             rows: 1_234_567,
             ..Point::default()
@@ -156,16 +164,16 @@ mod tests {
             text(point, 999, 1_000),
             "Processed: 1,234,567 rows; Rate: 999 rows/s; Avg. rate: 1,000 rows/s"
         );
-        let troubled = Point {
+        let with_failures = Point {
             retries: 2,
             failed: 1,
             ..point
         };
-        assert!(text(troubled, 0, 0).ends_with("; 2 retries; 1 failed"));
+        assert!(text(with_failures, 0, 0).ends_with("; 2 retries; 1 failed"));
     }
 
     #[test]
-    fn no_time_is_no_division_by_zero() {
+    fn rate_is_finite_for_zero_elapsed_time() {
         assert_eq!(per_second(5, Duration::ZERO), 5_000);
     }
 }

@@ -1,44 +1,52 @@
-//! The rows that failed, each under a line that says why. With COMMENT = '#' and the options of the
-//! load the file can be loaded in its turn.
+//! The error file: each rejected record as it was in the input, below a comment with the reason.
+//! After correction, the file can be loaded with COMMENT = '#' and the options of the first load.
 
 use crate::format::Dialect;
+use crate::format::printable;
 use crate::format::write_record;
-use csv::ByteRecord;
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::fs::OpenOptions;
 use std::io;
 use std::io::BufWriter;
 use std::io::Write;
-use std::path::Path;
 use std::path::PathBuf;
 use std::time::SystemTime;
 
-/// A file of rejected rows, made with the first one.
+/// The number of reasons that are also shown on the terminal.
+const SHOWN_MAX: usize = 10;
+
+/// An error file, which is created when the first record is rejected.
 pub(super) struct Rejects {
     path: PathBuf,
     dialect: Dialect,
-    header: Option<ByteRecord>,
-    /// Whether an earlier load's rows stay in it.
-    adds: bool,
+    comment: u8,
+    header: Option<Vec<u8>>,
+    /// Whether to append to an existing file instead of renaming it.
+    appends: bool,
     file: Option<BufWriter<File>>,
     count: u64,
+    /// The reasons for the earliest rejected records, by record index.
+    shown: BTreeMap<u64, String>,
 }
 
 impl Rejects {
     pub(super) fn new(
         path: PathBuf,
         dialect: Dialect,
-        header: Option<ByteRecord>,
-        adds: bool,
+        comment: Option<u8>,
+        header: Option<Vec<u8>>,
+        appends: bool,
     ) -> Self {
-        let comment = dialect.comment.or(Some(b'#'));
         Self {
             path,
-            dialect: Dialect { comment, ..dialect },
+            dialect,
+            comment: comment.unwrap_or(b'#'),
             header,
-            adds,
+            appends,
             file: None,
             count: 0,
+            shown: BTreeMap::new(),
         }
     }
 
@@ -46,19 +54,53 @@ impl Rejects {
         self.count
     }
 
-    pub(super) fn path(&self) -> &Path {
-        &self.path
+    /// Describes the rejected records, if there are any.
+    pub(super) fn summary(&self) -> Option<String> {
+        let mut text = format!(
+            "Failed to import {} rows. They are saved in '{}'.",
+            self.count,
+            self.path.display()
+        );
+        if self.count > SHOWN_MAX as u64 {
+            text.push_str(" The first errors are:");
+        }
+        for reason in self.shown.values() {
+            text.push_str("\n  ");
+            text.push_str(reason);
+        }
+        (self.count > 0).then_some(text)
     }
 
-    /// Notes a row.
-    pub(super) fn add(&mut self, index: u64, record: &ByteRecord, why: &str) -> io::Result<()> {
-        let comment = self.dialect.comment.unwrap_or(b'#');
-        let why = why.replace(['\n', '\r'], " ");
-        let mut text = vec![comment];
-        text.extend_from_slice(format!(" row {}: {why}\n", index + 1).as_bytes());
-        write_record(&mut text, record, self.dialect);
+    /// Adds a record, given as its text in the input.
+    pub(super) fn add(&mut self, index: u64, raw: &[u8], reason: &str) -> io::Result<()> {
+        let reason = printable(reason.to_owned());
+        let mut text = vec![self.comment];
+        text.extend_from_slice(format!(" {reason}\n").as_bytes());
+        self.push_record(&mut text, raw);
         self.count += 1;
+        self.shown.insert(index, reason);
+        if self.shown.len() > SHOWN_MAX {
+            self.shown.pop_last();
+        }
         self.open()?.write_all(&text)
+    }
+
+    /// Appends a record. A first field that would start a comment is quoted.
+    fn push_record(&self, text: &mut Vec<u8>, mut raw: &[u8]) {
+        if raw.first() == Some(&self.comment) {
+            let end = raw.iter().position(|byte| *byte == self.dialect.delimiter);
+            let (first, rest) = raw.split_at(end.unwrap_or(raw.len()));
+            // A field that equals the null marker is always quoted.
+            let dialect = Dialect {
+                escape: self.dialect.quote,
+                ..self.dialect
+            };
+            write_record(text, [Some(first)], first, dialect);
+            text.pop();
+            raw = rest;
+        }
+        text.extend_from_slice(raw);
+        text.push(b'\n');
     }
 
     pub(super) fn flush(&mut self) -> io::Result<()> {
@@ -68,16 +110,21 @@ impl Rejects {
     fn open(&mut self) -> io::Result<&mut BufWriter<File>> {
         let file = match self.file.take() {
             Some(file) => file,
-            None => self.create()?,
+            None => self.create().map_err(|error| {
+                io::Error::other(format!(
+                    "could not create the error file '{}': {error}",
+                    self.path.display()
+                ))
+            })?,
         };
         Ok(self.file.insert(file))
     }
 
     fn create(&self) -> io::Result<BufWriter<File>> {
-        if !self.adds && self.path.exists() {
-            let age = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        if !self.appends && self.path.is_file() {
+            let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
             let mut old = self.path.clone().into_os_string();
-            old.push(format!(".{}", age.as_secs()));
+            old.push(format!(".{}", now.as_secs()));
             std::fs::rename(&self.path, old)?;
         }
         let file = OpenOptions::new()
@@ -88,7 +135,7 @@ impl Rejects {
         let mut file = BufWriter::new(file);
         if let Some(header) = self.header.as_ref().filter(|_| is_new) {
             let mut text = Vec::new();
-            write_record(&mut text, header, self.dialect);
+            self.push_record(&mut text, header);
             file.write_all(&text)?;
         }
         Ok(file)
@@ -101,26 +148,40 @@ mod tests {
     use crate::copy::options::CopyOptions;
 
     #[test]
-    fn rejected_rows_stand_under_their_reason_and_can_be_loaded() {
+    fn error_file_has_each_record_below_its_reason() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("import_ks_t.err");
-        std::fs::write(&path, "of an earlier load").unwrap();
-        let options = CopyOptions::default();
-        let header = ByteRecord::from(vec!["k", "v"]);
-        let mut rejects = Rejects::new(path.clone(), options.dialect(), Some(header), false);
-        let row = ByteRecord::from(vec!["#x", "a,b"]);
-        rejects.add(4, &row, "InvalidRequest:\nno").unwrap();
+        std::fs::write(&path, "from an earlier load").unwrap();
+        let dialect = CopyOptions::default().dialect();
+        let mut rejects = Rejects::new(path.clone(), dialect, None, Some(b"k,v".to_vec()), false);
+        rejects.add(4, b"#x,\"a,b\"", "line 6: two\nlines").unwrap();
         rejects.flush().unwrap();
         assert_eq!(
             std::fs::read_to_string(&path).unwrap(),
-            "k,v\n# row 5: InvalidRequest: no\n\"#x\",\"a,b\"\n"
+            "k,v\n# line 6: two\\nlines\n\"#x\",\"a,b\"\n"
         );
         assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 2);
 
-        let mut more = Rejects::new(path.clone(), options.dialect(), None, true);
-        more.add(9, &row, "again").unwrap();
-        more.flush().unwrap();
+        let mut resumed = Rejects::new(path.clone(), dialect, None, None, true);
+        resumed.add(9, b"1,2", "line 11: again").unwrap();
+        resumed.flush().unwrap();
         let text = std::fs::read_to_string(&path).unwrap();
-        assert!(text.starts_with("k,v\n# row 5") && text.contains("# row 10: again\n"));
+        assert!(text.starts_with("k,v\n# line 6") && text.ends_with("# line 11: again\n1,2\n"));
+    }
+
+    #[test]
+    fn summary_shows_the_earliest_reasons() {
+        let folder = tempfile::tempdir().unwrap();
+        let dialect = CopyOptions::default().dialect();
+        let mut rejects = Rejects::new(folder.path().join("t.err"), dialect, None, None, false);
+        assert_eq!(rejects.summary(), None);
+        for index in (0..30).rev() {
+            rejects
+                .add(index, b"x", &format!("reason {index}"))
+                .unwrap();
+        }
+        let summary = rejects.summary().unwrap();
+        assert!(summary.starts_with("Failed to import 30 rows"), "{summary}");
+        assert!(summary.ends_with("\n  reason 8\n  reason 9"), "{summary}");
     }
 }

@@ -1,9 +1,8 @@
-//! How far a load is, for the next one to go on.
+//! The checkpoint from which RESUME continues an interrupted load.
 //!
-//! Requests are answered in any order; what counts is the prefix of the file that is settled:
-//! written, or noted as failed. A small file beside the rejects says how long it is. It is only
-//! ever replaced whole, at most one second old, and removed when the load is done; what was written
-//! after it is written once more, with the same values.
+//! Requests complete in any order, so the checkpoint stores the length of the longest prefix of the
+//! file whose records are all written or rejected. It is replaced atomically every second and
+//! removed when the load finishes. A resumed load writes the records after the prefix again.
 
 use serde::Deserialize;
 use serde::Serialize;
@@ -14,12 +13,12 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::path::PathBuf;
 
-/// Which records are settled.
+/// Tracks the completed records.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Prefix {
-    /// All before it are.
+    /// The first record that is not completed.
     next: u64,
-    /// Some after it.
+    /// The completed records after `next`.
     ahead: BTreeSet<u64>,
 }
 
@@ -31,8 +30,8 @@ impl Prefix {
         }
     }
 
-    /// Marks a record.
-    pub(super) fn settle(&mut self, index: u64) {
+    /// Records that a record is written, rejected or skipped.
+    pub(super) fn complete(&mut self, index: u64) {
         if index != self.next {
             if index > self.next {
                 self.ahead.insert(index);
@@ -45,30 +44,30 @@ impl Prefix {
         }
     }
 
-    /// How many records from the file's beginning are all settled.
+    /// Returns the length of the completed prefix.
     pub(super) const fn records(&self) -> u64 {
         self.next
     }
 }
 
-/// How far a load of one file is.
+/// The progress of a load.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Mark {
-    /// The file.
+pub(super) struct Checkpoint {
+    /// The input file.
     pub(super) source: PathBuf,
-    /// Its size: a changed file is not gone on with.
+    /// The size of the input file. A file whose size has changed cannot be resumed.
     pub(super) bytes: u64,
-    /// Records of it that are settled, without a header.
+    /// The number of completed data records.
     pub(super) rows: u64,
 }
 
-/// The file that keeps a mark.
+/// The file that stores a checkpoint.
 #[derive(Debug, Clone)]
-pub(super) struct MarkFile {
+pub(super) struct CheckpointFile {
     path: PathBuf,
 }
 
-impl MarkFile {
+impl CheckpointFile {
     pub(super) const fn new(path: PathBuf) -> Self {
         Self { path }
     }
@@ -77,36 +76,36 @@ impl MarkFile {
         &self.path
     }
 
-    /// What an interrupted load of this file left; the error says why it can't be gone on with.
-    pub(super) fn load(&self, source: &Path, bytes: u64) -> Result<Option<Mark>, String> {
+    /// Loads the checkpoint, if there is one. A checkpoint for another input is an error.
+    pub(super) fn load(&self, source: &Path, bytes: u64) -> Result<Option<Checkpoint>, String> {
         let shown = self.path.display();
         let text = match fs::read_to_string(&self.path) {
             Ok(text) => text,
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-            Err(error) => return Err(format!("Could not open '{shown}': {error}")),
+            Err(error) => return Err(format!("could not open the checkpoint '{shown}': {error}")),
         };
-        let mark: Mark = serde_json::from_str(&text)
-            .map_err(|error| format!("'{shown}' is damaged: {error}"))?;
-        if mark.source != source || mark.bytes != bytes {
+        let checkpoint: Checkpoint = serde_json::from_str(&text)
+            .map_err(|error| format!("the checkpoint '{shown}' is corrupt: {error}"))?;
+        if checkpoint.source != source || checkpoint.bytes != bytes {
             return Err(format!(
-                "'{shown}' is about '{}' with {} bytes, not about '{}' with {bytes}; \
-                 remove it to load from the beginning",
-                mark.source.display(),
-                mark.bytes,
+                "the checkpoint '{shown}' is for '{}' ({} bytes), not for '{}' ({bytes} bytes). \
+                 Remove the checkpoint to load the file from the beginning.",
+                checkpoint.source.display(),
+                checkpoint.bytes,
                 source.display()
             ));
         }
-        Ok(Some(mark))
+        Ok(Some(checkpoint))
     }
 
-    /// Replaces the mark.
-    pub(super) fn save(&self, mark: &Mark) -> io::Result<()> {
+    /// Replaces the checkpoint atomically.
+    pub(super) fn save(&self, checkpoint: &Checkpoint) -> io::Result<()> {
         let next = self.path.with_extension("resume.next");
-        fs::write(&next, serde_json::to_vec(mark)?)?;
+        fs::write(&next, serde_json::to_vec(checkpoint)?)?;
         fs::rename(next, &self.path)
     }
 
-    /// Removes it; that it is not there is fine.
+    /// Removes the checkpoint if it exists.
     pub(super) fn remove(&self) -> io::Result<()> {
         match fs::remove_file(&self.path) {
             Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
@@ -121,32 +120,32 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn the_prefix_waits_for_the_slowest() {
+    fn prefix_ends_at_the_first_incomplete_record() {
         let mut prefix = Prefix::starting_at(10);
         for index in [12, 11, 14] {
-            prefix.settle(index);
+            prefix.complete(index);
             assert_eq!(prefix.records(), 10);
         }
-        prefix.settle(10);
+        prefix.complete(10);
         assert_eq!(prefix.records(), 13);
-        prefix.settle(13);
+        prefix.complete(13);
         assert_eq!(prefix.records(), 15);
         assert!(prefix.ahead.is_empty());
     }
 
     #[test]
-    fn a_mark_is_kept_until_it_is_removed() {
+    fn checkpoint_is_saved_loaded_and_removed() {
         let folder = tempfile::tempdir().unwrap();
-        let file = MarkFile::new(folder.path().join("import_ks_t.resume"));
+        let file = CheckpointFile::new(folder.path().join("import_ks_t.resume"));
         let source = Path::new("/data/x.csv");
         assert_eq!(file.load(source, 5), Ok(None));
-        let mark = Mark {
+        let checkpoint = Checkpoint {
             source: source.to_owned(),
             bytes: 5,
             rows: 3,
         };
-        file.save(&mark).unwrap();
-        assert_eq!(file.load(source, 5), Ok(Some(mark)));
+        file.save(&checkpoint).unwrap();
+        assert_eq!(file.load(source, 5), Ok(Some(checkpoint)));
         let changed = file.load(source, 6).unwrap_err();
         assert!(changed.contains("5 bytes"), "{changed}");
         assert!(file.load(Path::new("/data/y.csv"), 5).is_err());
@@ -154,18 +153,18 @@ mod tests {
         file.remove().unwrap();
         assert_eq!(file.load(source, 5), Ok(None));
         fs::write(file.path(), "{\"source\"").unwrap();
-        assert!(file.load(source, 5).unwrap_err().contains("damaged"));
+        assert!(file.load(source, 5).unwrap_err().contains("corrupt"));
     }
 
     proptest! {
         #[test]
-        fn whatever_the_order_the_prefix_ends_before_the_first_that_lacks(
+        fn prefix_is_independent_of_completion_order(
             order in Just((0..40_u64).collect::<Vec<_>>()).prop_shuffle(),
             taken in 0..40_usize,
         ) {
             let mut prefix = Prefix::starting_at(0);
             for index in &order[..taken] {
-                prefix.settle(*index);
+                prefix.complete(*index);
             }
             let first_missing = order[taken..].iter().min().copied().unwrap_or(40);
             prop_assert_eq!(prefix.records(), first_missing);

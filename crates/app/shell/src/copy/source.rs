@@ -1,7 +1,7 @@
-//! Where COPY FROM reads: a file, or standard input up to a line `\.`.
+//! The source of COPY FROM: a file, or standard input up to a line that contains only `\.`.
 
 use super::command::reads_stdin;
-use super::reader::RECORD_BYTES_MAX;
+use super::input::RECORD_BYTES_MAX;
 use crate::errors::ShellError;
 use nix::poll::PollFd;
 use nix::poll::PollFlags;
@@ -17,9 +17,10 @@ use std::path::Path;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering;
 
-/// Passes over the data of a COPY in a script that was not understood: it is no script.
+/// Discards the data after an invalid COPY FROM STDIN, so that it is not run as statements.
 pub(crate) fn pass_over_data_of(text: &str) {
     if reads_stdin(text) {
         drop(DataLines::new(StdinLines {
@@ -29,8 +30,8 @@ pub(crate) fn pass_over_data_of(text: &str) {
     }
 }
 
-/// How often it is looked whether a line is still wanted.
-const LOOK_MILLIS: u8 = 100;
+/// The interval at which a read from the terminal checks for cancellation.
+const POLL_MILLIS: u8 = 100;
 
 /// An opened source.
 pub(super) enum Source {
@@ -43,7 +44,8 @@ pub(super) enum Source {
 }
 
 impl Source {
-    /// Opens a file, or takes standard input, from which the script comes too if `is_script`.
+    /// Opens a file or standard input. `is_script` is true if the script is also read from
+    /// standard input.
     pub(super) fn open(path: Option<&Path>, is_script: bool) -> Result<Self, ShellError> {
         let Some(path) = path else {
             return Ok(Self::Stdin(DataLines::new(StdinLines {
@@ -51,33 +53,33 @@ impl Source {
                 ..StdinLines::default()
             })));
         };
-        let refused = |error: io::Error| {
+        let open_error = |error: io::Error| {
             ShellError::command(format!(
-                "Can't open '{}' for reading: {error}",
+                "could not open '{}' for reading: {error}",
                 path.display()
             ))
         };
-        let file = File::open(path).map_err(refused)?;
-        let metadata = file.metadata().map_err(refused)?;
+        let file = File::open(path).map_err(open_error)?;
+        let metadata = file.metadata().map_err(open_error)?;
         if metadata.is_dir() {
-            return Err(refused(io::ErrorKind::IsADirectory.into()));
+            return Err(open_error(io::ErrorKind::IsADirectory.into()));
         }
         Ok(Self::File {
             file,
-            path: std::path::absolute(path).map_err(refused)?,
+            path: std::path::absolute(path).map_err(open_error)?,
             bytes: metadata.len(),
         })
     }
 
-    /// Ends the reading when it is dropped, for a person who interrupts it.
-    pub(super) fn gives_up(&self) -> Option<GivesUp> {
+    /// Returns a guard that cancels reading from the terminal when COPY ends or is interrupted.
+    pub(super) fn cancel_on_drop(&self) -> Option<CancelOnDrop> {
         match self {
             Self::File { .. } => None,
-            Self::Stdin(data) => Some(GivesUp(Arc::clone(&data.lines.is_given_up))),
+            Self::Stdin(data) => Some(CancelOnDrop(Arc::clone(&data.lines.is_cancelled))),
         }
     }
 
-    /// Its size, where there is one.
+    /// Returns the size of a file.
     pub(super) const fn bytes(&self) -> Option<u64> {
         match self {
             Self::File { bytes, .. } => Some(*bytes),
@@ -85,7 +87,7 @@ impl Source {
         }
     }
 
-    /// Which file it is.
+    /// Returns the absolute path of a file.
     pub(super) fn path(&self) -> Option<&Path> {
         match self {
             Self::File { path, .. } => Some(path),
@@ -93,49 +95,63 @@ impl Source {
         }
     }
 
-    pub(super) fn into_read(self) -> Box<dyn Read + Send> {
+    /// Returns the bytes of the source. For a file, `position` counts the bytes read.
+    pub(super) fn into_read(self, position: Arc<AtomicU64>) -> Box<dyn Read + Send> {
         match self {
-            Self::File { file, .. } => Box::new(file),
+            Self::File { file, .. } => Box::new(CountingFile { file, position }),
             Self::Stdin(data) => Box::new(data),
         }
     }
 }
 
-/// Lines, one at a time, with their line breaks.
+struct CountingFile {
+    file: File,
+    position: Arc<AtomicU64>,
+}
+
+impl Read for CountingFile {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let count = self.file.read(buffer)?;
+        self.position.fetch_add(count as u64, Ordering::Relaxed);
+        Ok(count)
+    }
+}
+
+/// A source of lines, including their line ends.
 pub(super) trait Lines {
-    /// Adds the next line; nothing at the end.
+    /// Appends the next line, or nothing at the end of the input.
     fn next_line(&mut self, line: &mut Vec<u8>) -> io::Result<()>;
 
-    /// Whether what is not read as data would be taken for statements.
+    /// Returns whether unread lines would be run as statements.
     fn is_script(&self) -> bool;
 }
 
-/// Lines of standard input. Nothing is read ahead that the script on standard input may need.
+/// The lines of standard input. They are read one by one, because a script may follow the data.
 #[derive(Default)]
 pub(super) struct StdinLines {
-    /// Whoever wanted them has gone: what is typed now is for the prompt.
-    is_given_up: Arc<AtomicBool>,
-    /// Whether the script comes from there, too.
+    /// Set when COPY has ended, so that further input belongs to the prompt.
+    is_cancelled: Arc<AtomicBool>,
+    /// Whether the script is also read from standard input.
     is_script: bool,
 }
 
-/// Ends the reading of standard input when it is dropped.
-pub(super) struct GivesUp(Arc<AtomicBool>);
+/// Cancels reading from standard input when dropped.
+pub(super) struct CancelOnDrop(Arc<AtomicBool>);
 
-impl Drop for GivesUp {
+impl Drop for CancelOnDrop {
     fn drop(&mut self) {
         self.0.store(true, Ordering::Relaxed);
     }
 }
 
 impl StdinLines {
-    /// Waits until a person has typed a line; says whether there is one.
+    /// Waits until a line has been typed. Returns false if reading is cancelled.
     fn is_typed(&self) -> io::Result<bool> {
         let stdin = io::stdin();
-        while !self.is_given_up.load(Ordering::Relaxed) {
+        while !self.is_cancelled.load(Ordering::Relaxed) {
             let mut waiting = [PollFd::new(stdin.as_fd(), PollFlags::POLLIN)];
-            if poll(&mut waiting, PollTimeout::from(LOOK_MILLIS))? > 0 {
-                return Ok(!self.is_given_up.load(Ordering::Relaxed));
+            if poll(&mut waiting, PollTimeout::from(POLL_MILLIS))? > 0 {
+                return Ok(!self.is_cancelled.load(Ordering::Relaxed));
             }
         }
         Ok(false)
@@ -147,7 +163,7 @@ impl Lines for StdinLines {
         if io::stdin().is_terminal() && !self.is_typed()? {
             return Ok(());
         }
-        // What is longer comes in parts; its record is refused where they are put together.
+        // A longer line is returned in parts, and the parser rejects its record.
         let mut line_at_most = io::stdin().lock().take(RECORD_BYTES_MAX as u64);
         line_at_most.read_until(b'\n', line).map(|_| ())
     }
@@ -157,8 +173,8 @@ impl Lines for StdinLines {
     }
 }
 
-/// What lines say up to the line `\.`, or all. What was not read when this is dropped is passed over: data
-/// must not be taken for statements.
+/// The data up to the line `\.` or the end of the input. In a script, unread data is discarded
+/// on drop, so that it is not run as statements.
 pub(super) struct DataLines<L: Lines> {
     lines: L,
     line: Vec<u8>,
@@ -227,14 +243,14 @@ mod tests {
     }
 
     #[test]
-    fn data_ends_with_its_line_and_leaves_what_follows() {
+    fn reading_stops_at_the_end_marker() {
         let script = Script(&["1,a\n", "2,b\n", "\\.\n", "SELECT 1;\n"], 0);
         let mut data = DataLines::new(script);
         let mut text = String::new();
         data.read_to_string(&mut text).unwrap();
         assert_eq!(text, "1,a\n2,b\n");
         assert_eq!(data.lines.1, 3, "the statement is not read");
-        assert_eq!(data.read(&mut [0; 8]).unwrap(), 0, "over is over");
+        assert_eq!(data.read(&mut [0; 8]).unwrap(), 0, "the end is permanent");
     }
 
     impl Lines for &mut Script {
@@ -248,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn data_that_nobody_wants_is_no_script() {
+    fn unread_data_is_discarded_on_drop() {
         let mut script = Script(&["1,a\n", "DROP TABLE t;\n", "\\.\n", "SELECT 1;\n"], 0);
         let mut data = DataLines::new(&mut script);
         assert_eq!(data.read(&mut [0; 8]).unwrap(), 4);
@@ -257,14 +273,14 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_not_there_is_named() {
+    fn missing_file_error_has_the_path() {
         let error = Source::open(Some(Path::new("/nowhere/x.csv")), false)
             .err()
             .unwrap();
         assert!(
             error
                 .to_string()
-                .starts_with("Can't open '/nowhere/x.csv' for reading: "),
+                .starts_with("could not open '/nowhere/x.csv' for reading: "),
             "{error}"
         );
     }

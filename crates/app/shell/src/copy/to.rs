@@ -1,16 +1,17 @@
-//! COPY TO: reads the table by token ranges, several at once, and writes the rows as they come.
+//! COPY TO: reads several token ranges concurrently and writes their rows as they arrive.
 //!
-//! The order of the rows is that in which ranges answer; within a partition it is the table's.
+//! Partitions appear in no particular order. The rows of a partition are in clustering order.
 
 use super::CopyCommand;
-use super::backoff;
-use super::may_pass;
 use super::options::CopyOptions;
 use super::progress::Point;
 use super::progress::Progress;
 use super::qualified;
-use super::values::Field;
+use super::retry::backoff;
+use super::retry::is_transient;
+use super::values::Notation;
 use crate::errors::ShellError;
+use crate::format::escape_controls;
 use crate::format::write_record;
 use crate::session::Session;
 use quorate_client::Client;
@@ -19,11 +20,11 @@ use quorate_client::ColumnKind;
 use quorate_client::PreparedStatement;
 use quorate_client::QueryResult;
 use quorate_client::RequestOptions;
-use quorate_client::Value;
 use quorate_client::Values;
 use quorate_cql::quote_identifier;
 use std::fs::File;
 use std::io::BufWriter;
+use std::io::IsTerminal;
 use std::io::Write;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -31,10 +32,10 @@ use std::sync::atomic::Ordering;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-/// Ranges for each that is read at once: small ones, so that none ends long after the others.
+/// The number of token ranges for each worker. Small ranges let the workers finish together.
 const RANGES_PER_WORKER: u32 = 8;
 
-/// What a worker has read.
+/// A message from a worker.
 enum Piece {
     /// Rows as CSV.
     Rows { text: Vec<u8>, rows: u64 },
@@ -68,7 +69,7 @@ impl Session {
             None if is_whole => (format!("SELECT {names} FROM {table}"), Vec::new()),
             None => {
                 return Err(ShellError::command(format!(
-                    "BEGINTOKEN and ENDTOKEN need the partition key of {table}, which is not known"
+                    "BEGINTOKEN and ENDTOKEN cannot be used, because the partition key of {table} is unknown"
                 )));
             }
         };
@@ -85,18 +86,22 @@ impl Session {
         let file = if let Some(path) = &command.file {
             let file = File::create(path).map_err(|error| {
                 let path = path.display();
-                ShellError::command(format!("Can't open '{path}' for writing: {error}"))
+                ShellError::command(format!("could not open '{path}' for writing: {error}"))
             })?;
             self.output.message(&starting)?;
             Some(BufWriter::with_capacity(1 << 20, file))
         } else {
             // Only data goes to standard output.
-            self.output.note(&starting)?;
+            self.output.note(&escape_controls(&starting))?;
             None
         };
+        let notation = Notation::new(&options);
         let mut header = Vec::new();
-        if options.header {
-            write_record(&mut header, &columns, options.dialect());
+        if options.header == Some(true) {
+            let names = columns
+                .into_iter()
+                .map(|name| Some(notation.write_text(name)));
+            write_record(&mut header, names, b"", options.dialect());
         }
         let export = Export {
             client: client.clone(),
@@ -107,11 +112,7 @@ impl Session {
                 coordinator: None,
                 ..self.request_options()
             },
-            fields: statement
-                .result_columns()
-                .iter()
-                .map(|column| Field::new(column.cql_type.clone(), &options))
-                .collect(),
+            notation,
             statement,
             options,
             ranges,
@@ -121,7 +122,7 @@ impl Session {
         self.export(Arc::new(export), &header, file).await
     }
 
-    /// Writes what the workers read.
+    /// Runs the workers and writes their rows.
     async fn export(
         &mut self,
         export: Arc<Export>,
@@ -138,15 +139,22 @@ impl Session {
         }
         drop(sender);
         let mut point = Point::default();
-        {
-            let out = writer(&mut self.output, &mut file);
-            out.write_all(header)?;
-        }
+        let is_terminal = file.as_ref().map_or(self.output.is_terminal(), |file| {
+            file.get_ref().is_terminal()
+        });
+        let write = |out: &mut dyn Write, text: &[u8]| {
+            if is_terminal {
+                out.write_all(escape_controls(&String::from_utf8_lossy(text)).as_bytes())
+            } else {
+                out.write_all(text)
+            }
+        };
+        write(writer(&mut self.output, &mut file), header)?;
         while let Some(piece) = pieces.recv().await {
             match piece {
                 Piece::Rows { text, rows } => {
                     point.rows += rows;
-                    writer(&mut self.output, &mut file).write_all(&text)?;
+                    write(writer(&mut self.output, &mut file), &text)?;
                 }
                 Piece::Range => point.position += 1,
             }
@@ -182,16 +190,16 @@ fn writer<'w>(
     }
 }
 
-/// What the workers share.
+/// The state that the workers share.
 struct Export {
     client: Client,
     statement: PreparedStatement,
     request: RequestOptions,
-    fields: Vec<Field>,
+    notation: Notation,
     options: Arc<CopyOptions>,
-    /// Bounds of token ranges, the first not in its range; none: the table in one piece.
+    /// Token ranges, each without its lower bound. If empty, one query reads the whole table.
     ranges: Vec<(i64, i64)>,
-    /// The next range that nobody has taken.
+    /// The index of the next unclaimed range.
     next: AtomicU64,
     retries: AtomicU64,
 }
@@ -201,7 +209,7 @@ impl Export {
         (self.ranges.len() as u64).max(1)
     }
 
-    /// Takes range after range.
+    /// Claims and reads ranges until none is left.
     async fn work(&self, pieces: &mpsc::Sender<Piece>) -> Result<(), ClientError> {
         loop {
             let part = self.next.fetch_add(1, Ordering::Relaxed);
@@ -234,7 +242,7 @@ impl Export {
         }
     }
 
-    /// Reads a page, again while failures may pass.
+    /// Reads a page, and retries after transient failures.
     async fn page(
         &self,
         values: &Values,
@@ -255,7 +263,7 @@ impl Export {
                 Err(error) => error,
             };
             attempt += 1;
-            if !may_pass(&error) || attempt >= self.options.attempts_max {
+            if !is_transient(&error) || attempt >= self.options.attempts_max {
                 return Err(error);
             }
             self.retries.fetch_add(1, Ordering::Relaxed);
@@ -266,16 +274,21 @@ impl Export {
     fn text(&self, page: &QueryResult) -> Vec<u8> {
         let mut text = Vec::with_capacity(page.rows.len() * 64);
         for row in &page.rows {
-            let values = row.values().iter().zip(&self.fields);
-            let fields = values.map(|(value, field): (&Value, &Field)| field.write(value));
-            write_record(&mut text, fields, self.options.dialect());
+            let values = row.values().iter().zip(self.statement.result_columns());
+            let fields = values.map(|(value, column)| self.notation.write(&column.cql_type, value));
+            write_record(
+                &mut text,
+                fields,
+                self.options.null.as_bytes(),
+                self.options.dialect(),
+            );
         }
         text
     }
 }
 
-/// The partition key as the arguments of `token`; `None` for tables that are not in the cluster's
-/// view, and those of the system, which no token finds.
+/// Returns the partition key as arguments of `token`. Returns `None` for system tables, which
+/// cannot be read by token, and for tables that are not in the driver's view of the cluster.
 fn partition_key(client: &Client, keyspace: &str, table: &str) -> Option<String> {
     if keyspace == "system" || keyspace.starts_with("system_") {
         return None;
@@ -290,7 +303,7 @@ fn partition_key(client: &Client, keyspace: &str, table: &str) -> Option<String>
     (!key.is_empty()).then(|| key.join(", "))
 }
 
-/// The tokens that are wanted, cut into ranges of one size.
+/// Splits the requested tokens into ranges of equal size.
 fn ranges(options: &CopyOptions) -> Vec<(i64, i64)> {
     let begin = i128::from(options.begin_token.unwrap_or(i64::MIN));
     let end = i128::from(options.end_token.unwrap_or(i64::MAX));
@@ -331,6 +344,6 @@ mod tests {
     #[test]
     fn few_tokens_make_few_ranges() {
         assert_eq!(between(Some(5), Some(8), 4), [(5, 6), (6, 7), (7, 8)]);
-        assert_eq!(between(Some(8), Some(5), 1), [(8, 8)], "an empty one");
+        assert_eq!(between(Some(8), Some(5), 1), [(8, 8)], "an empty range");
     }
 }

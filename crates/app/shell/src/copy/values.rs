@@ -1,262 +1,309 @@
-//! A CSV field to a value of a column's type, and back.
+//! Converts between the text of a field and the value of a column.
+//!
+//! A spelling is accepted if it has only one reasonable meaning for the column's type. An
+//! ambiguous spelling is an error that names the option which resolves it. A spelling that is
+//! valid CQL but probably means something else is loaded with a warning.
+
+mod composite;
+mod formula;
+mod number;
+mod temporal;
+
+pub(super) use number::Separators;
+pub(super) use temporal::SPREADSHEET_FORMAT;
 
 use super::options::CopyOptions;
-use jiff::Timestamp;
-use jiff::fmt::strtime;
-use jiff::tz::TimeZone;
+use super::record::Form;
+use crate::format::printable;
 use quorate_client::CqlType;
 use quorate_client::Value;
 use quorate_value::Scalar;
+use quorate_value::text::format_literal;
 use quorate_value::text::parse_text;
-use std::borrow::Cow;
+use temporal::Dates;
 
-/// Reads and writes the fields of one column.
+/// The text of a warning about a value. It continues a sentence that begins with the value.
+pub(super) type Warning = &'static str;
+
+/// Advice that follows the message about an invalid value. It may be empty.
+type Hint = &'static str;
+
+/// The notation of the values in a file.
 #[derive(Debug, Clone)]
-pub(crate) struct Field {
-    cql_type: CqlType,
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "these are independent properties of a file"
+)]
+pub(super) struct Notation {
     null: String,
-    datetime_format: Option<String>,
-    decimal_separator: char,
-    thousands_separator: Option<char>,
+    /// Whether the null marker means null in a text column even if it is quoted.
+    pub(super) quoted_null: bool,
+    /// `None` if separators are neither specified nor detected.
+    separators: Option<Separators>,
+    /// Whether `1.234` may mean 1234, as in the locales whose spreadsheets write semicolons.
+    doubts_points: bool,
+    dates: Dates,
     booleans: Option<(String, String)>,
+    escapes_formulas: bool,
+    warns_of_spaces: bool,
 }
 
-impl Field {
-    pub(crate) fn new(cql_type: CqlType, options: &CopyOptions) -> Self {
+impl Notation {
+    pub(super) fn new(options: &CopyOptions) -> Self {
         Self {
-            cql_type,
             null: options.null.clone(),
-            datetime_format: options.datetime_format.clone(),
-            decimal_separator: options.decimal_separator,
-            thousands_separator: options.thousands_separator,
+            quoted_null: options.dialect().needs_quotes(options.null.as_bytes()),
+            separators: options.separators,
+            doubts_points: false,
+            dates: Dates::new(options.datetime_format.clone()),
             booleans: options.booleans.clone(),
+            escapes_formulas: options.escape_formulas,
+            warns_of_spaces: options.trim.is_none(),
         }
     }
 
-    /// The value that a field says; the error says why it is none.
-    pub(crate) fn read(&self, text: &str) -> Result<Value, String> {
-        let null = if self.cql_type == Scalar::Counter {
-            // Nothing is added.
-            Value::Unset
+    pub(super) fn is_text(cql_type: &CqlType) -> bool {
+        matches!(cql_type.scalar(), Some(Scalar::Text | Scalar::Ascii))
+    }
+
+    /// Converts a field to a value.
+    pub(super) fn read(
+        &self,
+        cql_type: &CqlType,
+        text: &str,
+        form: Form,
+        warning: &mut Option<Warning>,
+    ) -> Result<Value, String> {
+        let is_text = Self::is_text(cql_type);
+        let is_null = match form {
+            Form::Missing => return Ok(Value::Unset),
+            Form::Null => true,
+            Form::Json => false,
+            Form::Plain => text == self.null,
+            Form::Quoted => text == self.null && (!is_text || self.quoted_null),
+        };
+        let trimmed = text.trim();
+        if is_null || (!is_text && (trimmed.is_empty() || trimmed == self.null)) {
+            if is_text && form == Form::Quoted && text.is_empty() {
+                *warning = Some(QUOTED_EMPTY);
+            }
+            // A counter cannot be set to null, so it is left unchanged.
+            return Ok(if *cql_type == Scalar::Counter {
+                Value::Unset
+            } else {
+                Value::Null
+            });
+        }
+        let value = match cql_type.scalar() {
+            Some(Scalar::Ascii) if !trimmed.is_ascii() => Err(""),
+            Some(Scalar::Ascii) if form == Form::Plain || !text.is_ascii() => {
+                Ok(self.text(trimmed, form, warning))
+            }
+            Some(Scalar::Text | Scalar::Ascii) => Ok(self.text(text, form, warning)),
+            Some(scalar) => {
+                if self.doubts_points && scalar.is_numeric() && number::is_grouped(trimmed, '.') {
+                    *warning = Some(AMBIGUOUS_POINT);
+                }
+                self.scalar(scalar, trimmed, self.separators, warning)
+            }
+            None => return composite::read(self, cql_type, trimmed, warning).map(Value::Wire),
+        };
+        value.map_err(|hint| invalid(cql_type, text, hint))
+    }
+
+    fn text(&self, text: &str, form: Form, warning: &mut Option<Warning>) -> Value {
+        if form == Form::Plain
+            && self.warns_of_spaces
+            && (text.starts_with(' ') || text.ends_with(' '))
+        {
+            *warning = Some(SURROUNDING_SPACES);
+        } else if form == Form::Plain && self.null.is_empty() && text == "\\N" {
+            *warning = Some(POSSIBLE_NULL);
+        }
+        let text = if self.escapes_formulas {
+            formula::unescape(text)
         } else {
-            Value::Null
+            text
         };
-        if text == self.null {
-            return Ok(null);
-        }
-        if self.cql_type == Scalar::Text {
-            return Ok(Value::Text(text.to_owned()));
-        }
-        let text = text.trim();
-        if text.is_empty() && self.cql_type != Scalar::Ascii {
-            return Ok(null);
-        }
-        let text = self.plain(text);
-        let parsed = match self.cql_type.scalar() {
-            Some(Scalar::Bigint) => text.parse().ok().map(Value::Integer),
-            Some(Scalar::Int) => text.parse::<i32>().ok().map(Value::from),
-            Some(Scalar::Smallint) => text.parse::<i16>().ok().map(Value::from),
-            Some(Scalar::Tinyint) => text.parse::<i8>().ok().map(Value::from),
-            Some(Scalar::Boolean) => self.boolean(&text),
-            Some(Scalar::Timestamp) => self.timestamp(&text),
-            _ => None,
-        };
-        match parsed {
-            Some(value) => Ok(value),
-            // It knows every type, and what to say of texts that are no value.
-            None => parse_text(&self.cql_type, &text)
-                .map(Value::Wire)
-                .map_err(|error| error.to_string()),
+        Value::Text(text.to_owned())
+    }
+
+    /// Converts text that is not null to a scalar.
+    fn scalar(
+        &self,
+        scalar: Scalar,
+        text: &str,
+        separators: Option<Separators>,
+        warning: &mut Option<Warning>,
+    ) -> Result<Value, Hint> {
+        let is_empty_value =
+            text.starts_with("blob_as_") && text == format_literal(&scalar.into(), &[]);
+        match scalar {
+            Scalar::Text | Scalar::Ascii | Scalar::Duration => cql(scalar, text),
+            _ if is_empty_value => cql(scalar, ""),
+            Scalar::Boolean => self.boolean(text).map(Value::Boolean),
+            Scalar::Timestamp => self.dates.timestamp(text, warning),
+            Scalar::Date => self.dates.date(text),
+            Scalar::Time => temporal::time(text, warning),
+            Scalar::Blob => match text.strip_prefix("\\x") {
+                Some(digits) => cql(scalar, &format!("0x{digits}")),
+                None => cql(scalar, text),
+            }
+            .map_err(|_| "A blob is written as 0x or \\x and pairs of hexadecimal digits."),
+            Scalar::Uuid | Scalar::Timeuuid => {
+                let braced = text
+                    .strip_prefix('{')
+                    .and_then(|rest| rest.strip_suffix('}'));
+                cql(
+                    scalar,
+                    braced.filter(|inner| !inner.is_empty()).unwrap_or(text),
+                )
+            }
+            Scalar::Inet => {
+                let host_mask = if text.contains(':') { "/128" } else { "/32" };
+                cql(
+                    scalar,
+                    text.strip_suffix(host_mask)
+                        .filter(|host| !host.is_empty())
+                        .unwrap_or(text),
+                )
+            }
+            _ => number::read(scalar, text, separators),
         }
     }
 
-    /// The field that says a value.
-    pub(crate) fn write(&self, value: &Value) -> String {
-        let Some(text) = value.to_text(&self.cql_type) else {
-            return self.null.clone();
-        };
-        match (self.cql_type.scalar(), value) {
+    fn boolean(&self, text: &str) -> Result<bool, Hint> {
+        const COMMON: [(&str, &str); 5] = [
+            ("t", "f"),
+            ("yes", "no"),
+            ("y", "n"),
+            ("on", "off"),
+            ("1", "0"),
+        ];
+        let own = self
+            .booleans
+            .as_ref()
+            .map(|(yes, no)| (yes.as_str(), no.as_str()));
+        let common = COMMON.into_iter().filter(|_| own.is_none());
+        for (yes, no) in own.into_iter().chain([("true", "false")]).chain(common) {
+            if text.eq_ignore_ascii_case(yes) || text.eq_ignore_ascii_case(no) {
+                return Ok(text.eq_ignore_ascii_case(yes));
+            }
+        }
+        Err("Specify the words for true and false, for example BOOLSTYLE = 'ja,nein'.")
+    }
+
+    /// Converts a value to the text of a field, or to `None` for null.
+    pub(super) fn write(&self, cql_type: &CqlType, value: &Value) -> Option<String> {
+        let text = value.to_text(cql_type)?;
+        Some(match (cql_type.scalar(), value) {
+            (Some(Scalar::Text | Scalar::Ascii), _) => self.write_text(text),
+            // CQL has an empty value, distinct from null, in most types.
+            _ if text.is_empty() => format_literal(cql_type, &[]),
             (Some(Scalar::Boolean), Value::Boolean(value)) => match &self.booleans {
                 Some((yes, no)) => if *value { yes } else { no }.clone(),
                 None => if *value { "True" } else { "False" }.to_owned(),
             },
             (Some(Scalar::Timestamp), Value::Integer(millis)) => {
-                self.format_timestamp(*millis).unwrap_or(text)
+                self.dates.format(*millis).unwrap_or(text)
             }
-            (Some(scalar), _) if scalar.is_numeric() => self.separated(text),
+            (Some(scalar), _) if scalar.is_numeric() => match self.separators {
+                Some(separators) => separators.apply(&text),
+                None => text,
+            },
             _ => text,
-        }
+        })
     }
 
-    /// A number as CQL writes it.
-    fn plain<'t>(&self, text: &'t str) -> Cow<'t, str> {
-        if !self.cql_type.is_numeric() {
-            return Cow::Borrowed(text);
+    /// Prepares text or a column name for output.
+    pub(super) fn write_text(&self, text: String) -> String {
+        if self.escapes_formulas {
+            formula::escape(text)
+        } else {
+            text
         }
-        let mut text = Cow::Borrowed(text);
-        if let Some(separator) = self.thousands_separator {
-            text = Cow::Owned(text.replace(separator, ""));
-        }
-        if self.decimal_separator != '.' {
-            text = Cow::Owned(text.replace(self.decimal_separator, "."));
-        }
-        text
-    }
-
-    /// A number with the separators that the options name.
-    fn separated(&self, text: String) -> String {
-        if self.decimal_separator == '.' && self.thousands_separator.is_none() {
-            return text;
-        }
-        let (whole, fraction) = match text.split_once('.') {
-            Some((whole, fraction)) => (whole, Some(fraction)),
-            None => (text.as_str(), None),
-        };
-        let mut out = String::new();
-        let digits = whole.trim_start_matches('-');
-        if digits.len() < whole.len() {
-            out.push('-');
-        }
-        let is_plain = digits.bytes().all(|byte| byte.is_ascii_digit());
-        for (index, digit) in digits.chars().enumerate() {
-            if let Some(separator) = self.thousands_separator
-                && is_plain
-                && index > 0
-                && (digits.len() - index).is_multiple_of(3)
-            {
-                out.push(separator);
-            }
-            out.push(digit);
-        }
-        if let Some(fraction) = fraction {
-            out.push(self.decimal_separator);
-            out.push_str(fraction);
-        }
-        out
-    }
-
-    fn boolean(&self, text: &str) -> Option<Value> {
-        let (yes, no) = self.booleans.as_ref()?;
-        if text.eq_ignore_ascii_case(yes) {
-            return Some(Value::Boolean(true));
-        }
-        text.eq_ignore_ascii_case(no)
-            .then_some(Value::Boolean(false))
-    }
-
-    /// A timestamp in the options' format; without an offset it is UTC.
-    fn timestamp(&self, text: &str) -> Option<Value> {
-        let format = self.datetime_format.as_ref()?;
-        let parts = strtime::parse(format, text).ok()?;
-        let timestamp = parts.to_timestamp().ok().or_else(|| {
-            let local = parts.to_datetime().or_else(|_| {
-                let date = parts.to_date()?;
-                Ok::<_, jiff::Error>(date.at(0, 0, 0, 0))
-            });
-            let zoned = local.ok()?.to_zoned(TimeZone::UTC).ok()?;
-            Some(zoned.timestamp())
-        })?;
-        Some(Value::Integer(timestamp.as_millisecond()))
-    }
-
-    fn format_timestamp(&self, millis: i64) -> Option<String> {
-        let format = self.datetime_format.as_ref()?;
-        let zoned = Timestamp::from_millisecond(millis).ok()?;
-        strtime::format(format, &zoned.to_zoned(TimeZone::UTC)).ok()
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn field(scalar: Scalar) -> Field {
-        Field::new(scalar.into(), &CopyOptions::default())
-    }
-
-    #[test]
-    fn fields_become_values_of_their_type() {
-        let read = |cql_type, text| field(cql_type).read(text).unwrap();
-        assert_eq!(read(Scalar::Int, " 7 "), Value::Integer(7));
-        assert_eq!(
-            read(Scalar::Bigint, "-9000000000"),
-            Value::Integer(-9_000_000_000)
+/// Completes a notation from sample values. Returns a note for each detected property.
+pub(super) fn detect_notation(
+    notation: &mut Notation,
+    cells: &[(Scalar, &str)],
+    delimiter: u8,
+) -> Vec<String> {
+    let of = |is_wanted: fn(Scalar) -> bool| -> Vec<&str> {
+        let cells = cells.iter().filter(|(scalar, _)| is_wanted(*scalar));
+        cells.map(|(_, text)| text.trim()).collect()
+    };
+    let mut notes = Vec::new();
+    if notation.separators.is_none() {
+        let numbers = of(Scalar::is_numeric);
+        notation.separators = Separators::detect(&numbers);
+        notes.extend(
+            notation
+                .separators
+                .map(|separators| format!("Detected {separators}.")),
         );
-        assert_eq!(read(Scalar::Text, " a "), Value::Text(" a ".to_owned()));
-        assert_eq!(
-            read(Scalar::Inet, "10.0.0.1"),
-            Value::Wire(vec![10, 0, 0, 1].into())
-        );
-        let wire = |scalar: Scalar, text| {
-            let wire = read(scalar, text).to_wire(&scalar.into());
-            wire.unwrap().unwrap()
-        };
-        assert_eq!(wire(Scalar::Double, "0.5").as_ref(), 0.5_f64.to_be_bytes());
-        assert_eq!(wire(Scalar::Boolean, "True").as_ref(), [1]);
-        assert_eq!(
-            wire(Scalar::Timestamp, "2013-01-01T10:00:00Z").as_ref(),
-            1_357_034_400_000_i64.to_be_bytes()
-        );
+        notation.doubts_points = delimiter == b';'
+            && notation.separators.is_none()
+            && numbers
+                .iter()
+                .all(|text| !text.contains('.') || number::is_grouped(text, '.'));
     }
+    let dates = of(|scalar| matches!(scalar, Scalar::Date | Scalar::Timestamp));
+    notes.extend(notation.dates.detect_order(&dates).map(str::to_owned));
+    notes
+}
 
-    #[test]
-    fn empty_fields_are_null_but_texts_where_null_has_a_word() {
-        for cql_type in Scalar::EVERY {
-            let null = match cql_type {
-                Scalar::Counter => Value::Unset,
-                _ => Value::Null,
-            };
-            assert_eq!(field(cql_type).read(""), Ok(null), "{cql_type}");
-        }
-        let options = CopyOptions {
-            null: "NA".to_owned(),
-            ..CopyOptions::default()
-        };
-        let read = |scalar: Scalar, text| Field::new(scalar.into(), &options).read(text);
-        assert_eq!(read(Scalar::Int, "NA"), Ok(Value::Null));
-        assert_eq!(read(Scalar::Int, ""), Ok(Value::Null));
-        assert_eq!(read(Scalar::Text, ""), Ok(Value::Text(String::new())));
-    }
+const QUOTED_EMPTY: Warning = "is read as null because the file quotes every field. To load empty \
+    text instead, specify another null marker, for example NULL = 'NULL'.";
 
-    #[test]
-    fn what_is_no_value_says_why() {
-        assert_eq!(
-            field(Scalar::Int).read("x"),
-            Err("Unable to make int from 'x'".to_owned())
-        );
-        assert!(field(Scalar::Tinyint).read("300").is_err());
-        assert!(field(Scalar::Uuid).read("1-2").is_err());
-    }
+const SURROUNDING_SPACES: Warning = "is loaded with its leading or trailing spaces. Specify \
+    TRIM = true to remove them, or TRIM = false to confirm this.";
 
-    #[test]
-    fn separators_and_words_go_both_ways() {
-        let options = CopyOptions {
-            decimal_separator: ',',
-            thousands_separator: Some('.'),
-            booleans: Some(("ja".to_owned(), "nein".to_owned())),
-            datetime_format: Some("%d.%m.%Y %H:%M".to_owned()),
-            ..CopyOptions::default()
-        };
-        for (cql_type, text) in [
-            (Scalar::Decimal, "-1.234.567,50"),
-            (Scalar::Int, "123"),
-            (Scalar::Bigint, "9.000.000"),
-            (Scalar::Boolean, "nein"),
-            (Scalar::Timestamp, "29.02.2024 11:34"),
-        ] {
-            let field = Field::new(cql_type.into(), &options);
-            let value = field.read(text).unwrap();
-            assert_eq!(field.write(&value), text, "{cql_type}");
-        }
-    }
+const POSSIBLE_NULL: Warning = "is loaded as text. If it stands for null, specify NULL = '\\N'.";
 
-    #[test]
-    fn a_date_alone_is_its_first_moment() {
-        let options = CopyOptions {
-            datetime_format: Some("%Y-%m-%d".to_owned()),
-            ..CopyOptions::default()
-        };
-        let value = Field::new(Scalar::Timestamp.into(), &options).read("1970-01-02");
-        assert_eq!(value, Ok(Value::Integer(86_400_000)));
+const AMBIGUOUS_POINT: Warning = "is read with a decimal point. Specify DECIMALSEP = '.' to \
+    confirm this, or THOUSANDSSEP = '.' if the point separates thousands.";
+
+/// Parses the content of a CQL literal.
+fn cql(scalar: Scalar, text: &str) -> Result<Value, Hint> {
+    parse_text(&scalar.into(), text)
+        .map(Value::Wire)
+        .map_err(|_| match scalar {
+            Scalar::Duration => "A duration is written like 1d2h30m or P1DT2H30M.",
+            Scalar::Uuid => "A UUID is written as 8-4-4-4-12 hexadecimal digits.",
+            Scalar::Timeuuid => "A timeuuid is a version 1 UUID of 8-4-4-4-12 hexadecimal digits.",
+            _ => "",
+        })
+}
+
+/// Formats the error for an invalid value.
+fn invalid(cql_type: &CqlType, text: &str, hint: Hint) -> String {
+    const NULL_MARKERS: [&str; 8] = ["\\N", "null", "none", "nan", "na", "n/a", "#n/a", "-"];
+    let shown = excerpt(text);
+    let message = format!("invalid input for type {cql_type}: {shown}");
+    if NULL_MARKERS
+        .iter()
+        .any(|marker| marker.eq_ignore_ascii_case(text.trim()))
+    {
+        format!("{message}. If it stands for null, specify NULL = {shown}.")
+    } else if hint.is_empty() {
+        message
+    } else {
+        format!("{message}. {hint}")
     }
+}
+
+/// Quotes the start of a text from the file for use in a message, without control characters.
+pub(super) fn excerpt(text: &str) -> String {
+    const CHARACTERS_MAX: usize = 60;
+    let mut characters = text.chars();
+    let start: String = characters.by_ref().take(CHARACTERS_MAX).collect();
+    let ellipsis = if characters.next().is_some() {
+        "..."
+    } else {
+        ""
+    };
+    format!("'{}{ellipsis}'", printable(start))
 }

@@ -1,15 +1,26 @@
-//! Comma-separated values under a header; null is an empty field.
+//! Writes CSV. Null is an empty field, and empty text is a pair of quotes, as in PostgreSQL.
 
 use super::Printer;
+use super::Screen;
+use super::escape_controls;
 use quorate_client::ColumnSpec;
 use quorate_client::Row;
 use std::io;
 use std::io::Write;
 
 /// Prints CSV.
-#[derive(Default)]
 pub(super) struct Csv {
+    screen: Screen,
     has_header: bool,
+}
+
+impl Csv {
+    pub(super) const fn new(screen: Screen) -> Self {
+        Self {
+            screen,
+            has_header: false,
+        }
+    }
 }
 
 impl Printer for Csv {
@@ -22,13 +33,16 @@ impl Printer for Csv {
         let mut text = Vec::new();
         if !self.has_header {
             self.has_header = true;
-            let names = columns.iter().map(|column| column.name.as_str());
-            write_record(&mut text, names, COMMON);
+            let names = columns.iter().map(|column| Some(&column.name));
+            write_record(&mut text, names, b"", RFC_4180);
         }
         for row in rows {
             let values = row.columns().iter().zip(row.values());
             let fields = values.map(|(column, value)| value.to_text(&column.cql_type));
-            write_record(&mut text, fields.map(Option::unwrap_or_default), COMMON);
+            write_record(&mut text, fields, b"", RFC_4180);
+        }
+        if self.screen.is_terminal {
+            return out.write_all(escape_controls(&String::from_utf8_lossy(&text)).as_bytes());
         }
         out.write_all(&text)
     }
@@ -38,48 +52,56 @@ impl Printer for Csv {
     }
 }
 
-/// The characters that have a meaning in CSV.
+/// The special characters of a CSV file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Dialect {
     pub(crate) delimiter: u8,
     pub(crate) quote: u8,
-    /// Within quotes, comes before a quote and before itself.
+    /// Precedes a quote or itself inside a quoted field.
     pub(crate) escape: u8,
-    /// Lines that begin with it are no records.
-    pub(crate) comment: Option<u8>,
 }
 
-/// What spreadsheets and most libraries read.
-const COMMON: Dialect = Dialect {
+impl Dialect {
+    /// Returns whether a field must be quoted. Besides special characters, this covers text that
+    /// COPY FROM could take for padding, a byte order mark, a file signature or Excel's `sep=` line.
+    pub(crate) fn needs_quotes(self, field: &[u8]) -> bool {
+        const PREFIXES: [&[u8]; 4] = [b" ", b"\xef\xbb\xbf", b"sep=", b"BZh9"];
+        let is_special = |byte: &u8| {
+            [self.delimiter, self.quote, self.escape].contains(byte) || byte.is_ascii_control()
+        };
+        field.iter().any(is_special)
+            || field.ends_with(b" ")
+            || PREFIXES.iter().any(|prefix| field.starts_with(prefix))
+    }
+}
+
+/// The dialect that spreadsheets and most libraries read.
+const RFC_4180: Dialect = Dialect {
     delimiter: b',',
     quote: b'"',
     escape: b'"',
-    comment: None,
 };
 
-/// Adds a record. Fields are quoted where they must be.
+/// Appends a record. `None` is written as the `null` marker, and a value that equals the marker is
+/// quoted to distinguish the two.
 pub(crate) fn write_record<F: AsRef<[u8]>>(
     out: &mut Vec<u8>,
-    fields: impl IntoIterator<Item = F>,
+    fields: impl IntoIterator<Item = Option<F>>,
+    null: &[u8],
     dialect: Dialect,
 ) {
     let Dialect {
         delimiter,
         quote,
         escape,
-        comment,
     } = dialect;
     let start = out.len();
-    let mut count = 0;
-    for field in fields {
-        if count > 0 {
+    for (index, field) in fields.into_iter().enumerate() {
+        if index > 0 {
             out.push(delimiter);
         }
-        count += 1;
-        let bytes = field.as_ref();
-        let is_special = |byte: &u8| [delimiter, quote, escape, b'\n', b'\r'].contains(byte);
-        let is_comment = count == 1 && comment.is_some() && bytes.first() == comment.as_ref();
-        if is_comment || bytes.iter().any(is_special) {
+        let bytes = field.as_ref().map_or(null, AsRef::as_ref);
+        if dialect.needs_quotes(bytes) || (field.is_some() && bytes == null) {
             out.push(quote);
             for byte in bytes {
                 if *byte == quote || *byte == escape {
@@ -92,8 +114,8 @@ pub(crate) fn write_record<F: AsRef<[u8]>>(
             out.extend_from_slice(bytes);
         }
     }
-    // An empty line would be no record at all.
-    if count == 1 && out.len() == start {
+    // Readers skip an empty line, so a record with a single empty field is quoted.
+    if out.len() == start {
         out.extend_from_slice(&[quote, quote]);
     }
     out.push(b'\n');

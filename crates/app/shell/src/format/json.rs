@@ -30,7 +30,7 @@ impl Printer for Json {
                 .zip(row.values())
                 .map(|((name, column), value)| format!("{name}: {}", json(value, &column.cql_type)))
                 .collect();
-            writeln!(out, "{{{}}}", fields.join(", "))?;
+            writeln!(out, "{{{}}}", without_controls(fields.join(", ")))?;
         }
         Ok(())
     }
@@ -38,6 +38,21 @@ impl Printer for Json {
     fn end(&mut self, _out: &mut dyn Write, _rows: Option<u64>) -> io::Result<()> {
         Ok(())
     }
+}
+
+/// Escapes DEL and the C1 control characters, which JSON allows in strings but terminals act on.
+fn without_controls(json: String) -> String {
+    if !json.contains(char::is_control) {
+        return json;
+    }
+    let escaped = json.chars().map(|character| {
+        if character.is_control() {
+            format!("\\u{:04X}", u32::from(character))
+        } else {
+            character.to_string()
+        }
+    });
+    escaped.collect()
 }
 
 fn json(value: &Value, cql_type: &CqlType) -> String {

@@ -160,6 +160,36 @@ fn csv_quotes_what_it_must() {
     );
 }
 
+fn print_text(format: OutputFormat, screen: Screen, texts: &[Option<&str>]) -> String {
+    let columns = vec![column("c", Scalar::Text); texts.len()];
+    let values = texts.iter().copied().map(Value::from).collect();
+    let row = Row::new(columns.clone().into(), values);
+    print_rows(format, screen, &columns, &[row])
+}
+
+#[test]
+fn csv_distinguishes_empty_text_from_null() {
+    let shown = print_text(OutputFormat::Csv, Screen::default(), &[Some(""), None]);
+    assert_eq!(shown, "c,c\n\"\",\n");
+}
+
+#[test]
+fn no_format_sends_control_characters_to_a_terminal() {
+    let text = "\u{1b}[2J\u{7}\r\0\u{7f}\u{9b}";
+    let terminal = Screen {
+        is_terminal: true,
+        ..Screen::default()
+    };
+    for format in OutputFormat::EVERY {
+        let shown = print_text(format, terminal, &[Some(text)]);
+        assert!(
+            !shown.contains(|c: char| c.is_control() && c != '\n'),
+            "{shown:?}"
+        );
+    }
+    assert!(print_text(OutputFormat::Csv, Screen::default(), &[Some(text)]).contains(text));
+}
+
 #[test]
 fn null_is_dim_where_there_are_colours() {
     let screen = Screen {

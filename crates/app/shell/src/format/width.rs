@@ -70,6 +70,20 @@ pub(crate) fn printable(text: String) -> String {
     out
 }
 
+/// Escapes control characters other than line feeds and tabs, so that a terminal does not act on
+/// them.
+pub(crate) fn escape_controls(text: &str) -> String {
+    let mut out = String::with_capacity(text.len());
+    for character in text.chars() {
+        if character.is_control() && !matches!(character, '\n' | '\t') {
+            out.push_str(&printable(character.to_string()));
+        } else {
+            out.push(character);
+        }
+    }
+    out
+}
+
 /// The text cut into lines of at most `columns` (at least one character a line), at blanks where
 /// that wastes little.
 pub(crate) fn fit(text: &str, columns: usize) -> Vec<&str> {

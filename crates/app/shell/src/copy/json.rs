@@ -1,0 +1,116 @@
+//! Parses JSON Lines, the format of `--format json`: one object on each line.
+
+use super::header::Names;
+use super::header::Target;
+use super::record::Form;
+use super::record::Record;
+use super::record::Step;
+use super::record::after_line_end;
+use super::record::line_length;
+use super::record::skip_non_record;
+use super::values::excerpt;
+use serde_json::value::RawValue;
+use std::collections::BTreeMap;
+
+/// Converts JSON objects to records with one field for each column.
+pub(super) struct JsonLines {
+    pub(super) names: Names,
+    pub(super) comment: Option<u8>,
+}
+
+impl JsonLines {
+    /// Returns whether the input is JSON Lines for these columns. Other JSON is an error.
+    pub(super) fn recognizes(&self, input: &[u8]) -> Result<bool, String> {
+        let mut input = input.trim_ascii_start();
+        while self.comment.is_some() && input.first() == self.comment.as_ref() {
+            input = input.split_at(line_length(input)).1.trim_ascii_start();
+        }
+        // In CSV, a first field that looks like JSON is data unless its first key names a column.
+        let object = input.strip_prefix(b"[").unwrap_or(input).trim_ascii_start();
+        let Some(members) = object.strip_prefix(b"{") else {
+            return Ok(false);
+        };
+        let is_column = |key: &str| self.names.resolve(key) != Target::Unknown;
+        if let Ok(object) = members_of(input.split_at(line_length(input)).0) {
+            return Ok(object.keys().any(|key| is_column(key)));
+        }
+        let mut values = serde_json::Deserializer::from_slice(members).into_iter::<String>();
+        if values
+            .next()
+            .and_then(Result::ok)
+            .is_some_and(|key| is_column(&key))
+        {
+            return Err(
+                "the file is JSON, but its first line is not one complete object. COPY \
+                reads JSON Lines, with one object on each line; jq -c '.[]' converts an array. \
+                If the file is CSV, specify FORMAT = 'csv'."
+                    .to_owned(),
+            );
+        }
+        Ok(false)
+    }
+
+    /// Parses the line at the start of `input`.
+    pub(super) fn parse(&self, input: &[u8], is_end: bool, line: u64) -> Step {
+        if let Some(step) = skip_non_record(input, is_end, self.comment) {
+            return step;
+        }
+        let (text, _) = input.split_at(line_length(input));
+        let Some(end) = after_line_end(input, text.len(), is_end) else {
+            return Step::Incomplete;
+        };
+        if text.trim_ascii().is_empty() {
+            return Step::Skip(end);
+        }
+        let mut record = Record::new(line);
+        record.raw = text.to_vec();
+        record.error = self.push_fields(text, &mut record).err();
+        Step::Record(record, end)
+    }
+
+    fn push_fields(&self, text: &[u8], record: &mut Record) -> Result<(), String> {
+        let mut values = vec![None; self.names.columns.len()];
+        for (key, value) in members_of(text)? {
+            match self.names.resolve(&key) {
+                Target::Column(index) => {
+                    if values
+                        .get_mut(index)
+                        .and_then(|slot| slot.replace(value))
+                        .is_some()
+                    {
+                        return Err(format!("the key {} names a column twice", excerpt(&key)));
+                    }
+                }
+                Target::Skipped => {}
+                Target::Unknown | Target::Unnamed => {
+                    let key = excerpt(&key);
+                    return Err(format!(
+                        "the key {key} matches no column. To ignore it, specify SKIPCOLS = {key}."
+                    ));
+                }
+            }
+        }
+        for value in values {
+            match value.map(RawValue::get) {
+                None => record.push_field(b"", Form::Missing),
+                Some("null") => record.push_field(b"", Form::Null),
+                Some(json) if json.starts_with('"') => {
+                    let text: String =
+                        serde_json::from_str(json).map_err(|error| invalid(&error))?;
+                    record.push_field(text.as_bytes(), Form::Json);
+                }
+                Some(json) => record.push_field(json.as_bytes(), Form::Json),
+            }
+        }
+        Ok(())
+    }
+}
+
+fn members_of(line: &[u8]) -> Result<BTreeMap<String, &RawValue>, String> {
+    serde_json::from_slice(line).map_err(|error| invalid(&error))
+}
+
+fn invalid(error: &serde_json::Error) -> String {
+    // The parser sees a single line, so its line number would mislead.
+    format!("invalid JSON object: {error}").replace(" at line 1 column ", " at character ")
+}
