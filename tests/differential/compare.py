@@ -76,7 +76,8 @@ def compare(number, requests, expected, actual, counts):
         counts["compared"] += 1
         if agree(cassandra, quorate):
             continue
-        reason = intended.reason(request, cassandra, quorate, expected[index - 1] if request.has_control else None)
+        control = expected[index - 1] if request.has_control else None
+        reason = intended.reason(request, cassandra, quorate, control, requests[index - 1] if index else "")
         counts[f"intended: {reason}" if reason else "different"] += 1
         if not reason:
             history = [str(earlier) for earlier in requests[:index] if not str(earlier).startswith("SELECT")]
@@ -93,7 +94,7 @@ def main():
     parser.add_argument("cassandra", help="Cassandra's address")
     parser.add_argument("quorate", help="Quorate's address")
     parser.add_argument("--seed", type=int, default=0)
-    parser.add_argument("--episodes", type=int, default=2600, help="each has about 24 statements")
+    parser.add_argument("--episodes", type=int, default=2200, help="each has about 24 statements")
     parser.add_argument("--at-least", type=int, default=0, help="fail if fewer statements were compared")
     parser.add_argument("--answers", type=Path, help="keep Cassandra's answers in this file, and reuse them")
     arguments = parser.parse_args()

@@ -25,7 +25,9 @@ pub fn can_cast(from: Scalar, to: Scalar) -> bool {
         Scalar::Ascii => to == Scalar::Text,
         Scalar::Boolean | Scalar::Inet | Scalar::Uuid | Scalar::Time => to_text,
         Scalar::Timeuuid => to_text || matches!(to, Scalar::Timestamp | Scalar::Date),
-        Scalar::Timestamp => to_text || to == Scalar::Date,
+        Scalar::Timestamp => {
+            to_text || matches!(to, Scalar::Date | Scalar::Bigint | Scalar::Varint)
+        }
         Scalar::Date => to_text || to == Scalar::Timestamp,
         _ => false,
     }
@@ -47,6 +49,7 @@ pub fn cast(from: Scalar, to: Scalar, wire: &[u8]) -> Result<Bytes, InvalidValue
     }
     let cast = match &value {
         Value::Timeuuid(uuid) => moment(time::millis_of_timeuuid(*uuid), to)?,
+        Value::Timestamp(millis) if to.is_numeric() => cast_number(&Value::Bigint(*millis), to)?,
         Value::Timestamp(millis) => moment(*millis, to)?,
         // 2^32 days are fewer milliseconds than 64 bits hold.
         Value::Date(date) => Value::Timestamp(time::days_of_date(*date) * time::MILLIS_PER_DAY),

@@ -300,8 +300,8 @@ fn time_grows_no_faster_than_the_text() {
 #[test]
 fn a_text_of_too_many_tokens_is_refused_before_it_is_a_tree() {
     let list = |values: usize| format!("INSERT INTO t (a) VALUES ({}1)", "1, ".repeat(values));
-    parsed(&list(99_990));
-    let message = refusal(&list(100_000));
+    parsed(&list(149_990));
+    let message = refusal(&list(150_000));
     assert!(
         message.contains("more than 300000 lexical tokens"),
         "{message}"

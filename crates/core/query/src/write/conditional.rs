@@ -310,7 +310,13 @@ impl<'p> Conditional<'p> {
         }
         let mut merged = Merged::default();
         for part in &self.parts {
-            merged.add(part.plan, &part.markers, context, &found)?;
+            // As in Cassandra, USING TIMESTAMP has no effect on a statement of a conditional batch.
+            let untimed = part.plan.timestamp.is_some().then(|| ModifyPlan {
+                timestamp: None,
+                ..part.plan.clone()
+            });
+            let plan = untimed.as_ref().unwrap_or(part.plan);
+            merged.add(plan, &part.markers, context, &found)?;
         }
         let table = self.table;
         let written = merged.finish(BatchKind::Unlogged)?.mutations.pop();

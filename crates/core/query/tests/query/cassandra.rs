@@ -114,3 +114,31 @@ fn map_literal_can_have_65536_entries() {
     ));
     assert_eq!(world.rows("SELECT collection_count(m) FROM m"), "65536");
 }
+
+#[test]
+fn conditional_batch_ignores_the_timestamps_of_its_statements() {
+    play(
+        &mut World::with(&[CARTS]),
+        "BEGIN BATCH INSERT INTO t (k, c, v) VALUES (1, 1, 1) IF NOT EXISTS; UPDATE t USING TIMESTAMP 2 SET v = 2 WHERE k = 1 AND c = 1; APPLY BATCH => true
+         SELECT v FROM t WHERE k = 1 => 2",
+    );
+}
+
+#[test]
+fn failed_condition_ignores_static_writes_of_unconditional_statements() {
+    play(
+        &mut World::with(&[CARTS]),
+        "UPDATE t SET s = 1, v = 1 WHERE k = 1 AND c = 1
+         BEGIN BATCH UPDATE t SET v = 0 WHERE k = 1 AND c = 2 IF EXISTS; UPDATE t SET s = 2 WHERE k = 1; APPLY BATCH => false
+         INSERT INTO t (k, s) VALUES (1, 2) IF NOT EXISTS => false 1 1 1 null null null",
+    );
+}
+
+#[test]
+fn timestamp_casts_to_its_milliseconds() {
+    play(
+        &mut World::with(&["CREATE TABLE t (k int PRIMARY KEY, v timestamp)"]),
+        "INSERT INTO t (k, v) VALUES (1, 1500)
+         SELECT CAST(v AS bigint), CAST(v AS varint) FROM t => 1500 1500",
+    );
+}

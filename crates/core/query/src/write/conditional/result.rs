@@ -8,6 +8,7 @@ use crate::ResultSet;
 use crate::names::ColumnSpec;
 use crate::term::Context;
 use crate::write::condition::Wanted;
+use quorate_cluster::Column;
 use quorate_cluster::Metadata;
 use quorate_data::ColumnId;
 use quorate_data::DataReply;
@@ -30,17 +31,21 @@ impl Conditional<'_> {
         };
         let tested = self.tested_rows();
         let only = (!tested.is_empty()).then_some(&tested);
-        let shown = Self::shown(condition, &self.fetched(rows)?, only, metadata, context)?;
+        let rows = self.without_unread_statics(rows)?;
+        let shown = Self::shown(condition, &rows, only, metadata, context)?;
         if shown.rows.is_empty() {
             return Ok(alone(false));
         }
         let places = self.shown_columns(&shown.columns);
         let columns = places.iter().filter_map(|place| shown.columns.get(*place));
         let columns = std::iter::once(applied(self.table)).chain(columns.cloned());
+        let read = places.iter().map(|place| {
+            let column = self.table.column(&shown.columns.get(*place)?.name)?;
+            self.is_read(column).then_some(*place)
+        });
+        let read: Vec<Option<usize>> = read.collect();
         let rows = shown.rows.iter().map(|row| {
-            let values = places
-                .iter()
-                .map(|place| row.get(*place).cloned().flatten());
+            let values = read.iter().map(|place| row.get((*place)?)?.clone());
             std::iter::once(Some(said(false))).chain(values).collect()
         });
         Ok(ResultSet {
@@ -75,33 +80,37 @@ impl Conditional<'_> {
         places.filter(|place| seen.insert(*place)).collect()
     }
 
-    /// Returns the rows without the columns that Cassandra does not read for this request. It reads all static columns
-    /// only if one is written, and all regular columns only if a statement restricts the clustering key.
-    fn fetched(&self, rows: &DataReply) -> Result<DataReply, RequestError> {
+    /// Returns whether Cassandra reads a column for this request. It reads all static columns only if a conditional
+    /// statement writes one, and all regular columns only if a statement restricts the clustering key.
+    fn is_read(&self, column: &Column) -> bool {
         let plans = || self.parts.iter().map(|part| part.plan);
-        let all_statics = plans().any(|plan| !plan.statics.is_empty());
-        let all_regulars = self.table.clustering().is_empty()
-            || plans().any(|plan| !plan.clause.clustering.is_empty());
-        let tested = self.conditions().flat_map(|one| one.wants.conditions());
-        let indexed = plans().flat_map(|plan| plan.statics.iter().chain(&plan.regulars));
-        let indexed = indexed.filter(|assigned| assigned.change.needs_row());
-        let named = tested
-            .map(|one| one.id)
-            .chain(indexed.map(|one| one.column));
-        let named: BTreeSet<ColumnId> = named.collect();
+        let conditional = || plans().filter(|plan| plan.is_conditional());
+        let reads_all = if column.is_static() {
+            conditional().any(|plan| !plan.statics.is_empty())
+        } else {
+            column.is_primary_key()
+                || self.table.clustering().is_empty()
+                || plans().any(|plan| !plan.clause.clustering.is_empty())
+        };
+        let mut tested = self.conditions().flat_map(|one| one.wants.conditions());
+        let mut assigned = conditional().flat_map(|plan| plan.statics.iter().chain(&plan.regulars));
+        reads_all
+            || tested.any(|one| one.id == column.id)
+            || assigned.any(|one| one.column == column.id && one.change.needs_row())
+    }
 
+    /// Removes the static cells that Cassandra does not read. Without any, a partition that has no rows is not shown.
+    fn without_unread_statics(&self, rows: &DataReply) -> Result<DataReply, RequestError> {
+        let columns = self.table.columns().iter();
+        let read = columns.filter(|column| column.is_static() && self.is_read(column));
+        let read: BTreeSet<ColumnId> = read.map(|column| column.id).collect();
         let mut rows = rows.clone();
         let partitions = rows.partitions.iter_mut();
         for entry in partitions.flat_map(|partition| &mut partition.entries) {
-            let is_restricted = match EntryKind::of_suffix(&entry.suffix) {
-                Some(EntryKind::Static) => !all_statics,
-                Some(EntryKind::Row) => !all_regulars,
-                _ => false,
-            };
-            if is_restricted {
+            if EntryKind::of_suffix(&entry.suffix) == Some(EntryKind::Static) {
                 let mut row = Row::decode_shared(&entry.fragment)
                     .map_err(|error| RequestError::Server(error.to_string()))?;
-                row.cells.retain(|cell| named.contains(&cell.column));
+                row.cells.retain(|cell| read.contains(&cell.column));
                 entry.fragment = row.encode();
             }
         }
