@@ -8,6 +8,7 @@
 //! | 1 | 0.1.0 | |
 //! | 2 | 0.2.0 | version 10 of the metadata: the entry that finalizes, and that builds which are too old are refused |
 //! | 3 | 0.3.0 | version 11 of the metadata: indexes; functions and aggregates, and permissions on them |
+//! | 4 | unreleased | version 12 of the metadata: tokenizing indexes; types nested more than 16 deep |
 //!
 //! # Invariants
 //!
@@ -30,7 +31,7 @@ impl Level {
     /// Of builds that name none.
     pub const FIRST: Self = Self(1);
     /// Of this build.
-    pub const NEWEST: Self = Self(3);
+    pub const NEWEST: Self = Self(4);
 
     /// From which on tables can have indexes.
     pub(crate) const INDEXES: Self = Self(3);
@@ -38,6 +39,10 @@ impl Level {
     pub(crate) const ROUTINES: Self = Self(3);
     /// From which on there can be materialized views.
     pub(crate) const VIEWS: Self = Self(3);
+    /// The first level with tokenizing indexes.
+    pub(crate) const ANALYZERS: Self = Self(4);
+    /// The first level with types nested more than 16 deep.
+    pub(crate) const DEEP_TYPES: Self = Self(4);
 
     /// The name of a build of this level. Every build writes its name into the metadata when it starts, also those that know nothing
     /// of levels: so it is known when a node has gone back.
@@ -133,7 +138,7 @@ mod tests {
 
         let (finalized, _) = upgraded.apply(&FINALIZE).unwrap();
         assert_eq!(finalized.level, Level::NEWEST);
-        assert_eq!((finalized.encode()[0], FINALIZE.encode()[0]), (11, 11));
+        assert_eq!((finalized.encode()[0], FINALIZE.encode()[0]), (12, 12));
         assert_eq!(Metadata::decode(&finalized.encode()).unwrap(), finalized);
         assert_eq!(Transformation::decode(&FINALIZE.encode()), Ok(FINALIZE));
         assert_eq!(finalized.apply(&FINALIZE).unwrap().1, Change::None);

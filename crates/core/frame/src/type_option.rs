@@ -22,7 +22,7 @@ const USER_TYPE: u16 = 0x30;
 const TUPLE: u16 = 0x31;
 
 /// How deep a type may be that is read.
-const DEPTH_MAX: usize = 32;
+const DEPTH_MAX: usize = 128;
 
 const CLASSES: &str = "org.apache.cassandra.db.marshal.";
 

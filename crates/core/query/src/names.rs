@@ -273,10 +273,23 @@ pub(crate) fn native_type(native: NativeType) -> Scalar {
     Scalar::from_name(native.as_str()).expect("a test reads the names of all native types")
 }
 
+const CLASS_PACKAGE: &str = "org.apache.cassandra.db.marshal.";
+
+/// Returns whether a class is `CompositeType` or `DynamicCompositeType`. Their values are stored as blobs.
+pub(crate) fn is_composite_class(class: &str) -> bool {
+    let class = class.strip_prefix(CLASS_PACKAGE).unwrap_or(class).trim();
+    match class.split_once('(') {
+        Some((name, rest)) => {
+            matches!(name.trim(), "CompositeType" | "DynamicCompositeType") && rest.ends_with(')')
+        }
+        None => class == "DynamicCompositeType",
+    }
+}
+
 /// The type that one of Cassandra's classes stands for, with its package or without.
 fn of_class(class: &str) -> Option<Scalar> {
-    let package = "org.apache.cassandra.db.marshal.";
-    Some(match class.strip_prefix(package).unwrap_or(class) {
+    Some(match class.strip_prefix(CLASS_PACKAGE).unwrap_or(class) {
+        _ if is_composite_class(class) => Scalar::Blob,
         "AsciiType" => Scalar::Ascii,
         "BooleanType" => Scalar::Boolean,
         "ByteType" => Scalar::Tinyint,

@@ -8,6 +8,7 @@ mod mask;
 mod roles;
 mod routines;
 mod view;
+mod warnings;
 
 pub use change::SchemaPlan;
 pub(crate) use change::compile as change;

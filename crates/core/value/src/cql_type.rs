@@ -19,8 +19,8 @@ use std::convert::Infallible;
 use std::fmt;
 use std::sync::Arc;
 
-/// How deep types may be.
-const DEPTH_MAX: usize = 32;
+/// The maximum depth of a type. `frozen` counts as a level, so this allows 60 nested collections.
+const DEPTH_MAX: usize = 120;
 /// How many types one may be made of, however deeply: whoever goes through all of a type, or a value of
 /// it, must come to an end.
 const PARTS_MAX: usize = 4_096;
@@ -181,8 +181,13 @@ impl CqlType {
 
     /// Whether it is made of more types, or of deeper ones, than a column's type may be.
     pub fn is_too_large(&self) -> bool {
+        self.is_too_large_for(DEPTH_MAX)
+    }
+
+    /// Like [`Self::is_too_large`], with another limit on the depth. `frozen` counts as a level.
+    pub fn is_too_large_for(&self, depth_max: usize) -> bool {
         let mut parts_left = PARTS_MAX;
-        !self.fits(DEPTH_MAX + 1, &mut parts_left)
+        !self.fits(depth_max + 1, &mut parts_left)
     }
 
     fn fits(&self, depth_left: usize, parts_left: &mut usize) -> bool {

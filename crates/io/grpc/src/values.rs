@@ -77,14 +77,26 @@ pub(crate) fn to_proto(
     cell: Option<Bytes>,
     format: ValueFormat,
 ) -> proto::Value {
+    // Protobuf libraries decode at most 100 nested messages, and each level of a value takes two.
+    const DEPTH_MAX: usize = 45;
+    nested_value(cql_type, cell, format, DEPTH_MAX)
+}
+
+/// Converts a value. Parts that lie more than `depth_left` levels inside it stay wire bytes.
+fn nested_value(
+    cql_type: &CqlType,
+    cell: Option<Bytes>,
+    format: ValueFormat,
+    depth_left: usize,
+) -> proto::Value {
     proto::Value {
-        kind: cell.map(|bytes| kind_of(cql_type, bytes, format)),
+        kind: cell.map(|bytes| kind_of(cql_type, bytes, format, depth_left)),
     }
 }
 
-fn kind_of(cql_type: &CqlType, bytes: Bytes, format: ValueFormat) -> Kind {
+fn kind_of(cql_type: &CqlType, bytes: Bytes, format: ValueFormat, depth_left: usize) -> Kind {
     let Some(scalar) = cql_type.scalar() else {
-        return composite_kind(cql_type, &bytes, format).unwrap_or(Kind::Wire(bytes));
+        return composite_kind(cql_type, &bytes, format, depth_left).unwrap_or(Kind::Wire(bytes));
     };
     let Ok(Some(value)) = Value::decode(scalar, &bytes) else {
         return Kind::Wire(bytes);
@@ -120,12 +132,23 @@ fn kind_of(cql_type: &CqlType, bytes: Bytes, format: ValueFormat) -> Kind {
     }
 }
 
-fn composite_kind(cql_type: &CqlType, bytes: &Bytes, format: ValueFormat) -> Option<Kind> {
+fn composite_kind(
+    cql_type: &CqlType,
+    bytes: &Bytes,
+    format: ValueFormat,
+    depth_left: usize,
+) -> Option<Kind> {
+    let depth_left = depth_left.checked_sub(1)?;
     let converted = parts(cql_type, bytes)
         .ok()?
         .into_iter()
         .map(|(part_type, part)| {
-            to_proto(part_type, part.map(|part| bytes.slice_ref(part)), format)
+            nested_value(
+                part_type,
+                part.map(|part| bytes.slice_ref(part)),
+                format,
+                depth_left,
+            )
         });
     Some(Kind::Parts(proto::Parts {
         parts: converted.collect(),

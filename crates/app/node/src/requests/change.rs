@@ -58,7 +58,7 @@ impl<W: World> Node<W> {
             .commit(authored(request.options, transformation))
             .await?;
         let mut warnings = metadata.warnings(&change);
-        warnings.extend(plan.no_effect_warning());
+        warnings.extend_from_slice(plan.warnings());
         let outcome = match schema_change(&change) {
             None => Outcome::Void,
             Some((change, keyspace, target)) => {

@@ -60,7 +60,7 @@ impl Metadata {
             TableChange::AddColumns {
                 columns,
                 if_not_exists,
-            } => altering.add(&within.typed(columns)?, *if_not_exists)?,
+            } => altering.add(&within.typed(columns, self.level)?, *if_not_exists)?,
             TableChange::DropColumns {
                 names,
                 if_exists,

@@ -56,7 +56,7 @@ impl Metadata {
     pub(super) fn add_table(&mut self, definition: &TableDefinition) -> Result<Change, Refused> {
         let keyspace = self.keyspace_of(definition)?;
         let definition = TableDefinition {
-            columns: keyspace.typed(&definition.columns)?,
+            columns: keyspace.typed(&definition.columns, self.level)?,
             ..definition.clone()
         };
         let table = TableSchema::from_definition(&definition, self.epoch)?;

@@ -44,7 +44,7 @@ impl Metadata {
         };
         let renewed = written.renewed(&keyspace.types);
         let mut routine = renewed.map_err(|name| unknown(&name))?;
-        check_declaration(&routine)?;
+        check_declaration(&routine, self.level)?;
         routine.returns = self.returned_by(&routine)?;
         let (name, kind) = (routine.full_name(), routine.kind());
         let (title, short) = (kind.title(), &routine.name);
@@ -186,12 +186,11 @@ pub(super) fn first_routines<'a>(
     super::first_few(routines.map(|routine| routine.full_name().to_string()))
 }
 
-fn check_declaration(routine: &Routine) -> Result<(), Refused> {
+fn check_declaration(routine: &Routine, level: Level) -> Result<(), Refused> {
     let (title, name) = (routine.kind().title(), &routine.name);
-    if routine.types().any(CqlType::is_too_large) {
-        return invalid(format!(
-            "{title} '{name}' uses a type that is nested too deeply or has too many components"
-        ));
+    for cql_type in routine.types() {
+        let subject = || format!("{title} '{name}' uses a type that");
+        super::types::check_type_size(level, cql_type, subject)?;
     }
     if routine.full_name().signature().len() > SIGNATURE_BYTES_MAX {
         return invalid(format!(

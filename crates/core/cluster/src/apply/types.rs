@@ -10,6 +10,7 @@ use super::routines::first_routines;
 use crate::Change;
 use crate::ColumnDefinition;
 use crate::Keyspace;
+use crate::Level;
 use crate::Metadata;
 use crate::Refused;
 use crate::TableSchema;
@@ -31,6 +32,7 @@ impl Metadata {
         if_not_exists: bool,
     ) -> Result<Change, Refused> {
         check_modifiable(keyspace)?;
+        let level = self.level;
         let found = self.keyspace_to_change(keyspace)?;
         if found.types.contains_key(name) {
             if if_not_exists {
@@ -51,7 +53,7 @@ impl Metadata {
             name: name.to_owned(),
             fields: fields.collect::<Result<_, Refused>>()?,
         };
-        check_size(&made)?;
+        check_size(level, &made)?;
         found.types.insert(name.to_owned(), Arc::new(made));
         Ok(Change::TypeCreated {
             keyspace: keyspace.to_owned(),
@@ -67,6 +69,7 @@ impl Metadata {
         if_exists: bool,
     ) -> Result<Change, Refused> {
         check_modifiable(keyspace)?;
+        let level = self.level;
         let epoch = self.epoch;
         let found = self.keyspaces.get_mut(keyspace).map(Arc::make_mut);
         let found = found.and_then(|found| Some((found.types.get(name).cloned()?, found)));
@@ -132,7 +135,10 @@ impl Metadata {
         }
         found.types.insert(name.to_owned(), Arc::new(altered));
         found.renew(Some(epoch)).map_err(|name| unknown(&name))?;
-        found.types.values().try_for_each(|of| check_size(of))?;
+        found
+            .types
+            .values()
+            .try_for_each(|of| check_size(level, of))?;
         self.renew_routines().map_err(|name| unknown(&name))?;
         Ok(Change::TypeAltered {
             keyspace: keyspace.to_owned(),
@@ -212,6 +218,7 @@ impl Keyspace {
     pub(super) fn typed(
         &self,
         declared: &[ColumnDefinition],
+        level: Level,
     ) -> Result<Vec<ColumnDefinition>, Refused> {
         let columns = declared.iter().map(|column| {
             let cql_type = resolve(&self.types, &column.cql_type).map_err(|name| unknown(&name))?;
@@ -222,12 +229,9 @@ impl Keyspace {
                     "Non-frozen UDTs with nested non-frozen collections are not supported",
                 );
             }
-            if cql_type.is_too_large() {
-                return invalid(format!(
-                    "The type of column {} is nested too deeply or has too many components",
-                    column.name
-                ));
-            }
+            check_type_size(level, &cql_type, || {
+                format!("The type of column {}", column.name)
+            })?;
             Ok(ColumnDefinition {
                 cql_type,
                 ..column.clone()
@@ -248,11 +252,28 @@ fn field_type(types: &UserTypes, cql_type: &CqlType) -> Result<CqlType, Refused>
     resolve(types, cql_type).map_err(|name| unknown(&name))
 }
 
-fn check_size(user_type: &UserType) -> Result<(), Refused> {
-    if CqlType::UserType(Arc::new(user_type.clone())).is_too_large() {
+fn check_size(level: Level, user_type: &UserType) -> Result<(), Refused> {
+    let name = || format!("The type {}.{}", user_type.keyspace, user_type.name);
+    check_type_size(level, &CqlType::UserType(Arc::new(user_type.clone())), name)
+}
+
+/// Rejects a type that exceeds the limits of the cluster's format level. `subject` begins the message.
+pub(super) fn check_type_size(
+    level: Level,
+    cql_type: &CqlType,
+    subject: impl Fn() -> String,
+) -> Result<(), Refused> {
+    const DEPTH_MAX_AT_LEVEL_3: usize = 32;
+    if cql_type.is_too_large() {
         return invalid(format!(
-            "The type {}.{} is nested too deeply or has too many components",
-            user_type.keyspace, user_type.name
+            "{} is nested too deeply or has too many components",
+            subject()
+        ));
+    }
+    if level < Level::DEEP_TYPES && cql_type.is_too_large_for(DEPTH_MAX_AT_LEVEL_3) {
+        return invalid(format!(
+            "{} is nested too deeply for format level {level}: upgrade all nodes, then run `quorate admin finalize`",
+            subject()
         ));
     }
     Ok(())

@@ -33,7 +33,12 @@ impl Parser<'_> {
             return self.no_viable();
         };
         self.expect_all(&[constructor, "<"])?;
-        let first = Box::new(self.type_name()?);
+        // In `frozen<list<...>>`, the two constructors count as one level.
+        let first = Box::new(if constructor == "FROZEN" && !self.at("FROZEN") {
+            self.type_here()?
+        } else {
+            self.type_name()?
+        });
         let parameterised = match constructor {
             "LIST" => TypeName::List(first),
             "SET" => TypeName::Set(first),

@@ -28,7 +28,6 @@ use quorate_cluster::TableSchema;
 use quorate_cluster::Transformation;
 use quorate_cluster::TypeChange;
 use quorate_cluster::ViewChange;
-use quorate_cluster::is_replicated_system_keyspace;
 use quorate_cluster::keyspace_properties;
 use quorate_cql::ast;
 use quorate_cql::ast::AlterTableOperation;
@@ -53,6 +52,7 @@ pub struct SchemaPlan {
     needed: (Permission, Resource),
     /// Whether a dropped column's time was written: USING TIMESTAMP.
     has_timestamp: bool,
+    warnings: Vec<String>,
 }
 
 impl SchemaPlan {
@@ -76,18 +76,9 @@ impl SchemaPlan {
         change
     }
 
-    /// Returns the warning for a statement that is accepted only for compatibility with Cassandra.
-    pub fn no_effect_warning(&self) -> Option<String> {
-        match &self.template {
-            Transformation::Schema(SchemaChange::AlterKeyspace { name, .. })
-                if is_replicated_system_keyspace(name) =>
-            {
-                Some(format!(
-                    "ALTER KEYSPACE {name} is not needed and has no effect: Quorate's system keyspaces have no replication to configure"
-                ))
-            }
-            _ => None,
-        }
+    /// Returns the warnings about parts of the statement that are accepted only for compatibility with Cassandra.
+    pub fn warnings(&self) -> &[String] {
+        &self.warnings
     }
 
     /// What whoever runs it must have.
@@ -145,6 +136,13 @@ pub(crate) fn compile(
     statement: &SchemaStatement,
     names: &Names<'_>,
 ) -> Result<SchemaPlan, RequestError> {
+    Ok(SchemaPlan {
+        warnings: super::warnings::of(statement),
+        ..plan(statement, names)?
+    })
+}
+
+fn plan(statement: &SchemaStatement, names: &Names<'_>) -> Result<SchemaPlan, RequestError> {
     let keyspace_of = |name: &QualifiedName| names.keyspace(name).map(str::to_owned);
     Ok(match statement {
         SchemaStatement::CreateKeyspace(create) => {
@@ -273,6 +271,7 @@ fn of_index((template, table): (SchemaChange, Resource)) -> SchemaPlan {
         template: Transformation::Schema(template),
         needed: (Permission::Alter, table),
         has_timestamp: false,
+        warnings: Vec::new(),
     }
 }
 
@@ -285,6 +284,7 @@ fn of_keyspace(name: &str, permission: Permission, template: SchemaChange) -> Sc
         template: Transformation::Schema(template),
         needed: (permission, place),
         has_timestamp: false,
+        warnings: Vec::new(),
     }
 }
 
@@ -302,6 +302,7 @@ fn of_table(
         template: Transformation::Schema(template),
         needed: (permission, place),
         has_timestamp: false,
+        warnings: Vec::new(),
     }
 }
 
@@ -311,6 +312,7 @@ fn of_type(keyspace: String, permission: Permission, template: SchemaChange) -> 
         template: Transformation::Schema(template),
         needed: (permission, Resource::AllTables(keyspace)),
         has_timestamp: false,
+        warnings: Vec::new(),
     }
 }
 
@@ -319,6 +321,7 @@ fn of_routine((template, needed): routines::Planned) -> SchemaPlan {
         template: Transformation::Schema(template),
         needed,
         has_timestamp: false,
+        warnings: Vec::new(),
     }
 }
 
@@ -328,6 +331,7 @@ fn of_view((change, base): (ViewChange, Resource)) -> SchemaPlan {
         template: Transformation::View(change),
         needed: (Permission::Alter, base),
         has_timestamp: false,
+        warnings: Vec::new(),
     }
 }
 

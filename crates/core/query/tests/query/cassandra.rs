@@ -2,6 +2,7 @@
 
 use crate::support::World;
 use crate::support::play;
+use quorate_cluster::Level;
 
 const CARTS: &str = "CREATE TABLE t (k int, c int, s int static, sl list<int> static, v int, l list<int>, PRIMARY KEY (k, c))";
 
@@ -140,5 +141,35 @@ fn timestamp_casts_to_its_milliseconds() {
         &mut World::with(&["CREATE TABLE t (k int PRIMARY KEY, v timestamp)"]),
         "INSERT INTO t (k, v) VALUES (1, 1500)
          SELECT CAST(v AS bigint), CAST(v AS varint) FROM t => 1500 1500",
+    );
+}
+
+#[test]
+fn types_nest_60_deep_from_format_level_4() {
+    let list = format!("{}int{}", "frozen<list<".repeat(60), ">>".repeat(60));
+    let value = format!("{}7{}", "[".repeat(60), "]".repeat(60));
+    let create = |name| format!("CREATE TABLE {name} (k int PRIMARY KEY, v {list})");
+    let mut world = World::with(&[&create("t")]);
+    play(
+        &mut world,
+        &format!(
+            "INSERT INTO t (k, v) VALUES (1, {value})
+             INSERT INTO t JSON '{{\"k\": 2, \"v\": {value}}}'
+             SELECT v FROM t WHERE k = 1 => {value}
+             SELECT v FROM t WHERE k = 2 => {value}"
+        ),
+    );
+    world.metadata.level = Level(3);
+    assert!(world.error(&create("u")).contains("quorate admin finalize"));
+}
+
+#[test]
+fn composite_type_columns_hold_opaque_bytes() {
+    let create = "CREATE TABLE t (k 'CompositeType(UTF8Type,Int32Type)', \
+        c 'org.apache.cassandra.db.marshal.DynamicCompositeType(s=>UTF8Type)', PRIMARY KEY (k, c))";
+    play(
+        &mut World::with(&[create]),
+        "INSERT INTO t (k, c) VALUES (0x00016100, 0x807300016200)
+         SELECT c FROM t WHERE k = 0x00016100 => 0x807300016200",
     );
 }

@@ -335,7 +335,7 @@ fn types_are_judged_as_they_are_written() {
             "frozen<map<text, frozen<map<int, int>>>>"
         ]
     );
-    let deep = format!("frozen<{}int{}>", "list<".repeat(20), ">".repeat(20));
+    let deep = format!("frozen<{}int{}>", "list<".repeat(61), ">".repeat(61));
     let error = world.error(&format!("CREATE TABLE deep (k int PRIMARY KEY, v {deep})"));
     assert_eq!(
         error,
