@@ -7,6 +7,8 @@ use crate::ColumnKind;
 use crate::Keyspace;
 use crate::TableSchema;
 use quorate_data::ColumnId;
+use quorate_data::analyzer::Analyzer;
+use quorate_data::analyzer::Language;
 use quorate_data::index::Index;
 use quorate_data::index::IndexedPart;
 use quorate_data::read::Source;
@@ -18,6 +20,11 @@ use quorate_value::Scalar;
 use quorate_value::quoted_name;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+
+pub(crate) const DELIMITER_ANALYZER: &str =
+    "org.apache.cassandra.index.sasi.analyzer.DelimiterAnalyzer";
+pub(crate) const STANDARD_ANALYZER: &str =
+    "org.apache.cassandra.index.sasi.analyzer.StandardAnalyzer";
 
 /// An index of a table.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -126,6 +133,10 @@ impl IndexSchema {
 
     /// What is done to texts before they are compared.
     pub fn folding(&self) -> Folding {
+        // As in Cassandra, the options of the non-tokenizing analyzer do not apply to the others.
+        if self.names_tokenizing_analyzer() {
+            return Folding::NONE;
+        }
         Folding {
             lowers: self.says("case_sensitive", "false")
                 || self.says("normalize_lowercase", "true")
@@ -133,6 +144,35 @@ impl IndexSchema {
             normalizes: self.says("normalize", "true"),
             to_ascii: self.says("ascii", "true"),
         }
+    }
+
+    pub(crate) fn names_tokenizing_analyzer(&self) -> bool {
+        self.says("analyzer_class", DELIMITER_ANALYZER)
+            || self.says("analyzer_class", STANDARD_ANALYZER)
+    }
+
+    /// Returns how the index splits text into tokens, if it does.
+    pub fn analyzer(&self) -> Option<Analyzer> {
+        if !self.names_tokenizing_analyzer() || self.says("analyzed", "false") {
+            return None;
+        }
+        if self.says("analyzer_class", DELIMITER_ANALYZER) {
+            let delimiter = self
+                .options
+                .get("delimiter")
+                .and_then(|text| text.chars().next());
+            return Some(Analyzer::Delimiter(delimiter.unwrap_or(',')));
+        }
+        let locale = self.options.get("tokenization_locale");
+        Some(Analyzer::Standard {
+            lowercase: self.says("tokenization_normalize_lowercase", "true")
+                || self.says("tokenization_normalize_uppercase", "true"),
+            skip_stop_words: self.says("tokenization_skip_stop_words", "true"),
+            stem: self.says("tokenization_enable_stemming", "true"),
+            language: locale
+                .and_then(|locale| Language::of_locale(locale))
+                .unwrap_or_default(),
+        })
     }
 
     /// What makes vectors near; `None`: it is no index of vectors.
@@ -172,11 +212,9 @@ impl IndexSchema {
             }
             (IndexTarget::Entries, CqlType::Map(_, of)) => (IndexedPart::Entries, &**of),
             (_, whole) => {
-                let similarity = self.similarity(table);
-                (
-                    similarity.map_or(IndexedPart::Values, IndexedPart::Vector),
-                    whole,
-                )
+                let vector = self.similarity(table).map(IndexedPart::Vector);
+                let tokens = self.analyzer().map(IndexedPart::Tokens);
+                (vector.or(tokens).unwrap_or(IndexedPart::Values), whole)
             }
         };
         Some(Index {

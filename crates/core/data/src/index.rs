@@ -14,6 +14,7 @@
 use crate::CellStateRef;
 use crate::CorruptFragment;
 use crate::EntryKind;
+use crate::analyzer::Analyzer;
 use crate::fragment::codec;
 use crate::fragment::codec::ItemRef;
 use crate::key::is_hidden;
@@ -33,6 +34,7 @@ use quorate_value::CqlType;
 use quorate_value::Scalar;
 use quorate_value::ordered::decode_component;
 use quorate_value::ordered::encode_component;
+use std::collections::BTreeSet;
 
 /// What the keys of all indexes begin with: no token is that.
 pub const INDEXES_START: [u8; 8] = [0; 8];
@@ -76,6 +78,8 @@ pub enum IndexedPart {
     Entries,
     /// The list that its vector belongs to.
     Vector(Similarity),
+    /// Each token of its text.
+    Tokens(Analyzer),
 }
 
 /// One whole set of an index's entries. Rebuilding makes the next.
@@ -327,7 +331,7 @@ impl Index {
             };
             is_live = true;
             if self.source.column() == Some(cell.column) {
-                self.add_cell(place, cell.path.unwrap_or_default(), value, out);
+                self.add_cell(place, cell.path.unwrap_or_default(), value, bytes_max, out);
             }
             if out.bytes() > bytes_max && out.count() > first {
                 return Ok(false);
@@ -337,16 +341,18 @@ impl Index {
             let Some(value) = self.source.of_keys(row.key, row.suffix) else {
                 return Ok(false);
             };
-            self.add_cell(place, &[], &value, out);
+            self.add_cell(place, &[], &value, bytes_max, out);
         }
         Ok(true)
     }
 
+    /// Adds the entries of one cell. It may stop early once `out` exceeds `bytes_max` with several of them.
     fn add_cell(
         &self,
         place: (&Generation, [&[u8]; 2]),
         mut path: &[u8],
         value: &[u8],
+        bytes_max: usize,
         out: &mut Entries,
     ) {
         let folded = |wire: &[u8], term: &mut Vec<u8>| self.term(&self.folding.apply(wire), term);
@@ -366,6 +372,18 @@ impl Index {
                     self.term(value, term);
                 };
                 out.add(place, both, None);
+            }
+            IndexedPart::Tokens(analyzer) => {
+                let mut seen = BTreeSet::new();
+                for token in analyzer.tokens(value) {
+                    if out.bytes() > bytes_max && seen.len() > 1 {
+                        return;
+                    }
+                    if !seen.contains(&token) {
+                        out.add(place, |term| self.term(token.as_bytes(), term), None);
+                        seen.insert(token);
+                    }
+                }
             }
             IndexedPart::Vector(similarity) => {
                 let vector = Probe::new(value, similarity);
@@ -387,7 +405,10 @@ impl Index {
         let fits = match (self.part, &test.part, &test.comparison) {
             (IndexedPart::Keys, TestedPart::Path(_), Comparison::Anything)
             | (IndexedPart::Entries, TestedPart::Path(_), Comparison::OneOf(_)) => true,
-            (_, _, Comparison::Anything) => false,
+            (IndexedPart::Tokens(analyzer), _, Comparison::Tokens(search)) => {
+                analyzer == search.analyzer
+            }
+            (_, _, Comparison::Anything | Comparison::Tokens(_)) => false,
             (IndexedPart::Values, TestedPart::Any, _)
             | (IndexedPart::Keys, TestedPart::Keys, _) => true,
             _ => false,
@@ -397,6 +418,20 @@ impl Index {
 }
 
 impl<'t> Terms<'t> {
+    /// Returns the terms that can match a pattern.
+    fn like(pattern: &'t Pattern) -> Self {
+        // A term holds its text unescaped up to the first zero byte. No text has the byte ff.
+        let plain = pattern.prefix().bytes().take_while(|byte| *byte != 0);
+        let from = std::iter::once(0x40).chain(plain).take(TERM_BYTES_MAX);
+        let from: Vec<u8> = from.collect();
+        Self {
+            to: [&from[..], &[0xFF]].concat(),
+            from,
+            is_run: false,
+            pattern: Some(pattern),
+        }
+    }
+
     /// Those of a test, in an index that serves it (**IX1**).
     pub(crate) fn of(test: &'t Test) -> Vec<Self> {
         let path = match &test.part {
@@ -427,17 +462,13 @@ impl<'t> Terms<'t> {
                     pattern: None,
                 }]
             }
-            Comparison::Like(pattern) => {
-                // As far as a text stands in its term as it is. No text has the byte ff.
-                let plain = pattern.prefix().bytes().take_while(|byte| *byte != 0);
-                let from = std::iter::once(0x40).chain(plain).take(TERM_BYTES_MAX);
-                let from: Vec<u8> = from.collect();
-                vec![Terms {
-                    to: [&from[..], &[0xFF]].concat(),
-                    from,
-                    is_run: false,
-                    pattern: Some(pattern),
-                }]
+            Comparison::Like(pattern) => vec![Terms::like(pattern)],
+            Comparison::Tokens(search) => {
+                let terms = |pattern: &'t Pattern| match pattern.pieces.as_slice() {
+                    [token] => Terms::run(term(token.as_bytes())),
+                    _ => Terms::like(pattern),
+                };
+                search.patterns.iter().map(terms).collect()
             }
         };
         all.retain(|terms| terms.from < terms.to);

@@ -8,6 +8,7 @@
 //! Start with [`fragment`] (the bytes of a row), then [`reconcile`], then [`partition`]. What conditional requests leave in a
 //! partition is in [`register`]; how rows are found by what they hold, in [`index`].
 
+pub mod analyzer;
 pub mod counter;
 pub mod fragment;
 pub mod index;

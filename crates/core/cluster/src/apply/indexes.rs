@@ -14,7 +14,11 @@ use crate::Level;
 use crate::Metadata;
 use crate::Refused;
 use crate::TableSchema;
+use crate::index::DELIMITER_ANALYZER;
 use crate::index::IndexClass;
+use crate::index::STANDARD_ANALYZER;
+use quorate_data::analyzer::Analyzer;
+use quorate_data::analyzer::Language;
 use quorate_value::CqlType;
 use quorate_value::Scalar;
 use std::sync::Arc;
@@ -31,11 +35,13 @@ const NON_TOKENIZING: &str = "org.apache.cassandra.index.sasi.analyzer.NonTokeni
 enum Of {
     Anything,
     Texts,
+    /// An index with a tokenizing analyzer.
+    Tokens,
     Vectors,
 }
 
 /// The options of each class, and their values where it matters. Those that tune Cassandra's structures are kept and do nothing.
-const OPTIONS: [(IndexClass, &str, Of, &[&str]); 16] = {
+const OPTIONS: [(IndexClass, &str, Of, &[&str]); 22] = {
     use IndexClass::{Sai, Sasi};
     let similarities: &[&str] = &["cosine", "euclidean", "dot_product"];
     [
@@ -56,7 +62,18 @@ const OPTIONS: [(IndexClass, &str, Of, &[&str]); 16] = {
         (Sasi, "is_literal", Of::Anything, TRUTHS),
         (Sasi, "max_compaction_flush_memory_in_mb", Of::Anything, &[]),
         (Sasi, "analyzed", Of::Anything, TRUTHS),
-        (Sasi, "analyzer_class", Of::Texts, &[NON_TOKENIZING]),
+        (
+            Sasi,
+            "analyzer_class",
+            Of::Texts,
+            &[NON_TOKENIZING, DELIMITER_ANALYZER, STANDARD_ANALYZER],
+        ),
+        (Sasi, "delimiter", Of::Tokens, &[]),
+        (Sasi, "tokenization_enable_stemming", Of::Tokens, TRUTHS),
+        (Sasi, "tokenization_locale", Of::Tokens, &[]),
+        (Sasi, "tokenization_normalize_lowercase", Of::Tokens, TRUTHS),
+        (Sasi, "tokenization_normalize_uppercase", Of::Tokens, TRUTHS),
+        (Sasi, "tokenization_skip_stop_words", Of::Tokens, TRUTHS),
         (Sasi, "case_sensitive", Of::Texts, TRUTHS),
         (Sasi, "normalize_lowercase", Of::Texts, TRUTHS),
         (Sasi, "normalize_uppercase", Of::Texts, TRUTHS),
@@ -92,7 +109,9 @@ impl Metadata {
             let class = |index: &IndexSchema| IndexClass::of(index.class.as_deref());
             // Texts are compared in one way, and vectors too.
             (other.column, other.target) == (index.column, index.target)
-                && (class(other) == class(&index) || other.folding() != index.folding())
+                && (class(other) == class(&index)
+                    || other.folding() != index.folding()
+                    || other.analyzer() != index.analyzer())
         };
         match table.indexes.iter().find(is_like) {
             Some(_) if if_not_exists => return Ok(Change::None),
@@ -157,6 +176,7 @@ impl Metadata {
             );
         }
         check_options(&index, class, table, column)?;
+        check_analyzer(&index, self.level)?;
         Ok(index)
     }
 
@@ -314,10 +334,49 @@ fn check_options(
             // Keys name rows by their bytes.
             Of::Texts if column.is_primary_key() => "columns outside of the primary key",
             Of::Vectors if index.similarity(table).is_none() => "vectors",
-            Of::Anything | Of::Texts | Of::Vectors => continue,
+            Of::Tokens if !index.names_tokenizing_analyzer() => {
+                "DelimiterAnalyzer and StandardAnalyzer"
+            }
+            Of::Anything | Of::Texts | Of::Tokens | Of::Vectors => continue,
         };
         return invalid(format!(
             "The index option '{option}' applies only to {needs}"
+        ));
+    }
+    Ok(())
+}
+
+fn check_analyzer(index: &IndexSchema, level: Level) -> Result<(), Refused> {
+    if !index.names_tokenizing_analyzer() {
+        return Ok(());
+    }
+    if level < Level::ANALYZERS {
+        return invalid(format!(
+            "Tokenizing indexes require format level {}: upgrade all nodes, then run `quorate admin finalize`",
+            Level::ANALYZERS
+        ));
+    }
+    if index.target != IndexTarget::Simple {
+        return invalid("A tokenizing analyzer applies only to text columns, not to collections");
+    }
+    let option = |name| index.options.get(name);
+    if let Some(delimiter) = option("delimiter").filter(|text| text.chars().count() != 1) {
+        return invalid(format!(
+            "Only single character delimiters supported, was {delimiter}"
+        ));
+    }
+    if let Some(Analyzer::Standard {
+        stem,
+        skip_stop_words,
+        ..
+    }) = index.analyzer()
+        && (stem || skip_stop_words)
+        && let Some(locale) = option("tokenization_locale")
+        && Language::of_locale(locale).is_none()
+    {
+        return invalid(format!(
+            "There are no stems or stop words for tokenization_locale '{locale}'; the supported languages are {}",
+            Language::codes().collect::<Vec<_>>().join(", ")
         ));
     }
     Ok(())

@@ -521,7 +521,9 @@ fn picked_plainly(store: &Store, command: &ReadCommand, choice: &Choice) -> Vec<
                     CellState::Live(value) | CellState::Expiring(value, _) => {
                         Some(cell.column) == test.source.column()
                             && match &test.comparison {
-                                Comparison::Anything | Comparison::Like(_) => true,
+                                Comparison::Anything
+                                | Comparison::Like(_)
+                                | Comparison::Tokens(_) => true,
                                 Comparison::OneOf(wanted) => wanted.contains(value),
                                 Comparison::Between(from, _) => {
                                     from.as_ref().is_none_or(|(from, _)| value > from)

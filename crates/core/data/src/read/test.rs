@@ -3,6 +3,8 @@
 use super::codec::read_bool;
 use crate::ColumnId;
 use crate::EntryKind;
+use crate::analyzer::Analyzer;
+use crate::analyzer::TokenSearch;
 use crate::fragment::bytes_in::BytesIn;
 use crate::fragment::bytes_in::Damage;
 use crate::fragment::bytes_in::put_sized;
@@ -65,6 +67,8 @@ pub enum Comparison {
     Between(Option<(Bytes, bool)>, Option<(Bytes, bool)>),
     /// A text like this.
     Like(Pattern),
+    /// A text with a matching token.
+    Tokens(TokenSearch),
 }
 
 impl Source {
@@ -128,6 +132,7 @@ impl Comparison {
                 is_after && is_before
             }
             Self::Like(pattern) => pattern.fits(value),
+            Self::Tokens(search) => search.matches(value),
         }
     }
 }
@@ -145,6 +150,8 @@ const ANYTHING: u8 = 0;
 const ONE_OF: u8 = 1;
 const BETWEEN: u8 = 2;
 const LIKE: u8 = 3;
+/// From format level 4.
+const TOKENS: u8 = 4;
 /// The folding stands in the upper half of the comparison's byte.
 const FOLDING_SHIFT: u8 = 4;
 
@@ -205,8 +212,22 @@ impl Test {
         let folding = self.folding.to_byte() << FOLDING_SHIFT;
         match &self.comparison {
             Comparison::Anything => out.push(folding | ANYTHING),
-            Comparison::OneOf(values) => put_all(folding | ONE_OF, values, out),
-            Comparison::Like(pattern) => put_all(folding | LIKE, &pattern.pieces, out),
+            Comparison::OneOf(values) => {
+                out.push(folding | ONE_OF);
+                put_all(values, out);
+            }
+            Comparison::Like(pattern) => {
+                out.push(folding | LIKE);
+                put_all(&pattern.pieces, out);
+            }
+            Comparison::Tokens(search) => {
+                out.push(folding | TOKENS);
+                put_varint(search.analyzer.code(), out);
+                put_varint(search.patterns.len() as u64, out);
+                for pattern in &search.patterns {
+                    put_all(&pattern.pieces, out);
+                }
+            }
             Comparison::Between(from, to) => {
                 out.push(folding | BETWEEN);
                 for end in [from, to] {
@@ -236,12 +257,13 @@ impl Test {
         let comparison = match byte ^ folding.to_byte() << FOLDING_SHIFT {
             ANYTHING => Comparison::Anything,
             ONE_OF => Comparison::OneOf(read_all(input, bytes)?),
-            LIKE => {
-                let pieces = read_all(input, bytes)?.into_iter();
-                let pieces = pieces.map(|piece| String::from_utf8(piece.into()).map_err(|_| wrong));
-                Comparison::Like(Pattern {
-                    pieces: pieces.collect::<Result<_, _>>()?,
-                })
+            LIKE => Comparison::Like(read_pattern(input, bytes)?),
+            TOKENS => {
+                let analyzer = Analyzer::from_code(input.varint("an analyzer")?).ok_or(wrong)?;
+                let count = input.count("a count of patterns")?;
+                let patterns = (0..count).map(|_| read_pattern(input, bytes));
+                let patterns = patterns.collect::<Result<_, _>>()?;
+                Comparison::Tokens(TokenSearch { analyzer, patterns })
             }
             BETWEEN => {
                 let mut end = || {
@@ -265,8 +287,7 @@ impl Test {
     }
 }
 
-fn put_all(kind: u8, values: &[impl AsRef<[u8]>], out: &mut Vec<u8>) {
-    out.push(kind);
+fn put_all(values: &[impl AsRef<[u8]>], out: &mut Vec<u8>) {
     put_varint(values.len() as u64, out);
     for value in values {
         put_sized(value.as_ref(), out);
@@ -278,6 +299,15 @@ fn read_all(input: &mut BytesIn<'_>, bytes: &Bytes) -> Result<Vec<Bytes>, Damage
     (0..count)
         .map(|_| input.sized_shared(bytes, "a value"))
         .collect()
+}
+
+fn read_pattern(input: &mut BytesIn<'_>, bytes: &Bytes) -> Result<Pattern, Damage> {
+    let wrong = input.damage("a pattern");
+    let pieces = read_all(input, bytes)?.into_iter();
+    let pieces = pieces.map(|piece| String::from_utf8(piece.into()).map_err(|_| wrong));
+    Ok(Pattern {
+        pieces: pieces.collect::<Result<_, _>>()?,
+    })
 }
 
 fn read_source(input: &mut BytesIn<'_>) -> Result<Source, Damage> {

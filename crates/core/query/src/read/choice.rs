@@ -37,7 +37,7 @@ pub(super) fn of(
     tests.sort_by_key(|(test, leads)| {
         let is_range = matches!(
             test.comparison,
-            Comparison::Between(..) | Comparison::Like(_)
+            Comparison::Between(..) | Comparison::Like(_) | Comparison::Tokens(_)
         );
         (!leads, *leads && is_range, test.source.is_of_partition())
     });

@@ -15,6 +15,7 @@ use bytes::Bytes;
 use quorate_cluster::Column;
 use quorate_cluster::ColumnKind;
 use quorate_cluster::IndexSchema;
+use quorate_data::analyzer::TokenSearch;
 use quorate_data::read::Comparison;
 use quorate_data::text::Folding;
 use quorate_data::text::Pattern;
@@ -98,7 +99,7 @@ impl Shape {
                 ConditionTest::In(exprs) => {
                     Test::Value(one_of(listed(exprs, |expr| value("value", expr))?, folding))
                 }
-                ConditionTest::Like(expr) => Test::Value(like(&value("value", expr)?, folding)?),
+                ConditionTest::Like(expr) => Test::Value(like(&value("value", expr)?, index)?),
             };
             bound.push(BoundFilter {
                 slot: *slot,
@@ -146,12 +147,22 @@ fn one_of(values: Vec<Bytes>, folding: Folding) -> Comparison {
     Comparison::OneOf(values.into_iter().map(|one| folded(one, folding)).collect())
 }
 
-fn like(written: &[u8], folding: Folding) -> Result<Comparison, RequestError> {
+fn like(written: &[u8], index: Option<&IndexSchema>) -> Result<Comparison, RequestError> {
     let written = String::from_utf8_lossy(written);
     if written.chars().all(|letter| letter == '%') {
         return Err(invalid("LIKE value can't be empty."));
     }
-    Ok(Comparison::Like(Pattern::new(&written, folding)))
+    let Some(analyzer) = index.and_then(IndexSchema::analyzer) else {
+        let folding = index.map_or(Folding::NONE, IndexSchema::folding);
+        return Ok(Comparison::Like(Pattern::new(&written, folding)));
+    };
+    let search = TokenSearch::new(analyzer, &written).ok_or_else(|| {
+        invalid(format!(
+            "The LIKE value has more than {} distinct tokens",
+            TokenSearch::TOKENS_MAX
+        ))
+    })?;
+    Ok(Comparison::Tokens(search))
 }
 
 /// What a column, or a part of it, is compared with.

@@ -15,15 +15,18 @@ use quorate_cluster::IndexSchema;
 use quorate_cluster::IndexTarget;
 use quorate_cluster::TableSchema;
 
-/// The index of what is tested of the column at a position; one of a class if there is one.
+/// The index of what is tested of the column at a position; one of a class if there is one. A tokenizing index
+/// serves only LIKE.
 fn index_for<'t>(
     table: &'t TableSchema,
     column: usize,
     targets: &[IndexTarget],
+    is_like: bool,
 ) -> Option<&'t IndexSchema> {
     let indexes = table.indexes_of(table.columns().get(column)?);
     indexes
         .filter(|index| targets.contains(&index.target) && index.similarity(table).is_none())
+        .filter(|index| is_like || index.analyzer().is_none())
         .max_by_key(|index| index.class.is_some())
 }
 
@@ -33,7 +36,7 @@ const WHOLE: &[IndexTarget] = &[IndexTarget::Simple, IndexTarget::Full];
 impl Filter {
     /// The index that serves it.
     pub(crate) fn index<'t>(&self, table: &'t TableSchema) -> Option<&'t IndexSchema> {
-        index_for(table, self.column, WHOLE)
+        index_for(table, self.column, WHOLE, false)
     }
 }
 
@@ -46,7 +49,12 @@ impl Condition {
             ConditionTest::Entry(..) => &[IndexTarget::Entries],
             ConditionTest::In(_) | ConditionTest::Like(_) => WHOLE,
         };
-        index_for(table, self.column, targets)
+        index_for(
+            table,
+            self.column,
+            targets,
+            matches!(self.test, ConditionTest::Like(_)),
+        )
     }
 }
 
@@ -95,7 +103,7 @@ impl Where {
         let scans_everything = matches!(self.partitions, Partitions::Scan { token: None });
         let are_conditions = scans_everything || (0..table.clustering().len()).any(is_filtered);
         let is_indexed = |at| {
-            let index = index_for(table, self.key_columns + at, WHOLE);
+            let index = index_for(table, self.key_columns + at, WHOLE, false);
             is_filtered(at) || index.is_some_and(|it| it.class.is_some())
         };
         sliced.filter(|_| are_conditions).all(is_indexed)

@@ -5,6 +5,7 @@
     reason = "a test that cannot go on has failed"
 )]
 
+mod analyzers;
 mod authorize;
 mod binding;
 mod cassandra;
