@@ -548,6 +548,7 @@ mod tests {
 Cluster: quorate   Epoch: 12
 
 Datacenter: dc1
+===============
 Status=Up/Down
 |/ State=Normal/Leaving/Joining/Left (X)
 --  Address         Client address       Load  Tokens  Owns (effective)  Host ID                               Rack

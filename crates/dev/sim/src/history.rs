@@ -272,7 +272,7 @@ pub enum Deed {
 
 impl Deed {
     /// What it makes of a partition; or, if it changes nothing, what its client is shown: all values that are not null.
-    /// Whoever asks for a row that is not there is shown the static value.
+    /// As in Cassandra, a request that neither tests nor writes the static column is not shown its value.
     ///
     /// # Errors
     /// See above.
@@ -281,7 +281,7 @@ impl Deed {
         match self {
             Self::Insert { row, value } => match state.value(row) {
                 None => Ok(state.with(row, Some(value))),
-                known => refused(&[Some(key), Some(row), state.shared, known]),
+                known => refused(&[Some(key), Some(row), known]),
             },
             Self::Replace { row, old, value } => match state.value(row) {
                 Some(known) if known == old => Ok(state.with(row, Some(value))),
@@ -289,7 +289,7 @@ impl Deed {
             },
             Self::Remove { row } => match state.value(row) {
                 Some(_) => Ok(state.with(row, None)),
-                None => refused(&[state.shared.map(|_| key), state.shared]),
+                None => refused(&[]),
             },
             Self::Both {
                 row,
@@ -301,7 +301,7 @@ impl Deed {
                     Ok(state.with(row, Some(value)).with(other, Some(value)))
                 }
                 Some(known) => refused(&[Some(key), Some(row), Some(known)]),
-                None => refused(&[state.shared.map(|_| key)]),
+                None => refused(&[]),
             },
             Self::Share { old, value } if state.shared == old => Ok(Partition {
                 shared: Some(value),

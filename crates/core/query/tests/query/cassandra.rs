@@ -79,7 +79,7 @@ fn every_list_operation_of_a_statement_or_batch_counts() {
          BEGIN BATCH UPDATE t SET l = l + [2] WHERE k = 2 AND c = 1; UPDATE t SET l = [1] WHERE k = 2 AND c = 1; APPLY BATCH
          SELECT l FROM t WHERE k = 2 => [2, 1]
          UPDATE t SET sl = sl + [7], v = 1 WHERE k = 3 AND c IN (1, 2)
-         SELECT sl FROM t WHERE k = 3 AND c = 1 => [7, 7]
+         SELECT DISTINCT sl FROM t WHERE k = 3 => [7, 7]
          UPDATE t SET l = l + [0, 2], l[0] = null WHERE k = 4 AND c = 1
          SELECT l FROM t WHERE k = 4 => [2]",
     );
