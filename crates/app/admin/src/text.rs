@@ -556,6 +556,7 @@ UN  127.0.0.1:7000  127.0.0.1:9160  104.3 KiB      16             33.3%  0000000
 DL  127.0.0.2:7000  127.0.0.2:9160  208.6 KiB      16             33.3%  00000000-0000-0000-0000-000000000002  r1
 
 Datacenter: dc2
+===============
 Status=Up/Down
 |/ State=Normal/Leaving/Joining/Left (X)
 --  Address         Client address       Load  Tokens  Owns (effective)  Host ID                               Rack

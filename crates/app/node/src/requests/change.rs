@@ -58,7 +58,7 @@ impl<W: World> Node<W> {
             .commit(authored(request.options, transformation))
             .await?;
         let mut warnings = metadata.warnings(&change);
-        warnings.extend_from_slice(plan.warnings());
+        warnings.extend(plan.warning().map(str::to_owned));
         let outcome = match schema_change(&change) {
             None => Outcome::Void,
             Some((change, keyspace, target)) => {

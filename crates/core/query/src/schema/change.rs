@@ -52,7 +52,7 @@ pub struct SchemaPlan {
     needed: (Permission, Resource),
     /// Whether a dropped column's time was written: USING TIMESTAMP.
     has_timestamp: bool,
-    warnings: Vec<String>,
+    warning: Option<Box<str>>,
 }
 
 impl SchemaPlan {
@@ -76,9 +76,9 @@ impl SchemaPlan {
         change
     }
 
-    /// Returns the warnings about parts of the statement that are accepted only for compatibility with Cassandra.
-    pub fn warnings(&self) -> &[String] {
-        &self.warnings
+    /// Returns a warning if a part of the statement is accepted only for compatibility with Cassandra.
+    pub fn warning(&self) -> Option<&str> {
+        self.warning.as_deref()
     }
 
     /// What whoever runs it must have.
@@ -137,7 +137,7 @@ pub(crate) fn compile(
     names: &Names<'_>,
 ) -> Result<SchemaPlan, RequestError> {
     Ok(SchemaPlan {
-        warnings: super::warnings::of(statement),
+        warning: super::warnings::of(statement).map(Into::into),
         ..plan(statement, names)?
     })
 }
@@ -271,7 +271,7 @@ fn of_index((template, table): (SchemaChange, Resource)) -> SchemaPlan {
         template: Transformation::Schema(template),
         needed: (Permission::Alter, table),
         has_timestamp: false,
-        warnings: Vec::new(),
+        warning: None,
     }
 }
 
@@ -284,7 +284,7 @@ fn of_keyspace(name: &str, permission: Permission, template: SchemaChange) -> Sc
         template: Transformation::Schema(template),
         needed: (permission, place),
         has_timestamp: false,
-        warnings: Vec::new(),
+        warning: None,
     }
 }
 
@@ -302,7 +302,7 @@ fn of_table(
         template: Transformation::Schema(template),
         needed: (permission, place),
         has_timestamp: false,
-        warnings: Vec::new(),
+        warning: None,
     }
 }
 
@@ -312,7 +312,7 @@ fn of_type(keyspace: String, permission: Permission, template: SchemaChange) -> 
         template: Transformation::Schema(template),
         needed: (permission, Resource::AllTables(keyspace)),
         has_timestamp: false,
-        warnings: Vec::new(),
+        warning: None,
     }
 }
 
@@ -321,7 +321,7 @@ fn of_routine((template, needed): routines::Planned) -> SchemaPlan {
         template: Transformation::Schema(template),
         needed,
         has_timestamp: false,
-        warnings: Vec::new(),
+        warning: None,
     }
 }
 
@@ -331,7 +331,7 @@ fn of_view((change, base): (ViewChange, Resource)) -> SchemaPlan {
         template: Transformation::View(change),
         needed: (Permission::Alter, base),
         has_timestamp: false,
-        warnings: Vec::new(),
+        warning: None,
     }
 }
 

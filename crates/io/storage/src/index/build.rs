@@ -186,7 +186,10 @@ impl Work<'_> {
     ) -> Result<Option<Arc<Held>>, Halt> {
         let similarity = match index.part {
             IndexedPart::Vector(similarity) => Some(similarity),
-            IndexedPart::Values | IndexedPart::Keys | IndexedPart::Entries => None,
+            IndexedPart::Values
+            | IndexedPart::Keys
+            | IndexedPart::Entries
+            | IndexedPart::Tokens(_) => None,
         };
         let written = whole.map(|whole| whole.written());
         let (mut live, mut sample) = (0, Sample::default());
