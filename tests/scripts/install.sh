@@ -49,6 +49,9 @@ check() { # program
 version=$("$CARGO_TARGET_DIR/dist/quorate" --version | cut -d ' ' -f 2)
 dpkg-deb --extract "$CARGO_TARGET_DIR/dist/quorate_${version}_$(dpkg --print-architecture).deb" package
 check "$work/package/usr/bin/quorate"
+[[ -s package/usr/share/man/man1/quorate.1 ]] || fail "the package has no man page"
+bash -c '. package/usr/share/bash-completion/completions/quorate && complete -p quorate' >/dev/null ||
+    fail "the package has no working completion script for bash"
 
 # Cargo identifies workspace crates by relative path, so this build would replace those of the checkout in a
 # shared target directory. It gets a copy, in which the dependencies are already compiled.

@@ -3,6 +3,7 @@
 mod budget;
 mod dev;
 mod limits;
+mod manual;
 mod missing;
 mod monitor;
 mod monitoring;
@@ -21,6 +22,7 @@ mod world;
 
 use clap::Parser;
 use clap::Subcommand;
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 #[global_allocator]
@@ -44,6 +46,16 @@ enum Command {
     Admin(quorate_admin::AdminArgs),
     /// Run a local cluster for development and testing
     Dev(dev::DevArgs),
+    /// Print a script that completes quorate's commands and options in a shell
+    Completions {
+        /// The shell that will read the script
+        shell: clap_complete::Shell,
+    },
+    /// Write the man pages of all commands
+    Man {
+        /// Directory for the pages, such as /usr/local/share/man/man1
+        directory: PathBuf,
+    },
 }
 
 /// How the line begins that says why the program failed; clap's begins so too.
@@ -59,6 +71,8 @@ fn main() -> ExitCode {
         Command::Shell(args) => run(quorate_shell::run(args)),
         Command::Admin(args) => run(quorate_admin::run(args)),
         Command::Dev(args) => run(dev::run(args)),
+        Command::Completions { shell } => manual::print_completions(shell),
+        Command::Man { directory } => manual::write_man_pages(&directory),
     };
     outcome.unwrap_or_else(|error| {
         eprintln!("{FAILURE}{error:#}");

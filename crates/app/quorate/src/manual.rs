@@ -1,0 +1,48 @@
+//! Generates shell completions and man pages from the definition of the command line.
+
+use crate::Cli;
+use anyhow::Context;
+use clap::CommandFactory;
+use clap_complete::Shell;
+use std::io;
+use std::io::Write;
+use std::path::Path;
+use std::process::ExitCode;
+
+pub(crate) fn print_completions(shell: Shell) -> anyhow::Result<ExitCode> {
+    // The generator panics if a write fails, so it writes to memory.
+    let mut script = Vec::new();
+    clap_complete::generate(shell, &mut Cli::command(), "quorate", &mut script);
+    match io::stdout().write_all(&script) {
+        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
+            Err(error).context("cannot write the completion script")
+        }
+        _ => Ok(ExitCode::SUCCESS),
+    }
+}
+
+pub(crate) fn write_man_pages(directory: &Path) -> anyhow::Result<ExitCode> {
+    std::fs::create_dir_all(directory)
+        .and_then(|()| clap_mangen::generate_to(Cli::command(), directory))
+        .with_context(|| format!("cannot write man pages to {}", directory.display()))?;
+    Ok(ExitCode::SUCCESS)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_command_has_a_man_page() {
+        let directory = tempfile::tempdir().unwrap();
+        write_man_pages(directory.path()).unwrap();
+        for (page, text) in [
+            ("quorate.1", "wide\\-column"),
+            ("quorate-serve.1", "\\-\\-config"),
+            ("quorate-admin-repair.1", "SYNOPSIS"),
+        ] {
+            let written = std::fs::read_to_string(directory.path().join(page)).unwrap();
+            assert!(written.contains(text), "{page}: {written}");
+        }
+    }
+}
