@@ -19,7 +19,7 @@ quietly() { "$QUORATE_BIN" shell -e "$1" >/dev/null; }
 quietly "CREATE KEYSPACE shop WITH replication = {'class': 'NetworkTopologyStrategy', 'dc1': 3};
          CREATE TABLE shop.carts (user int, item text, count int, PRIMARY KEY (user, item));
          INSERT INTO shop.carts (user, item, count) VALUES (7, 'tea', 2);"
-pkill -KILL -P "$cluster" -f listen_address=127.0.0.3
+"$QUORATE_BIN" dev stop 3
 sleep 2
 {
     show "quorate admin status"

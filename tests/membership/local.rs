@@ -202,3 +202,28 @@ fn a_node_tells_systemd_how_far_it_is() -> anyhow::Result<()> {
         Ok(())
     })
 }
+
+#[test]
+fn one_node_of_a_local_cluster_can_be_stopped_and_started() -> anyhow::Result<()> {
+    with_cluster(Setup::nodes(0), async |network| {
+        let local = Local::start(1, &network.host(1))?;
+        local.until_said("open a shell").await?;
+        for (action, node, expected, is_running) in [
+            ("stop", "2", "error: there is no node 2", true),
+            ("stop", "1", "node 1 has stopped", false),
+            ("stop", "1", "node 1 is not running", false),
+            ("start", "1", "node 1 has started", true),
+            ("start", "1", "node 1 is already running", true),
+        ] {
+            let output = program()?
+                .args(["dev", action, node, "--data-directory"])
+                .arg(local.directory.path())
+                .output()?;
+            let said = String::from_utf8_lossy(&output.stderr);
+            ensure!(said.starts_with(expected), "{said}");
+            assert_eq!(output.status.success(), !expected.starts_with("error"));
+            assert_eq!(process_at(&network.host(1)).is_ok(), is_running);
+        }
+        Ok(())
+    })
+}

@@ -4,52 +4,45 @@
 //! Somebody else may have such an address already, perhaps a cluster of the same name. So nobody is
 //! asked over the network: a node is ready when its own process says so, on its standard output.
 
-use crate::FAILURE;
+mod control;
+mod node;
+
 use crate::serve::LISTENING;
-use crate::serve::SERVING;
 use crate::serve::told_to_stop;
 use anyhow::Context;
-use anyhow::anyhow;
 use anyhow::ensure;
 use clap::Args;
-use futures_util::future::join_all;
+use control::Action;
+use control::Listener;
+use control::Request;
 use futures_util::future::try_join_all;
-use nix::sys::signal::Signal;
-use nix::sys::signal::kill;
-use nix::unistd::Pid;
+use node::Node;
+use std::cell::Cell;
 use std::fs::File;
 use std::fs::TryLockError;
-use std::io::Read;
-use std::io::Seek;
-use std::io::SeekFrom;
 use std::net::Ipv4Addr;
-use std::os::fd::OwnedFd;
 use std::path::Path;
 use std::path::PathBuf;
-use std::process::Child;
-use std::process::Command;
 use std::process::ExitCode;
-use std::process::Stdio;
 use std::thread;
-use tokio::io::AsyncBufReadExt;
-use tokio::io::BufReader;
-use tokio::io::Lines;
-use tokio::net::unix::pipe;
 use tokio::signal::unix::SignalKind;
 use tokio::signal::unix::signal;
+use tokio::sync::mpsc;
 
 /// The setting with the first node's address.
 const ADDRESS: &str = "listen_address=";
-/// How much of a log's end is searched for the reason of a failure.
-const LOG_END_BYTES: u64 = 65_536;
 
 /// What a local cluster is started with.
 #[derive(Args)]
+#[command(subcommand_negates_reqs = true)]
 pub(crate) struct DevArgs {
+    #[command(subcommand)]
+    action: Option<Action>,
     /// Number of nodes, from 1 to 20
-    nodes: u8,
+    #[arg(required = true)]
+    nodes: Option<u8>,
     /// Directory for the nodes' data and logs; existing data is reused
-    #[arg(long, default_value = "quorate-dev")]
+    #[arg(long, global = true, default_value = "quorate-dev")]
     data_directory: PathBuf,
     /// Delete the data directory first and start an empty cluster
     #[arg(long)]
@@ -60,12 +53,22 @@ pub(crate) struct DevArgs {
     settings: Vec<String>,
 }
 
+impl DevArgs {
+    fn nodes(&self) -> u8 {
+        self.nodes.unwrap_or_default()
+    }
+}
+
 /// Runs the cluster until it is interrupted, a node does not start, or every node has ended.
 pub(crate) async fn run(args: DevArgs) -> anyhow::Result<ExitCode> {
+    if let Some(action) = args.action {
+        eprintln!("{}", control::send(&args.data_directory, action).await?);
+        return Ok(ExitCode::SUCCESS);
+    }
     ensure!(
-        (1..=20).contains(&args.nodes),
+        (1..=20).contains(&args.nodes()),
         "expected 1 to 20 nodes, got {}",
-        args.nodes
+        args.nodes()
     );
     if args.fresh && args.data_directory.exists() {
         forget(&args.data_directory)?;
@@ -113,7 +116,7 @@ fn check_first_node(directory: &Path) -> anyhow::Result<()> {
 }
 
 async fn run_nodes(args: &DevArgs, nodes: &mut Vec<Node>) -> anyhow::Result<ExitCode> {
-    for number in 1..=args.nodes {
+    for number in 1..=args.nodes() {
         nodes.push(Node::start(args, number)?);
         if let [seed] = nodes.as_mut_slice() {
             // The others will ask at its address for the cluster, and join whichever answers.
@@ -121,6 +124,7 @@ async fn run_nodes(args: &DevArgs, nodes: &mut Vec<Node>) -> anyhow::Result<Exit
         }
     }
     let places = try_join_all(nodes.iter_mut().map(Node::ready)).await?;
+    let listener = Listener::bind(&args.data_directory)?;
     let client = places
         .first()
         .and_then(|place| place.split(' ').next_back());
@@ -128,100 +132,54 @@ async fn run_nodes(args: &DevArgs, nodes: &mut Vec<Node>) -> anyhow::Result<Exit
         "open a shell with: quorate shell --host {}    stop with Ctrl-C",
         client.unwrap_or_default()
     );
-    join_all(nodes.iter_mut().map(Node::end)).await;
-    Err(anyhow!("all nodes have exited"))
-}
-
-/// One node: a process that was started here.
-struct Node {
-    number: u8,
-    process: Child,
-    /// How far it is, by its own account; ends with the process.
-    said: Lines<BufReader<pipe::Receiver>>,
-    log: PathBuf,
-    /// Where in the log this life begins.
-    life_begins: u64,
-}
-
-impl Node {
-    fn start(args: &DevArgs, number: u8) -> anyhow::Result<Self> {
-        let directory = args.data_directory.join(format!("node{number}"));
-        std::fs::create_dir_all(&directory)
-            .with_context(|| format!("cannot create {}", directory.display()))?;
-        let log = directory.join("log");
-        let log_file = File::options().create(true).append(true).open(&log);
-        let log_file = log_file.with_context(|| format!("cannot open {}", log.display()))?;
-        let life_begins = log_file.metadata()?.len();
-        let mut command =
-            Command::new(std::env::current_exe().context("cannot locate the quorate executable")?);
-        command.arg("serve").stdout(Stdio::piped()).stderr(log_file);
-        for setting in settings(args, number)? {
-            command.args(["--set", &setting]);
-        }
-        let mut process = command.spawn().context("cannot start a node process")?;
-        let output = process
-            .stdout
-            .take()
-            .context("cannot read the node's output")?;
-        let output = pipe::Receiver::from_owned_fd(OwnedFd::from(output))?;
-        Ok(Self {
-            number,
-            process,
-            said: BufReader::new(output).lines(),
-            log,
-            life_begins,
+    let exited = Cell::new(0);
+    let (queues, supervisors): (Vec<_>, Vec<_>) = (nodes.iter_mut())
+        .map(|node| {
+            let (queue, requests) = mpsc::channel(16);
+            (queue, supervise(args, node, requests, &exited))
         })
-    }
+        .unzip();
+    tokio::try_join!(listener.dispatch(&queues), try_join_all(supervisors))?;
+    Ok(ExitCode::SUCCESS)
+}
 
-    /// Waits until the node says that it has come so far, and gives what else it says.
-    async fn hear(&mut self, stage: &str) -> anyhow::Result<String> {
-        while let Some(line) = self.said.next_line().await? {
-            if let Some(rest) = line.strip_prefix(stage) {
-                return Ok(rest.to_owned());
+/// Stops and starts a node on request. `exited` counts the nodes that have exited without a request, and it is an
+/// error when all have.
+async fn supervise(
+    args: &DevArgs,
+    node: &mut Node,
+    mut requests: mpsc::Receiver<Request>,
+    exited: &Cell<u8>,
+) -> anyhow::Result<()> {
+    let (mut is_running, mut has_exited) = (true, false);
+    loop {
+        let request = tokio::select! {
+            () = node.report_exit(), if is_running => {
+                (is_running, has_exited) = (false, true);
+                exited.set(exited.get() + 1);
+                ensure!(exited.get() < args.nodes(), "all nodes have exited");
+                continue;
             }
-        }
-        let (number, why) = (self.number, self.why_it_ended());
-        Err(anyhow!("node {number} did not start: {why}"))
-    }
-
-    /// Waits until the node serves, and says where.
-    async fn ready(&mut self) -> anyhow::Result<String> {
-        let place = self.hear(SERVING).await?;
-        let (number, log) = (self.number, self.log.display());
-        eprintln!("node {number}: {place}, log in {log}");
-        Ok(place)
-    }
-
-    /// Waits until the node has ended, and says why.
-    async fn end(&mut self) {
-        while let Ok(Some(_)) = self.said.next_line().await {}
-        let (number, why) = (self.number, self.why_it_ended());
-        eprintln!("node {number} exited: {why}");
-    }
-
-    /// The error that the process ended with, or its status. Its output has ended already.
-    fn why_it_ended(&mut self) -> String {
-        let status = match self.process.wait() {
-            Ok(status) => status.to_string(),
-            Err(error) => error.to_string(),
+            request = requests.recv() => request.context("the control socket is closed")?,
         };
-        self.logged_failure()
-            .unwrap_or_else(|| format!("{status}, log in {}", self.log.display()))
-    }
-
-    fn logged_failure(&self) -> Option<String> {
-        let mut log = File::open(&self.log).ok()?;
-        let end = log.metadata().ok()?.len();
-        let from = end.saturating_sub(LOG_END_BYTES).max(self.life_begins);
-        log.seek(SeekFrom::Start(from)).ok()?;
-        let mut bytes = Vec::new();
-        log.take(LOG_END_BYTES).read_to_end(&mut bytes).ok()?;
-        let text = String::from_utf8_lossy(&bytes);
-        let failure = text
-            .lines()
-            .rev()
-            .find_map(|line| line.strip_prefix(FAILURE));
-        failure.map(str::to_owned)
+        let outcome = match request.action {
+            Action::Stop { node: number } if is_running => {
+                node.stop().await;
+                is_running = false;
+                Ok(format!("node {number} has stopped"))
+            }
+            Action::Stop { node: number } => Ok(format!("node {number} is not running")),
+            Action::Start { node: number } if is_running => {
+                Ok(format!("node {number} is already running"))
+            }
+            Action::Start { node: number } => {
+                exited.set(exited.get() - u8::from(std::mem::take(&mut has_exited)));
+                let started = node.restart(args).await;
+                is_running = started.is_ok();
+                started.map(|()| format!("node {number} has started"))
+            }
+        };
+        request.reply(outcome).await;
     }
 }
 
@@ -244,7 +202,7 @@ fn settings(args: &DevArgs, number: u8) -> anyhow::Result<Vec<String>> {
         // The nodes share this machine.
         format!(
             "worker_threads={}",
-            (cores / usize::from(args.nodes)).max(1)
+            (cores / usize::from(args.nodes())).max(1)
         ),
         // A disk that is full of other things has room for a try.
         "disk_free_bytes_min=268435456".to_owned(),
@@ -260,31 +218,10 @@ fn settings(args: &DevArgs, number: u8) -> anyhow::Result<Vec<String>> {
     Ok(settings)
 }
 
-/// Asks the nodes to end, and waits until they have.
+/// Asks the nodes to exit, and waits until they have.
 fn stop(nodes: &mut [Node]) {
-    for Node {
-        number, process, ..
-    } in nodes.iter_mut()
-    {
-        // One that has ended already gave its process id back.
-        if !matches!(process.try_wait(), Ok(None)) {
-            continue;
-        }
-        let id = Pid::from_raw(process.id() as i32);
-        // One that somebody paused must go on to end.
-        let told = kill(id, Signal::SIGTERM).and_then(|()| kill(id, Signal::SIGCONT));
-        if let Err(error) = told {
-            eprintln!("cannot send SIGTERM to node {number}: {error}");
-        }
-    }
-    for Node {
-        number, process, ..
-    } in nodes
-    {
-        if let Err(error) = process.wait() {
-            eprintln!("cannot wait for node {number} to exit: {error}");
-        }
-    }
+    nodes.iter_mut().for_each(Node::terminate);
+    nodes.iter_mut().for_each(Node::wait);
 }
 
 /// Completes on SIGHUP, unless that is ignored as under `nohup`. Nodes survive the signal and must be stopped.

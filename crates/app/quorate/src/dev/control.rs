@@ -1,0 +1,137 @@
+//! The socket through which `quorate dev stop` and `quorate dev start` reach the process that runs a local cluster.
+//!
+//! It lies in Linux's abstract namespace and is named after the inode of the data directory, so it leaves no file
+//! behind and does not limit the length of the directory's path. A request is two bytes: the action and the node.
+
+use crate::FAILURE;
+use anyhow::Context;
+use anyhow::anyhow;
+use anyhow::bail;
+use clap::Subcommand;
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::time::Duration;
+use tokio::io::AsyncReadExt;
+use tokio::io::AsyncWriteExt;
+use tokio::net::UnixListener;
+use tokio::net::UnixStream;
+use tokio::sync::mpsc;
+
+const STOP: u8 = b'-';
+const START: u8 = b'+';
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// What can be done to one node of a running local cluster.
+#[derive(Clone, Copy, Subcommand)]
+pub(super) enum Action {
+    /// Stop one node of the local cluster that is running in the data directory
+    Stop {
+        /// Number of the node, starting at 1
+        node: u8,
+    },
+    /// Start a stopped node of the local cluster again
+    Start {
+        /// Number of the node, starting at 1
+        node: u8,
+    },
+}
+
+/// An action whose client is waiting for the result.
+pub(super) struct Request {
+    pub(super) action: Action,
+    client: UnixStream,
+}
+
+impl Request {
+    pub(super) async fn reply(mut self, outcome: anyhow::Result<String>) {
+        let text = outcome.unwrap_or_else(|error| format!("{FAILURE}{error:#}"));
+        // The client may have been interrupted.
+        let _ = self.client.write_all(text.as_bytes()).await;
+    }
+}
+
+fn socket_name(directory: &Path) -> io::Result<String> {
+    let metadata = std::fs::metadata(directory)?;
+    Ok(format!(
+        "\0quorate-dev-{}-{}",
+        metadata.dev(),
+        metadata.ino()
+    ))
+}
+
+/// The server side of the socket.
+pub(super) struct Listener {
+    socket: UnixListener,
+    /// The user who runs the cluster. Abstract sockets have no permissions of their own.
+    owner: u32,
+}
+
+impl Listener {
+    pub(super) fn bind(directory: &Path) -> anyhow::Result<Self> {
+        let socket = socket_name(directory).and_then(UnixListener::bind);
+        Ok(Self {
+            socket: socket.context("cannot open the control socket of the local cluster")?,
+            owner: UnixStream::pair()?.0.peer_cred()?.uid(),
+        })
+    }
+
+    /// Passes each request to the queue of its node. Returns only if the socket fails.
+    pub(super) async fn dispatch(&self, queues: &[mpsc::Sender<Request>]) -> anyhow::Result<()> {
+        loop {
+            let (mut client, _) = self.socket.accept().await?;
+            let mut bytes = [0; 2];
+            let read = tokio::time::timeout(REQUEST_TIMEOUT, client.read_exact(&mut bytes));
+            let (action, node) = match (read.await, bytes) {
+                (Ok(Ok(_)), [STOP, node]) => (Action::Stop { node }, node),
+                (Ok(Ok(_)), [START, node]) => (Action::Start { node }, node),
+                _ => continue,
+            };
+            let user = client.peer_cred().map(|peer| peer.uid());
+            let request = Request { action, client };
+            let queue = usize::from(node)
+                .checked_sub(1)
+                .and_then(|index| queues.get(index));
+            let refusal = match queue {
+                _ if !user.is_ok_and(|user| user == self.owner || user == 0) => {
+                    anyhow!("the local cluster belongs to another user")
+                }
+                None => anyhow!(
+                    "there is no node {node}: the local cluster has nodes 1 to {}",
+                    queues.len()
+                ),
+                Some(queue) => match queue.try_reserve() {
+                    Ok(permit) => {
+                        permit.send(request);
+                        continue;
+                    }
+                    Err(_) => anyhow!("node {node} is still starting or stopping"),
+                },
+            };
+            request.reply(Err(refusal)).await;
+        }
+    }
+}
+
+/// Has the cluster in `directory` carry out an action, and returns its report.
+pub(super) async fn send(directory: &Path, action: Action) -> anyhow::Result<String> {
+    let connect = async { UnixStream::connect(socket_name(directory)?).await };
+    let Ok(mut server) = connect.await else {
+        bail!(
+            "no local cluster is running in {}: run this command in the directory where you started `quorate dev`, or set --data-directory",
+            directory.display()
+        );
+    };
+    let request = match action {
+        Action::Stop { node } => [STOP, node],
+        Action::Start { node } => [START, node],
+    };
+    server.write_all(&request).await?;
+    let mut reply = String::new();
+    server.read_to_string(&mut reply).await?;
+    match reply.strip_prefix(FAILURE) {
+        Some(error) => bail!("{error}"),
+        None if reply.is_empty() => bail!("the local cluster has exited"),
+        None => Ok(reply),
+    }
+}
