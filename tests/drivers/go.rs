@@ -10,8 +10,13 @@ use std::process::Command;
 
 /// The program, built from the sources beside this file with modules kept in the cache.
 fn program() -> anyhow::Result<PathBuf> {
+    build(Path::new("."), "go-driver")
+}
+
+/// Builds a package or a file with the modules of the program beside this file.
+pub(crate) fn build(source: &Path, name: &str) -> anyhow::Result<PathBuf> {
     alone("go-driver", |kept| {
-        let program = kept.join("bin/go-driver");
+        let program = kept.join("bin").join(name);
         let go = |arguments: &[&str]| {
             let mut command = Command::new("go");
             command
@@ -24,7 +29,7 @@ fn program() -> anyhow::Result<PathBuf> {
             command
         };
         run(&mut go(&["mod", "download", "-modcacherw"]))?;
-        run(go(&["build", "-trimpath", "-o"]).arg(&program).arg("."))
+        run(go(&["build", "-trimpath", "-o"]).arg(&program).arg(source))
             .context("the program does not compile")?;
         Ok(program)
     })

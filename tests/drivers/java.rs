@@ -20,7 +20,7 @@ fn sources() -> PathBuf {
 }
 
 /// The class path of the program: jars fetched at the first run, classes compiled at each.
-fn class_path() -> anyhow::Result<String> {
+pub(crate) fn class_path() -> anyhow::Result<String> {
     alone("java-driver", |kept| {
         run(Command::new("javac").arg("-version"))?;
         let jars = kept.join("jars");

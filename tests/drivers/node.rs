@@ -15,7 +15,7 @@ fn sources() -> PathBuf {
 }
 
 /// The folder in the cache that has the driver, installed at the first run.
-fn modules() -> anyhow::Result<PathBuf> {
+pub(crate) fn modules() -> anyhow::Result<PathBuf> {
     alone("node-driver", |kept| {
         let modules = kept.join("node_modules");
         let wanted = std::fs::read(sources().join(PACKAGE))?;

@@ -1,0 +1,123 @@
+//! Zipkin, unmodified, creates its schema, stores spans and finds them by tag through a tokenizing index.
+
+use crate::clients::alone;
+use crate::clients::listening;
+use crate::clients::run;
+use anyhow::ensure;
+use quorate_tests::Setup;
+use quorate_tests::until;
+use quorate_tests::with_cluster;
+use serde_json::Value;
+use serde_json::json;
+use std::fs::File;
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::Duration;
+use std::time::SystemTime;
+
+const VERSION: &str = "3.5.1";
+const WITHIN: Duration = Duration::from_secs(180);
+
+/// Returns the server's jar, which it fetches from Maven Central on the first run.
+fn jar() -> anyhow::Result<PathBuf> {
+    alone("zipkin", |directory| {
+        run(Command::new("mvn")
+            .args([
+                "-q",
+                "-B",
+                "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy",
+            ])
+            .arg(format!(
+                "-Dartifact=io.zipkin:zipkin-server:{VERSION}:jar:exec"
+            ))
+            .arg(format!("-DoutputDirectory={}", directory.display())))?;
+        Ok(directory.join(format!("zipkin-server-{VERSION}-exec.jar")))
+    })
+}
+
+fn curl(url: &str, arguments: &[&str]) -> anyhow::Result<Vec<u8>> {
+    let mut curl = Command::new("curl");
+    curl.args([
+        "--silent",
+        "--show-error",
+        "--fail-with-body",
+        "--noproxy",
+        "*",
+        url,
+    ]);
+    Ok(run(curl.args(arguments))?.stdout)
+}
+
+#[test]
+#[ignore = "release tier: drivers"]
+fn zipkin_finds_traces_by_tag() -> anyhow::Result<()> {
+    let jar = jar()?;
+    with_cluster(Setup::nodes(3), async |cluster| {
+        listening(cluster, 3).await?;
+        let host = cluster.host(1);
+        let log = tempfile::NamedTempFile::new()?;
+        let _zipkin = tokio::process::Command::new("java")
+            .args(["-Xmx512m", "-XX:TieredStopAtLevel=1", "-jar"])
+            .arg(jar)
+            .arg(format!("--armeria.ports[0].ip={host}"))
+            .args([
+                "--armeria.ports[0].port=9411",
+                "--armeria.ports[0].protocols[0]=http",
+            ])
+            .envs([
+                ("STORAGE_TYPE", "cassandra3"),
+                ("CASSANDRA_LOCAL_DC", "dc1"),
+            ])
+            .env("CASSANDRA_CONTACT_POINTS", &host)
+            .stdout(File::create(log.path())?)
+            .kill_on_drop(true)
+            .spawn()?;
+        let url = |path: &str| format!("http://{host}:9411/{path}");
+        let healthy = until("Zipkin is healthy", WITHIN, async || {
+            curl(&url("health"), &[])
+        })
+        .await;
+        ensure!(
+            healthy.is_ok(),
+            "{healthy:?}\n{}",
+            std::fs::read_to_string(log.path())?
+        );
+
+        let now = SystemTime::UNIX_EPOCH.elapsed()?.as_micros() as u64;
+        let span = |id: &str, tags: Value| {
+            json!({"traceId": id, "id": id, "name": "get", "timestamp": now, "duration": 1000,
+                   "localEndpoint": {"serviceName": "shop"}, "tags": tags})
+        };
+        let (first, second) = ("000000000000000a", "000000000000000b");
+        let spans = json!([
+            span(first, json!({"http.path": "/cart", "error": "500"})),
+            span(second, json!({"http.path": "/cart/a%20b"})),
+        ]);
+        curl(&url("api/v2/spans"), &["--json", &spans.to_string()])?;
+        for (query, expected) in [
+            ("http.path", vec![first, second]),
+            ("http.path=/cart", vec![first]),
+            ("http.path=/cart/a%20b", vec![second]),
+            ("error and http.path", vec![first]),
+            ("err", vec![]),
+        ] {
+            until(query, WITHIN, async || {
+                let parameter = format!("annotationQuery={query}");
+                let body = curl(
+                    &url("api/v2/traces?serviceName=shop"),
+                    &["--get", "--data-urlencode", &parameter],
+                )?;
+                let traces: Vec<Value> = serde_json::from_slice(&body)?;
+                let ids = traces
+                    .iter()
+                    .filter_map(|trace| trace.pointer("/0/traceId")?.as_str());
+                let mut ids: Vec<&str> = ids.collect();
+                ids.sort_unstable();
+                ensure!(ids == expected, "found {ids:?}");
+                Ok(())
+            })
+            .await?;
+        }
+        Ok(())
+    })
+}
