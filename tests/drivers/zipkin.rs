@@ -16,7 +16,7 @@ use std::time::Duration;
 use std::time::SystemTime;
 
 const VERSION: &str = "3.5.1";
-const WITHIN: Duration = Duration::from_secs(180);
+const WITHIN: Duration = Duration::from_mins(3);
 
 /// Returns the server's jar, which it fetches from Maven Central on the first run.
 fn jar() -> anyhow::Result<PathBuf> {

@@ -12,7 +12,7 @@ use std::fs::File;
 use std::process::Child;
 use std::time::Duration;
 
-const WITHIN: Duration = Duration::from_secs(60);
+const WITHIN: Duration = Duration::from_mins(1);
 
 /// A process that is stopped when the test ends.
 struct Background(Child);
@@ -70,7 +70,7 @@ fn tutorial_gives_the_output_that_it_shows() -> anyhow::Result<()> {
             anyhow::bail!("the tutorial has no commands");
         };
         let log = directory.path().join("log");
-        let mut dev = quorate(&Vec::from_iter(start.text.split_whitespace().skip(1)))?;
+        let mut dev = quorate(&start.text.split_whitespace().skip(1).collect::<Vec<_>>())?;
         dev.args(["--set", &format!("listen_address={host}")]);
         let _cluster = Background(dev.stderr(File::create(&log)?).spawn()?);
         until("the cluster has started", WITHIN, async || {

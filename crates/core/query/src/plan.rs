@@ -71,7 +71,7 @@ pub enum Plan {
     /// Reads or writes rows.
     Rows(RowPlan),
     /// CREATE, ALTER, DROP of keyspaces and tables.
-    Schema(SchemaPlan),
+    Schema(Box<SchemaPlan>),
     /// CREATE, ALTER, DROP, GRANT, REVOKE of roles and permissions.
     Roles(RolePlan),
     /// DESCRIBE and LIST.
@@ -199,7 +199,7 @@ impl Plan {
     fn new(statement: &Statement, names: &Names<'_>) -> Result<Self, RequestError> {
         Ok(match statement {
             Statement::Rows(rows) => Self::Rows(RowPlan::new(rows, names)?),
-            Statement::Schema(change) => Self::Schema(schema::change(change, names)?),
+            Statement::Schema(change) => Self::Schema(Box::new(schema::change(change, names)?)),
             Statement::Roles(change) => Self::Roles(schema::change_roles(change, names)?),
             Statement::Question(question) => Self::Question(QuestionPlan::new(question, names)?),
             Statement::Use(name) => {

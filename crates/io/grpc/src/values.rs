@@ -225,14 +225,14 @@ mod tests {
         ] {
             let cql_type = CqlType::from_name(type_name).unwrap();
             let wire = parse_text(&cql_type, literal).unwrap();
-            let typed = kind_of(&cql_type, wire.clone(), ValueFormat::Typed);
+            let typed = kind_of(&cql_type, wire.clone(), ValueFormat::Typed, 1);
             assert_eq!(typed, kind, "{literal}");
             assert_eq!(bound(type_name, kind), Some(wire.clone()), "{literal}");
             let plain = match type_name {
                 "time" => Kind::Integer(86_398_000_000_007),
                 _ => Kind::Wire(wire.clone()),
             };
-            assert_eq!(kind_of(&cql_type, wire, ValueFormat::Wire), plain);
+            assert_eq!(kind_of(&cql_type, wire, ValueFormat::Wire, 1), plain);
         }
     }
 
@@ -246,9 +246,9 @@ mod tests {
         let expected = Kind::Parts(proto::Parts {
             parts: vec![element],
         });
-        assert_eq!(kind_of(&list, wire, ValueFormat::Typed), expected);
+        assert_eq!(kind_of(&list, wire, ValueFormat::Typed, 1), expected);
         let uuid = CqlType::from_name("uuid").unwrap();
-        let empty = kind_of(&uuid, Bytes::new(), ValueFormat::Typed);
+        let empty = kind_of(&uuid, Bytes::new(), ValueFormat::Typed, 1);
         assert_eq!(empty, Kind::Wire(Bytes::new()));
     }
 

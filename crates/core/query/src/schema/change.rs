@@ -52,7 +52,7 @@ pub struct SchemaPlan {
     needed: (Permission, Resource),
     /// Whether a dropped column's time was written: USING TIMESTAMP.
     has_timestamp: bool,
-    warning: Option<Box<str>>,
+    warning: Option<String>,
 }
 
 impl SchemaPlan {
@@ -137,7 +137,7 @@ pub(crate) fn compile(
     names: &Names<'_>,
 ) -> Result<SchemaPlan, RequestError> {
     Ok(SchemaPlan {
-        warning: super::warnings::of(statement).map(Into::into),
+        warning: super::warnings::of(statement),
         ..plan(statement, names)?
     })
 }
