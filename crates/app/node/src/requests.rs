@@ -5,7 +5,7 @@
 //!                                                  ├──▶ select, system tables     select.rs
 //!                                                  ├──▶ modify, batches           modify.rs
 //!                                                  ├──▶ with conditions, SETTLE   conditional.rs
-//!                                                  ├──▶ schema, truncate          change.rs
+//!                                                  ├──▶ schema, truncate          change.rs, truncate.rs
 //!                                                  └──▶ roles                     access.rs
 //! ```
 //!
@@ -21,6 +21,7 @@ mod modify;
 mod select;
 #[cfg(test)]
 mod tests;
+mod truncate;
 
 use crate::Condition;
 use crate::Node;
@@ -589,7 +590,7 @@ impl<W: World> Node<W> {
             }
             Plan::Use(keyspace) => Ok(Outcome::SetKeyspace(keyspace.clone()).into()),
             Plan::Truncate { table } => {
-                Box::pin(self.truncate(table)).await?;
+                Box::pin(self.truncate(request.options, table)).await?;
                 Ok(Outcome::Void.into())
             }
             Plan::ExplainConsistency(rows) => {

@@ -271,6 +271,8 @@ impl<W: World> Node<W> {
             self.world().spawn(self.clone().announce_addresses());
         }
         self.world().spawn(self.clone().guard_movements());
+        self.world()
+            .spawn(self.clone().cancel_abandoned_truncations());
         self.world().spawn(self.clone().follow_movements());
         self.world().spawn(self.clone().tell_load());
         self.wait_for_ranges(&mut signs).await?;

@@ -23,6 +23,7 @@ mod movements;
 mod nodes;
 mod roles;
 mod routines;
+mod truncate;
 mod types;
 mod views;
 
@@ -60,7 +61,11 @@ impl Metadata {
             }
             Change::Nodes => return Ok((next.rebuilt(), change)),
             // What drivers know as the schema stays as it was.
-            Change::Roles | Change::TableTruncated { .. } | Change::ViewBuilt => {}
+            Change::Roles
+            | Change::TruncatePrepared(_)
+            | Change::TruncateCancelled(_)
+            | Change::TableTruncated { .. }
+            | Change::ViewBuilt => {}
             Change::KeyspaceCreated(_)
             | Change::KeyspaceAltered(_)
             | Change::KeyspaceDropped { .. }
@@ -199,6 +204,12 @@ impl Metadata {
                 if_exists,
             } => self.drop_routine(*kind, name, *if_exists),
             SchemaChange::Truncate { table } => self.truncate(*table),
+            SchemaChange::PrepareTruncate { table } => self.prepare_truncate(*table),
+            SchemaChange::FinishTruncate {
+                table,
+                prepared,
+                commit,
+            } => self.finish_truncate(*table, *prepared, *commit),
         }
     }
 }

@@ -83,6 +83,9 @@ impl Metadata {
         if self.level >= Level::VIEWS {
             views::write(self, &mut out);
         }
+        if self.level >= Level::PREPARED_TRUNCATE {
+            self.truncating.write(&mut out);
+        }
         out.into()
     }
 
@@ -113,6 +116,9 @@ impl Metadata {
         }
         if level >= Level::VIEWS {
             views::read(&mut metadata, reader)?;
+        }
+        if level >= Level::PREPARED_TRUNCATE {
+            metadata.truncating = Coded::read(reader)?;
         }
         reader.finish()?;
         check(&metadata)?;
@@ -155,6 +161,9 @@ impl Transformation {
                 Level::INDEXES
             }
             Self::View(_) => Level::VIEWS,
+            Self::Schema(
+                SchemaChange::PrepareTruncate { .. } | SchemaChange::FinishTruncate { .. },
+            ) => Level::PREPARED_TRUNCATE,
             Self::Authored { asked, .. } => asked.level(),
             _ => Level::FIRST,
         }

@@ -8,7 +8,7 @@
 //! | 1 | 0.1.0 | |
 //! | 2 | 0.2.0 | version 10 of the metadata: the entry that finalizes, and that builds which are too old are refused |
 //! | 3 | 0.3.0 | version 11 of the metadata: indexes; functions and aggregates, and permissions on them |
-//! | 4 | unreleased | version 12 of the metadata: tokenizing indexes; types nested more than 16 deep |
+//! | 4 | unreleased | version 12 of the metadata: tokenizing indexes; types nested more than 16 deep; two-phase TRUNCATE |
 //!
 //! # Invariants
 //!
@@ -43,6 +43,8 @@ impl Level {
     pub(crate) const ANALYZERS: Self = Self(4);
     /// The first level with types nested more than 16 deep.
     pub(crate) const DEEP_TYPES: Self = Self(4);
+    /// The first level at which TRUNCATE has two phases.
+    pub const PREPARED_TRUNCATE: Self = Self(4);
 
     /// The name of a build of this level. Every build writes its name into the metadata when it starts, also those that know nothing
     /// of levels: so it is known when a node has gone back.

@@ -65,6 +65,8 @@ pub struct Metadata {
     pub level: Level,
     /// The users' functions and aggregates.
     pub routines: Routines,
+    /// The tables that refuse writes because a truncation is prepared, with the epoch at which it was.
+    pub truncating: BTreeMap<TableId, Epoch>,
     derived: Arc<Derived>,
 }
 
@@ -126,6 +128,7 @@ impl PartialEq for Metadata {
             && self.layout == other.layout
             && self.level == other.level
             && self.routines == other.routines
+            && self.truncating == other.truncating
     }
 }
 
@@ -146,6 +149,7 @@ impl Metadata {
             layout: LayoutEpochs::default(),
             level: Level::FIRST,
             routines: Routines::new(),
+            truncating: BTreeMap::new(),
             derived: Arc::default(),
         }
     }

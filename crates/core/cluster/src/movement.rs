@@ -159,6 +159,10 @@ impl Metadata {
         (table, epoch): (TableId, Epoch),
         range: impl FnOnce() -> TokenRange,
     ) -> bool {
+        // The coordinator waits for the next epoch, and then plans the write again.
+        if access == Access::Write && self.truncating.contains_key(&table) {
+            return true;
+        }
         if epoch >= self.epoch {
             return false;
         }

@@ -290,6 +290,20 @@ pub enum SchemaChange {
         /// Which table: not another one that got its name meanwhile.
         table: TableId,
     },
+    /// The first phase of TRUNCATE: replicas refuse writes to the table until [`Self::FinishTruncate`].
+    PrepareTruncate {
+        /// The table.
+        table: TableId,
+    },
+    /// The second phase of TRUNCATE. It changes nothing if that truncation has been finished already.
+    FinishTruncate {
+        /// The table.
+        table: TableId,
+        /// The epoch of the first phase.
+        prepared: Epoch,
+        /// Whether to remove the rows. Otherwise the truncation is cancelled.
+        commit: bool,
+    },
 }
 
 /// What a statement changes of roles and permissions.
@@ -505,6 +519,10 @@ pub enum Change {
         /// Its id.
         id: TableId,
     },
+    /// A truncation was prepared, so the table refuses writes.
+    TruncatePrepared(TableId),
+    /// A prepared truncation was cancelled, so the table accepts writes again.
+    TruncateCancelled(TableId),
     /// A table has no rows any more.
     TableTruncated {
         /// Its keyspace.

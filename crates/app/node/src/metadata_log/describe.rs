@@ -74,6 +74,10 @@ fn describe_change(change: &Change, table: &str) -> String {
         Change::TableCreated { keyspace, name, .. } => format!("created {table} {keyspace}.{name}"),
         Change::TableAltered { keyspace, name, .. } => format!("altered {table} {keyspace}.{name}"),
         Change::TableDropped { keyspace, name, .. } => format!("dropped {table} {keyspace}.{name}"),
+        Change::TruncatePrepared(id) => {
+            format!("paused writes to table {id} in order to truncate it")
+        }
+        Change::TruncateCancelled(id) => format!("cancelled the truncation of table {id}"),
         Change::TableTruncated { keyspace, name, .. } => {
             format!("truncated {table} {keyspace}.{name}")
         }

@@ -9,11 +9,9 @@ use crate::Movement;
 use crate::Refused;
 use crate::ReplicationStrategy;
 use crate::Resource;
-use crate::TableSchema;
 use crate::is_replicated_system_keyspace;
 use crate::is_system_keyspace;
 use crate::placement::RingMembers;
-use quorate_types::TableId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -200,19 +198,6 @@ impl Metadata {
                 })
             }
         }
-    }
-
-    pub(super) fn truncate(&mut self, id: TableId) -> Result<Change, Refused> {
-        let Some(table) = self.table_by_id(id).cloned() else {
-            return invalid(format!("The table {id} has been dropped"));
-        };
-        let (keyspace, name) = (table.keyspace.clone(), table.name.clone());
-        for table in [&[table], self.views_of(id)].concat() {
-            let mut emptied = TableSchema::clone(&table);
-            emptied.truncated = self.epoch;
-            self.put_table(emptied);
-        }
-        Ok(Change::TableTruncated { keyspace, name, id })
     }
 }
 

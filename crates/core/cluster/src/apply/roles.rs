@@ -285,6 +285,8 @@ impl Metadata {
                 | Change::TableDropped { .. }
                 | Change::TableTruncated { .. }
                 | Change::RoutineDropped(..)
+                | Change::TruncatePrepared(_)
+                | Change::TruncateCancelled(_)
                 | Change::ViewBuilt
                 | Change::TypeCreated { .. }
                 | Change::TypeAltered { .. }

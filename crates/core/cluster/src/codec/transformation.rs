@@ -90,6 +90,8 @@ coded_enum!(SchemaChange, "schema change" {
     32 => DropRoutine { kind, name, if_exists },
     40 => CreateIndex { definition, if_not_exists },
     41 => DropIndex { keyspace, table, name, if_exists },
+    49 => PrepareTruncate { table },
+    50 => FinishTruncate { table, prepared, commit },
 });
 
 coded_enum!(RoleChange, "role change" {
