@@ -6,10 +6,30 @@ import struct
 STARTUP, QUERY, PREPARE, EXECUTE, BATCH = 0x01, 0x07, 0x09, 0x0A, 0x0D
 ERROR, ROWS, PREPARED = 0x00, 2, 4
 UNSET = "unset"
-SCALARS = (
-    "custom ascii bigint blob boolean counter decimal double float int - timestamp uuid text varint timeuuid inet "
-    "date time smallint tinyint duration"
-).split()
+SCALARS = [
+    "custom",
+    "ascii",
+    "bigint",
+    "blob",
+    "boolean",
+    "counter",
+    "decimal",
+    "double",
+    "float",
+    "int",
+    "-",
+    "timestamp",
+    "uuid",
+    "text",
+    "varint",
+    "timeuuid",
+    "inet",
+    "date",
+    "time",
+    "smallint",
+    "tinyint",
+    "duration",
+]
 
 
 class ServerError(Exception):

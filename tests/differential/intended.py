@@ -16,7 +16,7 @@ EXTENSIONS = {
     "Cannot page queries with both ORDER BY and a IN": "ORDER BY with IN and paging",
     "SELECT DISTINCT queries must only request partition key": "DISTINCT with IN and ORDER BY",
     "IN on the clustering key columns is not supported with conditional": "IN beside a condition in a batch",
-    "equality relations in order to delete non static": "a static condition guards the deletion of a partition or range",
+    "equality relations in order to delete non static": "a range deletion with a static condition",
 }
 # Cassandra reports these only when it gets to the value, which depends on the data.
 INVALID_VALUES = re.compile("Invalid (comparison with|'unset' value in condition|null value for|negative list index)")
@@ -25,14 +25,19 @@ INVALID_VALUES = re.compile("Invalid (comparison with|'unset' value in condition
 # Writes after which the two servers hold different lists.
 LIST_WRITES = {
     r"\bsl = «?\[[^;]* c IN ": "a static list is assigned once, not once for each clustering key of IN",
-    r"(?=.*(INSERT[^;]*\b(s?l)\b|\bs?l = «?\[)).*SET [^;]*\bs?l\[": "the order in a list that one request both replaces and indexes",
+    r"(?=.*(INSERT[^;]*\b(s?l)\b|\bs?l = «?\[)).*SET [^;]*\bs?l\[": "order in a list both replaced and indexed",
 }
 
 
 def reason(request, cassandra, quorate, control, previous):
     """Returns the name of the intended difference that these answers show, if any."""
     text = str(request)
-    if "on a list which is null" in cassandra.get("message", "") and " IF " in text and ";" in text and "error" not in quorate:
+    if (
+        "on a list which is null" in cassandra.get("message", "")
+        and " IF " in text
+        and ";" in text
+        and "error" not in quorate
+    ):
         return "a conditional batch can set list elements in rows without a condition"
     if "Multiple incompatible" in cassandra.get("message", "") and "IN on the clustering" in quorate.get("message", ""):
         return "a request with two errors may report either"

@@ -12,6 +12,7 @@ work=$(mktemp -d)
     --set "internode_secret=a secret for this test" 2>"$work/log" &
 node=$!
 coproc CASSANDRA { "$CARGO_TARGET_DIR/debug/examples/cassandra"; }
+# shellcheck disable=SC2034 # The trap closes this descriptor, which stops Cassandra.
 input=${CASSANDRA[1]}
 trap 'exec {input}>&-; kill "$node"; wait; rm -rf "$work"' EXIT
 

@@ -312,7 +312,9 @@ def episode(seed, number):
     generator = Generator(random, table, (2 * number, 2 * number + 1))
     if table in SEARCHED:
         reads = [generator.read() for _ in range(15)]
-        return reads if table.name == "unindexed" else [request for read in reads for request in with_control(read, table)]
+        return (
+            reads if table.name == "unindexed" else [request for read in reads for request in with_control(read, table)]
+        )
     requests = []
     for _ in range(10):
         requests += [generator.change(), generator.contents()]

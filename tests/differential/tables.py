@@ -44,14 +44,26 @@ WRITTEN = [
     Table("frozen_values", {}, {}, FROZEN),
     Table("nested", {}, {}, NESTED),
 ]
-ORDERED_TYPES = [Type(name) for name in SCALARS if name != "duration"] + [replace(of, complete=True) for of in FROZEN.values()]
-TYPED = [Table(f"typed_{index}", {"c": of}, {}, {"v": of, "l": Type("list", (of,))}) for index, of in enumerate(ORDERED_TYPES)]
+ORDERED_TYPES = [Type(name) for name in SCALARS if name != "duration"] + [
+    replace(of, complete=True) for of in FROZEN.values()
+]
+TYPED = [
+    Table(f"typed_{index}", {"c": of}, {}, {"v": of, "l": Type("list", (of,))})
+    for index, of in enumerate(ORDERED_TYPES)
+]
 TYPED.append(Table("durations", {}, {}, {"v": Type("duration")}))
 COUNTERS = Table("counters", {"c": INT}, {"s": COUNTER}, {"n": COUNTER, "o": COUNTER})
 
 # These tables are filled once, so that queries may scan them.
 SEARCHED = [
-    Table(name, {"c": INT, "d": TEXT}, {"s": INT}, {"v": INT, "w": TEXT, "u": INT, "z": SET, "m": MAP}, ("k", "j"), DESCENDING)
+    Table(
+        name,
+        {"c": INT, "d": TEXT},
+        {"s": INT},
+        {"v": INT, "w": TEXT, "u": INT, "z": SET, "m": MAP},
+        ("k", "j"),
+        DESCENDING,
+    )
     for name in ("unindexed", "indexed", "sai")
 ]
 INDEXED = ["j", "d", "s", "v", "w", "z", "keys(m)", "entries(m)"]
