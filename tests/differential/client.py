@@ -1,4 +1,4 @@
-"""A minimal client for version 4 of the native protocol. It leaves values as bytes, so that no driver hides a difference."""
+"""A minimal client for version 4 of the native protocol. Values stay bytes, so that no driver hides a difference."""
 
 import socket
 import struct
