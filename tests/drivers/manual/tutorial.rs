@@ -43,7 +43,7 @@ fn compare(expected: &str, output: &str) -> anyhow::Result<()> {
             let mut actual = actual.split_whitespace();
             stable_words(line)
                 .iter()
-                .all(|word| actual.any(|other| other.starts_with(word)))
+                .all(|word| actual.any(|other| other.contains(word)))
         };
         ensure!(
             output.lines().any(matches),

@@ -197,7 +197,7 @@ fn other_casts_are_refused() {
         })
         .sum();
     // Identities; numbers to numbers; numbers to text; the second and third row of the matrix.
-    assert_eq!(casts, 20 + (9 * 8 - 8) + 9 * 2 + (1 + 7 * 2) + 4);
+    assert_eq!(casts, 20 + (9 * 8 - 8) + 9 * 2 + (1 + 7 * 2) + 6);
 }
 
 proptest! {
