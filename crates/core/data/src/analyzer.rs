@@ -97,7 +97,7 @@ impl Analyzer {
                 language,
             } => {
                 let (code, algorithm) = language.resources();
-                let stop_words = stop_words::lookup(code).filter(|_| skip_stop_words);
+                let stop_words = skip_stop_words.then(|| stop_words::lookup(code)).flatten();
                 let stemmer = stem.then(|| Stemmer::create(algorithm));
                 let words = text.unicode_words();
                 let words = words.filter(|word| word.chars().nth(WORD_CHARS_MAX).is_none());
