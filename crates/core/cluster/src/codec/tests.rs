@@ -428,9 +428,18 @@ fn schema_transformations() -> impl Strategy<Value = Transformation> {
                 if_exists,
             })
         }),
-        any::<u128>().prop_map(|id| Transformation::Schema(SchemaChange::Truncate {
-            table: TableId(Uuid::from_u128(id)),
-        })),
+        any::<(u128, u64, u8)>().prop_map(|(id, epoch, choice)| {
+            let (table, prepared) = (TableId(Uuid::from_u128(id)), quorate_types::Epoch(epoch));
+            Transformation::Schema(match choice % 4 {
+                0 => SchemaChange::Truncate { table },
+                1 => SchemaChange::PrepareTruncate { table },
+                other => SchemaChange::FinishTruncate {
+                    table,
+                    prepared,
+                    commit: other == 2,
+                },
+            })
+        }),
     ]
 }
 
