@@ -16,6 +16,7 @@ use crate::network::CLUSTER_NAME;
 use crate::network::Network;
 use crate::network::NodeIndex;
 use crate::network::Sender;
+use crate::plan::Disaster;
 use crate::plan::Plan;
 use crate::planted::PlantedBug;
 use crate::rng::Rng;
@@ -74,6 +75,8 @@ struct Station {
     is_dead: bool,
     /// The dead node whose place it takes.
     replaces: Option<HostId>,
+    /// The node of whose disk this one has a copy.
+    clone_of: Option<NodeIndex>,
 }
 
 /// A life of a node.
@@ -118,7 +121,8 @@ impl Cluster {
         history: Arc<Mutex<History>>,
     ) -> Self {
         let mut rng = Rng::stream(plan.seed, "clocks", 0);
-        let stations = (0..plan.nodes).map(|index| {
+        // The last station is for a clone.
+        let stations = (0..=plan.nodes).map(|index| {
             let clock = WallClock::default();
             clock.set(
                 rng.between(0, 160_000) as i64 - 80_000,
@@ -134,6 +138,7 @@ impl Cluster {
                 life: None,
                 is_dead: false,
                 replaces: None,
+                clone_of: None,
             }
         });
         let stations = Mutex::new(stations.collect());
@@ -227,9 +232,9 @@ impl Cluster {
         });
     }
 
-    /// Sets a node's wall clock ahead by any amount; zero corrects it again.
-    pub(crate) fn set_clock_ahead(&self, index: NodeIndex, ahead: Duration) {
-        self.with(index, |station| station.clock.set_ahead(ahead));
+    /// Sets a node's wall clock ahead, or behind if `hours` is negative. Zero corrects it again.
+    pub(crate) fn set_clock_ahead(&self, index: NodeIndex, hours: i64) {
+        self.with(index, |station| station.clock.set_hours_ahead(hours));
     }
 
     /// Starts a node that is not running. `moved`: it comes back under another address, unless it has
@@ -312,6 +317,12 @@ impl Cluster {
     }
 
     async fn bring_up(self, index: NodeIndex, group: Group, world: SimWorld, address: Endpoint) {
+        let plan = &self.0.plan;
+        let clone_of = self.with(index, |station| station.clone_of).flatten();
+        let level = match self.0.planted {
+            Some(PlantedBug::SkipTruncatePreparation) => Level(3),
+            _ => Level::NEWEST,
+        };
         let identity = Identity {
             native: None,
             host_id: self.host(index),
@@ -320,9 +331,12 @@ impl Cluster {
                 port: 9040,
                 ..address.clone()
             },
-            datacenter: Arc::from("dc1"),
-            rack: Arc::from(if index.is_multiple_of(2) { "r1" } else { "r2" }),
-            build: Level::NEWEST.build("sim"),
+            datacenter: Arc::from(format!(
+                "dc{}",
+                plan.datacenter_of(clone_of.unwrap_or(index))
+            )),
+            rack: Arc::from(plan.rack_of(clone_of.unwrap_or(index))),
+            build: level.build("sim"),
         };
         let config = NodeConfig {
             replaces: self.with(index, |station| station.replaces).flatten(),
@@ -330,6 +344,12 @@ impl Cluster {
         };
         let node = match Node::open(world, identity, config).await {
             Ok(node) => node,
+            Err(error) if clone_of.is_some() => {
+                return self
+                    .0
+                    .executor
+                    .note(format_args!("the clone exits: {error}"));
+            }
             Err(error) => return self.trouble(format!("node {index} does not open: {error}")),
         };
         let network = &self.0.network;
@@ -339,9 +359,10 @@ impl Cluster {
                 life.node = Some(node.clone());
             }
         });
-        let watching = self.clone().watch_metadata(index, node.clone());
         let executor = &self.0.executor;
-        executor.spawn(group, watching);
+        if clone_of.is_none() {
+            executor.spawn(group, self.clone().watch_metadata(index, node.clone()));
+        }
         match node.bring_up().await {
             Ok(()) => executor.note(format_args!("n{index} serves")),
             Err(error)
@@ -472,6 +493,12 @@ impl Cluster {
         T: Send + 'static,
         F: Future<Output = T> + Send + 'static,
     {
+        // Clients avoid such a node: the timestamps of the writes that it coordinates would be wrong by hours.
+        let has_wrong_clock =
+            self.with(index, |station| station.clock.is_grossly_wrong()) == Some(true);
+        if has_wrong_clock && self.0.plan.disaster == Some(Disaster::WrongClock) {
+            return Err(NoAnswer::NotConnected);
+        }
         let life = self.life(index).ok_or(NoAnswer::NotConnected)?;
         let node = life.node.ok_or(NoAnswer::NotConnected)?;
         let (answer, answered) = oneshot::channel();
@@ -495,7 +522,7 @@ impl Cluster {
 
     /// Ends all lives, so that what they hold on one another goes.
     pub(crate) fn shut_down(&self) {
-        for index in self.indices() {
+        for index in 0..=self.0.plan.nodes {
             let life = self.with(index, |station| station.life.take());
             drop(life);
             self.0.network.close(index);

@@ -5,15 +5,17 @@ use crate::cluster::Cluster;
 use crate::cluster::DiskCopy;
 use crate::plan::Disaster;
 use crate::rng::Rng;
+use quorate_types::Token;
+use quorate_types::TokenRange;
 
-/// Copies the disk that [`Disaster::OldCopy`] restores. This happens before the faults, so that all peers see the
+/// Copies the disk for [`Disaster::OldCopy`] and [`Disaster::Clone`]. This happens before the faults, so that all peers see the
 /// restart that follows: a restore can be detected only if a peer remembers something newer.
 pub(crate) async fn prepare(cluster: &Cluster) -> Result<Option<DiskCopy>, String> {
     let plan = cluster.plan();
-    if plan.disaster != Some(Disaster::OldCopy) {
+    if !matches!(plan.disaster, Some(Disaster::OldCopy | Disaster::Clone)) {
         return Ok(None);
     }
-    let node = Rng::stream(plan.seed, "copying", 0).index(plan.nodes);
+    let node = Rng::stream(plan.seed, "copying", 0).index(plan.founders());
     cluster.copy_disk(node).await.map(Some)
 }
 
@@ -27,7 +29,7 @@ pub(crate) async fn strike(cluster: Cluster, copy: Option<DiskCopy>) {
     let executor = cluster.executor();
     let moment = plan.fault_time.mul_f64(0.1 + 0.4 * rng.unit());
     executor.sleep(moment).await;
-    let node = rng.index(plan.nodes);
+    let node = rng.index(plan.founders());
     executor.note(format_args!("{disaster:?}"));
     match disaster {
         Disaster::LostDisk { after_power_cut } => {
@@ -60,6 +62,27 @@ pub(crate) async fn strike(cluster: Cluster, copy: Option<DiskCopy>) {
         Disaster::OldCopy => {
             if let Some(copy) = copy {
                 cluster.restore_disk(copy);
+            }
+        }
+        Disaster::Clone => {
+            if let Some(copy) = copy {
+                let time = plan.fault_time.mul_f64(rng.unit());
+                cluster.run_clone(copy, rng.chance(0.7), time).await;
+            }
+        }
+        Disaster::CorruptFile => {
+            let start = rng.draw().cast_signed();
+            let range = TokenRange::new(start, Token::new(start.saturating_add(i64::MAX / 2)));
+            cluster.corrupt_table(node, rng.index(64), range.unwrap_or(TokenRange::FULL));
+        }
+        Disaster::WrongClock => {
+            let hours = rng.between(1, 12) as i64 * if rng.chance(0.7) { 1 } else { -1 };
+            // The restarts keep clients' requests from seeing two clocks.
+            for (hours, time) in [(hours, plan.fault_time / 2), (0, plan.gossip_interval)] {
+                cluster.crash(node);
+                cluster.set_clock_ahead(node, hours);
+                cluster.start(node, false);
+                executor.sleep(time).await;
             }
         }
         // The end of the faults brings it back.

@@ -32,6 +32,8 @@ pub struct Disk {
     pub(crate) log_position: u64,
     /// Whether the commit log was lost and has not been repaired since.
     pub(crate) has_lost_log: bool,
+    /// The unreadable range of each table that has a corrupt file.
+    pub(crate) corrupt: BTreeMap<TableId, TokenRange>,
 }
 
 /// The hints for one target, by number.
@@ -61,7 +63,22 @@ impl Disk {
         if schema.truncated > self.truncated.get(&schema.id).copied().unwrap_or_default() {
             *table = MemoryTable::default();
             self.flushed.remove(&schema.id);
+            self.corrupt.remove(&schema.id);
             self.truncated.insert(schema.id, schema.truncated);
+        }
+    }
+
+    /// Fails as RocksDB does if a range touches a corrupt block.
+    pub(crate) fn check_readable(&self, id: TableId, range: TokenRange) -> Result<(), EngineError> {
+        match self
+            .corrupt
+            .get(&id)
+            .and_then(|corrupt| corrupt.intersection(range))
+        {
+            Some(_) => Err(EngineError::Io(
+                "Corruption: block checksum mismatch".to_owned(),
+            )),
+            None => Ok(()),
         }
     }
 

@@ -2,6 +2,8 @@
 //! deletion is forgotten, and arrives afterwards. Each is what one rule of movements, proofs or indexes is there for, and loses or
 //! revives rows without it.
 
+mod machine_faults;
+
 use crate::cluster::Cluster;
 use crate::network::NodeIndex;
 use crate::plan::Plan;
@@ -70,6 +72,10 @@ pub enum Drill {
     ClockJumpsAhead,
     /// Counters are deleted while their leader is down, and incremented after it returns.
     LeaderMissesDeletion,
+    /// LWTs and logged batches run while the disk of one replica is stalled.
+    DiskStalls,
+    /// A datacenter is cut off during a TRUNCATE, and takes writes after the statement has failed.
+    DatacenterMissesTruncate,
 }
 
 impl Drill {
@@ -88,6 +94,8 @@ impl Drill {
             PlantedBug::KeepOutdatedRows => Self::CopyOutlastsDeletion,
             PlantedBug::TrustOwnClock => Self::ClockJumpsAhead,
             PlantedBug::SkipCounterCatchUp => Self::LeaderMissesDeletion,
+            PlantedBug::HideStalledDisk => Self::DiskStalls,
+            PlantedBug::SkipTruncatePreparation => Self::DatacenterMissesTruncate,
             _ => return None,
         })
     }
@@ -98,6 +106,11 @@ impl Drill {
         Plan {
             nodes: NODES + 1,
             late: Some(1),
+            datacenters: if self == Self::DatacenterMissesTruncate {
+                3
+            } else {
+                1
+            },
             num_tokens: 4,
             request_timeout: REQUEST_TIMEOUT,
             sweep_interval: MOMENT,
@@ -127,6 +140,8 @@ impl Drill {
             Self::WritesPrecedeDetection => stage.writes_precede_detection().await,
             Self::ClockJumpsAhead => stage.clock_jumps_ahead().await,
             Self::LeaderMissesDeletion => stage.leader_misses_deletion().await,
+            Self::DiskStalls => stage.disk_stalls().await,
+            Self::DatacenterMissesTruncate => stage.datacenter_misses_truncate().await,
         }
     }
 }
@@ -229,84 +244,6 @@ impl Stage {
         Ok(ROWS - found)
     }
 
-    async fn quorum_outlasts_log(&self) -> Result<usize, String> {
-        self.found(3).await?;
-        self.0.crash(LAGGARD);
-        self.each(0, INSERT, Quorum).await?;
-        // At once, because tombstone GC would flush the rows.
-        self.0.crash(1);
-        self.0.lose_log(1);
-        self.0.start(LAGGARD, false);
-        self.start(1).await?;
-        // The two replicas are now the only quorum of some rows.
-        self.0.crash(2);
-        self.sleep(REQUEST_TIMEOUT).await;
-        Ok(ROWS - self.each(0, SELECT, Quorum).await?)
-    }
-
-    async fn copy_outlasts_deletion(&self) -> Result<usize, String> {
-        self.found(3).await?;
-        self.each(0, INSERT, All).await?;
-        let copy = self.0.copy_disk(LAGGARD).await?;
-        self.each(0, DELETE, All).await?;
-        self.forget_deletions().await?;
-        self.0.restore_disk(copy);
-        self.start(LAGGARD).await?;
-        self.each(0, SELECT, All).await
-    }
-
-    async fn writes_precede_detection(&self) -> Result<usize, String> {
-        self.found(NODES as u64).await?;
-        let copy = self.0.copy_disk(LAGGARD).await?;
-        self.forget_deletions().await?;
-        (0..LAGGARD).for_each(|node| self.0.crash(node));
-        self.0.restore_disk(copy);
-        self.sleep(GRACE).await;
-        self.each(LAGGARD, INSERT, One).await?;
-        (1..LAGGARD).for_each(|node| self.0.start(node, false));
-        self.start(0).await?;
-        Ok(ROWS - self.each(0, SELECT, All).await?)
-    }
-
-    async fn clock_jumps_ahead(&self) -> Result<usize, String> {
-        self.found(3).await?;
-        self.ask(0, "ALTER TABLE ks.t ADD v int".to_owned(), One)
-            .await?;
-        self.each(0, "UPDATE ks.t USING TTL 7200 SET v = 1 WHERE k = ?", All)
-            .await?;
-        self.0.set_clock_ahead(LAGGARD, Duration::from_hours(3));
-        self.sleep(GRACE).await;
-        let compacted = self.0.request(LAGGARD, PATIENCE, |node| async move {
-            for table in node.tables("ks", "t") {
-                drop(node.compact(&table).await);
-            }
-        });
-        compacted
-            .await
-            .map_err(|error| format!("compaction ended as {error:?}"))?;
-        self.0.set_clock_ahead(LAGGARD, Duration::ZERO);
-        self.compare(0).await?;
-        Ok(ROWS - self.each(0, SELECT, All).await?)
-    }
-
-    async fn leader_misses_deletion(&self) -> Result<usize, String> {
-        const INCREMENT: &str = "UPDATE ks.n SET c = c + 1 WHERE k = ?";
-        self.found(3).await?;
-        let create = "CREATE TABLE ks.n (k int PRIMARY KEY, c counter)";
-        self.ask(0, create.to_owned(), One).await?;
-        self.each(LAGGARD, INCREMENT, All).await?;
-        // Only a clean stop keeps the leader's shard id.
-        self.0.stop(LAGGARD).await;
-        self.sleep(MOMENT).await;
-        self.each(0, "DELETE FROM ks.n WHERE k = ?", Quorum).await?;
-        self.start(LAGGARD).await?;
-        self.each(LAGGARD, INCREMENT, All).await?;
-        Ok(ROWS
-            - self
-                .each(0, "SELECT k, c FROM ks.n WHERE k = ?", All)
-                .await?)
-    }
-
     /// The rows that are there when what was kept back has arrived after all were deleted, and that was forgotten.
     async fn delete_before_arrival(&self) -> Result<usize, String> {
         self.each(0, DELETE, All).await?;
@@ -345,8 +282,12 @@ impl Stage {
         (1..NODES).for_each(|node| self.0.start(node, false));
         self.start(0).await?;
         let grace = GRACE.as_secs();
+        let replication = match self.0.plan() {
+            plan if plan.datacenters > 1 => plan.replication(),
+            _ => replication(replicas),
+        };
         for text in [
-            format!("CREATE KEYSPACE ks WITH {}", replication(replicas)),
+            format!("CREATE KEYSPACE ks WITH {replication}"),
             format!("CREATE TABLE ks.t (k int PRIMARY KEY) WITH gc_grace_seconds = {grace}"),
         ] {
             self.ask(0, text, One).await?;

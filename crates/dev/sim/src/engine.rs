@@ -222,6 +222,7 @@ impl SimEngine {
         let counters = state.counters.entry(command.table).or_default();
         counters.reads += 1;
         let disk = lock(&self.0.disk);
+        disk.check_readable(command.table, command.target.tokens())?;
         let tables = state.unsynced_view.as_ref().unwrap_or(&disk.tables);
         let table = tables
             .get(&command.table)
@@ -306,6 +307,27 @@ impl Engine for SimEngine {
 
     fn log_position(&self) -> u64 {
         lock(&self.0.disk).log_position
+    }
+
+    fn batches_if_waiting(&self) -> Option<u64> {
+        let syncs = lock(&self.0.state).lanes.log_syncs_if_busy();
+        syncs.filter(|_| self.0.planted != Some(PlantedBug::HideStalledDisk))
+    }
+
+    fn corrupt_tables(&self) -> Vec<TableId> {
+        let is_reported = self.0.planted != Some(PlantedBug::HideCorruptFile);
+        lock(&self.0.disk)
+            .corrupt
+            .keys()
+            .copied()
+            .filter(|_| is_reported)
+            .collect()
+    }
+
+    async fn discard(&self, table: TableId) -> Result<(), EngineError> {
+        lock(&self.0.history).note_loss(self.0.executor.now_micros());
+        lock(&self.0.stored_hints).retain(|(target, _)| *target != self.0.host);
+        self.submit(Lane::Log, Effect::Discard(table)).await
     }
 
     fn lost_writes(&self) -> Option<String> {

@@ -55,7 +55,11 @@ impl Nemesis {
                 return;
             };
             let undo = self.begin(kind, &mut rng);
-            let lasts = draw(&mut rng, plan.fault_duration);
+            let mut lasts = draw(&mut rng, plan.fault_duration);
+            if kind == FaultKind::StalledDisk {
+                // Long enough to be detected.
+                lasts += plan.request_timeout + plan.gossip_interval;
+            }
             let moves = plan.addresses_change && rng.chance(0.5);
             let nemesis = self.clone();
             self.cluster.executor().spawn(Group::WORLD, async move {
@@ -139,6 +143,28 @@ impl Nemesis {
                 };
                 cluster.set_disk_profile(node, profile);
                 Undo::Disk(node)
+            }
+            FaultKind::StalledDisk => {
+                cluster.executor().note(format_args!("n{node} disk stalls"));
+                let profile = DiskProfile {
+                    is_stalled: true,
+                    ..cluster.plan().disk
+                };
+                cluster.set_disk_profile(node, profile);
+                Undo::Disk(node)
+            }
+            FaultKind::IsolateDatacenter => {
+                let is_inside = |other| {
+                    cluster.plan().datacenter_of(other) == cluster.plan().datacenter_of(node)
+                };
+                let every = cluster
+                    .indices()
+                    .flat_map(|from| cluster.indices().map(move |to| (from, to)));
+                self.cut(
+                    every
+                        .filter(|(from, to)| is_inside(*from) != is_inside(*to))
+                        .collect(),
+                )
             }
             FaultKind::FullDisk => {
                 cluster

@@ -434,8 +434,12 @@ pub struct History {
     pub view_reads: Vec<ViewRead>,
     /// What the view showed in the end, and what its base.
     pub view_and_base: Option<(Table, Table)>,
-    /// When a replica lost writes that it had acknowledged: at most once.
+    /// When a replica first lost writes that it had acknowledged. Only one replica does.
     pub log_lost_at: Option<u64>,
+    /// When it last did.
+    pub last_loss_at: u64,
+    /// The number of datacenters.
+    pub datacenters: usize,
     /// Whether that replica must be fenced, so that the loss does not affect what a quorum held.
     pub is_loss_fenced: bool,
     /// What the nodes knew of the cluster, in order of time.
@@ -453,6 +457,12 @@ pub struct History {
 }
 
 impl History {
+    /// Records that a replica may have lost acknowledged writes now.
+    pub(crate) fn note_loss(&mut self, now: u64) {
+        self.log_lost_at.get_or_insert(now);
+        self.last_loss_at = now;
+    }
+
     /// A node has made a mutation durable, which counts when it is a replica.
     pub fn note_stored(&mut self, mutation: &Mutation, host: HostId, at: u64) {
         let place = integer(&mutation.key).zip(timestamp_of(mutation));
@@ -483,6 +493,11 @@ impl History {
     /// Replicas that certainly have a write, or certainly were asked by a read, at a level. When ranges move, only
     /// majorities mean something.
     pub const fn replicas_at(&self, level: ConsistencyLevel) -> u32 {
+        let level = match level {
+            // A datacenter may have a single replica.
+            ConsistencyLevel::LocalQuorum if self.datacenters > 1 => ConsistencyLevel::LocalOne,
+            other => other,
+        };
         match (self.moves, level) {
             (false, level) => replicas_at(level, self.replication_factor),
             (
@@ -504,7 +519,7 @@ impl History {
         let lost = !is_repaired
             && self
                 .log_lost_at
-                .is_some_and(|at| since <= at && at <= read.completed);
+                .is_some_and(|at| since <= at.max(self.last_loss_at) && at <= read.completed);
         let readers = self.replicas_at(read.level);
         holders.saturating_sub(u32::from(lost)) + readers > self.replication_factor
     }

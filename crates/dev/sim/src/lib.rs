@@ -118,7 +118,7 @@ fn create(mut plan: Plan, planted: Option<PlantedBug>, sink: Option<TraceSink>) 
     if !is_loss_fenced {
         plan.conditional_share = 0.0;
         plan.disaster
-            .take_if(|disaster| *disaster == Disaster::OldCopy);
+            .take_if(|disaster| matches!(disaster, Disaster::OldCopy | Disaster::Clone));
     }
     let executor = Executor::new(Rng::stream(seed, "order", 0), Trace::new(sink));
     executor.note(format_args!("{plan:?}"));
@@ -126,6 +126,7 @@ fn create(mut plan: Plan, planted: Option<PlantedBug>, sink: Option<TraceSink>) 
         replication_factor: plan.replication_factor,
         moves: plan.late.is_some(),
         is_loss_fenced,
+        datacenters: plan.datacenters,
         ..History::default()
     }));
     let network = Network::new(

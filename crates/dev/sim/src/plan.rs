@@ -33,11 +33,15 @@ pub enum FaultKind {
     SlowDisk,
     /// A disk has no room.
     FullDisk,
+    /// A disk completes no sync.
+    StalledDisk,
+    /// The datacenter of one node is cut off from the others.
+    IsolateDatacenter,
 }
 
 impl FaultKind {
     /// All of them.
-    pub const EVERY: [Self; 12] = [
+    pub const EVERY: [Self; 14] = [
         Self::Crash,
         Self::CrashAll,
         Self::Pause,
@@ -50,6 +54,8 @@ impl FaultKind {
         Self::ClockJump,
         Self::SlowDisk,
         Self::FullDisk,
+        Self::StalledDisk,
+        Self::IsolateDatacenter,
     ];
 }
 
@@ -72,6 +78,12 @@ pub enum Disaster {
     LongAbsence,
     /// Two nodes lose power, and each comes back under the address of the other.
     CrossedAddresses,
+    /// A second process starts from an old copy of a node's disk, and runs for a while.
+    Clone,
+    /// A part of one table on one node becomes unreadable.
+    CorruptFile,
+    /// The clock of one node is wrong by some hours for a while.
+    WrongClock,
 }
 
 /// One table that clients write to.
@@ -98,6 +110,8 @@ pub struct Plan {
     /// How many of them come later than the others. `None`: ranges never move, else nodes also leave, or die for good and are
     /// replaced, and factors change.
     pub late: Option<usize>,
+    /// The number of datacenters. If there are several, the first has two replicas and each other has one.
+    pub datacenters: usize,
     /// Replicas of each partition, in the beginning.
     pub replication_factor: u32,
     /// Tokens of each node.
@@ -182,10 +196,21 @@ impl Plan {
         // Whoever leads on after that may lead with sums of the past.
         let loses_log = matches!(disaster, Some(Disaster::LostLog { .. }));
         let mut moving = Rng::stream(seed, "moves", 0);
-        let moves = disaster.is_none() && moving.chance(0.5);
+        let needs_fixed_members = matches!(
+            disaster,
+            Some(Disaster::LostDisk { .. } | Disaster::CrossedAddresses | Disaster::LongAbsence)
+        );
+        let moves = !needs_fixed_members && moving.chance(0.5);
         let late = moves.then(|| moving.index(3));
         let nodes = 3 + rng.index(3);
+        let datacenters = match Rng::stream(seed, "datacenters", 0).below(8) {
+            _ if loses_disk => 1,
+            0 => 2,
+            1 if nodes > 3 => 3,
+            _ => 1,
+        };
         let replication_factor = match rng.below(10) {
+            _ if datacenters > 1 => datacenters as u32 + 1,
             // Of two replicas both are needed for a quorum: none may be lost.
             0 if !loses_disk => 2,
             1 if nodes == 5 => 5,
@@ -202,6 +227,7 @@ impl Plan {
             seed,
             nodes: nodes + late.unwrap_or(0),
             late,
+            datacenters,
             replication_factor,
             num_tokens: 1 << rng.below(3),
             crashes_while_forming: if rng.chance(0.6) {
@@ -276,6 +302,7 @@ impl Plan {
                 hiccup_micros_max: rng.log_uniform(10_000.0, 1_500_000.0) as u64,
                 slowness: 1.0,
                 is_full: false,
+                is_stalled: false,
             },
             // Whoever has nothing asks the others whether there is a cluster.
             seeds: rng.between(if loses_disk { 2 } else { 1 }, 3) as usize,
@@ -287,7 +314,9 @@ impl Plan {
             let starts = [FaultKind::Crash, FaultKind::CrashAll];
             plan.faults.retain(|kind| !starts.contains(kind));
             plan
-        } else if disaster.is_none() && Rng::stream(seed, "memory", 0).chance(0.4) {
+        } else if matches!(disaster, None | Some(Disaster::WrongClock))
+            && Rng::stream(seed, "memory", 0).chance(0.4)
+        {
             let mut plan = plan.with_short_memory();
             // Whatever a replica misses it has from comparisons alone.
             plan.hint_window = Duration::ZERO;
@@ -300,6 +329,42 @@ impl Plan {
     /// Nodes that found the cluster.
     pub fn founders(&self) -> usize {
         self.nodes - self.late.unwrap_or(0)
+    }
+
+    /// Returns the number of a node's datacenter, from 1.
+    pub const fn datacenter_of(&self, node: usize) -> usize {
+        node % self.datacenters + 1
+    }
+
+    /// Returns the name of a node's rack. Each datacenter has two.
+    pub const fn rack_of(&self, node: usize) -> &'static str {
+        if (node / self.datacenters).is_multiple_of(2) {
+            "r1"
+        } else {
+            "r2"
+        }
+    }
+
+    /// Returns the replication property of the keyspace in the beginning.
+    pub(crate) fn replication(&self) -> String {
+        if self.datacenters == 1 {
+            return crate::schema_work::replication(self.replication_factor.into());
+        }
+        let others: Vec<String> = (2..=self.datacenters)
+            .map(|number| format!("'dc{number}': 1"))
+            .collect();
+        format!(
+            "replication = {{'class': 'NetworkTopologyStrategy', 'dc1': 2, {}}}",
+            others.join(", ")
+        )
+    }
+
+    /// Returns whether a node's datacenter keeps enough nodes for its replicas if that node leaves.
+    pub(crate) fn can_spare(&self, node: usize) -> bool {
+        let datacenter = self.datacenter_of(node);
+        let others = (0..self.founders())
+            .filter(|other| *other != node && self.datacenter_of(*other) == datacenter);
+        self.datacenters == 1 || others.count() > usize::from(datacenter == 1)
     }
 
     /// Rows are deleted, and the deletions are forgotten as soon as may be.
@@ -316,7 +381,7 @@ impl Plan {
 
 fn disaster(rng: &mut Rng) -> Option<Disaster> {
     let coin = rng.chance(0.5);
-    match rng.below(8) {
+    match rng.below(12) {
         0 => Some(Disaster::LostLog {
             after_clean_stop: coin,
         }),
@@ -325,7 +390,10 @@ fn disaster(rng: &mut Rng) -> Option<Disaster> {
             after_power_cut: coin,
         }),
         3 => Some(Disaster::LongAbsence),
-        4 if coin => Some(Disaster::OldCopy),
+        4 => Some(Disaster::OldCopy),
+        5 => Some(Disaster::Clone),
+        6 => Some(Disaster::CorruptFile),
+        7 => Some(Disaster::WrongClock),
         _ => None,
     }
 }

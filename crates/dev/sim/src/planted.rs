@@ -65,6 +65,12 @@ pub enum PlantedBug {
     TrustOwnClock,
     /// A counter leader does not fetch the tombstones that it missed.
     SkipCounterCatchUp,
+    /// A node does not rebuild a table that has a corrupt file.
+    HideCorruptFile,
+    /// A node does not report that its disk has stalled.
+    HideStalledDisk,
+    /// TRUNCATE does not pause writes first.
+    SkipTruncatePreparation,
 }
 
 impl PlantedBug {

@@ -174,7 +174,7 @@ async fn form(cluster: &Cluster, planted: Option<PlantedBug>) -> Result<(), Stri
         all_together,
     )
     .await?;
-    let replication = replication(cluster.plan().replication_factor.into());
+    let replication = cluster.plan().replication();
     let keyspace = format!("CREATE KEYSPACE IF NOT EXISTS ks WITH {replication}");
     everywhere(cluster, &keyspace).await?;
     let read_repair = if planted == Some(PlantedBug::SkipReadRepair) {
@@ -254,11 +254,12 @@ async fn work_under_faults(cluster: &Cluster, copy: Option<DiskCopy>) {
             futures_util::future::join(changed, struck).await;
         })
     });
-    executor.spawn(Group::WORLD, disasters::strike(cluster.clone(), copy));
+    let disaster = joined(cluster, disasters::strike(cluster.clone(), copy));
     let nemesis = Nemesis::new(cluster.clone());
     executor.spawn(Group::WORLD, nemesis.clone().rage());
     executor.sleep(cluster.plan().fault_time).await;
     nemesis.heal();
+    drop(disaster.await);
     executor.sleep(AFTERGLOW).await;
     *lock(&stopped) = true;
     for client in working {
@@ -318,6 +319,12 @@ pub(crate) fn all_together(cluster: &Cluster) -> Result<(), String> {
         let node = cluster.node(index);
         let node = node.filter(Node::is_serving);
         let node = node.ok_or_else(|| format!("node {index} does not serve"))?;
+        if cluster
+            .disk(index)
+            .is_some_and(|disk| !lock(&disk).corrupt.is_empty())
+        {
+            return Err(format!("node {index} has a corrupt file"));
+        }
         let metadata = node.metadata();
         if metadata.present_nodes().count() - strangers(cluster, &metadata) != present {
             return Err(format!("node {index} does not know all nodes"));

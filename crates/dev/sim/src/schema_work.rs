@@ -66,7 +66,10 @@ pub(crate) async fn change_schema(cluster: Cluster, stopped: Arc<Mutex<bool>>) {
                     .pick(&cluster.plan().tables)
                     .map(|table| table.name.clone());
                 let Some(table) = table else { continue };
-                let text = if rng.chance(0.5) || cluster.plan().late.is_none() {
+                let text = if rng.chance(0.5)
+                    || cluster.plan().late.is_none()
+                    || cluster.plan().datacenters > 1
+                {
                     format!("ALTER TABLE ks.{table} ADD more{number} text")
                 } else {
                     // Of two replicas one may die, and a node may leave meanwhile.

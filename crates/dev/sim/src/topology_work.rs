@@ -47,7 +47,7 @@ pub(crate) async fn change_topology(cluster: Cluster, stopped: Arc<Mutex<bool>>)
                     cluster.start(next, false);
                 }
             }
-            3 if !has_left && plan.nodes > 3 => {
+            3 if !has_left && plan.nodes > 3 && plan.can_spare(node) => {
                 has_left = true;
                 let (cluster, asked) = (cluster.clone(), rng.index(plan.nodes));
                 executor.spawn(Group::WORLD, async move {
@@ -55,7 +55,10 @@ pub(crate) async fn change_topology(cluster: Cluster, stopped: Arc<Mutex<bool>>)
                 });
             }
             // Whoever founds the cluster must be there when a seed is asked for it.
+            // With a disaster, two replicas would be lost.
             4 if dead.is_none()
+                && plan.disaster.is_none()
+                && plan.datacenters == 1
                 && plan.nodes > 3
                 && node >= plan.seeds
                 && is_known(&cluster, node) =>

@@ -46,9 +46,14 @@ impl WallClock {
             .store(drift_per_million, Ordering::Relaxed);
     }
 
-    pub(crate) fn set_ahead(&self, ahead: Duration) {
+    /// Sets the gross error, which is negative for a clock that is behind.
+    pub(crate) fn set_hours_ahead(&self, hours: i64) {
         self.ahead_micros
-            .store(ahead.as_micros() as i64, Ordering::Relaxed);
+            .store(hours * 3_600_000_000, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_grossly_wrong(&self) -> bool {
+        self.ahead_micros.load(Ordering::Relaxed) != 0
     }
 
     /// What it shows at a true time.

@@ -116,13 +116,17 @@ fn the_world_is_rough_enough_to_mean_something() {
 /// seeds, which takes longer. `quorate-sim --plant BUG --seeds 0..200` shows the current ones.
 const fn catching_seed(bug: PlantedBug) -> u64 {
     match bug {
-        PlantedBug::CountReplicaTwice => 1,
+        PlantedBug::KeepShardId => 1,
         PlantedBug::TakeOldPlans => 2,
-        PlantedBug::KeepRanges => 3,
-        PlantedBug::SkipGather | PlantedBug::CleanPointersNow => 6,
-        PlantedBug::DropHints => 10,
-        PlantedBug::ForgetOperations | PlantedBug::OverlookWrites => 11,
-        PlantedBug::SkipReadRepair | PlantedBug::ForgetPromises => 15,
+        PlantedBug::SkipReadRepair
+        | PlantedBug::CountReplicaTwice
+        | PlantedBug::ForgetOperations
+        | PlantedBug::SkipGather => 4,
+        PlantedBug::KeepRanges => 5,
+        PlantedBug::CleanPointersNow => 6,
+        PlantedBug::DropHints | PlantedBug::HideCorruptFile => 8,
+        PlantedBug::OverlookWrites => 24,
+        PlantedBug::ForgetPromises => 62,
         _ => 0,
     }
 }

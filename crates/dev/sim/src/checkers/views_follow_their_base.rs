@@ -60,7 +60,10 @@ fn may_win<'m>(
     let rank = |one: &Move| (one.timestamp, one.group.is_none(), one.group);
     let is_certain = |one: &&&Move| match one.outcome {
         WriteOutcome::Acknowledged(at) => {
-            at <= read.invoked && history.log_lost_at.is_none_or(|lost| lost < at)
+            at <= read.invoked
+                && history
+                    .log_lost_at
+                    .is_none_or(|lost| lost.max(history.last_loss_at) < at)
         }
         WriteOutcome::Unknown | WriteOutcome::Refused => false,
     };

@@ -11,6 +11,7 @@ use quorate_cluster::Metadata;
 use quorate_cluster::NodeState;
 use quorate_request::Frontend;
 use quorate_types::ConsistencyLevel;
+use quorate_types::TokenRange;
 use std::mem;
 use std::sync::Arc;
 use std::sync::Mutex;
@@ -57,7 +58,7 @@ impl Cluster {
         }
         {
             let mut history = lock(&self.0.history);
-            history.log_lost_at = Some(self.executor().now_micros());
+            history.note_loss(self.executor().now_micros());
             // Its epoch goes back, but the states that it saw must still agree with everyone else's.
             for seen in history.metadata.iter_mut().filter(|seen| seen.host == host) {
                 seen.host = host_id(index, 2);
@@ -66,6 +67,51 @@ impl Cluster {
         self.executor()
             .note(format_args!("n{index} is restored from a copy"));
         self.start(index, false);
+    }
+
+    /// Runs a second process from the copy for a while. If `is_hidden`, it cannot reach the original.
+    pub(crate) async fn run_clone(
+        &self,
+        DiskCopy { index, disk }: DiskCopy,
+        is_hidden: bool,
+        time: Duration,
+    ) {
+        let (clone, host) = (self.plan().nodes, self.host(index));
+        self.with(clone, |station| {
+            (station.host, station.clone_of) = (host, Some(index));
+            station.disk = Arc::new(Mutex::new(disk));
+        });
+        if is_hidden {
+            self.network().cut(clone, index);
+        }
+        lock(&self.0.history).note_loss(self.executor().now_micros());
+        self.start(clone, false);
+        self.executor().sleep(time).await;
+        self.die(clone);
+        lock(&self.0.history).note_loss(self.executor().now_micros());
+        lock(&self.0.stored_hints).retain(|(target, _)| *target != host);
+    }
+
+    /// Makes a range of one of a node's tables unreadable. `choice` selects the table.
+    pub(crate) fn corrupt_table(&self, index: NodeIndex, choice: usize, range: TokenRange) {
+        let Some((metadata, disk)) = self.newest_metadata().zip(self.disk(index)) else {
+            return;
+        };
+        let tables = metadata
+            .keyspace("ks")
+            .into_iter()
+            .flat_map(|keyspace| keyspace.tables.values());
+        // Other tables may be dropped.
+        let tables: Vec<_> = tables
+            .filter(|table| !table.name.starts_with("extra"))
+            .collect();
+        if let Some(table) = tables.get(choice % tables.len().max(1)) {
+            self.executor().note(format_args!(
+                "n{index} has a corrupt file of {}",
+                table.name
+            ));
+            lock(&disk).corrupt.insert(table.id, range);
+        }
     }
 
     /// Whether the node has the disk with which the cluster was founded. Another one makes it another
@@ -154,7 +200,7 @@ impl Cluster {
         self.0
             .executor
             .note(format_args!("n{index} lost writes with its log"));
-        lock(&self.0.history).log_lost_at = Some(now);
+        lock(&self.0.history).note_loss(now);
         // What was delivered to it may be among them.
         let host = self.host(index);
         lock(&self.0.stored_hints).retain(|(target, _)| *target != host);

@@ -33,6 +33,8 @@ pub(super) enum Effect {
     /// Of this table.
     Truncate(Arc<TableSchema>),
     Clear(TableId, Vec<TokenRange>),
+    /// Empties a table together with its corrupt file.
+    Discard(TableId),
     Sweep {
         table: TableId,
         range: TokenRange,
@@ -62,6 +64,7 @@ pub(super) struct Job {
 struct Queue {
     waiting: Vec<Job>,
     syncing: Vec<Job>,
+    completed_syncs: u64,
 }
 
 #[derive(Default)]
@@ -80,6 +83,11 @@ impl Lanes {
         }
     }
 
+    /// Returns the number of completed syncs of the commit log, if another is under way.
+    pub(super) fn log_syncs_if_busy(&self) -> Option<u64> {
+        (!self.log.syncing.is_empty()).then_some(self.log.completed_syncs)
+    }
+
     /// What was being synced; what only waited is gone.
     pub(super) fn take_syncing(&mut self) -> [Vec<Job>; 3] {
         let lanes = std::mem::take(self);
@@ -95,6 +103,7 @@ impl Effect {
             Self::Blob(name, _) => name != "generation" && name != "lineage",
             Self::Truncate(_)
             | Self::Clear(..)
+            | Self::Discard(_)
             | Self::Sweep { .. }
             | Self::ForgetHints { .. }
             | Self::Flush(_) => false,
@@ -106,6 +115,10 @@ impl Effect {
             Self::Write(mutation) => disk.apply(&mutation)?,
             Self::Truncate(schema) => disk.follow(&schema),
             Self::Clear(table, ranges) => disk.clear(table, &ranges),
+            Self::Discard(table) => {
+                disk.clear(table, &[TokenRange::FULL]);
+                disk.corrupt.remove(&table);
+            }
             Self::Sweep {
                 table: id,
                 range,
@@ -115,6 +128,7 @@ impl Effect {
                 if !(policy.still_holds)() {
                     return Ok(());
                 }
+                disk.check_readable(id, range)?;
                 let table = disk.tables.get_mut(&id);
                 let table = table.ok_or(EngineError::UnknownTable(id))?;
                 let swept = table.sweep(range, policy.now, policy.purge_before_secs);
@@ -205,6 +219,14 @@ impl SimEngine {
 
     // E1
     fn finish_sync(&self, lane: Lane) {
+        if lock(&self.0.profile).is_stalled {
+            let (engine, pause) = (self.clone(), Duration::from_millis(100));
+            return self
+                .0
+                .executor
+                .after(pause, self.0.group, move || engine.finish_sync(lane));
+        }
+        lock(&self.0.state).lanes.of(lane).completed_syncs += 1;
         let jobs = std::mem::take(&mut lock(&self.0.state).lanes.of(lane).syncing);
         self.write_down(&jobs);
         if self.0.planted != Some(PlantedBug::OverlookWrites) {

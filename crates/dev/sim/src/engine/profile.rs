@@ -21,6 +21,8 @@ pub struct DiskProfile {
     pub slowness: f64,
     /// There is no room: writes and hints are refused.
     pub is_full: bool,
+    /// No sync completes.
+    pub is_stalled: bool,
 }
 
 impl DiskProfile {
@@ -32,6 +34,7 @@ impl DiskProfile {
         hiccup_micros_max: 0,
         slowness: 1.0,
         is_full: false,
+        is_stalled: false,
     };
 
     pub(crate) fn sync_latency(self, rng: &mut Rng) -> Duration {

@@ -224,7 +224,7 @@ impl Client {
 
 /// All clients of a run use the same: what SERIAL decides and what LOCAL_SERIAL does are two things.
 fn serial_level(cluster: &Cluster) -> ConsistencyLevel {
-    if cluster.plan().seed.is_multiple_of(4) {
+    if cluster.plan().seed.is_multiple_of(4) && cluster.plan().datacenters == 1 {
         ConsistencyLevel::LocalSerial
     } else {
         ConsistencyLevel::Serial

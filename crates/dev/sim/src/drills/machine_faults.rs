@@ -1,0 +1,161 @@
+//! Scripted scenarios in which a disk, a clock or the link to a datacenter fails.
+
+use super::DELETE;
+use super::GRACE;
+use super::INSERT;
+use super::LAGGARD;
+use super::MOMENT;
+use super::NODES;
+use super::PATIENCE;
+use super::REQUEST_TIMEOUT;
+use super::ROWS;
+use super::SELECT;
+use super::Stage;
+use crate::engine::DiskProfile;
+use futures_util::future::join;
+use futures_util::future::join_all;
+use quorate_types::ConsistencyLevel::All;
+use quorate_types::ConsistencyLevel::LocalQuorum;
+use quorate_types::ConsistencyLevel::One;
+use quorate_types::ConsistencyLevel::Quorum;
+
+impl Stage {
+    pub(super) async fn quorum_outlasts_log(&self) -> Result<usize, String> {
+        self.found(3).await?;
+        self.0.crash(LAGGARD);
+        self.each(0, INSERT, Quorum).await?;
+        // At once, because tombstone GC would flush the rows.
+        self.0.crash(1);
+        self.0.lose_log(1);
+        self.0.start(LAGGARD, false);
+        self.start(1).await?;
+        // The two replicas are now the only quorum of some rows.
+        self.0.crash(2);
+        self.sleep(REQUEST_TIMEOUT).await;
+        Ok(ROWS - self.each(0, SELECT, Quorum).await?)
+    }
+
+    pub(super) async fn copy_outlasts_deletion(&self) -> Result<usize, String> {
+        self.found(3).await?;
+        self.each(0, INSERT, All).await?;
+        let copy = self.0.copy_disk(LAGGARD).await?;
+        self.each(0, DELETE, All).await?;
+        self.forget_deletions().await?;
+        self.0.restore_disk(copy);
+        self.start(LAGGARD).await?;
+        self.each(0, SELECT, All).await
+    }
+
+    pub(super) async fn writes_precede_detection(&self) -> Result<usize, String> {
+        self.found(NODES as u64).await?;
+        let copy = self.0.copy_disk(LAGGARD).await?;
+        self.forget_deletions().await?;
+        (0..LAGGARD).for_each(|node| self.0.crash(node));
+        self.0.restore_disk(copy);
+        self.sleep(GRACE).await;
+        self.each(LAGGARD, INSERT, One).await?;
+        (1..LAGGARD).for_each(|node| self.0.start(node, false));
+        self.start(0).await?;
+        Ok(ROWS - self.each(0, SELECT, All).await?)
+    }
+
+    pub(super) async fn clock_jumps_ahead(&self) -> Result<usize, String> {
+        self.found(3).await?;
+        self.ask(0, "ALTER TABLE ks.t ADD v int".to_owned(), One)
+            .await?;
+        self.each(0, "UPDATE ks.t USING TTL 7200 SET v = 1 WHERE k = ?", All)
+            .await?;
+        self.0.set_clock_ahead(LAGGARD, 3);
+        self.sleep(GRACE).await;
+        let compacted = self.0.request(LAGGARD, PATIENCE, |node| async move {
+            for table in node.tables("ks", "t") {
+                drop(node.compact(&table).await);
+            }
+        });
+        compacted
+            .await
+            .map_err(|error| format!("compaction ended as {error:?}"))?;
+        self.0.set_clock_ahead(LAGGARD, 0);
+        self.compare(0).await?;
+        Ok(ROWS - self.each(0, SELECT, All).await?)
+    }
+
+    pub(super) async fn leader_misses_deletion(&self) -> Result<usize, String> {
+        const INCREMENT: &str = "UPDATE ks.n SET c = c + 1 WHERE k = ?";
+        self.found(3).await?;
+        let create = "CREATE TABLE ks.n (k int PRIMARY KEY, c counter)";
+        self.ask(0, create.to_owned(), One).await?;
+        self.each(LAGGARD, INCREMENT, All).await?;
+        // Only a clean stop keeps the leader's shard id.
+        self.0.stop(LAGGARD).await;
+        self.sleep(MOMENT).await;
+        self.each(0, "DELETE FROM ks.n WHERE k = ?", Quorum).await?;
+        self.start(LAGGARD).await?;
+        self.each(LAGGARD, INCREMENT, All).await?;
+        Ok(ROWS
+            - self
+                .each(0, "SELECT k, c FROM ks.n WHERE k = ?", All)
+                .await?)
+    }
+
+    /// Returns the number of requests that fail.
+    pub(super) async fn disk_stalls(&self) -> Result<usize, String> {
+        self.found(3).await?;
+        let stalled = DiskProfile {
+            is_stalled: true,
+            ..DiskProfile::CALM
+        };
+        self.0.set_disk_profile(LAGGARD, stalled);
+        self.each(0, INSERT, Quorum).await?;
+        self.sleep(2 * REQUEST_TIMEOUT).await;
+        let requests = (ROWS..2 * ROWS).flat_map(|key| {
+            let insert = |key: usize| INSERT.replace('?', &key.to_string());
+            [
+                format!("{} IF NOT EXISTS", insert(key)),
+                format!(
+                    "BEGIN BATCH {}; {}; APPLY BATCH",
+                    insert(key + 100),
+                    insert(key + 200)
+                ),
+            ]
+        });
+        let outcomes = join_all(requests.map(|text| self.ask(0, text, Quorum))).await;
+        Ok(outcomes.iter().filter(|outcome| outcome.is_err()).count())
+    }
+
+    /// Returns the number of acknowledged writes that are lost.
+    pub(super) async fn datacenter_misses_truncate(&self) -> Result<usize, String> {
+        const REMOTE: usize = 1;
+        self.found(3).await?;
+        let network = self.0.network();
+        let cut_off = async {
+            // Odd seeds let the preparation through.
+            while network.next_proposer().await.is_ok()
+                && self.0.plan().seed % 2 == 1
+                && self.is_before_preparation()
+            {}
+            for other in (0..NODES).filter(|other| *other != REMOTE) {
+                network.cut(REMOTE, other);
+                network.cut(other, REMOTE);
+            }
+        };
+        let (truncated, ()) = join(self.ask(0, "TRUNCATE ks.t".to_owned(), One), cut_off).await;
+        if truncated.is_ok() {
+            return Err("the TRUNCATE succeeded".to_owned());
+        }
+        let acknowledged = self
+            .each(REMOTE, INSERT, LocalQuorum)
+            .await
+            .map_or(0, |_| ROWS);
+        network.heal();
+        self.start(REMOTE).await?;
+        Ok(acknowledged.saturating_sub(self.each(0, SELECT, All).await?))
+    }
+
+    fn is_before_preparation(&self) -> bool {
+        self.0.newest_metadata().is_some_and(|metadata| {
+            metadata.level >= quorate_cluster::Level::PREPARED_TRUNCATE
+                && metadata.truncating.is_empty()
+        })
+    }
+}
