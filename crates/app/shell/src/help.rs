@@ -259,6 +259,13 @@ pub(crate) fn help(wanted: &[String]) -> Result<String, String> {
             in_columns(cql)
         ));
     }
+    // The words may also be one topic, as in HELP CREATE TABLE.
+    let joined = [wanted.join("_")];
+    let wanted = if joined.iter().all(|name| find(name).is_some()) {
+        &joined
+    } else {
+        wanted
+    };
     let mut text = String::new();
     for name in wanted {
         let (_, shown) = find(name).ok_or_else(|| {
@@ -276,6 +283,8 @@ fn find(name: &str) -> Option<&'static (&'static str, &'static str)> {
         "DESC" => "DESCRIBE",
         "ALTER_ROLE" | "DROP_ROLE" | "ROLE" | "ROLES" | "USER" | "CREATE_USER" => "CREATE_ROLE",
         "REVOKE" | "PERMISSIONS" => "GRANT",
+        "INDEX" | "DROP_INDEX" => "CREATE_INDEX",
+        "TYPE" | "DROP_TYPE" => "CREATE_TYPE",
         "LIST_ROLES" | "LIST_PERMISSIONS" => "LIST",
         "VIEW"
         | "VIEWS"

@@ -374,6 +374,17 @@ impl Detector<'_> {
             let closest = records().min_by_key(|(_, record)| Reverse(self.names.matches(record)));
             return Ok(closest.map(|(position, _)| position));
         }
+        if let Some((_, record)) = records().next().filter(|_| !is_required) {
+            let matches = self.names.matches(record);
+            if matches >= 2 && matches * 2 >= record.len() && matches < record.len() {
+                return Err(format!(
+                    "line {} may be a header, but only {matches} of its {} fields are column names. \
+                     Specify HEADER = true if it is one, or HEADER = false to load it as data.",
+                    record.line,
+                    record.len()
+                ));
+            }
+        }
         Ok(is_required.then_some(first))
     }
 

@@ -159,3 +159,11 @@ fn static_counter_with_rows_gets_a_warning() {
     load(table, "1,2,3\n", "").warns(&["1|2|3"], "static counter s");
     load(table, "1,3\n", "(k, s)").gives(&["1|<null>|3"]);
 }
+
+#[test]
+fn line_that_is_partly_column_names_is_not_loaded_silently() {
+    let data = "Target,Origin,Notes\nb,a,c\n";
+    let table = "origin text; target text; remark text";
+    load(table, data, "").fails(&[], "line 1 may be a header");
+    load(table, data, "WITH HEADER = false").gives(&["Target|Origin|Notes", "b|a|c"]);
+}

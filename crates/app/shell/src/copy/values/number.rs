@@ -185,7 +185,11 @@ pub(super) fn read(
         _ => whole_number(&plain).and_then(|digits| integer(scalar, &digits)),
     };
     value.map_err(|hint| match hint {
-        "" if text.contains(',') => {
+        "" if text.contains(',')
+            && text
+                .chars()
+                .all(|c| c.is_ascii_digit() || ",.+-eE ".contains(c)) =>
+        {
             "Specify DECIMALSEP = ',' if the comma is a decimal separator, or THOUSANDSSEP = ',' \
              if it separates thousands."
         }
