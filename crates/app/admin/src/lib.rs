@@ -46,6 +46,7 @@ mod text;
 mod tests;
 
 pub use nodetool::nodetool_equivalent;
+pub use nodetool::nodetool_syntax;
 
 use anyhow::Context;
 use clap::Args;

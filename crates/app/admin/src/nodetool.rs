@@ -165,6 +165,30 @@ pub fn nodetool_equivalent(error: &clap::Error) -> Option<String> {
     Some(format!("there is no `{given}` command: {equivalent}"))
 }
 
+/// Returns the message to print instead of a parser error or the help, if the arguments have nodetool's syntax.
+pub fn nodetool_syntax(error: &clap::Error, words: &[String]) -> Option<String> {
+    words
+        .windows(3)
+        .find_map(|window| match (error.kind(), window) {
+            (ErrorKind::DisplayHelp, [_, flag, host]) if flag == "-h" && !host.starts_with('-') => {
+                Some(format!(
+                    "-h prints the help; to choose a node, write --host {host}"
+                ))
+            }
+            (ErrorKind::UnknownArgument, [command, keyspace, table])
+                if ["compact", "flush", "repair", "tablestats"].contains(&command.as_str())
+                    && !keyspace.starts_with('-')
+                    && !table.starts_with('-')
+                    && !keyspace.contains('.') =>
+            {
+                Some(format!(
+                    "join the keyspace and the table with a dot: {command} {keyspace}.{table}"
+                ))
+            }
+            _ => None,
+        })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -178,6 +202,27 @@ mod tests {
                 let expected = format!("there is no `{name}` command: {equivalent}");
                 assert_eq!(nodetool_equivalent(&error), Some(expected));
             }
+        }
+    }
+
+    #[test]
+    fn nodetools_syntax_is_explained() {
+        for (line, expected) in [
+            ("-h 10.0.0.2 status", Some("--host 10.0.0.2")),
+            ("flush shop carts", Some("flush shop.carts")),
+            ("status -h", None),
+        ] {
+            let words: Vec<String> = format!("admin {line}")
+                .split(' ')
+                .map(str::to_owned)
+                .collect();
+            let advice = nodetool_syntax(&parse(line).unwrap_err(), &words);
+            assert_eq!(advice.is_some(), expected.is_some(), "{line}");
+            assert!(
+                advice
+                    .unwrap_or_default()
+                    .ends_with(expected.unwrap_or_default())
+            );
         }
     }
 

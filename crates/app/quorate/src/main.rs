@@ -85,7 +85,12 @@ fn refuse(error: &clap::Error) -> ExitCode {
     let is_admin = std::env::args_os()
         .nth(1)
         .is_some_and(|word| word == "admin");
-    match quorate_admin::nodetool_equivalent(error) {
+    let words: Vec<String> = std::env::args_os()
+        .map(|word| word.to_string_lossy().into_owned())
+        .collect();
+    let advice = quorate_admin::nodetool_equivalent(error)
+        .or_else(|| quorate_admin::nodetool_syntax(error, &words));
+    match advice {
         Some(message) if is_admin => {
             eprintln!("{FAILURE}{message}");
             ExitCode::FAILURE

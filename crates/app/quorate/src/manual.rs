@@ -22,10 +22,25 @@ pub(crate) fn print_completions(shell: Shell) -> anyhow::Result<ExitCode> {
 }
 
 pub(crate) fn write_man_pages(directory: &Path) -> anyhow::Result<ExitCode> {
+    let mut command = Cli::command().disable_help_subcommand(true);
+    command.build();
     std::fs::create_dir_all(directory)
-        .and_then(|()| clap_mangen::generate_to(Cli::command(), directory))
-        .with_context(|| format!("cannot write man pages to {}", directory.display()))?;
+        .and_then(|()| write_pages(&command, directory))
+        .with_context(|| {
+            format!(
+                "cannot write man pages into the directory {}",
+                directory.display()
+            )
+        })?;
     Ok(ExitCode::SUCCESS)
+}
+
+fn write_pages(command: &clap::Command, directory: &Path) -> io::Result<()> {
+    clap_mangen::Man::new(command.clone())
+        .source(concat!("Quorate ", env!("CARGO_PKG_VERSION")))
+        .generate_to(directory)?;
+    let mut visible = command.get_subcommands().filter(|one| !one.is_hide_set());
+    visible.try_for_each(|subcommand| write_pages(subcommand, directory))
 }
 
 #[cfg(test)]

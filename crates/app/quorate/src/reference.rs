@@ -103,11 +103,17 @@ fn argument_row(argument: &Arg) -> String {
     let mut parts = vec![sentence(argument.get_long_help().or(argument.get_help()))];
     // A flag without a value has the default "false", which says nothing.
     if argument.get_action().takes_values() {
+        let mut plain = Vec::new();
         for value in argument.get_possible_values() {
-            parts.push(match value.get_help() {
-                Some(help) => format!("`{}`: {}", value.get_name(), sentence(Some(help))),
-                None => format!("Accepts `{}`.", value.get_name()),
-            });
+            match value.get_help() {
+                Some(help) => {
+                    parts.push(format!("`{}`: {}", value.get_name(), sentence(Some(help))))
+                }
+                None => plain.push(format!("`{}`", value.get_name())),
+            }
+        }
+        if !plain.is_empty() {
+            parts.push(format!("Accepts {}.", plain.join(", ")));
         }
         for default in argument.get_default_values() {
             let default = default.to_string_lossy();

@@ -94,7 +94,7 @@ pub(crate) struct ServeArgs {
     /// own copy is corrupt or was rejected. Table data is not changed
     #[arg(long)]
     renew_metadata: bool,
-    /// Let a fenced node finish repairing itself without the given node, which is permanently lost.
+    /// Declare a node permanently lost, so that this node can end its fence without waiting for it.
     /// Writes that only the lost node had are not recovered. May be repeated
     #[arg(long, value_name = "HOST_ID")]
     accept_data_loss: Vec<Uuid>,

@@ -138,7 +138,7 @@ catalogue! {
         CONNECTIONS: Gauge "quorate_connections" ["protocol"] "Open CQL driver connections and gRPC client sessions.";
     }
     Why {
-        REPLICA_DURATION: Histogram "quorate_replica_duration_seconds" ["operation"] "Latency of reads and writes in this node's storage engine, for all coordinators. One in 31 operations is sampled.";
+        REPLICA_DURATION: Histogram "quorate_replica_duration_seconds" ["operation"] "Latency of reads and writes in this node's storage engine, whichever node coordinates them. One in 31 operations is sampled.";
         LOG_SYNC_DURATION: Histogram "quorate_log_sync_duration_seconds" [] "Time taken to sync the commit log to disk.";
         PEER_DURATION: Histogram "quorate_peer_duration_seconds" ["datacenter"] "Latency of reads that this node sent to other replicas. One in 31 responses is sampled.";
         SPECULATIVE: Counter "quorate_speculative_reads_total" ["won"] "Speculative retries: reads sent to an extra replica because the first replicas were slow. won is true if the extra response was used.";
@@ -223,7 +223,7 @@ pub const ALERTS: &[Alert] = &[
         when: "quorate_condition{condition=\"clock_ahead\"} == 1",
         lasting: "1m",
         pages: true,
-        meaning: "The clock of {{ $labels.instance }} is more than 30 seconds ahead of the cluster. Writes that it coordinates override later writes.",
+        meaning: "The clock of {{ $labels.instance }} is more than 30 seconds ahead of the cluster. The writes that this node coordinates get future timestamps, so newer writes cannot overwrite them.",
         cure: "Stop the node, correct its clock, and start it again.",
     },
     Alert {

@@ -25,7 +25,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// What can be done to one node of a running local cluster.
 #[derive(Clone, Copy, Subcommand)]
 pub(super) enum Action {
-    /// Stop one node of the local cluster that is running in the data directory
+    /// Stop one node of a running local cluster
     Stop {
         /// Number of the node, starting at 1
         node: u8,

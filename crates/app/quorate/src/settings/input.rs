@@ -109,6 +109,8 @@ fn syntax_problem(line: &str, message: &str) -> String {
     let name = line.split('=').next().unwrap_or(line).trim();
     if Kind::of(name).is_ok() {
         format!("invalid TOML for {name}: {problem}")
+    } else if !line.contains('=') && line.contains(':') {
+        "invalid TOML: expected `name = value`; Quorate does not read cassandra.yaml".to_owned()
     } else {
         format!("invalid TOML: {problem}")
     }
