@@ -32,6 +32,7 @@ use quorate_coordinator::HintPolicy;
 use quorate_node::Identity;
 use quorate_node::Node;
 use quorate_node::NodeConfig;
+use quorate_node::StartError;
 use quorate_node::recorded_tables;
 use quorate_request::Frontend;
 use quorate_types::ConsistencyLevel;
@@ -349,6 +350,17 @@ impl Cluster {
                     .0
                     .executor
                     .note(format_args!("the clone exits: {error}"));
+            }
+            // Its clone has taken over. The process exits, and is started again later.
+            Err(StartError::Cloned(_)) if plan.disaster == Some(Disaster::Clone) => {
+                let cluster = self.clone();
+                return self
+                    .0
+                    .executor
+                    .after(Duration::from_secs(1), Group::WORLD, move || {
+                        cluster.crash(index);
+                        cluster.start(index, false);
+                    });
             }
             Err(error) => return self.trouble(format!("node {index} does not open: {error}")),
         };
