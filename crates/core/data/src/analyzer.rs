@@ -6,19 +6,18 @@ use rust_stemmers::Algorithm;
 use rust_stemmers::Stemmer;
 use std::borrow::Cow;
 use std::collections::BTreeSet;
+use std::panic;
 use unicode_normalization::UnicodeNormalization;
 use unicode_segmentation::UnicodeSegmentation;
 
 /// Longer words are not indexed, as in Cassandra.
 const WORD_CHARS_MAX: usize = 255;
 
-/// The languages that have a stemmer and stop words. A position in this list is sent between nodes, so only append.
-const LANGUAGES: [(&str, Algorithm); 18] = [
+/// The languages for which Cassandra has a stemmer. A position in this list is sent between nodes, so only append.
+const LANGUAGES: [(&str, Algorithm); 15] = [
     ("en", Algorithm::English),
-    ("ar", Algorithm::Arabic),
     ("da", Algorithm::Danish),
     ("de", Algorithm::German),
-    ("el", Algorithm::Greek),
     ("es", Algorithm::Spanish),
     ("fi", Algorithm::Finnish),
     ("fr", Algorithm::French),
@@ -30,7 +29,6 @@ const LANGUAGES: [(&str, Algorithm); 18] = [
     ("ro", Algorithm::Romanian),
     ("ru", Algorithm::Russian),
     ("sv", Algorithm::Swedish),
-    ("ta", Algorithm::Tamil),
     ("tr", Algorithm::Turkish),
 ];
 
@@ -110,7 +108,9 @@ impl Analyzer {
                         return None;
                     }
                     if let Some(stemmer) = &stemmer {
-                        word = stemmer.stem(&word).into_owned();
+                        // Some of the library's stemmers panic on rare words. Such a word is its own stem.
+                        let stemmed = panic::catch_unwind(|| stemmer.stem(&word).into_owned());
+                        word = stemmed.unwrap_or(word);
                     }
                     (!word.is_empty()).then_some(Cow::Owned(word))
                 }))
@@ -194,7 +194,20 @@ impl TokenSearch {
 
     /// Returns whether a text matches.
     pub fn matches(&self, wire: &[u8]) -> bool {
-        let fits = |token: &str| self.patterns.iter().any(|one| one.fits(token.as_bytes()));
+        // The patterns are sorted, and either all or none of them have wildcards.
+        let is_exact = self
+            .patterns
+            .first()
+            .is_some_and(|one| one.pieces.len() == 1);
+        let fits = |token: &str| {
+            if is_exact {
+                self.patterns
+                    .binary_search_by(|one| one.prefix().cmp(token))
+                    .is_ok()
+            } else {
+                self.patterns.iter().any(|one| one.fits(token.as_bytes()))
+            }
+        };
         self.analyzer.tokens(wire).any(|token| fits(&token))
     }
 }
