@@ -21,6 +21,8 @@ use std::sync::Arc;
 
 /// The maximum depth of a type. `frozen` counts as a level, so this allows 60 nested collections.
 const DEPTH_MAX: usize = 120;
+/// The maximum depth of maps inside the keys of maps. JSON escapes a key again at each level, which doubles its size.
+const KEY_DEPTH_MAX: usize = 16;
 /// How many types one may be made of, however deeply: whoever goes through all of a type, or a value of
 /// it, must come to an end.
 const PARTS_MAX: usize = 4_096;
@@ -187,7 +189,16 @@ impl CqlType {
     /// Like [`Self::is_too_large`], with another limit on the depth. `frozen` counts as a level.
     pub fn is_too_large_for(&self, depth_max: usize) -> bool {
         let mut parts_left = PARTS_MAX;
-        !self.fits(depth_max + 1, &mut parts_left)
+        !self.fits(depth_max + 1, &mut parts_left) || !self.keys_fit(KEY_DEPTH_MAX)
+    }
+
+    fn keys_fit(&self, depth_left: usize) -> bool {
+        match self {
+            Self::Map(key, value) => {
+                depth_left > 0 && key.keys_fit(depth_left - 1) && value.keys_fit(depth_left)
+            }
+            _ => self.every_part(&mut |part| part.keys_fit(depth_left)),
+        }
     }
 
     fn fits(&self, depth_left: usize, parts_left: &mut usize) -> bool {

@@ -173,3 +173,13 @@ fn composite_type_columns_hold_opaque_bytes() {
          SELECT c FROM t WHERE k = 0x00016100 => 0x807300016200",
     );
 }
+
+#[test]
+fn maps_nest_only_16_deep_in_map_keys() {
+    let create = |depth: usize| {
+        let (open, close) = ("frozen<map<".repeat(depth), ", int>>".repeat(depth));
+        format!("CREATE TABLE t{depth} (k int PRIMARY KEY, v {open}int{close})")
+    };
+    let mut world = World::with(&[&create(16)]);
+    assert!(world.error(&create(17)).contains("nested too deeply"));
+}
