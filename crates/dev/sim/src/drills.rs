@@ -76,6 +76,8 @@ pub enum Drill {
     DiskStalls,
     /// A datacenter is cut off during a TRUNCATE, and takes writes after the statement has failed.
     DatacenterMissesTruncate,
+    /// The coordinator of a TRUNCATE dies between the two phases.
+    TruncateIsAbandoned,
 }
 
 impl Drill {
@@ -140,6 +142,7 @@ impl Drill {
             Self::WritesPrecedeDetection => stage.writes_precede_detection().await,
             Self::ClockJumpsAhead => stage.clock_jumps_ahead().await,
             Self::LeaderMissesDeletion => stage.leader_misses_deletion().await,
+            Self::TruncateIsAbandoned => stage.truncate_is_abandoned().await,
             Self::DiskStalls => stage.disk_stalls().await,
             Self::DatacenterMissesTruncate => stage.datacenter_misses_truncate().await,
         }

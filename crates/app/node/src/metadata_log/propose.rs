@@ -19,6 +19,7 @@ use futures_util::future::select;
 use quorate_cluster::Change;
 use quorate_cluster::Metadata;
 use quorate_cluster::NodeChange;
+use quorate_cluster::SchemaChange;
 use quorate_cluster::Transformation;
 use quorate_internode::PeerReply;
 use quorate_internode::PeerRequest;
@@ -86,11 +87,23 @@ impl<W: World> Node<W> {
         let mut seen = Ballot::NONE;
         let mut pause_max = PAUSE_MIN;
         let turn = self.take_turn(deadline).await?;
-        self.catch_up().await;
+        // Writes are paused between these two entries, so a node that hangs must not delay the way from one to the other.
+        let pauses_writes = matches!(
+            transformation,
+            Transformation::Schema(SchemaChange::PrepareTruncate { .. })
+        );
+        if !matches!(
+            transformation,
+            Transformation::Schema(SchemaChange::FinishTruncate { .. })
+        ) {
+            self.catch_up().await;
+        }
         loop {
             if let Some((epoch, change)) = self.applied_entry(id).await {
                 drop(turn);
-                self.wait_until_known(epoch, deadline).await;
+                if !pauses_writes {
+                    self.wait_until_known(epoch, deadline).await;
+                }
                 return Ok((change, self.current_metadata()));
             }
             let metadata = self.current_metadata();

@@ -20,7 +20,9 @@ use quorate_types::Epoch;
 use quorate_types::HostId;
 use quorate_types::RequestError;
 use quorate_types::TableId;
+use std::collections::BTreeMap;
 use std::collections::BTreeSet;
+use std::iter::once;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -91,13 +93,16 @@ impl<W: World> Node<W> {
         table: &TableSchema,
         deadline: Deadline,
     ) -> Result<Epoch, RequestError> {
-        let prepare = SchemaChange::PrepareTruncate { table: table.id };
-        let committed = self.commit(Transformation::Schema(prepare)).await;
-        let (_, metadata) =
-            committed.map_err(|error| commit_failure(error, "the table was not truncated"))?;
-        let prepared = metadata.truncating.get(&table.id).copied();
-        let prepared = prepared
-            .ok_or_else(|| RequestError::Truncate("the truncation was not prepared".to_owned()))?;
+        let prepare = Transformation::Schema(SchemaChange::PrepareTruncate { table: table.id });
+        let (metadata, prepared) = loop {
+            let committed = self.commit(prepare.clone()).await;
+            let (_, metadata) =
+                committed.map_err(|error| commit_failure(error, "the table was not truncated"))?;
+            // A concurrent TRUNCATE may have finished the shared preparation already.
+            if let Some(prepared) = metadata.truncating.get(&table.id).copied() {
+                break (metadata, prepared);
+            }
+        };
         if let Err(unavailable) = self.wait_for_majorities(&metadata, table, deadline).await {
             self.cancel_truncate(table.id, prepared).await;
             return Err(unavailable);
@@ -119,18 +124,25 @@ impl<W: World> Node<W> {
     /// Cancels prepared truncations that outlast `truncate_timeout`, because their coordinator has failed. Runs forever.
     pub(crate) async fn cancel_abandoned_truncations(self) {
         let mut seen = 0;
+        let mut deadlines = BTreeMap::new();
         loop {
             let truncating = self.current_metadata().truncating.clone();
+            deadlines.retain(|(table, prepared), _| truncating.get(table) == Some(prepared));
             if truncating.is_empty() {
                 seen = self.changed(seen).await;
                 continue;
             }
-            self.world().sleep(self.config().truncate_timeout).await;
             for (table, prepared) in truncating {
-                if self.current_metadata().truncating.get(&table) == Some(&prepared) {
+                let later = Deadline(self.now().after(self.config().truncate_timeout));
+                if deadlines
+                    .entry((table, prepared))
+                    .or_insert(later)
+                    .has_passed(self.now())
+                {
                     self.cancel_truncate(table, prepared).await;
                 }
             }
+            self.world().sleep(ROUND).await;
         }
     }
 
@@ -144,8 +156,21 @@ impl<W: World> Node<W> {
         loop {
             let hosts = metadata.present_nodes().map(|node| node.host_id);
             let until = Deadline(self.now().after(ROUND).min(deadline.0));
-            let informed = self.who_knows(metadata.epoch, hosts, until).await;
-            let outcome = self.check_majorities(metadata, table, &|host| informed.contains(&host));
+            let mut replies: FuturesUnordered<_> = hosts
+                .map(|host| self.who_knows(metadata.epoch, once(host), until))
+                .collect();
+            let mut informed = BTreeSet::new();
+            let outcome = loop {
+                let outcome =
+                    self.check_majorities(metadata, table, &|host| informed.contains(&host));
+                if outcome.is_ok() {
+                    break outcome;
+                }
+                match replies.next().await {
+                    Some(hosts) => informed.extend(hosts),
+                    None => break outcome,
+                }
+            };
             if outcome.is_ok() || deadline.has_passed(self.now()) {
                 return outcome;
             }

@@ -152,6 +152,26 @@ impl Stage {
         Ok(acknowledged.saturating_sub(self.each(0, SELECT, All).await?))
     }
 
+    /// Returns the number of writes that fail one timeout after the coordinator of a TRUNCATE has died.
+    pub(super) async fn truncate_is_abandoned(&self) -> Result<usize, String> {
+        self.found(3).await?;
+        let kill = async {
+            while self.0.network().next_proposer().await.is_ok() && self.is_before_preparation() {}
+            self.0.crash(0);
+        };
+        let (truncated, ()) = join(self.ask(0, "TRUNCATE ks.t".to_owned(), One), kill).await;
+        if truncated.is_ok() {
+            return Err("the TRUNCATE succeeded".to_owned());
+        }
+        self.sleep(4 * MOMENT).await;
+        let is_paused = !self.is_before_preparation();
+        Ok(if is_paused {
+            ROWS
+        } else {
+            self.each(1, INSERT, Quorum).await.map_or(ROWS, |_| 0)
+        })
+    }
+
     fn is_before_preparation(&self) -> bool {
         self.0.newest_metadata().is_some_and(|metadata| {
             metadata.level >= quorate_cluster::Level::PREPARED_TRUNCATE
