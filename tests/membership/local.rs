@@ -223,6 +223,19 @@ fn one_node_of_a_local_cluster_can_be_stopped_and_started() -> anyhow::Result<()
             ensure!(said.starts_with(expected), "{said}");
             assert_eq!(output.status.success(), !expected.starts_with("error"));
             assert_eq!(process_at(&network.host(1)).is_ok(), is_running);
+            let mut fresh = program()?;
+            fresh.args([
+                "dev",
+                "1",
+                "--fresh",
+                "--set",
+                &format!("listen_address={}", network.host(2)),
+            ]);
+            let refused = fresh
+                .arg("--data-directory")
+                .arg(local.directory.path())
+                .output()?;
+            ensure!(String::from_utf8_lossy(&refused.stderr).contains("nothing was removed"));
         }
         Ok(())
     })

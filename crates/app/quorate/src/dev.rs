@@ -71,6 +71,11 @@ pub(crate) async fn run(args: DevArgs) -> anyhow::Result<ExitCode> {
         args.nodes()
     );
     if args.fresh && args.data_directory.exists() {
+        ensure!(
+            !control::is_running(&args.data_directory).await,
+            "a cluster is running in {}, so nothing was removed; stop it before using --fresh",
+            args.data_directory.display()
+        );
         forget(&args.data_directory)?;
     }
     check_first_node(&args.data_directory)?;
@@ -174,7 +179,11 @@ async fn supervise(
             }
             Action::Start { node: number } => {
                 exited.set(exited.get() - u8::from(std::mem::take(&mut has_exited)));
-                let started = node.restart(args).await;
+                let started = async {
+                    check_first_node(&args.data_directory)?;
+                    node.restart(args).await
+                };
+                let started = started.await;
                 is_running = started.is_ok();
                 started.map(|()| format!("node {number} has started"))
             }

@@ -115,8 +115,7 @@ impl Listener {
 
 /// Has the cluster in `directory` carry out an action, and returns its report.
 pub(super) async fn send(directory: &Path, action: Action) -> anyhow::Result<String> {
-    let connect = async { UnixStream::connect(socket_name(directory)?).await };
-    let Ok(mut server) = connect.await else {
+    let Ok(mut server) = connect(directory).await else {
         bail!(
             "no local cluster is running in {}: run this command in the directory where you started `quorate dev`, or set --data-directory",
             directory.display()
@@ -134,4 +133,13 @@ pub(super) async fn send(directory: &Path, action: Action) -> anyhow::Result<Str
         None if reply.is_empty() => bail!("the local cluster has exited"),
         None => Ok(reply),
     }
+}
+
+/// Returns whether a process runs a cluster in `directory`, even if all of its nodes are stopped.
+pub(super) async fn is_running(directory: &Path) -> bool {
+    connect(directory).await.is_ok()
+}
+
+async fn connect(directory: &Path) -> io::Result<UnixStream> {
+    UnixStream::connect(socket_name(directory)?).await
 }
