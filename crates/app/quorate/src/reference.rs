@@ -107,7 +107,7 @@ fn argument_row(argument: &Arg) -> String {
         for value in argument.get_possible_values() {
             match value.get_help() {
                 Some(help) => {
-                    parts.push(format!("`{}`: {}", value.get_name(), sentence(Some(help))))
+                    parts.push(format!("`{}`: {}", value.get_name(), sentence(Some(help))));
                 }
                 None => plain.push(format!("`{}`", value.get_name())),
             }
