@@ -47,7 +47,7 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: "The clock of {{ $labels.instance }} is more than 30 seconds ahead of the cluster. Writes that it coordinates override later writes."
+          summary: "The clock of {{ $labels.instance }} is more than 30 seconds ahead of the cluster. The writes that this node coordinates get future timestamps, so newer writes cannot overwrite them."
           description: "Stop the node, correct its clock, and start it again."
       - alert: QuorateFenced
         expr: "quorate_condition{condition=\"fenced\"} == 1"
