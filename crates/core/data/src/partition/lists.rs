@@ -29,6 +29,8 @@ use std::collections::BinaryHeap;
 const SHARE: u64 = 20;
 /// Keys of entries that are kept before their rows are read.
 const PENDING_BYTES_MAX: usize = 4 << 20;
+/// Reading this many bytes of a static row counts like reading one more row.
+const STATIC_BYTES_PER_ROW: usize = 2_048;
 
 /// Entries whose rows may be among the nearest.
 #[derive(Debug, Default)]
@@ -146,6 +148,9 @@ impl Pending {
                 continue;
             }
             partition.open(pairs, scan, true)?;
+            // The static row is read again for each row, too.
+            *rows_left =
+                rows_left.saturating_sub((partition.static_bytes() / STATIC_BYTES_PER_ROW) as u32);
             partition.look_up_row(pairs, scan, row)?;
             let is_stale = !scan
                 .take_vector_hash()

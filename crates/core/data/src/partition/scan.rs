@@ -374,6 +374,11 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
         self.has_live_static
     }
 
+    /// Returns the size of the static row, if it is called right after [`Self::open`].
+    pub(super) fn static_bytes(&self) -> usize {
+        self.spans.first().map_or(0, |span| span.fragment.len())
+    }
+
     /// Reads it without a cursor that others share: points are looked up, everything else is scanned.
     pub(super) fn read_alone<P: Pairs>(
         &mut self,
