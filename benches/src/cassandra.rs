@@ -180,6 +180,8 @@ fn jars() -> anyhow::Result<PathBuf> {
         .args(["-q", "-B", COPY])
         .arg(format!("-DoutputDirectory={}", partial.display()))
         .current_dir(project)
+        // Maven prints terminal escape codes even when quiet, and callers parse our standard output.
+        .stdout(std::io::stderr())
         .status()
         .context("Maven is needed to fetch Cassandra")?;
     ensure!(fetched.success(), "Cassandra cannot be fetched");
