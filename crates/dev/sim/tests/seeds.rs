@@ -116,17 +116,14 @@ fn the_world_is_rough_enough_to_mean_something() {
 /// seeds, which takes longer. `quorate-sim --plant BUG --seeds 0..200` shows the current ones.
 const fn catching_seed(bug: PlantedBug) -> u64 {
     match bug {
-        PlantedBug::KeepShardId => 1,
-        PlantedBug::TakeOldPlans => 2,
-        PlantedBug::SkipReadRepair
-        | PlantedBug::CountReplicaTwice
-        | PlantedBug::ForgetOperations
-        | PlantedBug::SkipGather => 4,
-        PlantedBug::KeepRanges => 5,
+        PlantedBug::ForgetOperations => 4,
+        PlantedBug::TakeOldPlans | PlantedBug::KeepRanges => 5,
         PlantedBug::CleanPointersNow => 6,
-        PlantedBug::DropHints | PlantedBug::HideCorruptFile => 8,
-        PlantedBug::OverlookWrites => 24,
-        PlantedBug::ForgetPromises => 62,
+        PlantedBug::SkipGather | PlantedBug::HideCorruptFile => 8,
+        PlantedBug::DropHints => 28,
+        PlantedBug::SkipReadRepair => 31,
+        PlantedBug::OverlookWrites => 49,
+        PlantedBug::ForgetPromises => 79,
         _ => 0,
     }
 }
