@@ -68,6 +68,8 @@ pub enum Drill {
     CopyOutlastsDeletion,
     /// A replica with an outdated repair watermark accepts writes at ONE before its restore is detected.
     WritesPrecedeDetection,
+    /// A clone acknowledges writes in place of its original, which then coordinates reads.
+    CloneTakesWrites,
     /// The clock of one replica jumps past the expiry of live rows, and is corrected later.
     ClockJumpsAhead,
     /// Counters are deleted while their leader is down, and incremented after it returns.
@@ -94,6 +96,7 @@ impl Drill {
             PlantedBug::TwoTestsSelect => Self::CellsLieApart,
             PlantedBug::IgnoreLostWrites => Self::QuorumOutlastsLog,
             PlantedBug::KeepOutdatedRows => Self::CopyOutlastsDeletion,
+            PlantedBug::IgnoreClone => Self::CloneTakesWrites,
             PlantedBug::TrustOwnClock => Self::ClockJumpsAhead,
             PlantedBug::SkipCounterCatchUp => Self::LeaderMissesDeletion,
             PlantedBug::HideStalledDisk => Self::DiskStalls,
@@ -140,6 +143,7 @@ impl Drill {
             Self::QuorumOutlastsLog => stage.quorum_outlasts_log().await,
             Self::CopyOutlastsDeletion => stage.copy_outlasts_deletion().await,
             Self::WritesPrecedeDetection => stage.writes_precede_detection().await,
+            Self::CloneTakesWrites => stage.clone_takes_writes().await,
             Self::ClockJumpsAhead => stage.clock_jumps_ahead().await,
             Self::LeaderMissesDeletion => stage.leader_misses_deletion().await,
             Self::TruncateIsAbandoned => stage.truncate_is_abandoned().await,

@@ -71,6 +71,8 @@ pub enum PlantedBug {
     HideStalledDisk,
     /// TRUNCATE does not pause writes first.
     SkipTruncatePreparation,
+    /// A node does not notice that its peers follow a clone of it.
+    IgnoreClone,
 }
 
 impl PlantedBug {

@@ -59,6 +59,32 @@ impl Stage {
         Ok(ROWS - self.each(0, SELECT, All).await?)
     }
 
+    /// Returns the number of reads that succeed without their row. A fenced node may refuse them.
+    pub(super) async fn clone_takes_writes(&self) -> Result<usize, String> {
+        self.found(3).await?;
+        let copy = self.0.copy_disk(LAGGARD).await?;
+        let requests = async {
+            self.sleep(REQUEST_TIMEOUT).await;
+            self.0.crash(1);
+            self.each(0, INSERT, Quorum).await?;
+            // For some rows, only node 2 and the clone have the write.
+            self.0.start(1, false);
+            self.sleep(REQUEST_TIMEOUT).await;
+            self.0.crash(2);
+            self.sleep(REQUEST_TIMEOUT).await;
+            let reads = (0..ROWS)
+                .map(|key| self.ask(LAGGARD, SELECT.replace('?', &key.to_string()), Quorum));
+            Ok(join_all(reads)
+                .await
+                .into_iter()
+                .filter(|rows| *rows == Ok(0))
+                .count())
+        };
+        join(self.0.run_clone(copy, true, PATIENCE), requests)
+            .await
+            .1
+    }
+
     pub(super) async fn clock_jumps_ahead(&self) -> Result<usize, String> {
         self.found(3).await?;
         self.ask(0, "ALTER TABLE ks.t ADD v int".to_owned(), One)

@@ -8,6 +8,7 @@ use quorate_data::Mutation;
 use quorate_data::ReadCommand;
 use quorate_data::ReadTarget;
 use quorate_data::Row;
+use quorate_gossip::Message;
 use quorate_internode::PeerRequest;
 use quorate_internode::ProofMessage;
 use quorate_internode::RangeErrand;
@@ -30,6 +31,22 @@ pub(super) fn forge(
         (PlantedBug::ForgetOperations, PeerRequest::Increment { attempt, .. }) => *attempt = None,
         (_, PeerRequest::Gossip { progress, .. }) if PlantedBug::hides_losses(Some(bug)) => {
             *progress = None;
+        }
+        (
+            PlantedBug::IgnoreClone,
+            PeerRequest::Gossip {
+                message, progress, ..
+            },
+        ) => {
+            *progress = None;
+            let me = asked.identity().host_id;
+            match message {
+                Message::Syn { digests, .. } => digests.retain(|digest| digest.host != me),
+                Message::Ack { deltas, .. } | Message::Ack2 { deltas } => {
+                    deltas.retain(|delta| delta.host != me)
+                }
+                _ => {}
+            }
         }
         (PlantedBug::TrustOwnClock, PeerRequest::Gossip { wall_micros, .. }) => {
             *wall_micros = asked.world().unix_micros();
