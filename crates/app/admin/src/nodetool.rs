@@ -29,7 +29,7 @@ const EQUIVALENTS: &[(&str, &str)] = &[
         "ALTER KEYSPACE streams the data to the new replicas automatically; `quorate admin movement` shows the progress",
     ),
     (
-        "snapshot clearsnapshot listsnapshots restore",
+        "snapshot clearsnapshot listsnapshots restore getsnapshotthrottle setsnapshotthrottle",
         "snapshots are not implemented; the shell's COPY command exports and imports rows, without TTLs or write times",
     ),
     (
@@ -130,7 +130,7 @@ const EQUIVALENTS: &[(&str, &str)] = &[
         "run `quorate admin status`, or request /ready on the HTTP port",
     ),
     (
-        "getstreamthroughput setstreamthroughput",
+        "getstreamthroughput setstreamthroughput getinterdcstreamthroughput setinterdcstreamthroughput",
         "streaming throttles itself; to suspend it, run `quorate admin movement pause`",
     ),
     (
@@ -148,6 +148,91 @@ const EQUIVALENTS: &[(&str, &str)] = &[
     (
         "resetlocalschema reloadlocalschema",
         "nodes catch up with the schema automatically; `quorate admin describecluster` shows the epoch of each node",
+    ),
+    (
+        "forcecompact",
+        "single partitions cannot be compacted; run `quorate admin compact KEYSPACE.TABLE`",
+    ),
+    (
+        "toppartitions profileload rangekeysample",
+        "requests and keys are not sampled; quorate_table_duration_seconds at /metrics on the HTTP port shows the busiest tables",
+    ),
+    (
+        "autorepairstatus",
+        "run `quorate admin repair --why` to see the repair status of each table",
+    ),
+    (
+        "getautorepairconfig setautorepairconfig",
+        "the repair_interval_ms setting controls automatic repair; restart the node to change it",
+    ),
+    (
+        "sstablerepairedset",
+        "files are not marked as repaired; `quorate admin repair --why` shows the repair status of each table",
+    ),
+    (
+        "checktokenmetadata",
+        "all nodes get their tokens from one metadata log; `quorate admin describecluster` shows the epoch of each node",
+    ),
+    (
+        "datapaths getsstables relocatesstables recompress_sstables",
+        "RocksDB manages the files under data_directory; `quorate admin tablestats` shows the size of each table",
+    ),
+    (
+        "refreshsizeestimates",
+        "system.size_estimates is computed for each query and needs no refresh",
+    ),
+    (
+        "replaybatchlog getbatchlogreplaythrottle setbatchlogreplaythrottle",
+        "the batch log is replayed automatically and has no settings",
+    ),
+    (
+        "sethintedhandoffthrottlekb",
+        "change the hint_bytes_per_second setting and restart the node",
+    ),
+    (
+        "enablehintsfordc disablehintsfordc",
+        "the hinted_handoff setting applies to all datacenters; restart the node to change it",
+    ),
+    (
+        "gettraceprobability settraceprobability",
+        "requests are traced only on demand: use TRACING ON in the shell, or enable tracing in the driver",
+    ),
+    (
+        "enableauditlog disableauditlog getauditlog enablefullquerylog disablefullquerylog getfullquerylog resetfullquerylog",
+        "audit and query logs are not implemented; the node's log records schema and role changes with their author",
+    ),
+    (
+        "getguardrailsconfig setguardrailsconfig",
+        "guardrails are not implemented; docs/reference/limits.md lists the limits",
+    ),
+    (
+        "getdefaultrf setdefaultrf",
+        "give the replication factor in CREATE KEYSPACE",
+    ),
+    (
+        "getconcurrency setconcurrency getconcurrentviewbuilders setconcurrentviewbuilders",
+        "change the worker_threads or read_threads setting and restart the node",
+    ),
+    (
+        "getcolumnindexsize setcolumnindexsize setcachekeystosave invalidatekeycache invalidaterowcache invalidatecountercache",
+        "Quorate has no key, row or counter cache and no column index; the block_cache_bytes setting sizes its cache",
+    ),
+    (
+        "getauthcacheconfig setauthcacheconfig invalidatecredentialscache invalidatepermissionscache invalidaterolescache",
+        "changes to roles and permissions take effect without invalidating a cache",
+    ),
+    (
+        "cidrfilteringstats dropcidrgroup getcidrgroupsofip listcidrgroups reloadcidrgroupscache updatecidrgroup invalidatecidrpermissionscache invalidatenetworkpermissionscache",
+        "roles cannot be restricted by network; use a firewall or client certificates",
+    ),
+    (
+        "enableoldprotocolversions disableoldprotocolversions",
+        "the supported protocol versions are fixed; system_views.clients shows the version of each client",
+    ),
+    ("reloadtriggers", "triggers are not implemented"),
+    (
+        "sjk invalidatejmxpermissionscache",
+        "Quorate has no JVM or JMX; see /metrics on the HTTP port",
     ),
 ];
 
