@@ -90,7 +90,8 @@ impl AccessArgs {
         let Some(name) = &self.username else {
             ensure!(
                 self.password.is_none(),
-                "a password was given without a role: set --username or QUORATE_USERNAME"
+                "a password was given without a role: set --username or QUORATE_USERNAME. \
+                 Note that -p is the password; give a port as --host HOST:PORT"
             );
             return Ok(access);
         };

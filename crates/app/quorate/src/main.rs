@@ -20,8 +20,10 @@ mod telemetry;
 mod threads;
 mod world;
 
+use clap::CommandFactory;
 use clap::Parser;
 use clap::Subcommand;
+use clap::error::ErrorKind;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -95,8 +97,26 @@ fn refuse(error: &clap::Error) -> ExitCode {
             eprintln!("{FAILURE}{message}");
             ExitCode::FAILURE
         }
-        _ => error.exit(),
+        _ => {
+            let is_unknown = error.kind() == ErrorKind::InvalidSubcommand;
+            match words
+                .get(1)
+                .filter(|word| is_unknown && is_admin_command(word))
+            {
+                Some(word) => {
+                    eprintln!("{FAILURE}there is no `quorate {word}`; run `quorate admin {word}`");
+                    ExitCode::from(2)
+                }
+                None => error.exit(),
+            }
+        }
     }
+}
+
+fn is_admin_command(word: &str) -> bool {
+    let cli = Cli::command();
+    let admin = cli.find_subcommand("admin");
+    admin.is_some_and(|admin| admin.find_subcommand(word).is_some())
 }
 
 fn run(program: impl Future<Output = anyhow::Result<ExitCode>>) -> anyhow::Result<ExitCode> {
@@ -106,4 +126,15 @@ fn run(program: impl Future<Output = anyhow::Result<ExitCode>>) -> anyhow::Resul
         .enable_all()
         .build()?
         .block_on(program)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn admin_commands_are_recognized_outside_admin() {
+        assert!(is_admin_command("status"));
+        assert!(!is_admin_command("serv"));
+    }
 }

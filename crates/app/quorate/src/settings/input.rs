@@ -165,12 +165,40 @@ enum Kind {
     Duration,
 }
 
+/// Settings of `cassandra.yaml`, each with its nearest equivalent.
+const CASSANDRA_NAMES: &[(&str, &str)] = &[
+    ("authenticator", "authentication"),
+    ("authorizer", "authentication"),
+    ("broadcast_address", "advertise_address"),
+    ("commitlog_segment_size", "commit_log_segment_bytes"),
+    ("commitlog_sync", "commit_log_sync"),
+    ("commitlog_sync_period", "commit_log_sync_interval_ms"),
+    ("commitlog_total_space", "commit_log_bytes_max"),
+    ("concurrent_reads", "read_threads"),
+    ("data_file_directories", "data_directory"),
+    ("hinted_handoff_enabled", "hinted_handoff"),
+    ("hinted_handoff_throttle", "hint_bytes_per_second"),
+    ("max_hint_window", "hint_window_ms"),
+    ("native_transport_port", "native_port"),
+    ("phi_convict_threshold", "phi_threshold"),
+    ("range_request_timeout", "range_timeout_ms"),
+    ("read_request_timeout", "read_timeout_ms"),
+    ("rpc_address", "listen_address"),
+    ("seed_provider", "seeds"),
+    ("storage_port", "internode_port"),
+    ("truncate_request_timeout", "truncate_timeout_ms"),
+    ("write_request_timeout", "write_timeout_ms"),
+];
+
 impl Kind {
     /// Sizes and durations are recognized by their names, other types by their documented defaults.
     fn of(name: &str) -> anyhow::Result<Self> {
         static DEFAULTS: LazyLock<Table> =
             LazyLock::new(|| uncommented().parse().unwrap_or_default());
         let likely = || {
+            if let Some((_, ours)) = CASSANDRA_NAMES.iter().find(|(theirs, _)| *theirs == name) {
+                return format!("; in Quorate, this setting is called {ours}");
+            }
             let names = DEFAULTS.keys();
             let likely = names.max_by(|a, b| jaro(a, name).total_cmp(&jaro(b, name)));
             let likely = likely.filter(|likely| jaro(likely, name) > 0.8);
@@ -325,6 +353,7 @@ mod tests {
     #[test]
     fn a_mistake_names_the_file_the_line_and_the_setting() {
         for (line, expected) in [
+            ("storage_port = 7000", "is called internode_port"),
             ("page_sice = 3", "unknown setting 'page_sice'"),
             ("page_size = true", "page_size is true, expected a non-neg"),
             ("page_size = -1", "page_size is -1, expected a non-neg"),
