@@ -29,6 +29,21 @@ LIST_WRITES = {
 }
 
 
+def shows_another_row(text, cassandra, quorate):
+    """Returns whether a failed condition on static columns has the same static values, beside a different row.
+
+    Cassandra reads no regular column for such a statement, so it overlooks rows that only an UPDATE created.
+    """
+    if " IF " not in text or re.search(r"\bc\b", text) or len(cassandra["rows"]) != 1 or len(quorate["rows"]) != 1:
+        return False
+    theirs, ours = (
+        {name: value for (name, _), value in zip(answer["columns"], answer["rows"][0], strict=True)}
+        for answer in (cassandra, quorate)
+    )
+    agree = all(theirs.get(name) == ours.get(name) for name in ("[applied]", "s", "sl"))
+    return agree and ours["[applied]"] == "00" and ours.get("c") is not None
+
+
 def reason(request, cassandra, quorate, control, previous):
     """Returns the name of the intended difference that these answers show, if any."""
     text = str(request)
@@ -53,6 +68,8 @@ def reason(request, cassandra, quorate, control, previous):
         if is_unreached and INVALID_VALUES.match(quorate["message"]):
             return "an invalid value is rejected even if it is not needed"
         return None
+    if shows_another_row(text, cassandra, quorate):
+        return "a failed static condition shows the first live row"
     if "LegacyTimeUUIDType" in str(cassandra["columns"]) and cassandra["rows"] == quorate["rows"]:
         return "min and max of a timeuuid have the type timeuuid"
     if "FROM durations" in text and str(quorate).replace(b'"0ns"'.hex(), b'""'.hex()) == str(cassandra):
