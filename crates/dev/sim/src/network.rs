@@ -416,6 +416,11 @@ impl Network {
         lock(&self.0.witnesses).violations()
     }
 
+    /// Records that a node has lost data from its disk.
+    pub(crate) fn note_loss(&self, host: HostId) {
+        lock(&self.0.witnesses).note_loss(host);
+    }
+
     /// What a node that takes connections holds of a range.
     fn held_by(&self, host: HostId, table: TableId, range: TokenRange) -> Option<Held> {
         let node = {
@@ -444,7 +449,9 @@ impl Network {
                 let held = both.filter_map(|host| Some((host, self.held_by(host, table, range)?)));
                 lock(&self.0.witnesses).begin(comparison, held.collect::<Vec<_>>());
             }
-            RangeErrand::Keep if was_kept => lock(&self.0.witnesses).end(comparison),
+            RangeErrand::Keep if was_kept => {
+                lock(&self.0.witnesses).end(comparison, asked.identity().host_id)
+            }
             RangeErrand::Note(_) if was_kept => {
                 let now = WALL_BEGIN_MICROS as u64 + self.0.executor.now_micros();
                 let now = (now / 1_000_000) as u32 + 1;

@@ -10,6 +10,7 @@ use quorate_types::HostId;
 use quorate_types::TableId;
 use quorate_types::TokenRange;
 use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 /// A comparison: who does it, of which table, and where its range begins.
 type Comparison = (HostId, TableId, i64);
@@ -33,8 +34,8 @@ pub struct Witnesses {
 #[derive(Debug, Default)]
 struct Begun {
     held: BTreeMap<HostId, Held>,
-    /// Whether they were found equal.
-    is_over: bool,
+    /// The replicas that have confirmed that they are equal.
+    confirmed: BTreeSet<HostId>,
 }
 
 impl Witnesses {
@@ -45,14 +46,26 @@ impl Witnesses {
         held: impl IntoIterator<Item = (HostId, Held)>,
     ) {
         let begun = self.begun.entry((by, table, range.start())).or_default();
-        begun.is_over = false;
+        begun.confirmed.clear();
         begun.held.extend(held);
     }
 
-    /// Replicas were found equal, and are about to be told.
-    pub fn end(&mut self, (by, table, range): (HostId, TableId, TokenRange)) {
+    /// Records that `host` has confirmed the result of a comparison.
+    pub fn end(&mut self, (by, table, range): (HostId, TableId, TokenRange), host: HostId) {
         if let Some(begun) = self.begun.get_mut(&(by, table, range.start())) {
-            begun.is_over = true;
+            begun.confirmed.extend([by, host]);
+        }
+    }
+
+    /// Exempts a replica that loses data from the comparisons that it has confirmed already. No protocol can prevent
+    /// such a loss; the fence makes up for it.
+    pub fn note_loss(&mut self, host: HostId) {
+        for begun in self
+            .begun
+            .values_mut()
+            .filter(|begun| begun.confirmed.contains(&host))
+        {
+            begun.held.remove(&host);
         }
     }
 
@@ -64,10 +77,10 @@ impl Witnesses {
         seen: impl Fn(&MemoryTable) -> Vec<PartitionData>,
     ) {
         let comparison = (by, table, range.start());
-        if !self
+        if self
             .begun
             .get(&comparison)
-            .is_some_and(|begun| begun.is_over)
+            .is_none_or(|begun| begun.confirmed.is_empty())
         {
             return;
         }
@@ -166,11 +179,31 @@ mod tests {
         let then = [(host(1), holding(&["a"])), (host(2), holding(&["b"]))];
         witnesses.begin(comparison, then);
         if is_over {
-            witnesses.end(comparison);
+            witnesses.end(comparison, host(2));
         }
         let now = |who| Some(holding(if who == host(1) { one } else { other }));
         witnesses.judge(comparison, now, seen);
         witnesses.violations().len()
+    }
+
+    #[test]
+    fn a_loss_is_excused_only_after_the_confirmation() {
+        let comparison = (host(1), TableId(Uuid::nil()), TokenRange::FULL);
+        for is_after in [false, true] {
+            let mut witnesses = Witnesses::default();
+            witnesses.begin(
+                comparison,
+                [1, 2].map(|number| (host(number), holding(&["a"]))),
+            );
+            if is_after {
+                witnesses.end(comparison, host(2));
+            }
+            witnesses.note_loss(host(2));
+            witnesses.end(comparison, host(2));
+            let now = |who| Some(holding(if who == host(1) { &["a"] } else { &[] }));
+            witnesses.judge(comparison, now, seen);
+            assert_eq!(witnesses.violations().is_empty(), is_after);
+        }
     }
 
     #[test]
