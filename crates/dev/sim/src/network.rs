@@ -10,6 +10,7 @@ mod weather;
 
 use crate::checkers::Violation;
 use crate::checkers::proofs_hold::Held;
+use crate::checkers::proofs_hold::Process;
 use crate::checkers::proofs_hold::Witnesses;
 use crate::executor::Executor;
 use crate::executor::Group;
@@ -417,17 +418,17 @@ impl Network {
     }
 
     /// Records that a node has lost data from its disk.
-    pub(crate) fn note_loss(&self, host: HostId) {
-        lock(&self.0.witnesses).note_loss(host);
+    pub(crate) fn note_loss(&self, process: Process) {
+        lock(&self.0.witnesses).note_loss(process);
     }
 
     /// What a node that takes connections holds of a range.
-    fn held_by(&self, host: HostId, table: TableId, range: TokenRange) -> Option<Held> {
+    fn held_by(&self, (host, index): Process, table: TableId, range: TokenRange) -> Option<Held> {
         let node = {
             let state = lock(&self.0.state);
             let mut listeners = state.listeners.values();
             listeners
-                .find(|one| one.node.identity().host_id == host)?
+                .find(|one| one.index == index && one.node.identity().host_id == host)?
                 .node
                 .clone()
         };
@@ -437,20 +438,21 @@ impl Network {
     /// A node is asked about a range that is compared; `was_kept`: it has done what it was asked for.
     fn witness(
         &self,
-        by: HostId,
-        asked: &Node<SimWorld>,
+        from: &Sender,
+        (asked, index): (&Node<SimWorld>, NodeIndex),
         (table, range, errand): (TableId, TokenRange, RangeErrand),
         was_kept: bool,
     ) {
-        let comparison = (by, table, range);
+        let comparison = ((from.host, from.index), table, range);
+        let replica = (asked.identity().host_id, index);
         match errand {
             RangeErrand::Look if !was_kept => {
-                let both = [by, asked.identity().host_id].into_iter();
-                let held = both.filter_map(|host| Some((host, self.held_by(host, table, range)?)));
+                let both = [comparison.0, replica].into_iter();
+                let held = both.filter_map(|one| Some((one, self.held_by(one, table, range)?)));
                 lock(&self.0.witnesses).begin(comparison, held.collect::<Vec<_>>());
             }
             RangeErrand::Keep if was_kept => {
-                lock(&self.0.witnesses).end(comparison, asked.identity().host_id)
+                lock(&self.0.witnesses).end(comparison, replica);
             }
             RangeErrand::Note(_) if was_kept => {
                 let now = WALL_BEGIN_MICROS as u64 + self.0.executor.now_micros();
@@ -462,9 +464,9 @@ impl Network {
                 };
                 let metadata = asked.current_metadata();
                 let replicas = metadata.replicas_in(table, range.end());
-                let held = |host| {
-                    let is_replica = replicas.as_ref()?.is_natural(host);
-                    is_replica.then(|| self.held_by(host, table, range))?
+                let held = |process: Process| {
+                    let is_replica = replicas.as_ref()?.is_natural(process.0);
+                    is_replica.then(|| self.held_by(process, table, range))?
                 };
                 lock(&self.0.witnesses).judge(comparison, held, seen);
             }
@@ -518,7 +520,7 @@ impl Network {
                 _ => None,
             };
             if let Some(errand) = errand {
-                network.witness(from.host, &node, errand, false);
+                network.witness(&from, (&node, index), errand, false);
             }
             let handled = Box::pin(node.handle(from.host, standing, timeout, request));
             let Either::Left((said, _)) = select(handled, breaks).await else {
@@ -529,7 +531,7 @@ impl Network {
                 return;
             };
             if let (Some(errand), PeerReply::Range(_)) = (errand, &said) {
-                network.witness(from.host, &node, errand, true);
+                network.witness(&from, (&node, index), errand, true);
             }
             if let Some(reply) = reply {
                 let answered = Answered {

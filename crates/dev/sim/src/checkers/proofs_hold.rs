@@ -2,6 +2,7 @@
 //! as that has not changed since. Only then may a deletion be forgotten.
 
 use super::Violation;
+use crate::network::NodeIndex;
 use quorate_data::Mutation;
 use quorate_data::PartitionData;
 use quorate_data::memory::MemoryTable;
@@ -12,8 +13,11 @@ use quorate_types::TokenRange;
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 
+/// A replica. The index distinguishes a clone from its original.
+pub type Process = (HostId, NodeIndex);
+
 /// A comparison: who does it, of which table, and where its range begins.
-type Comparison = (HostId, TableId, i64);
+type Comparison = (Process, TableId, i64);
 
 /// What a replica holds of a range.
 #[derive(Debug, Clone)]
@@ -33,17 +37,17 @@ pub struct Witnesses {
 
 #[derive(Debug, Default)]
 struct Begun {
-    held: BTreeMap<HostId, Held>,
+    held: BTreeMap<Process, Held>,
     /// The replicas that have confirmed that they are equal.
-    confirmed: BTreeSet<HostId>,
+    confirmed: BTreeSet<Process>,
 }
 
 impl Witnesses {
     /// A comparison begins for some of its replicas, or begins again.
     pub fn begin(
         &mut self,
-        (by, table, range): (HostId, TableId, TokenRange),
-        held: impl IntoIterator<Item = (HostId, Held)>,
+        (by, table, range): (Process, TableId, TokenRange),
+        held: impl IntoIterator<Item = (Process, Held)>,
     ) {
         let begun = self.begun.entry((by, table, range.start())).or_default();
         begun.confirmed.clear();
@@ -51,7 +55,7 @@ impl Witnesses {
     }
 
     /// Records that `host` has confirmed the result of a comparison.
-    pub fn end(&mut self, (by, table, range): (HostId, TableId, TokenRange), host: HostId) {
+    pub fn end(&mut self, (by, table, range): (Process, TableId, TokenRange), host: Process) {
         if let Some(begun) = self.begun.get_mut(&(by, table, range.start())) {
             begun.confirmed.extend([by, host]);
         }
@@ -59,7 +63,7 @@ impl Witnesses {
 
     /// Exempts a replica that loses data from the comparisons that it has confirmed already. No protocol can prevent
     /// such a loss; the fence makes up for it.
-    pub fn note_loss(&mut self, host: HostId) {
+    pub fn note_loss(&mut self, host: Process) {
         for begun in self
             .begun
             .values_mut()
@@ -72,8 +76,8 @@ impl Witnesses {
     /// A replica has taken note that they are equal: judges all by what they hold now, as `seen` shows it.
     pub fn judge(
         &mut self,
-        (by, table, range): (HostId, TableId, TokenRange),
-        now: impl Fn(HostId) -> Option<Held>,
+        (by, table, range): (Process, TableId, TokenRange),
+        now: impl Fn(Process) -> Option<Held>,
         seen: impl Fn(&MemoryTable) -> Vec<PartitionData>,
     ) {
         let comparison = (by, table, range.start());
@@ -87,7 +91,7 @@ impl Witnesses {
         let Some(Begun { held, .. }) = self.begun.remove(&comparison) else {
             return;
         };
-        let now: BTreeMap<HostId, Held> = held
+        let now: BTreeMap<Process, Held> = held
             .keys()
             .filter_map(|host| Some((*host, now(*host)?)))
             .collect();
@@ -112,7 +116,7 @@ impl Witnesses {
                     self.violations.push(Violation {
                         guarantee: "proofs hold",
                         what: format!(
-                            "{host} was told that {range:?} is equal, and lacks what {other} holds: it has {has:02x?}, with that {lacks:02x?}"
+                            "{} was told that {range:?} is equal, and lacks what {} holds: it has {has:02x?}, with that {lacks:02x?}", host.0, other.0
                         ),
                     });
                 }
@@ -134,8 +138,8 @@ mod tests {
     use quorate_data::Row;
     use uuid::Uuid;
 
-    fn host(number: u128) -> HostId {
-        HostId(Uuid::from_u128(number))
+    fn host(number: u128) -> Process {
+        (HostId(Uuid::from_u128(number)), 0)
     }
 
     /// Rows of these keys.

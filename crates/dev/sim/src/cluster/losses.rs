@@ -50,7 +50,7 @@ impl Cluster {
     pub(crate) fn restore_disk(&self, DiskCopy { index, disk }: DiskCopy) {
         self.crash(index);
         let host = self.host(index);
-        self.network().note_loss(host);
+        self.network().note_loss((host, index));
         let restored = Arc::new(Mutex::new(disk));
         if let Some(lost) = self.with(index, |station| mem::replace(&mut station.disk, restored)) {
             let lost = lock(&lost);
@@ -204,7 +204,7 @@ impl Cluster {
         lock(&self.0.history).note_loss(now);
         // What was delivered to it may be among them.
         let host = self.host(index);
-        self.network().note_loss(host);
+        self.network().note_loss((host, index));
         lock(&self.0.stored_hints).retain(|(target, _)| *target != host);
     }
 

@@ -43,7 +43,7 @@ pub(super) fn forge(
             match message {
                 Message::Syn { digests, .. } => digests.retain(|digest| digest.host != me),
                 Message::Ack { deltas, .. } | Message::Ack2 { deltas } => {
-                    deltas.retain(|delta| delta.host != me)
+                    deltas.retain(|delta| delta.host != me);
                 }
                 _ => {}
             }
