@@ -353,7 +353,10 @@ mod tests {
     #[test]
     fn a_mistake_names_the_file_the_line_and_the_setting() {
         for (line, expected) in [
-            ("storage_port = 7000", "is called internode_port"),
+            (
+                "storage_port = 7000",
+                "unknown setting 'storage_port'; in Quorate, this setting is called internode_port",
+            ),
             ("page_sice = 3", "unknown setting 'page_sice'"),
             ("page_size = true", "page_size is true, expected a non-neg"),
             ("page_size = -1", "page_size is -1, expected a non-neg"),

@@ -51,7 +51,11 @@ impl Witnesses {
     ) {
         let begun = self.begun.entry((by, table, range.start())).or_default();
         begun.confirmed.clear();
-        begun.held.extend(held);
+        for (process, held) in held {
+            // An earlier attempt may have asked another process with the same host id.
+            begun.held.retain(|other, _| other.0 != process.0);
+            begun.held.insert(process, held);
+        }
     }
 
     /// Records that `host` has confirmed the result of a comparison.

@@ -64,8 +64,10 @@ impl Stage {
         self.found(3).await?;
         let copy = self.0.copy_disk(LAGGARD).await?;
         let requests = async {
-            self.sleep(REQUEST_TIMEOUT).await;
+            // The clone is fenced for more than one request timeout.
+            self.sleep(4 * REQUEST_TIMEOUT).await;
             self.0.crash(1);
+            self.sleep(MOMENT).await;
             self.each(0, INSERT, Quorum).await?;
             // For some rows, only node 2 and the clone have the write.
             self.0.start(1, false);
