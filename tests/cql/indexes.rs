@@ -253,6 +253,7 @@ fn without_hints(nodes: u8) -> Setup {
 }
 
 #[test]
+#[ignore = "release tier: process"]
 fn one_node_answers_by_indexes_as_without_also_after_crashes() -> anyhow::Result<()> {
     with_tables(1, Consistency::One, async |cluster, tables| {
         tables.write(&[cluster.direct(1)?]).await?;

@@ -69,6 +69,7 @@ fn protocol_3_serves_the_python_driver() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "release tier: process"]
 fn protocol_4_serves_the_python_driver() -> anyhow::Result<()> {
     check("basics.py", &["4", "lz4"])
 }

@@ -15,8 +15,10 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering;
 use std::thread;
 
-/// Seeds that the fast tier runs. The release tier runs as many more.
-const SEEDS: u64 = 100;
+/// Seeds that the fast tier runs.
+const SEEDS: u64 = 50;
+/// Seeds that both tiers run together.
+const RELEASE_SEEDS: u64 = 200;
 /// One of the seeds below this must catch each injected bug.
 const SEARCHED_SEEDS: u64 = 200;
 /// Seeds of each drill: they change how long things take, not what happens.
@@ -67,17 +69,18 @@ fn run_seeds(seeds: Range<u64>, planted: Option<PlantedBug>, stop_at_first: bool
 
 #[test]
 fn every_guarantee_holds_under_every_seed() {
-    check_guarantees(first_seed());
+    check_guarantees(0..SEEDS);
 }
 
 #[test]
 #[ignore = "release tier: process"]
 fn every_guarantee_holds_under_further_seeds() {
-    check_guarantees(first_seed() + SEEDS);
+    check_guarantees(SEEDS..RELEASE_SEEDS);
 }
 
-fn check_guarantees(first: u64) {
-    let failures = run_seeds(first..first + SEEDS, PlantedBug::of_features(), false);
+fn check_guarantees(offsets: Range<u64>) {
+    let seeds = first_seed() + offsets.start..first_seed() + offsets.end;
+    let failures = run_seeds(seeds, PlantedBug::of_features(), false);
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
