@@ -88,6 +88,9 @@ struct Peer {
     since: Monotonic,
     /// A connection to it broke or was refused since its last heartbeat.
     is_doubted: bool,
+    /// A connection to the peer has failed, and it has not answered an echo request since. A heartbeat does not
+    /// clear this, because another node may relay one that the peer sent before it exited.
+    owes_echo: bool,
 }
 
 impl Gossip {
@@ -151,6 +154,9 @@ impl Gossip {
         self.mine.heartbeat = self.mine.version_max().next();
         let mut effects = self.convict();
         effects.extend(self.succeed_silent_rival());
+        // A process that is exiting may accept the first probe's connection and reset it.
+        let unconfirmed = self.peers.values().filter(|peer| peer.up && peer.owes_echo);
+        effects.extend(unconfirmed.filter_map(Peer::ask_echo));
         let syn = Message::Syn {
             cluster: self.config.cluster.clone(),
             digests: self.digests(),
@@ -218,6 +224,7 @@ impl Gossip {
             if !peer.up || peer.state.internode_address().as_ref() != Some(at) {
                 continue;
             }
+            peer.owes_echo = true;
             if !peer.is_doubted {
                 peer.is_doubted = true;
                 effects.extend(peer.ask_echo());
@@ -459,6 +466,7 @@ impl Gossip {
         let right = peer.state.generation == generation
             && !peer.state.is_shut_down()
             && !phi.exceeds(self.config.phi_threshold);
+        peer.owes_echo &= !right;
         if right && !peer.up {
             peer.up = true; // G1
             peer.since = self.now;
@@ -521,6 +529,7 @@ impl Peer {
             up: false,
             since: now,
             is_doubted: false,
+            owes_echo: false,
         }
     }
 

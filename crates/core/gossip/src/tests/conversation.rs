@@ -285,6 +285,23 @@ fn a_peer_that_nobody_listens_for_goes_down_at_once() {
 }
 
 #[test]
+fn a_lost_probe_is_repeated_until_the_peer_answers() {
+    for (script, expected) in [
+        ("b5.9 echo:b5", false),
+        ("b5.9 echo:b5 broken:b broken:b", true),
+        ("b5.9 echo:b5 broken:b b5.10", true),
+        ("b5.9 echo:b5 broken:b echo:b5", false),
+        ("b5.9 echo:b5 broken:b refused:b", false),
+    ] {
+        let mut node = Node::new();
+        script.split(' ').for_each(|word| node.step(word));
+        let effects = node.gossip.tick(node.now, WALL, &mut || 0, &[]);
+        let is_probed = effects.into_iter().any(|effect| show(effect) == "b<-Echo");
+        assert_eq!(is_probed, expected, "{script}");
+    }
+}
+
+#[test]
 fn a_heartbeat_heard_through_another_keeps_a_peer_up() {
     assert_eq!(last("b5.9 echo:b5 +30 b5.39 +36"), "");
 }
