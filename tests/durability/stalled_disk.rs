@@ -1,4 +1,4 @@
-//! Requests avoid a replica whose fsync does not return.
+//! Requests avoid a replica whose fsync does not return, and schema changes tolerate a slow one.
 
 use anyhow::ensure;
 use quorate_client::proto::Consistency;
@@ -25,11 +25,23 @@ int fdatasync(int fd) {
 }
 ";
 
-/// Returns a program that runs a node with [`STALLING_SYNC`].
-fn stalling_program(directory: &Path, stall: &Path) -> anyhow::Result<PathBuf> {
+/// A preloaded library that delays each sync by 300 ms while the file `STALL` exists.
+const SLOW_SYNC: &str = r"
+#include <sys/syscall.h>
+#include <unistd.h>
+static int slowly(long call, int fd) {
+    if (access(STALL, F_OK) == 0) usleep(300000);
+    return syscall(call, fd);
+}
+int fsync(int fd) { return slowly(SYS_fsync, fd); }
+int fdatasync(int fd) { return slowly(SYS_fdatasync, fd); }
+";
+
+/// Returns a program that runs a node with the preloaded library `code`.
+fn stalling_program(directory: &Path, stall: &Path, code: &str) -> anyhow::Result<PathBuf> {
     let [source, library, program] =
         ["stall.c", "stall.so", "quorate"].map(|name| directory.join(name));
-    fs::write(&source, STALLING_SYNC)?;
+    fs::write(&source, code)?;
     let compiled = Command::new("cc")
         .args([
             "-shared",
@@ -54,7 +66,7 @@ fn stalling_program(directory: &Path, stall: &Path) -> anyhow::Result<PathBuf> {
 fn batches_lwts_and_increments_succeed_with_one_stalled_disk() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
     let stall = directory.path().join("stall");
-    let program = stalling_program(directory.path(), &stall)?;
+    let program = stalling_program(directory.path(), &stall, STALLING_SYNC)?;
     with_cluster(Setup::nodes(3), async |cluster| {
         let client = cluster.client().await?;
         for statement in [
@@ -111,4 +123,31 @@ fn batches_lwts_and_increments_succeed_with_one_stalled_disk() -> anyhow::Result
         })
         .await
     })
+}
+
+/// This test depends on the node's timeouts.
+#[cfg(test)]
+mod real_time {
+    use super::*;
+
+    #[test]
+    fn a_schema_change_succeeds_although_a_paxos_round_takes_over_a_second() -> anyhow::Result<()> {
+        let directory = tempfile::tempdir()?;
+        let stall = directory.path().join("stall");
+        let program = stalling_program(directory.path(), &stall, SLOW_SYNC)?;
+        with_cluster(
+            Setup::nodes(1).set("metadata_timeout_ms=20000"),
+            async |cluster| {
+                cluster.stop(1).await?;
+                cluster.install(1, Some(program))?;
+                cluster.start(1)?;
+                cluster.settle().await?;
+                let client = cluster.client().await?;
+                fs::write(&stall, "")?;
+                let create = "CREATE KEYSPACE shop WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}";
+                client.execute(create, ()).await?;
+                Ok(fs::remove_file(&stall)?)
+            },
+        )
+    }
 }

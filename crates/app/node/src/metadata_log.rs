@@ -68,7 +68,7 @@ const LOG_BLOB: &str = "metadata-log";
 const STATE_BLOB: &str = "metadata-state";
 /// Entries kept before older ones are folded into the state.
 const ENTRIES_MAX: u64 = 256;
-/// How long one round of Paxos waits.
+/// The timeout of a Paxos round. A proposer lengthens it after each round that times out.
 const ROUND_TIMEOUT: Duration = Duration::from_secs(1);
 /// Entries fetched at once.
 const FETCH_COUNT_MAX: u32 = 256;

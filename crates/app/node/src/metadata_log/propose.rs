@@ -86,6 +86,7 @@ impl<W: World> Node<W> {
         let entry = entry.encode();
         let mut seen = Ballot::NONE;
         let mut pause_max = PAUSE_MIN;
+        let mut round_timeout = ROUND_TIMEOUT;
         let turn = self.take_turn(deadline).await?;
         // Writes are paused between these two entries, so a node that hangs must not delay the way from one to the other.
         let pauses_writes = matches!(
@@ -114,9 +115,14 @@ impl<W: World> Node<W> {
             if next.metadata_replicas != metadata.metadata_replicas {
                 self.check_can_decide(&next.metadata_replicas)?;
             }
+            let round_ends = Deadline(self.now().after(round_timeout).min(deadline.0));
             let outcome = self
-                .propose(&metadata, entry.clone(), &mut seen, deadline)
+                .propose(&metadata, entry.clone(), &mut seen, round_ends)
                 .await?;
+            if round_ends.has_passed(self.now()) {
+                // A round syncs twice on each replica. With slow disks, no round of this length may ever finish.
+                round_timeout *= 3;
+            }
             if deadline.has_passed(self.now()) && self.applied_entry(id).await.is_none() {
                 return Err(outcome.into_error());
             }
@@ -182,7 +188,6 @@ impl<W: World> Node<W> {
         let ballot = Ballot::after(*seen, micros, self.me());
         let needed = acceptors.len() as u32 / 2 + 1;
         let mut proposer = Proposer::new(slot, ballot, acceptors, entry);
-        let round_ends = self.now().after(ROUND_TIMEOUT).min(deadline.0);
         let (sender, replies) = mpsc::unbounded_channel();
         let mut round = Round {
             node: self.clone(),
@@ -190,7 +195,7 @@ impl<W: World> Node<W> {
             sender,
             replies,
             owing: 0,
-            deadline: Deadline(round_ends),
+            deadline,
         };
         let mut answered = BTreeSet::new();
         let mut action = proposer.start();
