@@ -98,7 +98,7 @@ pub struct Row {
 
 /// Bytes that are no row fragment: damage, or a format of the future.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("row fragment is corrupt at byte {offset}: {what}")]
+#[error("row fragment is corrupt at byte {offset}: expected {what}")]
 pub struct CorruptFragment {
     /// Where reading stopped.
     pub offset: usize,

@@ -96,7 +96,7 @@ impl Deref for EncodedMutation {
 
 /// Bytes that are no mutation.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("mutation is corrupt at byte {offset}: {what}")]
+#[error("mutation is corrupt at byte {offset}: expected {what}")]
 pub struct CorruptMutation {
     /// Where reading stopped.
     pub offset: usize,

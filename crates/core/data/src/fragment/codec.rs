@@ -203,7 +203,7 @@ pub(crate) fn open(bytes: &[u8]) -> Result<(Head, Items<'_>), CorruptFragment> {
         head.deletion = Some(deletion);
     }
     if first_timestamp.is_some() && input.is_at_end() {
-        return Err(input.damage("what the base timestamp is of").into());
+        return Err(input.damage("a use of the base timestamp").into());
     }
     let items = Items {
         input,
@@ -312,7 +312,7 @@ impl<'a> Items<'a> {
         if flags & HAS_DELTA == 0 {
             return Ok(base);
         }
-        let damage = self.input.damage("a timestamp delta that is needed");
+        let damage = self.input.damage("no redundant timestamp delta");
         match unzigzag(self.input.varint("a timestamp delta")?) {
             0 => Err(damage.into()),
             _ if is_first => Err(damage.into()),
@@ -322,7 +322,7 @@ impl<'a> Items<'a> {
 
     #[inline]
     fn read_expiring(&mut self, flags: u8) -> Result<Expiring, CorruptFragment> {
-        let damage = self.input.damage("a time to live that is needed");
+        let damage = self.input.damage("no redundant TTL");
         match (flags & HAS_SECONDS != 0, self.context.expiring) {
             (false, Some(expiring)) => Ok(expiring),
             (false, None) => Err(damage.into()),
@@ -339,7 +339,7 @@ impl<'a> Items<'a> {
 
     #[inline]
     fn read_local_deletion_secs(&mut self, flags: u8) -> Result<u32, CorruptFragment> {
-        let damage = self.input.damage("a local deletion second that is needed");
+        let damage = self.input.damage("no redundant local deletion time");
         match (flags & HAS_SECONDS != 0, self.context.local_deletion_secs) {
             (false, Some(secs)) => Ok(secs),
             (false, None) => Err(damage.into()),

@@ -90,7 +90,7 @@ fn damage_says_where_and_what() {
     let damage = FragmentView::parse(&bytes).unwrap_err();
     assert_eq!(
         damage.to_string(),
-        "row fragment is corrupt at byte 13: a value"
+        "row fragment is corrupt at byte 13: expected a value"
     );
 }
 

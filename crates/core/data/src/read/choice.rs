@@ -238,9 +238,9 @@ impl Choice {
     }
 
     pub(super) fn read(input: &mut BytesIn<'_>, bytes: &Bytes) -> Result<Self, Damage> {
-        let wrong = input.damage("what is wanted");
-        let wanted = input.byte("what is wanted")?;
-        let indexed = (wanted & INDEXED != 0).then(|| input.byte("a count of tests"));
+        let wrong = input.damage("a filter mode");
+        let wanted = input.byte("a filter mode")?;
+        let indexed = (wanted & INDEXED != 0).then(|| input.byte("a predicate count"));
         let indexed = indexed.transpose()?.unwrap_or(0);
         let wanted = match wanted & !INDEXED {
             ROWS => Wanted::Rows,
@@ -250,11 +250,11 @@ impl Choice {
             LEAD => Wanted::Lead,
             _ => return Err(wrong),
         };
-        let has_static_rows = read_bool(input, "yes or no")?;
-        let is_compared = read_bool(input, "yes or no")?;
+        let has_static_rows = read_bool(input, "a boolean")?;
+        let is_compared = read_bool(input, "a boolean")?;
         let rows_read_max = input.varint_u32("a limit of rows read")?;
-        let too_many = input.damage("at most 64 tests");
-        let count = input.count("a count of tests")?;
+        let too_many = input.damage("at most 64 predicates");
+        let count = input.count("a predicate count")?;
         if count > Self::TESTS_MAX || usize::from(indexed) > count {
             return Err(too_many);
         }

@@ -47,7 +47,7 @@ const COMMAND_BYTES_USUAL: usize = 192;
 
 /// Bytes that are no read command, reply, position or digest.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("read message is corrupt at byte {offset}: {what}")]
+#[error("read message is corrupt at byte {offset}: expected {what}")]
 pub struct CorruptReadMessage {
     /// Where reading stopped.
     pub offset: usize,

@@ -18,7 +18,7 @@ use uuid::Uuid;
 
 /// Bytes that are no message about registers.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("Paxos message is corrupt at byte {offset}: {what}")]
+#[error("Paxos message is corrupt at byte {offset}: expected {what}")]
 pub struct CorruptMessage {
     /// Where reading stopped.
     pub offset: usize,
@@ -297,8 +297,8 @@ impl Field for bool {
     }
 
     fn take(input: &mut BytesIn<'_>, _: &Bytes) -> Result<Self, Damage> {
-        let damage = input.damage("yes or no");
-        match input.byte("yes or no")? {
+        let damage = input.damage("a boolean");
+        match input.byte("a boolean")? {
             0 => Ok(false),
             1 => Ok(true),
             _ => Err(damage),
