@@ -325,7 +325,7 @@ impl<'a> Items<'a> {
         let damage = self.input.damage("no redundant TTL");
         match (flags & HAS_SECONDS != 0, self.context.expiring) {
             (false, Some(expiring)) => Ok(expiring),
-            (false, None) => Err(damage.into()),
+            (false, None) => Err(self.input.damage("a TTL").into()),
             (true, known) => {
                 let expiring = read_expiring(&mut self.input)?;
                 if known == Some(expiring) {
@@ -342,7 +342,7 @@ impl<'a> Items<'a> {
         let damage = self.input.damage("no redundant local deletion time");
         match (flags & HAS_SECONDS != 0, self.context.local_deletion_secs) {
             (false, Some(secs)) => Ok(secs),
-            (false, None) => Err(damage.into()),
+            (false, None) => Err(self.input.damage("a local deletion time").into()),
             (true, known) => {
                 let secs = u32::from_be_bytes(self.input.array("a local deletion second")?);
                 if known == Some(secs) {
