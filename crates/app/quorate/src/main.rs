@@ -84,33 +84,22 @@ fn main() -> ExitCode {
 
 /// Reports a command line that was not parsed. This includes `--help` and `--version`.
 fn refuse(error: &clap::Error) -> ExitCode {
-    let is_admin = std::env::args_os()
-        .nth(1)
-        .is_some_and(|word| word == "admin");
     let words: Vec<String> = std::env::args_os()
         .map(|word| word.to_string_lossy().into_owned())
         .collect();
-    let advice = quorate_admin::nodetool_equivalent(error)
-        .or_else(|| quorate_admin::nodetool_syntax(error, &words));
-    match advice {
-        Some(message) if is_admin => {
-            eprintln!("{FAILURE}{message}");
-            ExitCode::FAILURE
-        }
-        _ => {
-            let is_unknown = error.kind() == ErrorKind::InvalidSubcommand;
-            match words
-                .get(1)
-                .filter(|word| is_unknown && is_admin_command(word))
-            {
-                Some(word) => {
-                    eprintln!("{FAILURE}there is no `quorate {word}`; run `quorate admin {word}`");
-                    ExitCode::from(2)
-                }
-                None => error.exit(),
-            }
-        }
+    let command = words.get(1).map_or("", String::as_str);
+    if command == "admin"
+        && let Some(message) = quorate_admin::nodetool_equivalent(error)
+            .or_else(|| quorate_admin::nodetool_syntax(error, &words))
+    {
+        eprintln!("{FAILURE}{message}");
+        return ExitCode::FAILURE;
     }
+    if error.kind() == ErrorKind::InvalidSubcommand && is_admin_command(command) {
+        eprintln!("{FAILURE}there is no `quorate {command}`; run `quorate admin {command}`");
+        return ExitCode::from(2);
+    }
+    error.exit()
 }
 
 fn is_admin_command(word: &str) -> bool {
