@@ -219,13 +219,16 @@ impl<W: World> Node<W> {
         Ok((ring.finish(), summed))
     }
 
-    async fn read_part(
+    /// Plans a read of one replica set and sends it to the remote replicas.
+    ///
+    /// This is not part of [`Node::read_part`], so that its large local variables stay out of each request's future.
+    fn start_read(
         &self,
         request: &ReadRequest,
         keyspace: &Keyspace,
         replicas: &ReplicaSet,
         command: ReadCommand,
-    ) -> Result<(DataReply, Option<Receipt>), NotRead> {
+    ) -> Result<StartedRead<W>, RequestError> {
         // R3 plan: data from one, digests from the rest.
         let plan = self.plan_read(request, keyspace, replicas, self.who_is_up())?;
         let is_range = matches!(command.target, ReadTarget::Range(_));
@@ -236,14 +239,35 @@ impl<W: World> Node<W> {
         } else {
             Read::compared(plan, command, repair)
         };
-        let patience = if machine.has_spare() && !is_range {
+        let speculation_delay = if machine.has_spare() && !is_range {
             self.speculate_after(&request.table)
         } else {
             None
         };
         let (running, own) = Running::begin(self, request, machine, effects);
+        Ok(StartedRead {
+            running,
+            own,
+            speculation_delay,
+            planned_after,
+        })
+    }
+
+    async fn read_part(
+        &self,
+        request: &ReadRequest,
+        keyspace: &Keyspace,
+        replicas: &ReplicaSet,
+        command: ReadCommand,
+    ) -> Result<(DataReply, Option<Receipt>), NotRead> {
+        let StartedRead {
+            running,
+            own,
+            speculation_delay,
+            planned_after,
+        } = self.start_read(request, keyspace, replicas, command)?;
         // R4 coordinate, speculate.
-        let reply = match running.answered(own, patience).await {
+        let reply = match running.answered(own, speculation_delay).await {
             Ok(reply) => reply,
             Err(Unanswered::Failed(error)) => return Err(error.into()),
             Err(Unanswered::Outdated(host, too_late)) => {
@@ -360,6 +384,16 @@ impl From<RequestError> for NotRead {
     fn from(error: RequestError) -> Self {
         Self::Failed(error)
     }
+}
+
+/// A read whose requests to remote replicas have been sent.
+struct StartedRead<W: World> {
+    running: Arc<Running<W>>,
+    /// The read of the local replica, if the plan includes it.
+    own: Option<OwnRead>,
+    speculation_delay: Option<Duration>,
+    /// The time from the start of the request until the plan was made.
+    planned_after: Duration,
 }
 
 /// One read in progress. Whoever waits for its answer keeps it; the connections to its replicas tell it what came over them.

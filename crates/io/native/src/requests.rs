@@ -33,6 +33,7 @@ use quorate_types::NowInSeconds;
 use quorate_types::RequestError;
 use quorate_types::WriteTimestamp;
 use std::collections::BTreeMap;
+use std::pin::Pin;
 use std::sync::Arc;
 use uuid::Uuid;
 
@@ -90,7 +91,7 @@ impl<F: Frontend> Work<F> {
         let work: BoxFuture<'static, _> = match frame.request {
             Request::Query { text, parameters } => {
                 let statement = Ok(Statement::Text(text));
-                Box::pin(self.execute(stream, statement, None, parameters))
+                pin_in_place(|| self.execute(stream, statement, None, parameters))
             }
             Request::Execute {
                 id,
@@ -98,7 +99,7 @@ impl<F: Frontend> Work<F> {
                 parameters,
             } => {
                 let statement = statement_id(&id).map(Statement::Prepared);
-                Box::pin(self.execute(stream, statement, result_metadata_id, parameters))
+                pin_in_place(|| self.execute(stream, statement, result_metadata_id, parameters))
             }
             other => Box::pin(self.carry_out(stream, other)),
         };
@@ -148,6 +149,7 @@ impl<F: Frontend> Work<F> {
         }
     }
 
+    #[inline(never)] // A call writes its result straight into the box of `pin_in_place`.
     fn execute(
         self,
         stream: i16,
@@ -299,4 +301,9 @@ impl<F: Frontend> Work<F> {
         frame.custom_payload = custom_payload;
         Answer::Frame(frame)
     }
+}
+
+/// Boxes a large future. Allocating first lets the compiler build it in the box instead of copying it there.
+fn pin_in_place<T>(make: impl FnOnce() -> T) -> Pin<Box<T>> {
+    Box::into_pin(Box::write(Box::new_uninit(), make()))
 }

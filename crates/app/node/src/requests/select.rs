@@ -11,13 +11,14 @@ use crate::traces;
 use futures_util::future::join_all;
 use quorate_coordinator::Receipt;
 use quorate_coordinator::one_partition_only;
-use quorate_data::ReadCommand;
 use quorate_query::BoundValue;
 use quorate_query::SelectPlan;
+use quorate_request::Held;
 use quorate_request::Outcome;
 use quorate_request::Response;
 use quorate_request::Share;
 use quorate_types::RequestError;
+use smallvec::SmallVec;
 use std::time::Duration;
 
 /// A page that has rows ends after this time, however many more there may be: drivers wait for seconds.
@@ -78,7 +79,7 @@ impl<W: World> Node<W> {
         }
         let mut elapsed = Duration::ZERO;
         loop {
-            let commands = execution.next_reads();
+            let mut commands = execution.next_reads();
             if commands.is_empty() {
                 break;
             }
@@ -121,10 +122,10 @@ impl<W: World> Node<W> {
                 held.resize(reply.bytes())?;
                 Ok::<_, RequestError>((reply, part, held))
             };
-            let reads = match <[ReadCommand; 1]>::try_from(commands) {
-                // As most often: nothing has to be kept beside it.
-                Ok([only]) => vec![read_one(only).await],
-                Err(commands) => Box::pin(join_all(commands.into_iter().map(read_one))).await,
+            let reads = if commands.len() == 1 {
+                vec![read_one(commands.swap_remove(0)).await]
+            } else {
+                Box::pin(join_all(commands.into_iter().map(read_one))).await
             };
             // Earlier reads of this page have used most of its time, so a timeout does not show that a
             // replica is failing. The next page repeats these reads with the whole timeout.
@@ -133,7 +134,8 @@ impl<W: World> Node<W> {
             if elapsed >= timeout / 2 && reads.iter().any(timed_out) && execution.pause() {
                 break;
             }
-            let (mut replies, mut arrived) = (Vec::new(), Vec::new());
+            let mut replies = Vec::with_capacity(reads.len());
+            let mut arrived = SmallVec::<[Held; 1]>::new();
             for outcome in reads {
                 let (reply, part, held) = outcome?;
                 replies.push(reply);

@@ -109,3 +109,19 @@ fn changed_marker_type_makes_the_client_prepare_again() {
         assert!(is_unprepared(&execute(town, &insert, &[1, 1], None).await));
     });
 }
+
+/// Protocol servers wrap this future in about 1 KiB of their own state and move it. From 8 KiB on, glibc copies with an
+/// instruction that `make budget` counts once for each byte.
+#[test]
+fn the_future_of_a_request_stays_small() {
+    with_nodes(1, async |town| {
+        let node = town.node(1);
+        let future = node.execute(Execute {
+            statement: Statement::Text(SELECT.to_owned()),
+            values: Vec::new(),
+            names: None,
+            options: Options::default(),
+        });
+        assert!(size_of_val(&future) < 6_800, "{}", size_of_val(&future));
+    });
+}
