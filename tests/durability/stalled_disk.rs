@@ -1,4 +1,4 @@
-//! Requests avoid a replica whose fsync does not return, and schema changes tolerate a slow one.
+//! Requests avoid a replica whose fsync does not return, and the metadata log tolerates a slow one.
 
 use anyhow::ensure;
 use quorate_client::proto::Consistency;
@@ -122,6 +122,46 @@ fn batches_lwts_and_increments_succeed_with_one_stalled_disk() -> anyhow::Result
             Ok(())
         })
         .await
+    })
+}
+
+#[test]
+#[ignore = "release tier: process"]
+fn a_fenced_node_recovers_although_a_promise_takes_over_a_second() -> anyhow::Result<()> {
+    let directory = tempfile::tempdir()?;
+    let stall = directory.path().join("stall");
+    let code = SLOW_SYNC.replace("300000", "600000");
+    let program = stalling_program(directory.path(), &stall, &code)?;
+    with_cluster(Setup::nodes(3).set("num_tokens=1"), async |cluster| {
+        let data = cluster.data_directory(3)?;
+        let copy = data.with_extension("copy");
+        cluster.stop(3).await?;
+        ensure!(
+            Command::new("cp")
+                .arg("-a")
+                .args([&data, &copy])
+                .status()?
+                .success()
+        );
+        cluster.start(3)?;
+        for number in [1, 2] {
+            cluster.stop(number).await?;
+            cluster.install(number, Some(program.clone()))?;
+            cluster.start(number)?;
+            cluster.settle().await?;
+        }
+        cluster.stop(3).await?;
+        fs::remove_dir_all(&data)?;
+        fs::rename(&copy, &data)?;
+
+        fs::write(&stall, "")?;
+        cluster.start(3)?;
+        until("node 3 has recovered", WITHIN, async || {
+            ensure!(cluster.log(3)?.contains("no longer fenced"));
+            Ok(())
+        })
+        .await?;
+        Ok(fs::remove_file(&stall)?)
     })
 }
 

@@ -61,6 +61,7 @@ use tokio::sync::Mutex;
 use tokio::sync::Notify;
 use tokio::sync::oneshot;
 use uuid::Uuid;
+pub(crate) use votes::VoteRecovery;
 
 /// The blob with the log's records.
 const LOG_BLOB: &str = "metadata-log";

@@ -16,9 +16,9 @@ use crate::World;
 use crate::comparing::Comparison;
 use crate::comparing::Occasion;
 use crate::fence::Cause;
+use crate::metadata_log::VoteRecovery;
 use quorate_engine::Engine;
 use quorate_gossip::Generation;
-use quorate_types::Ballot;
 use quorate_types::Epoch;
 use quorate_types::HostId;
 use quorate_types::Monotonic;
@@ -76,8 +76,8 @@ impl<W: World> Recovery<W> {
         }
         node.settle_gossip().await;
         self.outlast_writes().await;
-        let mut highest_ballot = Ballot::NONE;
-        while let Err(reason) = node.recover_metadata_votes(&mut highest_ballot).await {
+        let mut votes = VoteRecovery::default();
+        while let Err(reason) = node.recover_metadata_votes(&mut votes).await {
             self.wait(&reason).await;
         }
         node.fence().restore_votes(attempt);

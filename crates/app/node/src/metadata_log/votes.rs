@@ -22,13 +22,33 @@ use quorate_types::Deadline;
 use quorate_types::Epoch;
 use quorate_types::FailureReason;
 use quorate_types::HostId;
+use std::time::Duration;
+
+/// The state that one attempt to restore the votes passes on to the next.
+pub(crate) struct VoteRecovery {
+    highest_ballot: Ballot,
+    /// Grows while replicas are up but too slow: a promise needs two syncs, which a slow disk may never finish in time.
+    round_timeout: Duration,
+}
+
+impl Default for VoteRecovery {
+    fn default() -> Self {
+        Self {
+            highest_ballot: Ballot::NONE,
+            round_timeout: ROUND_TIMEOUT,
+        }
+    }
+}
 
 impl<W: World> Node<W> {
     /// Catches up with the metadata log and restores this node's vote for the next slot.
     ///
     /// # Errors
     /// The reason why it has to be tried again.
-    pub(crate) async fn recover_metadata_votes(&self, seen: &mut Ballot) -> Result<(), String> {
+    pub(crate) async fn recover_metadata_votes(
+        &self,
+        state: &mut VoteRecovery,
+    ) -> Result<(), String> {
         let known = self.current_metadata();
         let reachable = known.metadata_replicas.iter().copied();
         let reachable = reachable.filter(|host| *host != self.me() && self.gossip().is_up(*host));
@@ -60,15 +80,24 @@ impl<W: World> Node<W> {
         let micros = u64::try_from(self.world().unix_micros()).unwrap_or(0);
         let prepare = Request::Prepare {
             slot,
-            ballot: Ballot::after(*seen, micros, self.me()),
+            ballot: Ballot::after(state.highest_ballot, micros, self.me()),
         };
-        let deadline = Deadline(self.now().after(ROUND_TIMEOUT));
+        let deadline = Deadline(self.now().after(state.round_timeout));
         let replies = others
             .iter()
             .map(|host| self.ask_acceptor(*host, slot, prepare.clone(), deadline));
-        let mut highest = None;
-        for ((host, source), reply) in others.iter().zip(&mut sources).zip(join_all(replies).await)
+        let replies = join_all(replies).await;
+        let mut unanswered = others
+            .iter()
+            .zip(&replies)
+            .filter(|(_, reply)| reply.is_none());
+        if deadline.has_passed(self.now()) && unanswered.any(|(host, _)| self.gossip().is_up(*host))
         {
+            let longest = self.config().metadata_timeout.max(ROUND_TIMEOUT);
+            state.round_timeout = longest.min(state.round_timeout * 3);
+        }
+        let mut highest = None;
+        for ((host, source), reply) in others.iter().zip(&mut sources).zip(replies) {
             let epoch = self.gossip().endpoint(*host).and_then(EndpointState::epoch);
             let is_ahead = self.gossip().is_up(*host) && epoch > Some(metadata.epoch);
             *source = match reply {
@@ -83,7 +112,7 @@ impl<W: World> Node<W> {
                     reply: PrepareReply::Reject { promised },
                     ..
                 }) => {
-                    *seen = promised.max(*seen);
+                    state.highest_ballot = promised.max(state.highest_ballot);
                     Source::Unreachable
                 }
                 None if is_ahead => Source::Unreachable,
