@@ -1,13 +1,13 @@
-//! The syntax tree of CQL: what was written, before anyone asks what it means.
+//! The abstract syntax tree (AST) of CQL.
 //!
-//! The tree knows no schema: a name may not exist, a literal may not fit its
-//! column, a table may have two primary keys. Those are decided in `query`.
-//! What the tree does promise:
+//! The tree is independent of the schema: a name may not exist, a literal may not fit its column, a
+//! table may have two primary keys. The `query` crate checks those. The tree guarantees the
+//! following:
 //!
 //! * **Names are folded**: an unquoted name is lower case, a quoted one is kept.
-//!   Nothing below needs to know how it was quoted ([`quote_identifier`] does it again).
+//!   Later layers need not know how it was quoted ([`quote_identifier`] quotes it again).
 //! * **Literals keep their kind and text**, because `Invalid STRING constant (x) for …`
-//!   needs both and because a number has no type before it meets a column.
+//!   needs both and because a number's type depends on the receiving column.
 //! * **Bind markers are numbered** from 0 in the order in which they are written,
 //!   over the whole statement, batches included.
 //! * **Height is bounded**: no tree that came from text is taller than a few hundred
@@ -69,8 +69,8 @@ impl QualifiedName {
     }
 }
 
-/// One CQL statement, by what it is about: a new statement has a place in one family, and whoever
-/// deals with that family has to decide about it.
+/// A CQL statement, grouped by category. A new statement belongs to one category, so the compiler
+/// makes the code that matches on that category handle it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Statement {
     /// Reads or writes rows.
@@ -79,23 +79,23 @@ pub enum Statement {
     Schema(SchemaStatement),
     /// Changes roles and permissions.
     Roles(RoleStatement),
-    /// Asks about the schema or the roles.
+    /// Lists or describes schema objects, roles or permissions.
     Question(Question),
     /// `TRUNCATE [TABLE] t`
     Truncate(QualifiedName),
-    /// `SETTLE ticket`: what became of a conditional request whose outcome was unknown. Ours; the ticket is a blob, as it was
-    /// written.
+    /// `SETTLE ticket`: resolves a lightweight transaction whose outcome was unknown. A Quorate
+    /// extension. The ticket is the text of a blob literal.
     Settle(String),
     /// `USE keyspace`
     Use(String),
-    /// `EXPLAIN CONSISTENCY statement`: runs the statement and answers its receipt
-    /// instead of its rows. Ours; never nested.
+    /// `EXPLAIN CONSISTENCY statement`: runs the statement and returns its receipt instead of its
+    /// rows. A Quorate extension; never nested.
     ExplainConsistency(Box<Statement>),
 }
 
-/// A statement about rows, the only kind with bind markers.
+/// A statement that reads or writes rows (DML). No other kind may contain bind markers.
 ///
-/// Those with many clauses are boxed, here and below, so that a statement is cheap to move.
+/// Variants with many clauses are boxed, here and below, so that a statement is cheap to move.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RowStatement {
     /// `SELECT …`
@@ -110,7 +110,7 @@ pub enum RowStatement {
     Batch(Box<Batch>),
 }
 
-/// A change of the schema.
+/// A statement that changes the schema (DDL).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SchemaStatement {
     /// `CREATE KEYSPACE …`
@@ -157,7 +157,7 @@ pub enum SchemaStatement {
     DropTrigger(DropTrigger),
 }
 
-/// A change of roles, or of what they may do.
+/// A statement that changes roles or their permissions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RoleStatement {
     /// `CREATE ROLE …`
@@ -186,7 +186,7 @@ pub enum RoleStatement {
     RevokeRole(GrantRole),
 }
 
-/// What is answered from the schema and the roles.
+/// A read-only statement about the schema or the roles: LIST or DESCRIBE.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Question {
     /// `LIST permissions …`
@@ -202,22 +202,22 @@ pub enum Question {
 /// `DROP <kind> [IF EXISTS] name`, for tables, types, indexes and views.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DropNamed {
-    /// What to drop.
+    /// The object to drop.
     pub name: QualifiedName,
-    /// Whether a missing one is no error.
+    /// IF EXISTS: a missing object is not an error.
     pub if_exists: bool,
 }
 
 /// `DESCRIBE target [WITH INTERNALS]`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Describe {
-    /// What to describe.
+    /// The object or objects to describe.
     pub target: DescribeTarget,
-    /// Whether ids, dropped columns and the like are wanted too.
+    /// Whether to include internal details such as table ids and dropped columns.
     pub with_internals: bool,
 }
 
-/// What `DESCRIBE` is asked for.
+/// The target of a `DESCRIBE` statement.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum DescribeTarget {
     /// `CLUSTER`
@@ -261,7 +261,8 @@ pub enum DescribeTarget {
 }
 
 impl Statement {
-    /// The statement's name as a refusal says it: `CREATE INDEX`, `LIST ROLES`.
+    /// Returns the name of the statement for error messages, such as `CREATE INDEX` or
+    /// `LIST ROLES`.
     pub const fn name(&self) -> &'static str {
         match self {
             Self::Rows(statement) => statement.name(),

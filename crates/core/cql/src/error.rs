@@ -1,12 +1,12 @@
-//! The one error of this crate: the text is not CQL, and where.
+//! [`SyntaxError`], the only error type of this crate.
 
 use thiserror::Error;
 
-/// Why a text is not a CQL statement.
+/// A syntax error and its position in the text.
 ///
-/// Printed it has the shape drivers know: `line 1:17 mismatched input 'IF' expecting
-/// K_WHERE (UPDATE u SET v=1 [IF] v...)`. At the end of the text the position is
-/// `line 0:-1`, as they know it too.
+/// It prints in Cassandra's format, which drivers expect:
+/// `line 1:17 mismatched input 'IF' expecting K_WHERE (UPDATE u SET v=1 [IF] v...)`. As in
+/// Cassandra, the position of the end of the text is `line 0:-1`.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("line {line}:{column} {message}")]
 pub struct SyntaxError {
@@ -16,7 +16,7 @@ pub struct SyntaxError {
     pub column: i32,
     /// Byte offset of the offending token; the text's length at its end.
     pub offset: usize,
-    /// What is wrong, with the snippet when there is one.
+    /// The description of the error, followed by a snippet of the text if there is one.
     pub message: String,
 }
 

@@ -1,4 +1,4 @@
-//! Which words mean something in CQL, and which of them cannot be names unless quoted.
+//! The keywords of CQL. Reserved keywords can be used as identifiers only when quoted.
 
 /// Every word with a meaning somewhere in CQL, upper case and sorted; for completion.
 pub const KEYWORDS: [&str; 157] = [
@@ -225,14 +225,14 @@ pub const RESERVED_KEYWORDS: [&str; 57] = [
 /// The longest keyword is `COLUMNFAMILIES`.
 const KEYWORD_BYTES_MAX: usize = 14;
 
-/// What an unquoted word is.
+/// The class of an unquoted word.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum WordClass {
-    /// Never a name.
+    /// A reserved keyword: never an identifier.
     Reserved,
-    /// Means something in places, a name elsewhere.
+    /// An unreserved keyword: a keyword in some positions, an identifier elsewhere.
     Keyword,
-    /// Only ever a name.
+    /// Always an identifier.
     Plain,
 }
 
@@ -256,7 +256,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_lists_are_sorted_and_hold_no_word_twice() {
+    fn keyword_lists_are_sorted_and_unique() {
         for list in [KEYWORDS.as_slice(), RESERVED_KEYWORDS.as_slice()] {
             for pair in list.windows(2) {
                 assert!(pair[0] < pair[1], "{} before {}", pair[0], pair[1]);
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn no_keyword_is_longer_than_the_limit_says() {
+    fn keyword_length_limit_equals_longest_keyword() {
         let longest = KEYWORDS.iter().map(|word| word.len()).max();
         assert_eq!(longest, Some(KEYWORD_BYTES_MAX));
     }

@@ -1,8 +1,10 @@
-//! Text to tokens. Never fails: what is no token becomes [`TokenKind::Unknown`] or
-//! [`TokenKind::Unterminated`], so that highlighting and the shell work on half a statement.
+//! The lexer: splits CQL text into [`Token`]s.
 //!
-//! A number has no sign here. Whether the minus of `v-1` subtracts or negates depends on what
-//! stands before it, which only the parser knows.
+//! It never fails. Invalid input becomes [`TokenKind::Unknown`] or [`TokenKind::Unterminated`], so
+//! that highlighting and the shell work on incomplete statements.
+//!
+//! Number tokens have no sign. Whether the minus of `v-1` subtracts or negates depends on the
+//! preceding tokens, so the parser decides.
 //!
 //! # Invariants
 //!
@@ -14,21 +16,21 @@ use crate::keywords::WordClass;
 use crate::keywords::classify;
 use std::ops::Range;
 
-/// A token: what it is and where it stands.
+/// A lexical token: its kind and its position in the text.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Token {
-    /// What it is.
+    /// The kind of the token.
     pub kind: TokenKind,
     /// Its bytes in the text.
     pub range: Range<usize>,
 }
 
-/// What a token is.
+/// The kind of a lexical token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TokenKind {
     /// A word that is never a name unless quoted: `SELECT`.
     ReservedKeyword,
-    /// A word that means something in places and is a name elsewhere: `key`.
+    /// An unreserved keyword, which is also a valid identifier: `key`.
     Keyword,
     /// Any other word.
     Identifier,
@@ -52,13 +54,13 @@ pub enum TokenKind {
     Symbol,
     /// `-- …`, `// …` or `/* … */`
     Comment,
-    /// Something that is open at the end of the text.
+    /// A string, quoted identifier or comment that is not closed before the end of the text.
     Unterminated(Unterminated),
     /// A character that begins no token.
     Unknown,
 }
 
-/// What is open at the end of the text.
+/// The kind of token that is not closed before the end of the text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Unterminated {
     /// `'text`
@@ -71,12 +73,12 @@ pub enum Unterminated {
     Comment,
 }
 
-/// The tokens of a text, comments included, white space left out.
+/// Returns the tokens of `text`, including comments but not white space.
 pub fn tokenize(text: &str) -> Vec<Token> {
     tokens(text).collect()
 }
 
-/// As [`tokenize`], one after another.
+/// Like [`tokenize`], but returns a lazy iterator.
 pub(crate) fn tokens(text: &str) -> impl Iterator<Item = Token> {
     Lexer {
         text,
@@ -125,10 +127,10 @@ impl Lexer<'_> {
             .is_some_and(|rest| rest.starts_with(prefix))
     }
 
-    /// The end of the run of bytes from `index` that satisfy `wanted`.
-    fn run(&self, index: usize, wanted: impl Fn(u8) -> bool) -> usize {
+    /// Returns the end of the run of bytes from `index` that satisfy `predicate`.
+    fn run(&self, index: usize, predicate: impl Fn(u8) -> bool) -> usize {
         let mut end = index;
-        while wanted(self.byte(end)) {
+        while predicate(self.byte(end)) {
             end += 1;
         }
         end
@@ -169,11 +171,11 @@ impl Lexer<'_> {
         }
     }
 
-    fn open(&self, what: Unterminated) -> (TokenKind, usize) {
-        (TokenKind::Unterminated(what), self.bytes.len())
+    fn open(&self, kind: Unterminated) -> (TokenKind, usize) {
+        (TokenKind::Unterminated(kind), self.bytes.len())
     }
 
-    /// Text between two quotes, in which a doubled quote stands for one.
+    /// Scans a quoted token, in which a doubled quote is an escaped quote.
     fn quoted(
         &self,
         start: usize,
@@ -294,7 +296,7 @@ impl Lexer<'_> {
         }
     }
 
-    /// How many bytes the duration unit at `index` has.
+    /// Returns the length in bytes of the duration unit at `index`, if there is one.
     fn unit(&self, index: usize) -> Option<usize> {
         if self.starts_with(index, "µs".as_bytes()) || self.starts_with(index, "µS".as_bytes()) {
             return Some("µs".len());
@@ -344,7 +346,7 @@ impl Lexer<'_> {
         let fits = candidate
             .iter()
             .zip(pattern)
-            .all(|(byte, wanted)| match wanted {
+            .all(|(byte, predicate)| match predicate {
                 b'0' => byte.is_ascii_digit(),
                 other => byte == other,
             });

@@ -1,12 +1,13 @@
-//! CQL text to syntax tree and back; knows no schema.
+//! The CQL lexer, parser and printer. They convert between text and syntax trees, without a schema.
 //!
 //! ```text
 //!   text ──tokenize──▶ Token* ──parse_statement──▶ Statement ──Display──▶ text
 //!     └──split_statements──▶ ScriptStatement*              └──bind_markers──▶ BindMarker*
 //! ```
 //!
-//! The whole of CQL 3.4.7 parses, also what is not executed yet, so that it can be refused by
-//! [`name`](ast::Statement::name). One statement is our own: `EXPLAIN CONSISTENCY statement`.
+//! The parser accepts all of CQL 3.4.7, including statements that Quorate does not execute, so that
+//! those can be rejected by [`name`](ast::Statement::name). `EXPLAIN CONSISTENCY statement` and
+//! `SETTLE ticket` are Quorate extensions.
 //!
 //! ```
 //! use quorate_cql::ast::Statement;

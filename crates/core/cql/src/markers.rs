@@ -22,30 +22,30 @@ use crate::ast::Update;
 use crate::ast::Using;
 
 impl Statement {
-    /// Its bind markers, by number: the n-th has index n.
+    /// Returns the bind markers of the statement, sorted: the n-th has index n.
     ///
     /// Only the statements that read and write data have any.
     pub fn bind_markers(&self) -> Vec<BindMarker> {
-        let mut found = Found(Vec::new());
-        found.statement(self);
-        found.0.sort_by_key(|marker| marker.index);
-        found.0
+        let mut collector = MarkerCollector(Vec::new());
+        collector.statement(self);
+        collector.0.sort_by_key(|marker| marker.index);
+        collector.0
     }
 }
 
 impl Modification {
-    /// Its bind markers, by number; in a batch the first need not be 0.
+    /// Returns the bind markers, sorted by index. Within a batch, the first index need not be 0.
     pub fn bind_markers(&self) -> Vec<BindMarker> {
-        let mut found = Found(Vec::new());
-        found.modification(self);
-        found.0.sort_by_key(|marker| marker.index);
-        found.0
+        let mut collector = MarkerCollector(Vec::new());
+        collector.modification(self);
+        collector.0.sort_by_key(|marker| marker.index);
+        collector.0
     }
 }
 
-struct Found(Vec<BindMarker>);
+struct MarkerCollector(Vec<BindMarker>);
 
-impl Found {
+impl MarkerCollector {
     fn statement(&mut self, statement: &Statement) {
         match statement {
             Statement::Rows(rows) => self.rows(rows),

@@ -1,21 +1,22 @@
-//! Tokens to a syntax tree, by recursive descent.
+//! A recursive-descent parser from tokens to a syntax tree.
 //!
-//! This file holds what all rules share: looking at tokens, names, depth and failures. The
-//! rules live in the folder, by kind of statement. A rule is a method that either takes its
-//! tokens and returns a node, or fails; only types in parentheses and names are ever looked
-//! at twice, so parsing takes time linear in the text.
+//! This file holds the helpers that all grammar rules share: lookahead, bind markers, depth limits
+//! and errors. The rules are in the submodules, by kind of statement. A rule is a method that
+//! either consumes its tokens and returns a node, or fails. Only parenthesised types and names are
+//! ever read twice, so parsing takes time linear in the text.
 //!
 //! # Invariants
 //!
 //! * **PA1** No rule nests deeper than [`NESTING_MAX`], no expression has more than
-//!   [`OPERATORS_MAX`] operators: a tree's height is at most their sum and a bit. No text has more
-//!   than [`TOKENS_MAX`] tokens: a tree takes many times the memory of a text of short ones.
+//!   [`OPERATORS_MAX`] operators: a tree's height is at most their sum plus a small constant. No
+//!   text has more than [`TOKENS_MAX`] tokens, because the tree for a text of short tokens takes
+//!   many times the memory of the text.
 //! * **PA2** Bind markers are numbered in the order of their tokens.
-//! * **PA3** A failure is a position and a reason; its text is made once, at the end.
+//! * **PA3** A failure is a position and a reason; its message is formatted once, at the end.
 
 mod access;
 mod describe;
-mod explain;
+mod diagnostics;
 mod expression;
 mod modify;
 mod name;
@@ -36,16 +37,17 @@ use crate::lexer::Token;
 use crate::lexer::TokenKind;
 use crate::lexer::tokens;
 
-/// How deep types, literals, terms and parentheses may nest.
+/// Maximum nesting depth of types, literals, terms and parentheses.
 pub const NESTING_MAX: u32 = 64;
 
-/// How many operators, fields and elements one expression may have, parts included.
+/// Maximum number of operators, field and element accesses in one expression, subexpressions
+/// included.
 pub const OPERATORS_MAX: u32 = 128;
 
-/// How many tokens a text may have; a comment is one.
+/// Maximum number of tokens in a text. A comment counts as one token.
 pub const TOKENS_MAX: usize = 300_000;
 
-/// How many tokens of a text are looked at when it is parsed: one more than [`TOKENS_MAX`] at most.
+/// Returns the number of tokens that parsing `text` reads, which is at most [`TOKENS_MAX`] + 1.
 pub fn count_tokens(text: &str) -> usize {
     tokens_read(text).count()
 }
@@ -78,7 +80,7 @@ fn parse<'a, T>(
             "the statement has more than {TOKENS_MAX} lexical tokens: split it, or prepare it and bind long lists as values"
         );
         parser.position = TOKENS_MAX;
-        return Err(parser.explain(&parser.refuse(message)));
+        return Err(parser.syntax_error(&parser.reject(message)));
     }
     parser.tokens.retain(|it| it.kind != TokenKind::Comment);
     let parsed = rule(&mut parser).and_then(|node| {
@@ -87,13 +89,13 @@ fn parse<'a, T>(
         }
         Ok(node)
     });
-    parsed.map_err(|failure| parser.explain(&failure))
+    parsed.map_err(|failure| parser.syntax_error(&failure))
 }
 
-/// What a rule returns.
+/// The result of a grammar rule.
 type Parsed<T> = Result<T, Failure>;
 
-/// Why a rule failed, and at which token.
+/// A failed grammar rule: the index of the offending token, and the reason.
 #[derive(Debug)]
 struct Failure {
     position: usize,
@@ -102,28 +104,28 @@ struct Failure {
 
 #[derive(Debug)]
 enum Reason {
-    /// Several things could stand here, none of them does.
+    /// The token matches none of several alternatives.
     NoViableAlternative,
-    /// One thing must stand here; its name in messages.
+    /// A specific token was expected; holds its name for the error message.
     Expected(String),
-    /// Well-formed, but refused.
-    Refused(String),
+    /// The input matches the grammar but is rejected with this message.
+    Rejected(String),
 }
 
 struct Parser<'a> {
     text: &'a str,
-    /// Without comments, once they are counted.
+    /// The tokens. Comments are removed after the token limit has been checked.
     tokens: Vec<Token>,
     position: usize,
     depth: u32,
-    /// Operators of the outermost expression that is being read.
+    /// Number of operators so far in the outermost expression being parsed.
     operators: u32,
     /// Whether bare names mean columns in the expression that is being read.
     reads_columns: bool,
     markers: usize,
 }
 
-/// Looking at tokens and taking them.
+/// Lookahead and token consumption.
 impl<'a> Parser<'a> {
     fn new(text: &'a str) -> Self {
         let tokens = tokens_read(text).collect();
@@ -139,14 +141,14 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// The kind of the token `ahead` tokens on.
+    /// Returns the kind of the token at lookahead `ahead`.
     fn kind(&self, ahead: usize) -> Option<TokenKind> {
         self.tokens
             .get(self.position + ahead)
             .map(|token| token.kind)
     }
 
-    /// The text of the token `ahead` tokens on; empty past the end.
+    /// Returns the text of the token at lookahead `ahead`, or an empty string past the end.
     fn word(&self, ahead: usize) -> &'a str {
         let range = self
             .tokens
@@ -155,7 +157,7 @@ impl<'a> Parser<'a> {
         range.and_then(|range| self.text.get(range)).unwrap_or("")
     }
 
-    /// Whether the token `ahead` tokens on is this keyword (upper case) or symbol.
+    /// Whether the token at lookahead `ahead` is this keyword (upper case) or symbol.
     fn at_ahead(&self, ahead: usize, wanted: &str) -> bool {
         match self.kind(ahead) {
             Some(TokenKind::Symbol) => self.word(ahead) == wanted,
@@ -184,7 +186,7 @@ impl<'a> Parser<'a> {
         found
     }
 
-    /// Takes all of these or none.
+    /// Consumes the whole sequence if it comes next, and nothing otherwise.
     fn accept_all(&mut self, wanted: &[&str]) -> bool {
         let found = self.at_all(wanted);
         self.position += if found { wanted.len() } else { 0 };
@@ -284,7 +286,7 @@ impl<'a> Parser<'a> {
     }
 }
 
-/// Depth and failures.
+/// Limits and error construction.
 impl Parser<'_> {
     /// Runs a rule one level deeper.
     fn nested<T>(&mut self, rule: impl FnOnce(&mut Self) -> Parsed<T>) -> Parsed<T> {
@@ -292,7 +294,7 @@ impl Parser<'_> {
             self.operators = 0;
         }
         if self.depth >= NESTING_MAX {
-            return Err(self.refuse(format!("nested deeper than {NESTING_MAX} levels")));
+            return Err(self.reject(format!("nested deeper than {NESTING_MAX} levels")));
         }
         self.depth += 1;
         let parsed = rule(self);
@@ -305,7 +307,7 @@ impl Parser<'_> {
         self.operators += 1;
         if self.operators > OPERATORS_MAX {
             let message = format!("more than {OPERATORS_MAX} operators in one expression");
-            return Err(self.refuse(message));
+            return Err(self.reject(message));
         }
         Ok(())
     }
@@ -317,7 +319,7 @@ impl Parser<'_> {
         })
     }
 
-    /// The failure that `wanted`, a keyword, symbol or kind of token, does not come next.
+    /// Builds the failure for a missing `wanted`, which is a keyword, a symbol or a kind of token.
     fn mismatch(&self, wanted: &str) -> Failure {
         let expected = match wanted {
             "TABLE" => "K_COLUMNFAMILY".to_owned(),
@@ -333,14 +335,14 @@ impl Parser<'_> {
         }
     }
 
-    fn refuse(&self, message: impl Into<String>) -> Failure {
-        Self::refuse_at(self.position, message)
+    fn reject(&self, message: impl Into<String>) -> Failure {
+        Self::reject_at(self.position, message)
     }
 
-    fn refuse_at(position: usize, message: impl Into<String>) -> Failure {
+    fn reject_at(position: usize, message: impl Into<String>) -> Failure {
         Failure {
             position,
-            reason: Reason::Refused(message.into()),
+            reason: Reason::Rejected(message.into()),
         }
     }
 }

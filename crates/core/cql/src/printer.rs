@@ -1,13 +1,13 @@
-//! A syntax tree back to CQL: `Display` for every node, in one canonical spelling.
+//! Prints a syntax tree as CQL: `Display` for every node, in one canonical spelling.
 //!
-//! Keywords are upper case, functions and types lower case, names quoted only where they must
-//! be, optional words that change nothing left out. Where DESCRIBE writes several lines, `{:#}`
-//! does. What a parser cannot produce still prints as something with the same meaning, or, for
-//! lists that are never empty, as something that does not parse.
+//! Keywords are upper case, functions and types are lower case, names are quoted only if necessary,
+//! and optional words without effect are omitted. `{:#}` uses the multi-line layout of DESCRIBE. A
+//! tree that the parser cannot produce still prints as text with the same meaning, except that an
+//! empty list where the grammar requires an item prints as text that does not parse.
 //!
 //! # Invariants
 //!
-//! * **PR1** What was parsed prints to text that parses to an equal tree.
+//! * **PR1** A parsed tree prints to text that parses to an equal tree.
 //! * **PR2** Markers print in the order of their numbers, so they are numbered the same again.
 
 mod access;
@@ -23,7 +23,7 @@ use std::fmt;
 use std::fmt::Display;
 use std::fmt::Formatter;
 
-/// Items with a separator between them.
+/// Writes `items` with `separator` between them.
 fn separated<T: Display>(f: &mut Formatter<'_>, items: &[T], separator: &str) -> fmt::Result {
     for (index, item) in items.iter().enumerate() {
         if index > 0 {
@@ -46,7 +46,7 @@ fn enclosed<T: Display>(
     f.write_str(close)
 }
 
-/// A name that quotes itself.
+/// An identifier that is quoted when displayed, if necessary.
 struct Name<'a>(&'a str);
 
 impl Display for Name<'_> {
@@ -55,12 +55,12 @@ impl Display for Name<'_> {
     }
 }
 
-/// Names that quote themselves.
+/// Wraps each identifier in a `Name`.
 fn names(names: &[String]) -> Vec<Name<'_>> {
     names.iter().map(|name| Name(name)).collect()
 }
 
-/// Two things with something between.
+/// Displays two values with a separator between them.
 struct Pair<'a, A, B>(&'a A, &'static str, &'a B);
 
 impl<A: Display, B: Display> Display for Pair<'_, A, B> {
@@ -77,7 +77,7 @@ fn entries<A, B>(pairs: &[(A, B)]) -> Vec<Pair<'_, A, B>> {
         .collect()
 }
 
-/// A word that is there or not, with a space before it.
+/// Returns `words` if `present`, and an empty string otherwise.
 fn optional(present: bool, words: &'static str) -> &'static str {
     if present { words } else { "" }
 }

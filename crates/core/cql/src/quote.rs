@@ -1,4 +1,4 @@
-//! Writing names and strings so that they are read back as they are.
+//! Quotes identifiers and strings so that they parse back unchanged.
 
 use crate::ast::NativeType;
 use crate::keywords::WordClass;
@@ -6,7 +6,7 @@ use crate::keywords::classify;
 use crate::parser::NO_FUNCTION_NAMES;
 use crate::parser::RESERVED_TYPE_NAMES;
 
-/// A name as CQL: bare when it is lower case and not reserved, else in double quotes.
+/// Formats an identifier: bare if it is lower case and not reserved, otherwise in double quotes.
 pub fn quote_identifier(name: &str) -> String {
     if is_bare(name) {
         name.to_owned()
@@ -15,12 +15,12 @@ pub fn quote_identifier(name: &str) -> String {
     }
 }
 
-/// A string as a CQL literal.
+/// Formats a string as a CQL string literal.
 pub fn quote_string(text: &str) -> String {
     in_quotes(text, '\'')
 }
 
-/// The name of a function; `token` is one although the word is reserved.
+/// Formats a function name. `token` stays bare although the word is reserved.
 pub(crate) fn quote_function(name: &str) -> String {
     let bare = name == "token" || (is_bare(name) && !NO_FUNCTION_NAMES.contains(&name));
     if bare {
@@ -30,7 +30,7 @@ pub(crate) fn quote_function(name: &str) -> String {
     }
 }
 
-/// The name of a user type: no bare word that means something in the place of a type.
+/// Formats a user type name, quoted if the bare word has another meaning in the position of a type.
 pub(crate) fn quote_user_type(name: &str) -> String {
     let taken = NativeType::from_name(name).is_some()
         || name == "count"
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn functions_and_types_quote_the_words_that_mean_something_in_their_place() {
+    fn function_and_type_names_quote_contextual_keywords() {
         assert_eq!(quote_function("token"), "token");
         assert_eq!(quote_function("ttl"), "\"ttl\"");
         assert_eq!(quote_user_type("int"), "\"int\"");

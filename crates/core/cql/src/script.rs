@@ -1,5 +1,5 @@
-//! Splits a script into statements without parsing them, for the shell: a semicolon inside a
-//! string, a `$$` body, a comment or a batch ends nothing.
+//! Splits a script into statements without parsing them, for the shell. A semicolon inside a
+//! string, a `$$` body, a comment or a batch does not end a statement.
 
 use crate::lexer::Token;
 use crate::lexer::TokenKind;
@@ -12,32 +12,32 @@ use std::ops::Range;
 pub struct ScriptStatement {
     /// Its bytes in the script, without the semicolon and without comments around it.
     pub range: Range<usize>,
-    /// Just after its semicolon, or the end of the script.
+    /// The offset just after the semicolon, or the end of the script.
     pub end: usize,
-    /// How it ends.
+    /// The terminator of the statement.
     pub ending: Ending,
 }
 
-/// How a statement of a script ends.
+/// The way in which a statement of a script ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Ending {
     /// With a semicolon.
     Semicolon,
-    /// With the script, and could go on.
+    /// At the end of the script, without a semicolon; more text could continue it.
     Open,
-    /// With the script, inside a batch that has no APPLY BATCH yet.
+    /// At the end of the script, inside a batch that has no APPLY BATCH yet.
     OpenBatch,
-    /// With the script, inside a string, quoted name or comment.
+    /// At the end of the script, inside a string, quoted name or comment.
     Inside(Unterminated),
 }
 
-/// The statements of a script.
+/// Splits `text` into statements.
 ///
-/// Only the last one can end without a semicolon; a line editor goes on asking for lines
-/// until it does not.
+/// Only the last statement can lack its semicolon. A line editor keeps reading lines until it has
+/// one.
 pub fn split_statements(text: &str) -> Vec<ScriptStatement> {
     let mut statements = Vec::new();
-    let mut current = Current::default();
+    let mut current = StatementScanner::default();
     for token in tokenize(text) {
         let word = text.get(token.range.clone()).unwrap_or("");
         if token.kind == TokenKind::Symbol && word == ";" && !current.in_batch() {
@@ -45,7 +45,7 @@ pub fn split_statements(text: &str) -> Vec<ScriptStatement> {
                 let (end, ending) = (token.range.end, Ending::Semicolon);
                 statements.push(ScriptStatement { range, end, ending });
             }
-            current = Current::default();
+            current = StatementScanner::default();
         } else {
             current.take(&token, word);
         }
@@ -63,37 +63,37 @@ pub fn split_statements(text: &str) -> Vec<ScriptStatement> {
 
 /// The statement that is being read.
 #[derive(Default)]
-struct Current {
+struct StatementScanner {
     /// From its first to its last token that is no comment.
     range: Option<Range<usize>>,
-    batch: Batch,
+    batch: BatchState,
     open: Option<Unterminated>,
 }
 
-/// How far `BEGIN … BATCH … APPLY BATCH` has been read.
+/// The position of the scanner within `BEGIN … BATCH … APPLY BATCH`.
 #[derive(Default, Clone, Copy, PartialEq, Eq)]
-enum Batch {
+enum BatchState {
     #[default]
     Start,
     Begin,
     Kind,
     Inside,
     Apply,
-    /// Applied, or no batch at all.
-    Over,
+    /// After APPLY BATCH, or in a statement that is not a batch.
+    Done,
 }
 
-impl Current {
+impl StatementScanner {
     fn in_batch(&self) -> bool {
-        matches!(self.batch, Batch::Inside | Batch::Apply)
+        matches!(self.batch, BatchState::Inside | BatchState::Apply)
     }
 
     fn take(&mut self, token: &Token, word: &str) {
         match token.kind {
             TokenKind::Comment => return,
-            TokenKind::Unterminated(what) => {
-                self.open = Some(what);
-                if what == Unterminated::Comment {
+            TokenKind::Unterminated(kind) => {
+                self.open = Some(kind);
+                if kind == Unterminated::Comment {
                     return;
                 }
             }
@@ -105,22 +105,24 @@ impl Current {
         }
         let is = |keyword: &str| word.eq_ignore_ascii_case(keyword);
         self.batch = match self.batch {
-            Batch::Start if is("BEGIN") => Batch::Begin,
+            BatchState::Start if is("BEGIN") => BatchState::Begin,
             // EXPLAIN CONSISTENCY stands before a whole statement.
-            Batch::Start if is("EXPLAIN") || is("CONSISTENCY") => Batch::Start,
-            Batch::Begin if is("UNLOGGED") || is("COUNTER") => Batch::Kind,
-            Batch::Begin | Batch::Kind if is("BATCH") => Batch::Inside,
-            Batch::Inside | Batch::Apply if is("APPLY") => Batch::Apply,
-            Batch::Apply if is("BATCH") => Batch::Over,
-            Batch::Inside | Batch::Apply => Batch::Inside,
-            Batch::Start | Batch::Begin | Batch::Kind | Batch::Over => Batch::Over,
+            BatchState::Start if is("EXPLAIN") || is("CONSISTENCY") => BatchState::Start,
+            BatchState::Begin if is("UNLOGGED") || is("COUNTER") => BatchState::Kind,
+            BatchState::Begin | BatchState::Kind if is("BATCH") => BatchState::Inside,
+            BatchState::Inside | BatchState::Apply if is("APPLY") => BatchState::Apply,
+            BatchState::Apply if is("BATCH") => BatchState::Done,
+            BatchState::Inside | BatchState::Apply => BatchState::Inside,
+            BatchState::Start | BatchState::Begin | BatchState::Kind | BatchState::Done => {
+                BatchState::Done
+            }
         };
     }
 
-    /// How the statement ends when the script ends here; `None` when there is none.
+    /// Returns how the statement ends if the script ends here, or `None` if no statement has begun.
     fn ending(&self) -> Option<Ending> {
-        if let Some(what) = self.open {
-            return Some(Ending::Inside(what));
+        if let Some(kind) = self.open {
+            return Some(Ending::Inside(kind));
         }
         self.range.as_ref()?;
         Some(if self.in_batch() {

@@ -1,4 +1,4 @@
-//! Who may do what: roles, users, identities, permissions.
+//! Syntax nodes for access control: roles, users, identities and permissions.
 //!
 //! Printing a role with a password prints the password; log the statement's
 //! [`name`](super::Statement::name) instead.
@@ -104,9 +104,9 @@ pub enum UserPassword {
 /// `ADD IDENTITY [IF NOT EXISTS] 'identity' TO ROLE 'role'`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AddIdentity {
-    /// The identity, of a certificate.
+    /// The identity of a client certificate.
     pub identity: String,
-    /// The role it stands for.
+    /// The role that the identity maps to.
     pub role: String,
     /// IF NOT EXISTS.
     pub if_not_exists: bool,
@@ -124,24 +124,24 @@ pub struct DropIdentity {
 /// `GRANT permissions ON resource TO role` or `REVOKE … FROM role`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Grant {
-    /// Which permissions.
+    /// The permissions to grant or revoke.
     pub permissions: Permissions,
-    /// On what.
+    /// The resource that they apply to.
     pub resource: Resource,
-    /// To or from whom.
+    /// The role that gains or loses them.
     pub role: String,
 }
 
 /// `GRANT role TO grantee` or `REVOKE role FROM grantee`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GrantRole {
-    /// The role given or taken.
+    /// The role to grant or revoke.
     pub role: String,
-    /// To or from whom.
+    /// The role that gains or loses it.
     pub grantee: String,
 }
 
-/// Which permissions are meant.
+/// The permissions named in GRANT, REVOKE or LIST.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Permissions {
     /// ALL
@@ -150,7 +150,7 @@ pub enum Permissions {
     Listed(Vec<Permission>),
 }
 
-/// What a permission is about.
+/// The resource that a permission applies to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Resource {
     /// `ALL KEYSPACES`
@@ -187,13 +187,13 @@ pub enum Resource {
 /// `LIST permissions [ON resource] [OF role] [NORECURSIVE]`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ListPermissions {
-    /// Which permissions.
+    /// The permissions to list.
     pub permissions: Permissions,
     /// ON.
     pub resource: Option<Resource>,
     /// OF.
     pub role: Option<String>,
-    /// Whether inherited ones count; not with NORECURSIVE.
+    /// Whether to include inherited permissions; false with NORECURSIVE.
     pub recursive: bool,
 }
 
@@ -202,6 +202,6 @@ pub struct ListPermissions {
 pub struct ListRoles {
     /// OF.
     pub role: Option<String>,
-    /// Whether inherited ones count; not with NORECURSIVE.
+    /// Whether to include inherited roles; false with NORECURSIVE.
     pub recursive: bool,
 }

@@ -1,13 +1,14 @@
-//! Values as they are written: constants, bind markers, columns, collections, calls, arithmetic.
+//! Syntax nodes for expressions: literals, bind markers, columns, collections, calls and
+//! arithmetic.
 
 use super::NativeType;
 use super::QualifiedName;
 use super::TypeName;
 
-/// A value.
+/// An expression.
 ///
-/// Where a row is at hand (in selections and GROUP BY) it may read columns. Everywhere else it is a
-/// *term*, and the parser lets no column, part of one or question about one stand in it.
+/// In selections and GROUP BY, an expression may read the columns of a row. Everywhere else it is a
+/// *term*, in which the parser rejects columns, their elements and fields, and cell metadata.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Expression {
     /// A column.
@@ -26,7 +27,7 @@ pub enum Expression {
     /// [`Expression::Column`]s, in terms too.
     MapOrUserType(Vec<(Expression, Expression)>),
     /// `(a, b)`, never empty. With one component it is either a tuple of one or a value in
-    /// parentheses; only the type it is meant for tells which.
+    /// parentheses; the expected type decides which.
     Tuple(Vec<Expression>),
     /// `count(*)`
     CountRows,
@@ -39,23 +40,23 @@ pub enum Expression {
     },
     /// `writetime(c)`, `maxwritetime(c)` or `ttl(c)`.
     CellMetadata {
-        /// Which of them.
+        /// The metadata to read.
         kind: CellMetadata,
         /// A column, or an element, slice or field of one.
         of: Box<Expression>,
     },
-    /// `(int)t`: says which type is meant, converts nothing.
+    /// `(int)t`: declares the type of a value without converting it.
     TypeHint {
-        /// The type meant.
+        /// The declared type.
         type_name: TypeName,
         /// The value.
         of: Box<Expression>,
     },
-    /// `CAST(t AS int)`: converts.
+    /// `CAST(t AS int)`: converts a value to another type.
     Cast {
         /// The value.
         of: Box<Expression>,
-        /// The type wanted.
+        /// The target type.
         target: NativeType,
     },
     /// `c.field`
@@ -97,15 +98,15 @@ pub enum Expression {
 /// A constant: its kind and its text.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Literal {
-    /// What it looked like.
+    /// The lexical kind.
     pub kind: LiteralKind,
-    /// Its text: of a string the content without quotes, `NaN`, `Infinity` and `-Infinity` in
-    /// that spelling, anything else as written (a blob with its `0x`).
+    /// The text: for a string, its content without quotes; `NaN`, `Infinity` and `-Infinity` in
+    /// that spelling; anything else as written (a blob with its `0x`).
     pub text: String,
 }
 
 impl Literal {
-    /// A literal of a kind.
+    /// Creates a literal of the given kind.
     pub fn new(kind: LiteralKind, text: impl Into<String>) -> Self {
         Self {
             kind,
@@ -119,7 +120,7 @@ impl Literal {
     }
 }
 
-/// What a literal looks like, before its column gives it a type.
+/// The lexical kind of a literal. Its CQL type is determined later, from the receiving column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LiteralKind {
     /// `'text'` or `$$text$$`
@@ -153,7 +154,7 @@ impl LiteralKind {
     }
 }
 
-/// A place for a value that arrives with the execution.
+/// A placeholder for a value that is bound when the statement is executed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BindMarker {
     /// Its position among the statement's markers, from 0.
@@ -162,7 +163,7 @@ pub struct BindMarker {
     pub name: Option<String>,
 }
 
-/// What can be asked about a cell besides its value.
+/// A function that reads the metadata of a cell instead of its value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum CellMetadata {
     /// `writetime`
@@ -212,7 +213,7 @@ impl ArithmeticOperator {
     }
 }
 
-/// How a column is compared, in WHERE and in IF.
+/// A comparison operator of a WHERE or IF clause.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Operator {
     /// `=`
@@ -240,7 +241,7 @@ pub enum Operator {
 }
 
 impl Operator {
-    /// The operator as written and as messages name it.
+    /// Returns the operator as it appears in CQL and in error messages.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Equal => "=",

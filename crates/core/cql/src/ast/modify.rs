@@ -1,4 +1,4 @@
-//! Writing: INSERT, UPDATE, DELETE and BATCH.
+//! Syntax nodes for writes: INSERT, UPDATE, DELETE and BATCH.
 
 use super::BindMarker;
 use super::Expression;
@@ -21,7 +21,7 @@ pub struct Using {
 pub struct Insert {
     /// The table.
     pub table: QualifiedName,
-    /// What is inserted.
+    /// The values to insert.
     pub source: InsertSource,
     /// IF NOT EXISTS.
     pub if_not_exists: bool,
@@ -29,7 +29,7 @@ pub struct Insert {
     pub using: Using,
 }
 
-/// Where an INSERT takes its values from.
+/// The values of an INSERT: a column list with VALUES, or a JSON document.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum InsertSource {
     /// `(a, b) VALUES (t, u)`; neither list is empty, their lengths may differ.
@@ -86,21 +86,21 @@ pub enum Assignment {
     Add {
         /// The column.
         column: String,
-        /// What is added.
+        /// The value to add.
         value: Expression,
     },
     /// `c = c - t` or `c -= t`
     Subtract {
         /// The column.
         column: String,
-        /// What is taken away.
+        /// The value to subtract or the elements to remove.
         value: Expression,
     },
     /// `c = t + c`: prepending to a list.
     Prepend {
         /// The column.
         column: String,
-        /// What is prepended.
+        /// The elements to prepend.
         value: Expression,
     },
     /// `c[k] = t`
@@ -149,13 +149,13 @@ pub enum IfClause {
 /// One condition of IF.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Condition {
-    /// What is looked at.
+    /// The column, element or field to test.
     pub target: Target,
-    /// What must hold of it.
+    /// The test that the target must pass.
     pub test: ConditionTest,
 }
 
-/// What must hold of a condition's target.
+/// The comparison that a condition applies to its target.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ConditionTest {
     /// `= t`, `!= t`, `< t`, `CONTAINS t`, …; LIKE does not occur, CONTAINS only with whole columns.
@@ -169,7 +169,7 @@ pub enum ConditionTest {
     In(InValues),
 }
 
-/// A column or a part of one: what DELETE deletes and IF compares.
+/// A column, element or field that DELETE removes or an IF condition tests.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Target {
     /// `c`
@@ -191,7 +191,7 @@ pub enum Target {
 }
 
 impl Target {
-    /// The column it is or belongs to.
+    /// Returns the column that the target is or belongs to.
     pub fn column(&self) -> &str {
         match self {
             Self::Column(column) | Self::Element { column, .. } | Self::Field { column, .. } => {
@@ -204,7 +204,7 @@ impl Target {
 /// `DELETE … FROM …`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Delete {
-    /// What is deleted of the rows; empty means the rows themselves.
+    /// The columns, elements and fields to delete; empty to delete whole rows.
     pub targets: Vec<Target>,
     /// The table.
     pub table: QualifiedName,
@@ -227,18 +227,18 @@ pub struct Batch {
     pub statements: Vec<Modification>,
 }
 
-/// How a batch promises to be applied.
+/// The kind of a batch, which determines its atomicity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum BatchKind {
-    /// All or nothing.
+    /// Atomic: all statements are applied, or none.
     Logged,
-    /// Each for itself.
+    /// Not atomic across partitions.
     Unlogged,
-    /// Counter updates, each for itself.
+    /// Counter updates; not atomic across partitions.
     Counter,
 }
 
-/// A statement that may stand in a batch.
+/// A statement that is allowed in a batch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Modification {
     /// `INSERT INTO …`

@@ -1,4 +1,5 @@
-//! Schema: keyspaces, tables, types, indexes, views, functions, aggregates, triggers.
+//! Syntax nodes for DDL: keyspaces, tables, types, indexes, views, functions, aggregates and
+//! triggers.
 
 use super::Direction;
 use super::Expression;
@@ -75,9 +76,9 @@ pub struct CopyTable {
     pub name: QualifiedName,
     /// IF NOT EXISTS.
     pub if_not_exists: bool,
-    /// The table that it is to be like.
+    /// The table whose definition is copied.
     pub source: QualifiedName,
-    /// What is to be different.
+    /// Properties that override those of the source table.
     pub properties: Properties,
 }
 
@@ -137,11 +138,11 @@ pub struct AlterTable {
     pub name: QualifiedName,
     /// IF EXISTS, of the table.
     pub if_exists: bool,
-    /// What to do.
+    /// The change to make.
     pub operation: AlterTableOperation,
 }
 
-/// What ALTER TABLE does.
+/// The change that an ALTER TABLE statement makes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AlterTableOperation {
     /// `ALTER column TYPE type`; parsed only to be refused.
@@ -207,11 +208,11 @@ pub struct AlterType {
     pub name: QualifiedName,
     /// IF EXISTS, of the type.
     pub if_exists: bool,
-    /// What to do.
+    /// The change to make.
     pub operation: AlterTypeOperation,
 }
 
-/// What ALTER TYPE does.
+/// The change that an ALTER TYPE statement makes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AlterTypeOperation {
     /// `ALTER field TYPE type`; parsed only to be refused.
@@ -246,11 +247,11 @@ pub struct CreateIndex {
     pub custom: bool,
     /// IF NOT EXISTS.
     pub if_not_exists: bool,
-    /// Its name; without one, one is made up from table and column.
+    /// The index name; if absent, it is derived from the table and the column.
     pub name: Option<String>,
     /// The table.
     pub table: QualifiedName,
-    /// What is indexed; may be empty for custom indexes.
+    /// The indexed columns; may be empty for custom indexes.
     pub targets: Vec<IndexTarget>,
     /// USING.
     pub class: Option<String>,
@@ -258,16 +259,16 @@ pub struct CreateIndex {
     pub properties: Properties,
 }
 
-/// What an index holds of a column.
+/// An indexed column, and the part of it that is indexed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IndexTarget {
-    /// Which part of it.
+    /// The indexed part of the column.
     pub kind: IndexTargetKind,
     /// The column.
     pub column: String,
 }
 
-/// Which part of a column is indexed.
+/// The part of a column that is indexed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum IndexTargetKind {
     /// `c`: the value; of a collection its values.
@@ -289,9 +290,9 @@ pub struct CreateMaterializedView {
     pub name: QualifiedName,
     /// IF NOT EXISTS.
     pub if_not_exists: bool,
-    /// The columns taken over.
+    /// The base table columns that the view includes.
     pub selection: Selection,
-    /// The table it is a view of.
+    /// The base table.
     pub base: QualifiedName,
     /// WHERE.
     pub where_clause: Vec<Relation>,
@@ -361,7 +362,7 @@ pub struct DropRoutine {
     pub name: QualifiedName,
     /// IF EXISTS.
     pub if_exists: bool,
-    /// The argument types that choose among several of one name, when written.
+    /// The argument types that select an overload, when written.
     pub arguments: Option<Vec<TypeName>>,
 }
 

@@ -1,4 +1,4 @@
-//! Reading: SELECT, its selectors and its WHERE, which UPDATE and DELETE share.
+//! Syntax nodes for SELECT, its selectors, and the WHERE clause, which UPDATE and DELETE share.
 
 use super::Expression;
 use super::InValues;
@@ -12,7 +12,7 @@ pub struct Select {
     pub json: bool,
     /// Whether only distinct partitions are wanted.
     pub distinct: bool,
-    /// What is selected.
+    /// The selection clause.
     pub selection: Selection,
     /// FROM.
     pub table: QualifiedName,
@@ -30,7 +30,7 @@ pub struct Select {
     pub allow_filtering: bool,
 }
 
-/// What follows SELECT.
+/// The selection clause of a SELECT.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Selection {
     /// `*`
@@ -42,7 +42,7 @@ pub enum Selection {
 /// One selected expression.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SelectItem {
-    /// What is computed.
+    /// The expression to evaluate.
     pub expression: Expression,
     /// `AS alias`.
     pub alias: Option<String>,

@@ -1,4 +1,4 @@
-//! Names of types as they are written: `frozen<map<text, list<ks.address>>>`.
+//! Syntax nodes for type names, such as `frozen<map<text, list<ks.address>>>`.
 
 use super::QualifiedName;
 
@@ -25,7 +25,7 @@ pub enum TypeName {
     Custom(String),
 }
 
-/// The types that need no declaration.
+/// A built-in scalar type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum NativeType {
     /// `ascii`
@@ -73,7 +73,7 @@ pub enum NativeType {
 }
 
 impl NativeType {
-    /// All of them, by name.
+    /// All native types, sorted by name.
     pub const ALL: [Self; 21] = [
         Self::Ascii,
         Self::Bigint,
@@ -125,7 +125,7 @@ impl NativeType {
         }
     }
 
-    /// The type of this name, in any case.
+    /// Returns the type with this name, ignoring case.
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL
             .into_iter()

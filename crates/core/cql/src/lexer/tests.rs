@@ -1,4 +1,4 @@
-//! Tokens of every kind, positions, and text that ends too early.
+//! Lexer tests: every token kind, token positions, and unterminated input.
 
 use super::*;
 use proptest::prelude::*;
@@ -42,7 +42,7 @@ fn words_are_reserved_keywords_or_names() {
 }
 
 #[test]
-fn numbers_have_no_sign_and_ranges_are_no_floats() {
+fn numbers_are_unsigned_and_ranges_are_not_floats() {
     assert_eq!(lexed("-12"), "symbol:- integer:12");
     assert_eq!(
         lexed("1. 1.5 1e3 1.e-3 1E+3"),
@@ -55,7 +55,7 @@ fn numbers_have_no_sign_and_ranges_are_no_floats() {
 }
 
 #[test]
-fn a_uuid_is_one_token_whatever_it_begins_with() {
+fn uuid_starting_with_digit_or_letter_is_one_token() {
     for uuid in [
         "550e8400-e29b-41d4-a716-446655440000",
         "ABCDEF01-0000-0000-0000-000000000000",
@@ -92,7 +92,7 @@ fn durations_are_numbers_with_units_or_iso_periods() {
 }
 
 #[test]
-fn strings_hold_anything_but_their_end() {
+fn strings_extend_to_their_closing_delimiter() {
     assert_eq!(lexed("'it''s' ''"), "string:'it''s' string:''");
     assert_eq!(lexed("$$a'b;$c$$ x"), "string:$$a'b;$c$$ name:x");
     assert_eq!(lexed("'a;--b"), "open:'a;--b");
@@ -101,7 +101,7 @@ fn strings_hold_anything_but_their_end() {
 }
 
 #[test]
-fn comments_end_with_their_line_or_mark() {
+fn comments_end_at_newline_or_closing_delimiter() {
     assert_eq!(
         lexed("a--b\nc//d\ne"),
         "name:a comment:--b name:c comment://d name:e"
@@ -113,7 +113,7 @@ fn comments_end_with_their_line_or_mark() {
 }
 
 #[test]
-fn symbols_are_as_long_as_they_can_be() {
+fn symbols_use_longest_match() {
     assert_eq!(
         lexed("a+=1,b-=2<=>=!==="),
         "name:a symbol:+= integer:1 symbol:, name:b symbol:-= integer:2 symbol:<= symbol:>= \

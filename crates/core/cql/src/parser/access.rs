@@ -1,4 +1,4 @@
-//! Roles, users, identities, permissions.
+//! Grammar rules for roles, users, identities and permissions.
 
 use super::Parsed;
 use super::Parser;
@@ -71,7 +71,7 @@ impl Parser<'_> {
         });
         if passwords.count() > 1 {
             let message = "Options for passwords are mutually exclusive";
-            return Err(Self::refuse_at(start, message));
+            return Err(Self::reject_at(start, message));
         }
         Ok(options)
     }
@@ -224,7 +224,7 @@ impl Parser<'_> {
         self.role_change("FROM").map(RoleStatement::RevokeRole)
     }
 
-    /// Whether a permission comes next and not a role of that name, after which `word` stands.
+    /// Whether a permission comes next, rather than a role of the same name followed by `word`.
     fn at_permission(&self, word: &str) -> bool {
         let permission = Permission::ALL
             .into_iter()
@@ -275,7 +275,7 @@ impl Parser<'_> {
     fn resource(&mut self) -> Parsed<Resource> {
         if self.at("ALL") && !self.at_ahead(1, ".") {
             self.expect("ALL")?;
-            return self.all_of_a_kind();
+            return self.wildcard_resource();
         }
         if self.accept_keyspace() {
             return self.keyspace_name().map(Resource::Keyspace);
@@ -302,13 +302,13 @@ impl Parser<'_> {
         self.table_name().map(Resource::Table)
     }
 
-    fn all_of_a_kind(&mut self) -> Parsed<Resource> {
+    fn wildcard_resource(&mut self) -> Parsed<Resource> {
         if self.accept("KEYSPACES") {
             return Ok(Resource::AllKeyspaces);
         }
         if self.accept("TABLES") || self.accept("COLUMNFAMILIES") {
             self.expect("IN")?;
-            return self.keyspace_after_its_word().map(Resource::AllTables);
+            return self.keyword_and_keyspace_name().map(Resource::AllTables);
         }
         if self.accept("ROLES") {
             return Ok(Resource::AllRoles);
@@ -318,12 +318,14 @@ impl Parser<'_> {
         }
         self.expect("FUNCTIONS")?;
         if self.accept("IN") {
-            return self.keyspace_after_its_word().map(Resource::AllFunctionsIn);
+            return self
+                .keyword_and_keyspace_name()
+                .map(Resource::AllFunctionsIn);
         }
         Ok(Resource::AllFunctions)
     }
 
-    fn keyspace_after_its_word(&mut self) -> Parsed<String> {
+    fn keyword_and_keyspace_name(&mut self) -> Parsed<String> {
         if !self.accept_keyspace() {
             return Err(self.mismatch("KEYSPACE"));
         }

@@ -1,4 +1,4 @@
-//! DESCRIBE.
+//! Grammar rules for DESCRIBE.
 
 use super::Parsed;
 use super::Parser;
@@ -66,7 +66,7 @@ impl Parser<'_> {
         self.table_name().map(DescribeTarget::Named)
     }
 
-    /// The targets of one word, which win over tables of that name.
+    /// Parses a one-word target such as `TABLES`. It takes precedence over a table of that name.
     fn describe_list(&mut self) -> Option<DescribeTarget> {
         let target = match self.word(0).to_ascii_uppercase().as_str() {
             "CLUSTER" => DescribeTarget::Cluster,

@@ -1,7 +1,7 @@
-//! Expressions: over the columns of a row, or terms, which need none.
+//! Grammar rules for expressions: selectors, which may read columns, and terms, which may not.
 //!
-//! There is one grammar. What it takes of columns is decided where an expression begins
-//! ([`Parser::term`], [`Parser::selector`]) and holds for all that is inside it.
+//! Both share one grammar. The entry point ([`Parser::term`] or [`Parser::selector`]) decides
+//! whether columns are allowed, for the expression and all its subexpressions.
 
 use super::Parsed;
 use super::Parser;
@@ -15,25 +15,25 @@ use crate::ast::Operator;
 use crate::lexer::TokenKind;
 
 impl Parser<'_> {
-    /// A value that needs no row: its bare names are functions.
+    /// Parses a term: an expression without columns, in which a bare name is a function.
     pub(super) fn term(&mut self) -> Parsed<Expression> {
         self.expression(false)
     }
 
-    /// An expression over the columns of a row.
+    /// Parses a selector: an expression that may read the columns of a row.
     pub(super) fn selector(&mut self) -> Parsed<Expression> {
         self.expression(true)
     }
 
     fn expression(&mut self, reads_columns: bool) -> Parsed<Expression> {
         let outside = std::mem::replace(&mut self.reads_columns, reads_columns);
-        let expression = self.part();
+        let expression = self.subexpression();
         self.reads_columns = outside;
         expression
     }
 
-    /// An expression inside another.
-    fn part(&mut self) -> Parsed<Expression> {
+    /// Parses a subexpression, one nesting level deeper.
+    fn subexpression(&mut self) -> Parsed<Expression> {
         self.nested(Self::sum)
     }
 
@@ -64,14 +64,14 @@ impl Parser<'_> {
         }
         let base = self.simple()?;
         if self.reads_columns {
-            self.parts_of(base)
+            self.accessors(base)
         } else {
             Ok(base)
         }
     }
 
     /// Any number of `.field`, `[key]` and `[from..to]` after a value.
-    fn parts_of(&mut self, base: Expression) -> Parsed<Expression> {
+    fn accessors(&mut self, base: Expression) -> Parsed<Expression> {
         let mut expression = base;
         loop {
             if self.accept(".") {
@@ -126,7 +126,9 @@ impl Parser<'_> {
             return Ok(Expression::Marker(marker));
         }
         if self.at("[") {
-            return self.enclosed("[", "]", Self::part).map(Expression::List);
+            return self
+                .enclosed("[", "]", Self::subexpression)
+                .map(Expression::List);
         }
         if self.at("{") {
             return self.braced();
@@ -136,15 +138,17 @@ impl Parser<'_> {
                 let of = Box::new(self.nested(Self::simple)?);
                 return Ok(Expression::TypeHint { type_name, of });
             }
-            return self.parenthesised(Self::part).map(Expression::Tuple);
+            return self
+                .parenthesised(Self::subexpression)
+                .map(Expression::Tuple);
         }
         if self.reads_columns
-            && let Some(question) = self.question_about_cells()?
+            && let Some(call) = self.count_or_cell_metadata()?
         {
-            return Ok(question);
+            return Ok(call);
         }
         if self.accept_all(&["CAST", "("]) {
-            let of = Box::new(self.part()?);
+            let of = Box::new(self.subexpression()?);
             self.expect("AS")?;
             let target = self.native_type()?;
             self.expect(")")?;
@@ -152,7 +156,7 @@ impl Parser<'_> {
         }
         if self.at_call(0).is_some() {
             let name = self.function_name()?;
-            let arguments = self.enclosed("(", ")", Self::part)?;
+            let arguments = self.enclosed("(", ")", Self::subexpression)?;
             return Ok(Expression::Function { name, arguments });
         }
         if self.reads_columns {
@@ -163,7 +167,7 @@ impl Parser<'_> {
     }
 
     /// `count(*)`, `writetime(c)` and the like, when one comes next.
-    fn question_about_cells(&mut self) -> Parsed<Option<Expression>> {
+    fn count_or_cell_metadata(&mut self) -> Parsed<Option<Expression>> {
         if self.accept_all(&["COUNT", "(", "*", ")"]) {
             return Ok(Some(Expression::CountRows));
         }
@@ -174,7 +178,7 @@ impl Parser<'_> {
         ] {
             if self.accept_all(&[kind.as_str(), "("]) {
                 let column = Expression::Column(self.column()?);
-                let of = Box::new(self.parts_of(column)?);
+                let of = Box::new(self.accessors(column)?);
                 self.expect(")")?;
                 return Ok(Some(Expression::CellMetadata { kind, of }));
             }
@@ -182,7 +186,7 @@ impl Parser<'_> {
         Ok(None)
     }
 
-    /// `(a, b)`, where nothing else than a tuple can be meant.
+    /// Parses `(a, b)` in a position where only a tuple is valid.
     pub(super) fn tuple(&mut self) -> Parsed<Expression> {
         if !self.at("(") {
             return self.no_viable();
@@ -202,19 +206,19 @@ impl Parser<'_> {
         if self.accept("}") {
             return Ok(Expression::Set(Vec::new()));
         }
-        let first = self.part()?;
+        let first = self.subexpression()?;
         let braced = if self.accept(":") {
-            let mut entries = vec![(first, self.part()?)];
+            let mut entries = vec![(first, self.subexpression()?)];
             while self.accept(",") {
-                let key = self.part()?;
+                let key = self.subexpression()?;
                 self.expect(":")?;
-                entries.push((key, self.part()?));
+                entries.push((key, self.subexpression()?));
             }
             Expression::MapOrUserType(entries)
         } else {
             let mut elements = vec![first];
             while self.accept(",") {
-                elements.push(self.part()?);
+                elements.push(self.subexpression()?);
             }
             Expression::Set(elements)
         };
@@ -225,10 +229,10 @@ impl Parser<'_> {
     fn field_value(&mut self) -> Parsed<(Expression, Expression)> {
         let field = self.identifier()?;
         self.expect(":")?;
-        Ok((Expression::Column(field), self.part()?))
+        Ok((Expression::Column(field), self.subexpression()?))
     }
 
-    /// Whether a bare column comes `ahead` tokens on, not the call of a function.
+    /// Whether the token at lookahead `ahead` is a column reference rather than a function call.
     pub(super) fn at_column_reference(&self, ahead: usize) -> bool {
         let cast = self.at_ahead(ahead, "CAST") && self.at_ahead(ahead + 1, "(");
         self.at_column(ahead) && !cast && self.at_call(ahead).is_none()
@@ -268,7 +272,7 @@ impl Parser<'_> {
         }
     }
 
-    /// Whether the token `ahead` tokens on is a number that may have a sign.
+    /// Whether the token at lookahead `ahead` is a number, which a minus sign may precede.
     pub(super) fn at_unsigned_number(&self, ahead: usize) -> bool {
         let number = matches!(
             self.kind(ahead),
@@ -304,7 +308,7 @@ impl Parser<'_> {
             Some(TokenKind::Boolean) => Literal::new(LiteralKind::Boolean, word),
             Some(TokenKind::Uuid) => Literal::new(LiteralKind::Uuid, word),
             Some(TokenKind::Hex) => Literal::new(LiteralKind::Hex, word),
-            // A NaN has no sign that anyone could see.
+            // The sign of a NaN is not observable, so it is dropped.
             _ if self.at("NAN") => Literal::new(LiteralKind::Float, "NaN"),
             _ => Literal::new(LiteralKind::Float, format!("{sign}Infinity")),
         };
@@ -312,7 +316,7 @@ impl Parser<'_> {
         Ok(literal)
     }
 
-    /// An integer or a marker, as LIMIT and USING want them.
+    /// Parses an integer literal or a bind marker, as in LIMIT and USING.
     pub(super) fn integer_or_marker(&mut self) -> Parsed<Expression> {
         if let Some(marker) = self.marker()? {
             return Ok(Expression::Marker(marker));

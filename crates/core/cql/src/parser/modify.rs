@@ -1,4 +1,4 @@
-//! INSERT, UPDATE, DELETE, BATCH.
+//! Grammar rules for INSERT, UPDATE, DELETE and BATCH.
 
 use super::Failure;
 use super::Parsed;
@@ -77,7 +77,7 @@ impl Parser<'_> {
                 return Err(self.mismatch("TIMESTAMP"));
             };
             if option.is_some() {
-                return Err(Self::refuse_at(
+                return Err(Self::reject_at(
                     start,
                     format!("{name} is given more than once"),
                 ));
@@ -98,7 +98,7 @@ impl Parser<'_> {
         let assignments = self.list(Self::assignment)?;
         if let Some(column) = incompatible(&assignments) {
             let message = format!("Multiple incompatible setting of column {column}");
-            return Err(Self::refuse_at(start, message));
+            return Err(Self::reject_at(start, message));
         }
         let where_clause = self.required_where()?;
         let condition = self.if_clause()?;
@@ -149,7 +149,7 @@ impl Parser<'_> {
         self.no_viable()
     }
 
-    /// What follows `column =`: a term, `column + t`, `column - t` or `t + column`.
+    /// Parses the right side of `column =`: a term, `column + t`, `column - t` or `t + column`.
     fn whole_assignment(&mut self, column: String) -> Parsed<Assignment> {
         let start = self.position;
         if !self.at_column_reference(0) {
@@ -158,7 +158,7 @@ impl Parser<'_> {
                 return Ok(Assignment::Set { column, value });
             }
             if self.column()? != column {
-                return Err(only_own_column(start, "X = <value> + X"));
+                return Err(other_column_error(start, "X = <value> + X"));
             }
             return Ok(Assignment::Prepend { column, value });
         }
@@ -171,8 +171,8 @@ impl Parser<'_> {
         match (same, adds) {
             (true, true) => Ok(Assignment::Add { column, value }),
             (true, false) => Ok(Assignment::Subtract { column, value }),
-            (false, true) => Err(only_own_column(start, "X = X + <value>")),
-            (false, false) => Err(only_own_column(start, "X = X - <value>")),
+            (false, true) => Err(other_column_error(start, "X = X + <value>")),
+            (false, false) => Err(other_column_error(start, "X = X - <value>")),
         }
     }
 
@@ -286,12 +286,12 @@ impl Parser<'_> {
     }
 }
 
-fn only_own_column(position: usize, form: &str) -> Failure {
+fn other_column_error(position: usize, form: &str) -> Failure {
     let message = format!("Only expressions of the form {form} are supported.");
-    Parser::refuse_at(position, message)
+    Parser::reject_at(position, message)
 }
 
-/// The first column that is set in two ways that contradict each other.
+/// Returns the first column with conflicting assignments.
 fn incompatible(assignments: &[Assignment]) -> Option<&str> {
     let mut touched = BTreeSet::new();
     let mut replaced = BTreeSet::new();

@@ -1,4 +1,4 @@
-//! Names and the literals that stand for names.
+//! Grammar rules for identifiers, qualified names, and string literals used as names.
 
 use super::Parsed;
 use super::Parser;
@@ -17,7 +17,7 @@ pub(crate) const NO_FUNCTION_NAMES: [&str; 7] = [
     "writetime",
 ];
 
-/// Words kept back as names of types that may come.
+/// Words reserved as the names of future types.
 pub(crate) const RESERVED_TYPE_NAMES: [&str; 7] = [
     "bitstring",
     "byte",
@@ -29,7 +29,7 @@ pub(crate) const RESERVED_TYPE_NAMES: [&str; 7] = [
 ];
 
 impl Parser<'_> {
-    /// Whether the token `ahead` tokens on can be a name.
+    /// Whether the token at lookahead `ahead` can be an identifier.
     pub(super) fn at_name(&self, ahead: usize) -> bool {
         match self.kind(ahead) {
             Some(TokenKind::Identifier | TokenKind::Keyword) => true,
@@ -38,12 +38,13 @@ impl Parser<'_> {
         }
     }
 
-    /// Whether the token `ahead` tokens on can be a column; `""` can, for tables of old.
+    /// Whether the token at lookahead `ahead` can be a column name. Legacy tables may have a column
+    /// named `""`.
     pub(super) fn at_column(&self, ahead: usize) -> bool {
         self.at_name(ahead) || self.kind(ahead) == Some(TokenKind::QuotedIdentifier)
     }
 
-    /// A name: a word that is not reserved, folded, or a quoted one, kept.
+    /// Parses an identifier. An unquoted one is folded to lower case; a quoted one keeps its case.
     pub(super) fn identifier(&mut self) -> Parsed<String> {
         if !self.at_name(0) {
             return self.no_viable();
@@ -70,11 +71,11 @@ impl Parser<'_> {
         }
     }
 
-    /// The name of a keyspace, table, index, …: nothing that could be bound.
+    /// Parses the name of a keyspace, table, index or similar object, and rejects a bind marker.
     pub(super) fn unbound_name(&mut self, kind: &str) -> Parsed<String> {
         if self.at("?") {
             let message = format!("Bind variables cannot be used for {kind} names");
-            return Err(self.refuse(message));
+            return Err(self.reject(message));
         }
         self.identifier()
     }
@@ -97,7 +98,8 @@ impl Parser<'_> {
         self.unbound_name("keyspace")
     }
 
-    /// `[keyspace.]name` of a user type: no native type, no word kept back.
+    /// Parses `[keyspace.]name` of a user type. Native and reserved type names are rejected unless
+    /// quoted.
     pub(super) fn user_type_name(&mut self) -> Parsed<QualifiedName> {
         let keyspace = if self.at_ahead(1, ".") {
             let keyspace = self.identifier()?;
@@ -114,7 +116,7 @@ impl Parser<'_> {
         }
         if unquoted && RESERVED_TYPE_NAMES.contains(&word.as_str()) {
             let message = format!("Invalid (reserved) user type name {word}");
-            return Err(self.refuse(message));
+            return Err(self.reject(message));
         }
         Ok(QualifiedName {
             keyspace,
@@ -122,7 +124,7 @@ impl Parser<'_> {
         })
     }
 
-    /// How many tokens the function name that comes next has, when a call comes next.
+    /// If a function call begins at lookahead `ahead`, returns the number of tokens in its name.
     pub(super) fn at_call(&self, ahead: usize) -> Option<usize> {
         if self.at_function_word(ahead) && self.at_ahead(ahead + 1, "(") {
             return Some(1);
@@ -185,7 +187,7 @@ impl Parser<'_> {
             }
             Some(TokenKind::QuotedIdentifier) => {
                 let message = "Quoted strings are not supported for user names and identities";
-                Err(self.refuse(message))
+                Err(self.reject(message))
             }
             _ => self.no_viable(),
         }
@@ -202,7 +204,7 @@ impl Parser<'_> {
     }
 }
 
-/// What a string literal holds.
+/// Returns the content of a string literal, without quotes and escapes.
 pub(super) fn string_content(literal: &str) -> String {
     let dollars = literal
         .strip_prefix("$$")
@@ -213,7 +215,7 @@ pub(super) fn string_content(literal: &str) -> String {
     }
 }
 
-/// Takes the quotes off and halves the doubled ones inside.
+/// Removes the enclosing quotes and unescapes doubled quotes.
 fn unquote(quoted: &str, quote: char) -> String {
     let inner = quoted.strip_prefix(quote).unwrap_or(quoted);
     let inner = inner.strip_suffix(quote).unwrap_or(inner);

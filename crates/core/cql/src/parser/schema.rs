@@ -1,4 +1,4 @@
-//! Types, indexes, views, functions, aggregates, triggers, and what drops them.
+//! Grammar rules for types, indexes, views, functions, aggregates and triggers, and for DROP TABLE.
 
 use super::Parsed;
 use super::Parser;
@@ -21,7 +21,7 @@ use crate::ast::SchemaStatement;
 use crate::ast::TypeName;
 use crate::lexer::TokenKind;
 
-/// Dropping.
+/// DROP statements.
 impl Parser<'_> {
     /// `[IF EXISTS] name`.
     fn drop_named(&mut self, name: fn(&mut Self) -> Parsed<QualifiedName>) -> Parsed<DropNamed> {

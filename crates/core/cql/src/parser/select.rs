@@ -1,4 +1,4 @@
-//! SELECT, selectors, and WHERE.
+//! Grammar rules for SELECT, its selectors, and WHERE.
 
 use super::Parsed;
 use super::Parser;
@@ -61,8 +61,8 @@ impl Parser<'_> {
         }))
     }
 
-    /// JSON and DISTINCT are columns too when what follows is no selection; `json - a` selects
-    /// `-a` as JSON.
+    /// Consumes the modifier JSON or DISTINCT. The word is a column name instead if no selection
+    /// follows it; `json - a` selects `-a` as JSON.
     fn accept_modifier(&mut self, word: &str) -> bool {
         let continues_an_expression = ["FROM", ",", ".", "+", "/", "%"]
             .into_iter()
@@ -148,7 +148,7 @@ impl Parser<'_> {
         }
     }
 
-    /// One relation, or the two that BETWEEN is.
+    /// Parses one relation. BETWEEN yields two, one for each bound.
     fn relation(&mut self) -> Parsed<(Relation, Option<Relation>)> {
         if self.accept("TOKEN") {
             let columns = self.parenthesised(Self::column)?;

@@ -1,4 +1,4 @@
-//! Which statement it is.
+//! The top-level grammar rule: dispatches on the first keywords of a statement.
 
 use super::Parsed;
 use super::Parser;
@@ -7,7 +7,7 @@ use crate::ast::Statement;
 use crate::lexer::TokenKind;
 
 impl Parser<'_> {
-    /// Any statement, EXPLAIN CONSISTENCY before it or not.
+    /// Parses any statement, optionally prefixed with EXPLAIN CONSISTENCY.
     pub(super) fn statement(&mut self) -> Parsed<Statement> {
         if self.accept_all(&["EXPLAIN", "CONSISTENCY"]) {
             let explained = Box::new(self.plain_statement()?);
@@ -24,13 +24,13 @@ impl Parser<'_> {
                 "Bind variables are not allowed in {} statements",
                 statement.name()
             );
-            return Err(Self::refuse_at(start, message));
+            return Err(Self::reject_at(start, message));
         }
         Ok(statement)
     }
 
     fn any_statement(&mut self) -> Parsed<Statement> {
-        // Quoted or not a word at all, nothing matches and the end of the chain refuses it.
+        // A quoted name or a symbol matches no keyword, so the last arm rejects it.
         let first = self.word(0).to_ascii_uppercase();
         match first.as_str() {
             "SELECT" => self.rows(Self::select, RowStatement::Select),

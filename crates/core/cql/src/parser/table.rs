@@ -1,4 +1,4 @@
-//! Keyspaces and tables, and the properties they share with everything else.
+//! Grammar rules for keyspaces and tables, and for the property lists that other statements share.
 
 use super::Parsed;
 use super::Parser;
@@ -93,7 +93,7 @@ impl Parser<'_> {
         Ok(SchemaStatement::CreateTable(Box::new(create)))
     }
 
-    /// Columns and keys in parentheses, in any order; a comma too many is overlooked.
+    /// Parses the parenthesised columns and primary keys, in any order. Extra commas are ignored.
     fn table_body(&mut self) -> Parsed<(Vec<ColumnDefinition>, Vec<PrimaryKey>)> {
         let (mut columns, mut keys) = (Vec::new(), Vec::new());
         self.expect("(")?;
@@ -192,7 +192,7 @@ impl Parser<'_> {
             } else if self.at_ahead(1, "=") && (self.at("ID") || self.word(0) == "\"id\"") {
                 let start = self.position;
                 if options.id.replace(self.table_id()?).is_some() {
-                    return Err(repeated(start, "id"));
+                    return Err(duplicate_property(start, "id"));
                 }
             } else {
                 options.properties.push(self.property()?);
@@ -201,7 +201,7 @@ impl Parser<'_> {
                 break;
             }
         }
-        self.refuse_repetition(&options.properties)?;
+        self.reject_duplicates(&options.properties)?;
         Ok(options)
     }
 
@@ -221,7 +221,7 @@ impl Parser<'_> {
         self.expect("=")?;
         let start = self.position;
         let literal = self.literal()?;
-        Uuid::try_parse(&literal.text).map_err(|_| Self::refuse_at(start, "Invalid table id"))
+        Uuid::try_parse(&literal.text).map_err(|_| Self::reject_at(start, "Invalid table id"))
     }
 }
 
@@ -230,14 +230,14 @@ impl Parser<'_> {
     /// `name = value AND …`.
     pub(super) fn properties(&mut self) -> Parsed<Properties> {
         let properties = self.conjunction(Self::property)?;
-        self.refuse_repetition(&properties)?;
+        self.reject_duplicates(&properties)?;
         Ok(properties)
     }
 
-    fn refuse_repetition(&self, properties: &Properties) -> Parsed<()> {
+    fn reject_duplicates(&self, properties: &Properties) -> Parsed<()> {
         let mut seen = BTreeSet::new();
         match properties.iter().find(|(name, _)| !seen.insert(name)) {
-            Some((name, _)) => Err(repeated(self.position.saturating_sub(1), name)),
+            Some((name, _)) => Err(duplicate_property(self.position.saturating_sub(1), name)),
             None => Ok(()),
         }
     }
@@ -252,7 +252,7 @@ impl Parser<'_> {
             self.position += 1;
             PropertyValue::Literal(Literal::string(word))
         } else {
-            self.refuse_marker("Invalid property value")?;
+            self.reject_marker("Invalid property value")?;
             PropertyValue::Literal(self.literal()?)
         };
         Ok((name, value))
@@ -262,29 +262,29 @@ impl Parser<'_> {
     pub(super) fn literal_map(&mut self) -> Parsed<Vec<(Literal, Literal)>> {
         let start = self.position;
         let entries = self.enclosed("{", "}", |parser| {
-            parser.refuse_marker("Invalid property name")?;
+            parser.reject_marker("Invalid property name")?;
             let key = parser.literal()?;
             parser.expect(":")?;
-            parser.refuse_marker("Invalid property value")?;
+            parser.reject_marker("Invalid property value")?;
             Ok((key, parser.literal()?))
         })?;
         let mut seen = BTreeSet::new();
         match entries.iter().find(|(key, _)| !seen.insert(&key.text)) {
             Some((key, _)) => {
                 let message = format!("Multiple definition for property {}", key.text);
-                Err(Self::refuse_at(start, message))
+                Err(Self::reject_at(start, message))
             }
             None => Ok(entries),
         }
     }
 
-    fn refuse_marker(&mut self, what: &str) -> Parsed<()> {
+    fn reject_marker(&mut self, context: &str) -> Parsed<()> {
         let start = self.position;
         if self.marker()?.is_none() {
             return Ok(());
         }
-        let message = format!("{what}: ? (bind variables are not supported in DDL queries)");
-        Err(Self::refuse_at(start, message))
+        let message = format!("{context}: ? (bind variables are not supported in DDL queries)");
+        Err(Self::reject_at(start, message))
     }
 }
 
@@ -370,7 +370,7 @@ impl Parser<'_> {
             let literal = self.literal()?;
             let Ok(parsed) = literal.text.parse() else {
                 let message = format!("Invalid timestamp value: {}", literal.text);
-                return Err(Self::refuse_at(start, message));
+                return Err(Self::reject_at(start, message));
             };
             timestamp = Some(parsed);
         }
@@ -389,8 +389,8 @@ impl Parser<'_> {
     }
 }
 
-fn repeated(position: usize, name: &str) -> super::Failure {
-    Parser::refuse_at(
+fn duplicate_property(position: usize, name: &str) -> super::Failure {
+    Parser::reject_at(
         position,
         format!("Multiple definitions for property '{name}'"),
     )

@@ -1,4 +1,4 @@
-//! Every statement parsed and printed, every malformed one refused in its place, and no text that makes it panic.
+//! Parser tests: canonical printing, error messages and positions, limits, and arbitrary input.
 
 use super::*;
 use crate::ast::RowStatement;
@@ -8,10 +8,11 @@ use proptest::prelude::*;
 /// Statements and how they print.
 const STATEMENTS: &str = include_str!("statements.txt");
 
-/// Malformed statements and what is said of them.
+/// Malformed statements and their error messages.
 const REFUSALS: &str = include_str!("refusals.txt");
 
-/// Lines with, below them, a line that begins with an arrow: the expected form.
+/// Parses a fixture file into inputs, each with the expected output from the `=>` line below it, if
+/// any.
 fn table(source: &str) -> Vec<(&str, Option<&str>)> {
     let mut found: Vec<(&str, Option<&str>)> = Vec::new();
     for line in source.lines() {
@@ -40,7 +41,7 @@ fn parsed(text: &str) -> Statement {
     }
 }
 
-fn refusal(text: &str) -> String {
+fn error_message(text: &str) -> String {
     match parse_statement(text) {
         Ok(statement) => panic!("{text}\n  parsed as {statement:?}"),
         Err(error) => error.to_string(),
@@ -57,7 +58,7 @@ fn every_statement_of_the_table_prints_in_its_canonical_form() {
 }
 
 #[test]
-fn what_is_printed_parses_to_the_same_tree() {
+fn printed_statement_parses_to_the_same_tree() {
     for (text, _) in statements() {
         let statement = parsed(text);
         for printed in [format!("{statement}"), format!("{statement:#}")] {
@@ -67,12 +68,12 @@ fn what_is_printed_parses_to_the_same_tree() {
 }
 
 #[test]
-fn every_refusal_of_the_table_names_its_place_and_reason() {
+fn syntax_errors_report_position_and_reason() {
     let rows = table(REFUSALS);
     assert!(rows.len() > 100, "{} rows", rows.len());
     for (text, expected) in rows {
         assert_eq!(
-            refusal(text),
+            error_message(text),
             expected.expect("every refusal has its text"),
             "{text}"
         );
@@ -80,8 +81,8 @@ fn every_refusal_of_the_table_names_its_place_and_reason() {
 }
 
 #[test]
-fn the_examples_of_the_reference_are_said_word_for_word() {
-    let check = |text: &str, expected: &str| assert_eq!(refusal(text), expected, "{text}");
+fn syntax_errors_match_cassandra_wording() {
+    let check = |text: &str, expected: &str| assert_eq!(error_message(text), expected, "{text}");
     check(
         "SELEC * FROM t",
         "line 1:0 no viable alternative at input 'SELEC' ([SELEC]...)",
@@ -98,7 +99,7 @@ fn the_examples_of_the_reference_are_said_word_for_word() {
 }
 
 #[test]
-fn a_password_is_in_no_error() {
+fn syntax_errors_mask_passwords() {
     for text in [
         "CREATE ROLE bob WITH PASSWORD = 'canary' AND LOGIN = perhaps",
         "CREATE ROLE bob WITH PASSWORD 'canary'",
@@ -112,11 +113,11 @@ fn a_password_is_in_no_error() {
         "CREATE USER bob WITH PASSWORD canary",
         "BEGIN BATCH CREATE ROLE bob WITH PASSWORD = 'canary'; APPLY BATCH",
     ] {
-        let error = refusal(text);
+        let error = error_message(text);
         assert!(!error.contains("canary"), "{error}");
     }
-    // Where no password can be meant, nothing is hidden.
-    let error = refusal("INSERT INTO t (k, password) VALUES (1, 'x') WHERE");
+    // Nothing is masked in a statement that cannot set a password.
+    let error = error_message("INSERT INTO t (k, password) VALUES (1, 'x') WHERE");
     assert!(error.contains("'x'"), "{error}");
 }
 
@@ -129,7 +130,7 @@ fn a_position_counts_lines_from_one_and_characters_from_zero() {
 }
 
 #[test]
-fn a_statement_cut_off_anywhere_is_refused_or_shorter_but_never_a_panic() {
+fn truncated_statement_never_panics() {
     for (text, _) in statements() {
         for end in (0..text.len()).filter(|end| text.is_char_boundary(*end)) {
             let _ = parse_statement(&text[..end]);
@@ -138,7 +139,7 @@ fn a_statement_cut_off_anywhere_is_refused_or_shorter_but_never_a_panic() {
 }
 
 #[test]
-fn a_statement_with_any_token_left_out_or_doubled_is_no_panic() {
+fn missing_or_duplicated_token_never_panics() {
     for (text, _) in statements() {
         for token in tokenize(text) {
             let (before, after) = (&text[..token.range.start], &text[token.range.end..]);
@@ -167,7 +168,7 @@ fn markers_are_numbered_in_the_order_they_are_written() {
 }
 
 #[test]
-fn a_named_marker_is_a_marker_each_time_it_is_written() {
+fn repeated_named_marker_is_listed_for_each_use() {
     let statement = parsed("UPDATE t USING TTL :a SET v = :B WHERE k = :a IF w IN :c");
     let markers = statement.bind_markers();
     let names: Vec<&str> = markers
@@ -178,7 +179,7 @@ fn a_named_marker_is_a_marker_each_time_it_is_written() {
 }
 
 #[test]
-fn the_markers_of_a_batch_are_numbered_through() {
+fn batch_markers_are_numbered_across_statements() {
     let text = "BEGIN BATCH USING TIMESTAMP ? INSERT INTO t (a, b) VALUES (?, ?); \
                 DELETE m[?] FROM t WHERE k = ?; APPLY BATCH";
     let Statement::Rows(RowStatement::Batch(batch)) = parsed(text) else {
@@ -222,18 +223,18 @@ fn nesting_is_allowed_to_its_limit_and_not_beyond() {
         };
         parsed(&text(62));
         assert!(
-            refusal(&text(65)).contains("nested deeper than 64 levels"),
+            error_message(&text(65)).contains("nested deeper than 64 levels"),
             "{open}"
         );
         for depth in [1_000, 200_000] {
-            refusal(&text(depth));
-            refusal(&format!("{before}{}", open.repeat(depth)));
+            error_message(&text(depth));
+            error_message(&format!("{before}{}", open.repeat(depth)));
         }
     }
 }
 
 #[test]
-fn bombs_of_every_kind_are_refused() {
+fn excessively_deep_expressions_are_rejected() {
     let many = 100_000;
     let bombs = [
         format!("SELECT {}1 FROM t", "- ".repeat(many)),
@@ -250,7 +251,7 @@ fn bombs_of_every_kind_are_refused() {
         format!("{}SELECT * FROM t", "EXPLAIN CONSISTENCY ".repeat(many)),
     ];
     for bomb in bombs {
-        refusal(&bomb);
+        error_message(&bomb);
     }
 }
 
@@ -265,11 +266,11 @@ fn the_tallest_tree_is_within_the_sum_of_the_limits() {
         )
     };
     parsed(&nested(60, 2));
-    assert!(refusal(&nested(60, 3)).contains("more than 128 operators"));
+    assert!(error_message(&nested(60, 3)).contains("more than 128 operators"));
 }
 
 #[test]
-fn operators_are_counted_for_each_expression_by_itself() {
+fn operator_limit_applies_per_expression() {
     let sum = format!("1{}", " + 1".repeat(100));
     parsed(&format!(
         "SELECT {sum}, {sum} FROM t WHERE k = {sum} AND (c = {sum})"
@@ -277,7 +278,7 @@ fn operators_are_counted_for_each_expression_by_itself() {
 }
 
 #[test]
-fn time_grows_no_faster_than_the_text() {
+fn parsing_takes_linear_time() {
     // A parser that looks back at each parenthesis, or counts lines at each try, would need
     // minutes here.
     let values = "((1), ('a'), (f(1)), {'a': (1)}, (int)1), ".repeat(5_000);
@@ -293,15 +294,15 @@ fn time_grows_no_faster_than_the_text() {
     parsed(&format!("UPDATE t SET {assignments} WHERE k = 1"));
     let columns = numbered("c# int").join(",\n");
     parsed(&format!("CREATE TABLE t ({columns}, PRIMARY KEY (c1))"));
-    refusal(&"(".repeat(1_000_000));
-    refusal(&"'x' ".repeat(500_000));
+    error_message(&"(".repeat(1_000_000));
+    error_message(&"'x' ".repeat(500_000));
 }
 
 #[test]
-fn a_text_of_too_many_tokens_is_refused_before_it_is_a_tree() {
+fn token_limit_is_checked_before_parsing() {
     let list = |values: usize| format!("INSERT INTO t (a) VALUES ({}1)", "1, ".repeat(values));
     parsed(&list(149_990));
-    let message = refusal(&list(150_000));
+    let message = error_message(&list(150_000));
     assert!(
         message.contains("more than 300000 lexical tokens"),
         "{message}"
@@ -311,7 +312,7 @@ fn a_text_of_too_many_tokens_is_refused_before_it_is_a_tree() {
 }
 
 #[test]
-fn a_type_stands_alone_too() {
+fn parse_type_accepts_exactly_one_type() {
     let list = TypeName::List(Box::new(TypeName::Native(crate::ast::NativeType::Int)));
     assert_eq!(
         parse_type("frozen< list <int> >"),
@@ -336,7 +337,7 @@ fn every_keyword_that_is_not_reserved_is_a_name() {
     }
 }
 
-/// Pieces that are likely to meet a rule, or two pieces that are likely to form a token.
+/// Generates fragments that are likely to match a grammar rule or to join into one token.
 fn piece() -> impl Strategy<Value = String> {
     let pieces = "; , ( ) [ ] { } : . .. = < > + - * / % ? != <= += ' \" $$ -- /* */ // ! # é \
                   a b \"Q\" 'x' 1 -1 1.5 1h 0xff P1Y true null nan infinity in is set of as by \
@@ -353,8 +354,8 @@ fn piece() -> impl Strategy<Value = String> {
     ]
 }
 
-/// Any text: nothing may panic, and what parses prints to what parses to the same.
-fn survives(text: &str) {
+/// Checks that `text` causes no panic and, if it parses, that it round-trips through the printer.
+fn check_round_trip(text: &str) {
     let _ = parse_type(text);
     let _ = crate::split_statements(text);
     match parse_statement(text) {
@@ -371,17 +372,17 @@ proptest! {
 
     #[test]
     fn random_bytes_never_panic(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
-        survives(&String::from_utf8_lossy(&bytes));
+        check_round_trip(&String::from_utf8_lossy(&bytes));
     }
 
     #[test]
     fn random_pieces_never_panic(pieces in proptest::collection::vec(piece(), 0..40)) {
-        survives(&pieces.join(" "));
-        survives(&pieces.concat());
+        check_round_trip(&pieces.join(" "));
+        check_round_trip(&pieces.concat());
     }
 
     #[test]
-    fn a_damaged_statement_never_panics(
+    fn mutated_statement_never_panics(
         row in proptest::sample::select(statements()),
         at in any::<proptest::sample::Index>(),
         pieces in proptest::collection::vec(piece(), 1..3),
@@ -389,17 +390,17 @@ proptest! {
         let tokens = tokenize(row.0);
         let range = tokens[at.index(tokens.len())].range.clone();
         let (before, after) = (&row.0[..range.start], &row.0[range.end..]);
-        survives(&format!("{before} {} {after}", pieces.join(" ")));
+        check_round_trip(&format!("{before} {} {after}", pieces.join(" ")));
     }
 }
 
 #[test]
-fn tokens_are_counted_no_further_than_they_are_parsed() {
+fn token_count_stops_after_the_limit() {
     assert_eq!(count_tokens("SELECT /* all */ * FROM t"), 5);
     for piece in ["a,", "/**/ /**/"] {
         let text = format!("SELECT * FROM t {}", piece.repeat(TOKENS_MAX));
         assert_eq!(count_tokens(&text), TOKENS_MAX + 1);
-        let refusal = parse_statement(&text).unwrap_err().to_string();
-        assert!(refusal.contains("lexical tokens"), "{refusal}");
+        let error_message = parse_statement(&text).unwrap_err().to_string();
+        assert!(error_message.contains("lexical tokens"), "{error_message}");
     }
 }

@@ -1,4 +1,4 @@
-//! Types.
+//! Grammar rules for type names and type hints.
 
 use super::Parsed;
 use super::Parser;
@@ -9,10 +9,10 @@ use crate::lexer::TokenKind;
 impl Parser<'_> {
     /// Any type.
     pub(super) fn type_name(&mut self) -> Parsed<TypeName> {
-        self.nested(Self::type_here)
+        self.nested(Self::type_at_current_depth)
     }
 
-    fn type_here(&mut self) -> Parsed<TypeName> {
+    fn type_at_current_depth(&mut self) -> Parsed<TypeName> {
         if self.kind(0) == Some(TokenKind::String) {
             return self.string().map(TypeName::Custom);
         }
@@ -35,7 +35,7 @@ impl Parser<'_> {
         self.expect_all(&[constructor, "<"])?;
         // In `frozen<list<...>>`, the two constructors count as one level.
         let first = Box::new(if constructor == "FROZEN" && !self.at("FROZEN") {
-            self.type_here()?
+            self.type_at_current_depth()?
         } else {
             self.type_name()?
         });
@@ -69,7 +69,7 @@ impl Parser<'_> {
         }
         let Ok(dimensions) = self.word(0).parse() else {
             let message = format!("a vector cannot have {} dimensions", self.word(0));
-            return Err(self.refuse(message));
+            return Err(self.reject(message));
         };
         self.position += 1;
         Ok(dimensions)
@@ -85,7 +85,7 @@ impl Parser<'_> {
         Some(native)
     }
 
-    /// A native type, as CAST wants it.
+    /// Parses a native type, as the target of CAST.
     pub(super) fn native_type(&mut self) -> Parsed<NativeType> {
         match self.accept_native_type() {
             Some(native) => Ok(native),
@@ -93,7 +93,7 @@ impl Parser<'_> {
         }
     }
 
-    /// `(type)` before a value, when that is what comes next: `(int)1` but not the tuple `(f(1))`.
+    /// Parses a type hint `(type)` if one comes next: `(int)1`, but not the tuple `(f(1))`.
     ///
     /// Where bare names mean columns, `(v)[1]` and `(v) -1` are
     /// about a column in parentheses, while `(int)[1]` and `(int) -1` are values with a type.
@@ -101,12 +101,12 @@ impl Parser<'_> {
         let (start, columns) = (self.position, self.reads_columns);
         let hint = self.type_in_parentheses().ok().filter(|hint| {
             // A column in parentheses looks like a user type, a string like a custom one.
-            let certain = match hint {
+            let is_unambiguous = match hint {
                 TypeName::User(_) => !columns,
                 TypeName::Custom(_) => false,
                 _ => true,
             };
-            self.at_hinted_value(certain)
+            self.at_hinted_value(is_unambiguous)
         });
         if hint.is_none() {
             self.position = start;
@@ -121,27 +121,28 @@ impl Parser<'_> {
         Ok(type_name)
     }
 
-    /// Whether a value comes next that a type hint can be meant for.
-    fn at_hinted_value(&self, certain: bool) -> bool {
+    /// Whether the next token begins a value that a type hint can apply to.
+    fn at_hinted_value(&self, is_unambiguous: bool) -> bool {
         let columns = self.reads_columns;
         if self.at("(") || self.at("{") || self.at("?") || self.at("CAST") {
             return true;
         }
         if self.at("[") {
-            return certain || !columns;
+            return is_unambiguous || !columns;
         }
         if self.at("-") {
-            return certain && self.adjacent() && self.at_unsigned_number(1);
+            return is_unambiguous && self.adjacent() && self.at_unsigned_number(1);
         }
         if self.at(":") {
-            return certain && self.at_name(1);
+            return is_unambiguous && self.at_name(1);
         }
-        let goes_on = self.at_alias() || self.at_per_partition(0);
-        let name = columns && !goes_on && self.at_column(0);
+        let clause_continues = self.at_alias() || self.at_per_partition(0);
+        let name = columns && !clause_continues && self.at_column(0);
         name || self.at_literal() || self.at("NULL") || self.at_call(0).is_some()
     }
 
-    /// Whether `(v) AS x` goes on with its alias; a column called `as` can be hinted at too.
+    /// Whether an alias comes next, as in `(v) AS x`. A column named `as` can also follow a type
+    /// hint.
     fn at_alias(&self) -> bool {
         let column_with_alias = self.at_ahead(1, "AS") && self.at_name(2);
         self.at("AS") && self.at_name(1) && !column_with_alias && !self.at_per_partition(1)

@@ -1,4 +1,4 @@
-//! Roles, users, identities, permissions. Passwords print in clear.
+//! Prints statements about roles, users, identities and permissions. Passwords print in clear text.
 
 use super::enclosed;
 use super::entries;
@@ -27,7 +27,8 @@ use std::fmt;
 use std::fmt::Display;
 use std::fmt::Formatter;
 
-/// A role as a name; the empty one, refused later, only as a string.
+/// Formats a role name as an identifier. The empty name, which is rejected later, can only be a
+/// string.
 pub(super) fn role(name: &str) -> String {
     if name.is_empty() {
         quote_string(name)

@@ -1,4 +1,4 @@
-//! Expressions, literals and types.
+//! Prints expressions, literals and types.
 
 use super::Name;
 use super::Pair;
@@ -41,16 +41,16 @@ impl Display for UserTypeName<'_> {
     }
 }
 
-/// What follows a minus, with a space where without one the two would become a comment or a
-/// negative number.
+/// Displays a negated operand. A space follows the minus if the two would otherwise lex as a
+/// comment or a negative number.
 pub(super) struct Negated<'a, T>(pub(super) &'a T);
 
 impl<T: Display> Display for Negated<'_, T> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let operand = self.0.to_string();
-        let clings = operand.starts_with(|first: char| first == '-' || first.is_ascii_digit())
+        let needs_space = operand.starts_with(|first: char| first == '-' || first.is_ascii_digit())
             || is_unsigned_word(&operand);
-        let space = if clings { " " } else { "" };
+        let space = if needs_space { " " } else { "" };
         write!(f, "-{space}{operand}")
     }
 }
@@ -152,7 +152,7 @@ impl Display for Expression {
     }
 }
 
-/// Whether it prints with a number at its end.
+/// Whether the printed form of `expression` ends in a number.
 fn ends_in_number(expression: &Expression) -> bool {
     match expression {
         Expression::Literal(literal) => {

@@ -1,4 +1,4 @@
-//! INSERT, UPDATE, DELETE, BATCH.
+//! Prints INSERT, UPDATE, DELETE and BATCH.
 
 use super::Name;
 use super::enclosed;
@@ -64,7 +64,7 @@ impl Display for JsonValue {
     }
 }
 
-/// With a space before it when there is anything.
+/// Prints a leading space, unless the clause is empty.
 impl Display for Using {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let mut options = Vec::new();
@@ -74,7 +74,7 @@ impl Display for Using {
             Expression::Marker(marker) => Some(marker.index),
             _ => None,
         };
-        // Q2: two markers keep the order they were written in.
+        // PR2: two markers keep the order they were written in.
         if let (Some(timestamp), Some(ttl)) = (&self.timestamp, &self.ttl)
             && let (Some(timestamp), Some(ttl)) = (index(timestamp), index(ttl))
             && ttl < timestamp

@@ -1,4 +1,4 @@
-//! Schema statements. Over several lines they look as DESCRIBE shows them.
+//! Prints schema statements. The multi-line form (`{:#}`) is the layout of DESCRIBE.
 
 use super::Name;
 use super::enclosed;
@@ -87,7 +87,7 @@ impl Display for PropertyValue {
     }
 }
 
-/// Where the lines of a definition begin, on one line or on several.
+/// The delimiters of a definition, for the single-line or the multi-line layout.
 struct Layout {
     first: &'static str,
     between: &'static str,
@@ -122,7 +122,7 @@ impl Display for CreateTable {
         write!(f, "CREATE TABLE {guard}{} {}", self.name, layout.first)?;
         let mut lines: Vec<String> = self.columns.iter().map(ToString::to_string).collect();
         match self.primary_keys.as_slice() {
-            // As DESCRIBE has it, a key of one column stands beside the column.
+            // As in DESCRIBE, a single-column primary key is declared inline with its column.
             [key] if f.alternate() && key.clustering.is_empty() && key.partition_key.len() == 1 => {
                 let key_column =
                     |column: &&ColumnDefinition| key.partition_key == [column.name.as_str()];

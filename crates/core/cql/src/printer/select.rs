@@ -1,4 +1,4 @@
-//! SELECT, relations.
+//! Prints SELECT and the relations of WHERE.
 
 use super::Name;
 use super::enclosed;

@@ -1,4 +1,4 @@
-//! Statements, DESCRIBE, and the short ones.
+//! Prints the statement enums, DESCRIBE, and statements with few clauses.
 
 use super::Name;
 use super::access::grant_role;
@@ -173,7 +173,7 @@ impl Display for DescribeTarget {
             Self::Function(name) => write!(f, "FUNCTION {}", FunctionName(name)),
             Self::Aggregates => f.write_str("AGGREGATES"),
             Self::Aggregate(name) => write!(f, "AGGREGATE {}", FunctionName(name)),
-            // In quotes when the bare word asks for something else.
+            // Quote a name that DESCRIBE would otherwise parse as a keyword.
             Self::Named(name) if name.keyspace.is_none() && LISTS.contains(&name.name.as_str()) => {
                 write!(f, "\"{}\"", name.name)
             }
@@ -182,7 +182,7 @@ impl Display for DescribeTarget {
     }
 }
 
-/// Names that DESCRIBE takes for a list of things.
+/// Words that DESCRIBE parses as targets of their own rather than as object names.
 const LISTS: [&str; 7] = [
     "cluster",
     "keyspaces",

@@ -1,4 +1,4 @@
-//! Printing is the inverse of parsing.
+//! Printer tests: multi-line layouts, and the round trip through the parser.
 
 mod generate;
 
@@ -6,7 +6,7 @@ use crate::ast::Statement;
 use crate::parse_statement;
 use proptest::prelude::*;
 
-/// A tree as text without the numbers of its markers, which a generated tree does not have.
+/// Returns the debug form of a tree without marker indexes, which generated trees do not set.
 fn shape(statement: &Statement) -> String {
     let debug = format!("{statement:?}");
     let mut parts = debug.split("index: ");
@@ -23,7 +23,7 @@ fn pretty(text: &str) -> String {
 }
 
 #[test]
-fn a_table_is_described_as_operators_know_it() {
+fn table_prints_in_describe_layout() {
     let text = "CREATE TABLE ks.t (a int, b text, c int STATIC, PRIMARY KEY (a, b)) \
                 WITH CLUSTERING ORDER BY (b DESC) AND comment = '' AND gc_grace_seconds = 1";
     assert_eq!(
@@ -39,7 +39,7 @@ fn a_table_is_described_as_operators_know_it() {
 }
 
 #[test]
-fn types_views_and_batches_have_a_layout_too() {
+fn types_views_and_batches_print_on_several_lines() {
     assert_eq!(
         pretty("CREATE TYPE ks.a (b int, c text)"),
         "CREATE TYPE ks.a (\n    b int,\n    c text\n)"
@@ -61,7 +61,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(1_500))]
 
     #[test]
-    fn what_is_printed_parses_to_what_was_built(statement in generate::statement()) {
+    fn generated_statement_round_trips(statement in generate::statement()) {
         for printed in [format!("{statement}"), format!("{statement:#}")] {
             let parsed = match parse_statement(&printed) {
                 Ok(parsed) => parsed,
@@ -74,7 +74,7 @@ proptest! {
     }
 
     #[test]
-    fn a_type_prints_to_itself(type_name in generate::type_name()) {
+    fn type_name_round_trips(type_name in generate::type_name()) {
         prop_assert_eq!(crate::parse_type(&type_name.to_string()), Ok(type_name));
     }
 

@@ -1,4 +1,4 @@
-//! Where one statement of a script ends and the next begins.
+//! Tests for splitting scripts into statements.
 
 use super::*;
 
@@ -34,7 +34,7 @@ fn semicolons_in_strings_names_comments_and_bodies_end_nothing() {
 }
 
 #[test]
-fn comments_around_a_statement_are_no_part_of_it() {
+fn surrounding_comments_are_excluded_from_statement() {
     assert_eq!(split("-- first\n/* x */ a /* y */; -- last"), "<a>");
     assert_eq!(split("-- only a comment"), "");
 }
@@ -64,7 +64,7 @@ fn a_batch_is_one_statement() {
 }
 
 #[test]
-fn what_is_open_at_the_end_is_said() {
+fn unterminated_token_is_reported() {
     assert_eq!(split("a; b 'x;"), "<a> <b 'x;> in String");
     assert_eq!(split("a $$x;"), "<a $$x;> in DollarString");
     assert_eq!(split("a \"x;"), "<a \"x;> in QuotedIdentifier");
@@ -73,7 +73,7 @@ fn what_is_open_at_the_end_is_said() {
 }
 
 #[test]
-fn a_statement_says_where_it_and_its_semicolon_end() {
+fn split_reports_statement_range_and_end() {
     let statements = split_statements("use a ; use b");
     let places: Vec<_> = statements
         .iter()
@@ -83,7 +83,7 @@ fn a_statement_says_where_it_and_its_semicolon_end() {
 }
 
 #[test]
-fn what_is_split_off_parses_as_it_did_in_the_script() {
+fn split_statements_parse_individually() {
     let script = "CREATE TABLE t (a int PRIMARY KEY); BEGIN BATCH DELETE FROM t WHERE a = 1; \
                   APPLY BATCH; SELECT * FROM t WHERE a = ';';";
     let statements = split_statements(script);

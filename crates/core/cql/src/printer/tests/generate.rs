@@ -1,5 +1,5 @@
-//! Builds trees as the parser could have made them: for the property that printing is the
-//! inverse of parsing. Markers all have number 0.
+//! Proptest strategies for trees that the parser could produce, for the print-and-parse round trip.
+//! All bind markers have index 0.
 #![expect(
     clippy::unnecessary_box_returns,
     clippy::boxed_local,
@@ -12,10 +12,10 @@ use proptest::option;
 use proptest::prelude::*;
 use proptest::sample::select;
 
-type Made<T> = BoxedStrategy<T>;
+type Generator<T> = BoxedStrategy<T>;
 
 /// Any statement with many forms: reading, writing and the schema.
-pub(super) fn statement() -> Made<Statement> {
+pub(super) fn statement() -> Generator<Statement> {
     let plain = any::<bool>().prop_flat_map(|named| {
         prop_oneof![
             5 => row_statement(named).prop_map(Statement::Rows),
@@ -35,7 +35,7 @@ pub(super) fn statement() -> Made<Statement> {
         .boxed()
 }
 
-fn row_statement(named: bool) -> Made<RowStatement> {
+fn row_statement(named: bool) -> Generator<RowStatement> {
     prop_oneof![
         select_statement(named).prop_map(|node| RowStatement::Select(Box::new(node))),
         insert(named).prop_map(|node| RowStatement::Insert(Box::new(node))),
@@ -46,7 +46,7 @@ fn row_statement(named: bool) -> Made<RowStatement> {
     .boxed()
 }
 
-fn schema_statement() -> Made<SchemaStatement> {
+fn schema_statement() -> Generator<SchemaStatement> {
     prop_oneof![
         create_table().prop_map(|node| SchemaStatement::CreateTable(Box::new(node))),
         (qualified(), any::<bool>(), qualified(), properties(0)).prop_map(
@@ -106,25 +106,25 @@ const ODD_NAMES: &[&str] = &[
     "-- x",
 ];
 
-fn name() -> Made<String> {
+fn name() -> Generator<String> {
     prop_oneof![3 => "[a-z][a-z0-9_]{0,4}", 2 => select(ODD_NAMES).prop_map(str::to_owned)].boxed()
 }
 
-fn column() -> Made<String> {
+fn column() -> Generator<String> {
     prop_oneof![20 => name(), 1 => Just(String::new())].boxed()
 }
 
-fn qualified() -> Made<QualifiedName> {
+fn qualified() -> Generator<QualifiedName> {
     (option::of(name()), name())
         .prop_map(|(keyspace, name)| QualifiedName { keyspace, name })
         .boxed()
 }
 
-fn user_type() -> Made<QualifiedName> {
+fn user_type() -> Generator<QualifiedName> {
     qualified()
 }
 
-pub(super) fn type_name() -> Made<TypeName> {
+pub(super) fn type_name() -> Generator<TypeName> {
     let leaf = prop_oneof![
         4 => select(&NativeType::ALL[..]).prop_map(TypeName::Native),
         1 => user_type().prop_map(TypeName::User),
@@ -145,7 +145,7 @@ pub(super) fn type_name() -> Made<TypeName> {
 }
 
 /// A literal; numbers negative or not.
-fn literal() -> Made<Literal> {
+fn literal() -> Generator<Literal> {
     let kinds: [(LiteralKind, &'static str); 6] = [
         (LiteralKind::Integer, "-?[0-9]{1,20}"),
         (
@@ -173,7 +173,7 @@ fn literal() -> Made<Literal> {
     prop_oneof![3 => of_kind, 2 => ".{0,6}".prop_map(Literal::string), 1 => spelled].boxed()
 }
 
-fn unsigned_literal() -> Made<Literal> {
+fn unsigned_literal() -> Generator<Literal> {
     literal()
         .prop_map(|literal| match literal.kind {
             LiteralKind::String => literal,
@@ -182,7 +182,7 @@ fn unsigned_literal() -> Made<Literal> {
         .boxed()
 }
 
-fn marker(named: bool) -> Made<BindMarker> {
+fn marker(named: bool) -> Generator<BindMarker> {
     let name = if named {
         name().prop_map(Some).boxed()
     } else {
@@ -191,7 +191,7 @@ fn marker(named: bool) -> Made<BindMarker> {
     name.prop_map(|name| BindMarker { index: 0, name }).boxed()
 }
 
-fn operator() -> Made<ArithmeticOperator> {
+fn operator() -> Generator<ArithmeticOperator> {
     use ArithmeticOperator::*;
     select(vec![Add, Subtract, Multiply, Divide, Remainder]).boxed()
 }
@@ -204,7 +204,7 @@ fn binds_loosely(operator: ArithmeticOperator) -> bool {
 }
 
 /// Any term.
-fn term(named: bool) -> Made<Expression> {
+fn term(named: bool) -> Generator<Expression> {
     let leaf = prop_oneof![
         4 => literal().prop_map(Expression::Literal),
         1 => Just(Expression::Null),
@@ -263,7 +263,8 @@ fn factor(term: Box<Expression>) -> Box<Expression> {
     }
 }
 
-/// What may stand to the right of a sum and to the left of a product.
+/// Parenthesises a sum, so that the term is valid to the right of a sum or to the left of a
+/// product.
 fn addend(term: Box<Expression>) -> Box<Expression> {
     match *term {
         Expression::Binary { operator, .. } if binds_loosely(operator) => parentheses(term),
@@ -289,7 +290,7 @@ fn hinted_term(type_name: TypeName, term: Box<Expression>) -> Expression {
 }
 
 /// Any selector.
-fn selector(named: bool) -> Made<Expression> {
+fn selector(named: bool) -> Generator<Expression> {
     let leaf = prop_oneof![
         5 => column().prop_map(Expression::Column),
         3 => literal().prop_map(Expression::Literal),
@@ -362,7 +363,7 @@ fn selector(named: bool) -> Made<Expression> {
     .boxed()
 }
 
-/// What may stand before a dot or bracket.
+/// Parenthesises a selector if necessary, so that a dot or a bracket may follow it.
 fn part_base(selector: Box<Expression>) -> Box<Expression> {
     match *selector {
         Expression::Binary { .. } | Expression::Negate(_) => parentheses(selector),
@@ -370,19 +371,19 @@ fn part_base(selector: Box<Expression>) -> Box<Expression> {
     }
 }
 
-/// A type hint, where one can be told from a column or a tuple in parentheses.
+/// Builds a type hint that cannot be mistaken for a parenthesised column or a tuple.
 fn hinted_selector(type_name: TypeName, selector: Box<Expression>) -> Expression {
-    let certain = !matches!(type_name, TypeName::User(_) | TypeName::Custom(_));
+    let is_unambiguous = !matches!(type_name, TypeName::User(_) | TypeName::Custom(_));
     let selector = match *selector {
         Expression::Binary { .. }
         | Expression::Negate(_)
         | Expression::Field { .. }
         | Expression::Element { .. }
         | Expression::Slice { .. } => parentheses(selector),
-        Expression::Literal(ref literal) if !certain && literal.text.starts_with('-') => {
+        Expression::Literal(ref literal) if !is_unambiguous && literal.text.starts_with('-') => {
             parentheses(selector)
         }
-        Expression::List(_) | Expression::Marker(_) if !certain => parentheses(selector),
+        Expression::List(_) | Expression::Marker(_) if !is_unambiguous => parentheses(selector),
         _ => selector,
     };
     Expression::TypeHint {
@@ -391,7 +392,7 @@ fn hinted_selector(type_name: TypeName, selector: Box<Expression>) -> Expression
     }
 }
 
-fn comparison() -> Made<Operator> {
+fn comparison() -> Generator<Operator> {
     use Operator::*;
     select(vec![
         Equal,
@@ -404,7 +405,7 @@ fn comparison() -> Made<Operator> {
     .boxed()
 }
 
-fn in_values(named: bool, item: Made<Expression>) -> Made<InValues> {
+fn in_values(named: bool, item: Generator<Expression>) -> Generator<InValues> {
     prop_oneof![
         3 => vec(item, 0..3).prop_map(InValues::List),
         1 => marker(named).prop_map(InValues::Marker),
@@ -412,7 +413,7 @@ fn in_values(named: bool, item: Made<Expression>) -> Made<InValues> {
     .boxed()
 }
 
-fn tuple_or_marker(named: bool) -> Made<Expression> {
+fn tuple_or_marker(named: bool) -> Generator<Expression> {
     prop_oneof![
         vec(term(named), 1..3).prop_map(Expression::Tuple),
         marker(named).prop_map(Expression::Marker),
@@ -420,7 +421,7 @@ fn tuple_or_marker(named: bool) -> Made<Expression> {
     .boxed()
 }
 
-fn relation(named: bool) -> Made<Relation> {
+fn relation(named: bool) -> Generator<Relation> {
     use Operator::*;
     let any_operator = prop_oneof![6 => comparison(), 1 => select(vec![Like, Contains, ContainsKey, NotContains, NotContainsKey])];
     let columns = vec(column(), 1..3);
@@ -445,7 +446,7 @@ fn relation(named: bool) -> Made<Relation> {
     .boxed()
 }
 
-fn limit(named: bool) -> Made<Option<Expression>> {
+fn limit(named: bool) -> Generator<Option<Expression>> {
     let integer = any::<i32>().prop_map(|value| {
         Expression::Literal(Literal::new(LiteralKind::Integer, value.to_string()))
     });
@@ -456,11 +457,11 @@ fn limit(named: bool) -> Made<Option<Expression>> {
     .boxed()
 }
 
-fn direction() -> Made<Direction> {
+fn direction() -> Generator<Direction> {
     select(vec![Direction::Ascending, Direction::Descending]).boxed()
 }
 
-fn select_statement(named: bool) -> Made<Select> {
+fn select_statement(named: bool) -> Generator<Select> {
     let item = (selector(named), option::of(name()))
         .prop_map(|(expression, alias)| SelectItem { expression, alias });
     let selection = prop_oneof![
@@ -509,13 +510,13 @@ fn select_statement(named: bool) -> Made<Select> {
         .boxed()
 }
 
-fn using(named: bool) -> Made<Using> {
+fn using(named: bool) -> Generator<Using> {
     (limit(named), limit(named))
         .prop_map(|(timestamp, ttl)| Using { timestamp, ttl })
         .boxed()
 }
 
-fn insert(named: bool) -> Made<Insert> {
+fn insert(named: bool) -> Generator<Insert> {
     let values = (vec(column(), 1..4), vec(term(named), 1..4))
         .prop_map(|(columns, values)| InsertSource::Values { columns, values });
     let json = prop_oneof![
@@ -542,7 +543,7 @@ fn insert(named: bool) -> Made<Insert> {
 }
 
 /// One assignment to `column`.
-fn assignment(column: String, named: bool) -> Made<Assignment> {
+fn assignment(column: String, named: bool) -> Generator<Assignment> {
     let value = term(named);
     (0..6, value.clone(), value, name())
         .prop_map(move |(form, key, value, field)| {
@@ -563,7 +564,7 @@ fn assignment(column: String, named: bool) -> Made<Assignment> {
         .boxed()
 }
 
-fn target(named: bool) -> Made<Target> {
+fn target(named: bool) -> Generator<Target> {
     prop_oneof![
         column().prop_map(Target::Column),
         (column(), term(named)).prop_map(|(column, key)| Target::Element { column, key }),
@@ -572,7 +573,7 @@ fn target(named: bool) -> Made<Target> {
     .boxed()
 }
 
-fn if_clause(named: bool) -> Made<Option<IfClause>> {
+fn if_clause(named: bool) -> Generator<Option<IfClause>> {
     let compare =
         (target(named), comparison(), term(named)).prop_map(|(target, operator, value)| {
             Condition {
@@ -600,7 +601,7 @@ fn if_clause(named: bool) -> Made<Option<IfClause>> {
     .boxed()
 }
 
-fn update(named: bool) -> Made<Update> {
+fn update(named: bool) -> Generator<Update> {
     // One column each: assignments to one column can contradict each other.
     let assignments =
         proptest::collection::btree_set(column(), 1..4).prop_flat_map(move |columns| {
@@ -628,7 +629,7 @@ fn update(named: bool) -> Made<Update> {
         .boxed()
 }
 
-fn delete(named: bool) -> Made<Delete> {
+fn delete(named: bool) -> Generator<Delete> {
     (
         vec(target(named), 0..3),
         qualified(),
@@ -652,7 +653,7 @@ fn delete(named: bool) -> Made<Delete> {
         .boxed()
 }
 
-fn batch(named: bool) -> Made<Batch> {
+fn batch(named: bool) -> Generator<Batch> {
     let statement = prop_oneof![
         insert(named).prop_map(|node| Modification::Insert(Box::new(node))),
         update(named).prop_map(|node| Modification::Update(Box::new(node))),
@@ -673,7 +674,7 @@ fn batch(named: bool) -> Made<Batch> {
 }
 
 /// Properties, no name twice and none that is an id.
-fn properties(minimum: usize) -> Made<Properties> {
+fn properties(minimum: usize) -> Generator<Properties> {
     let value = prop_oneof![
         literal().prop_map(PropertyValue::Literal),
         proptest::collection::btree_map(".{0,5}", literal(), 0..3).prop_map(|map| {
@@ -689,7 +690,7 @@ fn properties(minimum: usize) -> Made<Properties> {
         .boxed()
 }
 
-fn column_definition() -> Made<ColumnDefinition> {
+fn column_definition() -> Generator<ColumnDefinition> {
     let mask = prop_oneof![
         Just(ColumnMask::Default),
         (
@@ -713,7 +714,7 @@ fn column_definition() -> Made<ColumnDefinition> {
         .boxed()
 }
 
-fn create_table() -> Made<CreateTable> {
+fn create_table() -> Generator<CreateTable> {
     let key =
         (vec(name(), 1..3), vec(name(), 0..3)).prop_map(|(partition_key, clustering)| PrimaryKey {
             partition_key,
@@ -752,11 +753,11 @@ fn create_table() -> Made<CreateTable> {
         .boxed()
 }
 
-fn renames() -> Made<Vec<(String, String)>> {
+fn renames() -> Generator<Vec<(String, String)>> {
     vec((name(), name()), 1..3).boxed()
 }
 
-fn alter_table() -> Made<AlterTable> {
+fn alter_table() -> Generator<AlterTable> {
     let operation = prop_oneof![
         (column(), type_name()).prop_map(|(column, type_name)| {
             AlterTableOperation::AlterType { column, type_name }
@@ -795,7 +796,7 @@ fn alter_table() -> Made<AlterTable> {
         .boxed()
 }
 
-fn create_index() -> Made<CreateIndex> {
+fn create_index() -> Generator<CreateIndex> {
     use IndexTargetKind::*;
     let target = (select(vec![Simple, Values, Keys, Entries, Full]), column())
         .prop_map(|(kind, column)| IndexTarget { kind, column });
@@ -822,7 +823,7 @@ fn create_index() -> Made<CreateIndex> {
         .boxed()
 }
 
-fn create_type() -> Made<CreateType> {
+fn create_type() -> Generator<CreateType> {
     (user_type(), any::<bool>(), vec((name(), type_name()), 1..4))
         .prop_map(|(name, if_not_exists, fields)| CreateType {
             name,
@@ -832,7 +833,7 @@ fn create_type() -> Made<CreateType> {
         .boxed()
 }
 
-fn create_keyspace() -> Made<CreateKeyspace> {
+fn create_keyspace() -> Generator<CreateKeyspace> {
     (name(), any::<bool>(), properties(1))
         .prop_map(|(name, if_not_exists, properties)| CreateKeyspace {
             name,

@@ -1,4 +1,4 @@
-//! What is wrong with a text, and where, in the words that drivers know.
+//! Formats parse failures as syntax errors in Cassandra's wording, with passwords masked.
 
 use super::Failure;
 use super::Parser;
@@ -9,19 +9,19 @@ use crate::lexer::TokenKind;
 use crate::lexer::Unterminated;
 use std::ops::Range;
 
-/// What stands for a secret.
+/// The text that replaces a secret in an error message.
 const MASK: &str = "***";
 
 impl Parser<'_> {
-    /// A failure's text and place.
-    pub(super) fn explain(&self, failure: &Failure) -> SyntaxError {
+    /// Converts a failure to a `SyntaxError` with its message and position.
+    pub(super) fn syntax_error(&self, failure: &Failure) -> SyntaxError {
         let token = self.tokens.get(failure.position);
         let input = match token {
-            Some(token) => self.shown(token.range.clone()),
+            Some(token) => self.redacted(token.range.clone()),
             None => "<EOF>".to_owned(),
         };
         let open = match token.map(|token| token.kind) {
-            Some(TokenKind::Unterminated(what)) => Some(what),
+            Some(TokenKind::Unterminated(kind)) => Some(kind),
             _ => None,
         };
         let (message, after) = match (&failure.reason, token.map(|token| token.kind)) {
@@ -30,7 +30,7 @@ impl Parser<'_> {
                 None,
             ),
             (_, Some(TokenKind::Unterminated(_))) => {
-                let wanted = closing(open);
+                let wanted = closing_delimiter(open);
                 (
                     format!("mismatched character '<EOF>' expecting {wanted}"),
                     None,
@@ -43,7 +43,7 @@ impl Parser<'_> {
                 format!("mismatched input '{input}' expecting {wanted}"),
                 Some(2),
             ),
-            (Reason::Refused(message), _) => (message.clone(), None),
+            (Reason::Rejected(message), _) => (message.clone(), None),
         };
         let Some(token) = token else {
             return SyntaxError::at_end(self.text, message);
@@ -55,8 +55,8 @@ impl Parser<'_> {
         SyntaxError::at(self.text, token.range.start, message)
     }
 
-    /// The text around a token: up to ten pieces before and `after` behind it, where white
-    /// space counts as a piece, with the token in brackets.
+    /// Returns the text around `token`, with the token in brackets: up to ten pieces before it and
+    /// `after` pieces after it. A piece is a token or a run of white space.
     fn snippet(&self, token: &Token, after: usize) -> String {
         let offending = token.range.clone();
         let mut start = offending.start;
@@ -71,14 +71,14 @@ impl Parser<'_> {
         let tail = if end == self.text.len() { "" } else { "..." };
         let snippet = format!(
             "{lead}{}[{}]{}{tail}",
-            self.shown(start..offending.start),
-            self.shown(offending.clone()),
-            self.shown(offending.end..end),
+            self.redacted(start..offending.start),
+            self.redacted(offending.clone()),
+            self.redacted(offending.end..end),
         );
         snippet.replace(['\r', '\n'], "")
     }
 
-    /// Where the token or white space that ends at `offset` begins.
+    /// Returns the start of the token or white space that ends at `offset`.
     fn piece_before(&self, offset: usize) -> usize {
         let index = self
             .tokens
@@ -93,7 +93,7 @@ impl Parser<'_> {
         }
     }
 
-    /// Where the token or white space that begins at `offset` ends.
+    /// Returns the end of the token or white space that begins at `offset`.
     fn piece_after(&self, offset: usize) -> usize {
         let index = self
             .tokens
@@ -105,25 +105,26 @@ impl Parser<'_> {
         }
     }
 
-    /// Whole tokens of the text, without secrets.
-    fn shown(&self, range: Range<usize>) -> String {
+    /// Returns the text of `range`, which must consist of whole tokens, with secrets masked.
+    fn redacted(&self, range: Range<usize>) -> String {
         let text = |range: Range<usize>| self.text.get(range).unwrap_or("");
         if !self.may_have_secrets() {
             return text(range).to_owned();
         }
-        let mut shown = String::new();
+        let mut redacted = String::new();
         let mut from = range.start;
         for (index, token) in self.tokens.iter().enumerate() {
             if token.range.start >= from && token.range.end <= range.end && self.is_secret(index) {
-                shown += text(from..token.range.start);
-                shown += MASK;
+                redacted += text(from..token.range.start);
+                redacted += MASK;
                 from = token.range.end;
             }
         }
-        shown + text(from..range.end)
+        redacted + text(from..range.end)
     }
 
-    /// Whether a password may be meant. Errors are logged by applications, and shown to their users.
+    /// Whether the statement may contain a password. Applications log errors and show them to
+    /// users.
     fn may_have_secrets(&self) -> bool {
         let mentions = |word: &str| {
             let mut tokens = self.tokens.iter();
@@ -137,7 +138,7 @@ impl Parser<'_> {
         text.is_some_and(|text| text.eq_ignore_ascii_case(word))
     }
 
-    /// Whatever is quoted, and whatever stands where a password should.
+    /// Whether the token at `index` must be masked: it is quoted, or in the position of a password.
     fn is_secret(&self, index: usize) -> bool {
         let token = |back: usize| index.checked_sub(back).and_then(|at| self.tokens.get(at));
         let is =
@@ -148,16 +149,16 @@ impl Parser<'_> {
                 TokenKind::String | TokenKind::QuotedIdentifier | TokenKind::Unterminated(_)
             )
         });
-        let is_given = is(1, "password") || is(1, "=") && is(2, "password");
-        is_quoted || is_given && !is(0, "=")
+        let is_password_value = is(1, "password") || is(1, "=") && is(2, "password");
+        is_quoted || is_password_value && !is(0, "=")
     }
 }
 
-/// How many tokens and white spaces a snippet shows before the offending token.
+/// Number of tokens and runs of white space that a snippet shows before the offending token.
 const SNIPPET_PIECES_BEFORE: usize = 10;
 
-/// What would close what is open at the end of the text.
-fn closing(open: Option<Unterminated>) -> &'static str {
+/// Returns the closing delimiter of an unterminated token, quoted for the error message.
+fn closing_delimiter(open: Option<Unterminated>) -> &'static str {
     match open {
         Some(Unterminated::String) | None => "'''",
         Some(Unterminated::DollarString) => "'$$'",
