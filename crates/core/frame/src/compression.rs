@@ -1,4 +1,4 @@
-//! Compressed bodies of versions 3 and 4, and the lz4 blocks of version 5's segments.
+//! Compression of message bodies (versions 3 and 4) and of LZ4 segment payloads (version 5).
 //!
 //! ```text
 //!   lz4:     uncompressed length 4 │ block        snappy: the raw format, which knows its length
@@ -8,10 +8,10 @@ use crate::Header;
 use bytes::Bytes;
 use quorate_types::RequestError;
 
-/// Neither format can say more than this many bytes with one.
+/// Maximum expansion ratio: in both formats, one compressed byte yields at most this many bytes.
 const EXPANSION_MAX: usize = 255;
 
-/// How a connection compresses bodies, as STARTUP's COMPRESSION names it.
+/// The body compression of a connection, negotiated by the COMPRESSION option of STARTUP.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Compression {
     /// LZ4 blocks.
@@ -23,18 +23,18 @@ pub enum Compression {
 /// A body that cannot be decompressed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CompressionError {
-    /// It claims to be longer than the limit.
+    /// The declared uncompressed length exceeds the limit.
     #[error("Request is too big: length {claimed} exceeds maximum allowed length {bytes_max}.")]
     TooLong {
-        /// What it claims.
+        /// The declared length.
         claimed: usize,
         /// The limit.
         bytes_max: usize,
     },
-    /// Its claim is impossible, or the bytes are no lz4 block of that length.
+    /// The declared length is impossible, or the body is not an LZ4 block of that length.
     #[error("Provided frame does not appear to be LZ4 compressed")]
     Lz4,
-    /// The bytes are not Snappy's.
+    /// The body is not valid Snappy data.
     #[error("Provided frame does not appear to be Snappy compressed")]
     Snappy,
 }
@@ -61,7 +61,8 @@ impl Compression {
         }
     }
 
-    /// Compresses a body. (What no compressor takes, 4 GiB and more, is not made shorter.)
+    /// Compresses a body. A body that is too large for Snappy (4 GiB or more) is returned
+    /// unchanged.
     pub fn compress(self, body: &[u8]) -> Vec<u8> {
         match self {
             Self::Lz4 => {
@@ -76,7 +77,8 @@ impl Compression {
         }
     }
 
-    /// The length that a body claims to have when it is decompressed, if that is possible and at most `bytes_max`.
+    /// Returns the uncompressed length that `body` declares. Fails if the body cannot expand to
+    /// that length or if the length exceeds `bytes_max`.
     pub fn claimed_bytes(self, body: &[u8], bytes_max: usize) -> Result<usize, CompressionError> {
         match self {
             Self::Lz4 => {
@@ -93,8 +95,8 @@ impl Compression {
         }
     }
 
-    /// Decompresses a body that may become `bytes_max` long. The length that it claims is checked
-    /// before memory is.
+    /// Decompresses a body to at most `bytes_max` bytes. The declared length is checked before any
+    /// memory is allocated.
     pub fn decompress(self, body: &[u8], bytes_max: usize) -> Result<Bytes, CompressionError> {
         let claimed = self.claimed_bytes(body, bytes_max)?;
         match self {
@@ -108,8 +110,7 @@ impl Compression {
         }
     }
 
-    /// Decompresses the body of an envelope whose header says that it is compressed; any other is
-    /// answered as it is.
+    /// Decompresses `body` if `header` marks it as compressed, and returns it unchanged otherwise.
     pub fn decompress_if(
         self,
         header: &Header,
@@ -139,15 +140,16 @@ fn check_claim(
     Ok(claimed)
 }
 
-/// An lz4 block of exactly `bytes` bytes; the caller has checked that it may have so many.
+/// Decompresses an LZ4 block to exactly `bytes` bytes. The caller has checked `bytes` against its
+/// limit.
 pub(crate) fn decompress_block(block: &[u8], bytes: usize) -> Result<Bytes, CompressionError> {
     if bytes > block.len().saturating_mul(EXPANSION_MAX) {
         return Err(CompressionError::Lz4);
     }
     let mut plain = vec![0; bytes];
-    let made = lz4_flex::block::decompress_into(block, &mut plain);
-    match made {
-        Ok(made) if made == bytes => Ok(plain.into()),
+    let written = lz4_flex::block::decompress_into(block, &mut plain);
+    match written {
+        Ok(written) if written == bytes => Ok(plain.into()),
         Ok(_) | Err(_) => Err(CompressionError::Lz4),
     }
 }

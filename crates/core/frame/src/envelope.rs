@@ -1,4 +1,7 @@
-//! Cuts a stream of bytes into envelopes: header and body.
+//! Splits a byte stream into envelopes, each a header and a body.
+//!
+//! [`split_envelope`] works on an unframed stream, and [`EnvelopeReader`] on the payloads of
+//! version 5 segments.
 
 use crate::HEADER_BYTES;
 use crate::Header;
@@ -6,8 +9,8 @@ use crate::ProtocolViolation;
 use bytes::Bytes;
 use bytes::BytesMut;
 
-/// Takes one whole envelope off the front of what was read, if it is there. A body of more than
-/// `body_bytes_max` is refused as soon as its header is there; then nothing is taken.
+/// Removes the first envelope from `buffer`, or returns `None` if it is incomplete. A body longer
+/// than `body_bytes_max` is rejected as soon as its header has arrived, and nothing is removed.
 pub fn split_envelope(
     buffer: &mut BytesMut,
     body_bytes_max: u32,
@@ -20,7 +23,7 @@ pub fn split_envelope(
     Ok(Some((header, body)))
 }
 
-/// The header at the front, and the envelope's length, when the whole envelope is there.
+/// Returns the header and the total length of the first envelope, if that envelope is complete.
 fn peek(bytes: &[u8], body_bytes_max: u32) -> Result<Option<(Header, usize)>, ProtocolViolation> {
     let Some(head) = bytes.first_chunk() else {
         return Ok(None);
@@ -33,21 +36,21 @@ fn peek(bytes: &[u8], body_bytes_max: u32) -> Result<Option<(Header, usize)>, Pr
     Ok((total <= bytes.len()).then_some((header, total)))
 }
 
-/// Envelopes out of the payloads of version 5's segments, in their order.
+/// Extracts envelopes, in order, from the payloads of version 5 segments.
 ///
-/// Bodies are slices of the payload that they came in; only an envelope that lies over several
-/// segments is put together by copying.
+/// A body is a slice of the payload that it arrived in. Only an envelope that spans several
+/// segments is reassembled by copying.
 #[derive(Debug)]
 pub struct EnvelopeReader {
     body_bytes_max: u32,
-    /// The last payload, if no envelope began before it.
+    /// The unread part of the last payload, if that payload began on an envelope boundary.
     whole: Bytes,
-    /// The payloads since the beginning of an envelope that is not there in whole.
+    /// The concatenated payloads since the start of an incomplete envelope.
     joined: BytesMut,
 }
 
 impl EnvelopeReader {
-    /// Refuses bodies of more than `body_bytes_max`.
+    /// Creates a reader that rejects bodies longer than `body_bytes_max`.
     pub fn new(body_bytes_max: u32) -> Self {
         Self {
             body_bytes_max,
@@ -56,7 +59,7 @@ impl EnvelopeReader {
         }
     }
 
-    /// Refuses bodies of more than `body_bytes_max` from now on.
+    /// Changes the limit on the body length to `body_bytes_max`.
     pub const fn allow(&mut self, body_bytes_max: u32) {
         self.body_bytes_max = body_bytes_max;
     }
@@ -72,8 +75,8 @@ impl EnvelopeReader {
         self.whole.clear();
     }
 
-    /// Takes the next envelope, if it is there in whole. After an error it is the same error for
-    /// ever: the stream has no next envelope.
+    /// Returns the next envelope, or `None` if it is incomplete. An error is permanent: later calls
+    /// return it again.
     pub fn pop(&mut self) -> Result<Option<(Header, Bytes)>, ProtocolViolation> {
         if self.whole.is_empty() {
             return split_envelope(&mut self.joined, self.body_bytes_max);
@@ -85,7 +88,7 @@ impl EnvelopeReader {
         Ok(Some((header, body)))
     }
 
-    /// Gives back the memory behind envelopes that were taken, if nothing else is left.
+    /// Releases the buffers if they hold no unread bytes.
     pub fn shrink(&mut self) {
         if !self.is_within() {
             self.whole = Bytes::new();
@@ -93,8 +96,8 @@ impl EnvelopeReader {
         }
     }
 
-    /// Whether an envelope has begun and is not there in whole. (After a self-contained segment
-    /// none may have.)
+    /// Whether part of an envelope is buffered. This must not be the case once the envelopes of a
+    /// self-contained segment have been read.
     pub fn is_within(&self) -> bool {
         !self.whole.is_empty() || !self.joined.is_empty()
     }

@@ -1,13 +1,15 @@
-//! The body of an ERROR: a code, a text, and the numbers that go with the code.
+//! The body of an ERROR message: a code, a text, and the fields that belong to the code.
+//!
+//! An error that the protocol version lacks is sent as the closest one that it has:
 //!
 //! | | version 3 | version 4 | version 5 |
 //! |---|---|---|---|
-//! | read, write failure | a timeout | how many failed | which replicas, and why |
-//! | function failure | invalid | as it is | as it is |
+//! | read, write failure | a timeout | number of failures | replicas and reasons |
+//! | function failure | invalid | unchanged | unchanged |
 //! | timeout of a lightweight transaction | – | – | contentions follow |
-//! | lightweight transaction of unknown result | a timeout | a timeout | as it is |
+//! | lightweight transaction of unknown result | a timeout | a timeout | unchanged |
 
-mod of_request;
+mod conversion;
 
 use crate::ProtocolViolation;
 use crate::Version;
@@ -32,7 +34,7 @@ const INVALID: u32 = 0x2200;
 const ALREADY_EXISTS: u32 = 0x2400;
 const UNPREPARED: u32 = 0x2500;
 
-/// The codes without anything after the text.
+/// The error codes that have no fields after the message.
 const PLAIN: [u32; 11] = [
     0x0000,
     0x000A,
@@ -47,52 +49,54 @@ const PLAIN: [u32; 11] = [
     0x2300,
 ];
 
-/// An error as it is on the wire.
+/// An error in its wire form.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ErrorBody {
-    /// For a human.
+    /// The human-readable message.
     pub message: String,
-    /// For the driver.
+    /// The machine-readable code and fields.
     pub detail: ErrorDetail,
 }
 
-/// An error's code, and what goes with it.
+/// An error code and its additional fields.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ErrorDetail {
-    /// Nothing but the code.
+    /// A code without additional fields.
     Plain(u32),
     /// Too few replicas are alive.
     Unavailable {
-        /// The level asked for.
+        /// The requested consistency level.
         level: ConsistencyLevel,
-        /// Replicas it needs.
+        /// Number of replicas that the level requires.
         required: u32,
         /// Replicas alive.
         alive: u32,
     },
     /// Too few replicas acknowledged in time.
     WriteTimeout {
-        /// How many did.
+        /// The acknowledgements received and required.
         acks: Acks,
-        /// What was being written ([`WriteType::name`], or one that we never say).
+        /// The kind of write: a [`WriteType::name`], or a name that Quorate itself never sends.
         write_type: String,
-        /// How often the lightweight transaction lost. Version 5, write type CAS.
+        /// Number of times that the lightweight transaction was preempted. Only in version 5, with
+        /// write type CAS.
         contentions: u16,
     },
-    /// A lightweight transaction is applied, and too few replicas have said so. Before version 5 clients hear that it may be.
+    /// A lightweight transaction was applied, but too few replicas acknowledged it in time. Sent as
+    /// a write timeout; before version 5 it has type CAS, which means that the outcome is unknown.
     AppliedLate(Acks),
     /// Too few replicas answered in time.
     ReadTimeout {
-        /// How many did.
+        /// The responses received and required.
         acks: Acks,
         /// Whether one of the answers was data.
         data_present: bool,
     },
     /// Replicas failed the read.
     ReadFailure {
-        /// How many answered.
+        /// The responses received and required.
         acks: Acks,
-        /// Who failed.
+        /// The replicas that failed.
         failures: Failures,
         /// Whether one of the answers was data.
         data_present: bool,
@@ -108,11 +112,11 @@ pub enum ErrorDetail {
     },
     /// Replicas failed the write.
     WriteFailure {
-        /// How many acknowledged it.
+        /// The acknowledgements received and required.
         acks: Acks,
-        /// Who failed.
+        /// The replicas that failed.
         failures: Failures,
-        /// What was being written.
+        /// The kind of write.
         write_type: String,
     },
     /// A lightweight transaction may or may not be applied. Version 5.
@@ -131,14 +135,14 @@ pub enum ErrorDetail {
     },
 }
 
-/// How many replicas did what was asked.
+/// The number of replicas that responded to a request, and the number required.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Acks {
-    /// The level asked for.
+    /// The requested consistency level.
     pub level: ConsistencyLevel,
-    /// Acknowledgements or answers that came.
+    /// Number of acknowledgements or responses received.
     pub received: u32,
-    /// Those that were needed.
+    /// Number that the level requires.
     pub block_for: u32,
 }
 
@@ -158,12 +162,12 @@ impl Acks {
     }
 }
 
-/// Which replicas failed.
+/// The replicas that failed a read or a write.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Failures {
-    /// So many; all that version 4 can say.
+    /// The number of failed replicas, which is all that version 4 carries.
     Count(u32),
-    /// These, and why.
+    /// The address of each failed replica, with the reason.
     Reasons(Vec<(IpAddr, FailureReason)>),
 }
 
@@ -174,7 +178,7 @@ impl Failures {
         }
         let count = reader.i32()?;
         let count = usize::try_from(count).map_err(|_| ProtocolViolation::Count(count))?;
-        let mut reasons = Vec::with_capacity(reader.room(count, 7));
+        let mut reasons = Vec::with_capacity(reader.capacity_for(count, 7));
         for _ in 0..count {
             let address = reader.address()?;
             reasons.push((address, FailureReason::from_code(reader.u16()?)));
@@ -182,7 +186,7 @@ impl Failures {
         Ok(Self::Reasons(reasons))
     }
 
-    /// Version 4 says how many, version 5 who: of a mere count, nobody.
+    /// Writes a count in version 4 and a list in version 5. A bare count becomes an empty list.
     fn write(&self, writer: &mut Writer<'_>, version: Version) {
         match self {
             Self::Count(count) if version < Version::V5 => writer.u32(*count),
@@ -229,7 +233,7 @@ impl ErrorBody {
         }
     }
 
-    /// What the version says instead, when it has no such error.
+    /// Returns the error to send instead if `version` cannot express this one.
     fn replacement(&self, version: Version) -> Option<Self> {
         let is_v3 = version < Version::V4;
         let timed_out = |acks: Acks| {
@@ -275,7 +279,7 @@ impl ErrorBody {
                 },
             }),
             ErrorDetail::CasWriteUnknown(acks) if version < Version::V5 => Some(Self {
-                // It says how to find out.
+                // Keep the message: it explains how to resolve the outcome.
                 message: self.message.clone(),
                 detail: ErrorDetail::WriteTimeout {
                     acks: *acks,

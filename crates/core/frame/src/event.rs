@@ -1,4 +1,4 @@
-//! What the server tells those who registered: nodes that come and go, the schema's changes.
+//! Events that the server pushes to registered clients: topology, status and schema changes.
 
 use crate::ProtocolViolation;
 use crate::Version;
@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 
 type Result<T> = std::result::Result<T, ProtocolViolation>;
 
-/// What REGISTER asks for.
+/// A kind of event that a client can REGISTER for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum EventKind {
     /// Nodes that join, leave and move.
@@ -19,68 +19,68 @@ pub enum EventKind {
     SchemaChange,
 }
 
-/// Something that happened, for those who registered for its kind.
+/// An event that the server pushes to the clients that registered for its kind.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Event {
     /// A node joined, left or moved.
     Topology {
-        /// Which of these.
+        /// The kind of change.
         change: TopologyChange,
-        /// Where its clients reach it.
+        /// The node's address for CQL clients.
         address: SocketAddr,
     },
     /// A node came up or went down.
     Status {
-        /// Which of these.
+        /// The kind of change.
         change: StatusChange,
-        /// Where its clients reach it.
+        /// The node's address for CQL clients.
         address: SocketAddr,
     },
     /// The schema changed.
     Schema(SchemaChange),
 }
 
-/// How a node's membership changed.
+/// A change of a node's membership in the ring.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TopologyChange {
-    /// It joined.
+    /// The node joined.
     NewNode,
-    /// It left, or was removed.
+    /// The node left or was removed.
     RemovedNode,
-    /// It has other tokens.
+    /// The node's tokens changed.
     MovedNode,
 }
 
-/// How a node's state changed.
+/// A change of a node's liveness.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StatusChange {
-    /// It serves.
+    /// The node serves requests.
     Up,
-    /// It is silent.
+    /// The node is unreachable.
     Down,
 }
 
 /// A change of the schema; both an event and the result of the statement that made it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SchemaChange {
-    /// What was done.
+    /// The kind of change.
     pub change: SchemaChangeKind,
-    /// To what.
+    /// The changed object.
     pub target: SchemaTarget,
 }
 
-/// What was done to a thing of the schema.
+/// The kind of a schema change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SchemaChangeKind {
-    /// It is new.
+    /// The object was created.
     Created,
-    /// It is different.
+    /// The object was altered.
     Updated,
-    /// It is gone.
+    /// The object was dropped.
     Dropped,
 }
 
-/// A thing of the schema.
+/// The schema object that a change affects.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SchemaTarget {
     /// A keyspace.
@@ -102,7 +102,7 @@ pub enum SchemaTarget {
         /// Its name.
         name: String,
     },
-    /// A function. Version 3 says that its keyspace was updated.
+    /// A function. Version 3 reports an update of its keyspace instead.
     Function {
         /// Its keyspace.
         keyspace: String,
@@ -111,7 +111,7 @@ pub enum SchemaTarget {
         /// Its argument types, in CQL.
         argument_types: Vec<String>,
     },
-    /// An aggregate. Version 3 says that its keyspace was updated.
+    /// An aggregate. Version 3 reports an update of its keyspace instead.
     Aggregate {
         /// Its keyspace.
         keyspace: String,
@@ -123,7 +123,7 @@ pub enum SchemaTarget {
 }
 
 /// The item of `list` that is called `name`, in any case.
-fn named<T: Copy>(
+fn find_by_name<T: Copy>(
     name: &str,
     kind: &'static str,
     list: &[T],
@@ -155,7 +155,7 @@ impl EventKind {
 
     /// Reads [`Self::name`].
     pub fn from_name(name: &str) -> Result<Self> {
-        named(name, "Type", &Self::EVERY, Self::name)
+        find_by_name(name, "Type", &Self::EVERY, Self::name)
     }
 }
 
@@ -198,7 +198,7 @@ impl SchemaChangeKind {
 }
 
 impl Event {
-    /// What a client registers for to get it.
+    /// Returns the kind that a client must register for to receive this event.
     pub const fn kind(&self) -> EventKind {
         match self {
             Self::Topology { .. } => EventKind::TopologyChange,
@@ -211,7 +211,7 @@ impl Event {
         let kind = EventKind::from_name(&reader.string()?)?;
         Ok(match kind {
             EventKind::TopologyChange => Self::Topology {
-                change: named(
+                change: find_by_name(
                     &reader.string()?,
                     "Change",
                     &TopologyChange::EVERY,
@@ -220,7 +220,7 @@ impl Event {
                 address: reader.socket_address()?,
             },
             EventKind::StatusChange => Self::Status {
-                change: named(
+                change: find_by_name(
                     &reader.string()?,
                     "Status",
                     &StatusChange::EVERY,
@@ -250,7 +250,7 @@ impl Event {
 
 impl SchemaChange {
     pub(crate) fn read(reader: &mut Reader) -> Result<Self> {
-        let change = named(
+        let change = find_by_name(
             &reader.string()?,
             "Change",
             &SchemaChangeKind::EVERY,
@@ -289,7 +289,7 @@ impl SchemaChange {
     }
 
     pub(crate) fn write(&self, writer: &mut Writer<'_>, version: Version) {
-        let has_name = |writer: &mut Writer<'_>, target, keyspace: &str, name: &str| {
+        let write_named = |writer: &mut Writer<'_>, target, keyspace: &str, name: &str| {
             writer.string(self.change.name());
             writer.string(target);
             writer.string(keyspace);
@@ -301,8 +301,8 @@ impl SchemaChange {
                 writer.string("KEYSPACE");
                 writer.string(keyspace);
             }
-            SchemaTarget::Table { keyspace, name } => has_name(writer, "TABLE", keyspace, name),
-            SchemaTarget::Type { keyspace, name } => has_name(writer, "TYPE", keyspace, name),
+            SchemaTarget::Table { keyspace, name } => write_named(writer, "TABLE", keyspace, name),
+            SchemaTarget::Type { keyspace, name } => write_named(writer, "TYPE", keyspace, name),
             SchemaTarget::Function { keyspace, .. } | SchemaTarget::Aggregate { keyspace, .. }
                 if version < Version::V4 =>
             {
@@ -315,7 +315,7 @@ impl SchemaChange {
                 name,
                 argument_types,
             } => {
-                has_name(writer, "FUNCTION", keyspace, name);
+                write_named(writer, "FUNCTION", keyspace, name);
                 writer.string_list(argument_types);
             }
             SchemaTarget::Aggregate {
@@ -323,7 +323,7 @@ impl SchemaChange {
                 name,
                 argument_types,
             } => {
-                has_name(writer, "AGGREGATE", keyspace, name);
+                write_named(writer, "AGGREGATE", keyspace, name);
                 writer.string_list(argument_types);
             }
         }

@@ -1,5 +1,6 @@
-//! What a fuzzer calls: any bytes, none of which may panic or claim much memory, and every message
-//! that they are is the same when it is written and read again. See `tests/fuzz/README.md`.
+//! Entry points for fuzzing. They check that no input causes a panic or a large allocation, and
+//! that every decoded message is unchanged by encoding and decoding it again. See
+//! `tests/fuzz/README.md`.
 
 use crate::Compression;
 use crate::EnvelopeReader;
@@ -13,15 +14,15 @@ use crate::decode_response;
 use crate::encode_request;
 use crate::encode_response;
 use crate::segment::SegmentReader;
-use crate::segment::mend;
+use crate::segment::fix_segment_checksums;
 use crate::split_envelope;
 use bytes::Bytes;
 use bytes::BytesMut;
 
 const BODY_BYTES_MAX: u32 = 1 << 20;
 
-/// One envelope: the first nine bytes are its header (whatever it says of their number, the rest is
-/// the body). Read as a request and as a response, in its version and in all others.
+/// Fuzzes one envelope. The first nine bytes are the header and the rest is the body, regardless of
+/// the declared length. The body is decoded as a request and as a response, in every version.
 pub fn frame(data: &[u8]) {
     let Some((head, body)) = data.split_first_chunk::<HEADER_BYTES>() else {
         return;
@@ -55,7 +56,7 @@ fn decode(header: &Header, body: &Bytes) {
     }
 }
 
-/// A request that was read can be written, and is read again as the same.
+/// Checks that a decoded request can be encoded, and decodes to the same request again.
 fn check_request(version: Version, stream: i16, frame: &RequestFrame) {
     let mut out = BytesMut::new();
     let encoded = encode_request(version, stream, frame, None, &mut out);
@@ -65,8 +66,8 @@ fn check_request(version: Version, stream: i16, frame: &RequestFrame) {
     assert_eq!(again, Ok(Some(Ok(frame.clone()))), "F3");
 }
 
-/// The same of a response, once what its version has not is gone: what a client reads is not
-/// refused for that.
+/// Checks the round trip of a response. The decoder accepts fields that the version lacks and the
+/// encoder drops them, so the comparison starts after one round trip.
 fn check_response(version: Version, frame: &ResponseFrame) {
     let again = |frame: &ResponseFrame| {
         let mut out = BytesMut::new();
@@ -81,8 +82,8 @@ fn check_response(version: Version, frame: &ResponseFrame) {
     assert_eq!(again(plain), once, "F3");
 }
 
-/// A stream. Its first byte chooses: plain envelopes, segments or compressed segments; and into
-/// pieces of how many bytes it is cut.
+/// Fuzzes a byte stream. The first byte selects the framing (plain envelopes, segments or
+/// compressed segments) and the size of the chunks in which the rest is fed to the reader.
 pub fn frame_sequence(data: &[u8]) {
     let Some((choice, stream)) = data.split_first() else {
         return;
@@ -94,8 +95,8 @@ pub fn frame_sequence(data: &[u8]) {
     }
 }
 
-/// Gives the segments of a stream for [`frame_sequence`] the checksums that they should have, which
-/// no fuzzer would guess. A last segment that misses its end is made to end where the stream does.
+/// Corrects the segment checksums in an input for [`frame_sequence`], because a fuzzer cannot guess
+/// them. A truncated last segment is shortened to end with the stream.
 pub fn mend_checksums(data: &mut [u8]) {
     let Some((choice, mut stream)) = data.split_first_mut() else {
         return;
@@ -104,7 +105,7 @@ pub fn mend_checksums(data: &mut [u8]) {
         0 | 1 => return,
         choice => choice == 3,
     };
-    while let Some(rest) = mend(stream, is_compressed) {
+    while let Some(rest) = fix_segment_checksums(stream, is_compressed) {
         stream = rest;
     }
 }

@@ -1,4 +1,4 @@
-//! The nine bytes before each body, the opcodes and the flags.
+//! The nine-byte envelope header, its opcodes and its flags.
 //!
 //! ```text
 //!   version 1 (high bit: response) │ flags 1 │ stream 2 │ opcode 1 │ body bytes 4
@@ -9,18 +9,19 @@ use crate::Version;
 use bytes::BufMut;
 use bytes::BytesMut;
 
-/// How long a header is. (Versions 1 and 2 had eight bytes; their first byte tells.)
+/// Length of a header. Versions 1 and 2 had eight bytes; the first byte identifies the version.
 pub const HEADER_BYTES: usize = 9;
 
-/// Where in a header the body's length is.
+/// Offset of the body length in a header.
 pub(crate) const BODY_BYTES_AT: usize = 5;
 
-/// No body is longer, in any version (and no list's or value's length is negative).
+/// Maximum length of a body in any version. It also keeps the length of every list and value from
+/// overflowing to a negative number.
 pub(crate) const BODY_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 const RESPONSE_BIT: u8 = 0x80;
 
-/// What a header's flags say.
+/// The bits of the header's flags byte.
 pub(crate) mod flag {
     pub(crate) const COMPRESSED: u8 = 0x01;
     pub(crate) const TRACING: u8 = 0x02;
@@ -29,7 +30,7 @@ pub(crate) mod flag {
     pub(crate) const USE_BETA: u8 = 0x10;
 }
 
-/// An envelope's header, as it came: nothing is checked.
+/// An envelope header as received, without validation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Header {
     /// The version, without the direction bit; [`Version::from_byte`] reads it.
@@ -38,11 +39,11 @@ pub struct Header {
     pub is_response: bool,
     /// The flags.
     pub flags: u8,
-    /// Which request a response answers; negative: an event.
+    /// The stream id, which matches a response to its request; negative for an event.
     pub stream: i16,
-    /// What the body is; [`Opcode::from_byte`] reads it.
+    /// The message type; [`Opcode::from_byte`] decodes it.
     pub opcode: u8,
-    /// How long the body is, as it is on the wire.
+    /// Length of the body on the wire, after any compression.
     pub body_bytes: u32,
 }
 
@@ -75,12 +76,13 @@ impl Header {
         self.flags & flag::COMPRESSED != 0 && self.version < Version::V5.byte()
     }
 
-    /// Whether the sender means a version that is not finished.
+    /// Whether the sender opts in to a beta protocol version.
     pub const fn uses_beta(&self) -> bool {
         self.flags & flag::USE_BETA != 0
     }
 
-    /// Refuses a body of more than `bytes_max`, before anything is kept for it.
+    /// Rejects a negative body length or one above `bytes_max`, before memory is allocated for the
+    /// body.
     pub fn check_length(&self, bytes_max: u32) -> Result<(), ProtocolViolation> {
         let signed = self.body_bytes.cast_signed();
         if signed < 0 {
@@ -95,7 +97,7 @@ impl Header {
         Ok(())
     }
 
-    /// The opcode, if it is one and goes the way that the header says.
+    /// Returns the opcode. Fails if it is unknown or does not match the header's direction bit.
     pub fn opcode(&self) -> Result<Opcode, ProtocolViolation> {
         let opcode =
             Opcode::from_byte(self.opcode).ok_or(ProtocolViolation::UnknownOpcode(self.opcode))?;
@@ -110,7 +112,7 @@ impl Header {
         Ok(opcode)
     }
 
-    /// The same, and that it is what this side may receive.
+    /// Like `opcode`, but also checks that this side (client or server) may receive the message.
     pub(crate) fn opcode_towards(&self, is_client: bool) -> Result<Opcode, ProtocolViolation> {
         let opcode = self.opcode()?;
         if opcode.is_response() != is_client {
@@ -128,7 +130,7 @@ const fn direction(is_response: bool) -> &'static str {
     if is_response { "RESPONSE" } else { "REQUEST" }
 }
 
-/// What a body is.
+/// The type of a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum Opcode {
@@ -138,31 +140,31 @@ pub enum Opcode {
     Startup = 0x01,
     /// The connection may be used.
     Ready = 0x02,
-    /// Who are you?
+    /// The server requires authentication.
     Authenticate = 0x03,
-    /// What can STARTUP ask for?
+    /// Asks for the options that STARTUP supports.
     Options = 0x05,
-    /// That.
+    /// The response to OPTIONS.
     Supported = 0x06,
     /// A statement.
     Query = 0x07,
-    /// What came of it.
+    /// The result of a QUERY, PREPARE, EXECUTE or BATCH.
     Result = 0x08,
     /// A statement to be executed later.
     Prepare = 0x09,
     /// A prepared statement with its values.
     Execute = 0x0A,
-    /// Tell me of events.
+    /// Subscribes to events.
     Register = 0x0B,
     /// An event.
     Event = 0x0C,
     /// Several statements.
     Batch = 0x0D,
-    /// Say more of who you are.
+    /// An authentication challenge from the server.
     AuthChallenge = 0x0E,
-    /// Who I am.
+    /// The client's credentials, or its response to a challenge.
     AuthResponse = 0x0F,
-    /// Welcome.
+    /// Authentication succeeded.
     AuthSuccess = 0x10,
 }
 

@@ -1,4 +1,4 @@
-//! The CQL native protocol, versions 3, 4 and 5: bytes to messages and back, for both sides.
+//! Encodes and decodes the CQL native protocol, versions 3, 4 and 5, for both server and client.
 //!
 //! ```text
 //!   socket ─▶ [segment] ─▶ envelope = header + body ─▶ [decompress] ─▶ decode_request ─▶ Request
@@ -6,8 +6,8 @@
 //!             the handshake
 //! ```
 //!
-//! The crate decides what bytes mean, and nothing else: which message may follow which, who is
-//! logged in and what a statement does belong to the server. It holds no socket, clock or thread.
+//! The crate is only a codec: message order, authentication state and statement execution belong to
+//! the server. It holds no socket, clock or thread.
 //! Values, ids and paging states are slices of the body they came in; nothing is copied.
 //!
 //! Start with [`decode_request`] and [`encode_response`]; [`split_envelope`] cuts a stream into
@@ -16,12 +16,11 @@
 //!
 //! # Invariants
 //!
-//! * **F1** No bytes panic: what is no message becomes a [`ProtocolViolation`] (or a
+//! * **F1** No input causes a panic: invalid bytes become a [`ProtocolViolation`] (or a
 //!   [`CompressionError`], a [`SegmentError`](segment::SegmentError)).
-//! * **F2** Memory is claimed for bytes that are there, never for a length that a peer merely
-//!   names; what grows (decompression) has a limit.
-//! * **F3** What one side encodes, the other decodes to the same message, in every version that
-//!   can express it.
+//! * **F2** Memory is allocated for bytes that have arrived, never for a length that a peer merely
+//!   declares. The output of decompression has a limit.
+//! * **F3** An encoded message decodes to the same message, in every version that can express it.
 
 mod compression;
 mod envelope;

@@ -1,11 +1,13 @@
-//! What goes with a QUERY or an EXECUTE: consistency, flags, and what the flags announce.
+//! The query parameters of QUERY and EXECUTE: a consistency level, flags, and the optional fields
+//! that the flags announce.
 //!
 //! ```text
 //!   consistency 2 │ flags 1 (v5: 4) │ [values] │ [page size] │ [paging state] │
 //!   [serial consistency] │ [timestamp] │ [keyspace, v5] │ [now in seconds, v5]
 //! ```
 //!
-//! A BATCH ends with the same, without the first four.
+//! A BATCH ends with the same structure, without values, skip-metadata flag, page size and paging
+//! state.
 
 use crate::ProtocolViolation;
 use crate::Version;
@@ -27,18 +29,18 @@ const NOW_IN_SECONDS: u32 = 0x100;
 /// A bound value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum WireValue {
-    /// Nothing: a tombstone, when written.
+    /// Null; writing it creates a tombstone.
     Null,
-    /// Nothing was bound: what is there stays. Not in version 3.
+    /// Not set; the existing value is left unchanged. Not in version 3.
     Unset,
     /// A value of the marker's type; a slice of the message.
     Bytes(Bytes),
 }
 
-/// What goes with a statement.
+/// The bound values and execution options of a statement.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QueryParameters {
-    /// How many replicas must answer.
+    /// The consistency level.
     pub consistency: ConsistencyLevel,
     /// The markers' values.
     pub values: Vec<WireValue>,
@@ -46,22 +48,22 @@ pub struct QueryParameters {
     pub names: Option<Vec<String>>,
     /// Whether the client knows the result's columns already.
     pub skip_metadata: bool,
-    /// How many rows a page may have.
+    /// Maximum number of rows in a page.
     pub page_size: Option<i32>,
-    /// Where the page begins: what an earlier page ended with.
+    /// The position to resume from, as returned with the previous page.
     pub paging_state: Option<Bytes>,
-    /// The level of a lightweight transaction's Paxos.
+    /// The consistency level of the Paxos phase of a lightweight transaction.
     pub serial_consistency: Option<ConsistencyLevel>,
     /// The write timestamp, in microseconds; never `i64::MIN`.
     pub timestamp: Option<i64>,
-    /// The keyspace of names without one. Version 5.
+    /// The default keyspace for unqualified names. Version 5.
     pub keyspace: Option<String>,
-    /// The time that TTLs and expiry go by. Version 5.
+    /// Overrides the current time for TTLs and expiry. Version 5.
     pub now_in_seconds: Option<i32>,
 }
 
 impl QueryParameters {
-    /// Just a level.
+    /// Creates parameters with only a consistency level.
     pub const fn at(consistency: ConsistencyLevel) -> Self {
         Self {
             consistency,
@@ -127,7 +129,7 @@ impl QueryParameters {
             | flag(self.now_in_seconds.is_some(), NOW_IN_SECONDS)
     }
 
-    /// Writes what `version` can say; the caller has made sure that this is all there is.
+    /// Writes the parameters. The caller has checked that `version` can express all of them.
     pub(crate) fn write(&self, writer: &mut Writer<'_>, version: Version) {
         writer.consistency(self.consistency);
         match u8::try_from(self.flags()) {
@@ -174,9 +176,9 @@ pub(crate) fn read_values(
     has_names: bool,
 ) -> Result<NamesAndValues, ProtocolViolation> {
     let count = usize::from(reader.u16()?);
-    let room = reader.room(count, 4);
-    let mut values = Vec::with_capacity(room);
-    let mut names = Vec::with_capacity(if has_names { room } else { 0 });
+    let capacity = reader.capacity_for(count, 4);
+    let mut values = Vec::with_capacity(capacity);
+    let mut names = Vec::with_capacity(if has_names { capacity } else { 0 });
     for _ in 0..count {
         if has_names {
             names.push(reader.string()?);

@@ -1,7 +1,7 @@
 //! Reads the protocol's notations (`[string]`, `[value]`, `[inet]`, …) off the front of a body.
 //!
-//! A claimed length is compared with what is there before anything is taken, and a claimed count
-//! with the room that so many of the smallest items would need, before a list is allocated.
+//! Every declared length is checked against the remaining bytes before it is used. The capacity of
+//! a list is limited to the number of items that the remaining bytes could hold.
 
 use crate::ProtocolViolation;
 use crate::Version;
@@ -19,7 +19,7 @@ type Result<T> = std::result::Result<T, ProtocolViolation>;
 
 const HEX_BYTES_MAX: usize = 32;
 
-/// What is left of a body.
+/// A cursor over the unread part of a body.
 #[derive(Debug)]
 pub(crate) struct Reader {
     rest: Bytes,
@@ -54,13 +54,14 @@ impl Reader {
         long.map_err(|_| ProtocolViolation::EndOfBody)
     }
 
-    /// The next bytes, if there are so many.
+    /// Consumes `bytes` bytes, or returns `None` if fewer remain.
     fn take(&mut self, bytes: usize) -> Option<Bytes> {
         (bytes <= self.rest.len()).then(|| self.rest.split_to(bytes))
     }
 
-    /// How many items to make room for, when `claimed` are announced and each has `bytes_min`.
-    pub(crate) fn room(&self, claimed: usize, bytes_min: usize) -> usize {
+    /// Returns the capacity to allocate for `claimed` items of at least `bytes_min` bytes each: no
+    /// more than the rest of the body can hold.
+    pub(crate) fn capacity_for(&self, claimed: usize, bytes_min: usize) -> usize {
         claimed.min(self.rest.len() / bytes_min.max(1))
     }
 
@@ -98,7 +99,7 @@ impl Reader {
         self.value_of(length).map(Some)
     }
 
-    /// `[value]`, which version 3 had not: there any negative length is null.
+    /// Reads a `[value]`. Version 3 has no unset values, so there any negative length is null.
     pub(crate) fn value(&mut self, version: Version) -> Result<WireValue> {
         match self.i32()? {
             length @ 0.. => self.value_of(length).map(WireValue::Bytes),
@@ -124,7 +125,7 @@ impl Reader {
 
     pub(crate) fn string_list(&mut self) -> Result<Vec<String>> {
         let count = usize::from(self.u16()?);
-        let mut list = Vec::with_capacity(self.room(count, 2));
+        let mut list = Vec::with_capacity(self.capacity_for(count, 2));
         for _ in 0..count {
             list.push(self.string()?);
         }
@@ -139,7 +140,7 @@ impl Reader {
         self.map(Self::string_list)
     }
 
-    /// `[bytes map]`; null is nothing.
+    /// Reads a `[bytes map]`. A null value becomes an empty one.
     pub(crate) fn bytes_map(&mut self) -> Result<BTreeMap<String, Bytes>> {
         self.map(|reader| reader.bytes().map(Option::unwrap_or_default))
     }

@@ -1,4 +1,4 @@
-//! The requests: what a client may ask, read from a body and written into one.
+//! Request messages, with [`decode_request`] for the server and [`encode_request`] for clients.
 
 use crate::Compression;
 use crate::EventKind;
@@ -23,83 +23,83 @@ use std::collections::BTreeMap;
 /// PREPARE's one flag.
 const PREPARE_KEYSPACE: u32 = 0x01;
 
-/// A request and what its header's flags add.
+/// A request together with the options that its header flags announce.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RequestFrame {
     /// Whether the client wants the request traced.
     pub tracing: bool,
-    /// For whoever extends the server. Not in version 3.
+    /// Opaque data for server extensions. Not in version 3.
     pub custom_payload: BTreeMap<String, Bytes>,
     /// The request.
     pub request: Request,
 }
 
-/// What a client asks.
+/// A message from a client to the server.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Request {
     /// The first request; the options' names are upper case.
     Startup(BTreeMap<String, String>),
-    /// What can STARTUP ask for?
+    /// Asks for the options that STARTUP supports.
     Options,
     /// Run a statement.
     Query {
         /// The statement.
         text: String,
-        /// Its values and all else.
+        /// The bound values and execution options.
         parameters: QueryParameters,
     },
-    /// Keep a statement for later.
+    /// Prepare a statement for later execution.
     Prepare {
         /// The statement.
         text: String,
-        /// The keyspace of names without one. Version 5.
+        /// The default keyspace for unqualified names. Version 5.
         keyspace: Option<String>,
     },
     /// Run a prepared statement.
     Execute {
         /// Its id.
         id: Bytes,
-        /// The result's columns as the client knows them. Version 5.
+        /// The id of the result metadata that the client has cached. Version 5.
         result_metadata_id: Option<Bytes>,
-        /// Its values and all else.
+        /// The bound values and execution options.
         parameters: QueryParameters,
     },
     /// Run several statements.
     Batch(Batch),
-    /// Tell me of events.
+    /// Subscribe to these kinds of event.
     Register(Vec<EventKind>),
     /// A step of the client's authentication.
     AuthResponse(Option<Bytes>),
 }
 
-/// What a batch promises.
+/// The kind of a batch, which determines its atomicity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub enum BatchKind {
-    /// All or nothing, in the end.
+    /// Atomic: eventually all statements are applied, or none.
     Logged = 0,
-    /// Nothing.
+    /// Not atomic across partitions.
     Unlogged = 1,
     /// Counter updates.
     Counter = 2,
 }
 
-/// Several statements.
+/// A BATCH request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Batch {
-    /// What it promises.
+    /// The kind of batch.
     pub kind: BatchKind,
     /// The statements.
     pub statements: Vec<BatchStatement>,
-    /// How many replicas must answer.
+    /// The consistency level.
     pub consistency: ConsistencyLevel,
-    /// The level of a lightweight transaction's Paxos.
+    /// The consistency level of the Paxos phase of a lightweight transaction.
     pub serial_consistency: Option<ConsistencyLevel>,
     /// The write timestamp, in microseconds; never `i64::MIN`.
     pub timestamp: Option<i64>,
-    /// The keyspace of names without one. Version 5.
+    /// The default keyspace for unqualified names. Version 5.
     pub keyspace: Option<String>,
-    /// The time that TTLs and expiry go by. Version 5.
+    /// Overrides the current time for TTLs and expiry. Version 5.
     pub now_in_seconds: Option<i32>,
 }
 
@@ -112,7 +112,7 @@ pub struct BatchStatement {
     pub values: Vec<WireValue>,
 }
 
-/// How a batch names a statement.
+/// A statement of a batch, given as text or as a prepared id.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum BatchQuery {
     /// By its text.
@@ -121,8 +121,8 @@ pub enum BatchQuery {
     Prepared(Bytes),
 }
 
-/// Reads a request. `body` is decompressed already; values, ids and paging states are slices of
-/// it. What follows the message in its body is ignored.
+/// Decodes a request. `body` must already be decompressed; values, ids and paging states are slices
+/// of it. Trailing bytes after the message are ignored.
 pub fn decode_request(
     version: Version,
     header: &Header,
@@ -207,7 +207,7 @@ fn read_batch(version: Version, reader: &mut Reader) -> Result<Batch, ProtocolVi
         other => return Err(ProtocolViolation::BatchKind(other.cast_signed())),
     };
     let count = usize::from(reader.u16()?);
-    let mut statements = Vec::with_capacity(reader.room(count, 5));
+    let mut statements = Vec::with_capacity(reader.capacity_for(count, 5));
     for _ in 0..count {
         let statement = match reader.u8()? {
             0 => BatchQuery::Text(reader.long_string()?),
@@ -255,16 +255,16 @@ pub fn encode_request(
         opcode: frame.request.opcode().byte(),
         body_bytes: 0,
     };
-    // STARTUP agrees on the compression, and so cannot have one.
+    // STARTUP negotiates compression, so it is never compressed itself.
     let compression = compression.filter(|_| !matches!(frame.request, Request::Startup(_)));
     let start = out.len();
-    let (body_bytes, was_cut) = write_envelope(header, compression, out, |writer| {
+    let (body_bytes, was_truncated) = write_envelope(header, compression, out, |writer| {
         if has_payload {
             writer.bytes_map(&frame.custom_payload);
         }
         frame.request.write(writer, version);
     });
-    if was_cut || body_bytes > BODY_BYTES_MAX {
+    if was_truncated || body_bytes > BODY_BYTES_MAX {
         out.truncate(start);
         return Err(Unencodable("a field or body that is too long to encode"));
     }
@@ -272,9 +272,9 @@ pub fn encode_request(
 }
 
 fn check_version(version: Version, frame: &RequestFrame) -> Result<(), Unencodable> {
-    let refuse = |is_wrong, what| {
-        if is_wrong {
-            Err(Unencodable(what))
+    let reject_if = |is_unsupported, reason| {
+        if is_unsupported {
+            Err(Unencodable(reason))
         } else {
             Ok(())
         }
@@ -282,11 +282,11 @@ fn check_version(version: Version, frame: &RequestFrame) -> Result<(), Unencodab
     let values = frame.request.values();
     let has_unset = values.into_iter().flatten().any(|v| *v == WireValue::Unset);
     let (is_v3, is_below_v5) = (version < Version::V4, version < Version::V5);
-    refuse(
+    reject_if(
         is_v3 && has_unset,
         "an unset value, which protocol version 3 does not support",
     )?;
-    refuse(
+    reject_if(
         is_v3 && !frame.custom_payload.is_empty(),
         "a custom payload, which protocol version 3 does not support",
     )?;
@@ -294,7 +294,7 @@ fn check_version(version: Version, frame: &RequestFrame) -> Result<(), Unencodab
         Request::Query { parameters, .. } | Request::Execute { parameters, .. } => {
             let names = parameters.names.as_ref().map(Vec::len);
             let differ = names.is_some_and(|names| names != parameters.values.len());
-            refuse(differ, "different numbers of names and values")?;
+            reject_if(differ, "different numbers of names and values")?;
             (&parameters.keyspace, parameters.now_in_seconds)
         }
         Request::Batch(batch) => (&batch.keyspace, batch.now_in_seconds),
@@ -304,14 +304,14 @@ fn check_version(version: Version, frame: &RequestFrame) -> Result<(), Unencodab
         | Request::Register(_)
         | Request::AuthResponse(_) => (&None, None),
     };
-    refuse(
+    reject_if(
         is_below_v5 && (keyspace.is_some() || now_in_seconds.is_some()),
         "a keyspace or now_in_seconds option, which requires protocol version 5",
     )
 }
 
 impl Request {
-    /// What the header says of it.
+    /// Returns the opcode of this request.
     pub const fn opcode(&self) -> Opcode {
         match self {
             Self::Startup(_) => Opcode::Startup,
@@ -325,7 +325,7 @@ impl Request {
         }
     }
 
-    /// All values in it, statement by statement.
+    /// Returns the bound values, one slice per statement.
     fn values(&self) -> Vec<&[WireValue]> {
         match self {
             Self::Query { parameters, .. } | Self::Execute { parameters, .. } => {

@@ -1,4 +1,4 @@
-//! The responses: what a server answers, written into an envelope and read from one.
+//! Response messages, with [`encode_response`] for the server and [`decode_response`] for clients.
 
 use crate::ColumnRef;
 use crate::Compression;
@@ -29,16 +29,17 @@ const SET_KEYSPACE: i32 = 3;
 const PREPARED: i32 = 4;
 const SCHEMA_CHANGE: i32 = 5;
 
-/// A response and what its header says. `R` is [`Response`], or [`RowsRef`] for [`encode_rows`].
+/// A response with its stream id and optional extras. `R` is [`Response`], or [`RowsRef`] for
+/// [`encode_rows`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ResponseFrame<R = Response> {
     /// The stream of the request that it answers; -1 for an event.
     pub stream: i16,
-    /// Where the trace of the request is.
+    /// The id of the request's trace session.
     pub tracing_id: Option<Uuid>,
-    /// What the client should know. Not in version 3: there it is left out.
+    /// Warnings for the client. Omitted in version 3.
     pub warnings: Vec<String>,
-    /// For whoever extends the server. Not in version 3: there it is left out.
+    /// Opaque data for server extensions. Omitted in version 3.
     pub custom_payload: BTreeMap<String, Bytes>,
     /// The response.
     pub response: R,
@@ -57,18 +58,18 @@ impl<R> ResponseFrame<R> {
     }
 }
 
-/// What a server answers.
+/// A message from the server to a client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Response {
     /// The request was refused, or failed.
     Error(ErrorBody),
     /// The connection may be used.
     Ready,
-    /// The client must say who it is, to the authenticator of this class.
+    /// The client must authenticate; holds the class name of the authenticator.
     Authenticate(String),
-    /// What STARTUP may ask for.
+    /// The options that STARTUP supports, with their allowed values.
     Supported(BTreeMap<String, Vec<String>>),
-    /// Done, nothing to say.
+    /// The statement succeeded and has no result.
     Void,
     /// Rows.
     Rows(Rows),
@@ -78,16 +79,16 @@ pub enum Response {
     Prepared(Prepared),
     /// The schema was changed by the statement.
     SchemaChange(SchemaChange),
-    /// Something happened, for those who registered.
+    /// An event for a registered client.
     Event(Event),
     /// A step of the client's authentication.
     AuthChallenge(Option<Bytes>),
-    /// The client is who it says.
+    /// Authentication succeeded.
     AuthSuccess(Option<Bytes>),
 }
 
 impl Response {
-    /// What the header says of it.
+    /// Returns the opcode of this response.
     pub const fn opcode(&self) -> Opcode {
         match self {
             Self::Error(_) => Opcode::Error,
@@ -150,7 +151,7 @@ pub fn encode_response(
     });
 }
 
-/// Appends a whole envelope of rows as [`encode_response`] does, straight from where they are.
+/// Like [`encode_response`], but encodes borrowed rows without building a `Response` first.
 pub fn encode_rows<'a, C>(
     version: Version,
     frame: &ResponseFrame<RowsRef<'a, C>>,
@@ -165,7 +166,7 @@ pub fn encode_rows<'a, C>(
     });
 }
 
-/// Appends the answer to an envelope of a version that we do not speak: an error, in our highest.
+/// Appends the error for an unsupported protocol version, encoded in the highest supported version.
 pub fn encode_unsupported_version(stream: i16, version: u8, out: &mut BytesMut) {
     let error = RequestError::from(ProtocolViolation::UnsupportedVersion(version));
     let frame = ResponseFrame::new(stream, Response::Error(error.into()));
@@ -216,8 +217,8 @@ fn encode<R>(
     }
 }
 
-/// Reads a response. `body` is decompressed already; values and ids are slices of it. What follows
-/// the message in its body is ignored.
+/// Decodes a response. `body` must already be decompressed; values and ids are slices of it.
+/// Trailing bytes after the message are ignored.
 pub fn decode_response(
     version: Version,
     header: &Header,

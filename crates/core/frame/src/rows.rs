@@ -1,11 +1,11 @@
-//! The two large results: rows, and what a PREPARE answers.
+//! The RESULT messages of kind Rows and Prepared, and their column metadata.
 //!
 //! ```text
 //!   flags 4 │ column count 4 │ [paging state] │ [new metadata id, v5] │ [keyspace │ table] │ columns
 //!   row count 4 │ rows × columns of [bytes]
 //! ```
 //!
-//! Rows are written straight from where they are ([`RowsRef`]), values are read as slices.
+//! Rows can be encoded from borrowed data ([`RowsRef`]). Decoded values are slices of the body.
 
 use crate::ProtocolViolation;
 use crate::Version;
@@ -38,7 +38,7 @@ pub struct ColumnSpec {
     pub cql_type: CqlType,
 }
 
-/// A [`ColumnSpec`] that lies somewhere else.
+/// A borrowed [`ColumnSpec`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ColumnRef<'a> {
     /// The keyspace of the table it belongs to.
@@ -62,48 +62,48 @@ impl<'a> From<&'a ColumnSpec> for ColumnRef<'a> {
     }
 }
 
-/// What is said of a result's columns.
+/// The column metadata of a result.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Columns {
-    /// Only how many there are: the client knows them.
+    /// Only the number of columns, because the client has cached their metadata.
     Count(usize),
-    /// All; shared, so that a prepared statement's need no copies.
+    /// The full metadata; shared, so that a prepared statement need not copy it for each result.
     Specs(Arc<[ColumnSpec]>),
 }
 
-/// What a result says of its rows.
+/// The metadata of a Rows result.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RowsMetadata {
     /// The columns.
     pub columns: Columns,
-    /// Where the next page begins, if there is one.
+    /// The position of the next page, if there is one.
     pub paging_state: Option<Bytes>,
-    /// The id of the columns, when they are not those that the client knows. Version 5.
+    /// The new result metadata id, if the client's cached metadata is stale. Version 5.
     pub new_metadata_id: Option<Bytes>,
 }
 
-/// Rows, as messages hold them.
+/// An owned Rows result.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Rows {
-    /// What is said of them.
+    /// The columns and the paging state.
     pub metadata: RowsMetadata,
     /// The rows; each has a value per column, `None` is null.
     pub rows: Vec<Vec<Option<Bytes>>>,
 }
 
-/// Rows to be written from where they are. The iterators are run more than once.
+/// A borrowed Rows result, for encoding. The column iterator is cloned and run more than once.
 #[derive(Debug, Clone)]
 pub struct RowsRef<'a, C> {
     /// The columns; their number is also that of each row's values.
     pub columns: C,
-    /// Whether to say only how many columns there are.
+    /// Whether to send only the number of columns.
     pub skip_metadata: bool,
-    /// Where the next page begins, if there is one.
+    /// The position of the next page, if there is one.
     pub paging_state: Option<&'a [u8]>,
-    /// The id of the columns, when they are not those that the client knows; then they are said
-    /// even if `skip_metadata` asks not to. Version 5.
+    /// The new result metadata id, if the client's cached metadata is stale. The columns are then
+    /// sent even if `skip_metadata` is set. Version 5.
     pub new_metadata_id: Option<&'a [u8]>,
-    /// The rows. One of another length than the columns is cut, or filled up with null.
+    /// The rows. Each is truncated or padded with nulls to the number of columns.
     pub rows: &'a [Vec<Option<Bytes>>],
 }
 
@@ -148,9 +148,9 @@ impl Rows {
         if columns == 0 && count > 0 {
             return Err(ProtocolViolation::Count(0));
         }
-        let mut rows = Vec::with_capacity(reader.room(count, columns.saturating_mul(4)));
+        let mut rows = Vec::with_capacity(reader.capacity_for(count, columns.saturating_mul(4)));
         for _ in 0..count {
-            let mut row = Vec::with_capacity(reader.room(columns, 4));
+            let mut row = Vec::with_capacity(reader.capacity_for(columns, 4));
             for _ in 0..columns {
                 row.push(reader.bytes()?);
             }
@@ -198,7 +198,7 @@ impl RowsMetadata {
     }
 }
 
-/// What a result says of its rows, but for the columns.
+/// The borrowed metadata of a Rows result, except for the columns.
 #[derive(Debug, Default, Clone, Copy)]
 struct MetadataRef<'a> {
     paging_state: Option<&'a [u8]>,
@@ -206,7 +206,7 @@ struct MetadataRef<'a> {
 }
 
 impl MetadataRef<'_> {
-    /// Writes it, and the columns, if there are `specs`.
+    /// Writes the metadata, including the column specifications if `specs` is given.
     fn write<'a>(
         &self,
         writer: &mut Writer<'_>,
@@ -236,7 +236,8 @@ impl MetadataRef<'_> {
     }
 }
 
-/// Keyspace and table, if they are the same for all columns, and there is one.
+/// Returns the keyspace and table that all columns share; `None` if they differ or there are no
+/// columns.
 fn global_table<'a>(mut specs: impl Iterator<Item = ColumnRef<'a>>) -> Option<(&'a str, &'a str)> {
     let first = specs.next()?;
     let table = (first.keyspace, first.table);
@@ -267,7 +268,7 @@ fn write_specs<'a>(
 
 fn read_specs(reader: &mut Reader, count: usize, is_global: bool) -> Result<Vec<ColumnSpec>> {
     let global = is_global.then(|| read_table(reader)).transpose()?;
-    let mut specs = Vec::with_capacity(reader.room(count, 4));
+    let mut specs = Vec::with_capacity(reader.capacity_for(count, 4));
     for _ in 0..count {
         let (keyspace, table) = match &global {
             Some(global) => global.clone(),
@@ -287,7 +288,7 @@ fn read_table(reader: &mut Reader) -> Result<(Arc<str>, Arc<str>)> {
     Ok((reader.string()?.into(), reader.string()?.into()))
 }
 
-/// What a PREPARE answers.
+/// The result of a PREPARE request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Prepared {
     /// The statement's id.
@@ -296,7 +297,7 @@ pub struct Prepared {
     pub result_metadata_id: Option<Bytes>,
     /// Its markers.
     pub markers: Vec<ColumnSpec>,
-    /// Which marker binds each column of the partition key; empty unless each is bound by one.
+    /// The index of the marker for each partition key column; empty unless all are bound by markers.
     /// Not in version 3.
     pub partition_key_markers: Vec<u16>,
     /// The columns of its result; none, unless it is a SELECT.
@@ -334,7 +335,7 @@ impl Prepared {
         let mut partition_key_markers = Vec::new();
         if version >= Version::V4 {
             let keys = read_count(reader)?;
-            partition_key_markers.reserve(reader.room(keys, 2));
+            partition_key_markers.reserve(reader.capacity_for(keys, 2));
             for _ in 0..keys {
                 partition_key_markers.push(reader.u16()?);
             }

@@ -17,7 +17,7 @@ use bytes::BufMut;
 use bytes::Bytes;
 use bytes::BytesMut;
 
-/// How long a payload may be, before compression.
+/// Maximum length of a payload, before compression.
 pub const PAYLOAD_BYTES_MAX: usize = (1 << 17) - 1;
 
 const LENGTH_MASK: u64 = (1 << 17) - 1;
@@ -29,29 +29,30 @@ const CRC24_START: u32 = 0x0087_5060;
 const CRC24_POLYNOMIAL: u32 = 0x0197_4F0B;
 const CRC32_PREFIX: [u8; 4] = [0xFA, 0x2D, 0x55, 0xCA];
 
-/// Bytes that are no segment. The connection has to be closed: nobody knows where the next begins.
+/// An invalid segment. The connection must be closed, because the start of the next segment is
+/// unknown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum SegmentError {
-    /// The header was damaged on its way, or is none.
+    /// The header is corrupt, or the bytes are not a segment header.
     #[error("segment header has checksum {read:06x}, expected {computed:06x}")]
     HeaderChecksum {
-        /// What it says.
+        /// The checksum received.
         read: u32,
-        /// What it should say.
+        /// The checksum computed from the header.
         computed: u32,
     },
-    /// The payload was damaged on its way.
+    /// The payload is corrupt.
     #[error("segment payload has checksum {read:08x}, expected {computed:08x}")]
     PayloadChecksum {
-        /// What it says.
+        /// The checksum received.
         read: u32,
-        /// What it should say.
+        /// The checksum computed from the payload.
         computed: u32,
     },
-    /// The payload is no lz4 block of the length that the header names.
+    /// The payload is not an LZ4 block of the length that the header declares.
     #[error("segment payload is not a valid LZ4 block of {bytes} bytes")]
     Compression {
-        /// That length.
+        /// The declared uncompressed length.
         bytes: usize,
     },
 }
@@ -65,9 +66,9 @@ pub struct Segment {
     pub is_self_contained: bool,
 }
 
-/// Appends the segments for `payload`: one self-contained segment, or several that are not when it
-/// is longer than [`PAYLOAD_BYTES_MAX`]. Then it must be one envelope alone; below that, it may be
-/// as many as there are.
+/// Appends the segments for `payload`. Up to [`PAYLOAD_BYTES_MAX`], it becomes one self-contained
+/// segment and may hold any number of envelopes. A longer payload must be a single envelope, and is
+/// split over several segments that are not self-contained.
 pub fn encode(payload: &[u8], compress: bool, out: &mut BytesMut) {
     if payload.len() <= PAYLOAD_BYTES_MAX {
         encode_one(payload, true, compress, out);
@@ -138,14 +139,14 @@ fn crc32(payload: &[u8]) -> u32 {
     hasher.finalize()
 }
 
-/// Takes payloads out of a stream of segments, however it is cut.
+/// Extracts payloads from a stream of segments that arrives in arbitrary chunks.
 #[derive(Debug)]
 pub struct SegmentReader {
     buffer: BytesMut,
     is_compressed: bool,
 }
 
-/// A header, checked.
+/// A segment header whose checksum has been verified.
 struct SegmentHeader {
     header_bytes: usize,
     payload_bytes: usize,
@@ -168,25 +169,25 @@ impl SegmentReader {
         self.buffer.extend_from_slice(bytes);
     }
 
-    /// Whether nothing is left of what was read.
+    /// Whether no unread bytes are buffered.
     pub fn is_empty(&self) -> bool {
         self.buffer.is_empty()
     }
 
-    /// Gives back the memory behind segments that were taken, if nothing else is left.
+    /// Releases the buffer if it holds no unread bytes.
     pub fn shrink(&mut self) {
         if self.buffer.is_empty() {
             self.buffer = BytesMut::new();
         }
     }
 
-    /// Where to read more bytes into, behind those that are there.
+    /// Returns the input buffer, so that the caller can append bytes to it directly.
     pub const fn buffer(&mut self) -> &mut BytesMut {
         &mut self.buffer
     }
 
-    /// Takes the next payload, if it is there in whole. A payload that was not compressed is a
-    /// slice of what was read. After an error it is the same error for ever.
+    /// Returns the next segment, or `None` if it is incomplete. An uncompressed payload is a slice
+    /// of the input buffer. An error is permanent: later calls return it again.
     pub fn pop(&mut self) -> Result<Option<Segment>, SegmentError> {
         let Some(header) = self.header()? else {
             return Ok(None);
@@ -247,15 +248,15 @@ impl SegmentReader {
     }
 }
 
-/// Writes the right checksums into the segment at the front of `stream`, whose payload becomes
-/// shorter if the stream ends before it; answers what is behind the segment. None: no room for one.
-pub(crate) fn mend(stream: &mut [u8], is_compressed: bool) -> Option<&mut [u8]> {
+/// Corrects the checksums of the first segment in `stream`, and shortens its payload if the stream
+/// ends early. Returns the bytes after the segment, or `None` if `stream` is too short for one.
+pub(crate) fn fix_segment_checksums(stream: &mut [u8], is_compressed: bool) -> Option<&mut [u8]> {
     let header_bytes = header_bytes(is_compressed);
     let field_bytes = header_bytes - CRC24_BYTES;
-    let room = stream.len().checked_sub(header_bytes + CRC32_BYTES)?;
+    let available = stream.len().checked_sub(header_bytes + CRC32_BYTES)?;
     let (head, rest) = stream.split_at_mut_checked(header_bytes)?;
     let mut header = (&*head).try_get_uint_le(field_bytes).ok()?;
-    let payload_bytes = room.min((header & LENGTH_MASK) as usize);
+    let payload_bytes = available.min((header & LENGTH_MASK) as usize);
     header = header & !LENGTH_MASK | payload_bytes as u64;
     let (mut field, mut checksum) = head.split_at_mut_checked(field_bytes)?;
     field.put_uint_le(header, field_bytes);
@@ -266,7 +267,7 @@ pub(crate) fn mend(stream: &mut [u8], is_compressed: bool) -> Option<&mut [u8]> 
     Some(rest)
 }
 
-/// A segment with right checksums around whatever its header says.
+/// Builds a segment with valid checksums from an arbitrary header.
 #[cfg(test)]
 pub(crate) fn forge(header: u64, header_bytes: usize, payload: &[u8]) -> BytesMut {
     let mut out = BytesMut::new();

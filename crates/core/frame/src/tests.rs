@@ -1,4 +1,4 @@
-//! Golden bytes, round trips in every version, and what is refused.
+//! Codec tests and their helpers: golden bytes, round trips in every version, and invalid input.
 
 mod limits;
 mod properties;
@@ -24,7 +24,7 @@ use bytes::Bytes;
 use bytes::BytesMut;
 use quorate_value::text::Hex;
 
-/// Bytes written as hex; white space and what follows `//` in a line are for the reader.
+/// Decodes hex digits, ignoring white space and `//` comments.
 fn hex(text: &str) -> Vec<u8> {
     let code = text.lines().map(|line| line.split("//").next().unwrap());
     let digits: Vec<char> = code
@@ -40,7 +40,7 @@ fn to_hex(bytes: &[u8]) -> String {
     Hex(bytes).to_string()
 }
 
-/// The one envelope that `bytes` are.
+/// Splits `bytes`, which must be exactly one envelope, into header and body.
 fn envelope(bytes: &[u8]) -> (Header, Bytes) {
     let mut buffer = BytesMut::from(bytes);
     let envelope = split_envelope(&mut buffer, u32::MAX).unwrap().unwrap();
@@ -60,7 +60,7 @@ fn encoded_response(version: Version, frame: &ResponseFrame) -> BytesMut {
     out
 }
 
-/// Decoding a body that misses its end is an error, wherever it ends.
+/// Checks that every proper prefix of `body` fails to decode.
 fn check_truncated<T>(body: &Bytes, decode: impl Fn(Bytes) -> Result<T, ProtocolViolation>) {
     for end in 0..body.len() {
         assert!(decode(body.slice(..end)).is_err(), "cut at {end}");
@@ -133,7 +133,7 @@ fn a_header_is_nine_bytes() {
 }
 
 #[test]
-fn opcodes_and_versions_survive_their_bytes() {
+fn opcodes_and_versions_round_trip() {
     for opcode in Opcode::EVERY {
         assert_eq!(Opcode::from_byte(opcode.byte()), Some(opcode));
     }

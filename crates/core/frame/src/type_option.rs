@@ -1,7 +1,7 @@
-//! The `[option]` that says a column's type: its code, and the types that it is made of.
+//! The `[option]` that encodes a column's type: a type code followed by any component types.
 //!
-//! A type that is younger than the message's version, or has no code at all, goes by its class in
-//! Cassandra, as `custom`.
+//! A type that has no code in the message's version is sent as `custom`, with the name of its
+//! Cassandra class.
 
 use crate::ProtocolViolation;
 use crate::Version;
@@ -21,7 +21,7 @@ const SET: u16 = 0x22;
 const USER_TYPE: u16 = 0x30;
 const TUPLE: u16 = 0x31;
 
-/// How deep a type may be that is read.
+/// Maximum nesting depth of a decoded type.
 const DEPTH_MAX: usize = 128;
 
 const CLASSES: &str = "org.apache.cassandra.db.marshal.";
@@ -122,12 +122,12 @@ pub(crate) fn write_type(writer: &mut Writer<'_>, version: Version, cql_type: &C
                 write_type(writer, version, field);
             }
         }
-        // What is inside a frozen type is none itself.
+        // The type inside a frozen type is never frozen itself.
         CqlType::Frozen(of) => write_type(writer, version, of),
     }
 }
 
-/// Reads a type. Whether a collection is frozen is not said.
+/// Reads a type. The wire format does not record whether a collection is frozen.
 pub(crate) fn read_type(reader: &mut Reader) -> Result<CqlType, ProtocolViolation> {
     read_part(reader, DEPTH_MAX)
 }
@@ -140,7 +140,7 @@ fn read_part(reader: &mut Reader, depth_left: usize) -> Result<CqlType, Protocol
     Ok(match code {
         CUSTOM => {
             let class = reader.string()?;
-            of_class(&class).ok_or(ProtocolViolation::UnsupportedType(class))?
+            parse_class(&class).ok_or(ProtocolViolation::UnsupportedType(class))?
         }
         LIST => CqlType::list(read_part(reader, depth_left)?),
         SET => CqlType::set(read_part(reader, depth_left)?),
@@ -173,8 +173,8 @@ fn read_part(reader: &mut Reader, depth_left: usize) -> Result<CqlType, Protocol
     })
 }
 
-/// The type of a class: of the scalars, and vectors of them.
-fn of_class(class: &str) -> Option<CqlType> {
+/// Parses a Cassandra class name. Only scalars and vectors of scalars are supported.
+fn parse_class(class: &str) -> Option<CqlType> {
     let class = class.strip_prefix(CLASSES).unwrap_or(class);
     if let Some(vector) = class.strip_prefix("VectorType(") {
         let (element, dimensions) = vector.strip_suffix(')')?.rsplit_once(',')?;

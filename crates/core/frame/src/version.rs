@@ -1,4 +1,4 @@
-//! The protocol versions we speak.
+//! The supported versions of the native protocol.
 
 use std::fmt;
 
@@ -18,7 +18,7 @@ impl Version {
     /// Every version, lowest first.
     pub const EVERY: [Self; 3] = [Self::V3, Self::V4, Self::V5];
 
-    /// What we answer in when a client speaks none of ours.
+    /// The highest supported version, used to answer a client whose version is unsupported.
     pub const HIGHEST: Self = Self::V5;
 
     /// The version of a header's first byte (without its direction bit).
@@ -33,7 +33,7 @@ impl Version {
         self as u8
     }
 
-    /// How SUPPORTED and errors name it: `5/v5`.
+    /// Returns the name used in SUPPORTED and in errors, such as `5/v5`.
     pub const fn label(self) -> &'static str {
         match self {
             Self::V3 => "3/v3",

@@ -1,20 +1,20 @@
-//! Why bytes are no message. The texts are Cassandra's where it has one: drivers match on some.
+//! Decoding errors. The messages are Cassandra's where it has one, because drivers match on some.
 
 use crate::CompressionError;
 use crate::Version;
 use quorate_types::RequestError;
 use quorate_types::UnknownConsistencyCode;
 
-/// Bytes that are no message of the protocol. Nothing was done.
+/// Bytes that are not a valid protocol message. The request was not executed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProtocolViolation {
-    /// The header's version is none of ours.
+    /// The header's version is not supported.
     #[error(
         "Invalid or unsupported protocol version ({0}); supported versions are ({list})",
         list = Version::EVERY.map(Version::label).join(", ")
     )]
     UnsupportedVersion(u8),
-    /// The header's opcode is none.
+    /// The header's opcode is unknown.
     #[error("Unknown opcode {0}")]
     UnknownOpcode(u8),
     /// The opcode belongs to the other direction than the header's.
@@ -34,11 +34,11 @@ pub enum ProtocolViolation {
     /// A well formed header of the direction that this side sends itself.
     #[error("Unexpected {got} message {name}, expecting {expected}")]
     Unexpected {
-        /// What came.
+        /// The direction received.
         got: &'static str,
         /// The opcode's name.
         name: &'static str,
-        /// What may come.
+        /// The direction that this side accepts.
         expected: &'static str,
     },
     /// The header's body length is negative.
@@ -68,7 +68,7 @@ pub enum ProtocolViolation {
     ShortValue {
         /// The value's length.
         length: i32,
-        /// How much is there.
+        /// The number of bytes left in the body.
         remaining: usize,
     },
     /// A value's length is negative and neither null's nor unset's.
@@ -79,18 +79,18 @@ pub enum ProtocolViolation {
     NotUtf8 {
         /// Its first bytes.
         hex: String,
-        /// What is wrong with it.
+        /// The decoding error.
         error: std::str::Utf8Error,
     },
     /// No consistency level has the code.
     #[error(transparent)]
     Consistency(#[from] UnknownConsistencyCode),
-    /// A name is none of a list.
+    /// A name is not one of the values of an enumeration.
     #[error("Invalid value '{value}' for {list}")]
     UnknownName {
         /// The name.
         value: String,
-        /// The list.
+        /// The name of the enumeration.
         list: &'static str,
     },
     /// Version 3 has no custom payloads.
@@ -104,7 +104,7 @@ pub enum ProtocolViolation {
         /// The message's version.
         version: Version,
     },
-    /// The timestamp is the one number that is none.
+    /// The timestamp is `i64::MIN`, which is reserved.
     #[error(
         "Out of bound timestamp, must be in [-9223372036854775807, 9223372036854775807] (got {0})"
     )]
@@ -115,28 +115,28 @@ pub enum ProtocolViolation {
     /// A batch's statement is neither text nor an id.
     #[error("Invalid query kind in BATCH messages. Must be 0 or 1 but got {0}")]
     BatchQueryKind(i8),
-    /// A RESULT is of no kind.
+    /// The kind of a RESULT is unknown.
     #[error("Unknown kind id {0} in RESULT message")]
     ResultKind(i32),
-    /// An ERROR has no meaning.
+    /// The code of an ERROR is unknown.
     #[error("Unknown error code {0}")]
     ErrorCode(u32),
-    /// A type is none.
+    /// A type code is unknown, or the type is nested too deeply.
     #[error("Unknown option id {0}")]
     TypeOption(u16),
-    /// A type that we have no name for.
+    /// The class of a custom type is not supported.
     #[error("Unsupported type {0}")]
     UnsupportedType(String),
-    /// An address has a length that no address has.
+    /// An address is neither 4 nor 16 bytes long.
     #[error("Invalid IP address while deserializing inet address")]
     Address,
-    /// A port is none.
+    /// A port is out of range.
     #[error("Invalid port {0} while deserializing inet address")]
     Port(i32),
-    /// A compressed body is none.
+    /// A body cannot be decompressed.
     #[error(transparent)]
     Compression(#[from] CompressionError),
-    /// A list is longer than its length can say or the message can hold.
+    /// A count is negative, or a result has rows but no columns.
     #[error("Invalid count {0}")]
     Count(i32),
 }

@@ -1,7 +1,8 @@
 //! Appends the protocol's notations (`[string]`, `[bytes]`, `[inet]`, …) and whole envelopes.
 //!
-//! Lengths have two or four bytes. What is longer than its length can say is cut, and the writer
-//! remembers that it did: fine for the text of an error, a reason to refuse a request.
+//! Length fields have two or four bytes. An item too long for its length field is truncated, and
+//! the writer records that. Truncation is acceptable for the text of an error, but makes the
+//! encoding of a request fail.
 
 use crate::Compression;
 use crate::Header;
@@ -20,24 +21,24 @@ use std::net::SocketAddr;
 /// Shorter bodies are not worth compressing.
 const COMPRESS_BYTES_MIN: usize = 256;
 
-/// The end of a body.
+/// Appends fields to a message body.
 #[derive(Debug)]
 pub(crate) struct Writer<'a> {
     out: &'a mut BytesMut,
-    was_cut: bool,
+    was_truncated: bool,
 }
 
 impl<'a> Writer<'a> {
     pub(crate) const fn new(out: &'a mut BytesMut) -> Self {
         Self {
             out,
-            was_cut: false,
+            was_truncated: false,
         }
     }
 
-    /// Whether something was longer than its length can say.
-    pub(crate) const fn was_cut(&self) -> bool {
-        self.was_cut
+    /// Whether any item was too long for its length field.
+    pub(crate) const fn was_truncated(&self) -> bool {
+        self.was_truncated
     }
 
     pub(crate) fn u8(&mut self, byte: u8) {
@@ -64,20 +65,20 @@ impl<'a> Writer<'a> {
         self.out.put_slice(bytes);
     }
 
-    /// The length of a list that has a `[short]` for it, and how many items to write.
+    /// Writes `count` as a `[short]`, saturating, and returns the number of items to write.
     pub(crate) fn short_count(&mut self, count: usize) -> usize {
         let short = u16::try_from(count).unwrap_or_else(|_| {
-            self.was_cut = true;
+            self.was_truncated = true;
             u16::MAX
         });
         self.u16(short);
         usize::from(short)
     }
 
-    /// The length of a list that has an `[int]` for it, and how many items to write.
+    /// Writes `count` as an `[int]`, saturating, and returns the number of items to write.
     pub(crate) fn int_count(&mut self, count: usize) -> usize {
         let int = i32::try_from(count).unwrap_or_else(|_| {
-            self.was_cut = true;
+            self.was_truncated = true;
             i32::MAX
         });
         self.i32(int);
@@ -87,7 +88,7 @@ impl<'a> Writer<'a> {
     pub(crate) fn string(&mut self, text: &str) {
         let bytes_max = usize::from(u16::MAX);
         let text = if text.len() > bytes_max {
-            self.was_cut = true;
+            self.was_truncated = true;
             text.split_at(text.floor_char_boundary(bytes_max)).0
         } else {
             text
@@ -173,9 +174,9 @@ impl<'a> Writer<'a> {
     }
 }
 
-/// Appends `header` and the body that `write` makes, compressed if that makes it shorter, and
-/// puts flag and length right. Answers how long the body was before it was compressed, and whether
-/// something in it was cut.
+/// Appends `header` and the body that `write` produces, compressed if that makes it shorter, then
+/// sets the header's compression flag and length. Returns the uncompressed length of the body, and
+/// whether any item was truncated.
 pub(crate) fn write_envelope(
     mut header: Header,
     compression: Option<Compression>,
@@ -187,7 +188,7 @@ pub(crate) fn write_envelope(
     header.encode(out);
     let mut writer = Writer::new(out);
     write(&mut writer);
-    let was_cut = writer.was_cut();
+    let was_truncated = writer.was_truncated();
     let body_bytes = out.len() - body_start;
 
     let compression = compression.filter(|_| header.version < Version::V5.byte());
@@ -211,5 +212,5 @@ pub(crate) fn write_envelope(
             field.copy_from_slice(&length.to_be_bytes());
         }
     }
-    (body_bytes, was_cut)
+    (body_bytes, was_truncated)
 }

@@ -1,4 +1,4 @@
-//! Every input that fuzzing has kept (`tests/fuzz/corpus` at the top of the repository), once more.
+//! Replays the fuzzing corpus (`tests/fuzz/corpus` at the top of the repository).
 
 use quorate_frame::fuzz;
 use std::fs;
@@ -6,7 +6,7 @@ use std::panic::catch_unwind;
 use std::path::Path;
 use std::path::PathBuf;
 
-/// Runs both functions on every input of one folder: one's inputs are bytes for the other too.
+/// Runs both fuzz entry points on every input in one folder, since each accepts arbitrary bytes.
 fn replay(target: &str) {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../tests/fuzz/corpus");
     let folder = folder.join(target);
@@ -31,6 +31,6 @@ fn frames_of_the_corpus_are_read_or_refused() {
 }
 
 #[test]
-fn sequences_of_the_corpus_end() {
+fn corpus_sequences_terminate_without_panic() {
     replay("frame_sequence");
 }

@@ -1,4 +1,5 @@
-//! What is refused, with which words, and that a claim alone costs no memory.
+//! Tests for invalid input: error messages, limits, and that a declared length alone allocates
+//! nothing.
 
 use super::hex;
 use crate::Batch;
@@ -41,15 +42,15 @@ fn header(version: Version, is_response: bool, flags: u8, opcode: u8) -> Header 
     }
 }
 
-/// Why the body is no request with this opcode.
-fn refusal(version: Version, flags: u8, opcode: u8, body: &str) -> String {
+/// Returns the error message for decoding `body` as a request with this opcode.
+fn error_message(version: Version, flags: u8, opcode: u8, body: &str) -> String {
     let header = header(version, false, flags, opcode);
     let refused = decode_request(version, &header, hex(body).into());
     RequestError::from(refused.unwrap_err()).to_string()
 }
 
 #[test]
-fn refusals_have_cassandras_words() {
+fn decode_errors_match_cassandra_wording() {
     for (opcode, body, wanted) in [
         (0x04, "", "Unknown opcode 4"),
         (0x55, "", "Unknown opcode 85"),
@@ -113,16 +114,16 @@ fn refusals_have_cassandras_words() {
             "Flag KEYSPACE is not valid for protocol version 4/v4",
         ),
     ] {
-        assert_eq!(refusal(Version::V4, 0, opcode, body), wanted);
+        assert_eq!(error_message(Version::V4, 0, opcode, body), wanted);
     }
     assert_eq!(
-        refusal(Version::V3, 0x04, 0x05, "0000"),
+        error_message(Version::V3, 0x04, 0x05, "0000"),
         "Received frame with CUSTOM_PAYLOAD flag for native protocol version < 4"
     );
 }
 
 #[test]
-fn each_side_receives_only_what_the_other_sends() {
+fn message_in_wrong_direction_is_rejected() {
     let response = header(Version::V4, true, 0, Opcode::Ready.byte());
     assert_eq!(
         decode_request(Version::V4, &response, Bytes::new())
@@ -151,7 +152,7 @@ fn version_3_has_no_unset_values() {
 }
 
 #[test]
-fn what_a_version_cannot_say_is_not_written() {
+fn unencodable_request_appends_nothing() {
     let frame = |request| RequestFrame {
         tracing: false,
         custom_payload: BTreeMap::new(),
@@ -209,7 +210,7 @@ fn what_a_version_cannot_say_is_not_written() {
 }
 
 #[test]
-fn a_text_longer_than_its_length_can_say_is_cut_between_characters() {
+fn long_string_is_truncated_at_char_boundary() {
     let long = "é".repeat(40_000);
     let frame = ResponseFrame::new(0, Response::Error(ErrorBody::plain(0x2200, long)));
     let bytes = super::encoded_response(Version::V4, &frame);
@@ -241,9 +242,9 @@ fn a_long_envelope_is_refused_by_its_header_alone() {
     );
 }
 
-/// The body of rows that announce more than they have.
+/// Each body declares more items than it contains.
 #[test]
-fn a_claimed_count_claims_no_memory() {
+fn huge_declared_count_is_rejected_without_allocating() {
     let result = header(Version::V4, true, 0, Opcode::Result.byte());
     for body in [
         "00000002 00000004 7fffffff 7fffffff",
@@ -260,7 +261,7 @@ fn a_claimed_count_claims_no_memory() {
 }
 
 #[test]
-fn types_end_at_some_depth() {
+fn deeply_nested_type_is_rejected() {
     let result = header(Version::V4, true, 0, Opcode::Result.byte());
     let decoded = |depth: usize| {
         let lists = "0020 ".repeat(depth);
@@ -272,7 +273,7 @@ fn types_end_at_some_depth() {
 }
 
 #[test]
-fn names_of_compressions() {
+fn compression_names_parse_ignoring_case() {
     assert_eq!(Compression::from_name("lz4"), Some(Compression::Lz4));
     assert_eq!(Compression::from_name("SNAPPY"), Some(Compression::Snappy));
     assert_eq!(Compression::from_name("zstd"), None);
@@ -290,7 +291,7 @@ fn lz4_bodies_begin_with_their_length() {
 }
 
 #[test]
-fn a_claimed_length_is_checked_before_memory() {
+fn declared_length_is_checked_before_decompressing() {
     let too_long = |claimed| CompressionError::TooLong {
         claimed,
         bytes_max: 4,
@@ -328,7 +329,7 @@ fn a_claimed_length_is_checked_before_memory() {
 }
 
 #[test]
-fn a_compressed_envelope_says_so() {
+fn compressed_envelope_sets_header_flag() {
     let text = "SELECT ".repeat(200);
     let frame = RequestFrame {
         tracing: false,
@@ -371,13 +372,13 @@ fn a_compressed_envelope_says_so() {
 
 proptest! {
     #[test]
-    fn bodies_survive_compression(body in prop::collection::vec(0_u8..3, 0..2000)) {
+    fn compression_round_trips(body in prop::collection::vec(0_u8..3, 0..2000)) {
         for compression in [Compression::Lz4, Compression::Snappy] {
             let compressed = compression.compress(&body);
             let plain = compression.decompress(&compressed, body.len());
             prop_assert_eq!(plain, Ok(Bytes::from(body.clone())));
             for end in 0..compressed.len() {
-                // The end of an lz4 block is not always missed, but its length is never less.
+                // A truncated LZ4 block may still decompress, but never to part of the body.
                 if let Ok(plain) = compression.decompress(&compressed[..end], body.len()) {
                     prop_assert!(plain.is_empty() || plain.len() == body.len());
                 }

@@ -1,4 +1,4 @@
-//! Laws: what is encoded is decoded, what is cut is refused, no bytes panic.
+//! Property tests: messages round-trip, truncated messages are rejected, and no input panics.
 
 use super::check_request;
 use super::check_response;
@@ -16,7 +16,7 @@ use proptest::sample::Index;
 
 proptest! {
     #[test]
-    fn requests_survive_in_every_version(
+    fn requests_round_trip_in_every_version(
         (version, frame) in version().prop_flat_map(|v| (Just(v), request(v))),
         stream: i16,
     ) {
@@ -25,7 +25,7 @@ proptest! {
     }
 
     #[test]
-    fn responses_survive_in_every_version(
+    fn responses_round_trip_in_every_version(
         (version, frame) in version().prop_flat_map(|v| (Just(v), response(v))),
     ) {
         let bytes = encoded_response(version, &frame);
@@ -43,14 +43,14 @@ proptest! {
     }
 
     #[test]
-    fn any_stream_ends(mut data in vec(prop_oneof![0_u8..8, any::<u8>()], 0..300)) {
+    fn arbitrary_stream_terminates_without_panic(mut data in vec(prop_oneof![0_u8..8, any::<u8>()], 0..300)) {
         fuzz::frame_sequence(&data);
         fuzz::mend_checksums(&mut data);
         fuzz::frame_sequence(&data);
     }
 
     #[test]
-    fn a_message_with_some_wrong_bytes_is_a_message_or_refused(
+    fn mutated_message_decodes_or_is_rejected(
         (version, request, response) in
             version().prop_flat_map(|v| (Just(v), request(v), response(v))),
         changes in vec((any::<Index>(), any::<u8>()), 1..4),

@@ -1,4 +1,4 @@
-//! Each request as bytes, counted by hand.
+//! Golden bytes for each request.
 
 use super::encoded_request;
 use super::golden_request;
@@ -30,7 +30,7 @@ fn value(bytes: &'static [u8]) -> WireValue {
     WireValue::Bytes(Bytes::from_static(bytes))
 }
 
-/// Everything that version 4 knows.
+/// Returns parameters with every field that version 4 supports.
 fn all_parameters() -> QueryParameters {
     QueryParameters {
         consistency: ConsistencyLevel::LocalQuorum,
@@ -264,7 +264,7 @@ fn values_are_slices_of_the_body() {
 }
 
 #[test]
-fn what_follows_a_message_is_ignored() {
+fn trailing_bytes_are_ignored() {
     let bytes = hex("04 00 0001 09 00000007  00000001 51  dead");
     let (header, body) = super::envelope(&bytes);
     assert!(decode_request(Version::V4, &header, body).is_ok());

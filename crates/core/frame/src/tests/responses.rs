@@ -1,4 +1,4 @@
-//! Each response as bytes, counted by hand.
+//! Golden bytes for each response.
 
 use super::encoded_response;
 use super::golden_body;
@@ -58,7 +58,7 @@ fn check_error(version: Version, error: &RequestError, wanted: &str) {
 }
 
 #[test]
-fn errors_of_only_a_text() {
+fn plain_errors_have_only_code_and_message() {
     for version in Version::EVERY {
         for error in [
             RequestError::Server("s".into()),
@@ -205,7 +205,7 @@ fn function_failure_existing_and_unprepared() {
 }
 
 #[test]
-fn version_3_knows_no_failures() {
+fn version_3_downgrades_failure_errors() {
     let timeout = RequestError::ReadTimeout {
         level: ConsistencyLevel::All,
         received: 1,
@@ -227,7 +227,7 @@ fn version_3_knows_no_failures() {
 }
 
 #[test]
-fn only_version_5_knows_a_transaction_of_unknown_result() {
+fn cas_write_unknown_becomes_timeout_before_version_5() {
     let acks = Acks {
         level: ConsistencyLevel::Serial,
         received: 0,
@@ -239,7 +239,7 @@ fn only_version_5_knows_a_transaction_of_unknown_result() {
     });
     let wanted = "00001700 0001 3f 0008 00000000 00000001";
     golden_body(Version::V5, error.clone(), wanted);
-    // The message stays: it says how to find out.
+    // The message is kept: it explains how to resolve the outcome.
     let as_timeout = "00001100 0001 3f 0008 00000000 00000001 0003 434153";
     let before = encoded_response(Version::V4, &ResponseFrame::new(0, error));
     assert_eq!(to_hex(&before[9..]), as_timeout.replace(' ', ""));
@@ -385,7 +385,7 @@ fn borrowed_rows_are_the_same_bytes() {
 }
 
 #[test]
-fn rows_of_a_wrong_length_are_made_right() {
+fn rows_are_padded_or_truncated_to_column_count() {
     let mut wrong = rows(Columns::Count(2));
     wrong.rows[0].pop();
     wrong.rows[1].push(Some(Bytes::new()));
@@ -601,7 +601,7 @@ fn extras_come_before_the_message_in_their_order() {
 }
 
 #[test]
-fn an_unsupported_version_is_refused_in_our_highest() {
+fn unsupported_version_error_uses_highest_version() {
     let mut out = BytesMut::new();
     encode_unsupported_version(3, 0x42, &mut out);
     let (header, body) = super::envelope(&out);

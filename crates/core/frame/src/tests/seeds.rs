@@ -1,4 +1,4 @@
-//! Writes what fuzzing begins with: messages as the strategies draw them, always the same ones.
+//! Writes the seed corpus for fuzzing: messages drawn deterministically from the test strategies.
 //! See `tests/fuzz/README.md` at the top of the repository.
 
 use super::encoded_request;
@@ -41,8 +41,9 @@ fn compressed(bytes: &[u8], compression: Compression) -> BytesMut {
     out
 }
 
-/// Segments, as [`frame_sequence`](crate::fuzz::frame_sequence) is told by `choice`: one around
-/// all envelopes; and, behind it, one envelope cut in two.
+/// Builds segments in the framing that `choice` selects in
+/// [`frame_sequence`](crate::fuzz::frame_sequence): one segment with all envelopes, then the first
+/// envelope split over two segments.
 fn segments(envelopes: &[BytesMut], choice: u8) -> BytesMut {
     let is_compressed = choice & 3 == 3;
     let mut out = BytesMut::new();

@@ -1,4 +1,4 @@
-//! Segments as bytes, cut and damaged.
+//! Segment tests: golden bytes, chunked input and corruption.
 
 use super::hex;
 use super::to_hex;
@@ -59,7 +59,7 @@ fn a_small_payload_is_one_self_contained_segment() {
 }
 
 #[test]
-fn a_long_payload_is_cut() {
+fn long_payload_is_split_into_segments() {
     let payload = noise(PAYLOAD_BYTES_MAX + 1);
     let bytes = encoded(&payload, false);
     assert_eq!(to_hex(&bytes[..6]), "ffff013891fe");
@@ -72,7 +72,7 @@ fn a_long_payload_is_cut() {
 }
 
 #[test]
-fn only_what_becomes_shorter_is_compressed() {
+fn payload_is_compressed_only_if_it_shrinks() {
     let long = vec![7; 1000];
     let bytes = encoded(&long, true);
     assert!(bytes.len() < 50);
@@ -90,13 +90,13 @@ fn only_what_becomes_shorter_is_compressed() {
 }
 
 #[test]
-fn every_damaged_bit_is_noticed() {
+fn every_bit_flip_is_detected() {
     for compress in [false, true] {
         let bytes = encoded(&[9; 40], compress);
         for bit in 0..bytes.len() * 8 {
-            let mut damaged = bytes.to_vec();
-            damaged[bit / 8] ^= 1 << (bit % 8);
-            assert!(read(&damaged, compress, 1000).is_err(), "bit {bit}");
+            let mut corrupt = bytes.to_vec();
+            corrupt[bit / 8] ^= 1 << (bit % 8);
+            assert!(read(&corrupt, compress, 1000).is_err(), "bit {bit}");
         }
     }
 }
@@ -117,17 +117,17 @@ fn a_wrong_uncompressed_length_is_refused() {
 }
 
 #[test]
-fn damaged_checksums_are_mended_and_a_cut_segment_ends_with_its_stream() {
+fn fuzz_helper_fixes_checksums_and_shortens_truncated_segment() {
     for compress in [false, true] {
-        // What a fuzzer made: checksums that are none, a payload whose end was cut off.
+        // Typical fuzzer output: wrong checksums and a truncated payload.
         let whole = encoded(b"hello", compress);
         let header_bytes = whole.len() - 5 - 4;
-        let mut damaged = whole.to_vec();
-        damaged[header_bytes - 1] ^= 1;
-        *damaged.last_mut().unwrap() ^= 1;
-        damaged.extend_from_slice(&whole[..whole.len() - 2]);
+        let mut corrupt = whole.to_vec();
+        corrupt[header_bytes - 1] ^= 1;
+        *corrupt.last_mut().unwrap() ^= 1;
+        corrupt.extend_from_slice(&whole[..whole.len() - 2]);
         let choice = if compress { 3 } else { 2 };
-        let mut data = [&[choice][..], &damaged].concat();
+        let mut data = [&[choice][..], &corrupt].concat();
         crate::fuzz::mend_checksums(&mut data);
         let segments = read(&data[1..], compress, 1000).unwrap();
         let payloads: Vec<&[u8]> = segments.iter().map(|s| &s.payload[..]).collect();
@@ -139,7 +139,7 @@ fn damaged_checksums_are_mended_and_a_cut_segment_ends_with_its_stream() {
 }
 
 #[test]
-fn envelopes_lie_in_segments_alone_together_and_cut() {
+fn envelopes_are_read_from_single_shared_and_split_segments() {
     let options = RequestFrame {
         tracing: false,
         custom_payload: [].into(),
@@ -171,7 +171,7 @@ fn envelopes_lie_in_segments_alone_together_and_cut() {
 
 proptest! {
     #[test]
-    fn payloads_survive_in_any_pieces(
+    fn payloads_round_trip_in_any_chunk_size(
         payloads in prop::collection::vec(prop::collection::vec(0_u8..4, 0..300), 1..5),
         piece in 1_usize..400,
         compress: bool,
@@ -191,12 +191,12 @@ proptest! {
         piece in 1_usize..50,
         is_compressed: bool,
     ) {
-        // Whatever it says, it says it.
+        // Any result is acceptable; the reader must only not panic.
         let _ = read(&bytes, is_compressed, piece);
     }
 
     #[test]
-    fn envelopes_survive_any_payloads(
+    fn envelopes_are_reassembled_from_any_payload_size(
         bodies in prop::collection::vec(0_usize..60, 1..6),
         cut in 1_usize..40,
     ) {

@@ -1,4 +1,4 @@
-//! Any message that a version can express.
+//! Proptest strategies for every message that a protocol version can express.
 
 use crate::Acks;
 use crate::Batch;
@@ -57,7 +57,7 @@ fn bytes() -> impl Strategy<Value = Bytes> {
     vec(any::<u8>(), 0..9).prop_map(Bytes::from)
 }
 
-/// An id that is there: no bytes at all mean that none is.
+/// Generates a non-empty id; on the wire, an empty id means that there is none.
 fn id() -> impl Strategy<Value = Bytes> {
     vec(any::<u8>(), 1..17).prop_map(Bytes::from)
 }

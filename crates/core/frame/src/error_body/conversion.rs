@@ -1,4 +1,4 @@
-//! What a [`RequestError`] is on the wire.
+//! Converts a [`RequestError`] to its wire form.
 
 use crate::error_body::Acks;
 use crate::error_body::ErrorBody;
@@ -150,7 +150,8 @@ fn reasons(failures: &[(String, FailureReason)]) -> Failures {
     Failures::Reasons(reasons.collect())
 }
 
-/// The address in `127.0.0.1:7000`; `0.0.0.0` for a host name, which the protocol cannot say.
+/// Returns the IP address of a replica such as `127.0.0.1:7000`. A host name, which the protocol
+/// cannot express, becomes `0.0.0.0`.
 fn address_of(replica: &str) -> IpAddr {
     let socket = replica.parse().map(|socket: SocketAddr| socket.ip());
     let address = socket.or_else(|_| replica.parse());
