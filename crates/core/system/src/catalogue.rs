@@ -1,13 +1,13 @@
-//! The system keyspaces as schema, made once from the definitions in `tables`.
+//! The schema of the system keyspaces, built once from the definitions in `tables`.
 //!
 //! # Invariants
 //!
-//! * **Y4** A table's id follows from its keyspace's and its own name: it is the same on every node
-//!   and for ever.
+//! * **Y4** A table's id is derived from its keyspace name and its own name, so it is the same on
+//!   every node and in every release.
 
-use crate::tables::Definition;
 use crate::tables::KEYSPACES;
 use crate::tables::KeyspaceDefinition;
+use crate::tables::SystemTable;
 use quorate_cluster::ColumnDefinition;
 use quorate_cluster::Keyspace;
 use quorate_cluster::Property;
@@ -28,12 +28,12 @@ struct Catalogue {
     tables: BTreeMap<TableId, Arc<TableSchema>>,
 }
 
-/// The keyspaces that are the server's own, with their tables.
+/// Returns the system keyspaces with their tables.
 pub fn keyspaces() -> &'static [Arc<Keyspace>] {
     &CATALOGUE.keyspaces
 }
 
-/// The system table of this name, case as stored.
+/// Returns the system table with this name, which is case-sensitive.
 pub fn table(keyspace: &str, name: &str) -> Option<&'static Arc<TableSchema>> {
     keyspaces()
         .iter()
@@ -76,8 +76,8 @@ impl Catalogue {
     }
 }
 
-/// The table of a definition, checked as users' tables are.
-fn schema_of(keyspace: &str, definition: &Definition) -> TableSchema {
+/// Builds the schema of a system table, with the same validation as for a user table.
+fn schema_of(keyspace: &str, definition: &SystemTable) -> TableSchema {
     let names = |declared: &'static str| split(declared).map(|(name, _)| name.to_owned()).collect();
     let columns = columns(definition).map(|(name, text)| ColumnDefinition {
         name: name.to_owned(),
@@ -103,11 +103,11 @@ fn schema_of(keyspace: &str, definition: &Definition) -> TableSchema {
 }
 
 /// Names and types of all columns.
-fn columns(definition: &Definition) -> impl Iterator<Item = (&'static str, &'static str)> + use<> {
+fn columns(definition: &SystemTable) -> impl Iterator<Item = (&'static str, &'static str)> + use<> {
     [
         definition.partition_key,
         definition.clustering,
-        definition.others,
+        definition.regular_columns,
     ]
     .into_iter()
     .flat_map(split)
@@ -119,7 +119,7 @@ fn split(declared: &'static str) -> impl Iterator<Item = (&'static str, &'static
         .filter_map(|column| column.split_once(' '))
 }
 
-/// A uuid made from the name (Y4).
+/// Derives the table id by hashing the keyspace and table names (Y4).
 fn id_of(keyspace: &str, name: &str) -> TableId {
     let hashed = |half: u8| {
         let mut bytes = vec![half];

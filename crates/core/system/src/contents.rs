@@ -1,4 +1,4 @@
-//! What each table holds for a snapshot.
+//! Generates the rows of each system table from a snapshot of the node's state.
 
 mod indexes;
 mod nodes;
@@ -10,7 +10,7 @@ mod traces;
 mod views;
 
 use crate::Snapshot;
-use crate::rows::Rows;
+use crate::rows::TableBuilder;
 use crate::rows::blob;
 use crate::rows::text;
 use crate::rows::text_or_null;
@@ -22,10 +22,10 @@ pub use sizes::primary_fraction;
 pub use sizes::selects_size_estimate;
 pub use sizes::shows_size_estimates;
 
-/// The rows of a system table; `None` when the id is of none.
+/// Returns the rows of a system table, or `None` if `table` is not a system table.
 pub fn contents(table: TableId, snapshot: &Snapshot<'_>) -> Option<MemoryTable> {
     let table = table_by_id(table)?;
-    let mut rows = Rows::of(table);
+    let mut rows = TableBuilder::of(table);
     match (table.keyspace.as_str(), table.name.as_str()) {
         ("system", "local") => nodes::local(&mut rows, snapshot),
         ("system", "peers") => nodes::peers(&mut rows, snapshot),
@@ -62,13 +62,13 @@ pub fn contents(table: TableId, snapshot: &Snapshot<'_>) -> Option<MemoryTable> 
         ("system_views", "clients") => views::clients(&mut rows, snapshot),
         ("system_views", "gossip_info") => views::gossip_info(&mut rows, snapshot),
         ("system_views", "settings") => views::settings(&mut rows, snapshot),
-        // Of what Quorate has not, or does not tell in tables.
+        // The other tables are empty: Quorate lacks the feature or does not expose it in a table.
         _ => {}
     }
     Some(rows.finish())
 }
 
-fn prepared_statements(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
+fn prepared_statements(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
     for statement in &snapshot.prepared {
         rows.put(&[
             ("prepared_id", blob(&statement.id)),

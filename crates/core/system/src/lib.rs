@@ -1,10 +1,10 @@
-//! The system tables that drivers, cqlsh and tools read (semantics, appendix B).
+//! The system tables that drivers, cqlsh and tools read.
 //!
-//! Decides which system keyspaces, tables and columns there are, and what rows each table has for a
-//! [`Snapshot`] of what a node knows. A SELECT on one of them is planned like any other, against the
-//! schema that [`table`] gives, and answered by [`quorate_data::partition::read`] from what
-//! [`contents`] makes: nothing here knows of statements, sessions, gossip or the engine, and nothing
-//! is kept from one query to the next.
+//! This crate defines the system keyspaces, tables and columns, and generates each table's rows
+//! from a [`Snapshot`] of the node's state. A SELECT on a system table is planned like any other,
+//! against the schema that [`table`] returns, and executed by [`quorate_data::partition::read`] on
+//! the rows that [`contents`] generates. The crate does not depend on statements, sessions, gossip
+//! or the storage engine, and keeps no state between queries.
 //!
 //! Start with [`contents`], then `tables` for the columns.
 
@@ -38,16 +38,17 @@ pub use snapshot::TraceView;
 use quorate_cluster::Metadata;
 use uuid::Uuid;
 
-/// The release of Cassandra whose behaviour drivers may expect: they parse it.
+/// The Cassandra release that Quorate reports. Drivers parse it to decide which behaviour to
+/// expect.
 pub const RELEASE_VERSION: &str = "5.0.9";
 /// The version of CQL.
 pub const CQL_VERSION: &str = "3.4.7";
 /// The highest version of the native protocol that is not a draft.
 pub const NATIVE_PROTOCOL_VERSION: &str = "5";
-/// The class that drivers know our token function by.
+/// The partitioner class name, from which drivers select their token function.
 pub const PARTITIONER: &str = "org.apache.cassandra.dht.Murmur3Partitioner";
 
-/// What drivers compare to see whether nodes agree on the schema.
+/// Returns the schema version, which drivers compare between nodes to check for schema agreement.
 pub fn schema_version(metadata: &Metadata) -> Uuid {
     metadata.schema_version()
 }

@@ -1,8 +1,8 @@
-//! Rows by column names, as a table in memory.
+//! Builds an in-memory table from rows given as column names and values.
 //!
 //! # Invariants
 //!
-//! * **Y1** Each value is one of its column's type.
+//! * **Y1** Each value is valid for its column's type.
 //! * **Y2** Equal snapshots make equal tables: every write has the same timestamp.
 
 use bytes::Bytes;
@@ -24,45 +24,45 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use uuid::Uuid;
 
-/// When everything was written, for those who ask.
-const WRITTEN_AT: i64 = 0;
-/// What closes the framed clustering of a row.
+/// The write timestamp of every cell, as `writetime()` reports it.
+const WRITE_TIMESTAMP: i64 = 0;
+/// The byte that terminates the encoded clustering key of a row.
 const ROW_END: u8 = 0x38;
 
 /// A value's wire bytes, or null.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Wire(Option<Bytes>);
+pub(crate) struct WireValue(Option<Bytes>);
 
-/// A table being filled.
-pub(crate) struct Rows<'a> {
+/// A builder for the rows of one system table.
+pub(crate) struct TableBuilder<'a> {
     table: &'a TableSchema,
-    filled: MemoryTable,
+    contents: MemoryTable,
 }
 
-impl<'a> Rows<'a> {
-    /// No rows yet.
+impl<'a> TableBuilder<'a> {
+    /// Creates an empty builder for `table`.
     pub(crate) fn of(table: &'a TableSchema) -> Self {
         Self {
             table,
-            filled: MemoryTable::default(),
+            contents: MemoryTable::default(),
         }
     }
 
-    /// Inserts a row: values by column name, null where none is given. A row whose key is null, empty
-    /// or too long cannot be, and is left out.
-    pub(crate) fn put(&mut self, values: &[(&str, Wire)]) {
+    /// Inserts a row, given as values by column name; other columns are null. A row whose key is
+    /// null, empty or too long is invalid and is skipped.
+    pub(crate) fn put(&mut self, values: &[(&str, WireValue)]) {
         for (name, _) in values {
             assert!(self.table.column(name).is_some(), "Y1: no column {name}");
         }
-        let given = |column: &Column| {
+        let value_of = |column: &Column| {
             let value = values.iter().find(|(name, _)| *name == column.name);
             let value = value.and_then(|(_, wire)| wire.0.as_ref());
             let problem = value.and_then(|wire| column.cql_type.validate(wire).err());
             assert_eq!(problem, None, "Y1: {}", column.name);
             value
         };
-        // A null leaves no components, which make no key.
-        let components = self.table.partition_key().iter().map(given);
+        // A null component leaves the list empty, which `partition_key` rejects.
+        let components = self.table.partition_key().iter().map(value_of);
         let components: Option<Vec<&Bytes>> = components.collect();
         let components: Vec<&[u8]> = components.iter().flatten().map(|wire| &wire[..]).collect();
         let Ok(key) = partition_key(&components) else {
@@ -70,7 +70,7 @@ impl<'a> Rows<'a> {
         };
         let mut framed = Vec::new();
         for column in self.table.clustering() {
-            let Some(wire) = given(column) else {
+            let Some(wire) = value_of(column) else {
                 return;
             };
             encode_component(&column.cql_type, wire, column.is_descending(), &mut framed);
@@ -80,13 +80,13 @@ impl<'a> Rows<'a> {
             Some(Cell {
                 column: column.id,
                 path: None,
-                timestamp: WRITTEN_AT,
-                state: CellState::Live(given(column)?.clone()),
+                timestamp: WRITE_TIMESTAMP,
+                state: CellState::Live(value_of(column)?.clone()),
             })
         });
         let row = Row {
             liveness: Some(Liveness {
-                timestamp: WRITTEN_AT,
+                timestamp: WRITE_TIMESTAMP,
                 expiring: None,
             }),
             cells: cells.collect(),
@@ -94,73 +94,73 @@ impl<'a> Rows<'a> {
         };
         let mut mutation = Mutation::new(self.table.id, self.table.epoch, key);
         mutation.insert(row_suffix(&framed), &row);
-        self.filled.apply(&mutation);
+        self.contents.apply(&mutation);
     }
 
-    /// The table.
+    /// Returns the finished table.
     pub(crate) fn finish(self) -> MemoryTable {
-        self.filled
+        self.contents
     }
 }
 
-pub(crate) fn text(text: &str) -> Wire {
+pub(crate) fn text(text: &str) -> WireValue {
     blob(text.as_bytes())
 }
 
-pub(crate) fn text_or_null(value: Option<&String>) -> Wire {
+pub(crate) fn text_or_null(value: Option<&String>) -> WireValue {
     value.map(|value| text(value)).unwrap_or_default()
 }
 
-pub(crate) fn blob(bytes: &[u8]) -> Wire {
-    Wire(Some(Bytes::copy_from_slice(bytes)))
+pub(crate) fn blob(bytes: &[u8]) -> WireValue {
+    WireValue(Some(Bytes::copy_from_slice(bytes)))
 }
 
-pub(crate) fn int(number: i32) -> Wire {
+pub(crate) fn int(number: i32) -> WireValue {
     blob(&number.to_be_bytes())
 }
 
-/// A bigint or a timestamp. What does not fit is as large as can be.
-pub(crate) fn bigint(number: impl TryInto<i64>) -> Wire {
+/// Encodes a bigint or a timestamp. A number that does not fit becomes `i64::MAX`.
+pub(crate) fn bigint(number: impl TryInto<i64>) -> WireValue {
     blob(&number.try_into().unwrap_or(i64::MAX).to_be_bytes())
 }
 
-pub(crate) fn double(number: f64) -> Wire {
+pub(crate) fn double(number: f64) -> WireValue {
     blob(&number.to_be_bytes())
 }
 
-pub(crate) fn boolean(truth: bool) -> Wire {
+pub(crate) fn boolean(truth: bool) -> WireValue {
     blob(&[u8::from(truth)])
 }
 
-pub(crate) fn uuid(uuid: Uuid) -> Wire {
+pub(crate) fn uuid(uuid: Uuid) -> WireValue {
     blob(uuid.as_bytes())
 }
 
-pub(crate) fn inet(address: IpAddr) -> Wire {
+pub(crate) fn inet(address: IpAddr) -> WireValue {
     match address {
         IpAddr::V4(address) => blob(&address.octets()),
         IpAddr::V6(address) => blob(&address.octets()),
     }
 }
 
-pub(crate) fn port(port: u16) -> Wire {
+pub(crate) fn port(port: u16) -> WireValue {
     int(port.into())
 }
 
-pub(crate) fn text_list<T: AsRef<[u8]>>(texts: impl IntoIterator<Item = T>) -> Wire {
-    Wire(Some(encode_elements(&Vec::from_iter(texts))))
+pub(crate) fn text_list<T: AsRef<[u8]>>(texts: impl IntoIterator<Item = T>) -> WireValue {
+    WireValue(Some(encode_elements(&Vec::from_iter(texts))))
 }
 
-pub(crate) fn text_set<T: AsRef<[u8]> + Ord>(texts: impl IntoIterator<Item = T>) -> Wire {
+pub(crate) fn text_set<T: AsRef<[u8]> + Ord>(texts: impl IntoIterator<Item = T>) -> WireValue {
     let sorted: BTreeSet<T> = texts.into_iter().collect();
-    Wire(Some(encode_elements(&Vec::from_iter(sorted))))
+    WireValue(Some(encode_elements(&Vec::from_iter(sorted))))
 }
 
 /// A map of texts to texts or blobs.
-pub(crate) fn text_map<V: AsRef<[u8]>>(entries: &BTreeMap<String, V>) -> Wire {
+pub(crate) fn text_map<V: AsRef<[u8]>>(entries: &BTreeMap<String, V>) -> WireValue {
     let entries: Vec<(&str, &[u8])> = entries
         .iter()
         .map(|(key, value)| (key.as_str(), value.as_ref()))
         .collect();
-    Wire(Some(encode_entries(&entries)))
+    WireValue(Some(encode_entries(&entries)))
 }

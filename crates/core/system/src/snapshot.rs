@@ -1,4 +1,4 @@
-//! What a node knows when it is asked: the whole input of [`crate::contents`].
+//! The snapshot of a node's state that is the only input of [`crate::contents`].
 
 use bytes::Bytes;
 use quorate_cluster::Metadata;
@@ -10,17 +10,17 @@ use std::sync::Arc;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// What a node knows at one moment.
+/// A node's state at the time of a query.
 #[derive(Debug, Clone)]
 pub struct Snapshot<'a> {
     /// Nodes, tokens, keyspaces and tables.
     pub metadata: &'a Metadata,
-    /// Whether a superuser asks who has logged in.
+    /// Whether the query comes from an authenticated superuser.
     pub for_superuser: bool,
-    /// The node that answers.
+    /// The node that serves the query.
     pub local: LocalNode,
-    /// Nodes as gossip shows them; the local one among them or not. One that is missing here is
-    /// shown as the metadata has it.
+    /// The nodes as gossip reports them, with or without the local node. A node that is missing
+    /// here is shown from the metadata.
     pub nodes: Vec<NodeView>,
     /// The statements that are prepared.
     pub prepared: Vec<PreparedView>,
@@ -32,7 +32,7 @@ pub struct Snapshot<'a> {
     pub sizes: Vec<SizeEstimate>,
     /// The indexes of all tables.
     pub indexes: Vec<IndexView>,
-    /// What gossip knows of each node.
+    /// The gossip state of each node.
     pub gossip: Vec<GossipView>,
     /// The requests that were traced here.
     pub traces: Vec<Arc<TraceView>>,
@@ -43,49 +43,49 @@ pub struct Snapshot<'a> {
 pub struct TraceView {
     /// A time UUID.
     pub id: Uuid,
-    /// Who asked, when that is known.
+    /// The client's address, if known.
     pub client: Option<IpAddr>,
     /// The node that coordinated it.
     pub coordinator: SocketAddr,
-    /// How long it took.
+    /// The duration of the request.
     pub duration: Duration,
     /// The statement, its consistency level and the like.
     pub parameters: BTreeMap<String, String>,
-    /// What kind of request it was.
+    /// A description of the kind of request.
     pub request: String,
     /// Milliseconds since 1970.
     pub started_millis: u64,
-    /// What happened, in its order.
+    /// The events, in chronological order.
     pub events: Vec<TraceEvent>,
 }
 
-/// One thing that happened during a traced request.
+/// An event in the trace of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TraceEvent {
     /// A time UUID; later ones sort later.
     pub id: Uuid,
-    /// What happened.
+    /// A description of the event.
     pub activity: String,
-    /// On which node.
+    /// The node on which the event occurred.
     pub source: SocketAddr,
-    /// Since the request's start.
+    /// The time since the start of the request.
     pub elapsed: Duration,
-    /// Which part of that node.
+    /// The component of that node that recorded the event.
     pub thread: &'static str,
 }
 
-/// The node that answers. Its datacenter, rack and tokens come from the metadata.
+/// The node that serves the query. Its datacenter, rack and tokens come from the metadata.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LocalNode {
     /// Its identity.
     pub host_id: HostId,
-    /// The second of its start.
+    /// The gossip generation: the node's start time in seconds.
     pub generation: i32,
-    /// Where it tells CQL clients to reach it.
+    /// The address advertised to CQL clients.
     pub native: SocketAddr,
-    /// Where it tells other nodes to reach it.
+    /// The address advertised to other nodes.
     pub broadcast: SocketAddr,
-    /// Where it listens for other nodes.
+    /// The address on which it listens for other nodes.
     pub listen: SocketAddr,
 }
 
@@ -94,9 +94,9 @@ pub struct LocalNode {
 pub struct NodeView {
     /// Its identity.
     pub host_id: HostId,
-    /// Where other nodes reach it.
+    /// The internode address.
     pub internode: SocketAddr,
-    /// Where CQL clients reach it, when it says so.
+    /// The address for CQL clients, if the node advertises one.
     pub native: Option<SocketAddr>,
     /// The schema version it has, when that is known.
     pub schema_version: Option<Uuid>,
@@ -105,7 +105,7 @@ pub struct NodeView {
 /// A prepared statement.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PreparedView {
-    /// What clients name it by.
+    /// The id by which clients execute the statement.
     pub id: Bytes,
     /// The keyspace that was in use.
     pub keyspace: Option<String>,
@@ -116,13 +116,13 @@ pub struct PreparedView {
 /// A client's connection.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClientView {
-    /// Where it comes from.
+    /// The client's address.
     pub address: SocketAddr,
     /// The name of that host, when it is known.
     pub hostname: Option<String>,
-    /// What STARTUP said.
+    /// The options of the STARTUP message.
     pub options: BTreeMap<String, String>,
-    /// How far it has come: `ESTABLISHED`, `AUTHENTICATING` or `READY`.
+    /// The connection stage: `ESTABLISHED`, `AUTHENTICATING` or `READY`.
     pub stage: &'static str,
     /// The driver's name.
     pub driver_name: Option<String>,
@@ -130,17 +130,17 @@ pub struct ClientView {
     pub driver_version: Option<String>,
     /// The keyspace in use.
     pub keyspace: Option<String>,
-    /// The protocol it speaks.
+    /// The native protocol version.
     pub protocol_version: u8,
-    /// How much it has asked so far.
+    /// Number of requests received so far.
     pub request_count: u64,
-    /// How it is encrypted, when it is.
+    /// The TLS parameters, if the connection is encrypted.
     pub ssl: Option<SslView>,
-    /// Who logged in.
+    /// The authenticated role.
     pub username: Option<String>,
 }
 
-/// How a connection is encrypted.
+/// The TLS parameters of a connection.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SslView {
     /// The cipher suite.
@@ -149,16 +149,16 @@ pub struct SslView {
     pub protocol: String,
 }
 
-/// How large a table is on this node, its primary ranges only.
+/// The estimated size of a table in this node's primary ranges.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SizeEstimate {
     /// The keyspace.
     pub keyspace: String,
     /// The table.
     pub table: String,
-    /// How many partitions.
+    /// Number of partitions.
     pub partitions: u64,
-    /// Bytes of one on average.
+    /// Mean size of a partition in bytes.
     pub partition_bytes_mean: u64,
 }
 
@@ -175,36 +175,36 @@ pub struct IndexView {
     pub column: String,
     /// Whether reads use it; until then they scan.
     pub is_built: bool,
-    /// How far it is, 0 to 1, while it is built, or built anew.
+    /// The progress from 0 to 1 while the index is being built or rebuilt.
     pub building: Option<f64>,
     /// Entries that were written for it since its last build began.
     pub entries_written: u64,
 }
 
-/// What gossip knows of a node.
+/// The gossip state of a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GossipView {
-    /// Where other nodes reach it.
+    /// The internode address.
     pub address: SocketAddr,
     /// The name of that host, or its address.
     pub hostname: String,
-    /// The second of its start.
+    /// The gossip generation: the node's start time in seconds.
     pub generation: i32,
     /// The version of its last heartbeat.
     pub heartbeat: i32,
-    /// What it says of itself.
+    /// The application states that the node publishes.
     pub facts: Vec<GossipFact>,
 }
 
-/// A fact that a node gossips.
+/// A gossip application state: a versioned value that a node publishes about itself.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GossipFact {
     /// A column of `system_views.gossip_info` that has a `_version` beside it: `dc`, `host_id`,
     /// `internal_address_and_port`, `load`, `native_address_and_port`, `rack`, `release_version`,
     /// `rpc_ready`, `schema` or `status_with_port`. Others are left out.
     pub name: &'static str,
-    /// What it says.
+    /// The value.
     pub value: String,
-    /// The heartbeat when it said so.
+    /// The heartbeat version at which the value was published.
     pub version: i32,
 }

@@ -1,4 +1,4 @@
-//! Which system keyspaces and tables there are, with the columns of Cassandra 5.0.9 (semantics B.2).
+//! Definitions of the system keyspaces and tables, with the columns of Cassandra 5.0.9.
 
 mod others;
 mod schema;
@@ -6,27 +6,26 @@ mod system;
 
 use quorate_cluster::ReplicationStrategy;
 
-/// A keyspace of the server's own.
+/// The definition of a system keyspace.
 pub(crate) struct KeyspaceDefinition {
     pub(crate) name: &'static str,
     pub(crate) replication: ReplicationStrategy,
-    pub(crate) tables: &'static [Definition],
+    pub(crate) tables: &'static [SystemTable],
 }
 
 /// A table, its columns written as `name type; name type`.
-pub(crate) struct Definition {
+pub(crate) struct SystemTable {
     pub(crate) name: &'static str,
     pub(crate) comment: &'static str,
     pub(crate) partition_key: &'static str,
     pub(crate) clustering: &'static str,
-    pub(crate) others: &'static str,
+    pub(crate) regular_columns: &'static str,
 }
 
-/// Keyspaces whose tables are made when they are asked for, and that say so themselves: they stand
-/// in `system_virtual_schema`, not in `system_schema`.
+/// The virtual keyspaces. They are listed in `system_virtual_schema`, not in `system_schema`.
 pub(crate) const VIRTUAL_KEYSPACES: [&str; 2] = ["system_views", "system_virtual_schema"];
 
-/// All of them.
+/// All system keyspaces.
 pub(crate) const KEYSPACES: [KeyspaceDefinition; 7] = [
     KeyspaceDefinition {
         name: "system",

@@ -1,14 +1,14 @@
-//! Indexes: what they are, and how far this node has built them.
+//! Rows for index definitions and for the progress of index builds on this node.
 
 use crate::Snapshot;
-use crate::rows::Rows;
+use crate::rows::TableBuilder;
 use crate::rows::bigint;
 use crate::rows::boolean;
 use crate::rows::double;
 use crate::rows::text;
 use crate::rows::text_map;
 
-pub(super) fn definitions(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
+pub(super) fn definitions(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
     let keyspaces = snapshot.metadata.keyspaces.values();
     for table in keyspaces.flat_map(|keyspace| keyspace.tables.values()) {
         for index in &table.indexes {
@@ -31,8 +31,8 @@ pub(super) fn definitions(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
     }
 }
 
-/// Cassandra has the keyspace in `table_name`.
-pub(super) fn built(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
+/// Fills `system.IndexInfo`. As in Cassandra, its `table_name` column holds the keyspace.
+pub(super) fn built(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
     for index in snapshot.indexes.iter().filter(|index| index.is_built) {
         rows.put(&[
             ("table_name", text(&index.keyspace)),
@@ -41,7 +41,7 @@ pub(super) fn built(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
     }
 }
 
-pub(super) fn states(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
+pub(super) fn states(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
     for index in &snapshot.indexes {
         rows.put(&[
             ("keyspace_name", text(&index.keyspace)),

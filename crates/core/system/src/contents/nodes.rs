@@ -1,17 +1,18 @@
-//! `system.local` and `system.peers`: where drivers learn of the nodes and their tokens.
+//! Rows of `system.local`, `system.peers` and `system.peers_v2`, from which drivers discover the
+//! nodes and their tokens.
 //!
 //! # Invariants
 //!
 //! * **Y5** A peer that drivers would ignore is not shown: each has host id, address, datacenter, rack
-//!   and tokens. The node itself is no peer.
+//!   and tokens. The node itself is not a peer.
 
 use crate::CQL_VERSION;
 use crate::NATIVE_PROTOCOL_VERSION;
 use crate::PARTITIONER;
 use crate::RELEASE_VERSION;
 use crate::Snapshot;
-use crate::rows::Rows;
-use crate::rows::Wire;
+use crate::rows::TableBuilder;
+use crate::rows::WireValue;
 use crate::rows::inet;
 use crate::rows::int;
 use crate::rows::port;
@@ -26,7 +27,7 @@ use quorate_types::Endpoint;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-pub(super) fn local(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
+pub(super) fn local(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
     let local = &snapshot.local;
     let metadata = snapshot.metadata;
     let node = metadata.nodes.get(&local.host_id);
@@ -65,11 +66,11 @@ fn bootstrapped(node: Option<&Node>) -> &'static str {
     }
 }
 
-/// The tokens as drivers read them; no set is empty.
-fn tokens(node: &Node) -> Wire {
+/// Returns the node's tokens as a set of decimal strings, or null if it has none.
+fn tokens(node: &Node) -> WireValue {
     let texts = node.tokens.iter().map(|token| token.value().to_string());
     if node.tokens.is_empty() {
-        Wire::default()
+        WireValue::default()
     } else {
         text_set(texts)
     }
@@ -80,11 +81,11 @@ struct Peer<'a> {
     node: &'a Node,
     internode: SocketAddr,
     native: SocketAddr,
-    schema_version: Wire,
+    schema_version: WireValue,
 }
 
-/// What gossip says of the addresses goes before what the metadata says: a node that was down since
-/// this one started is known from the metadata only.
+/// Returns the peers. Addresses from gossip take precedence over those in the metadata; a node that
+/// has been down since this one started is known only from the metadata.
 fn other_nodes<'a>(snapshot: &'a Snapshot<'_>) -> impl Iterator<Item = Peer<'a>> {
     let others = snapshot.metadata.nodes.values().filter(|node| {
         let is_usable = node.state.owns_ranges() && !node.tokens.is_empty();
@@ -107,13 +108,13 @@ fn other_nodes<'a>(snapshot: &'a Snapshot<'_>) -> impl Iterator<Item = Peer<'a>>
     })
 }
 
-/// The endpoint, unless its host is a name.
+/// Returns the endpoint as a socket address, or `None` if its host is a name.
 fn numeric(endpoint: &Endpoint) -> Option<SocketAddr> {
     let address = endpoint.host.parse().ok()?;
     Some(SocketAddr::new(address, endpoint.port))
 }
 
-pub(super) fn peers_v2(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
+pub(super) fn peers_v2(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
     for peer in other_nodes(snapshot) {
         rows.put(&[
             ("peer", inet(peer.internode.ip())),
@@ -130,8 +131,9 @@ pub(super) fn peers_v2(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
     }
 }
 
-/// As `peers_v2`, for drivers that know no ports: of nodes with one address only the first is shown.
-pub(super) fn peers(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
+/// Like `peers_v2`, for drivers that do not support ports. Of several nodes with the same IP
+/// address, only the first is shown.
+pub(super) fn peers(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
     let mut seen = BTreeSet::new();
     for peer in other_nodes(snapshot) {
         if !seen.insert(peer.internode.ip()) {

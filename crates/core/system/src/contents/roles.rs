@@ -1,14 +1,15 @@
-//! `system_auth`: who there is, who is a member of what, who may do what. The tables are laid out as
-//! Cassandra stores them; ours are in the metadata (`docs/decisions/0007-roles-in-the-metadata-log.md`).
+//! Rows of `system_auth`: roles, memberships and permissions. The tables have Cassandra's layout,
+//! but the data comes from the cluster metadata
+//! (`docs/decisions/0007-roles-in-the-metadata-log.md`).
 //!
 //! # Invariants
 //!
-//! * **Y3** The hashes of passwords are in no table but for superusers who have logged in: for everybody
-//!   else `salted_hash` is null in every row.
+//! * **Y3** Password hashes are shown only to authenticated superusers. For any other reader,
+//!   `salted_hash` is null in every row.
 
 use crate::Snapshot;
-use crate::rows::Rows;
-use crate::rows::Wire;
+use crate::rows::TableBuilder;
+use crate::rows::WireValue;
 use crate::rows::boolean;
 use crate::rows::text;
 use crate::rows::text_set;
@@ -18,7 +19,7 @@ use quorate_types::Permission;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-pub(super) fn roles(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
+pub(super) fn roles(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
     for role in all(snapshot) {
         rows.put(&[
             ("role", text(&role.name)),
@@ -30,15 +31,15 @@ pub(super) fn roles(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
     }
 }
 
-/// **Y3**.
-fn hash_of(role: &Role, snapshot: &Snapshot<'_>) -> Wire {
+/// Returns the role's password hash for an authenticated superuser, and null otherwise (**Y3**).
+fn hash_of(role: &Role, snapshot: &Snapshot<'_>) -> WireValue {
     match &role.salted_hash {
         Some(hash) if snapshot.for_superuser => text(hash.expose()),
-        _ => Wire::default(),
+        _ => WireValue::default(),
     }
 }
 
-pub(super) fn role_members(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
+pub(super) fn role_members(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
     for member in all(snapshot) {
         for role in &member.member_of {
             rows.put(&[("role", text(role)), ("member", text(&member.name))]);
@@ -46,7 +47,7 @@ pub(super) fn role_members(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
     }
 }
 
-pub(super) fn role_permissions(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
+pub(super) fn role_permissions(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
     for (role, resource, permissions) in grants(snapshot) {
         let names = permissions.iter().map(|permission| permission.name());
         rows.put(&[
@@ -57,7 +58,7 @@ pub(super) fn role_permissions(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
     }
 }
 
-pub(super) fn roles_by_resource(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
+pub(super) fn roles_by_resource(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
     for (role, resource, _) in grants(snapshot) {
         rows.put(&[
             ("resource", text(&resource.path())),
@@ -70,7 +71,7 @@ fn all<'a>(snapshot: &Snapshot<'a>) -> impl Iterator<Item = &'a Role> + use<'a> 
     snapshot.metadata.roles.values().map(Arc::as_ref)
 }
 
-/// What was granted: to whom, on what, which.
+/// Returns every grant as role, resource and permissions.
 fn grants<'a>(
     snapshot: &Snapshot<'a>,
 ) -> impl Iterator<Item = (&'a Role, &'a Resource, &'a BTreeSet<Permission>)> + use<'a> {
@@ -80,10 +81,10 @@ fn grants<'a>(
     })
 }
 
-/// A set that is stored element by element has no empty form.
-fn set_or_null(texts: &BTreeSet<String>) -> Wire {
+/// Encodes a non-frozen set, which is null when it is empty.
+fn set_or_null(texts: &BTreeSet<String>) -> WireValue {
     if texts.is_empty() {
-        Wire::default()
+        WireValue::default()
     } else {
         text_set(texts)
     }

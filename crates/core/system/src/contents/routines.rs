@@ -1,7 +1,7 @@
 //! `system_schema.functions` and `aggregates`.
 
 use crate::Snapshot;
-use crate::rows::Rows;
+use crate::rows::TableBuilder;
 use crate::rows::boolean;
 use crate::rows::text;
 use crate::rows::text_list;
@@ -10,7 +10,7 @@ use quorate_cluster::Routine;
 use quorate_cluster::RoutineBody;
 use quorate_value::text::format_literal;
 
-pub(super) fn functions(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
+pub(super) fn functions(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
     for (name, routine) in &snapshot.metadata.routines {
         let RoutineBody::Function {
             argument_names,
@@ -33,7 +33,7 @@ pub(super) fn functions(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
     }
 }
 
-pub(super) fn aggregates(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
+pub(super) fn aggregates(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
     for (name, routine) in &snapshot.metadata.routines {
         let RoutineBody::Aggregate {
             state_function,

@@ -1,9 +1,9 @@
-//! `system_schema` and `system_virtual_schema`: users' keyspaces and the server's own as rows.
+//! Rows of `system_schema` and `system_virtual_schema`, for both user and system keyspaces.
 
 use crate::Snapshot;
 use crate::catalogue;
-use crate::rows::Rows;
-use crate::rows::Wire;
+use crate::rows::TableBuilder;
+use crate::rows::WireValue;
 use crate::rows::bigint;
 use crate::rows::blob;
 use crate::rows::boolean;
@@ -46,7 +46,7 @@ fn virtuals() -> impl Iterator<Item = &'static Arc<Keyspace>> {
     systems.filter(|keyspace| is_virtual(keyspace))
 }
 
-pub(super) fn keyspaces(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
+pub(super) fn keyspaces(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
     for keyspace in replicated(snapshot) {
         rows.put(&[
             ("keyspace_name", text(&keyspace.name)),
@@ -56,7 +56,7 @@ pub(super) fn keyspaces(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
     }
 }
 
-pub(super) fn tables(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
+pub(super) fn tables(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
     for table in replicated_tables(snapshot).filter(|table| table.view.is_none()) {
         let mut values = vec![
             ("keyspace_name", text(&table.keyspace)),
@@ -69,7 +69,7 @@ pub(super) fn tables(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
     }
 }
 
-pub(super) fn views(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
+pub(super) fn views(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
     for (table, view) in snapshot.metadata.views() {
         let Some(base) = snapshot.metadata.table_by_id(view.base) else {
             continue;
@@ -88,7 +88,7 @@ pub(super) fn views(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
     }
 }
 
-pub(super) fn built_views(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
+pub(super) fn built_views(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
     let views = snapshot.metadata.views();
     for (table, _) in views.filter(|(_, view)| view.unbuilt().is_none()) {
         rows.put(&[
@@ -100,7 +100,7 @@ pub(super) fn built_views(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
 }
 
 /// A view is built once for the whole ring, in the order of its base's tokens.
-pub(super) fn view_builds(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
+pub(super) fn view_builds(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
     for (table, view) in snapshot.metadata.views() {
         if let Some(left) = view.unbuilt() {
             rows.put(&[
@@ -114,8 +114,8 @@ pub(super) fn view_builds(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
     }
 }
 
-/// Tools wait until it says SUCCESS for every node.
-pub(super) fn view_status(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
+/// Fills `view_build_status`. Tools wait until it shows SUCCESS for every node.
+pub(super) fn view_status(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
     for (table, view) in snapshot.metadata.views() {
         let status = view.unbuilt().map_or("SUCCESS", |_| "STARTED");
         for node in snapshot.metadata.present_nodes() {
@@ -129,7 +129,7 @@ pub(super) fn view_status(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
     }
 }
 
-fn options(table: &TableSchema) -> [(&'static str, Wire); 21] {
+fn options(table: &TableSchema) -> [(&'static str, WireValue); 21] {
     let options = &table.options;
     let policy = &options.additional_write_policy;
     let flush_period = options.memtable_flush_period_in_ms;
@@ -162,14 +162,15 @@ fn options(table: &TableSchema) -> [(&'static str, Wire); 21] {
     ]
 }
 
-pub(super) fn columns(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
+pub(super) fn columns(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
     for table in replicated_tables(snapshot) {
         put_columns(rows, table);
     }
 }
 
-fn put_columns(rows: &mut Rows<'_>, table: &TableSchema) {
-    // Drivers know the columns of a compact table without clustering by that.
+fn put_columns(rows: &mut TableBuilder<'_>, table: &TableSchema) {
+    // Drivers recognize the columns of a compact table without clustering columns by the kind
+    // `static`.
     let is_static = table.is_compact && table.clustering().is_empty();
     for column in table.columns() {
         let kind = match column.kind {
@@ -189,7 +190,7 @@ fn put_columns(rows: &mut Rows<'_>, table: &TableSchema) {
     }
 }
 
-pub(super) fn column_masks(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
+pub(super) fn column_masks(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
     let columns = replicated_tables(snapshot).flat_map(|table| {
         let columns = table.columns().iter();
         columns.map(move |column| (table, column))
@@ -220,7 +221,7 @@ pub(super) fn column_masks(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
     }
 }
 
-pub(super) fn types(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
+pub(super) fn types(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
     let types = replicated(snapshot).flat_map(|keyspace| keyspace.types.values());
     for user_type in types {
         let fields = || user_type.fields.iter();
@@ -234,10 +235,10 @@ pub(super) fn types(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
     }
 }
 
-pub(super) fn dropped_columns(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
+pub(super) fn dropped_columns(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
     for table in replicated_tables(snapshot) {
         let dropped = table.dropped_columns.iter();
-        // Of columns of one name the last one dropped is shown.
+        // If several dropped columns share a name, show the one dropped last.
         let by_name: BTreeMap<&str, _> = dropped.map(|column| (&*column.name, column)).collect();
         for column in by_name.into_values() {
             rows.put(&[
@@ -252,13 +253,13 @@ pub(super) fn dropped_columns(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
     }
 }
 
-pub(super) fn virtual_keyspaces(rows: &mut Rows<'_>) {
+pub(super) fn virtual_keyspaces(rows: &mut TableBuilder<'_>) {
     for keyspace in virtuals() {
         rows.put(&[("keyspace_name", text(&keyspace.name))]);
     }
 }
 
-pub(super) fn virtual_tables(rows: &mut Rows<'_>) {
+pub(super) fn virtual_tables(rows: &mut TableBuilder<'_>) {
     for table in virtuals().flat_map(|keyspace| keyspace.tables.values()) {
         rows.put(&[
             ("keyspace_name", text(&table.keyspace)),
@@ -268,7 +269,7 @@ pub(super) fn virtual_tables(rows: &mut Rows<'_>) {
     }
 }
 
-pub(super) fn virtual_columns(rows: &mut Rows<'_>) {
+pub(super) fn virtual_columns(rows: &mut TableBuilder<'_>) {
     for table in virtuals().flat_map(|keyspace| keyspace.tables.values()) {
         put_columns(rows, table);
     }

@@ -1,12 +1,12 @@
-//! `system.size_estimates` and `system.table_estimates`: how much lies in each of this node's primary
-//! ranges, for jobs that split a table into parts.
+//! Rows of `system.size_estimates` and `system.table_estimates`: the amount of data in each of this
+//! node's primary ranges, for jobs that split a table into parts.
 //!
 //! The node estimates one total for all of its primary ranges, which is divided by the ranges' lengths.
 
 use crate::SizeEstimate;
 use crate::Snapshot;
-use crate::rows::Rows;
-use crate::rows::Wire;
+use crate::rows::TableBuilder;
+use crate::rows::WireValue;
 use crate::rows::bigint;
 use crate::rows::text;
 use quorate_cluster::Metadata;
@@ -55,15 +55,19 @@ pub fn primary_fraction(metadata: &Metadata, host: HostId) -> f64 {
     tokens.sum::<f64>() / u64::MAX as f64
 }
 
-pub(super) fn size_estimates(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
+pub(super) fn size_estimates(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
     put_estimates(rows, snapshot, &[]);
 }
 
-pub(super) fn table_estimates(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
+pub(super) fn table_estimates(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
     put_estimates(rows, snapshot, &[("range_type", text("primary"))]);
 }
 
-fn put_estimates(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>, more: &[(&'static str, Wire)]) {
+fn put_estimates(
+    rows: &mut TableBuilder<'_>,
+    snapshot: &Snapshot<'_>,
+    more: &[(&'static str, WireValue)],
+) {
     let ranges = primary_ranges(snapshot.metadata, snapshot.local.host_id);
     for size in &snapshot.sizes {
         // Rounding the running total keeps the sum right when there are more ranges than partitions.
@@ -79,11 +83,11 @@ fn put_estimates(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>, more: &[(&'static
     }
 }
 
-/// The ring from after one token to another, round its end where the other is not larger.
+/// The token range `(after, to]`. It wraps around the ring if `to` is not greater than `after`.
 struct PrimaryRange {
     after: Token,
     to: Token,
-    /// Which part of all that the node is primary for.
+    /// The range's fraction of the total length of the node's primary ranges.
     share: f64,
 }
 
@@ -106,7 +110,7 @@ fn primary_ranges(metadata: &Metadata, host: HostId) -> Vec<PrimaryRange> {
     ranges
 }
 
-/// How many tokens lie in a range; the one that starts where it ends is the whole ring.
+/// Returns the number of tokens in a range. A range with equal bounds is the whole ring.
 fn length(after: Token, to: Token) -> f64 {
     let tokens = to.value().wrapping_sub(after.value()).cast_unsigned();
     if tokens == 0 {
@@ -120,7 +124,7 @@ fn estimate(
     size: &SizeEstimate,
     range: &PrimaryRange,
     partitions: u64,
-) -> [(&'static str, Wire); 6] {
+) -> [(&'static str, WireValue); 6] {
     [
         ("keyspace_name", text(&size.keyspace)),
         ("table_name", text(&size.table)),

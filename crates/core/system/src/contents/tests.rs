@@ -1,4 +1,4 @@
-//! Each table of a small cluster, read back.
+//! Tests that read back each system table of a small cluster.
 
 use super::contents;
 use crate::ClientView;
@@ -176,7 +176,7 @@ fn socket(text: &str) -> SocketAddr {
     text.parse().unwrap()
 }
 
-/// What node 1 knows: all of node 2, of node 3 only the metadata.
+/// Returns the snapshot of node 1, which has gossip state for node 2 and only metadata for node 3.
 fn snapshot(metadata: &Metadata) -> Snapshot<'_> {
     Snapshot {
         indexes: Vec::new(),
@@ -267,7 +267,7 @@ fn rows_with(name: &str, snapshot: &Snapshot<'_>, part: &str) -> Vec<String> {
 }
 
 #[test]
-fn every_table_has_contents_and_no_other_has() {
+fn only_system_tables_have_contents() {
     let metadata = cluster();
     let snapshot = snapshot(&metadata);
     for table in keyspaces().iter().flat_map(|known| known.tables.values()) {
@@ -317,7 +317,7 @@ fn the_other_nodes_are_peers_known_by_gossip_or_by_metadata() {
 }
 
 #[test]
-fn a_node_that_drivers_could_not_use_is_no_peer() {
+fn peers_omit_nodes_unusable_by_drivers() {
     let mut metadata = cluster();
     let changed = |metadata: &mut Metadata, number: u32, change: fn(&mut Node)| {
         let host_id = HostId(Uuid::from_u128(number.into()));
@@ -334,7 +334,7 @@ fn a_node_that_drivers_could_not_use_is_no_peer() {
 }
 
 #[test]
-fn without_ports_nodes_of_one_address_are_one_peer_not_a_mixture() {
+fn legacy_peers_shows_first_node_of_shared_address() {
     let metadata = cluster();
     let mut snapshot = snapshot(&metadata);
     let mut third = snapshot.nodes[0];
@@ -348,7 +348,7 @@ fn without_ports_nodes_of_one_address_are_one_peer_not_a_mixture() {
 }
 
 #[test]
-fn users_and_system_keyspaces_are_in_the_schema_and_virtual_ones_apart() {
+fn virtual_keyspaces_are_listed_separately() {
     let metadata = cluster();
     let snapshot = snapshot(&metadata);
     let line = |name: &str, class: &str, factors: &str| {
@@ -406,7 +406,7 @@ fn tables_show_their_options() {
 }
 
 #[test]
-fn columns_show_their_place_and_type() {
+fn columns_show_kind_position_and_type() {
     let metadata = cluster();
     let snapshot = snapshot(&metadata);
     let line = |column: &str, rest: &str| {
@@ -449,7 +449,7 @@ fn columns_show_their_place_and_type() {
 }
 
 #[test]
-fn dropped_columns_are_remembered() {
+fn dropped_columns_are_listed() {
     let metadata = cluster();
     assert_eq!(
         rows("system_schema.dropped_columns", &snapshot(&metadata)),
@@ -484,8 +484,8 @@ fn prepared_statements_and_settings_are_listed() {
     );
 }
 
-/// [`cluster`] with the superuser `root`, `ada` who made the table `shop.orders` and is a `clerk`,
-/// and what clerks may do.
+/// Returns [`cluster`] with the superuser `root`, a role `clerk` with some permissions, and its
+/// member `ada`, who may modify and alter `shop.orders`.
 fn cluster_with_roles() -> Metadata {
     let create = |name: &str, is_superuser| {
         Transformation::Role(RoleChange::Create {
@@ -590,7 +590,7 @@ fn grants_are_shown_by_role_and_by_resource() {
 }
 
 #[test]
-fn sizes_are_shared_out_by_the_length_of_the_primary_ranges() {
+fn size_estimates_are_proportional_to_range_length() {
     let metadata = cluster();
     let mut snapshot = snapshot(&metadata);
     snapshot.local.host_id = HostId(Uuid::from_u128(3));
@@ -619,7 +619,7 @@ fn sizes_are_shared_out_by_the_length_of_the_primary_ranges() {
 }
 
 #[test]
-fn clients_are_listed_with_what_is_known_of_them() {
+fn clients_are_listed_with_connection_details() {
     let metadata = cluster();
     let mut snapshot = snapshot(&metadata);
     let plain = ClientView {
@@ -662,7 +662,7 @@ fn clients_are_listed_with_what_is_known_of_them() {
 }
 
 #[test]
-fn gossip_shows_the_facts_it_has_columns_for() {
+fn gossip_info_omits_states_without_a_column() {
     let metadata = cluster();
     let mut snapshot = snapshot(&metadata);
     let fact = |name, value: &str, version| GossipFact {

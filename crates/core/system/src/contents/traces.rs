@@ -1,7 +1,7 @@
-//! `system_traces`: what became of requests whose clients wanted to know.
+//! Rows of `system_traces`: the sessions and events of traced requests.
 
 use crate::Snapshot;
-use crate::rows::Rows;
+use crate::rows::TableBuilder;
 use crate::rows::bigint;
 use crate::rows::inet;
 use crate::rows::int;
@@ -11,7 +11,7 @@ use crate::rows::text_map;
 use crate::rows::uuid;
 use std::time::Duration;
 
-pub(super) fn sessions(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
+pub(super) fn sessions(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
     for trace in &snapshot.traces {
         let mut values = vec![
             ("session_id", uuid(trace.id)),
@@ -30,7 +30,7 @@ pub(super) fn sessions(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
     }
 }
 
-pub(super) fn events(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
+pub(super) fn events(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
     for trace in &snapshot.traces {
         for event in &trace.events {
             rows.put(&[
@@ -46,6 +46,6 @@ pub(super) fn events(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
     }
 }
 
-fn micros(duration: Duration) -> crate::rows::Wire {
+fn micros(duration: Duration) -> crate::rows::WireValue {
     int(i32::try_from(duration.as_micros()).unwrap_or(i32::MAX))
 }

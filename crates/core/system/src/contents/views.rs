@@ -1,7 +1,7 @@
-//! `system_views`: a node at work.
+//! Rows of `system_views`: a node's clients, gossip state and settings.
 
 use crate::Snapshot;
-use crate::rows::Rows;
+use crate::rows::TableBuilder;
 use crate::rows::bigint;
 use crate::rows::boolean;
 use crate::rows::inet;
@@ -11,7 +11,7 @@ use crate::rows::text;
 use crate::rows::text_map;
 use crate::rows::text_or_null;
 
-pub(super) fn clients(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
+pub(super) fn clients(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
     for client in &snapshot.clients {
         let ssl = client.ssl.as_ref();
         rows.put(&[
@@ -39,8 +39,8 @@ pub(super) fn clients(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
     }
 }
 
-/// The facts of gossip that have columns, each with the column of its version.
-const FACTS: [(&str, &str); 10] = [
+/// The gossip application states that have a column, each with the column for its version.
+const GOSSIP_COLUMNS: [(&str, &str); 10] = [
     ("dc", "dc_version"),
     ("host_id", "host_id_version"),
     (
@@ -56,7 +56,7 @@ const FACTS: [(&str, &str); 10] = [
     ("status_with_port", "status_with_port_version"),
 ];
 
-pub(super) fn gossip_info(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
+pub(super) fn gossip_info(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
     for node in &snapshot.gossip {
         let mut values = vec![
             ("address", inet(node.address.ip())),
@@ -65,7 +65,7 @@ pub(super) fn gossip_info(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
             ("generation", int(node.generation)),
             ("heartbeat", int(node.heartbeat)),
         ];
-        for (name, version_name) in FACTS {
+        for (name, version_name) in GOSSIP_COLUMNS {
             if let Some(fact) = node.facts.iter().find(|fact| fact.name == name) {
                 values.push((name, text(&fact.value)));
                 values.push((version_name, int(fact.version)));
@@ -75,7 +75,7 @@ pub(super) fn gossip_info(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
     }
 }
 
-pub(super) fn settings(rows: &mut Rows<'_>, snapshot: &Snapshot<'_>) {
+pub(super) fn settings(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
     for (name, value) in &snapshot.settings {
         rows.put(&[("name", text(name)), ("value", text(value))]);
     }

@@ -9,7 +9,7 @@ use quorate_cluster::SYSTEM_KEYSPACES;
 use quorate_cluster::TableSchema;
 use std::collections::BTreeSet;
 
-/// As `(partition key), clustering; others`, transcribed from semantics B.2: `SELECT *` order.
+/// The columns of each table in `SELECT *` order, as `(partition key), clustering; others`.
 const COLUMNS: &[(&str, &str)] = &[
     (
         "system.local",
@@ -225,7 +225,7 @@ fn every_table_has_the_columns_of_cassandra() {
 }
 
 #[test]
-fn the_keyspaces_are_those_that_nobody_may_change() {
+fn catalogue_matches_protected_system_keyspaces() {
     let names: Vec<&str> = keyspaces()
         .iter()
         .map(|known| known.name.as_str())
@@ -244,7 +244,7 @@ fn tables_are_found_by_their_ids_and_names() {
     }
     assert!(table("system", "indexinfo").is_none());
     assert!(table("shop", "local").is_none());
-    // Other nodes and other builds make the same.
+    // The id must be the same on every node and in every build.
     assert_eq!(
         table("system", "local").map(|table| table.id.to_string()),
         Some("76de0a4c-4f85-3969-a50f-22d45ab3427d".to_owned())
