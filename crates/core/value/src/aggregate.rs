@@ -1,4 +1,7 @@
-//! `sum`, `avg`, `min` and `max`, one value at a time (semantics 10.5).
+//! Accumulators for the aggregate functions `sum`, `avg`, `min` and `max`.
+//!
+//! [`Sum`], [`Average`] and [`Extreme`] take one value at a time. Their intermediate state can be
+//! saved as bytes and restored later.
 
 use crate::ArithmeticError;
 use crate::CqlType;
@@ -12,38 +15,39 @@ use bytes::Bytes;
 use num_bigint::BigInt;
 use std::cmp::Ordering;
 
-/// `sum(...)`: of the input's type; integers wrap; 0 over no rows.
+/// The accumulator of `sum(...)`. The result has the input's type; integers wrap; the sum of no
+/// rows is 0.
 #[derive(Debug, Clone)]
 pub struct Sum {
     cql_type: Scalar,
     total: Total,
 }
 
-/// What has been added up, exact where the numbers are.
+/// A running total. It is exact except for floats.
 #[derive(Debug, Clone)]
 enum Total {
-    /// Of at most 2^63 integers of 64 bits.
+    /// Wide enough for 2^63 integers of 64 bits.
     Integer(i128),
-    Float(Compensated),
+    Float(KahanSum),
     Varint(BigInt),
     Decimal(Decimal),
 }
 
-/// A sum of floats that carries along what each addition rounded away.
+/// A compensated (Kahan) sum of floats, which tracks the rounding error of each addition.
 #[derive(Debug, Clone, Default)]
-struct Compensated {
+struct KahanSum {
     sum: f64,
-    lost: f64,
-    /// Without compensation, which turns infinity into not-a-number.
+    compensation: f64,
+    /// The uncompensated sum, needed because compensation turns infinity into NaN.
     plain: f64,
 }
 
-impl Compensated {
+impl KahanSum {
     fn add(&mut self, number: f64) {
         self.plain += number;
-        let corrected = number - self.lost;
+        let corrected = number - self.compensation;
         let sum = self.sum + corrected;
-        self.lost = (sum - self.sum) - corrected;
+        self.compensation = (sum - self.sum) - corrected;
         self.sum = sum;
     }
 
@@ -73,7 +77,7 @@ impl Total {
             Scalar::Tinyint | Scalar::Smallint | Scalar::Int | Scalar::Bigint | Scalar::Counter => {
                 Self::Integer(0)
             }
-            Scalar::Float | Scalar::Double => Self::Float(Compensated::default()),
+            Scalar::Float | Scalar::Double => Self::Float(KahanSum::default()),
             Scalar::Varint => Self::Varint(BigInt::ZERO),
             Scalar::Decimal => Self::Decimal(Decimal::zero()),
             _ => return None,
@@ -102,7 +106,7 @@ impl Total {
     }
 }
 
-/// A float total as the float type that was added up.
+/// Converts a float total to a value of the input's type.
 fn float_value(cql_type: Scalar, number: f64) -> Value {
     if cql_type == Scalar::Float {
         Value::Float(number as f32)
@@ -112,13 +116,13 @@ fn float_value(cql_type: Scalar, number: f64) -> Value {
 }
 
 impl Sum {
-    /// Over no rows yet. `None`: the type is not numeric.
+    /// Creates an empty accumulator, or returns `None` if the type is not numeric.
     pub fn new(cql_type: Scalar) -> Option<Self> {
         let total = Total::new(cql_type)?;
         Some(Self { cql_type, total })
     }
 
-    /// Counts one more value; empty ones are skipped, as nulls are.
+    /// Adds a value. Empty values are skipped, like nulls.
     pub fn add(&mut self, wire: &[u8]) -> Result<(), ArithmeticError> {
         if let Some(value) = decode(self.cql_type, wire)? {
             let added = self.total.add(value);
@@ -138,38 +142,39 @@ impl Sum {
     }
 }
 
-/// `avg(...)`: of the input's type; of integers truncated; 0 over no rows.
+/// The accumulator of `avg(...)`. The result has the input's type, so an average of integers is
+/// truncated. The average of no rows is 0.
 #[derive(Debug, Clone)]
 pub struct Average {
     cql_type: Scalar,
     count: u64,
     total: Total,
-    /// The sum of the same floats, each made smaller: it does not overflow.
-    scaled: Compensated,
+    /// The sum of the floats multiplied by `SCALE`, used if the plain sum overflows.
+    scaled: KahanSum,
 }
 
-/// By how much: exact, for all floats that matter beside ones so large that their sum overflows.
+/// 2^-64. Scaling by it is exact, except for floats that are negligible in a sum that overflows.
 const SCALE: f64 = 1.0 / 18_446_744_073_709_551_616.0;
 
 impl Average {
-    /// Over no rows yet. `None`: the type is not numeric.
+    /// Creates an empty accumulator, or returns `None` if the type is not numeric.
     pub fn new(cql_type: Scalar) -> Option<Self> {
         Some(Self {
             cql_type,
             count: 0,
             total: Total::new(cql_type)?,
-            scaled: Compensated::default(),
+            scaled: KahanSum::default(),
         })
     }
 
-    /// Counts one more value; empty ones are skipped, as nulls are.
+    /// Adds a value. Empty values are skipped, like nulls.
     pub fn add(&mut self, wire: &[u8]) -> Result<(), ArithmeticError> {
         let Some(value) = decode(self.cql_type, wire)? else {
             return Ok(());
         };
         self.count = self.count.saturating_add(1);
         match (&mut self.total, value) {
-            // A running average, so that each step rounds to the digits its numbers have.
+            // Keep a running average, so that each step rounds to the scale of its operands.
             (Total::Decimal(average), Value::Decimal { scale, unscaled }) => {
                 let number = Decimal { scale, unscaled };
                 let step = number
@@ -215,17 +220,17 @@ impl Average {
     }
 }
 
-/// `min(...)` and `max(...)`, by the type's order.
+/// The accumulator of `min(...)` and `max(...)`, which use the type's sort order.
 #[derive(Debug, Clone)]
 pub struct Extreme {
     cql_type: CqlType,
-    /// How a value compares to an earlier one that it replaces.
+    /// A new value replaces the current one if it compares to it like this.
     replaces: Ordering,
     found: Option<Bytes>,
 }
 
 impl Extreme {
-    /// The least of none yet.
+    /// Creates an empty accumulator for `min`.
     pub fn min(cql_type: CqlType) -> Self {
         Self {
             cql_type,
@@ -234,7 +239,7 @@ impl Extreme {
         }
     }
 
-    /// The greatest of none yet.
+    /// Creates an empty accumulator for `max`.
     pub fn max(cql_type: CqlType) -> Self {
         Self {
             cql_type,
@@ -243,7 +248,7 @@ impl Extreme {
         }
     }
 
-    /// Looks at one more value; empty ones are skipped, as nulls are.
+    /// Adds a value. Empty values are skipped, like nulls; an empty string or blob is not.
     pub fn add(&mut self, wire: &[u8]) {
         if wire.is_empty() && !self.cql_type.scalar().is_some_and(Scalar::is_textual) {
             return;
@@ -257,18 +262,18 @@ impl Extreme {
         }
     }
 
-    /// `None` over no rows: null.
+    /// Returns the extreme value, or `None` (null) if there were no values.
     pub fn finish(&self) -> Option<Bytes> {
         self.found.clone()
     }
 }
 
-/// What has been gathered, as bytes that a later gathering of the same kind goes on from.
+/// An accumulator whose intermediate state can be serialized and later restored.
 pub trait Gathered: Sized {
-    /// The bytes.
+    /// Returns the serialized state.
     fn state(&self) -> Vec<u8>;
 
-    /// Goes on from a state; `None`: it is none of this kind.
+    /// Restores a serialized state, or returns `None` if it is not valid for this accumulator.
     #[must_use]
     fn resume(self, state: &[u8]) -> Option<Self>;
 }
@@ -294,7 +299,7 @@ impl Gathered for Average {
 
     fn resume(mut self, state: &[u8]) -> Option<Self> {
         let (count, state) = state.split_first_chunk()?;
-        let (scaled, total) = Compensated::take(state)?;
+        let (scaled, total) = KahanSum::take(state)?;
         self.count = u64::from_be_bytes(*count);
         self.scaled = scaled;
         self.total.resume(total)?;
@@ -317,19 +322,27 @@ impl Gathered for Extreme {
     }
 }
 
-impl Compensated {
+impl KahanSum {
     fn put(&self, state: &mut Vec<u8>) {
-        for number in [self.sum, self.lost, self.plain] {
+        for number in [self.sum, self.compensation, self.plain] {
             state.extend_from_slice(&number.to_be_bytes());
         }
     }
 
     fn take(state: &[u8]) -> Option<(Self, &[u8])> {
         let (sum, state) = state.split_first_chunk()?;
-        let (lost, state) = state.split_first_chunk()?;
+        let (compensation, state) = state.split_first_chunk()?;
         let (plain, state) = state.split_first_chunk()?;
-        let [sum, lost, plain] = [sum, lost, plain].map(|bytes| f64::from_be_bytes(*bytes));
-        Some((Self { sum, lost, plain }, state))
+        let [sum, compensation, plain] =
+            [sum, compensation, plain].map(|bytes| f64::from_be_bytes(*bytes));
+        Some((
+            Self {
+                sum,
+                compensation,
+                plain,
+            },
+            state,
+        ))
     }
 }
 
@@ -350,7 +363,7 @@ impl Total {
     fn resume(&mut self, state: &[u8]) -> Option<()> {
         *self = match self {
             Self::Integer(_) => Self::Integer(i128::from_be_bytes(state.try_into().ok()?)),
-            Self::Float(_) => match Compensated::take(state)? {
+            Self::Float(_) => match KahanSum::take(state)? {
                 (total, []) => Self::Float(total),
                 _ => return None,
             },

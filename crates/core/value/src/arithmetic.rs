@@ -1,4 +1,4 @@
-//! `+ - * / %` and the unary `-` (semantics 10.5).
+//! The arithmetic operators `+ - * / %` and unary `-`.
 //!
 //! Integers wrap as two's complement does; floats follow IEEE 754; decimals are exact up to ten
 //! thousand digits, and quotients of decimals have at least 32.
@@ -44,7 +44,7 @@ impl fmt::Display for ArithmeticOp {
     }
 }
 
-/// Why an operation has no result.
+/// An error from an arithmetic operation.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ArithmeticError {
     /// The operator does not take these types.
@@ -62,15 +62,15 @@ pub enum ArithmeticError {
     Failed {
         /// The types and the operator between them: `int / int`.
         operation: String,
-        /// What went wrong.
+        /// The cause of the failure.
         reason: String,
     },
-    /// An operand that is no value of its type.
+    /// An operand is not a valid value of its type.
     #[error(transparent)]
     Invalid(#[from] InvalidValue),
 }
 
-/// Why two operands of the right types have no result.
+/// The reason why an operation failed on operands of supported types.
 pub(super) struct Failure(pub(super) String);
 
 impl Failure {
@@ -85,7 +85,7 @@ impl From<TooLarge> for Failure {
     }
 }
 
-/// The type of `a op b`, if the operator takes them (semantics 10.5).
+/// Returns the type of `a op b`, or `None` if the operator does not support these types.
 pub fn arithmetic_type(op: ArithmeticOp, a: Scalar, b: Scalar) -> Option<Scalar> {
     let moves = matches!(op, ArithmeticOp::Add | ArithmeticOp::Subtract);
     if moves && matches!(a, Scalar::Timestamp | Scalar::Date) && b == Scalar::Duration {
@@ -99,7 +99,7 @@ pub fn arithmetic_type(op: ArithmeticOp, a: Scalar, b: Scalar) -> Option<Scalar>
         return None;
     }
     let floating = |cql_type| matches!(cql_type, Scalar::Float | Scalar::Double | Scalar::Decimal);
-    // The numbers without a fixed width are wider than all.
+    // The variable-width types, varint and decimal, count as the widest.
     let width = |cql_type: Scalar| cql_type.fixed_width().unwrap_or(usize::MAX);
     Some(match (floating(a) || floating(b), width(a).max(width(b))) {
         (false, 1) => Scalar::Tinyint,
@@ -113,8 +113,8 @@ pub fn arithmetic_type(op: ArithmeticOp, a: Scalar, b: Scalar) -> Option<Scalar>
     })
 }
 
-/// `a op b`, in wire bytes of [`arithmetic_type`]. Integers wrap. An empty operand gives the empty
-/// value.
+/// Computes `a op b` and returns the wire bytes of its [`arithmetic_type`]. Integers wrap. An empty
+/// operand gives the empty value.
 pub fn arithmetic(
     op: ArithmeticOp,
     a: (Scalar, &[u8]),
@@ -153,7 +153,7 @@ fn compute(op: ArithmeticOp, result_type: Scalar, a: &Value, b: &Value) -> Resul
     })
 }
 
-/// The low bits of a number, as a value of an integer type.
+/// Truncates `number` to the width of an integer type.
 pub(super) fn wrapped(cql_type: Scalar, number: i64) -> Value {
     match cql_type {
         Scalar::Tinyint => Value::Tinyint(number as i8),
@@ -257,7 +257,8 @@ fn to_decimal(value: &Value) -> Result<Decimal, Failure> {
         }),
         Value::Float(_) | Value::Double(_) => decimal_of_f64(to_f64(value)),
         _ => match value.as_integer() {
-            // As Cassandra shows it, 1 becomes 1.0; what a double cannot hold stays as it is.
+            // As in Cassandra, 1 becomes 1.0. An integer too large for a double is converted
+            // exactly.
             Some(integer) if integer.unsigned_abs() <= 1 << f64::MANTISSA_DIGITS => {
                 decimal_of_f64(integer as f64)
             }

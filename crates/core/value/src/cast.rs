@@ -1,4 +1,4 @@
-//! `CAST(a AS b)` (semantics 10.4).
+//! Conversions between scalar types: `CAST(a AS b)`.
 
 use crate::InvalidValue;
 use crate::Scalar;
@@ -12,7 +12,7 @@ use crate::text::format_java;
 use crate::time;
 use bytes::Bytes;
 
-/// Whether `CAST(from AS to)` exists (semantics 10.4).
+/// Whether `CAST(from AS to)` is supported.
 pub fn can_cast(from: Scalar, to: Scalar) -> bool {
     let to_text = matches!(to, Scalar::Text | Scalar::Ascii);
     if from == to {
@@ -48,10 +48,10 @@ pub fn cast(from: Scalar, to: Scalar, wire: &[u8]) -> Result<Bytes, InvalidValue
         return Ok(cast_to_text(&value)?.into());
     }
     let cast = match &value {
-        Value::Timeuuid(uuid) => moment(time::millis_of_timeuuid(*uuid), to)?,
+        Value::Timeuuid(uuid) => timestamp_or_date(time::millis_of_timeuuid(*uuid), to)?,
         Value::Timestamp(millis) if to.is_numeric() => cast_number(&Value::Bigint(*millis), to)?,
-        Value::Timestamp(millis) => moment(*millis, to)?,
-        // 2^32 days are fewer milliseconds than 64 bits hold.
+        Value::Timestamp(millis) => timestamp_or_date(*millis, to)?,
+        // Cannot overflow: 2^32 days in milliseconds fit in 64 bits.
         Value::Date(date) => Value::Timestamp(time::days_of_date(*date) * time::MILLIS_PER_DAY),
         number => cast_number(number, to)?,
     };
@@ -74,7 +74,7 @@ fn cast_to_text(value: &Value) -> Result<String, InvalidValue> {
     })
 }
 
-fn moment(millis: i64, to: Scalar) -> Result<Value, InvalidValue> {
+fn timestamp_or_date(millis: i64, to: Scalar) -> Result<Value, InvalidValue> {
     if to == Scalar::Timestamp {
         return Ok(Value::Timestamp(millis));
     }
@@ -90,7 +90,7 @@ fn cast_number(value: &Value, to: Scalar) -> Result<Value, InvalidValue> {
         Scalar::Decimal => to_decimal(value)?.into(),
         Scalar::Varint => Value::Varint(to_i64(value).into()),
         narrow => match value {
-            // To the narrowest types a float goes by way of 32 bits: it stops at their ends.
+            // As in Java, a float first saturates to 32 bits and is then truncated to the target.
             Value::Float(number) if narrow != Scalar::Bigint => {
                 wrapped(narrow, (*number as i32).into())
             }
@@ -102,7 +102,7 @@ fn cast_number(value: &Value, to: Scalar) -> Result<Value, InvalidValue> {
     })
 }
 
-/// Truncated toward zero; floats stop at the ends, wider integers lose their high bits.
+/// Converts to `i64`, rounding toward zero. Floats saturate; wider numbers lose their high bits.
 fn to_i64(value: &Value) -> i64 {
     match value {
         Value::Float(number) => *number as i64,
@@ -117,7 +117,7 @@ fn to_i64(value: &Value) -> i64 {
     }
 }
 
-/// As text that reading rounds correctly to either float.
+/// Formats a varint or decimal as text, so that parsing it as either float type rounds correctly.
 fn float_text(value: &Value) -> Option<String> {
     match value {
         Value::Varint(number) => Some(Decimal::from(number.clone()).float_text()),
@@ -154,7 +154,8 @@ fn to_f32(value: &Value) -> f32 {
     }
 }
 
-/// Floats by their shortest digits: the float 5.2 is the decimal 5.2.
+/// Converts to a decimal. A float uses its shortest representation: the float 5.2 becomes the
+/// decimal 5.2.
 fn to_decimal(value: &Value) -> Result<Decimal, InvalidValue> {
     let shortest = match value {
         Value::Float(number) => Shortest::from(*number),

@@ -1,9 +1,10 @@
-//! Values made of others (semantics 10.3).
+//! The wire format of composite values: collections, tuples, user types and vectors.
 //!
-//! Lists, sets and maps: a 32-bit count, then each element as a 32-bit length and its bytes; a map's
-//! keys and values take turns. Tuples and user types: the same without the count, a length below zero
-//! for null, and whatever is missing at the end is null. Vectors: the elements alone when all have one
-//! length, else each behind its length.
+//! A list, set or map is a 32-bit count followed by the elements, each a 32-bit length and its
+//! bytes; the keys and values of a map alternate. A tuple or user type is the same without the
+//! count; a negative length means null, and missing trailing components are null. A vector is the
+//! concatenation of its elements, each prefixed with its length unless the element type has a fixed
+//! width.
 
 use crate::CqlType;
 use crate::InvalidValue;
@@ -15,12 +16,11 @@ use bytes::Bytes;
 use bytes::BytesMut;
 use std::cmp::Ordering;
 
-/// A part of a value: its type, and its bytes unless it is null, as those of tuples and user types can be, and of
-/// lists that the server itself makes.
+/// A component of a composite value: its type, and its bytes or `None` for null. Nulls occur in
+/// tuples, in user types, and in lists that the server itself produces.
 pub type Part<'a> = (&'a CqlType, Option<&'a [u8]>);
 
-/// The wire bytes of a list or set of these elements. A set's must come in the order of their type,
-/// each once.
+/// Encodes a list or set. The elements of a set must be sorted by their type and distinct.
 pub fn encode_elements<T: AsRef<[u8]>>(elements: &[T]) -> Bytes {
     let mut out = BytesMut::new();
     out.put_u32(elements.len() as u32);
@@ -30,7 +30,7 @@ pub fn encode_elements<T: AsRef<[u8]>>(elements: &[T]) -> Bytes {
     out.freeze()
 }
 
-/// The wire bytes of a map of these entries. They must come in the order of the keys, each once.
+/// Encodes a map. The entries must be sorted by key, and the keys distinct.
 pub fn encode_entries<K: AsRef<[u8]>, V: AsRef<[u8]>>(entries: &[(K, V)]) -> Bytes {
     let mut out = BytesMut::new();
     out.put_u32(entries.len() as u32);
@@ -46,7 +46,8 @@ fn put_sized(out: &mut BytesMut, bytes: &[u8]) {
     out.put_slice(bytes);
 }
 
-/// The wire bytes of a value of the type with these parts: what [`parts`] reads. See [`in_order`].
+/// Encodes a composite value from its parts; the inverse of [`parts`]. Sets and maps must already
+/// be sorted; see [`in_order`].
 pub fn encode_parts(cql_type: &CqlType, parts: &[Option<Bytes>]) -> Bytes {
     let mut out = BytesMut::new();
     let filled = parts.iter().flatten();
@@ -79,8 +80,8 @@ pub fn encode_parts(cql_type: &CqlType, parts: &[Option<Bytes>]) -> Bytes {
     out.freeze()
 }
 
-/// The parts of a value as [`encode_parts`] wants them: those of sets and maps in the order of their type, each
-/// element or key once. Of equal ones the last counts.
+/// Sorts and deduplicates the parts of a set or map for [`encode_parts`]. Of equal elements or
+/// keys, the last one wins. The parts of other types are returned unchanged.
 pub fn in_order(cql_type: &CqlType, values: Vec<Option<Bytes>>) -> Vec<Option<Bytes>> {
     let (by, width) = match cql_type.unfrozen() {
         CqlType::Set(element) => (element, 1),
@@ -98,7 +99,8 @@ pub fn in_order(cql_type: &CqlType, values: Vec<Option<Bytes>>) -> Vec<Option<By
         entries.dedup_by(|a, b| compare(a, b).is_eq());
         return entries.concat();
     }
-    // Each comparison would take its two values apart, and one long value may be compared with all others.
+    // Sort by precomputed keys: a direct comparison would parse both composite values each time,
+    // and one long value may be compared with all the others.
     let sorted = |entry: &[Option<Bytes>]| {
         let mut bytes = Vec::new();
         if let [Some(wire), ..] = entry {
@@ -116,12 +118,13 @@ pub fn in_order(cql_type: &CqlType, values: Vec<Option<Bytes>>) -> Vec<Option<By
         .collect()
 }
 
-/// The wire bytes of a value of the type with these parts, which may come in any order.
+/// Encodes and validates a composite value. The elements of a set or map may come in any order.
 ///
 /// # Errors
-/// Parts that the type has not, null among the elements of a collection, or what [`CqlType::validate`] finds.
+/// Fails if the number of parts does not fit the type, if a collection contains null, or if
+/// [`CqlType::validate`] rejects the result.
 pub fn compose(cql_type: &CqlType, parts: Vec<Option<Bytes>>) -> Result<Bytes, InvalidValue> {
-    let refused = |why: &str| Err(InvalidValue(why.to_owned()));
+    let invalid = |reason: &str| Err(InvalidValue(reason.to_owned()));
     match cql_type.unfrozen() {
         CqlType::Tuple(_) | CqlType::UserType(_) => {}
         CqlType::Scalar(_) => {
@@ -129,9 +132,9 @@ pub fn compose(cql_type: &CqlType, parts: Vec<Option<Bytes>>) -> Result<Bytes, I
                 "{cql_type} is not a collection, tuple or user-defined type"
             )));
         }
-        _ if parts.contains(&None) => return refused("null is not supported inside collections"),
+        _ if parts.contains(&None) => return invalid("null is not supported inside collections"),
         CqlType::Map(..) if !parts.len().is_multiple_of(2) => {
-            return refused("each key of a map needs a value");
+            return invalid("each key of a map needs a value");
         }
         _ => {}
     }
@@ -146,11 +149,12 @@ pub fn compose(cql_type: &CqlType, parts: Vec<Option<Bytes>>) -> Result<Bytes, I
     Ok(wire)
 }
 
-/// The parts of a value: elements; of a map keys and values in turn; of tuples and user types those that are
-/// there, all others being null. Whether each is a value of its type is not looked at.
+/// Splits a composite value into its parts: the elements of a list, set or vector, the alternating
+/// keys and values of a map, or the components present in a tuple or user type (the rest are null).
+/// The parts themselves are not validated.
 ///
 /// # Errors
-/// When the bytes are not made of such parts, or the type has none.
+/// Fails if the bytes are malformed or the type is not composite.
 pub fn parts<'a>(cql_type: &'a CqlType, wire: &'a [u8]) -> Result<Vec<Part<'a>>, InvalidValue> {
     match cql_type.unfrozen() {
         CqlType::List(element) => elements(&[element], "list", wire),
@@ -183,7 +187,7 @@ fn elements<'a>(
     let short = || InvalidValue(format!("Not enough bytes to read a {name}"));
     let (count, mut rest) = wire.split_first_chunk::<4>().ok_or_else(short)?;
     let count = usize::try_from(i32::from_be_bytes(*count)).map_err(|_| short())?;
-    // Each element takes four bytes at least: a count that lies reserves nothing.
+    // Each element takes at least four bytes, so a false count is rejected before allocating.
     if count
         .checked_mul(4 * types.len())
         .is_none_or(|least| least > rest.len())
@@ -282,8 +286,8 @@ fn vector<'a>(
     )))
 }
 
-/// How long each element of a vector is, for types whose values are stored there without a length. The
-/// narrow integers, dates and times are not among them.
+/// Returns the width of a vector element, if its type is stored without a length prefix. `tinyint`,
+/// `smallint`, `date` and `time` do have a prefix.
 fn width(element: &CqlType) -> Option<usize> {
     match element {
         CqlType::Scalar(scalar) => match scalar {
@@ -313,12 +317,12 @@ mod tests {
 
     proptest! {
         #[test]
-        fn keys_are_put_into_the_order_of_their_type_and_of_equal_ones_the_last_counts(
+        fn map_keys_are_sorted_and_last_duplicate_wins(
             (key_type, keys) in strategies::any_tree()
                 .prop_filter("durations are no keys", |it| !it.to_string().contains("duration"))
                 .prop_flat_map(|it| (Just(it.clone()), prop::collection::vec(strategies::of_tree(&it), 0..6))),
         ) {
-            // Each key twice; its value is its place.
+            // Each key appears twice; its value is its position.
             let given: Vec<_> = keys.iter().chain(&keys).zip(0_u8..).collect();
             let mut expected = given.clone();
             expected.retain(|(key, at)| {
@@ -356,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_cut_or_lies_about_its_size_is_refused() {
+    fn truncated_or_misdeclared_collection_is_rejected() {
         let (set_type, map_type) = (
             CqlType::set(Scalar::Text),
             CqlType::map(Scalar::Text, Scalar::Int),
@@ -375,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals_are_cassandras() {
+    fn composite_errors_match_cassandra_wording() {
         let pair = CqlType::tuple([Scalar::Int.into(), Scalar::Text.into()]);
         let vector = CqlType::vector(Scalar::Float, 2);
         for (cql_type, wire, message) in [

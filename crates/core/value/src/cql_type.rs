@@ -1,8 +1,8 @@
-//! The CQL types a column can have: scalars, and what is made of others.
+//! [`CqlType`], the type of a column: a scalar, or a composite of other types.
 //!
 //! # Invariant
 //!
-//! * **VT1** A list, set, map or user type inside another type is frozen. The constructors see to it.
+//! * **VT1** A list, set, map or user type inside another type is frozen. The constructors ensure this.
 
 mod compat;
 
@@ -23,32 +23,32 @@ use std::sync::Arc;
 const DEPTH_MAX: usize = 120;
 /// The maximum depth of maps inside the keys of maps. JSON escapes a key again at each level, which doubles its size.
 const KEY_DEPTH_MAX: usize = 16;
-/// How many types one may be made of, however deeply: whoever goes through all of a type, or a value of
-/// it, must come to an end.
+/// The maximum number of component types at all depths. It bounds the cost of traversing a type or
+/// a value.
 const PARTS_MAX: usize = 4_096;
 
 /// A CQL type. Cheap to clone: the parts are shared.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum CqlType {
-    /// A type that is not made of others.
+    /// A scalar type.
     Scalar(Scalar),
-    /// Values in an order of their own.
+    /// A list: elements in the order given.
     List(Arc<CqlType>),
-    /// Values in the order of their type, each once.
+    /// A set: distinct elements, sorted by their type.
     Set(Arc<CqlType>),
-    /// Keys in the order of their type, each once, with a value each.
+    /// A map: entries with distinct keys, sorted by the key type.
     Map(Arc<CqlType>, Arc<CqlType>),
     /// One value of each of these types; any may be null.
     Tuple(Arc<[CqlType]>),
-    /// Named values; any may be null.
+    /// A user-defined type: named fields, any of which may be null.
     UserType(Arc<UserType>),
-    /// So many values, none of them null.
+    /// A fixed number of elements, none of them null.
     Vector(Arc<CqlType>, u16),
     /// A list, set, map or user type that is written and read as a whole.
     Frozen(Arc<CqlType>),
 }
 
-/// A type that was made by CREATE TYPE.
+/// A user-defined type (UDT), declared by CREATE TYPE.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct UserType {
     /// The keyspace it belongs to.
@@ -95,12 +95,13 @@ impl CqlType {
         Self::Tuple(components.into_iter().map(Self::frozen).collect())
     }
 
-    /// A vector of so many elements.
+    /// A vector with `dimensions` elements.
     pub fn vector(element: impl Into<Self>, dimensions: u16) -> Self {
         Self::Vector(Arc::new(element.into().frozen()), dimensions)
     }
 
-    /// The type with its values written and read as a whole, as those of most types are anyway.
+    /// Returns the frozen form of the type, whose values are written and read as a whole. Only
+    /// lists, sets, maps and user types change.
     #[must_use]
     pub fn frozen(self) -> Self {
         match self {
@@ -111,7 +112,7 @@ impl CqlType {
         }
     }
 
-    /// What its values are made of, whether they are frozen or not.
+    /// Returns the type without its outer `frozen`.
     pub fn unfrozen(&self) -> &Self {
         match self {
             Self::Frozen(of) => of.unfrozen(),
@@ -119,7 +120,7 @@ impl CqlType {
         }
     }
 
-    /// The scalar type that it is.
+    /// Returns the scalar type, or `None` for a composite type.
     pub const fn scalar(&self) -> Option<Scalar> {
         match self {
             Self::Scalar(scalar) => Some(*scalar),
@@ -127,7 +128,8 @@ impl CqlType {
         }
     }
 
-    /// Whether each element of a value is written and read by itself.
+    /// Whether each element of a value is stored in its own cell: a collection or user type that is
+    /// not frozen.
     pub const fn is_multi_cell(&self) -> bool {
         matches!(
             self,
@@ -135,7 +137,8 @@ impl CqlType {
         )
     }
 
-    /// The type of the part with this index, of those that [`parts`] lists; `None`: there is none.
+    /// Returns the type of the part at `index` in the result of [`parts`], or `None` if there is no
+    /// such part.
     pub fn part_type(&self, index: usize) -> Option<&Self> {
         match self.unfrozen() {
             Self::List(element) | Self::Set(element) => Some(element),
@@ -149,7 +152,7 @@ impl CqlType {
         }
     }
 
-    /// Whether each of the types that it is directly made of passes.
+    /// Whether every direct component type satisfies `passes`.
     fn every_part(&self, passes: &mut dyn FnMut(&Self) -> bool) -> bool {
         match self {
             Self::Scalar(_) => true,
@@ -160,12 +163,13 @@ impl CqlType {
         }
     }
 
-    /// Whether it, or a type that it is made of however deeply, is such a one.
-    pub fn any(&self, is_such: &impl Fn(&Self) -> bool) -> bool {
-        is_such(self) || !self.every_part(&mut |part| !part.any(is_such))
+    /// Whether this type or a component type at any depth satisfies `predicate`.
+    pub fn any(&self, predicate: &impl Fn(&Self) -> bool) -> bool {
+        predicate(self) || !self.every_part(&mut |part| !part.any(predicate))
     }
 
-    /// Adds the user types in it, however deeply: each once, after those that it is made of.
+    /// Appends the user types within this type to `found`, each once and after the user types that
+    /// it depends on.
     pub fn collect_user_types(&self, found: &mut Vec<Arc<UserType>>) {
         let own = match self {
             Self::UserType(user_type) => Some(user_type),
@@ -181,7 +185,7 @@ impl CqlType {
         found.extend(own.cloned());
     }
 
-    /// Whether it is made of more types, or of deeper ones, than a column's type may be.
+    /// Whether the type exceeds the limits on depth and number of components for a column's type.
     pub fn is_too_large(&self) -> bool {
         self.is_too_large_for(DEPTH_MAX)
     }
@@ -202,7 +206,7 @@ impl CqlType {
     }
 
     fn fits(&self, depth_left: usize, parts_left: &mut usize) -> bool {
-        // The name of a tuple says that it is frozen, too.
+        // A tuple prints as `frozen<tuple<..>>`, so it counts as two levels.
         let depth = if matches!(self, Self::Tuple(_)) { 2 } else { 1 };
         let (Some(depth_left), Some(left)) =
             (depth_left.checked_sub(depth), parts_left.checked_sub(1))
@@ -213,7 +217,8 @@ impl CqlType {
         self.every_part(&mut |part| part.fits(depth_left, parts_left))
     }
 
-    /// The type with each user type in it replaced; what those are made of is left to `replace`.
+    /// Returns the type with each user type replaced by the result of `replace`, which is
+    /// responsible for the types of its fields.
     pub fn replace_user_types<E>(
         &self,
         replace: &mut dyn FnMut(&Arc<UserType>) -> Result<Self, E>,
@@ -238,7 +243,8 @@ impl CqlType {
         })
     }
 
-    /// The type with tuples in the place of user types: the same bytes without any name.
+    /// Returns the type with each user type replaced by a tuple, which has the same wire format but
+    /// no names.
     #[must_use]
     pub fn without_names(&self) -> Self {
         let tuple = self.replace_user_types::<Infallible>(&mut |user_type| {
@@ -250,7 +256,8 @@ impl CqlType {
         }
     }
 
-    /// A value as it is written here: equal sets and maps are equal bytes, in whatever order they came.
+    /// Returns the value with all its sets and maps sorted and deduplicated, so that its bytes do
+    /// not depend on the order of their elements.
     pub fn canonical(&self, wire: &Bytes) -> Result<Bytes, InvalidValue> {
         if !self.any(&|of| matches!(of, Self::Set(_) | Self::Map(..))) {
             return Ok(wire.clone());
@@ -263,7 +270,7 @@ impl CqlType {
         Ok(encode_parts(self, &in_order(self, parts)))
     }
 
-    /// Whether it is this type, or is made of it however deeply.
+    /// Whether this type is `scalar` or contains it at any depth.
     pub fn contains(&self, scalar: Scalar) -> bool {
         self.any(&|of| *of == scalar)
     }
@@ -273,7 +280,7 @@ impl CqlType {
         matches!(self, Self::Scalar(scalar) if scalar.is_numeric())
     }
 
-    /// Whether the bytes are a value of the type; see [`Scalar::validate`].
+    /// Checks that the bytes are a valid value of the type; see [`Scalar::validate`].
     pub fn validate(&self, wire: &[u8]) -> Result<(), InvalidValue> {
         if let Self::Scalar(scalar) = self {
             return scalar.validate(wire);
@@ -290,8 +297,9 @@ impl CqlType {
             })
     }
 
-    /// The order of the type, over wire bytes: that of scalars, else part by part, null first and the
-    /// shorter before the longer. Total: bytes that are no value come after those of the type.
+    /// Compares two values in wire format. Composite values compare part by part, with null first
+    /// and a prefix before a longer value. The order is total: malformed bytes sort after all
+    /// values.
     pub fn compare(&self, a: &[u8], b: &[u8]) -> Ordering {
         if let Self::Scalar(scalar) = self {
             return scalar.compare(a, b);
@@ -305,7 +313,7 @@ impl CqlType {
                         (a, b) => a.is_some().cmp(&b.is_some()),
                     })
                     .find(|order| order.is_ne());
-                // Of tuples, nulls at the end are as good as nothing.
+                // Trailing nulls of a tuple are equivalent to missing components.
                 let longer = |parts: &[Part<'_>], shorter: usize| {
                     let mut rest = parts.iter().skip(shorter);
                     rest.any(|(_, part)| part.is_some())
@@ -319,13 +327,14 @@ impl CqlType {
         }
     }
 
-    /// Reads a type as [`fmt::Display`] writes it, `varchar` for `text` too. It has no user types: their
-    /// names do not say what they are made of.
+    /// Parses a type name as [`fmt::Display`] writes it, and accepts `varchar` for `text`. User
+    /// types are not supported, because a name does not define their fields.
     pub fn from_name(name: &str) -> Option<Self> {
         Self::from_name_with(name, &|_| None)
     }
 
-    /// As [`Self::from_name`], with user types, which are found by their names as written.
+    /// Like [`Self::from_name`], but resolves user types by calling `user_type` with the name as
+    /// written.
     pub fn from_name_with(
         name: &str,
         user_type: &dyn Fn(&str) -> Option<Arc<UserType>>,
@@ -368,7 +377,7 @@ impl CqlType {
     }
 }
 
-/// What stands between the commas that are in no brackets and no quotes.
+/// Splits `text` at the commas that are outside angle brackets and quotes.
 fn split_arguments(text: &str) -> Vec<&str> {
     let (mut depth, mut is_quoted) = (0_usize, false);
     text.split(|char| {
@@ -391,10 +400,10 @@ impl UserType {
         found.map(|(index, (_, cql_type))| (index, cql_type))
     }
 
-    /// Its name as CQL has it.
+    /// Returns the name as a CQL identifier, quoted if necessary.
     pub fn quoted_name(&self) -> String {
         let word = self.name.as_str();
-        let is_taken = Scalar::from_name(word).is_some() || OUTER_NAMES.contains(&word);
+        let is_taken = Scalar::from_name(word).is_some() || TYPE_CONSTRUCTORS.contains(&word);
         if is_taken {
             format!("\"{word}\"")
         } else {
@@ -403,8 +412,8 @@ impl UserType {
     }
 }
 
-/// Names that mean something else in the place of a type.
-const OUTER_NAMES: [&str; 6] = ["frozen", "list", "set", "map", "tuple", "vector"];
+/// The type constructors. A user type with one of these names must be quoted.
+const TYPE_CONSTRUCTORS: [&str; 6] = ["frozen", "list", "set", "map", "tuple", "vector"];
 
 impl fmt::Display for CqlType {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -1,8 +1,8 @@
 //! Decimals: `unscaled` times ten to the power of `-scale`.
 //!
-//! Scales come from clients and reach two thousand million, so nothing here writes out the zeros
-//! that a scale stands for: comparing, printing and sorted bytes work on the digits alone, and
-//! arithmetic refuses operands whose digits lie too far apart ([`TooLarge`]).
+//! Scales come from clients and can reach 2^31, so this module never expands the zeros that a scale
+//! implies. Comparison, printing and the ordered encoding work on the digits alone, and arithmetic
+//! rejects operands whose scales are too far apart ([`TooLarge`]).
 
 use crate::scalar::NUMBER_BYTES_MAX;
 use bytes::Bytes;
@@ -11,23 +11,24 @@ use num_bigint::Sign;
 use std::cmp::Ordering;
 use std::fmt;
 
-/// How many decimal digits the longest number has.
+/// Maximum number of decimal digits in a number.
 const DIGITS_MAX: usize = 157_825;
-/// To how many digits sums and products are rounded.
+/// Number of significant digits to which sums and products are rounded.
 const PRECISION: usize = 10_000;
-/// A quotient has at least so many digits, and so many of them after the point.
+/// Minimum number of significant digits of a quotient, and also its minimum scale.
 const QUOTIENT_DIGITS_MIN: i64 = 32;
-/// A quotient has at most so many digits after the point.
+/// Maximum scale of a quotient.
 const QUOTIENT_SCALE_MAX: i64 = 1_000;
 
-/// A result with more digits than a number can have, or operands so far apart that it would.
+/// The error for a result that has too many digits, or for operands whose scales are so far apart
+/// that it would.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct TooLarge;
 
 /// A decimal number.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Decimal {
-    /// How many of the digits are after the point; negative: zeros that follow them.
+    /// Number of digits after the point; if negative, the number of implied trailing zeros.
     pub(crate) scale: i32,
     /// The digits.
     pub(crate) unscaled: BigInt,
@@ -65,20 +66,20 @@ fn digits_of(number: &BigInt) -> Vec<u8> {
     number.to_radix_be(10).1
 }
 
-/// How many decimal digits; 1 for zero.
+/// Returns the number of decimal digits; 1 for zero.
 fn precision_of(number: &BigInt) -> i64 {
     digits_of(number).len().max(1) as i64
 }
 
-/// Whether a number is short enough to be a value.
+/// Whether `number` is within the size limit of a varint.
 pub(crate) fn fits(number: &BigInt) -> bool {
     let bits_max = 8 * NUMBER_BYTES_MAX as u64;
-    // Two's complement has one number more below zero.
+    // Two's complement has one more negative number than positive ones.
     number.bits() < bits_max
         || number.bits() == bits_max && number.to_signed_bytes_be().len() <= NUMBER_BYTES_MAX
 }
 
-/// The order of two decimals' wire bytes, both of right length.
+/// Compares two decimals in wire format, both of valid length.
 pub(crate) fn compare_wire(a: &[u8], b: &[u8]) -> Ordering {
     match (Decimal::from_wire(a), Decimal::from_wire(b)) {
         (Some(a), Some(b)) => a.compare(&b),
@@ -108,12 +109,12 @@ impl Decimal {
         out.into()
     }
 
-    /// Below, at or above zero.
+    /// Returns the sign.
     pub(crate) fn sign(&self) -> Sign {
         self.unscaled.sign()
     }
 
-    /// The digits without the sign. `None`: zero.
+    /// Returns the normalized absolute value, or `None` for zero.
     pub(crate) fn magnitude(&self) -> Option<Magnitude> {
         let mut digits = digits_of(&self.unscaled);
         let exponent = digits.len() as i64 - i64::from(self.scale);
@@ -123,10 +124,10 @@ impl Decimal {
         (!digits.is_empty()).then_some(Magnitude { exponent, digits })
     }
 
-    /// The one decimal of a number's digits that decoding a key gives: without zeros at the end
-    /// after the point, and without an exponent if it has at most 38 digits then.
+    /// Builds the canonical decimal for a magnitude, as returned when a key is decoded. It has no
+    /// trailing zeros after the point, and an integer of at most 38 digits has no exponent.
     ///
-    /// `None`: no scale says where the point is.
+    /// Returns `None` if the scale or the number of digits is out of range.
     pub(crate) fn from_magnitude(negative: bool, magnitude: Magnitude) -> Option<Self> {
         const WHOLE_DIGITS_MAX: i64 = 38;
         let Magnitude {
@@ -137,8 +138,8 @@ impl Decimal {
         let wanted = if (count..=WHOLE_DIGITS_MAX).contains(&exponent) {
             exponent
         } else {
-            // A scale below the least has its zeros written out; there are as few as the digits
-            // that the number once had more.
+            // If the scale would fall below `i32::MIN`, append zeros to the digits instead. This
+            // adds no more zeros than normalization removed from the original number.
             (i64::from(i32::MIN) + exponent).max(count)
         };
         if wanted > DIGITS_MAX as i64 {
@@ -176,7 +177,7 @@ impl Decimal {
         })
     }
 
-    /// Without an exponent, all zeros written out.
+    /// Formats the number without an exponent, with all zeros written out.
     pub(crate) fn to_plain(&self) -> Result<String, TooLarge> {
         let digits = self.unscaled.magnitude().to_str_radix(10);
         let sign = if self.sign() == Sign::Minus { "-" } else { "" };
@@ -214,9 +215,9 @@ impl Decimal {
         }
     }
 
-    /// The part before the point, low 64 bits of it.
+    /// Returns the low 64 bits of the integer part.
     pub(crate) fn to_i64_wrapping(&self) -> i64 {
-        // 64 tens have 64 twos in them: nothing is left of the low bits.
+        // 10^64 is a multiple of 2^64, so the low 64 bits are all zero.
         if self.scale <= -64 || is_zero(&self.unscaled) {
             return 0;
         }
@@ -229,7 +230,7 @@ impl Decimal {
         low_i64(&(&self.unscaled / ten_to(self.scale.unsigned_abs())))
     }
 
-    /// The part before the point.
+    /// Returns the integer part.
     pub(crate) fn whole(&self) -> Result<BigInt, TooLarge> {
         let power = self.scale.unsigned_abs();
         if power as usize > DIGITS_MAX {
@@ -246,12 +247,12 @@ impl Decimal {
         })
     }
 
-    /// As text that a float is read from; the reading rounds correctly.
+    /// Formats the number as text for the float parser, which rounds correctly.
     pub(crate) fn float_text(&self) -> String {
         format!("{}e{}", self.unscaled, -i64::from(self.scale))
     }
 
-    /// Both as whole numbers of one scale.
+    /// Rescales both numbers to the larger scale. Returns the two unscaled values and that scale.
     fn align(&self, other: &Self) -> Result<(BigInt, BigInt, i32), TooLarge> {
         let scale = self.scale.max(other.scale);
         let raised = |number: &Self| {
@@ -283,7 +284,7 @@ impl Decimal {
         self.plus(&other.negated())
     }
 
-    /// The number's opposite.
+    /// Returns the negation.
     pub(crate) fn negated(&self) -> Self {
         Self {
             scale: self.scale,
@@ -299,14 +300,14 @@ impl Decimal {
         })
     }
 
-    /// Rounded to as many digits as arithmetic keeps, half away from zero.
+    /// Rounds to `PRECISION` significant digits, half away from zero.
     pub(crate) fn rounded(self) -> Result<Self, TooLarge> {
         self.rounded_to(PRECISION as i64)
     }
 
-    /// Rounded to so many digits, half away from zero.
+    /// Rounds to `digits` significant digits, half away from zero.
     pub(crate) fn rounded_to(self, digits: i64) -> Result<Self, TooLarge> {
-        // A quick look first: a digit has more than 3.3 bits.
+        // Fast path: a decimal digit takes more than 3.3 bits.
         if self.unscaled.bits() < 3 * digits as u64 {
             return Ok(self);
         }
@@ -320,12 +321,12 @@ impl Decimal {
             scale: i32::try_from(scale).map_err(|_| TooLarge)?,
             unscaled: divide_half_up(&self.unscaled, &divisor),
         };
-        // 99.5 may have become 100: one digit more again.
+        // Rounding may add a digit, as when 99.5 becomes 100.
         rounded.rounded_to(digits)
     }
 
-    /// The quotient, with as many digits as arithmetic gives it, then without zeros at the end.
-    /// `other` is not zero.
+    /// Returns the quotient, rounded to the precision of CQL division and without trailing zeros.
+    /// `other` must not be zero.
     pub(crate) fn divided_by(&self, other: &Self) -> Result<Self, TooLarge> {
         if is_zero(&self.unscaled) {
             return Ok(Self::zero());
@@ -354,11 +355,12 @@ impl Decimal {
             scale: wanted as i32,
             unscaled,
         }
-        .without_zeros()
+        .strip_trailing_zeros()
         .checked()
     }
 
-    /// What is left of the whole quotient, of this number's sign. `other` is not zero.
+    /// Returns the remainder of truncating division, with the sign of `self`. `other` must not be
+    /// zero.
     pub(crate) fn remainder(&self, other: &Self) -> Result<Self, TooLarge> {
         let (a, b, scale) = self.align(other)?;
         Self {
@@ -368,7 +370,7 @@ impl Decimal {
         .checked()
     }
 
-    /// A `count`th, with as many digits after the point as this number, half to even.
+    /// Divides by `count` and keeps the scale, rounding half to even.
     pub(crate) fn divided_by_count(&self, count: u64) -> Self {
         let divisor = BigInt::from(count.max(1));
         let quotient = &self.unscaled / &divisor;
@@ -389,8 +391,8 @@ impl Decimal {
         }
     }
 
-    /// Without zeros at the end, before the point too.
-    fn without_zeros(self) -> Self {
+    /// Removes trailing zeros from the unscaled value, even if the scale becomes negative.
+    fn strip_trailing_zeros(self) -> Self {
         let digits = digits_of(&self.unscaled);
         let zeros = digits.iter().rev().take_while(|digit| **digit == 0).count();
         if digits.is_empty() {
@@ -428,7 +430,7 @@ fn divide_half_up(dividend: &BigInt, divisor: &BigInt) -> BigInt {
     }
 }
 
-/// The number that decimal digits spell, if it is short enough to be a value.
+/// Parses decimal digits. Returns `None` if the number exceeds the size limit of a varint.
 pub(crate) fn parse_digits(digits: &str) -> Option<BigInt> {
     let digits = digits.trim_start_matches('0');
     if digits.len() > DIGITS_MAX {
@@ -456,8 +458,8 @@ impl From<BigInt> for Decimal {
     }
 }
 
-/// Keeps the scale: `1.50`, `1E+10`, `1.5E-9`; an exponent only where zeros would have to be
-/// written that the unscaled number doesn't have.
+/// Prints the number so that its scale is preserved: `1.50`, `1E+10`, `1.5E-9`. An exponent is used
+/// if the scale is negative or the first digit is more than six places after the point.
 impl fmt::Display for Decimal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let digits = self.unscaled.magnitude().to_str_radix(10);

@@ -1,4 +1,4 @@
-//! Durations: their bytes and their three text forms.
+//! The `duration` type: its wire format and its three text forms.
 //!
 //! Text: `1y2mo3w4d5h6m7s8ms9us10ns` (units in this order, each at most once), ISO 8601
 //! `P1Y2M3DT4H5M6S` or `P3W`, and its alternative `P0001-02-03T04:05:06`; each with a `-` before
@@ -9,18 +9,19 @@ use crate::vint;
 use bytes::Bytes;
 use std::fmt;
 
-/// A span of time in three parts that do not convert into one another; all of one sign.
+/// A duration in months, days and nanoseconds. The parts are not convertible into one another, and
+/// all have the same sign.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct Duration {
     /// Calendar months.
     pub months: i32,
-    /// Days, of whatever length.
+    /// Calendar days, whose length may vary.
     pub days: i32,
     /// Nanoseconds.
     pub nanos: i64,
 }
 
-/// Which part a unit counts in.
+/// The field of a duration that a unit adds to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Part {
     Months,
@@ -28,7 +29,7 @@ enum Part {
     Nanos,
 }
 
-/// A unit: its symbol, its name in messages, and how many of a part it is.
+/// A duration unit: its symbol, its name in messages, and its size in months, days or nanoseconds.
 struct Unit {
     symbol: &'static str,
     name: &'static str,
@@ -38,7 +39,7 @@ struct Unit {
 
 const NANOS_PER_SECOND: i64 = 1_000_000_000;
 
-/// From large to small, the order in which they must come.
+/// The units from largest to smallest, the order in which they must be written.
 const UNITS: [Unit; 10] = [
     unit("y", "years", Part::Months, 12),
     unit("mo", "months", Part::Months, 1),
@@ -139,8 +140,8 @@ impl Duration {
     }
 }
 
-/// Adds up units, checking their order and that each part fits. Functions answer `None` where the
-/// text is no duration, and `Err` where it is one that cannot be.
+/// Accumulates units, checking their order and that no field overflows. The parsing methods return
+/// `None` if the text is not a duration, and `Err` if it is well formed but invalid.
 #[derive(Default)]
 struct Builder {
     negative: bool,
@@ -164,7 +165,7 @@ impl Builder {
             }));
         }
         self.last = Some(index);
-        // The least number is one further from zero than the greatest.
+        // The magnitude of the minimum integer is one more than that of the maximum.
         let spare = u64::from(self.negative);
         let (total, max, name) = match unit.part {
             Part::Months => (&mut self.months, i32::MAX as u64, "months"),
@@ -300,7 +301,7 @@ fn symbol(text: &str) -> Option<(usize, &str)> {
             return Some((8, rest));
         }
     }
-    // The longer first: `mo` and `ms` begin like `m`.
+    // Try longer symbols first: `mo` and `ms` begin with `m`.
     for length in [2, 1] {
         for (index, unit) in UNITS.iter().enumerate() {
             if unit.symbol.len() == length

@@ -1,6 +1,6 @@
 //! `exp`, `log` and `log10` of decimals, to 32 digits.
 //!
-//! They are computed with whole numbers that stand for so many times ten to the 60th.
+//! They are computed in fixed point, on integers scaled by 10^60.
 
 use crate::InvalidValue;
 use crate::Value;
@@ -9,17 +9,17 @@ use crate::decimal::TooLarge;
 use num_bigint::BigInt;
 use num_bigint::Sign;
 
-/// Digits behind the point while computing.
+/// Number of fractional digits of the fixed-point representation.
 const PLACES: u32 = 60;
 /// Digits of a result.
 const PRECISION: i64 = 32;
 /// The exponent of the largest result.
 const EXPONENT_MAX: i64 = 100_000;
 
-/// Which function.
+/// An exponential or logarithmic function.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Exponential {
-    /// e to the power of it.
+    /// e to the power of the argument.
     Exp,
     /// The logarithm to the base e.
     Log,
@@ -27,10 +27,11 @@ pub enum Exponential {
     Log10,
 }
 
-/// The function of a decimal or varint; that of a varint is cut off at the point.
+/// Applies `function` to a decimal or varint. For a varint, the result is truncated to an integer.
 ///
 /// # Errors
-/// When there is none, or it has too many digits.
+/// Fails if the value is of another type or outside the function's domain, or if the result has too
+/// many digits.
 pub fn exponential(function: Exponential, value: &Value) -> Result<Value, InvalidValue> {
     let (number, is_whole) = match value {
         Value::Varint(number) => (Decimal::from(number.clone()), true),
@@ -68,15 +69,15 @@ fn one() -> BigInt {
     BigInt::from(10).pow(PLACES)
 }
 
-/// Functions of a decimal that are not algebraic.
+/// Transcendental functions.
 impl Decimal {
-    /// e to the power of it.
+    /// Returns e to the power of `self`.
     pub(crate) fn exponential(&self) -> Result<Self, TooLarge> {
         if self.sign() == Sign::NoSign {
             return Ok(Self::from(BigInt::from(1)));
         }
         let (one, tenfold) = (one(), ln_of_ten());
-        // Beyond, the result has more digits than anybody wants, or is nothing.
+        // From 10^6 on, the result has too many digits, or underflows to zero.
         let magnitude = self.magnitude().map_or(0, |magnitude| magnitude.exponent);
         if magnitude > 6 {
             return match self.sign() {
@@ -85,7 +86,7 @@ impl Decimal {
             };
         }
         let scaled = self.fixed()?;
-        // e^x is e^r times 10^n where x is r and n times ln 10.
+        // Range reduction: e^x = e^r * 10^n, where x = r + n * ln 10.
         let power = &scaled / &tenfold;
         let rest = scaled - &power * &tenfold;
         let (mut sum, mut term) = (one.clone(), one.clone());
@@ -119,7 +120,7 @@ impl Decimal {
 
     fn fixed_logarithm(&self) -> Result<BigInt, TooLarge> {
         let magnitude = self.magnitude().ok_or(TooLarge)?;
-        // 0.digits, ten times: from 1 to 10.
+        // Scale the digits to a mantissa from 1 to 10.
         let digits: String = magnitude
             .digits
             .iter()
@@ -131,7 +132,7 @@ impl Decimal {
         Ok(ln(&mantissa) + ln_of_ten() * (magnitude.exponent - 1))
     }
 
-    /// So many times ten to the -60th, cut off.
+    /// Converts to fixed point, truncating.
     fn fixed(&self) -> Result<BigInt, TooLarge> {
         let power = i64::from(PLACES) - i64::from(self.scale);
         let factor = BigInt::from(10).pow(
@@ -147,7 +148,7 @@ impl Decimal {
         })
     }
 
-    /// The first digits of a number, times ten to the `power`.
+    /// Converts a fixed-point number times 10^`power` to a decimal of `PRECISION` digits.
     fn from_fixed(fixed: &BigInt, power: i64) -> Result<Self, TooLarge> {
         if fixed.sign() == Sign::NoSign {
             return Ok(Self::zero());
@@ -188,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn thirty_two_digits_are_right() {
+    fn exp_and_log_are_correct_to_32_digits() {
         for (number, expected) in [
             ("0", "1"),
             ("1", "2.7182818284590452353602874713527"),
@@ -221,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_too_large_is_refused_at_once() {
+    fn exp_of_huge_argument_fails_or_underflows() {
         assert_eq!(of("1e9").exponential(), Err(TooLarge));
         assert_eq!(of("300000").exponential(), Err(TooLarge));
         assert_eq!(of("-1e2000000000").exponential(), Ok(Decimal::zero()));

@@ -1,4 +1,5 @@
-//! `floor(value, duration, start)`: the last moment, counted in steps of the duration, that is not after the value.
+//! The function `floor(value, duration, start)`: rounds a timestamp, date or time down to a whole
+//! number of durations after the start.
 
 use crate::Duration;
 use crate::InvalidValue;
@@ -7,12 +8,12 @@ use crate::Value;
 use crate::time;
 use bytes::Bytes;
 
-fn refused<T>(message: impl Into<String>) -> Result<T, InvalidValue> {
+fn invalid<T>(message: impl Into<String>) -> Result<T, InvalidValue> {
     Err(InvalidValue(message.into()))
 }
 
-/// The floor of a timestamp, date or time in wire bytes; steps are counted from `start`, 1970 or midnight if
-/// there is none. The empty value stays empty.
+/// Returns the floor of a timestamp, date or time, in wire bytes. Steps are counted from `start`,
+/// or from 1970 if there is none; for a time, always from midnight. The empty value stays empty.
 pub fn floor(
     cql_type: Scalar,
     wire: &[u8],
@@ -27,7 +28,7 @@ pub fn floor(
     Ok(match (Value::decode(cql_type, wire)?, start) {
         (Some(Value::Timestamp(millis)), start) => {
             if step.nanos % 1_000_000 != 0 {
-                return refused(format!(
+                return invalid(format!(
                     "The floor cannot be computed for the {step} duration as precision is below 1 millisecond"
                 ));
             }
@@ -39,7 +40,7 @@ pub fn floor(
         }
         (Some(Value::Date(date)), start) => {
             if step.nanos % time::NANOS_PER_DAY != 0 {
-                return refused(format!(
+                return invalid(format!(
                     "The floor on date values cannot be computed for the {step} duration as precision is below 1 day"
                 ));
             }
@@ -55,7 +56,7 @@ pub fn floor(
         (Some(Value::Time(nanos)), _) => {
             check_direction(step)?;
             if step.months != 0 || step.days != 0 || step.nanos > time::NANOS_PER_DAY {
-                return refused(
+                return invalid(
                     "For time values, the floor can only be computed for durations smaller that a day",
                 );
             }
@@ -67,20 +68,20 @@ pub fn floor(
 
 fn check_direction(step: Duration) -> Result<(), InvalidValue> {
     if step.months < 0 || step.days < 0 || step.nanos < 0 {
-        return refused("Negative durations are not supported by the floor function");
+        return invalid("Negative durations are not supported by the floor function");
     }
     Ok(())
 }
 
 fn floor_millis(millis: i64, step: Duration, start: i64) -> Result<i64, InvalidValue> {
     if start > millis {
-        return refused("The floor function starting time is greater than the provided time");
+        return invalid("The floor function starting time is greater than the provided time");
     }
     check_direction(step)?;
     let (months, days) = (i64::from(step.months), i64::from(step.days));
     let step_millis = step.nanos / 1_000_000;
     let passed = i128::from(millis) - i128::from(start);
-    // A step is at least this long: a month has 28 days.
+    // A lower bound on the length of a step: a month has at least 28 days.
     let least =
         i128::from(28 * months + days) * i128::from(time::MILLIS_PER_DAY) + i128::from(step_millis);
     if least == 0 {
@@ -94,7 +95,7 @@ fn floor_millis(millis: i64, step: Duration, start: i64) -> Result<i64, InvalidV
             step_millis.checked_mul(steps)?,
         )
     };
-    // The last number of steps that does not go beyond.
+    // Binary search for the largest number of steps that does not pass `millis`.
     let (mut low, mut high) = (
         0_i64,
         i64::try_from(passed / least)
@@ -103,7 +104,7 @@ fn floor_millis(millis: i64, step: Duration, start: i64) -> Result<i64, InvalidV
     );
     while high - low > 1 {
         let middle = low + (high - low) / 2;
-        if after(middle).is_some_and(|moment| moment <= millis) {
+        if after(middle).is_some_and(|timestamp| timestamp <= millis) {
             low = middle;
         } else {
             high = middle;
@@ -133,39 +134,39 @@ mod tests {
 
     #[test]
     fn steps_are_counted_from_the_start() {
-        let moment = "2024-02-29 10:11:12.345Z";
+        let timestamp = "2024-02-29 10:11:12.345Z";
         for (cql_type, value, step, start, expected) in [
             (
                 Scalar::Timestamp,
-                moment,
+                timestamp,
                 "1h",
                 "",
                 "2024-02-29 10:00:00.000000+0000",
             ),
             (
                 Scalar::Timestamp,
-                moment,
+                timestamp,
                 "1mo",
                 "",
                 "2024-02-01 00:00:00.000000+0000",
             ),
             (
                 Scalar::Timestamp,
-                moment,
+                timestamp,
                 "1mo1d",
                 "",
                 "2024-02-20 00:00:00.000000+0000",
             ),
             (
                 Scalar::Timestamp,
-                moment,
+                timestamp,
                 "3mo",
                 "2023-11-30",
                 "2024-02-29 00:00:00.000000+0000",
             ),
             (
                 Scalar::Timestamp,
-                moment,
+                timestamp,
                 "15m",
                 "2024-02-29 10:05:00Z",
                 "2024-02-29 10:05:00.000000+0000",
@@ -180,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn steps_that_lead_nowhere_are_refused() {
+    fn floor_rejects_invalid_step_or_start() {
         for (cql_type, value, step, start, message) in [
             (
                 Scalar::Timestamp,

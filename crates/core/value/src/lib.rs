@@ -1,8 +1,8 @@
-//! CQL types and values, in every form they have.
+//! CQL types and values, and their encodings.
 //!
-//! Decides which bytes are a value of a type ([`Scalar`]), how values are compared, how they are
-//! written so that bytes sort like them ([`ordered`]), how people write and read them ([`text`]),
-//! and what comes of calculating with them. Knows nothing of rows, schemas or time.
+//! This crate validates and compares values ([`Scalar`], [`CqlType`]), encodes them as bytes that
+//! sort in value order ([`ordered`]), converts them to and from text ([`text`]), and implements
+//! arithmetic, casts and aggregates. It does not depend on rows, schemas or a clock.
 //!
 //! Start with [`Scalar`], then [`Value`].
 

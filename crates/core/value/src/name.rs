@@ -1,6 +1,6 @@
-//! Names of columns, tables and types as CQL writes them.
+//! Quotes the names of columns, tables and types for CQL.
 
-/// The words that are never a name without quotes.
+/// The reserved words, which are identifiers only when quoted.
 const RESERVED: [&str; 57] = [
     "add",
     "allow",
@@ -61,7 +61,8 @@ const RESERVED: [&str; 57] = [
     "with",
 ];
 
-/// A name as CQL needs it: in double quotes unless it is plain lower case and not reserved.
+/// Formats a name as a CQL identifier: in double quotes unless it is plain lower case and not
+/// reserved.
 pub fn quoted_name(name: &str) -> String {
     let starts_plain = name
         .bytes()

@@ -1,18 +1,19 @@
-//! Bytes that sort like the values they stand for (semantics 2.7).
+//! The order-preserving (byte-comparable) encoding of values, used in keys.
 //!
-//! A component is a separator and an encoding. The separators of components, ends of bounds and
-//! ends of keys all lie between `10` and `ef`, and no encoding begins with another followed by
-//! such a byte: so sequences of components sort by their first difference.
+//! A component is a separator followed by an encoding. The separators of components and the
+//! terminators of bounds and keys all lie between `10` and `ef`, and no encoding starts with
+//! another encoding followed by such a byte. Sequences of components therefore sort by their first
+//! difference.
 //!
 //! | byte | means |
 //! |---|---|
 //! | `40` | an encoding follows |
 //! | `3f` | the empty value, nothing follows; first in ascending order |
 //! | `41` | the same, in descending order |
-//! | `42` | bytes that are no value of the type; decoding refuses them |
+//! | `42` | bytes that are not a valid value; decoding rejects them |
 //!
-//! In descending order every byte of the encoding is inverted, the separator is not. The encoding of a
-//! value made of others is a sequence of components itself.
+//! In descending order, every byte of the encoding is inverted, but not the separator. The encoding
+//! of a composite value is itself a sequence of components.
 //!
 //! # Invariants
 //!
@@ -32,29 +33,31 @@ use bytes::Bytes;
 const SEPARATOR: u8 = 0x40;
 const SEPARATOR_EMPTY: u8 = 0x3F;
 const SEPARATOR_EMPTY_DESCENDING: u8 = 0x41;
-const SEPARATOR_WRONG: u8 = 0x42;
+const SEPARATOR_INVALID: u8 = 0x42;
 
 /// Ends an escaped value, or begins a run of zeros.
 const ESCAPE: u8 = 0x00;
 /// One more zero of a run.
 const ESCAPED_ZERO: u8 = 0xFE;
-/// The run of zeros ends and the value goes on.
+/// Ends a run of zeros within a value.
 const ESCAPE_ENDS: u8 = 0xFF;
 
-/// Bytes that no key of the type has.
+/// The error for bytes that are not a valid key encoding for the type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("key is corrupt at byte {offset}: expected {what}")]
 pub struct CorruptKey {
-    /// Where reading stopped, counted from the start of what was given to read.
+    /// The offset in the input at which decoding stopped.
     pub offset: usize,
-    /// What was expected there.
+    /// A description of the expected input.
     pub what: &'static str,
 }
 
-/// Writes a component of a key: the separator (`40`; `3f`, or `41` descending, for the empty value
-/// of a type whose encoding would have no bytes), then the value's sorted bytes.
+/// Appends a key component: the separator, then the order-preserving encoding of the value. The
+/// separator is `40`, except for the empty value of a type whose encoding would have no bytes: then
+/// it is `3f`, or `41` in descending order.
 ///
-/// `wire` has passed [`CqlType::validate`]. Durations have no order of their own, and here that of their bytes.
+/// `wire` must have passed [`CqlType::validate`]. Durations have no CQL order and sort by their
+/// bytes.
 pub fn encode_component(cql_type: &CqlType, wire: &[u8], descending: bool, out: &mut Vec<u8>) {
     let start = out.len();
     match cql_type {
@@ -65,14 +68,14 @@ pub fn encode_component(cql_type: &CqlType, wire: &[u8], descending: bool, out: 
             }
             Shape::Empty if descending => out.push(SEPARATOR_EMPTY_DESCENDING),
             Shape::Empty => out.push(SEPARATOR_EMPTY),
-            Shape::Wrong => encode_wrong(wire, out),
+            Shape::Invalid => encode_invalid(wire, out),
         },
         composite => match parts(composite, wire) {
             Ok(parts) => {
                 out.push(SEPARATOR);
                 sequence::encode(&parts, out);
             }
-            Err(_) => encode_wrong(wire, out),
+            Err(_) => encode_invalid(wire, out),
         },
     }
     if descending {
@@ -91,12 +94,12 @@ fn shape_of(scalar: Scalar, wire: &[u8]) -> Shape {
     }
 }
 
-fn encode_wrong(wire: &[u8], out: &mut Vec<u8>) {
-    out.push(SEPARATOR_WRONG);
+fn encode_invalid(wire: &[u8], out: &mut Vec<u8>) {
+    out.push(SEPARATOR_INVALID);
     encode_blob_escaped(wire, out);
 }
 
-/// Writes the encoding of bytes that have the length of a value.
+/// Appends the encoding of `wire`, which must have a valid length for the type.
 fn encode_value(cql_type: Scalar, wire: &[u8], out: &mut Vec<u8>) {
     match cql_type {
         Scalar::Ascii | Scalar::Text | Scalar::Blob | Scalar::Inet | Scalar::Duration => {
@@ -118,10 +121,10 @@ fn encode_value(cql_type: Scalar, wire: &[u8], out: &mut Vec<u8>) {
     }
 }
 
-/// Reads what [`encode_component`] wrote, separator and all, and moves `input` past it. Gives back
-/// wire bytes in canonical form: equal values, equal bytes.
+/// Decodes a component written by [`encode_component`], including its separator, and advances
+/// `input` past it. Returns wire bytes in canonical form, so equal values have equal bytes.
 ///
-/// On an error `input` stays where it was.
+/// On an error, `input` is unchanged.
 pub fn decode_component(
     cql_type: &CqlType,
     descending: bool,
@@ -129,7 +132,7 @@ pub fn decode_component(
 ) -> Result<Bytes, CorruptKey> {
     let mut reader = Reader::new(input, descending);
     let separator = match reader.separator()? {
-        SEPARATOR_EMPTY if descending => SEPARATOR_WRONG,
+        SEPARATOR_EMPTY if descending => SEPARATOR_INVALID,
         SEPARATOR_EMPTY_DESCENDING if descending => SEPARATOR_EMPTY,
         other => other,
     };
@@ -141,13 +144,13 @@ pub fn decode_component(
     Ok(wire)
 }
 
-/// Reads a value that has bytes, and checks it.
+/// Decodes and validates a scalar that follows the separator `40`.
 #[inline]
 fn decode_scalar(scalar: Scalar, reader: &mut Reader<'_>) -> Result<Bytes, CorruptKey> {
     let wire = decode_value(scalar, reader)?;
-    // Numbers may be of any length; of all others validation knows which is right.
+    // Validation accepts an empty varint or decimal, so their length is also checked by shape.
     let is_number = matches!(scalar, Scalar::Varint | Scalar::Decimal);
-    if (is_number && scalar.shape(&wire) == Shape::Wrong) || scalar.validate(&wire).is_err() {
+    if (is_number && scalar.shape(&wire) == Shape::Invalid) || scalar.validate(&wire).is_err() {
         return Err(reader.corrupt("a value of the column's type"));
     }
     Ok(wire)
@@ -200,7 +203,7 @@ fn decode_value(cql_type: Scalar, reader: &mut Reader<'_>) -> Result<Bytes, Corr
     })
 }
 
-/// Writes bytes so that they sort as themselves, shorter prefix first, and end themselves.
+/// Appends a self-delimiting encoding of `bytes` that preserves their order, with a prefix first.
 pub fn encode_blob_escaped(bytes: &[u8], out: &mut Vec<u8>) {
     out.reserve(bytes.len() + 1);
     let mut in_zeros = false;
@@ -216,7 +219,8 @@ pub fn encode_blob_escaped(bytes: &[u8], out: &mut Vec<u8>) {
     out.push(if in_zeros { ESCAPED_ZERO } else { ESCAPE });
 }
 
-/// Reads what [`encode_blob_escaped`] wrote and moves `input` past it; not on an error.
+/// Decodes the output of [`encode_blob_escaped`] and advances `input` past it. On an error, `input`
+/// is unchanged.
 pub fn decode_blob_escaped(input: &mut &[u8]) -> Result<Bytes, CorruptKey> {
     let mut reader = Reader::new(input, false);
     let bytes = decode_escaped(&mut reader)?;
@@ -225,7 +229,7 @@ pub fn decode_blob_escaped(input: &mut &[u8]) -> Result<Bytes, CorruptKey> {
 }
 
 fn decode_escaped(reader: &mut Reader<'_>) -> Result<Bytes, CorruptKey> {
-    // Up to the first zero, which is the end nearly always, it is a copy.
+    // Fast path: copy up to the first zero, which is nearly always the terminator.
     let zero = ESCAPE ^ reader.inversion;
     let plain = reader.rest.iter().position(|byte| *byte == zero);
     let plain = plain.unwrap_or(reader.rest.len());
@@ -251,7 +255,7 @@ fn decode_escaped(reader: &mut Reader<'_>) -> Result<Bytes, CorruptKey> {
             zeros += 1;
         }
         if reader.peek() != Some(ESCAPE_ENDS) {
-            // The last `FE` stands for the end; without any, so does the `00`.
+            // The last `FE` is the terminator; if there is none, the `00` is.
             out.resize(out.len() + zeros, 0);
             return Ok(out.into());
         }
@@ -307,7 +311,8 @@ fn halves(uuid: &[u8]) -> (u64, u64) {
     ((uuid >> 64) as u64, uuid as u64)
 }
 
-/// low(32) mid(16) version and high(16) becomes version and high, mid, low.
+/// Reorders the high half of a version 1 UUID from low(32), mid(16), version and high(16) to
+/// version and high, mid, low.
 const fn time_first(high: u64) -> u64 {
     (high << 48) | ((high << 16) & 0xFFFF_0000_0000) | (high >> 32)
 }
@@ -336,12 +341,12 @@ fn owned(bytes: &[u8]) -> Bytes {
     Bytes::copy_from_slice(bytes)
 }
 
-/// Bytes whose length [`Scalar::shape`] has checked.
+/// Converts bytes whose length [`Scalar::shape`] has checked to an array.
 fn array<const N: usize>(wire: &[u8]) -> [u8; N] {
     wire.try_into().expect("the length was checked")
 }
 
-/// Reads encodings, inverting them back when descending.
+/// A cursor over encoded bytes. It undoes the inversion of descending components.
 #[derive(Clone, Copy)]
 struct Reader<'a> {
     rest: &'a [u8],

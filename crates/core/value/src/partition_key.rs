@@ -1,13 +1,13 @@
-//! The bytes of partition keys (semantics 2.2): what is hashed, stored and sent.
+//! The serialized form of partition keys, which is hashed, stored and sent.
 
 use crate::InvalidValue;
 use bytes::Bytes;
 
-/// How many bytes a partition key can have.
+/// Maximum length of a partition key.
 const KEY_BYTES_MAX: usize = 65_535;
 
-/// The bytes of a partition key: of one component, itself; of several, each as length (2 bytes),
-/// bytes, `00`.
+/// Serializes a partition key. A single component is the key itself; in a composite key, each
+/// component is a 2-byte length, its bytes, and `00`.
 pub fn partition_key(components: &[&[u8]]) -> Result<Bytes, InvalidValue> {
     let bytes = match components {
         [] | [[]] => return Err(InvalidValue("Key may not be empty".to_owned())),
@@ -32,7 +32,8 @@ pub fn partition_key(components: &[&[u8]]) -> Result<Bytes, InvalidValue> {
     Ok(out.into())
 }
 
-/// The components of a partition key's bytes, of a table with `count` partition key columns.
+/// Splits a serialized partition key into its components, for a table with `count` partition key
+/// columns.
 pub fn partition_key_components(key: &[u8], count: usize) -> Result<Vec<Bytes>, InvalidValue> {
     if count == 1 {
         return Ok(vec![Bytes::copy_from_slice(key)]);
@@ -90,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_neither_empty_nor_longer_than_16_bits_count() {
+    fn empty_or_oversized_partition_key_is_rejected() {
         assert_eq!(message(&[b""]), "Key may not be empty");
         assert_eq!(message(&[]), "Key may not be empty");
         let long = vec![1; 65_536];
@@ -103,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn damaged_frames_are_refused() {
+    fn corrupt_composite_key_is_rejected() {
         for (key, count) in [
             (&b"\0"[..], 2),
             (b"\0\x03ab", 2),
@@ -117,7 +118,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn components_come_back(
+        fn partition_key_components_round_trip(
             components in proptest::collection::vec(proptest::collection::vec(any::<u8>(), 1..20), 1..5)
         ) {
             let slices: Vec<&[u8]> = components.iter().map(Vec::as_slice).collect();

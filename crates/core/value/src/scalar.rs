@@ -1,4 +1,4 @@
-//! The types that are not made of others: their names, which bytes are a value, how those sort.
+//! The scalar CQL types: their names and codes, and the validation and order of their values.
 
 use crate::Duration;
 use crate::decimal;
@@ -8,14 +8,14 @@ use crate::time::NANOS_PER_DAY;
 use std::cmp::Ordering;
 use std::fmt;
 
-/// How many bytes a varint, or a decimal's unscaled number, can have: more could not be a key, and
-/// turning more into decimal digits takes seconds.
+/// Maximum length of a varint or of a decimal's unscaled value. A longer number could not be a key,
+/// and converting it to decimal digits would take seconds.
 pub(crate) const NUMBER_BYTES_MAX: usize = 65_535;
 
 const NUMBER_TOO_LONG: &str = "Expected at most 65535 bytes for a number";
 const UUID_LENGTH: &str = "UUID should be 16 or 0 bytes";
 
-/// A type that is not made of others.
+/// A scalar CQL type: one that has no component types.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Scalar {
     /// 7-bit text.
@@ -60,20 +60,20 @@ pub enum Scalar {
     Duration,
 }
 
-/// Bytes or text that are no value of the type; the message is Cassandra's.
+/// The error for bytes or text that are not a valid value of a type. The message is Cassandra's.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct InvalidValue(pub String);
 
-/// What bytes are, by their length alone; ordered as they sort.
+/// The classification of wire bytes by their length alone. The variants are in sort order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Shape {
     /// No bytes.
     Empty,
-    /// As many as a value has.
+    /// A valid length for the type.
     Value,
-    /// As many as no value has.
-    Wrong,
+    /// An invalid length for the type.
+    Invalid,
 }
 
 impl Scalar {
@@ -160,8 +160,8 @@ impl Scalar {
             .find(|cql_type| cql_type.code() == code)
     }
 
-    /// Whether the bytes are a value of the type. The empty value (no bytes) is one for most types
-    /// that are not text, and is refused for tinyint, smallint, date, time and duration.
+    /// Checks that the bytes are a valid value of the type. The empty value (no bytes) is valid for
+    /// every type except tinyint, smallint, date, time and duration.
     pub fn validate(self, wire: &[u8]) -> Result<(), InvalidValue> {
         let bytes = wire.len();
         let unless =
@@ -207,15 +207,15 @@ impl Scalar {
         problem.map_or(Ok(()), |message| Err(InvalidValue(message)))
     }
 
-    /// The order of the type, over wire bytes; the empty value comes first. Total: bytes of a
-    /// length that no value has come after those of the type.
+    /// Compares two values in wire format; the empty value sorts first. The order is total: bytes
+    /// of an invalid length sort after all values, except in types that compare bytewise.
     pub fn compare(self, a: &[u8], b: &[u8]) -> Ordering {
         if self.compares_as_bytes() {
             return a.cmp(b);
         }
         match (self.shape(a), self.shape(b)) {
             (Shape::Value, Shape::Value) => self.compare_values(a, b),
-            (Shape::Wrong, Shape::Wrong) => a.cmp(b),
+            (Shape::Invalid, Shape::Invalid) => a.cmp(b),
             (shape_a, shape_b) => shape_a.cmp(&shape_b),
         }
     }
@@ -244,7 +244,7 @@ impl Scalar {
         }
     }
 
-    /// Whether the type's order is that of its bytes, whatever they are.
+    /// Whether the type's values compare bytewise, regardless of their length.
     const fn compares_as_bytes(self) -> bool {
         matches!(
             self,
@@ -258,12 +258,13 @@ impl Scalar {
         )
     }
 
-    /// Whether no bytes at all are a value like others, not the empty value.
+    /// Whether zero bytes are an ordinary value (an empty string or blob) rather than the empty
+    /// value.
     pub(crate) const fn is_textual(self) -> bool {
         matches!(self, Self::Ascii | Self::Text | Self::Blob)
     }
 
-    /// How many bytes a value has, for the types that have only one length.
+    /// Returns the length of a value in bytes, for fixed-width types.
     pub(crate) const fn fixed_width(self) -> Option<usize> {
         match self {
             Self::Boolean | Self::Tinyint => Some(1),
@@ -281,7 +282,8 @@ impl Scalar {
         }
     }
 
-    /// What the length alone says of the bytes: enough to compare and to encode them.
+    /// Classifies `wire` by its length, which is all that comparison and key encoding need to
+    /// check.
     pub(crate) fn shape(self, wire: &[u8]) -> Shape {
         let right = match self {
             Self::Ascii | Self::Text | Self::Blob | Self::Inet => return Shape::Value,
@@ -294,7 +296,7 @@ impl Scalar {
         } else if right {
             Shape::Value
         } else {
-            Shape::Wrong
+            Shape::Invalid
         }
     }
 
@@ -352,13 +354,13 @@ fn validate_time(wire: &[u8]) -> Option<String> {
         .then(|| format!("Unable to make long (for time) from: '{nanos}'"))
 }
 
-/// Two's complement numbers of one length.
+/// Compares two's complement numbers of equal length.
 fn compare_twos_complement(a: &[u8], b: &[u8]) -> Ordering {
     let sign = |wire: &[u8]| wire.first().map(|byte| byte.cast_signed());
     sign(a).cmp(&sign(b)).then_with(|| a.cmp(b))
 }
 
-/// Two's complement numbers of any length.
+/// Compares two's complement numbers of any length.
 fn compare_varints(a: &[u8], b: &[u8]) -> Ordering {
     let negative = |wire: &[u8]| wire.first().is_some_and(|byte| *byte >= 0x80);
     match (negative(a), negative(b)) {
@@ -377,7 +379,8 @@ fn compare_varints(a: &[u8], b: &[u8]) -> Ordering {
     }
 }
 
-/// A two's complement number without the leading bytes that only repeat its sign, even the last.
+/// Strips all leading sign-extension bytes (`00` or `FF`) from a two's complement number, even if
+/// none remain.
 pub(crate) fn strip_sign(wire: &[u8]) -> &[u8] {
     let padding = match wire.first() {
         Some(byte) if *byte >= 0x80 => 0xFF,
@@ -390,7 +393,7 @@ pub(crate) fn strip_sign(wire: &[u8]) -> &[u8] {
     wire.get(start..).unwrap_or_default()
 }
 
-/// A float of either width; all NaNs are one.
+/// Decodes a float of either width, and maps all NaNs to one.
 fn float_of(wire: &[u8]) -> f64 {
     let value = match (<[u8; 4]>::try_from(wire), <[u8; 8]>::try_from(wire)) {
         (Ok(single), _) => f64::from(f32::from_be_bytes(single)),

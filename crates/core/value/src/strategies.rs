@@ -1,5 +1,5 @@
-//! For tests: generators of wire bytes (all kinds of values of a type, near one another), and text forms
-//! of scalars.
+//! Test support: proptest strategies for wire values, biased toward edge cases and close
+//! neighbours, and text conversions for scalars.
 
 use crate::CqlType;
 use crate::InvalidValue;
@@ -53,7 +53,7 @@ fn integer() -> impl Strategy<Value = i64> {
     ]
 }
 
-/// Bytes in which zeros, and what the escapes are made of, are frequent.
+/// Generates bytes in which zeros, escape bytes and separators are frequent.
 pub(crate) fn bytes() -> impl Strategy<Value = Vec<u8>> {
     vec(
         prop_oneof![
@@ -142,7 +142,7 @@ fn float(bits: impl Strategy<Value = u64>) -> impl Strategy<Value = f64> {
     ]
 }
 
-/// Any type whose values can be made of text, user types left out.
+/// Generates any scalar or composite type, except user types.
 pub(crate) fn any_tree() -> impl Strategy<Value = CqlType> {
     let leaf = any_type().prop_map(CqlType::Scalar);
     leaf.prop_recursive(3, 8, 3, |inner| {
@@ -157,7 +157,7 @@ pub(crate) fn any_tree() -> impl Strategy<Value = CqlType> {
     })
 }
 
-/// A value of any type.
+/// Generates a value of a type from `any_tree`.
 pub(crate) fn of_tree(cql_type: &CqlType) -> BoxedStrategy<Vec<u8>> {
     let some = |part: &CqlType| of_tree(part).prop_map(|wire| Some(Bytes::from(wire)));
     let encode = {

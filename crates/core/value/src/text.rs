@@ -1,13 +1,13 @@
-//! Values as people write them: literals, CSV fields, shell output, JSON.
+//! Converts values to and from text: CQL literals, CSV fields, shell output and JSON.
 //!
-//! Reading accepts what CQL does (semantics 10.3); time zones are UTC or offsets, for the core
-//! knows no zone rules, and there is no `now`, for it knows no clock. Writing never fails: bytes
-//! that are no value of the type come out as `0x...`.
+//! Parsing accepts the same forms as CQL, except for `now`, because this crate has no clock. A time
+//! zone is an offset or a name from the compiled-in IANA database. Formatting never fails: bytes
+//! that are not a valid value of the type are printed as `0x...`.
 
 mod composite;
+mod datetime;
 pub(crate) mod float;
 mod json;
-mod moment;
 mod zone;
 
 use crate::CqlType;
@@ -44,7 +44,7 @@ impl fmt::Display for Hex<'_> {
 }
 
 fn invalid(message: &str, text: &str) -> InvalidValue {
-    // Nobody reads more of a value that may have megabytes.
+    // Limit the excerpt: the value may be megabytes long.
     let shown: String = text.chars().take(200).collect();
     InvalidValue(message.replace("%s", &shown))
 }
@@ -62,17 +62,17 @@ pub fn parse_text(cql_type: &CqlType, text: &str) -> Result<Bytes, InvalidValue>
 }
 
 fn parse_value(scalar: Scalar, text: &str) -> Result<Value, InvalidValue> {
-    let refuse = |message: &str| invalid(message, text);
+    let error = |message: &str| invalid(message, text);
     Ok(match scalar {
         Scalar::Ascii if !text.is_ascii() => {
-            return Err(refuse("Invalid ASCII character in string literal: %s"));
+            return Err(error("Invalid ASCII character in string literal: %s"));
         }
         Scalar::Ascii => Value::Ascii(text.to_owned()),
         Scalar::Text => Value::Text(text.to_owned()),
         Scalar::Blob => Value::Blob(parse_blob(text)?),
         Scalar::Boolean if text.eq_ignore_ascii_case("true") => Value::Boolean(true),
         Scalar::Boolean if text.eq_ignore_ascii_case("false") => Value::Boolean(false),
-        Scalar::Boolean => return Err(refuse("Unable to make boolean from '%s'")),
+        Scalar::Boolean => return Err(error("Unable to make boolean from '%s'")),
         Scalar::Tinyint => Value::Tinyint(number(text, "Unable to make byte from '%s'")?),
         Scalar::Smallint => Value::Smallint(number(text, "Unable to make short from '%s'")?),
         Scalar::Int => Value::Int(number(text, "Unable to make int from '%s'")?),
@@ -88,22 +88,22 @@ fn parse_value(scalar: Scalar, text: &str) -> Result<Value, InvalidValue> {
         }
         Scalar::Varint => parse_varint(text)?,
         Scalar::Decimal => Decimal::parse(text)
-            .ok_or_else(|| refuse("unable to make BigDecimal from '%s'"))?
+            .ok_or_else(|| error("unable to make BigDecimal from '%s'"))?
             .into(),
         Scalar::Uuid => {
-            Value::Uuid(parse_uuid(text).ok_or_else(|| refuse("Unable to make UUID from '%s'"))?)
+            Value::Uuid(parse_uuid(text).ok_or_else(|| error("Unable to make UUID from '%s'"))?)
         }
         Scalar::Timeuuid => {
             let uuid =
-                parse_uuid(text).ok_or_else(|| refuse("Unknown timeuuid representation: %s"))?;
+                parse_uuid(text).ok_or_else(|| error("Unknown timeuuid representation: %s"))?;
             if uuid.get_version_num() != 1 {
-                return Err(refuse("TimeUUID supports only version 1 UUIDs"));
+                return Err(error("TimeUUID supports only version 1 UUIDs"));
             }
             Value::Timeuuid(uuid)
         }
         Scalar::Inet => Value::Inet(
             text.parse::<IpAddr>()
-                .map_err(|_| refuse("Unable to make inet address from '%s'"))?
+                .map_err(|_| error("Unable to make inet address from '%s'"))?
                 .to_canonical(),
         ),
         Scalar::Timestamp => Value::Timestamp(parse_timestamp(text)?),
@@ -127,9 +127,9 @@ fn parse_blob(text: &str) -> Result<Bytes, InvalidValue> {
                 text,
             )
         })?;
-    let refusal = || invalid("cannot parse '%s' as hex bytes", text);
+    let invalid_hex = || invalid("cannot parse '%s' as hex bytes", text);
     if digits.len() % 2 != 0 {
-        return Err(refusal());
+        return Err(invalid_hex());
     }
     let nibble = |byte: u8| char::from(byte).to_digit(16);
     digits
@@ -141,7 +141,7 @@ fn parse_blob(text: &str) -> Result<Bytes, InvalidValue> {
         })
         .collect::<Option<Vec<u8>>>()
         .map(Bytes::from)
-        .ok_or_else(refusal)
+        .ok_or_else(invalid_hex)
 }
 
 fn parse_varint(text: &str) -> Result<Value, InvalidValue> {
@@ -165,25 +165,25 @@ fn parse_uuid(text: &str) -> Option<Uuid> {
 }
 
 fn parse_timestamp(text: &str) -> Result<i64, InvalidValue> {
-    if moment::is_whole_number(text) {
+    if datetime::is_whole_number(text) {
         return number(text, "Unable to make long (for date) from: '%s'");
     }
-    moment::parse_timestamp(text)
+    datetime::parse_timestamp(text)
         .ok_or_else(|| invalid("Unable to parse a date/time from '%s'", text))
 }
 
 fn parse_date(text: &str) -> Result<u32, InvalidValue> {
-    if moment::is_whole_number(text) {
+    if datetime::is_whole_number(text) {
         return number(text, "Unable to make unsigned int (for date) from: '%s'");
     }
-    let days = moment::parse_date(text)
+    let days = datetime::parse_date(text)
         .ok_or_else(|| invalid("Unable to coerce '%s' to a formatted date (long)", text))?;
     date_of_days(days).ok_or_else(|| {
         if days < 0 {
-            let least = moment::format_date(days_of_date(0));
+            let least = datetime::format_date(days_of_date(0));
             invalid("Input date %s is less than min supported date ", text).and(&least)
         } else {
-            let greatest = moment::format_date(days_of_date(u32::MAX));
+            let greatest = datetime::format_date(days_of_date(u32::MAX));
             invalid("Input date %s is greater than max supported date ", text).and(&greatest)
         }
     })
@@ -197,7 +197,7 @@ impl InvalidValue {
 }
 
 fn parse_time(text: &str) -> Result<i64, InvalidValue> {
-    if moment::is_whole_number(text) {
+    if datetime::is_whole_number(text) {
         let message = "Unable to make long (for time) from: '%s'";
         return number(text, message).and_then(|nanos| {
             if (0..NANOS_PER_DAY).contains(&nanos) {
@@ -207,7 +207,7 @@ fn parse_time(text: &str) -> Result<i64, InvalidValue> {
             }
         });
     }
-    moment::parse_time(text).ok_or_else(|| {
+    datetime::parse_time(text).ok_or_else(|| {
         invalid(
             "(TimeType) Unable to coerce '%s' to a formatted time (long)",
             text,
@@ -215,8 +215,8 @@ fn parse_time(text: &str) -> Result<i64, InvalidValue> {
     })
 }
 
-/// The value as the shell prints it. Bytes that are no value of the type print as `0x...`, the
-/// empty value of a type that is not text as nothing.
+/// Formats a value for the shell. Invalid bytes print as `0x...`, and the empty value of a type
+/// that is not text prints as an empty string.
 pub fn format_text(cql_type: &CqlType, wire: &[u8]) -> String {
     let Some(scalar) = cql_type.scalar() else {
         return format_composite(cql_type, wire);
@@ -233,15 +233,15 @@ fn format_shell(value: &Value) -> String {
         Value::Float(number) => Shortest::from(*number).brief(),
         Value::Double(number) => Shortest::from(*number).brief(),
         Value::Timestamp(millis) => {
-            format!("{}000+0000", moment::format_timestamp(*millis, ' '))
+            format!("{}000+0000", datetime::format_timestamp(*millis, ' '))
         }
         Value::Inet(address) => address.to_string(),
         other => format_java(other, ' '),
     }
 }
 
-/// The value as a server made in Java writes it: in casts to text and in JSON. `separator` is
-/// between a timestamp's day and time.
+/// Formats a value as Cassandra does in casts to text and in JSON. `separator` goes between the
+/// date and the time of a timestamp.
 pub(crate) fn format_java(value: &Value, separator: char) -> String {
     match value {
         Value::Ascii(text) | Value::Text(text) => text.clone(),
@@ -260,10 +260,10 @@ pub(crate) fn format_java(value: &Value, separator: char) -> String {
         Value::Float(number) => Shortest::from(*number).with_point(),
         Value::Double(number) => Shortest::from(*number).with_point(),
         Value::Timestamp(millis) => {
-            format!("{}Z", moment::format_timestamp(*millis, separator))
+            format!("{}Z", datetime::format_timestamp(*millis, separator))
         }
-        Value::Date(date) => moment::format_date(days_of_date(*date)),
-        Value::Time(nanos) => moment::format_time(*nanos),
+        Value::Date(date) => datetime::format_date(days_of_date(*date)),
+        Value::Time(nanos) => datetime::format_time(*nanos),
         Value::Duration(duration) => duration.to_string(),
         Value::Uuid(uuid) | Value::Timeuuid(uuid) => uuid.to_string(),
         Value::Inet(IpAddr::V4(address)) => address.to_string(),
@@ -273,9 +273,9 @@ pub(crate) fn format_java(value: &Value, separator: char) -> String {
     }
 }
 
-/// The value as a CQL literal, quoted where the type wants it; [`parse_text`] of its content gives
-/// the same value again. Bytes that no literal gives (the empty value, and what is no value of the
-/// type) come as a call of the function that makes the type from a blob.
+/// Formats a value as a CQL literal, quoted if the type requires it; [`parse_text`] of its content
+/// gives the same value again. Bytes that have no literal (the empty value and invalid bytes) are
+/// formatted as a call of `blob_as_<type>`.
 pub fn format_literal(cql_type: &CqlType, wire: &[u8]) -> String {
     let Some(scalar) = cql_type.scalar() else {
         return format_composite(cql_type, wire);
@@ -301,7 +301,7 @@ pub fn format_literal(cql_type: &CqlType, wire: &[u8]) -> String {
     }
 }
 
-/// A value made of others, as a literal.
+/// Formats a composite value as a literal.
 fn format_composite(cql_type: &CqlType, wire: &[u8]) -> String {
     let Ok(parts) = parts(cql_type, wire) else {
         return format!("0x{}", Hex(wire));
@@ -324,7 +324,7 @@ fn format_composite(cql_type: &CqlType, wire: &[u8]) -> String {
     }
 }
 
-/// All components of a tuple or user type: those that are missing at the end are null.
+/// Pads the formatted components of a tuple or user type with `null` for missing trailing ones.
 fn with_nulls(cql_type: &CqlType, parts: impl Iterator<Item = String>) -> Vec<String> {
     let mut parts: Vec<String> = parts.collect();
     let count = match cql_type.unfrozen() {
@@ -336,7 +336,7 @@ fn with_nulls(cql_type: &CqlType, parts: impl Iterator<Item = String>) -> Vec<St
     parts
 }
 
-/// The written parts of a map or user type in pairs: keys or names, and values.
+/// Pairs the formatted parts of a map or user type as key and value, or field name and value.
 fn entries(
     cql_type: &CqlType,
     parts: Vec<String>,
@@ -354,7 +354,7 @@ fn entries(
     names.into_iter().zip(values)
 }
 
-/// A value made of others as JSON: maps and user types as objects, all else as arrays.
+/// Formats a composite value as JSON: maps and user types as objects, all others as arrays.
 fn format_json_composite(cql_type: &CqlType, wire: &[u8]) -> String {
     let Ok(parts) = parts(cql_type, wire) else {
         return format!("\"0x{}\"", Hex(wire));
@@ -368,7 +368,7 @@ fn format_json_composite(cql_type: &CqlType, wire: &[u8]) -> String {
         return format!("[{}]", parts.join(", "));
     }
     let entries = entries(cql_type, parts, &json_name).map(|(name, value)| {
-        // Names are strings, whatever the keys are.
+        // JSON object keys are strings, regardless of the map's key type.
         if name.starts_with('"') {
             format!("{name}: {value}")
         } else {
@@ -379,7 +379,8 @@ fn format_json_composite(cql_type: &CqlType, wire: &[u8]) -> String {
     format!("{{{}}}", entries.join(", "))
 }
 
-/// A name as a key of JSON: in quotes of its own when upper and lower case matter.
+/// Formats a name as a JSON key. A name with upper-case letters gets inner quotes, to preserve its
+/// case.
 pub fn json_name(name: &str) -> String {
     if name.chars().any(char::is_uppercase) {
         quote_json(&format!("\"{name}\""))
@@ -388,7 +389,7 @@ pub fn json_name(name: &str) -> String {
     }
 }
 
-/// The value as JSON (semantics 10.7).
+/// Formats a value as JSON.
 pub fn format_json(cql_type: &CqlType, wire: &[u8]) -> String {
     let Some(scalar) = cql_type.scalar() else {
         return format_json_composite(cql_type, wire);

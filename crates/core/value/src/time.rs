@@ -4,7 +4,7 @@
 pub(crate) const NANOS_PER_DAY: i64 = 86_400 * 1_000_000_000;
 /// Milliseconds in a day.
 pub(crate) const MILLIS_PER_DAY: i64 = 86_400_000;
-/// What a date's wire number is more than its days since 1970.
+/// The wire value of 1970-01-01, which is added to the days since 1970.
 const DATE_OFFSET: i64 = 1 << 31;
 /// 100 ns steps from 1582-10-15, where version 1 UUIDs count from, to 1970.
 const UUID_EPOCH_STEPS: i64 = 0x01B2_1DD2_1381_4000;
@@ -34,7 +34,7 @@ const fn days_in_month(year: i64, month: i64) -> i64 {
 }
 
 impl Civil {
-    /// A day that exists. `None`: it doesn't.
+    /// Creates a date, or returns `None` if it does not exist.
     pub(crate) fn new(year: i64, month: i64, day: i64) -> Option<Self> {
         let exists = (1..=12).contains(&month) && (1..=days_in_month(year, month)).contains(&day);
         exists.then_some(Self { year, month, day })
@@ -73,7 +73,7 @@ impl Civil {
         }
     }
 
-    /// The same day of another month, or that month's last.
+    /// Adds months, clamping the day to the end of the resulting month.
     const fn plus_months(self, months: i64) -> Self {
         let total = self.year * 12 + self.month - 1 + months;
         let (year, month) = (total.div_euclid(12), total.rem_euclid(12) + 1);
@@ -86,8 +86,8 @@ impl Civil {
     }
 }
 
-/// Days since 1970, so many months and days later; a month later is the same day of the month, or
-/// its last.
+/// Adds months and then days to a date given in days since 1970. Adding months clamps the day to
+/// the end of the resulting month.
 pub(crate) const fn days_plus(days: i64, months: i64, more_days: i64) -> i64 {
     if months == 0 {
         return days + more_days;
@@ -95,17 +95,17 @@ pub(crate) const fn days_plus(days: i64, months: i64, more_days: i64) -> i64 {
     Civil::from_days(days).plus_months(months).to_days() + more_days
 }
 
-/// Milliseconds since 1970, so much later. `None`: beyond what 64 bits hold.
+/// Adds months, days and milliseconds to a timestamp. Returns `None` on overflow.
 pub(crate) fn millis_plus(millis: i64, months: i64, days: i64, more_millis: i64) -> Option<i64> {
     let day = days_plus(millis.div_euclid(MILLIS_PER_DAY), months, days);
-    // On the way the sum may leave the 64 bits that it ends in.
+    // Intermediate sums may exceed 64 bits even if the result does not.
     let total = i128::from(day) * i128::from(MILLIS_PER_DAY)
         + i128::from(millis.rem_euclid(MILLIS_PER_DAY))
         + i128::from(more_millis);
     i64::try_from(total).ok()
 }
 
-/// Days since 1970 of a date.
+/// Converts the wire value of a date to days since 1970.
 pub(crate) fn days_of_date(date: u32) -> i64 {
     i64::from(date) - DATE_OFFSET
 }
@@ -116,7 +116,7 @@ pub fn year_month_day(date: u32) -> (i32, u32, u32) {
     (year as i32, month as u32, day as u32)
 }
 
-/// The date of so many days since 1970. `None`: beyond what a date holds.
+/// Converts days since 1970 to the wire value of a date, or returns `None` if out of range.
 pub(crate) fn date_of_days(days: i64) -> Option<u32> {
     u32::try_from(days.checked_add(DATE_OFFSET)?).ok()
 }
@@ -155,7 +155,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_calendar_agrees_with_another(days in -4_371_587_i64..=2_932_896) {
+        fn calendar_agrees_with_jiff(days in -4_371_587_i64..=2_932_896) {
             let civil = Civil::from_days(days);
             let epoch = Date::constant(1970, 1, 1);
             let other = epoch
@@ -169,12 +169,12 @@ mod tests {
         }
 
         #[test]
-        fn days_far_away_come_back(days in -200_000_000_000_i64..200_000_000_000) {
+        fn distant_dates_round_trip(days in -200_000_000_000_i64..200_000_000_000) {
             prop_assert_eq!(Civil::from_days(days).to_days(), days);
         }
 
         #[test]
-        fn adding_months_agrees_with_another_calendar(
+        fn adding_months_agrees_with_jiff(
             days in -700_000_i64..2_000_000,
             months in -3_000_i64..3_000,
         ) {

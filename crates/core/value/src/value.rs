@@ -1,7 +1,7 @@
-//! Decoded values: what arithmetic, casts and aggregates work on.
+//! [`Value`], the decoded form of a scalar that arithmetic, casts and aggregates work on.
 //!
-//! Wire bytes are the native protocol's (semantics 10.3). A value of a type that is not text may
-//! also be *empty*: no bytes at all, which is neither null nor any number. Operations pass it on.
+//! Wire bytes are in the native protocol's format. A value of a type that is not text may also be
+//! *empty*: zero bytes, which is neither null nor any number. Operations propagate the empty value.
 
 use crate::Duration;
 use crate::InvalidValue;
@@ -45,7 +45,7 @@ pub enum Value {
     Duration(Duration),
 }
 
-/// Bytes of a length that validation has checked.
+/// Converts bytes whose length has been validated to an array.
 fn array<const N: usize>(wire: &[u8]) -> [u8; N] {
     wire.try_into().expect("validation checked the length")
 }

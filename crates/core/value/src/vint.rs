@@ -1,4 +1,5 @@
-//! Whole numbers in one to nine bytes: as many bytes follow the first as it has leading ones.
+//! Variable-length integers (vints) of one to nine bytes. The number of leading one bits in the
+//! first byte is the number of bytes that follow.
 
 /// Writes an unsigned number.
 pub(crate) fn write_unsigned(value: u64, out: &mut Vec<u8>) {
@@ -21,7 +22,7 @@ pub(crate) fn write_unsigned(value: u64, out: &mut Vec<u8>) {
     out.extend(tail);
 }
 
-/// Reads what [`write_unsigned`] wrote, from a source of bytes.
+/// Reads a number written by [`write_unsigned`], taking its bytes from `next`.
 pub(crate) fn read_unsigned(mut next: impl FnMut() -> Option<u8>) -> Option<u64> {
     let first = next()?;
     let extra = first.leading_ones();
@@ -36,12 +37,12 @@ pub(crate) fn read_unsigned(mut next: impl FnMut() -> Option<u8>) -> Option<u64>
     Some(value)
 }
 
-/// Writes a signed number, near zero in few bytes.
+/// Writes a signed number in zigzag encoding, so that small magnitudes take few bytes.
 pub(crate) fn write_signed(value: i64, out: &mut Vec<u8>) {
     write_unsigned(((value << 1) ^ (value >> 63)).cast_unsigned(), out);
 }
 
-/// Reads what [`write_signed`] wrote.
+/// Reads a number written by [`write_signed`].
 pub(crate) fn read_signed(next: impl FnMut() -> Option<u8>) -> Option<i64> {
     let zigzag = read_unsigned(next)?;
     Some((zigzag >> 1).cast_signed() ^ -(zigzag & 1).cast_signed())
@@ -70,7 +71,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_written_is_read(value: i64, shift in 0_u32..64) {
+        fn signed_vint_round_trips(value: i64, shift in 0_u32..64) {
             let value = value >> shift;
             let mut out = Vec::new();
             write_signed(value, &mut out);

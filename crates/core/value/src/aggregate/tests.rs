@@ -1,4 +1,4 @@
-//! Sums, averages and extremes of each type.
+//! Tests for `sum`, `avg`, `min` and `max` of each type.
 
 use super::*;
 use crate::strategies;
@@ -97,7 +97,7 @@ fn averages_of_decimals_keep_their_digits() {
 }
 
 #[test]
-fn sums_of_floats_lose_little() {
+fn float_sums_are_compensated() {
     assert_eq!(sum(Scalar::Double, &["0.1"; 10]), "1");
     assert_eq!(sum(Scalar::Float, &["0.1"; 10]), "1");
     assert_eq!(sum(Scalar::Double, &["Infinity", "Infinity"]), "Infinity");
@@ -136,7 +136,7 @@ fn empty_values_are_skipped() {
 }
 
 #[test]
-fn bytes_that_are_no_number_are_refused() {
+fn sum_rejects_invalid_numbers() {
     for cql_type in NUMERIC {
         let refused = Sum::new(cql_type).expect("a number").add(&[1; 3]);
         let short = matches!(cql_type, Scalar::Varint);
@@ -146,7 +146,7 @@ fn bytes_that_are_no_number_are_refused() {
 
 proptest! {
     #[test]
-    fn extremes_are_the_ends_of_the_order(
+    fn min_and_max_bound_all_values(
         (cql_type, values) in strategies::orderable().prop_flat_map(|cql_type| {
             (Just(cql_type), proptest::collection::vec(strategies::filled(cql_type), 1..6))
         }),

@@ -1,4 +1,4 @@
-//! Arithmetic, its result types and its refusals.
+//! Tests for arithmetic: results, result types and errors.
 
 use super::*;
 use crate::strategies;
@@ -14,7 +14,7 @@ const OPS: [(&str, ArithmeticOp); 5] = [
     ("%", ArithmeticOp::Remainder),
 ];
 
-/// Computes `int 7 / int 2` and answers `int 3`, or the refusal.
+/// Evaluates an expression such as `int 7 / int 2` and returns `int 3`, or the error message.
 fn compute(expression: &str) -> String {
     let words: Vec<_> = expression.split(' ').collect();
     let [a_type, a, op, b_type, b] = words.as_slice() else {
@@ -68,7 +68,7 @@ fn an_int_and_a_float_are_computed_as_floats() {
     );
     let sum = sum.expect("a sum");
     let sum = f32::from_be_bytes(sum.as_ref().try_into().expect("a float"));
-    // What a client sees that widens floats.
+    // This is the value seen by a client that widens floats to doubles.
     assert_eq!(f64::from(sum).to_string(), "301.8999938964844");
 }
 

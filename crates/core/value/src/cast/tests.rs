@@ -49,7 +49,7 @@ fn fractions_are_truncated_toward_zero() {
 }
 
 #[test]
-fn floats_stop_at_the_ends_of_integers() {
+fn float_to_integer_cast_saturates() {
     check(
         Scalar::Double,
         "1e300",
@@ -59,7 +59,7 @@ fn floats_stop_at_the_ends_of_integers() {
     check(Scalar::Double, "-1e300", Scalar::Int, "-2147483648");
     check(Scalar::Double, "1e300", Scalar::Tinyint, "-1");
     check(Scalar::Double, "300", Scalar::Tinyint, "44");
-    // Stopped at 32 bits first, and only then cut to 8 or 16.
+    // Saturated to 32 bits first, and only then truncated to 8 or 16.
     for from in [Scalar::Float, Scalar::Double] {
         check(from, "4294967296", Scalar::Tinyint, "-1");
         check(from, "4294967296", Scalar::Smallint, "-1");
@@ -101,7 +101,7 @@ fn floats_become_decimals_by_their_shortest_digits() {
 }
 
 #[test]
-fn text_is_as_a_literal_without_quotes() {
+fn cast_to_text_matches_unquoted_literal() {
     for (from, text, result) in [
         (
             Scalar::Timestamp,
@@ -136,7 +136,7 @@ fn text_is_as_a_literal_without_quotes() {
 }
 
 #[test]
-fn moments_become_days_and_back() {
+fn casts_between_timeuuid_timestamp_and_date() {
     let uuid = "2a92d750-d8dc-11e6-a2de-cf8ecd4cf053";
     check(
         Scalar::Timeuuid,
@@ -196,7 +196,8 @@ fn other_casts_are_refused() {
                 .count()
         })
         .sum();
-    // Identities; numbers to numbers; numbers to text; the second and third row of the matrix.
+    // Identities; numbers to numbers; numbers to text; other types to text; casts from date and
+    // time types.
     assert_eq!(casts, 20 + (9 * 8 - 8) + 9 * 2 + (1 + 7 * 2) + 6);
 }
 
@@ -218,7 +219,7 @@ proptest! {
             }
             Err(_) => {
                 let exists = can_cast(from, to);
-                // Not-a-number, and decimals and moments far away.
+                // These casts fail for NaN and for decimals and timestamps that are out of range.
                 let partial = matches!(
                     from,
                     Scalar::Float | Scalar::Double | Scalar::Decimal | Scalar::Timestamp

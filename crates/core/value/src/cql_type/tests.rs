@@ -1,4 +1,4 @@
-//! Types made of others: their names, which bytes are a value, and their order.
+//! Tests for composite types: names, validation and order.
 
 use super::*;
 use crate::composite::encode_parts;
@@ -25,7 +25,7 @@ fn address() -> CqlType {
 
 /// As Apache Cassandra 5.0.9 writes them.
 #[test]
-fn names_say_what_is_frozen() {
+fn type_names_show_frozen() {
     let list = CqlType::list(Scalar::Int);
     for (cql_type, name) in [
         (list.clone(), "list<int>"),
@@ -52,7 +52,7 @@ fn names_say_what_is_frozen() {
 }
 
 #[test]
-fn names_of_nothing_are_no_types() {
+fn malformed_type_names_are_rejected() {
     let deep = |depth: usize| format!("{}int{}", "list<".repeat(depth), ">".repeat(depth));
     assert!(CqlType::from_name(&deep(DEPTH_MAX)).is_some());
     assert!(CqlType::from_name(&deep(100_000)).is_none());
@@ -87,7 +87,7 @@ fn parts_are_compared_one_by_one_null_first() {
     };
     assert!(is_sorted(&pair, &sorted));
     assert!(is_sorted(&CqlType::list(Scalar::Int), &lists));
-    // What is missing at the end is null.
+    // Missing trailing components are null.
     let short = encode_parts(&pair, &ints(&[Some(1)]));
     let long = encode_parts(&pair, &ints(&[Some(1), None]));
     assert_eq!(pair.compare(&short, &long), Ordering::Equal);

@@ -1,4 +1,4 @@
-//! Decimals keep their scale and stay within bounds.
+//! Tests for decimals: scale, rounding and size limits.
 
 use super::*;
 use proptest::prelude::*;
@@ -34,7 +34,7 @@ fn text_keeps_the_scale() {
 }
 
 #[test]
-fn text_that_is_no_decimal_is_refused() {
+fn malformed_decimal_text_is_rejected() {
     for text in [
         "",
         "-",
@@ -129,7 +129,7 @@ fn sums_and_products_are_rounded_half_up_to_ten_thousand_digits() {
 }
 
 #[test]
-fn shares_are_rounded_half_to_even() {
+fn division_by_count_rounds_half_to_even() {
     for (number, count, share) in [
         ("1", 2, "0"),
         ("3", 2, "2"),
@@ -145,7 +145,7 @@ fn shares_are_rounded_half_to_even() {
 }
 
 #[test]
-fn the_longest_numbers_sort_and_print_whatever_their_scale() {
+fn longest_decimals_sort_and_print_at_any_scale() {
     let long = |byte: u8, scale: i32| {
         let mut wire = scale.to_be_bytes().to_vec();
         wire.extend(vec![byte; NUMBER_BYTES_MAX]);
@@ -193,7 +193,7 @@ proptest! {
     }
 
     #[test]
-    fn arithmetic_undoes_itself(a in small(), b in small()) {
+    fn inverse_operations_restore_the_operand(a in small(), b in small()) {
         let sum = a.plus(&b).expect("near");
         prop_assert_eq!(sum.minus(&b).expect("near").compare(&a), Ordering::Equal);
         prop_assert_eq!(sum.compare(&a), b.compare(&Decimal::zero()));
@@ -208,7 +208,7 @@ proptest! {
     }
 
     #[test]
-    fn quotients_are_near(a in small(), b in small()) {
+    fn quotient_error_is_bounded(a in small(), b in small()) {
         prop_assume!(b.sign() != Sign::NoSign);
         let quotient = a.divided_by(&b).expect("short");
         let error = quotient.times(&b).expect("short").minus(&a).expect("near");
@@ -221,7 +221,7 @@ proptest! {
     }
 
     #[test]
-    fn whole_parts_are_those_of_integers(number: i64, scale in 0_u32..25) {
+    fn integer_part_matches_i128_arithmetic(number: i64, scale in 0_u32..25) {
         let decimal = Decimal { scale: scale as i32, unscaled: number.into() };
         let whole = 10_i128.pow(scale);
         prop_assert_eq!(decimal.to_i64_wrapping(), (i128::from(number) / whole) as i64);

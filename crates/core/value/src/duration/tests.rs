@@ -1,4 +1,4 @@
-//! Durations in all of their forms.
+//! Tests for the text forms and the wire format of durations.
 
 use super::*;
 use proptest::prelude::*;
@@ -8,7 +8,7 @@ fn parsed(text: &str) -> (i32, i32, i64) {
     (duration.months, duration.days, duration.nanos)
 }
 
-fn refusal(text: &str) -> String {
+fn error_message(text: &str) -> String {
     match Duration::parse(text) {
         Ok(duration) => format!("{duration:?}"),
         Err(InvalidValue(message)) => message,
@@ -49,7 +49,7 @@ fn units_are_read_in_all_three_forms() {
 }
 
 #[test]
-fn text_that_is_no_duration_is_refused() {
+fn malformed_duration_text_is_rejected() {
     for text in [
         "",
         "1",
@@ -64,19 +64,19 @@ fn text_that_is_no_duration_is_refused() {
         "P1-2-3T4:5:6",
     ] {
         let message = format!("Unable to convert '{text}' to a duration");
-        assert_eq!(refusal(text), message);
+        assert_eq!(error_message(text), message);
     }
-    assert_eq!(refusal("-x"), "Unable to convert 'x' to a duration");
+    assert_eq!(error_message("-x"), "Unable to convert 'x' to a duration");
 }
 
 #[test]
 fn units_come_in_order_and_once() {
     assert_eq!(
-        refusal("1d1d"),
+        error_message("1d1d"),
         "Invalid duration. The days are specified multiple times"
     );
     assert_eq!(
-        refusal("1d1y"),
+        error_message("1d1y"),
         "Invalid duration. The days should be after years"
     );
 }
@@ -86,15 +86,18 @@ fn parts_that_do_not_fit_are_refused() {
     let message = |part| {
         format!("Invalid duration. The total number of {part} must be less or equal to 2147483647")
     };
-    assert_eq!(refusal("2147483648mo"), message("months"));
-    assert_eq!(refusal("178956970y8mo"), message("months"));
-    assert_eq!(refusal("2147483648d"), message("days"));
-    assert_eq!(refusal("9223372036854775808ns"), message("nanoseconds"));
+    assert_eq!(error_message("2147483648mo"), message("months"));
+    assert_eq!(error_message("178956970y8mo"), message("months"));
+    assert_eq!(error_message("2147483648d"), message("days"));
+    assert_eq!(
+        error_message("9223372036854775808ns"),
+        message("nanoseconds")
+    );
     assert_eq!(parsed("-2147483648d"), (0, i32::MIN, 0));
 }
 
 #[test]
-fn damaged_bytes_are_refused() {
+fn corrupt_duration_bytes_are_rejected() {
     let message = |wire: &[u8]| Duration::from_wire(wire).expect_err("damaged").0;
     assert_eq!(
         message(&[2, 4]),

@@ -1,4 +1,4 @@
-//! Sorted bytes of numbers.
+//! The order-preserving encodings of bigints, floats, varints and decimals.
 
 use super::CorruptKey;
 use super::Reader;
@@ -11,18 +11,18 @@ use crate::vint;
 use bytes::Bytes;
 use num_bigint::Sign;
 
-/// How many of a varint's bytes, without the sign, are written as a bigint's.
+/// Maximum length, without sign extension, of a varint that is encoded like a bigint.
 const SHORT_VARINT_BYTES_MAX: usize = 6;
 
-/// Inverts what was written from `start` on.
+/// Inverts the bytes of `out` from `start` on.
 fn invert(out: &mut [u8], start: usize) {
     for byte in out.iter_mut().skip(start) {
         *byte = !*byte;
     }
 }
 
-/// Of n bytes the first n bits are ones, then (n < 9) comes a zero and the number; for numbers
-/// below zero everything is inverted.
+/// Appends a variable-length encoding. An encoding of n bytes starts with n one bits, then a zero
+/// bit if n < 9, then the number. For a negative number, all bits are inverted.
 pub(super) fn encode_bigint(value: i64, out: &mut Vec<u8>) {
     let start = out.len();
     let magnitude = (if value < 0 { !value } else { value }).cast_unsigned();
@@ -72,7 +72,8 @@ pub(super) fn decode_bigint(reader: &mut Reader<'_>) -> Result<i64, CorruptKey> 
     Ok(if inversion == 0 { value } else { !value })
 }
 
-/// From zero up the sign bit is set; below zero all bits are inverted. All NaNs are one, and last.
+/// Appends a float with its sign bit set if it is positive, and with all bits inverted if it is
+/// negative. All NaNs have the same encoding, which sorts last.
 pub(super) fn encode_float(wire: &[u8], out: &mut Vec<u8>) {
     let start = out.len();
     if let Ok(single) = wire.try_into().map(f32::from_be_bytes) {
@@ -106,8 +107,9 @@ pub(super) fn decode_float<const N: usize>(
     }
 }
 
-/// As a bigint if it has at most six bytes without its sign. Else `FF`, how many bytes more than
-/// seven, and the bytes; inverted below zero, except that two's complement has the bytes inverted.
+/// Appends a varint. One of at most six bytes without sign extension is encoded like a bigint. A
+/// longer one is `FF`, its length minus seven, and its bytes. For a negative number the prefix is
+/// inverted; the bytes are not, because two's complement already sorts correctly.
 pub(super) fn encode_varint(wire: &[u8], out: &mut Vec<u8>) {
     let stripped = strip_sign(wire);
     let negative = wire.first().is_some_and(|byte| *byte >= 0x80);
@@ -149,7 +151,7 @@ pub(super) fn decode_varint(reader: &mut Reader<'_>) -> Result<Bytes, CorruptKey
         let padding = if value < 0 { 0xFF } else { 0x00 };
         (value.to_be_bytes().to_vec(), padding)
     };
-    // The sign's bytes that the next byte's top bit already says.
+    // Remove leading bytes that only repeat the sign bit of the next byte.
     let needed = wire
         .windows(2)
         .take_while(|pair| matches!(pair, [a, b] if *a == padding && (*b ^ padding) < 0x80))
@@ -157,13 +159,14 @@ pub(super) fn decode_varint(reader: &mut Reader<'_>) -> Result<Bytes, CorruptKey
     wire.drain(..needed);
     let mut canonical = Vec::new();
     encode_varint(&wire, &mut canonical);
-    start.ends_before(reader, &canonical, "a number in its shortest form")?;
+    start.check_canonical(reader, &canonical, "a number in its shortest form")?;
     Ok(wire.into())
 }
 
-/// Zero is `80`. Else sign and length of the exponent to base 100, the exponent, and the digits in
-/// pairs, each plus `80`, then `00`. Below zero the exponent is negated, and the pairs are those of
-/// the number rounded down and what is then left to add.
+/// Appends a decimal. Zero is `80`. Any other number is a byte with the sign and the length of the
+/// base-100 exponent, the exponent, the digit pairs (each plus `80`), and `00`. For a negative
+/// number the exponent is negated, the first pair is rounded down, and the other pairs hold the
+/// positive remainder.
 pub(super) fn encode_decimal(wire: &[u8], out: &mut Vec<u8>) {
     let decimal = Decimal::from_wire(wire).unwrap_or_else(Decimal::zero);
     let Some(magnitude) = decimal.magnitude() else {
@@ -207,8 +210,8 @@ fn pairs_of(magnitude: &Magnitude) -> Vec<u8> {
         .collect()
 }
 
-/// From the pairs of a number to those of its opposite, and back: the first is negative (as a
-/// wrapped byte), the others are not.
+/// Converts the digit pairs of a number to those of its negation, or back. In the negative form,
+/// the first pair is negative (as a wrapped byte) and the others are not.
 fn negate_pairs(pairs: &mut [u8]) {
     let Some((last, others)) = pairs.split_last_mut() else {
         return;
@@ -275,13 +278,13 @@ pub(super) fn decode_decimal(reader: &mut Reader<'_>) -> Result<Bytes, CorruptKe
     let wire = decimal.to_wire();
     let mut canonical = Vec::new();
     encode_decimal(&wire, &mut canonical);
-    start.ends_before(reader, &canonical, "a decimal in its one form")?;
+    start.check_canonical(reader, &canonical, "a decimal in its one form")?;
     Ok(owned(&wire))
 }
 
 impl Reader<'_> {
-    /// Checks that what was read from here up to `end` is what encoding the result writes.
-    fn ends_before(
+    /// Checks that the bytes between this position and `end` equal the `canonical` encoding.
+    fn check_canonical(
         &self,
         end: &Self,
         canonical: &[u8],

@@ -1,4 +1,5 @@
-//! Values made of others: their components one after another, and an end.
+//! The order-preserving encoding of composite values: their components in sequence, then a
+//! terminator.
 //!
 //! Nulls at the end of a tuple or user type are left out, so that a value sorts as before when its type
 //! gets another field.
@@ -12,9 +13,9 @@ use crate::composite::Part;
 use crate::composite::encode_parts;
 use bytes::Bytes;
 
-/// Stands for a null; sorts before every value.
+/// Encodes a null component; sorts before every value.
 const NULL: u8 = 0x3E;
-/// Behind the last component; sorts before any further one.
+/// Follows the last component; sorts before any further component.
 const END: u8 = 0x38;
 
 pub(super) fn encode(parts: &[Part<'_>], out: &mut Vec<u8>) {

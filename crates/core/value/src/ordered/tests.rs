@@ -1,4 +1,4 @@
-//! Sorted bytes sort as values do, by the vectors and by chance.
+//! Tests for the order-preserving encoding, with fixed vectors and property tests.
 
 use super::*;
 use crate::composite::encode_parts;
@@ -216,7 +216,7 @@ fn uuids_begin_with_their_version() {
 }
 
 #[test]
-fn varints_say_their_length_first() {
+fn varint_encoding_starts_with_length() {
     let power = |exponent: u32| num_bigint::BigInt::from(2).pow(exponent).to_string();
     for (number, encoding) in [
         ("0", "80"),
@@ -272,7 +272,7 @@ fn decimals_are_an_exponent_and_pairs_of_digits() {
 }
 
 #[test]
-fn decimals_come_back_in_one_form() {
+fn decimals_decode_to_canonical_form() {
     for (written, canonical) in [
         ("1.50", "1.5"),
         ("100", "100"),
@@ -392,7 +392,7 @@ fn clusterings_and_partition_keys_are_framed() {
 }
 
 #[test]
-fn bytes_that_no_value_encodes_to_are_refused() {
+fn invalid_encodings_are_rejected() {
     for (cql_type, component) in [
         (Scalar::Int, ""),
         (Scalar::Int, "40800000"),
@@ -472,8 +472,8 @@ proptest! {
             let mut a = encoded(cql_type, &a, descending);
             let mut b = encoded(cql_type, &b, descending);
             prop_assert_eq!(a == b, expected == Ordering::Equal);
-            // Whatever follows, the first difference decides: no encoding is another's prefix,
-            // and a bound sorts before or after all that continue it.
+            // The first difference decides regardless of the following byte: no encoding is a
+            // prefix of another, and a bound sorts before or after every key that extends it.
             for (end_a, end_b) in [(0x38, 0x38), (0x40, 0x38), (0x20, 0x60), (0x60, 0x20)] {
                 a.push(end_a);
                 b.push(end_b);
@@ -505,7 +505,7 @@ proptest! {
     }
 
     #[test]
-    fn what_decodes_encodes_to_the_same_bytes(
+    fn decoded_component_reencodes_to_same_bytes(
         cql_type in strategies::any_type(),
         separator in proptest::sample::select(vec![0x40_u8, 0x40, 0x40, 0x3F, 0x41, 0x42]),
         tail in strategies::bytes(),
@@ -523,7 +523,7 @@ proptest! {
     }
 
     #[test]
-    fn damaged_encodings_are_refused_or_another_values(
+    fn corrupt_encoding_is_rejected_or_canonical(
         (cql_type, a) in strategies::orderable()
             .prop_flat_map(|cql_type| (Just(cql_type), strategies::wire(cql_type))),
         descending: bool,
@@ -551,9 +551,9 @@ proptest! {
     }
 }
 
-/// The vectors of semantics 2.7.
+/// Test vectors for composite values.
 #[test]
-fn values_made_of_others_are_sequences() {
+fn composite_values_encode_as_sequences() {
     let int = |number: i32| Some(Bytes::copy_from_slice(&number.to_be_bytes()));
     let text = |text: &'static str| Some(Bytes::from_static(text.as_bytes()));
     let float = |number: f32| Some(Bytes::copy_from_slice(&number.to_be_bytes()));
@@ -598,7 +598,7 @@ fn values_made_of_others_are_sequences() {
 
 proptest! {
     #[test]
-    fn sequences_sort_as_their_values_and_come_back(
+    fn sequences_preserve_order_and_round_trip(
         (cql_type, a, b) in strategies::any_tree().prop_flat_map(|cql_type| {
             let (a, b) = (strategies::of_tree(&cql_type), strategies::of_tree(&cql_type));
             (Just(cql_type), a, b)
@@ -626,7 +626,7 @@ proptest! {
     }
 
     #[test]
-    fn damaged_sequences_are_refused_or_another_value(
+    fn corrupt_sequence_is_rejected_or_canonical(
         cql_type in strategies::any_tree(),
         bytes in strategies::bytes(),
     ) {

@@ -1,4 +1,4 @@
-//! Which bytes are values of each type, and their order.
+//! Tests for the validation and order of scalar values.
 
 use super::*;
 use crate::Value;
@@ -25,7 +25,7 @@ fn check_texts(cql_type: Scalar, sorted: &[&str]) {
     check_sorted(cql_type, &wires);
 }
 
-fn refusal(cql_type: Scalar, wire: &[u8]) -> String {
+fn error_message(cql_type: Scalar, wire: &[u8]) -> String {
     match cql_type.validate(wire) {
         Ok(()) => "accepted".to_owned(),
         Err(InvalidValue(message)) => message,
@@ -33,7 +33,7 @@ fn refusal(cql_type: Scalar, wire: &[u8]) -> String {
 }
 
 #[test]
-fn names_and_codes_lead_back_to_the_type() {
+fn type_names_and_codes_round_trip() {
     for cql_type in Scalar::EVERY {
         assert_eq!(Scalar::from_name(cql_type.name()), Some(cql_type));
         assert_eq!(Scalar::from_code(cql_type.code()), Some(cql_type));
@@ -79,7 +79,7 @@ fn numbers_sort_by_value_after_the_empty_value() {
 }
 
 #[test]
-fn decimals_with_other_zeros_are_equal() {
+fn decimals_differing_only_in_scale_are_equal() {
     for (a, b) in [
         ("1.0", "1.00"),
         ("100", "1e2"),
@@ -187,7 +187,7 @@ fn only_durations_have_no_order() {
 }
 
 #[test]
-fn refusals_say_what_was_expected() {
+fn validation_errors_state_expected_format() {
     for (cql_type, wire, message) in [
         (
             Scalar::Ascii,
@@ -247,17 +247,17 @@ fn refusals_say_what_was_expected() {
             "Expected at least 3 bytes for a duration (0)",
         ),
     ] {
-        assert_eq!(refusal(cql_type, wire), message);
+        assert_eq!(error_message(cql_type, wire), message);
     }
     let late = 86_400_000_000_000_i64.to_be_bytes();
     assert_eq!(
-        refusal(Scalar::Time, &late),
+        error_message(Scalar::Time, &late),
         "Unable to make long (for time) from: '86400000000000'"
     );
-    assert_ne!(refusal(Scalar::Varint, &vec![1; 65_536]), "accepted");
-    assert_eq!(refusal(Scalar::Varint, &vec![1; 65_535]), "accepted");
-    assert_ne!(refusal(Scalar::Decimal, &vec![1; 65_540]), "accepted");
-    assert_eq!(refusal(Scalar::Decimal, &vec![1; 65_539]), "accepted");
+    assert_ne!(error_message(Scalar::Varint, &vec![1; 65_536]), "accepted");
+    assert_eq!(error_message(Scalar::Varint, &vec![1; 65_535]), "accepted");
+    assert_ne!(error_message(Scalar::Decimal, &vec![1; 65_540]), "accepted");
+    assert_eq!(error_message(Scalar::Decimal, &vec![1; 65_539]), "accepted");
 }
 
 #[test]
@@ -288,7 +288,7 @@ proptest! {
     }
 
     #[test]
-    fn what_is_valid_is_what_decodes(
+    fn decode_accepts_exactly_the_valid_values(
         cql_type in strategies::any_type(),
         wire in prop_oneof![
             proptest::collection::vec(any::<u8>(), 0..17),

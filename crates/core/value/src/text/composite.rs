@@ -1,4 +1,4 @@
-//! Reads values that are made of others from their literals.
+//! Parses the literals of composite values.
 
 use super::invalid;
 use super::parse_text;
@@ -11,16 +11,16 @@ use bytes::Bytes;
 
 /// Reads `[1, 2]`, `{'a': 1}`, `(1, null)`.
 pub(super) fn parse_composite(cql_type: &CqlType, text: &str) -> Result<Bytes, InvalidValue> {
-    let refused = || invalid(&format!("Unable to make {cql_type} from '%s'"), text);
+    let invalid_literal = || invalid(&format!("Unable to make {cql_type} from '%s'"), text);
     let brackets = match cql_type.unfrozen() {
         CqlType::List(_) | CqlType::Vector(..) => ('[', ']'),
         CqlType::Set(_) | CqlType::Map(..) | CqlType::UserType(_) => ('{', '}'),
         CqlType::Tuple(_) => ('(', ')'),
-        CqlType::Scalar(_) | CqlType::Frozen(_) => return Err(refused()),
+        CqlType::Scalar(_) | CqlType::Frozen(_) => return Err(invalid_literal()),
     };
     let inner = text.trim().strip_prefix(brackets.0);
     let inner = inner.and_then(|rest| rest.strip_suffix(brackets.1));
-    let inner = inner.ok_or_else(refused)?.trim();
+    let inner = inner.ok_or_else(invalid_literal)?.trim();
     let entries = if inner.is_empty() {
         Vec::new()
     } else {
@@ -34,33 +34,33 @@ pub(super) fn parse_composite(cql_type: &CqlType, text: &str) -> Result<Bytes, I
         match cql_type.unfrozen() {
             CqlType::Map(key_type, value_type) => {
                 let key = split(entry, ':').first().copied().unwrap_or_default();
-                let value = entry.get(key.len() + 1..).ok_or_else(refused)?;
+                let value = entry.get(key.len() + 1..).ok_or_else(invalid_literal)?;
                 values.push(Some(part(key_type, key)?));
                 values.push(Some(part(value_type, value)?));
             }
             CqlType::Tuple(components) => {
-                let component = components.get(index).ok_or_else(refused)?;
+                let component = components.get(index).ok_or_else(invalid_literal)?;
                 values.push(part_or_null(component, entry)?);
             }
             CqlType::UserType(user_type) => {
                 let name = split(entry, ':').first().copied().unwrap_or_default();
-                let value = entry.get(name.len() + 1..).ok_or_else(refused)?;
+                let value = entry.get(name.len() + 1..).ok_or_else(invalid_literal)?;
                 let mut fields = user_type.fields.iter().zip(&mut values);
                 let found = fields.find(|((field, _), _)| quoted_name(field) == name.trim());
-                let ((_, field_type), slot) = found.ok_or_else(refused)?;
+                let ((_, field_type), slot) = found.ok_or_else(invalid_literal)?;
                 *slot = part_or_null(field_type, value)?;
             }
             CqlType::Vector(_, dimensions) if entries.len() != usize::from(*dimensions) => {
-                return Err(refused());
+                return Err(invalid_literal());
             }
             CqlType::List(element) | CqlType::Set(element) | CqlType::Vector(element, _) => {
                 values.push(Some(part(element, entry)?));
             }
-            CqlType::Scalar(_) | CqlType::Frozen(_) => return Err(refused()),
+            CqlType::Scalar(_) | CqlType::Frozen(_) => return Err(invalid_literal()),
         }
     }
     if matches!(cql_type.unfrozen(), CqlType::Vector(..)) && values.is_empty() {
-        return Err(refused());
+        return Err(invalid_literal());
     }
     Ok(encode_parts(cql_type, &in_order(cql_type, values)))
 }
@@ -72,7 +72,7 @@ fn part_or_null(cql_type: &CqlType, text: &str) -> Result<Option<Bytes>, Invalid
     part(cql_type, text).map(Some)
 }
 
-/// A part, in quotes or not.
+/// Parses one component, which may be quoted.
 fn part(cql_type: &CqlType, text: &str) -> Result<Bytes, InvalidValue> {
     let text = text.trim();
     let quoted = text
@@ -85,7 +85,7 @@ fn part(cql_type: &CqlType, text: &str) -> Result<Bytes, InvalidValue> {
     }
 }
 
-/// Cuts at a separator that is in no quotes and no brackets.
+/// Splits `text` at each `separator` that is outside quotes and brackets.
 fn split(text: &str, separator: char) -> Vec<&str> {
     let (mut quote, mut depth) = (None, 0_i32);
     text.split(|char| {
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read_again() {
+    fn composite_literals_round_trip() {
         for (type_name, text, expected) in [
             ("frozen<list<int>>", "[1, 2]", "[1, 2]"),
             ("frozen<list<int>>", " [ ] ", "[]"),
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_value_is_refused() {
+    fn malformed_composite_literals_are_rejected() {
         for (type_name, text) in [
             ("frozen<list<int>>", "1, 2"),
             ("frozen<list<int>>", "[1,,2]"),

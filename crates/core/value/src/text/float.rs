@@ -1,4 +1,4 @@
-//! Floats by the fewest digits that read back as the same float.
+//! Formats floats with the fewest digits that parse back to the same value.
 
 /// The shortest digits of a float.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -7,9 +7,9 @@ pub(crate) enum Shortest {
     Special(&'static str),
     /// `d.ddd` times ten to the `exponent`.
     Number {
-        /// Below zero, or the zero below zero.
+        /// Whether the sign bit is set, as it is for negative zero.
         negative: bool,
-        /// At least one.
+        /// The significant digits; at least one.
         digits: String,
         exponent: i32,
     },
@@ -96,7 +96,7 @@ impl Shortest {
     }
 }
 
-/// Digits with the point where the exponent says, if it is inside or before them.
+/// Formats `digits` in positional notation, with a point only if there is a fractional part.
 fn plain(digits: &str, exponent: i32) -> String {
     let Ok(exponent) = usize::try_from(exponent) else {
         let zeros = "0".repeat(exponent.unsigned_abs() as usize - 1);
@@ -116,7 +116,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn exponents_appear_where_the_forms_say() {
+    fn exponent_thresholds_match_java_and_shell_formats() {
         for (number, java, shell) in [
             (1.5, "1.5", "1.5"),
             (1.0, "1.0", "1"),

@@ -1,5 +1,5 @@
-//! Reads values from JSON (semantics 10.7). What refuses one names what was found as Cassandra does: by the Java
-//! class that JSON becomes there.
+//! Parses values from JSON. As in Cassandra, error messages describe the offending JSON value by
+//! the Java class that it would be parsed to.
 
 use super::invalid;
 use super::parse_text;
@@ -12,15 +12,16 @@ use bytes::Bytes;
 use serde_json::value::RawValue;
 use std::collections::BTreeMap;
 
-/// The members of a JSON object by name, each as it is written; `None`: null.
+/// Parses a JSON object into its members, whose values are left unparsed. Returns `None` for
+/// `null`.
 pub fn parse_json_object(text: &str) -> Result<Option<BTreeMap<String, &RawValue>>, String> {
     serde_json::from_str(text).map_err(|error| error.to_string())
 }
 
-/// The wire bytes of a value from JSON; `None`: null.
+/// Parses a JSON value into wire bytes. Returns `None` for `null`.
 ///
 /// # Errors
-/// When it is no JSON, or no value of the type.
+/// Fails if the text is not JSON or not a valid value of the type.
 pub fn parse_json(cql_type: &CqlType, text: &str) -> Result<Option<Bytes>, InvalidValue> {
     let raw: &RawValue = serde_json::from_str(text)
         .map_err(|error| InvalidValue(format!("Could not decode JSON string '{text}': {error}")))?;
@@ -35,11 +36,12 @@ fn read(cql_type: &CqlType, raw: &RawValue) -> Result<Option<Bytes>, InvalidValu
     if let Some(scalar) = cql_type.scalar() {
         return read_scalar(scalar, text).map(Some);
     }
-    // Composites may stand in strings, as keys of maps do.
+    // A composite value may be given as a string that contains JSON, as map keys are.
     if text.starts_with('"') {
-        return parse_json(cql_type, &unquoted(text));
+        return parse_json(cql_type, &string_content(text));
     }
-    let expected = |what: &str| InvalidValue(format!("Expected {what}, but got a {}", found(text)));
+    let expected =
+        |what: &str| InvalidValue(format!("Expected {what}, but got a {}", describe(text)));
     let listed = |what: &str| {
         let list: Result<Vec<&RawValue>, _> = serde_json::from_str(text);
         list.map_err(|_| expected(what))
@@ -61,7 +63,7 @@ fn read(cql_type: &CqlType, raw: &RawValue) -> Result<Option<Bytes>, InvalidValu
                 return Err(InvalidValue(format!(
                     "List had incorrect size: expected {dimensions} but given {}; {}",
                     elements.len(),
-                    shown(text)
+                    excerpt(text)
                 )));
             }
             for raw in elements {
@@ -84,7 +86,7 @@ fn read(cql_type: &CqlType, raw: &RawValue) -> Result<Option<Bytes>, InvalidValu
                 return Err(InvalidValue(format!(
                     "Tuple {difference} items (expected {}): {}",
                     components.len(),
-                    shown(text)
+                    excerpt(text)
                 )));
             }
             for (component, raw) in components.iter().zip(values) {
@@ -122,7 +124,7 @@ fn read(cql_type: &CqlType, raw: &RawValue) -> Result<Option<Bytes>, InvalidValu
     Ok(Some(encode_parts(cql_type, &in_order(cql_type, parts))))
 }
 
-/// The name that a key of JSON means: lower case, unless it has quotes of its own.
+/// Returns the name that a JSON key denotes: folded to lower case, unless it has inner quotes.
 pub fn column_name(key: &str) -> String {
     let quoted = key
         .strip_prefix('"')
@@ -130,7 +132,7 @@ pub fn column_name(key: &str) -> String {
     quoted.map_or_else(|| key.to_lowercase(), str::to_owned)
 }
 
-/// The key of a map: its text, whatever its type.
+/// Parses a map key, which JSON represents as a string for every key type.
 fn read_scalar_or_json(cql_type: &CqlType, key: &str) -> Result<Bytes, InvalidValue> {
     match cql_type.scalar() {
         Some(_) => parse_text(cql_type, key),
@@ -142,13 +144,13 @@ fn read_scalar_or_json(cql_type: &CqlType, key: &str) -> Result<Bytes, InvalidVa
 fn read_scalar(scalar: Scalar, text: &str) -> Result<Bytes, InvalidValue> {
     let of_text = |text: &str| parse_text(&scalar.into(), text);
     if text.starts_with('"') {
-        let text = unquoted(text);
+        let text = string_content(text);
         return match scalar {
             Scalar::Blob if !text.starts_with("0x") => Err(InvalidValue(format!(
                 "Value '{text}' is not a valid blob representation: String representation of blob is missing 0x prefix: {text}"
             ))),
             Scalar::Decimal | Scalar::Varint => {
-                of_text(&text).map_err(|_| no_number(scalar, &text))
+                of_text(&text).map_err(|_| invalid_number(scalar, &text))
             }
             _ => of_text(&text),
         };
@@ -161,7 +163,7 @@ fn read_scalar(scalar: Scalar, text: &str) -> Result<Bytes, InvalidValue> {
     let expected = match scalar {
         Scalar::Boolean if matches!(text, "true" | "false") => return of_text(text),
         Scalar::Decimal | Scalar::Varint => {
-            return of_text(text).map_err(|_| no_number(scalar, text));
+            return of_text(text).map_err(|_| invalid_number(scalar, text));
         }
         Scalar::Float | Scalar::Double if is_number => return of_text(text),
         Scalar::Tinyint | Scalar::Smallint if is_whole() => return of_text(text),
@@ -196,24 +198,24 @@ fn read_scalar(scalar: Scalar, text: &str) -> Result<Bytes, InvalidValue> {
     };
     Err(InvalidValue(format!(
         "Expected {expected}, but got a {}",
-        found(text)
+        describe(text)
     )))
 }
 
-fn no_number(scalar: Scalar, text: &str) -> InvalidValue {
+fn invalid_number(scalar: Scalar, text: &str) -> InvalidValue {
     invalid(
         &format!("Value '%s' is not a valid representation of a {scalar} value"),
         text,
     )
 }
 
-/// What a JSON string says.
-fn unquoted(text: &str) -> String {
+/// Returns the content of a JSON string.
+fn string_content(text: &str) -> String {
     serde_json::from_str(text).unwrap_or_default()
 }
 
-/// A value of JSON and what it is in Java.
-fn found(text: &str) -> String {
+/// Describes a JSON value for an error message, by its Java class and its text.
+fn describe(text: &str) -> String {
     let class = match text.as_bytes().first() {
         Some(b'"') => "String",
         Some(b'[') => "ArrayList",
@@ -224,11 +226,11 @@ fn found(text: &str) -> String {
         _ if text.parse::<i64>().is_ok() => "Long",
         _ => "BigInteger",
     };
-    format!("{class}: {}", shown(text))
+    format!("{class}: {}", excerpt(text))
 }
 
-/// The beginning of a text: nobody reads more of a value that may have megabytes.
-fn shown(text: &str) -> String {
+/// Returns the start of `text` for an error message; the value may be megabytes long.
+fn excerpt(text: &str) -> String {
     text.chars().take(200).collect()
 }
 
@@ -250,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn what_json_says_is_read() {
+    fn json_values_parse_to_their_type() {
         for (type_name, json, expected) in [
             ("int", "5", "5"),
             ("int", "\"5\"", "5"),
@@ -292,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_of_another_type_is_refused() {
+    fn json_of_wrong_type_is_rejected() {
         for (type_name, json, message) in [
             ("text", "5", "Expected a UTF-8 string, but got a Integer: 5"),
             ("int", "1.5", "Expected an int value, but got a Double: 1.5"),

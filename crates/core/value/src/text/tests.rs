@@ -1,4 +1,4 @@
-//! Values survive their text, in all forms that CQL writes them.
+//! Tests for parsing and formatting values in every text form.
 
 use super::*;
 use crate::strategies;
@@ -24,7 +24,7 @@ fn check_parses(cql_type: Scalar, texts: &[&str], wire: &[u8]) {
     }
 }
 
-fn refusal(cql_type: Scalar, text: &str) -> String {
+fn error_message(cql_type: Scalar, text: &str) -> String {
     match parse_text(cql_type, text) {
         Ok(wire) => format!("accepted as {}", Hex(&wire)),
         Err(InvalidValue(message)) => message,
@@ -95,10 +95,10 @@ fn timestamps_are_read_in_all_forms() {
         "+999999999-01-01",
     ] {
         let message = format!("Unable to parse a date/time from '{text}'");
-        assert_eq!(refusal(Scalar::Timestamp, text), message);
+        assert_eq!(error_message(Scalar::Timestamp, text), message);
     }
     assert_eq!(
-        refusal(Scalar::Timestamp, "9223372036854775808"),
+        error_message(Scalar::Timestamp, "9223372036854775808"),
         "Unable to make long (for date) from: '9223372036854775808'"
     );
 }
@@ -132,7 +132,7 @@ fn dates_are_days_or_numbers() {
         ),
         ("", "Unable to coerce '' to a formatted date (long)"),
     ] {
-        assert_eq!(refusal(Scalar::Date, text), message);
+        assert_eq!(error_message(Scalar::Date, text), message);
     }
 }
 
@@ -159,16 +159,16 @@ fn times_are_of_one_day() {
         "x",
     ] {
         let message = format!("(TimeType) Unable to coerce '{text}' to a formatted time (long)");
-        assert_eq!(refusal(Scalar::Time, text), message);
+        assert_eq!(error_message(Scalar::Time, text), message);
     }
     for text in ["-1", "86400000000000", "99999999999999999999"] {
         let message = format!("Unable to make long (for time) from: '{text}'");
-        assert_eq!(refusal(Scalar::Time, text), message);
+        assert_eq!(error_message(Scalar::Time, text), message);
     }
 }
 
 #[test]
-fn numbers_are_refused_by_name() {
+fn parse_errors_name_the_type() {
     for (cql_type, text, message) in [
         (Scalar::Tinyint, "128", "Unable to make byte from '128'"),
         (Scalar::Tinyint, "", "Unable to make byte from ''"),
@@ -221,7 +221,7 @@ fn numbers_are_refused_by_name() {
             "Unable to make UUID from '123e4567e89b42d3a456426614174000'",
         ),
     ] {
-        assert_eq!(refusal(cql_type, text), message);
+        assert_eq!(error_message(cql_type, text), message);
     }
 }
 
@@ -239,7 +239,7 @@ fn other_values_are_read_as_written() {
 }
 
 #[test]
-fn the_shell_prints_what_people_expect() {
+fn shell_format_prints_readable_values() {
     for (cql_type, text, printed) in [
         (
             Scalar::Timestamp,
@@ -266,7 +266,7 @@ fn the_shell_prints_what_people_expect() {
 }
 
 #[test]
-fn literals_are_quoted_where_cql_wants_it() {
+fn literals_are_quoted_where_cql_requires() {
     for (cql_type, text, literal) in [
         (Scalar::Text, "it's", "'it''s'"),
         (Scalar::Text, "", "''"),
@@ -325,7 +325,7 @@ fn json_has_numbers_strings_and_null() {
     assert_eq!(format_json(Scalar::Int, &[1]), "\"0x01\"");
 }
 
-/// A literal's content: what the parser of statements hands on.
+/// Returns the content of a literal, as the CQL parser passes it on.
 fn content(literal: &str) -> String {
     match literal
         .strip_prefix('\'')
@@ -349,7 +349,7 @@ fn canonical(cql_type: Scalar, wire: &[u8]) -> Vec<u8> {
 
 proptest! {
     #[test]
-    fn what_is_printed_is_read(
+    fn shell_format_round_trips(
         (cql_type, wire) in strategies::any_type()
             .prop_flat_map(|cql_type| (Just(cql_type), strategies::wire(cql_type))),
     ) {

@@ -17,7 +17,8 @@ pub(super) fn seconds_east(name: &str, local_seconds: i64) -> Option<i64> {
         return None;
     }
     let zone = TimeZone::get(region).ok()?;
-    // The lookup ignores case, but `est` is another zone than `EST` is here.
+    // The lookup ignores case, so require an exact match: `est` would find another zone than `EST`
+    // means here.
     if zone.iana_name() != Some(region) {
         return None;
     }

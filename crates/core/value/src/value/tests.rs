@@ -49,7 +49,7 @@ fn the_empty_value_is_none_unless_it_is_text() {
 
 proptest! {
     #[test]
-    fn values_are_of_their_type_and_encode_to_what_they_were(
+    fn decoded_values_keep_their_type_and_round_trip(
         (cql_type, wire) in strategies::any_type()
             .prop_flat_map(|cql_type| (Just(cql_type), strategies::filled(cql_type))),
     ) {

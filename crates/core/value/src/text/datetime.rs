@@ -1,11 +1,11 @@
-//! Dates, times of day and timestamps as text. Without a zone, UTC is meant.
+//! Parses and formats dates, times of day and timestamps. The default time zone is UTC.
 
 use super::zone;
 use crate::time::Civil;
 use crate::time::MILLIS_PER_DAY;
 use std::fmt::Write as _;
 
-/// Reads a text from its start.
+/// A cursor over the unread part of a text.
 struct Scanner<'a> {
     rest: &'a str,
 }
@@ -21,7 +21,7 @@ impl Scanner<'_> {
         }
     }
 
-    /// A number of so many digits.
+    /// Parses a number of `least` to `most` digits.
     fn digits(&mut self, least: usize, most: usize) -> Option<i64> {
         let count = self
             .rest
@@ -84,7 +84,8 @@ impl Scanner<'_> {
     }
 }
 
-/// A whole number, as dates and times may be written instead: digits, perhaps after a `-`.
+/// Whether `text` is an integer with an optional `-`, the numeric form of a date, time or
+/// timestamp.
 pub(crate) fn is_whole_number(text: &str) -> bool {
     let digits = text.strip_prefix('-').unwrap_or(text);
     !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit())
@@ -112,8 +113,8 @@ pub(crate) fn parse_time(text: &str) -> Option<i64> {
     exists.then_some(((hours * 60 + minutes) * 60 + seconds) * 1_000_000_000 + nanos)
 }
 
-/// Milliseconds since 1970 from a date, perhaps a time, perhaps a zone. What is less than a
-/// millisecond is left off.
+/// Parses a date with an optional time and zone into milliseconds since 1970. Digits below a
+/// millisecond are dropped.
 pub(crate) fn parse_timestamp(text: &str) -> Option<i64> {
     let mut scanner = Scanner { rest: text };
     let days = scanner.date(1)?.to_days();
@@ -148,7 +149,7 @@ pub(crate) fn parse_timestamp(text: &str) -> Option<i64> {
             None => scanner.offset().filter(|_| scanner.rest.is_empty())? * 60,
         };
     }
-    // The day that the least timestamp is of begins before it.
+    // Use 128 bits: midnight of the day of the minimum timestamp is below `i64::MIN`.
     let total = i128::from(days) * i128::from(MILLIS_PER_DAY) + i128::from(second * 1_000 + millis);
     i64::try_from(total).ok()
 }
