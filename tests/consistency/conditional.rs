@@ -1,8 +1,8 @@
-//! Conditional writes while nodes are killed and stopped, through both protocols: each happens once or not at all, and
-//! whoever does not know can find out.
+//! Tests lightweight transactions (LWTs) over both protocols while nodes are killed and paused. Each LWT is
+//! applied at most once, and a client can resolve an unknown outcome.
 
 use crate::KEYSPACE;
-use crate::disturb;
+use crate::inject_faults;
 use anyhow::Context;
 use anyhow::ensure;
 use futures_util::future::join_all;
@@ -33,33 +33,33 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 
 const CLIENTS: u64 = 16;
-/// Additions, by all clients together.
-const ADDITIONS: i32 = 4_000;
+/// The total number of increments by all clients.
+const INCREMENTS: i32 = 4_000;
 const NUMBERS: i32 = 4;
-const PATIENCE: Duration = Duration::from_secs(30);
-/// Who wants to insert a row, and how often that is tried.
-const RIVALS: i32 = 50;
+const TIMEOUT: Duration = Duration::from_secs(30);
+/// The number of clients that compete to insert a row, and the number of such races.
+const CONTENDERS: i32 = 50;
 const RACES: i32 = 100;
 
-/// One of the two protocols.
+/// A client of the gRPC or the native protocol.
 #[derive(Clone)]
-enum Asker {
+enum LwtClient {
     Grpc(Client),
     Native(Arc<Session>),
 }
 
-/// What a client knows of a statement.
+/// The outcome of an LWT as the client sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Known {
+enum Outcome {
     Applied,
-    Refused,
-    /// With a ticket, if there is one.
+    NotApplied,
+    /// The outcome is unknown. Holds the ticket for `SETTLE`, if the error had one.
     Unknown(Option<String>),
-    /// Unknown for good: too many replicas were killed since.
-    Forgotten,
+    /// The outcome can no longer be resolved, because too many replicas have been killed since.
+    Unresolvable,
 }
 
-impl Asker {
+impl LwtClient {
     async fn native(cluster: &Cluster, number: u8) -> anyhow::Result<Self> {
         let address = cluster.client_address(number)?;
         let (host, _) = address.rsplit_once(':').context("no port")?;
@@ -67,7 +67,7 @@ impl Asker {
             .consistency(Consistency::Quorum)
             .serial_consistency(Some(SerialConsistency::Serial))
             .build();
-        let session = until("the driver connects", PATIENCE, async || {
+        let session = until("the driver connects", TIMEOUT, async || {
             let builder = SessionBuilder::new().known_node(format!("{host}:9042"));
             let profile = profile.clone().into_handle();
             Ok(builder
@@ -78,19 +78,19 @@ impl Asker {
         Ok(Self::Native(Arc::new(session.await?)))
     }
 
-    async fn decide(&self, cql: &str) -> Known {
+    async fn execute_lwt(&self, cql: &str) -> Outcome {
         match self {
             Self::Grpc(client) => {
                 let options = RequestOptions {
                     operation: Some(Operation::new()),
-                    timeout: Some(PATIENCE),
+                    timeout: Some(TIMEOUT),
                     ..RequestOptions::default()
                 };
                 let done = client.query(Query::new(cql).options(options)).await;
                 match done.as_ref().map(QueryResult::was_applied) {
-                    Ok(Ok(true)) => Known::Applied,
-                    Ok(Ok(false)) => Known::Refused,
-                    _ => Known::Unknown(None),
+                    Ok(Ok(true)) => Outcome::Applied,
+                    Ok(Ok(false)) => Outcome::NotApplied,
+                    _ => Outcome::Unknown(None),
                 }
             }
             Self::Native(session) => match session.query_unpaged(cql, ()).await {
@@ -101,28 +101,28 @@ impl Asker {
                         .and_then(|rows| rows.first_row::<scylla::value::Row>().ok());
                     let first = row.and_then(|row| row.columns.into_iter().next().flatten());
                     match first.and_then(|value| value.as_boolean()) {
-                        Some(true) => Known::Applied,
-                        Some(false) => Known::Refused,
-                        None => Known::Unknown(None),
+                        Some(true) => Outcome::Applied,
+                        Some(false) => Outcome::NotApplied,
+                        None => Outcome::Unknown(None),
                     }
                 }
                 Err(error) => {
-                    let said = error.to_string();
-                    if said.contains("no longer recorded") {
-                        return Known::Forgotten;
+                    let message = error.to_string();
+                    if message.contains("no longer recorded") {
+                        return Outcome::Unresolvable;
                     }
-                    let ticket = said.split_once("SETTLE ").map(|(_, after)| {
+                    let ticket = message.split_once("SETTLE ").map(|(_, after)| {
                         let ticket = after.chars().take_while(char::is_ascii_alphanumeric);
                         ticket.collect()
                     });
-                    Known::Unknown(ticket)
+                    Outcome::Unknown(ticket)
                 }
             },
         }
     }
 }
 
-/// What became of additions, by their names.
+/// The IDs of the increments of one number, by outcome.
 #[derive(Debug, Default)]
 struct Tally {
     applied: BTreeSet<i32>,
@@ -130,7 +130,7 @@ struct Tally {
     unknown: BTreeSet<i32>,
 }
 
-async fn value_of(client: &Client, cql: &str) -> Result<QueryResult, ClientError> {
+async fn serial_read(client: &Client, cql: &str) -> Result<QueryResult, ClientError> {
     let options = RequestOptions {
         consistency: Some(ConsistencyLevel::Serial),
         ..RequestOptions::default()
@@ -138,26 +138,26 @@ async fn value_of(client: &Client, cql: &str) -> Result<QueryResult, ClientError
     client.query(Query::new(cql).options(options)).await
 }
 
-/// Adds one to a number, by comparing and replacing it; notes its own name there.
-async fn add(reader: &Client, asker: &Asker, key: i32, name: i32) -> Option<Known> {
+/// Increments a number by compare-and-set, and records the increment's ID `name` in the same row.
+async fn add(reader: &Client, lwt_client: &LwtClient, key: i32, name: i32) -> Option<Outcome> {
     let cql = format!("SELECT n FROM shop.numbers WHERE k = {key}");
-    let seen: i32 = value_of(reader, &cql).await.ok()?.single().ok()?;
+    let seen: i32 = serial_read(reader, &cql).await.ok()?.single().ok()?;
     let next = seen + 1;
     let cql = format!(
         "UPDATE shop.numbers SET n = {next}, names = names + {{{name}}} WHERE k = {key} IF n = {seen}"
     );
-    let mut known = asker.decide(&cql).await;
-    while let Known::Unknown(Some(ticket)) = &known {
-        match asker.decide(&format!("SETTLE {ticket}")).await {
-            Known::Unknown(_) => tokio::time::sleep(Duration::from_millis(50)).await,
-            settled => known = settled,
+    let mut outcome = lwt_client.execute_lwt(&cql).await;
+    while let Outcome::Unknown(Some(ticket)) = &outcome {
+        match lwt_client.execute_lwt(&format!("SETTLE {ticket}")).await {
+            Outcome::Unknown(_) => tokio::time::sleep(Duration::from_millis(50)).await,
+            settled => outcome = settled,
         }
     }
-    Some(known)
+    Some(outcome)
 }
 
 #[test]
-fn numbers_are_exact_whatever_befalls_the_nodes() -> anyhow::Result<()> {
+fn lwt_increments_are_exact_while_nodes_are_killed_and_paused() -> anyhow::Result<()> {
     let seed = Random::seed();
     let setup = Setup::nodes(3)
         .short_timeouts()
@@ -171,26 +171,26 @@ fn numbers_are_exact_whatever_befalls_the_nodes() -> anyhow::Result<()> {
             let cql = format!("INSERT INTO shop.numbers (k, n) VALUES ({key}, 0)");
             client.execute(&cql, ()).await?;
         }
-        let askers = [
-            Asker::Grpc(client.clone()),
-            Asker::native(cluster, 2).await?,
+        let lwt_clients = [
+            LwtClient::Grpc(client.clone()),
+            LwtClient::native(cluster, 2).await?,
         ];
         let tallies: Arc<[Mutex<Tally>]> = (0..NUMBERS).map(|_| Mutex::default()).collect();
         let names = Arc::new(AtomicI32::new(0));
         let mut clients = JoinSet::new();
         for number in 0..CLIENTS {
-            let asker = askers[number as usize % 2].clone();
+            let lwt_client = lwt_clients[number as usize % 2].clone();
             let (reader, tallies, names) =
                 (client.clone(), Arc::clone(&tallies), Arc::clone(&names));
             let mut random = Random::new(seed.wrapping_add(number));
             clients.spawn(async move {
                 loop {
                     let name = names.fetch_add(1, Ordering::Relaxed);
-                    if name >= ADDITIONS {
+                    if name >= INCREMENTS {
                         return;
                     }
                     let key = i32::try_from(random.below(NUMBERS as u64)).unwrap_or(0);
-                    let Some(known) = add(&reader, &asker, key, name).await else {
+                    let Some(outcome) = add(&reader, &lwt_client, key, name).await else {
                         tokio::time::sleep(Duration::from_millis(10)).await;
                         continue;
                     };
@@ -198,20 +198,20 @@ fn numbers_are_exact_whatever_befalls_the_nodes() -> anyhow::Result<()> {
                         return;
                     };
                     let mut tally = tally.lock().unwrap_or_else(PoisonError::into_inner);
-                    match known {
-                        Known::Applied => tally.applied.insert(name),
-                        Known::Refused => tally.refused.insert(name),
-                        Known::Unknown(_) | Known::Forgotten => tally.unknown.insert(name),
+                    match outcome {
+                        Outcome::Applied => tally.applied.insert(name),
+                        Outcome::NotApplied => tally.refused.insert(name),
+                        Outcome::Unknown(_) | Outcome::Unresolvable => tally.unknown.insert(name),
                     };
                 }
             });
         }
-        disturb(cluster, clients, Random::new(seed)).await?;
+        inject_faults(cluster, clients, Random::new(seed)).await?;
         let (mut applied, mut unknown) = (0, 0);
         for (key, tally) in (0..NUMBERS).zip(tallies.iter()) {
             let cql = format!("SELECT n, names FROM shop.numbers WHERE k = {key}");
-            let found = until("the number is read", PATIENCE, async || {
-                Ok(value_of(&client, &cql).await?)
+            let found = until("the number is read", TIMEOUT, async || {
+                Ok(serial_read(&client, &cql).await?)
             });
             let found = found.await?;
             let row = found.first().context("no row")?;
@@ -238,7 +238,7 @@ fn numbers_are_exact_whatever_befalls_the_nodes() -> anyhow::Result<()> {
             applied += tally.applied.len();
             unknown += tally.unknown.len();
         }
-        eprintln!("{applied} of {ADDITIONS} additions were applied, {unknown} answers were lost");
+        eprintln!("{applied} of {INCREMENTS} additions were applied, {unknown} answers were lost");
         ensure!(applied > 200, "only {applied} additions were applied");
         Ok(())
     })
@@ -246,26 +246,33 @@ fn numbers_are_exact_whatever_befalls_the_nodes() -> anyhow::Result<()> {
 }
 
 #[test]
-fn of_fifty_clients_who_insert_a_row_one_does() -> anyhow::Result<()> {
+fn exactly_one_of_fifty_concurrent_lwt_inserts_is_applied() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(3), async |cluster| {
         let client = cluster.client().await?;
         client.execute(KEYSPACE, ()).await?;
         let create = "CREATE TABLE shop.rows (k int PRIMARY KEY, owner int)";
         client.execute(create, ()).await?;
-        let askers = [Asker::Grpc(client), Asker::native(cluster, 1).await?];
+        let lwt_clients = [
+            LwtClient::Grpc(client),
+            LwtClient::native(cluster, 1).await?,
+        ];
         for race in 0..RACES {
-            let asked = (0..RIVALS)
-                .zip(askers.iter().cycle())
-                .map(async |(rival, asker)| {
+            let inserts = (0..CONTENDERS).zip(lwt_clients.iter().cycle()).map(
+                async |(rival, lwt_client)| {
                     let cql = format!(
                         "INSERT INTO shop.rows (k, owner) VALUES ({race}, {rival}) IF NOT EXISTS"
                     );
-                    asker.decide(&cql).await
-                });
-            let known = join_all(asked).await;
-            let count = |wanted: &Known| known.iter().filter(|known| *known == wanted).count();
-            let counts = (count(&Known::Applied), count(&Known::Refused));
-            ensure!(counts == (1, RIVALS as usize - 1), "race {race}: {known:?}");
+                    lwt_client.execute_lwt(&cql).await
+                },
+            );
+            let outcome = join_all(inserts).await;
+            let count =
+                |wanted: &Outcome| outcome.iter().filter(|outcome| *outcome == wanted).count();
+            let counts = (count(&Outcome::Applied), count(&Outcome::NotApplied));
+            ensure!(
+                counts == (1, CONTENDERS as usize - 1),
+                "race {race}: {outcome:?}"
+            );
         }
         Ok(())
     })

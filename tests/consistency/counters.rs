@@ -1,7 +1,8 @@
-//! Counters while nodes are killed and stopped: what was acknowledged is counted, and nothing is counted twice.
+//! Tests counters while nodes are killed and paused. Every acknowledged increment is counted, and none is
+//! counted twice.
 
 use crate::KEYSPACE;
-use crate::disturb;
+use crate::inject_faults;
 use anyhow::Context;
 use anyhow::ensure;
 use quorate_client::proto::Consistency;
@@ -21,9 +22,9 @@ use tokio::task::JoinSet;
 const CLIENTS: u64 = 16;
 const INCREMENTS: i64 = 10_000;
 const COUNTERS: i32 = 4;
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What became of the increments of one counter.
+/// The number of increments of one counter, by outcome.
 #[derive(Debug, Default)]
 struct Tally {
     acknowledged: AtomicI64,
@@ -61,7 +62,8 @@ fn no_increment_is_lost_or_counted_twice() -> anyhow::Result<()> {
                     let count = if done.is_ok() {
                         &tally.acknowledged
                     } else {
-                        // Whoever waits for a node that is gone learns nothing of it.
+                        // The increment may or may not have been applied. Back off, since the node may be
+                        // down.
                         tokio::time::sleep(Duration::from_millis(5)).await;
                         &tally.unknown
                     };
@@ -69,11 +71,11 @@ fn no_increment_is_lost_or_counted_twice() -> anyhow::Result<()> {
                 }
             });
         }
-        disturb(cluster, clients, Random::new(seed)).await?;
+        inject_faults(cluster, clients, Random::new(seed)).await?;
         let mut all = 0;
         for (key, tally) in (0..COUNTERS).zip(tallies.iter()) {
             let cql = format!("SELECT n FROM shop.counts WHERE k = {key}");
-            let rows = until("the counter is read", PATIENCE, async || {
+            let rows = until("the counter is read", TIMEOUT, async || {
                 Ok(rows_of(nodes[0].execute(&cql, Vec::new(), Consistency::All).await?))
             })
             .await?;

@@ -1,4 +1,4 @@
-//! Writes that a replica missed are kept for it and delivered.
+//! Tests hinted handoff: writes that a replica missed are stored as hints and delivered later.
 
 use crate::KEYSPACE;
 use anyhow::Context;
@@ -37,13 +37,13 @@ async fn write_all(client: &Client) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Waits until no running node of these keeps a hint.
-async fn hints_are_delivered(cluster: &Cluster, keepers: &[u8]) -> anyhow::Result<()> {
+/// Waits until none of the given nodes has a pending hint.
+async fn wait_for_hint_delivery(cluster: &Cluster, coordinators: &[u8]) -> anyhow::Result<()> {
     until(
         "all hints are delivered",
         Duration::from_secs(30),
         async || {
-            for number in keepers {
+            for number in coordinators {
                 let pending = cluster.direct(*number)?.pending_hints().await?;
                 ensure!(pending == 0, "node {number} keeps {pending} hints");
             }
@@ -53,13 +53,17 @@ async fn hints_are_delivered(cluster: &Cluster, keepers: &[u8]) -> anyhow::Resul
     .await
 }
 
-/// Waits until these nodes keep one hint for each write: the last ones may still be on their way to
-/// the disk when the client has its answer.
-async fn hints_are_kept(cluster: &Cluster, keepers: &[u8], count: u64) -> anyhow::Result<()> {
+/// Waits until the given nodes store `count` hints in total. The last hints may reach the disk after the
+/// client has received its response.
+async fn wait_for_stored_hints(
+    cluster: &Cluster,
+    coordinators: &[u8],
+    count: u64,
+) -> anyhow::Result<()> {
     let within = Duration::from_secs(5);
     until("each write leaves one hint", within, async || {
         let mut kept = 0;
-        for number in keepers {
+        for number in coordinators {
             kept += cluster.direct(*number)?.pending_hints().await?;
         }
         ensure!(kept == count, "{kept} hints, expected {count}");
@@ -68,8 +72,8 @@ async fn hints_are_kept(cluster: &Cluster, keepers: &[u8], count: u64) -> anyhow
     .await
 }
 
-/// What a node that is alone holds, at ONE.
-async fn held_by(cluster: &Cluster, number: u8) -> anyhow::Result<Vec<Vec<i64>>> {
+/// Returns the sorted rows of the only running node, read at ONE.
+async fn stored_rows(cluster: &Cluster, number: u8) -> anyhow::Result<Vec<Vec<i64>>> {
     use quorate_client::proto::value::Kind;
     let cql = "SELECT user, count FROM shop.carts";
     let rows = cluster
@@ -97,7 +101,7 @@ fn everything() -> Vec<Vec<i64>> {
 }
 
 #[test]
-fn a_node_that_was_down_holds_every_write_after_its_return() -> anyhow::Result<()> {
+fn hints_deliver_every_write_that_a_node_missed() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(3), async |cluster| {
         let client = cluster.client().await?;
         client.execute(KEYSPACE, ()).await?;
@@ -106,20 +110,20 @@ fn a_node_that_was_down_holds_every_write_after_its_return() -> anyhow::Result<(
         cluster.kill(3)?;
         cluster.settle().await?;
         write_all(&client).await?;
-        hints_are_kept(cluster, &[1, 2], u64::try_from(WRITES)?).await?;
+        wait_for_stored_hints(cluster, &[1, 2], u64::try_from(WRITES)?).await?;
 
         cluster.start(3)?;
         cluster.settle().await?;
-        hints_are_delivered(cluster, &[1, 2]).await?;
+        wait_for_hint_delivery(cluster, &[1, 2]).await?;
         cluster.kill(1)?;
         cluster.kill(2)?;
-        assert_eq!(held_by(cluster, 3).await?, everything());
+        assert_eq!(stored_rows(cluster, 3).await?, everything());
         Ok(())
     })
 }
 
 #[test]
-fn hints_survive_the_death_of_the_node_that_keeps_them() -> anyhow::Result<()> {
+fn hints_survive_a_coordinator_crash() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(3), async |cluster| {
         let client = cluster.client().await?;
         client.execute(KEYSPACE, ()).await?;
@@ -127,53 +131,53 @@ fn hints_survive_the_death_of_the_node_that_keeps_them() -> anyhow::Result<()> {
         client.execute(table, ()).await?;
         cluster.kill(3)?;
         cluster.settle().await?;
-        let keeper = cluster.direct(1)?;
+        let coordinator = cluster.direct(1)?;
         for user in 0..50 {
             let cql = "INSERT INTO shop.carts (user, count) VALUES (?, 1)";
-            keeper
+            coordinator
                 .execute(cql, vec![integer(user)], Consistency::Quorum)
                 .await?;
         }
-        hints_are_kept(cluster, &[1], 50).await?;
+        wait_for_stored_hints(cluster, &[1], 50).await?;
         cluster.kill(1)?;
         cluster.start(1)?;
         cluster.start(3)?;
         cluster.settle().await?;
-        hints_are_delivered(cluster, &[1, 2]).await?;
+        wait_for_hint_delivery(cluster, &[1, 2]).await?;
         cluster.kill(1)?;
         cluster.kill(2)?;
-        assert_eq!(held_by(cluster, 3).await?.len(), 50);
+        assert_eq!(stored_rows(cluster, 3).await?.len(), 50);
         Ok(())
     })
 }
 
 #[test]
-fn a_write_that_no_replica_can_take_does_not_hold_up_the_hints_behind_it() -> anyhow::Result<()> {
+fn oversized_write_does_not_block_later_hints() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(3), async |cluster| {
         let client = cluster.client().await?;
         client.execute(KEYSPACE, ()).await?;
         let table = "CREATE TABLE shop.carts (user int PRIMARY KEY, count int, note text)";
         client.execute(table, ()).await?;
-        let keeper = cluster.direct(1)?;
+        let coordinator = cluster.direct(1)?;
         let huge = "INSERT INTO shop.carts (user, note) VALUES (?, ?)";
         let values = vec![integer(1), text("x".repeat(20 << 20))];
-        let refused = keeper.execute(huge, values, Consistency::Quorum).await;
+        let refused = coordinator.execute(huge, values, Consistency::Quorum).await;
         ensure!(refused.is_err(), "20 MiB were written");
 
         cluster.kill(3)?;
         cluster.settle().await?;
         for user in 0..50 {
             let cql = "INSERT INTO shop.carts (user, count) VALUES (?, 1)";
-            keeper
+            coordinator
                 .execute(cql, vec![integer(user)], Consistency::Quorum)
                 .await?;
         }
         cluster.start(3)?;
         cluster.settle().await?;
-        hints_are_delivered(cluster, &[1, 2]).await?;
+        wait_for_hint_delivery(cluster, &[1, 2]).await?;
         cluster.kill(1)?;
         cluster.kill(2)?;
-        assert_eq!(held_by(cluster, 3).await?.len(), 50);
+        assert_eq!(stored_rows(cluster, 3).await?.len(), 50);
         Ok(())
     })
 }

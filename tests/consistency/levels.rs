@@ -1,4 +1,4 @@
-//! What each level says with one node down, and with two.
+//! Tests each consistency level with one and with two nodes down.
 
 use crate::KEYSPACE;
 use anyhow::ensure;
@@ -29,8 +29,8 @@ async fn set_up(cluster: &mut Cluster) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Writes and reads back through one node.
-async fn works(node: &Direct, level: Consistency, count: i32) -> anyhow::Result<()> {
+/// Writes a value through one node and reads it back.
+async fn write_and_read(node: &Direct, level: Consistency, count: i32) -> anyhow::Result<()> {
     let values = vec![integer(1), integer(count)];
     node.execute(INSERT, values, level).await?;
     let answer = node.execute(SELECT, vec![integer(1)], level).await?;
@@ -38,17 +38,18 @@ async fn works(node: &Direct, level: Consistency, count: i32) -> anyhow::Result<
     Ok(())
 }
 
-/// The numbers with which a write and a read are refused, each within a second.
+/// Checks that a write and a read each fail within a second, and returns their error codes and replica
+/// counts.
 async fn refusals(
     node: &Direct,
     level: Consistency,
 ) -> anyhow::Result<[Option<(u32, u32, u32)>; 2]> {
-    let write = refused_at_once(node, INSERT, vec![integer(1), integer(99)], level).await?;
-    let read = refused_at_once(node, SELECT, vec![integer(1)], level).await?;
+    let write = expect_fast_failure(node, INSERT, vec![integer(1), integer(99)], level).await?;
+    let read = expect_fast_failure(node, SELECT, vec![integer(1)], level).await?;
     Ok([write.numbers(), read.numbers()])
 }
 
-async fn refused_at_once(
+async fn expect_fast_failure(
     node: &Direct,
     cql: &str,
     values: Vec<quorate_client::proto::Value>,
@@ -65,7 +66,7 @@ async fn refused_at_once(
 }
 
 #[test]
-fn an_explanation_has_rows_and_carries_the_statement_out() -> anyhow::Result<()> {
+fn explain_consistency_executes_the_statement_and_returns_a_report() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(3), async |cluster| {
         set_up(cluster).await?;
         let client = cluster.client().await?;
@@ -77,13 +78,13 @@ fn an_explanation_has_rows_and_carries_the_statement_out() -> anyhow::Result<()>
             let lines =
                 lines.map(|row| Ok((row.get::<String>("name")?, row.get::<String>("value")?)));
             let lines: Vec<_> = lines.collect::<Result<_, quorate_client::ClientError>>()?;
-            let says = |name: &str, words: &str| {
+            let has_row = |name: &str, words: &str| {
                 let mut lines = lines.iter();
                 lines.any(|(one, value)| one == name && value.contains(words))
             };
-            ensure!(says("outcome", outcome), "{lines:?}");
-            ensure!(says("consistency", "QUORUM: 2 of 2"), "{lines:?}");
-            ensure!(says("guarantee", "2 of 3 replicas"), "{lines:?}");
+            ensure!(has_row("outcome", outcome), "{lines:?}");
+            ensure!(has_row("consistency", "QUORUM: 2 of 2"), "{lines:?}");
+            ensure!(has_row("guarantee", "2 of 3 replicas"), "{lines:?}");
             let replicas = lines.iter().filter(|(name, _)| name == "replica").count();
             ensure!(replicas == 3, "{lines:?}");
         }
@@ -92,7 +93,7 @@ fn an_explanation_has_rows_and_carries_the_statement_out() -> anyhow::Result<()>
 }
 
 #[test]
-fn the_driver_gives_unavailable_as_a_type_with_its_numbers() -> anyhow::Result<()> {
+fn driver_returns_typed_unavailable_error_with_replica_counts() -> anyhow::Result<()> {
     use quorate_client::ClientError;
     use quorate_client::ConsistencyLevel;
     use quorate_client::Query;
@@ -126,14 +127,14 @@ mod real_time {
     use super::*;
 
     #[test]
-    fn a_level_that_cannot_be_reached_is_refused_at_once_with_its_numbers() -> anyhow::Result<()> {
+    fn unreachable_consistency_level_fails_fast_with_replica_counts() -> anyhow::Result<()> {
         with_cluster(Setup::nodes(3), async |cluster| {
             set_up(cluster).await?;
             cluster.kill(3)?;
             cluster.settle().await?;
             for number in [1, 2] {
                 let node = cluster.direct(number)?;
-                works(&node, Consistency::Quorum, i32::from(number)).await?;
+                write_and_read(&node, Consistency::Quorum, i32::from(number)).await?;
                 let refusals = refusals(&node, Consistency::All).await?;
                 assert_eq!(
                     refusals,
@@ -144,7 +145,7 @@ mod real_time {
             cluster.kill(2)?;
             cluster.settle().await?;
             let node = cluster.direct(1)?;
-            works(&node, Consistency::One, 7).await?;
+            write_and_read(&node, Consistency::One, 7).await?;
             let quorum = refusals(&node, Consistency::Quorum).await?;
             assert_eq!(quorum, [Some((UNAVAILABLE, 2, 1)); 2]);
             let all = refusals(&node, Consistency::All).await?;
@@ -154,15 +155,15 @@ mod real_time {
     }
 
     #[test]
-    fn a_quorum_survives_the_moment_in_which_a_node_dies() -> anyhow::Result<()> {
+    fn quorum_requests_succeed_before_a_crash_is_detected() -> anyhow::Result<()> {
         with_cluster(Setup::nodes(3).short_timeouts(), async |cluster| {
             set_up(cluster).await?;
             let node = cluster.direct(1)?;
-            works(&node, Consistency::All, 1).await?;
+            write_and_read(&node, Consistency::All, 1).await?;
             cluster.kill(3)?;
-            // Nobody has noticed yet.
+            // The failure detector has not marked node 3 down yet.
             for count in 2..50 {
-                works(&node, Consistency::Quorum, count).await?;
+                write_and_read(&node, Consistency::Quorum, count).await?;
             }
             Ok(())
         })

@@ -1,5 +1,5 @@
-//! The promise: a consistency level is delivered or refused, and replicas that missed something
-//! get it.
+//! Consistency tests: a request either achieves its consistency level or fails, and replicas that missed
+//! writes receive them later.
 
 mod conditional;
 mod counters;
@@ -14,12 +14,12 @@ use quorate_tests::Random;
 use std::time::Duration;
 use tokio::task::JoinSet;
 
-/// Three replicas of everything.
+/// A keyspace with replication factor 3.
 const KEYSPACE: &str =
     "CREATE KEYSPACE shop WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}";
 
-/// Kills and stops one node of three after the other, until all clients are through.
-async fn disturb(
+/// Repeatedly kills or pauses one of three nodes at random, until all clients have finished.
+async fn inject_faults(
     cluster: &mut Cluster,
     mut clients: JoinSet<()>,
     mut random: Random,

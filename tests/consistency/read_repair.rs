@@ -1,4 +1,4 @@
-//! A replica that missed writes gets what is read, and nothing else.
+//! Tests read repair: a stale replica receives exactly the rows that were read.
 
 use crate::KEYSPACE;
 use anyhow::ensure;
@@ -29,7 +29,7 @@ fn shown(rows: &[Vec<Value>]) -> Vec<String> {
 }
 
 #[test]
-fn a_quorum_scan_repairs_exactly_what_it_read() -> anyhow::Result<()> {
+fn quorum_scan_repairs_only_the_rows_that_it_read() -> anyhow::Result<()> {
     with_cluster(
         Setup::nodes(3).set("hinted_handoff=false"),
         async |cluster| {
@@ -58,7 +58,7 @@ fn a_quorum_scan_repairs_exactly_what_it_read() -> anyhow::Result<()> {
                 "node 3 has missed everything"
             );
 
-            // Without node 1, each quorum is of the whole node 2 and the empty node 3.
+            // Without node 1, every quorum consists of the up-to-date node 2 and the empty node 3.
             cluster.kill(1)?;
             cluster.settle().await?;
             let options = Options {

@@ -1,4 +1,4 @@
-//! What a replica has missed comes to it without anybody reading it.
+//! Tests anti-entropy repair, which delivers missed writes without a read, and the purging of tombstones.
 
 use anyhow::Context;
 use anyhow::ensure;
@@ -39,14 +39,17 @@ fn a_replica_that_missed_writes_has_them_after_repair() -> anyhow::Result<()> {
             }
             cluster.start(3)?;
             cluster.settle().await?;
-            let said = cluster
+            let output = cluster
                 .admin(2, &["repair", "shop", "--output", "json"])
                 .await?;
-            ensure!(said.contains(r#""incomplete":0,"failed":0"#), "{said}");
-            ensure!(said.contains(&format!(r#""partitions":{ROWS}"#)), "{said}");
+            ensure!(output.contains(r#""incomplete":0,"failed":0"#), "{output}");
+            ensure!(
+                output.contains(&format!(r#""partitions":{ROWS}"#)),
+                "{output}"
+            );
             let again = cluster.admin(1, &["repair", "shop.carts"]).await?;
             ensure!(again.contains(" 0 partitions"), "{again}");
-            // Nobody else can tell it now.
+            // Stop the other replicas, so that the rows can only come from node 3.
             cluster.kill(1)?;
             cluster.kill(2)?;
             let select = "SELECT user FROM shop.carts";
@@ -60,7 +63,7 @@ fn a_replica_that_missed_writes_has_them_after_repair() -> anyhow::Result<()> {
     )
 }
 
-/// Asks for a statement with each key, many at once.
+/// Executes a statement concurrently for each key below `keys`.
 async fn for_each_key(cluster: &Cluster, keys: i32, statement: &str) -> anyhow::Result<()> {
     let node = cluster.direct(1)?;
     let asked = (0..keys).map(|key| {
@@ -73,23 +76,22 @@ async fn for_each_key(cluster: &Cluster, keys: i32, statement: &str) -> anyhow::
 }
 
 async fn purged(cluster: &Cluster, number: u8) -> anyhow::Result<u64> {
-    let said = cluster.admin(number, &["compact", "shop", "--output", "json"]);
-    let said: serde_json::Value = serde_json::from_str(&said.await?)?;
-    let purged = said
+    let output = cluster.admin(number, &["compact", "shop", "--output", "json"]);
+    let output: serde_json::Value = serde_json::from_str(&output.await?)?;
+    let purged = output
         .get("entries_purged")
         .and_then(serde_json::Value::as_u64);
     purged.context("a number")
 }
 
 #[test]
-fn no_deleted_row_comes_back_with_a_node_that_was_away_for_longer_than_gc_grace()
--> anyhow::Result<()> {
+fn deleted_rows_are_not_resurrected_after_an_outage_longer_than_gc_grace() -> anyhow::Result<()> {
     deleted_rows_stay_deleted(2_000)
 }
 
 #[test]
 #[ignore = "release tier: process"]
-fn none_of_100000_deleted_rows_comes_back_after_gc_grace() -> anyhow::Result<()> {
+fn none_of_100000_deleted_rows_is_resurrected_after_gc_grace() -> anyhow::Result<()> {
     deleted_rows_stay_deleted(100_000)
 }
 
@@ -130,7 +132,8 @@ fn deleted_rows_stay_deleted(deleted: i32) -> anyhow::Result<()> {
         let select = "SELECT user FROM shop.carts";
         let back = async |level| {
             let node = cluster.direct(3)?;
-            // It passes all that was deleted, and may run out of time on a busy machine. The first answer counts.
+            // The scan reads every tombstone and may time out on a busy machine. The first successful result
+            // is used.
             let read = async || Ok(node.every_row(select, level, 1_000).await?.len());
             until(select, Duration::from_mins(5), read).await
         };
@@ -140,7 +143,7 @@ fn deleted_rows_stay_deleted(deleted: i32) -> anyhow::Result<()> {
         for number in 1..=3 {
             let mut total = 0;
             until("the tombstones are purged", 3 * PURGE_DELAY, async || {
-                // Each look is a compaction, so do not look often.
+                // Each attempt runs a compaction, so poll slowly.
                 tokio::time::sleep(Duration::from_secs(1)).await;
                 total += purged(cluster, number).await?;
                 ensure!(total >= deleted as u64, "node {number} purged {total}");

@@ -1,4 +1,4 @@
-//! A materialized view shows the rows of its base, all of them and no others, or says why it cannot.
+//! Tests materialized views: a read returns exactly the rows of the base table, or fails with a reason.
 
 use anyhow::ensure;
 use quorate_client::proto::Consistency;
@@ -17,7 +17,7 @@ const SCHEMA: [&str; 2] = [
 const VIEW: &str = "CREATE MATERIALIZED VIEW shop.by_status AS SELECT * FROM shop.orders \
     WHERE status IS NOT NULL AND id IS NOT NULL PRIMARY KEY (status, id)";
 const SET: &str = "UPDATE shop.orders SET status = ? WHERE id = ?";
-const PATIENCE: Duration = Duration::from_mins(1);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 async fn run(node: &Direct, cql: &str) -> anyhow::Result<()> {
     node.execute(cql, Vec::new(), Consistency::Quorum).await?;
@@ -38,14 +38,14 @@ async fn count(node: &Direct, rest: &str, level: Consistency) -> anyhow::Result<
 }
 
 #[test]
-fn a_view_is_built_through_crashes_and_refuses_reads_until_it_is() -> anyhow::Result<()> {
+fn view_build_survives_crashes_and_reads_fail_until_it_completes() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(3), async |cluster| {
         let node = cluster.direct(1)?;
         for cql in SCHEMA {
             run(&node, cql).await?;
         }
         set(&node, "open", 0..300).await?;
-        // Rows that the third node lacks, and hints that have no pointers.
+        // Write rows that node 3 misses. Their hints predate the view, so they contain no view entries.
         cluster.kill(3)?;
         cluster.settle().await?;
         set(&node, "open", 300..320).await?;
@@ -62,7 +62,7 @@ fn a_view_is_built_through_crashes_and_refuses_reads_until_it_is() -> anyhow::Re
         for number in 1..=3 {
             let node = cluster.direct(number)?;
             let open = async || count(&node, "WHERE status = 'open'", Consistency::Quorum).await;
-            let open = until("the view is built", PATIENCE, open).await?;
+            let open = until("the view is built", TIMEOUT, open).await?;
             let paid = count(&node, "WHERE status = 'paid'", Consistency::Quorum).await?;
             ensure!((open, paid) == (270, 50), "{open} open, {paid} paid");
             let built = "SELECT view_name FROM system.built_views";
@@ -73,8 +73,7 @@ fn a_view_is_built_through_crashes_and_refuses_reads_until_it_is() -> anyhow::Re
 }
 
 #[test]
-fn a_view_follows_batches_conditions_and_truncation_and_its_end_fails_no_write()
--> anyhow::Result<()> {
+fn view_follows_batches_lwts_and_truncate_and_dropping_it_fails_no_write() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(3), async |cluster| {
         let (node, other) = (cluster.direct(1)?, cluster.direct(2)?);
         for cql in SCHEMA.into_iter().chain([
@@ -87,7 +86,7 @@ fn a_view_follows_batches_conditions_and_truncation_and_its_end_fails_no_write()
             run(&node, cql).await?;
         }
         let open = async || count(&other, "WHERE status = 'open'", Consistency::Quorum).await;
-        ensure!(until("the view is built", PATIENCE, open).await? == 2);
+        ensure!(until("the view is built", TIMEOUT, open).await? == 2);
         ensure!(count(&other, "WHERE status = 'paid'", Consistency::Serial).await? == 1);
         ensure!(count(&other, "", Consistency::All).await? == 4);
 
@@ -102,7 +101,7 @@ fn a_view_follows_batches_conditions_and_truncation_and_its_end_fails_no_write()
         run(&node, "TRUNCATE shop.orders").await?;
         ensure!(count(&other, "", Consistency::All).await? == 0);
 
-        // Views come and go under a writer.
+        // Drop and recreate the view during writes.
         let changes = async {
             for _ in 0..5 {
                 run(&node, "DROP MATERIALIZED VIEW shop.by_status").await?;
@@ -113,7 +112,7 @@ fn a_view_follows_batches_conditions_and_truncation_and_its_end_fails_no_write()
         let writes = (0..4).map(|part| set(&other, "late", part * 100..(part + 1) * 100));
         tokio::try_join!(changes, futures_util::future::try_join_all(writes))?;
         let late = async || count(&node, "WHERE status = 'late'", Consistency::Quorum).await;
-        ensure!(until("the view is built", PATIENCE, late).await? == 400);
+        ensure!(until("the view is built", TIMEOUT, late).await? == 400);
         run(&node, "DROP KEYSPACE shop").await
     })
 }

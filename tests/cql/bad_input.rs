@@ -1,4 +1,4 @@
-//! Everything that a client can get wrong is refused with the right code, and the node goes on.
+//! Tests invalid client input: each request fails with the correct error code, and the node keeps serving.
 
 use anyhow::Context;
 use anyhow::ensure;
@@ -39,7 +39,7 @@ const UNPREPARED: u32 = 0x2500;
 const INSERT: &str = "INSERT INTO shop.carts (user, item, count, note) VALUES (?, ?, ?, ?)";
 const SELECT: &str = "SELECT * FROM shop.carts WHERE user = 1";
 
-/// A statement, the code it is refused with, and a part of the message.
+/// Invalid statements, each with its expected error code and a part of the expected message.
 const STATEMENTS: [(&str, u32, &str); 47] = [
     ("", SYNTAX, ""),
     (";", SYNTAX, ""),
@@ -206,8 +206,8 @@ const STATEMENTS: [(&str, u32, &str); 47] = [
     ("DROP KEYSPACE system", UNAUTHORIZED, "system"),
 ];
 
-/// What CQL has and this version has not: named, not half done.
-const NOT_YET: [&str; 2] = [
+/// Statements that this version does not support. They must be rejected, not partly executed.
+const UNSUPPORTED: [&str; 2] = [
     "CREATE TABLE shop.lists (user int PRIMARY KEY, items list<list<int>>)",
     "CREATE TRIGGER audit ON shop.carts USING 'Audit'",
 ];
@@ -235,8 +235,8 @@ async fn execute(
     node.execute(cql, values, proto::Consistency::Quorum).await
 }
 
-/// The node is the same process, has not panicked, and answers.
-async fn goes_on(cluster: &mut Cluster) -> anyhow::Result<()> {
+/// Checks that the node has neither exited nor panicked, and still returns its rows.
+async fn check_still_serving(cluster: &mut Cluster) -> anyhow::Result<()> {
     cluster.settle().await?;
     let log = cluster.log(1)?;
     let panic = log.lines().find(|line| line.contains("panicked at"));
@@ -246,7 +246,7 @@ async fn goes_on(cluster: &mut Cluster) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// What is wrong with a refusal; `None` when it is as expected.
+/// Describes how `outcome` differs from the expected error, or returns `None` if it matches.
 fn problem(
     outcome: Result<proto::ExecuteResponse, Refusal>,
     code: u32,
@@ -264,7 +264,7 @@ fn problem(
     }
 }
 
-fn none_of(problems: &[String]) {
+fn assert_no_problems(problems: &[String]) {
     assert!(
         problems.is_empty(),
         "{} problems:\n{}",
@@ -274,7 +274,7 @@ fn none_of(problems: &[String]) {
 }
 
 #[test]
-fn statements_that_mean_nothing_are_refused_with_their_code() -> anyhow::Result<()> {
+fn invalid_statements_fail_with_the_correct_code() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(1), async |cluster| {
         let node = set_up(cluster).await?;
         let mut problems = Vec::new();
@@ -282,17 +282,17 @@ fn statements_that_mean_nothing_are_refused_with_their_code() -> anyhow::Result<
             let wrong = problem(execute(&node, cql, Vec::new()).await, code, part);
             problems.extend(wrong.map(|wrong| format!("{cql:?} {wrong}")));
         }
-        for cql in NOT_YET {
+        for cql in UNSUPPORTED {
             let wrong = problem(execute(&node, cql, Vec::new()).await, INVALID, "");
             problems.extend(wrong.map(|wrong| format!("{cql:?} {wrong}")));
         }
-        none_of(&problems);
-        goes_on(cluster).await
+        assert_no_problems(&problems);
+        check_still_serving(cluster).await
     })
 }
 
 #[test]
-fn statements_without_end_do_not_exhaust_the_node() -> anyhow::Result<()> {
+fn deeply_nested_and_huge_statements_are_rejected() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(1), async |cluster| {
         let node = set_up(cluster).await?;
         let deep = 50_000;
@@ -343,20 +343,20 @@ fn statements_without_end_do_not_exhaust_the_node() -> anyhow::Result<()> {
                 .await
                 .with_context(|| format!("after {shown}…"))?;
         }
-        none_of(&problems);
-        // Long, and right.
+        assert_no_problems(&problems);
+        // A long but valid statement succeeds.
         let many: Vec<String> = (0..20_000).map(|user| user.to_string()).collect();
         let cql = format!(
             "SELECT * FROM shop.carts WHERE user = 1 AND item IN ({})",
             many.join(", ")
         );
         assert_eq!(rows_of(execute(&node, &cql, Vec::new()).await?).len(), 3);
-        goes_on(cluster).await
+        check_still_serving(cluster).await
     })
 }
 
 #[test]
-fn values_that_do_not_fit_are_refused_with_their_code() -> anyhow::Result<()> {
+fn invalid_bind_values_fail_with_the_correct_code() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(1), async |cluster| {
         let node = set_up(cluster).await?;
         let null = proto::Value::default;
@@ -437,7 +437,7 @@ fn values_that_do_not_fit_are_refused_with_their_code() -> anyhow::Result<()> {
         let rows =
             rows_of(execute(&node, "SELECT * FROM shop.carts WHERE user = 7", Vec::new()).await?);
         assert_eq!(rows.len(), 0, "something of what was refused was written");
-        // More than a message may have: gRPC itself refuses it.
+        // The gRPC layer itself rejects a message above the size limit.
         let values = vec![
             integer(7),
             integer(1),
@@ -448,13 +448,13 @@ fn values_that_do_not_fit_are_refused_with_their_code() -> anyhow::Result<()> {
         if refusal.detail.is_some() {
             problems.push(format!("a message of 80 MiB got {refusal}"));
         }
-        none_of(&problems);
-        goes_on(cluster).await
+        assert_no_problems(&problems);
+        check_still_serving(cluster).await
     })
 }
 
 #[test]
-fn requests_that_no_driver_would_send_are_refused_with_their_code() -> anyhow::Result<()> {
+fn malformed_requests_fail_with_the_correct_code() -> anyhow::Result<()> {
     use proto::execute_request::Statement;
     with_cluster(Setup::nodes(1), async |cluster| {
         let node = set_up(cluster).await?;
@@ -530,8 +530,8 @@ fn requests_that_no_driver_would_send_are_refused_with_their_code() -> anyhow::R
             problems.extend(wrong.map(|wrong| format!("case {number}, {request:?}: {wrong}")));
         }
         problems.extend(batches(&node).await);
-        none_of(&problems);
-        goes_on(cluster).await
+        assert_no_problems(&problems);
+        check_still_serving(cluster).await
     })
 }
 
@@ -627,12 +627,12 @@ fn paging_state_that_is_corrupt_or_does_not_fit_the_table_is_refused() -> anyhow
             PROTOCOL,
             "Invalid value for the paging state",
         ));
-        none_of(&problems);
-        goes_on(cluster).await
+        assert_no_problems(&problems);
+        check_still_serving(cluster).await
     })
 }
 
-/// Messages as bytes.
+/// A gRPC codec that passes messages through as raw bytes.
 #[derive(Debug, Clone, Copy, Default)]
 struct Raw;
 
@@ -670,7 +670,7 @@ impl Decoder for Raw {
     }
 }
 
-/// Sends bytes as the one message of a call; the answer only has to come.
+/// Sends `bytes` as the only message of a call. Any response is accepted unless the connection breaks.
 async fn send_raw(node: &Direct, path: &'static str, bytes: Bytes) -> anyhow::Result<()> {
     let mut grpc = tonic::client::Grpc::new(node.channel.clone());
     grpc.ready().await?;
@@ -701,7 +701,7 @@ fn mangled(message: &[u8], random: &mut Random) -> anyhow::Result<Bytes> {
 }
 
 #[test]
-fn bytes_that_are_no_message_do_no_harm() -> anyhow::Result<()> {
+fn corrupt_protobuf_messages_do_not_crash_the_node() -> anyhow::Result<()> {
     let seed = Random::seed();
     let mut random = Random::new(seed);
     with_cluster(Setup::nodes(1), async |cluster| {
@@ -729,12 +729,12 @@ fn bytes_that_are_no_message_do_no_harm() -> anyhow::Result<()> {
             let bytes = mangled(&session, &mut random)?;
             send_raw(&node, "/quorate.v1.Quorate/Session", bytes).await?;
         }
-        goes_on(cluster).await
+        check_still_serving(cluster).await
     })
 }
 
 #[test]
-fn noise_on_either_port_does_no_harm() -> anyhow::Result<()> {
+fn random_bytes_on_client_and_internode_ports_do_not_crash_the_node() -> anyhow::Result<()> {
     let seed = Random::seed();
     let mut random = Random::new(seed);
     with_cluster(Setup::nodes(1), async |cluster| {
@@ -749,11 +749,11 @@ fn noise_on_either_port_does_no_harm() -> anyhow::Result<()> {
                 };
                 noise.extend((0..random.below(4_000)).map(|_| random.number().to_le_bytes()[0]));
                 let mut stream = std::net::TcpStream::connect(&address)?;
-                // The node may hang up while we still speak.
+                // The node may close the connection during the write.
                 let _ = stream.write_all(&noise);
             }
         }
-        // Calls of the nodes' own service with messages that are none.
+        // Call the internode service with invalid messages.
         let internode = Direct::new(&cluster.internode_address(1)?, Access::default())?;
         for _ in 0..100 {
             let bytes: Vec<u8> = (0..random.below(300))
@@ -761,11 +761,11 @@ fn noise_on_either_port_does_no_harm() -> anyhow::Result<()> {
                 .collect();
             let path = "/quorate.internode.v1.Internode/Exchange";
             let call = send_raw(&internode, path, bytes.into());
-            // A peer that talks nonsense may be hung up on, or left waiting for the end of the stream.
+            // The node may close the connection, or wait for the end of the stream.
             let _ = tokio::time::timeout(Duration::from_secs(1), call).await;
         }
         until("the node goes on", Duration::from_secs(20), async || {
-            goes_on(cluster).await
+            check_still_serving(cluster).await
         })
         .await
     })

@@ -1,4 +1,5 @@
-//! User functions in real nodes: modules are run, by those who may, and harm nobody.
+//! Tests user-defined functions (UDFs) on real nodes: execution, permissions and isolation from other
+//! requests.
 
 use anyhow::Context as _;
 use base64::Engine as _;
@@ -29,7 +30,8 @@ const TABLE: &str = "CREATE TABLE shop.t (k int, c int, v int, PRIMARY KEY (k, c
 const ADDS: &str = "(i32.add (local.get $a) (local.get $b))";
 const MULTIPLIES: &str = "(i32.mul (local.get $a) (local.get $b))";
 
-/// The statement that makes `shop.f(a int, b int)` of some instructions.
+/// Returns a statement that creates `shop.f(a int, b int)` with the WebAssembly instructions `code` as its
+/// body.
 fn function(code: &str) -> anyhow::Result<String> {
     let module = wat::parse_str(format!(
         r#"(module (memory (export "memory") 1)
@@ -56,15 +58,17 @@ async fn session(cluster: &Cluster, role: &str, password: &str) -> anyhow::Resul
 
 #[track_caller]
 fn is_refused<T, E: std::fmt::Display>(answer: Result<T, E>, why: &str) {
-    let said = answer.err().map(|error| error.to_string());
+    let message = answer.err().map(|error| error.to_string());
     assert!(
-        said.as_ref().is_some_and(|said| said.contains(why)),
-        "{said:?}"
+        message
+            .as_ref()
+            .is_some_and(|message| message.contains(why)),
+        "{message:?}"
     );
 }
 
 #[test]
-fn functions_run_on_the_node_that_is_asked_also_after_a_restart() -> anyhow::Result<()> {
+fn functions_run_on_the_coordinator_and_survive_a_restart() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(2).set(ENABLED), async |cluster| {
         let client = cluster.client().await?;
         client.execute(KEYSPACE, ()).await?;
@@ -79,7 +83,7 @@ fn functions_run_on_the_node_that_is_asked_also_after_a_restart() -> anyhow::Res
         let listed = "SELECT initcond FROM system_schema.aggregates WHERE keyspace_name = 'shop'";
         assert_eq!(client.execute(listed, ()).await?.single::<String>()?, "0");
 
-        // The second node has none: it keeps them, and is the home of conditional writes that call them.
+        // Disable UDFs on node 2. It still stores their definitions, and leads LWTs that call them.
         cluster.kill_all()?;
         cluster.set(2, "user_functions=false")?;
         cluster.start(1)?;
@@ -111,7 +115,7 @@ fn functions_run_on_the_node_that_is_asked_also_after_a_restart() -> anyhow::Res
 }
 
 #[test]
-fn a_named_write_happens_once_whatever_its_functions_give_the_second_time() -> anyhow::Result<()> {
+fn retried_lwt_applies_once_although_its_function_was_replaced() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(1).set(ENABLED), async |cluster| {
         let client = cluster.client().await?;
         client.execute(KEYSPACE, ()).await?;
@@ -143,7 +147,7 @@ fn a_named_write_happens_once_whatever_its_functions_give_the_second_time() -> a
 }
 
 #[test]
-fn a_driver_calls_what_it_may_and_what_is_there_now() -> anyhow::Result<()> {
+fn prepared_calls_use_current_permissions_and_function_definition() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(1).with_roles().set(ENABLED), async |cluster| {
         let root = session(cluster, SUPERUSER, SUPERUSER_PASSWORD).await?;
         for text in [
@@ -193,7 +197,7 @@ fn a_driver_calls_what_it_may_and_what_is_there_now() -> anyhow::Result<()> {
 }
 
 #[test]
-fn functions_that_never_end_fail_and_keep_nobody_waiting() -> anyhow::Result<()> {
+fn endless_functions_fail_without_blocking_other_requests() -> anyhow::Result<()> {
     let setup = Setup::nodes(1).set(ENABLED).set("worker_threads=1");
     with_cluster(setup, async |cluster| {
         let client = cluster.client().await?;
@@ -213,7 +217,8 @@ fn functions_that_never_end_fail_and_keep_nobody_waiting() -> anyhow::Result<()>
         let endless = "SELECT f(v, v) FROM shop.t WHERE k = 1";
         is_refused(ask(endless).await, "instruction limit for one call");
 
-        // On the thread of requests, the plain ones would get one answer for each round of all the others.
+        // If functions ran on the request thread, only one plain request would complete per round of function
+        // calls.
         let (failed, mut plain) = (Cell::new(0), 0);
         let flood = join_all((0..16).map(async |_| {
             assert!(ask(endless).await.is_err());
@@ -221,7 +226,7 @@ fn functions_that_never_end_fail_and_keep_nobody_waiting() -> anyhow::Result<()>
         }));
         let meanwhile = async {
             while failed.get() < 16 {
-                // It waits for no disk.
+                // This read needs no disk I/O.
                 ask("SELECT v FROM shop.t WHERE k = 1").await?;
                 plain += u32::from((1..16).contains(&failed.get()));
             }
@@ -236,8 +241,9 @@ fn functions_that_never_end_fail_and_keep_nobody_waiting() -> anyhow::Result<()>
     })
 }
 
-/// The page's commands and statements as they stand, in the section of this title. `tools` succeeds where they can be run.
-fn follow_the_page(title: &str, tools: &str, last_says: &[&str]) -> anyhow::Result<()> {
+/// Runs the commands and statements in the section `title` of the manual's page on functions, unchanged.
+/// `tools` is a shell command that succeeds if the required compilers are installed.
+fn run_manual_section(title: &str, tools: &str, expected_words: &[&str]) -> anyhow::Result<()> {
     assert!(
         Command::new("sh")
             .args(["-c", tools])
@@ -263,13 +269,13 @@ fn follow_the_page(title: &str, tools: &str, last_says: &[&str]) -> anyhow::Resu
     }
     with_cluster(Setup::nodes(1).set(ENABLED), async |cluster| {
         cluster.client().await?.execute(KEYSPACE, ()).await?;
-        // The target is there, and the node has another address.
+        // Stub out `rustup`, since the target is already installed, and point the shell at the test's node.
         let script = format!(
             "rustup() {{ :; }}\nquorate() {{ \"$BIN\" \"$@\" --host \"$HOST\"; }}\n{commands}quorate shell -e \"$STATEMENTS\""
         );
         let mut shell = Command::new("sh");
         for (name, _) in quorate_tests::program()?.get_envs() {
-            // What the tests are configured with is not meant for the shell.
+            // Keep the test run's `QUORATE_*` variables out of the shell.
             shell.env_remove(name);
         }
         shell.args(["-ec", &script]).current_dir(folder.path());
@@ -277,11 +283,14 @@ fn follow_the_page(title: &str, tools: &str, last_says: &[&str]) -> anyhow::Resu
         shell.env("HOST", cluster.host(1));
         shell.env("STATEMENTS", &statements);
         let ran = tokio::task::spawn_blocking(move || shell.output()).await??;
-        let said = String::from_utf8_lossy(&ran.stdout);
-        let words: Vec<_> = said.split_whitespace().collect();
+        let message = String::from_utf8_lossy(&ran.stdout);
+        let words: Vec<_> = message.split_whitespace().collect();
         assert!(
-            ran.status.success() && words.windows(last_says.len()).any(|row| row == last_says),
-            "{said}{}",
+            ran.status.success()
+                && words
+                    .windows(expected_words.len())
+                    .any(|row| row == expected_words),
+            "{message}{}",
             String::from_utf8_lossy(&ran.stderr)
         );
         Ok(())
@@ -292,12 +301,12 @@ fn follow_the_page(title: &str, tools: &str, last_says: &[&str]) -> anyhow::Resu
 #[ignore = "release tier: wasm"]
 fn the_example_in_rust_is_built_and_runs() -> anyhow::Result<()> {
     let tools = "test -d \"$(rustc --print target-libdir --target wasm32-unknown-unknown)\"";
-    follow_the_page("A function in Rust", tools, &["hello-world"])
+    run_manual_section("A function in Rust", tools, &["hello-world"])
 }
 
 #[test]
 #[ignore = "release tier: wasm"]
 fn the_example_in_c_is_built_and_runs() -> anyhow::Result<()> {
     let tools = "command -v clang && command -v wasm-ld";
-    follow_the_page("An aggregate in C", tools, &["tea", "|", "1"])
+    run_manual_section("An aggregate in C", tools, &["tea", "|", "1"])
 }

@@ -1,7 +1,8 @@
-//! An index never changes a result: random tables with random indexes answer as their copies without any do, page by page, whatever
-//! replicas have missed. And the nearest vectors are the nearest.
+//! Tests that secondary indexes never change a result. A table with random indexes must return the same pages
+//! as a copy without indexes, even if replicas have missed writes. Also tests nearest-neighbour vector
+//! search.
 
-use crate::random_statements::cut_one;
+use crate::random_statements::inject_outage;
 use crate::random_statements::reachable;
 use crate::random_statements::restore;
 use anyhow::Context;
@@ -22,13 +23,13 @@ use quorate_tests::until;
 use quorate_tests::with_cluster;
 use std::time::Duration;
 
-const PATIENCE: Duration = Duration::from_mins(1);
+const TIMEOUT: Duration = Duration::from_mins(1);
 const IN_FLIGHT: usize = 8;
 const ROUNDS: u32 = 4;
 const WRITES_PER_ROUND: usize = 150;
-const QUESTIONS_PER_ROUND: usize = 80;
+const QUERIES_PER_ROUND: usize = 80;
 
-/// What can be indexed, with conditions that it serves; `?` is a small number.
+/// Index targets, each with the conditions that its index serves. `?` stands for a small number.
 const TARGETS: [(&str, &[&str]); 10] = [
     ("v", &["v = ?", "v IN (?, ?)", "v > ?", "v >= ? AND v < ?"]),
     (
@@ -45,7 +46,7 @@ const TARGETS: [(&str, &[&str]); 10] = [
     ("full(f)", &["f = [?]", "f > [?]"]),
 ];
 
-/// Writes; `$` is the table with a timestamp behind it.
+/// Templates of writes. `$` stands for the table name followed by a timestamp clause.
 const WRITES: [&str; 12] = [
     "UPDATE $ SET v = ? WHERE ROW",
     "UPDATE $ SET v = ?, w = 'a?b?' WHERE ROW",
@@ -61,8 +62,8 @@ const WRITES: [&str; 12] = [
     "DELETE FROM $ WHERE KEY",
 ];
 
-/// `%` stands for the conditions.
-const QUESTIONS: [&str; 7] = [
+/// Templates of queries. `%` stands for the conditions.
+const QUERIES: [&str; 7] = [
     "SELECT * FROM $ WHERE %",
     "SELECT * FROM $ WHERE %",
     "SELECT a, b, c, d, s FROM $ WHERE % LIMIT 7",
@@ -88,10 +89,10 @@ fn with_numbers(text: &str, random: &mut Random) -> String {
 
 async fn run(node: &Direct, cql: &str, level: Consistency) -> anyhow::Result<()> {
     let run = async || Ok(node.execute(cql, Vec::new(), level).await.map(drop)?);
-    until(cql, PATIENCE, run).await
+    until(cql, TIMEOUT, run).await
 }
 
-/// The pages that have rows, each through another node.
+/// Returns the non-empty pages of a query, fetching each page through the next node.
 async fn pages(
     nodes: &[Direct],
     cql: &str,
@@ -100,7 +101,7 @@ async fn pages(
     let mut pages = Vec::new();
     for node in nodes.iter().cycle() {
         let ask = async || Ok(node.execute_with(cql, Vec::new(), options.clone()).await?);
-        let Some(Outcome::Rows(page)) = until(cql, PATIENCE, ask).await?.result else {
+        let Some(Outcome::Rows(page)) = until(cql, TIMEOUT, ask).await?.result else {
             anyhow::bail!("{cql} was answered without rows");
         };
         pages.push(
@@ -118,7 +119,7 @@ async fn pages(
     Ok(pages)
 }
 
-/// One table with indexes, its copy, and how they are used.
+/// The state of a workload on an indexed table and its unindexed copy.
 struct Tables {
     random: Random,
     level: Consistency,
@@ -145,7 +146,7 @@ impl Tables {
         Ok(())
     }
 
-    /// Creates some indexes and drops others; nobody waits until they are built.
+    /// Creates some indexes and drops others, without waiting for the builds.
     async fn change_indexes(&mut self, node: &Direct) -> anyhow::Result<()> {
         for (number, (target, _)) in TARGETS.iter().enumerate() {
             let cql = match self.random.below(5) {
@@ -163,12 +164,12 @@ impl Tables {
     async fn write(&mut self, nodes: &[Direct]) -> anyhow::Result<()> {
         let mut jobs = Vec::new();
         for node in nodes.iter().cycle().take(WRITES_PER_ROUND) {
-            // Deletions of many rows are the rarer ones.
+            // Deletions of many rows are last in `WRITES`, and are chosen less often.
             let choices = WRITES
                 .split_at(WRITES.len() - self.random.below(4) as usize)
                 .0;
             let cql = with_numbers(pick(&mut self.random, choices), &mut self.random);
-            // Some come late.
+            // Some timestamps are out of order.
             self.timestamp += 1;
             let timestamp = self.timestamp + self.random.below(40);
             let table = |name| format!("ks.{name} USING TIMESTAMP {timestamp}");
@@ -180,11 +181,11 @@ impl Tables {
         running.buffer_unordered(IN_FLIGHT).try_collect().await
     }
 
-    /// Gives back how many rows were found.
+    /// Runs random queries on both tables and compares the results. Returns the number of rows found.
     async fn compare(&mut self, nodes: &[Direct]) -> anyhow::Result<usize> {
         let random = &mut self.random;
         let mut found = 0;
-        for _ in 0..QUESTIONS_PER_ROUND {
+        for _ in 0..QUERIES_PER_ROUND {
             let mut targets = TARGETS.to_vec();
             let mut conditions = Vec::new();
             for _ in 0..=random.below(2) {
@@ -194,7 +195,7 @@ impl Tables {
             if random.one_in(5) && conditions.iter().all(|one| !one.starts_with('b')) {
                 conditions.push("a = ? AND b = ?");
             }
-            let cql = pick(random, &QUESTIONS).replace('%', &conditions.join(" AND "));
+            let cql = pick(random, &QUERIES).replace('%', &conditions.join(" AND "));
             let cql = with_numbers(&cql, random) + " ALLOW FILTERING";
             let options = Options {
                 consistency: self.level.into(),
@@ -244,7 +245,7 @@ fn with_tables(
     .with_context(|| format!("seed {seed}: repeat its statements with QUORATE_SEED={seed}"))
 }
 
-/// What a replica has missed, only reads can bring it.
+/// Returns a setup without hinted handoff, so that only read repair delivers missed writes.
 fn without_hints(nodes: u8) -> Setup {
     Setup::nodes(nodes)
         .short_timeouts()
@@ -254,7 +255,7 @@ fn without_hints(nodes: u8) -> Setup {
 
 #[test]
 #[ignore = "release tier: process"]
-fn one_node_answers_by_indexes_as_without_also_after_crashes() -> anyhow::Result<()> {
+fn indexed_results_match_unindexed_on_one_node_across_crashes() -> anyhow::Result<()> {
     with_tables(1, Consistency::One, async |cluster, tables| {
         tables.write(&[cluster.direct(1)?]).await?;
         if tables.random.one_in(2) {
@@ -270,22 +271,21 @@ fn one_node_answers_by_indexes_as_without_also_after_crashes() -> anyhow::Result
 }
 
 #[test]
-fn a_quorum_of_replicas_that_differ_answers_by_indexes_as_without() -> anyhow::Result<()> {
+fn indexed_results_match_unindexed_at_quorum_with_diverged_replicas() -> anyhow::Result<()> {
     with_tables(3, Consistency::Quorum, async |cluster, tables| {
         for _ in 0..2 {
-            let cut = cut_one(cluster, &mut tables.random)?;
-            tables.write(&reachable(cluster, cut)?).await?;
-            restore(cluster, cut).await?;
+            let outage = inject_outage(cluster, &mut tables.random)?;
+            tables.write(&reachable(cluster, outage)?).await?;
+            restore(cluster, outage).await?;
         }
         let nodes = [cluster.direct(1)?, cluster.direct(2)?, cluster.direct(3)?];
         tables.compare(&nodes).await
     })
 }
 
-/// Vectors lie on a line, so that it is plain which are nearest.
+/// The vectors lie on a line, so the nearest ones are known.
 #[test]
-fn the_nearest_rows_of_a_quorum_are_found_although_each_replica_has_missed_something()
--> anyhow::Result<()> {
+fn ann_search_at_quorum_finds_nearest_rows_with_diverged_replicas() -> anyhow::Result<()> {
     with_cluster(without_hints(3), async |cluster| {
         let level = Consistency::Quorum;
         for cql in [
@@ -335,7 +335,7 @@ fn the_nearest_rows_of_a_quorum_are_found_although_each_replica_has_missed_somet
             );
             let node = cluster.direct(1)?;
             let ask = async || Ok(node.every_row(&cql, level, 100).await?);
-            let found = until(&cql, PATIENCE, ask).await?.concat();
+            let found = until(&cql, TIMEOUT, ask).await?.concat();
             let expected: Vec<Value> = expected.iter().map(|key| integer(*key)).collect();
             ensure!(found == expected, "{cql}: {found:?}");
         }
@@ -343,7 +343,7 @@ fn the_nearest_rows_of_a_quorum_are_found_although_each_replica_has_missed_somet
     })
 }
 
-/// Testing them once for each row takes minutes, and no try is answered.
+/// Evaluating the static condition once per row would take minutes, and every attempt would time out.
 #[test]
 fn large_static_values_beside_many_rows_do_not_stall_a_read() -> anyhow::Result<()> {
     const COUNT: i64 = 20_000;
@@ -376,7 +376,7 @@ fn large_static_values_beside_many_rows_do_not_stall_a_read() -> anyhow::Result<
             ),
         ] {
             let ask = async || Ok(node.every_row(cql, level, 5_000).await?);
-            assert_eq!(until(cql, PATIENCE, ask).await?.concat(), expected, "{cql}");
+            assert_eq!(until(cql, TIMEOUT, ask).await?.concat(), expected, "{cql}");
         }
         Ok(())
     })

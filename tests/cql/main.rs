@@ -1,9 +1,9 @@
-//! The promise: statements mean what CQL says, and those that mean nothing are refused in words.
+//! CQL tests: valid statements have their CQL semantics, and invalid ones fail with a clear error.
 
 mod bad_input;
 mod functions;
 mod indexes;
 mod model;
-mod questions;
+mod queries;
 mod random_statements;
 mod statements;

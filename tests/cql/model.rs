@@ -1,4 +1,4 @@
-//! What a table holds, as naively as can be: every effect of every statement is kept, and a read
+//! A deliberately naive reference model of a table. It stores every effect of every statement, and a read
 //! folds all of them.
 //!
 //! The table is the one that `random_statements.rs` creates: partition key `p`, clustering `c1`
@@ -9,26 +9,26 @@ use std::cmp::Ordering;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-/// Partitions there are.
+/// The number of partitions.
 pub(crate) const PARTITIONS: i32 = 5;
-/// Values that `c1` takes, from 0.
+/// The number of values of `c1`, starting at 0.
 pub(crate) const FIRSTS: i32 = 5;
-/// Elements that `e`, and keys that `m` may have, from 0.
+/// The number of possible elements of `e` and keys of `m`, starting at 0.
 pub(crate) const ELEMENTS: i32 = 5;
-/// Values that `c2` takes.
+/// The values of `c2`.
 pub(crate) const SECONDS: [char; 4] = ['a', 'b', 'c', 'd'];
 
 /// The clustering key of a row.
 pub(crate) type Key = (i32, char);
 
-/// A span of whole seconds since 1970, both ends included: when something happened or will.
+/// An inclusive range of Unix seconds within which an event happens.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Moment {
+pub(crate) struct TimeSpan {
     pub(crate) from: i64,
     pub(crate) to: i64,
 }
 
-/// Whether something has expired cannot be told at this moment.
+/// The read is too close to an expiry for the model to predict its result.
 #[derive(Debug)]
 pub(crate) struct Ambiguous;
 
@@ -57,16 +57,16 @@ impl Datum {
     }
 }
 
-/// An end of a range: the value, and whether it belongs to it.
-pub(crate) type End<T> = Option<(T, bool)>;
+/// A range bound: the value and whether it is inclusive. `None` is unbounded.
+pub(crate) type Bound<T> = Option<(T, bool)>;
 
-/// Rows of a partition that a condition on the clustering key names.
+/// The rows of a partition that a clustering key restriction selects.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Rows {
     All,
     First(i32),
-    FirstBetween(End<i32>, End<i32>),
-    SecondBetween(i32, End<char>, End<char>),
+    FirstBetween(Bound<i32>, Bound<i32>),
+    SecondBetween(i32, Bound<char>, Bound<char>),
     /// `(c1, c2) > (…)`, or `>=`.
     Above(Key, bool),
     /// `(c1, c2) < (…)`, or `<=`.
@@ -78,7 +78,7 @@ pub(crate) enum Rows {
     clippy::ref_option,
     reason = "the ends are kept as options; every caller has one"
 )]
-fn above<T: Ord>(value: &T, end: &End<T>) -> bool {
+fn above<T: Ord>(value: &T, end: &Bound<T>) -> bool {
     end.as_ref()
         .is_none_or(|(low, included)| value > low || (*included && value == low))
 }
@@ -87,7 +87,7 @@ fn above<T: Ord>(value: &T, end: &End<T>) -> bool {
     clippy::ref_option,
     reason = "the ends are kept as options; every caller has one"
 )]
-fn below<T: Ord>(value: &T, end: &End<T>) -> bool {
+fn below<T: Ord>(value: &T, end: &Bound<T>) -> bool {
     end.as_ref()
         .is_none_or(|(high, included)| value < high || (*included && value == high))
 }
@@ -108,32 +108,33 @@ impl Rows {
     }
 }
 
-/// What a statement does to one partition.
+/// The effect of a statement on one partition.
 #[derive(Debug, Clone)]
 pub(crate) enum Effect {
     DeletePartition,
     DeleteRows(Rows),
-    /// An INSERT makes the row exist.
+    /// The row marker that an INSERT writes.
     Live(Key),
-    /// `None` in the place of a value deletes it.
+    /// A cell write. A value of `None` is a tombstone.
     Cell(Option<Key>, Column, Option<Datum>),
     /// An element of the set, or a key of the map with its value.
     Element(Key, Column, i32, Option<Datum>),
-    /// All elements that were there: those of a statement that names a new value are younger by one.
-    Emptied(Key, Column, i64),
+    /// A deletion of the whole collection, at the statement's timestamp minus the last field. That is 1 for
+    /// an overwrite, so that the new elements survive.
+    DeleteCollection(Key, Column, i64),
 }
 
 #[derive(Debug, Clone)]
 pub(crate) struct Applied {
     pub(crate) timestamp: i64,
-    pub(crate) expiry: Option<Moment>,
+    pub(crate) expiry: Option<TimeSpan>,
     pub(crate) effect: Effect,
 }
 
-/// A cell that won, with its timestamp.
+/// The value and timestamp of the winning cell, if it is live.
 pub(crate) type Found = Option<(Datum, i64)>;
 
-/// A row as it is read.
+/// A row in a query result.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Row {
     /// `None` in the one row of a partition that has only its static column.
@@ -161,19 +162,19 @@ impl Model {
         self.partitions.get(&partition).map_or(&[], Vec::as_slice)
     }
 
-    /// The partitions in the order of the ring.
+    /// Returns the partitions in token order.
     pub(crate) fn in_ring_order() -> Vec<i32> {
         let mut partitions: Vec<i32> = (0..PARTITIONS).collect();
         partitions.sort_by_key(|partition| Token::of_key(&partition.to_be_bytes()));
         partitions
     }
 
-    /// The rows that a condition names, in clustering order.
+    /// Returns the selected rows in clustering order.
     pub(crate) fn read(
         &self,
         partition: i32,
         rows: &Rows,
-        now: Moment,
+        now: TimeSpan,
     ) -> Result<Vec<Row>, Ambiguous> {
         let effects = self.effects(partition);
         let s = best_cell(effects, None, Column::S, now)?;
@@ -213,7 +214,7 @@ impl Model {
     }
 }
 
-/// Every clustering key, in clustering order.
+/// Returns every clustering key, in clustering order.
 fn every_key() -> Vec<Key> {
     let mut keys: Vec<Key> = (0..FIRSTS)
         .flat_map(|first| SECONDS.map(|second| (first, second)))
@@ -222,12 +223,14 @@ fn every_key() -> Vec<Key> {
     keys
 }
 
-/// The newest deletion that covers a row, or the static column.
+/// Returns the timestamp of the newest deletion that covers a row, or the static column for `None`.
 fn deleted_at(effects: &[Applied], place: Option<Key>) -> i64 {
     let covering = effects.iter().filter(|applied| match &applied.effect {
         Effect::DeletePartition => true,
         Effect::DeleteRows(rows) => place.is_some_and(|key| rows.contain(key)),
-        Effect::Live(_) | Effect::Cell(..) | Effect::Element(..) | Effect::Emptied(..) => false,
+        Effect::Live(_) | Effect::Cell(..) | Effect::Element(..) | Effect::DeleteCollection(..) => {
+            false
+        }
     });
     covering
         .map(|applied| applied.timestamp)
@@ -235,7 +238,7 @@ fn deleted_at(effects: &[Applied], place: Option<Key>) -> i64 {
         .unwrap_or(i64::MIN)
 }
 
-fn has_expired(expiry: Option<Moment>, now: Moment) -> Result<bool, Ambiguous> {
+fn has_expired(expiry: Option<TimeSpan>, now: TimeSpan) -> Result<bool, Ambiguous> {
     match expiry {
         None => Ok(false),
         Some(expiry) if now.to < expiry.from => Ok(false),
@@ -244,7 +247,7 @@ fn has_expired(expiry: Option<Moment>, now: Moment) -> Result<bool, Ambiguous> {
     }
 }
 
-fn is_live(effects: &[Applied], key: Key, now: Moment) -> Result<bool, Ambiguous> {
+fn is_live(effects: &[Applied], key: Key, now: TimeSpan) -> Result<bool, Ambiguous> {
     let deleted = deleted_at(effects, Some(key));
     let of_row = effects.iter().filter(|applied| {
         matches!(applied.effect, Effect::Live(of) if of == key) && applied.timestamp > deleted
@@ -257,7 +260,7 @@ fn best_cell(
     effects: &[Applied],
     place: Option<Key>,
     column: Column,
-    now: Moment,
+    now: TimeSpan,
 ) -> Result<Found, Ambiguous> {
     let deleted = deleted_at(effects, place);
     let cells = effects.iter().filter_map(|applied| match &applied.effect {
@@ -274,15 +277,15 @@ fn best_cell(
     }
 }
 
-/// The elements of a collection with their values; of a set each has the same.
+/// Returns the live elements of a collection with their values. All values of a set are 0.
 fn elements(
     effects: &[Applied],
     key: Key,
     column: Column,
-    now: Moment,
+    now: TimeSpan,
 ) -> Result<Vec<(i32, i32)>, Ambiguous> {
     let emptied = effects.iter().filter_map(|applied| match applied.effect {
-        Effect::Emptied(at, of, before) if (at, of) == (key, column) => {
+        Effect::DeleteCollection(at, of, before) if (at, of) == (key, column) => {
             Some(applied.timestamp - before)
         }
         _ => None,
@@ -312,8 +315,8 @@ fn elements(
     Ok(found)
 }
 
-/// The later timestamp; then a tombstone, then what expires, then the larger bytes. Two cells that
-/// expire never have one timestamp here.
+/// Orders cells for reconciliation. The later timestamp wins; on a tie a tombstone wins, then an expiring
+/// cell, then the larger bytes. Two expiring cells never have the same timestamp in this test.
 fn order_of_cells(
     (left, left_datum): (&Applied, &Option<Datum>),
     (right, right_datum): (&Applied, &Option<Datum>),

@@ -1,13 +1,13 @@
-//! A cluster under random statements, with replicas cut off at random, answers as the model does.
+//! Compares a cluster with the reference model under random statements, while random replicas are
+//! unreachable.
 //!
-//! Statements are written at QUORUM and repeated until they are acknowledged: their timestamps are
-//! explicit, so that repeating changes nothing. No hints are kept; what a replica missed, only reads
-//! can bring it.
+//! Statements are written at QUORUM and retried until they are acknowledged. They have explicit timestamps,
+//! so retries are idempotent. Hinted handoff is disabled, so only read repair delivers missed writes.
 
 use crate::model::Model;
-use crate::model::Moment;
 use crate::model::PARTITIONS;
-use crate::questions::Question;
+use crate::model::TimeSpan;
+use crate::queries::Query;
 use crate::statements::Statement;
 use crate::statements::Statements;
 use anyhow::Context;
@@ -31,40 +31,40 @@ use std::time::SystemTime;
 use std::time::UNIX_EPOCH;
 
 const WRITES_PER_ROUND: usize = 500;
-const QUESTIONS_PER_ROUND: usize = 340;
+const QUERIES_PER_ROUND: usize = 340;
 const IN_FLIGHT: usize = 8;
-/// For how long one statement or page is repeated.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// The time for which one statement or page is retried.
+const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A node that is out of reach: how, and who.
+/// An unreachable node, and the fault that made it so.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Cut {
+pub(crate) enum Outage {
     Paused(u8),
     Killed(u8),
 }
 
-pub(crate) fn cut_one(cluster: &mut Cluster, random: &mut Random) -> anyhow::Result<Cut> {
+pub(crate) fn inject_outage(cluster: &mut Cluster, random: &mut Random) -> anyhow::Result<Outage> {
     let number = u8::try_from(random.below(3))? + 1;
     if random.one_in(2) {
         cluster.pause(number)?;
-        Ok(Cut::Paused(number))
+        Ok(Outage::Paused(number))
     } else {
         cluster.kill(number)?;
-        Ok(Cut::Killed(number))
+        Ok(Outage::Killed(number))
     }
 }
 
-pub(crate) async fn restore(cluster: &mut Cluster, cut: Cut) -> anyhow::Result<()> {
-    match cut {
-        Cut::Paused(number) => cluster.resume(number)?,
-        Cut::Killed(number) => cluster.start(number)?,
+pub(crate) async fn restore(cluster: &mut Cluster, outage: Outage) -> anyhow::Result<()> {
+    match outage {
+        Outage::Paused(number) => cluster.resume(number)?,
+        Outage::Killed(number) => cluster.start(number)?,
     }
     cluster.settle().await
 }
 
-/// The nodes that can be asked.
-pub(crate) fn reachable(cluster: &Cluster, cut: Cut) -> anyhow::Result<Vec<Direct>> {
-    let (Cut::Paused(out) | Cut::Killed(out)) = cut;
+/// Returns clients for the reachable nodes.
+pub(crate) fn reachable(cluster: &Cluster, outage: Outage) -> anyhow::Result<Vec<Direct>> {
+    let (Outage::Paused(out) | Outage::Killed(out)) = outage;
     (1..=3)
         .filter(|number| *number != out)
         .map(|number| cluster.direct(number))
@@ -76,8 +76,8 @@ fn seconds_now() -> i64 {
     now.map_or(0, |now| i64::try_from(now.as_secs()).unwrap_or(0))
 }
 
-/// Runs statements as one, until it is acknowledged; gives when that was.
-async fn write(node: &Direct, statements: &[Statement], logged: bool) -> anyhow::Result<Moment> {
+/// Executes statements, as a batch if there are several, until they are acknowledged. Returns the time span.
+async fn write(node: &Direct, statements: &[Statement], logged: bool) -> anyhow::Result<TimeSpan> {
     let cql = match statements {
         [one] => one.cql.clone(),
         several => {
@@ -87,18 +87,22 @@ async fn write(node: &Direct, statements: &[Statement], logged: bool) -> anyhow:
         }
     };
     let from = seconds_now();
-    until("the write is acknowledged", PATIENCE, async || {
+    until("the write is acknowledged", TIMEOUT, async || {
         node.execute(&cql, Vec::new(), Consistency::Quorum).await?;
         Ok(())
     })
     .await
     .with_context(|| cql.clone())?;
     let to = seconds_now();
-    Ok(Moment { from, to })
+    Ok(TimeSpan { from, to })
 }
 
-/// Every row, page by page, each page through another node.
-async fn ask(nodes: &[Direct], cql: &str, page_size: u32) -> anyhow::Result<Vec<Vec<Value>>> {
+/// Returns the rows of all pages, fetching each page through the next node.
+async fn read_pages(
+    nodes: &[Direct],
+    cql: &str,
+    page_size: u32,
+) -> anyhow::Result<Vec<Vec<Value>>> {
     let mut options = Options {
         consistency: Consistency::Quorum.into(),
         page_size,
@@ -106,7 +110,7 @@ async fn ask(nodes: &[Direct], cql: &str, page_size: u32) -> anyhow::Result<Vec<
     };
     let mut every = Vec::new();
     for node in nodes.iter().cycle() {
-        let answer = until("the page is read", PATIENCE, async || {
+        let answer = until("the page is read", TIMEOUT, async || {
             Ok(node.execute_with(cql, Vec::new(), options.clone()).await?)
         })
         .await
@@ -129,23 +133,23 @@ async fn ask(nodes: &[Direct], cql: &str, page_size: u32) -> anyhow::Result<Vec<
     Ok(every)
 }
 
-/// Asks until it can be told what the answer must be, and compares.
+/// Compares a query's result with the model. Repeats the query while an expiry makes the result ambiguous.
 async fn check(
     nodes: &[Direct],
     model: &Model,
-    question: &Question,
+    query: &Query,
     page_size: u32,
 ) -> anyhow::Result<()> {
-    let cql = question.cql();
+    let cql = query.cql();
     let started = Instant::now();
     loop {
         let from = seconds_now();
-        let answer = ask(nodes, &cql, page_size).await?;
+        let answer = read_pages(nodes, &cql, page_size).await?;
         let to = seconds_now();
-        match question.answer(model, Moment { from, to }) {
+        match query.answer(model, TimeSpan { from, to }) {
             Ok(expected) if expected == answer => return Ok(()),
             Ok(expected) => {
-                let effects: Vec<String> = question
+                let effects: Vec<String> = query
                     .partitions()
                     .iter()
                     .flat_map(|partition| {
@@ -162,8 +166,8 @@ async fn check(
                     "{cql}\nin pages of {page_size} gave\n{answer}expected\n{expected}after\n{effects}"
                 );
             }
-            // Something expires about now.
-            Err(_) if started.elapsed() < PATIENCE => {
+            // A cell expires at about this time.
+            Err(_) if started.elapsed() < TIMEOUT => {
                 tokio::time::sleep(Duration::from_millis(100)).await;
             }
             Err(_) => bail!("{cql}: something is always about to expire"),
@@ -186,15 +190,15 @@ fn shown(rows: &[Vec<Value>]) -> String {
     rows.iter().map(line).collect()
 }
 
-/// A node is cut off, statements are written, the node returns.
+/// Makes a node unreachable, writes random statements, and restores the node.
 async fn write_round(
     cluster: &mut Cluster,
     model: &mut Model,
     statements: &mut Statements,
     random: &mut Random,
 ) -> anyhow::Result<()> {
-    let cut = cut_one(cluster, random)?;
-    let nodes = reachable(cluster, cut)?;
+    let outage = inject_outage(cluster, random)?;
+    let nodes = reachable(cluster, outage)?;
     let mut jobs = Vec::new();
     while jobs.len() < WRITES_PER_ROUND {
         let count = if random.one_in(5) {
@@ -216,45 +220,45 @@ async fn write_round(
             statement.apply_to(model, when);
         }
     }
-    restore(cluster, cut).await
+    restore(cluster, outage).await
 }
 
-/// A node, most likely another, is cut off, and everything is compared.
+/// Makes a random node unreachable, and compares the results of random queries with the model.
 async fn read_round(
     cluster: &mut Cluster,
     model: &Model,
     random: &mut Random,
 ) -> anyhow::Result<()> {
-    let cut = cut_one(cluster, random)?;
-    let nodes = reachable(cluster, cut)?;
-    let mut questions = Vec::new();
+    let outage = inject_outage(cluster, random)?;
+    let nodes = reachable(cluster, outage)?;
+    let mut queries = Vec::new();
     for (page_size, partition) in (1..=10).zip((0..PARTITIONS).cycle()) {
-        questions.push((Question::whole(partition, false), page_size));
-        questions.push((Question::whole(partition, true), page_size));
+        queries.push((Query::whole(partition, false), page_size));
+        queries.push((Query::whole(partition, true), page_size));
     }
-    while questions.len() < QUESTIONS_PER_ROUND {
-        questions.push((Question::any(random), u32::try_from(random.below(10))? + 1));
+    while queries.len() < QUERIES_PER_ROUND {
+        queries.push((Query::any(random), u32::try_from(random.below(10))? + 1));
     }
-    let checks = stream::iter(questions).map(|(question, page_size)| {
+    let checks = stream::iter(queries).map(|(query, page_size)| {
         let mut nodes = nodes.clone();
         nodes.rotate_left(usize::from(random.one_in(2)));
-        async move { check(&nodes, model, &question, page_size).await }
+        async move { check(&nodes, model, &query, page_size).await }
     });
     checks
         .buffer_unordered(IN_FLIGHT)
         .try_collect::<()>()
         .await?;
-    restore(cluster, cut).await
+    restore(cluster, outage).await
 }
 
 #[test]
-fn a_cluster_with_replicas_cut_off_answers_as_the_model_does() -> anyhow::Result<()> {
+fn random_statements_match_the_model_with_unreachable_replicas() -> anyhow::Result<()> {
     compare_with_the_model(2)
 }
 
 #[test]
 #[ignore = "release tier: process"]
-fn a_cluster_answers_as_the_model_does_for_eight_rounds() -> anyhow::Result<()> {
+fn random_statements_match_the_model_for_eight_rounds() -> anyhow::Result<()> {
     compare_with_the_model(8)
 }
 

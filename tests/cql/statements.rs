@@ -1,18 +1,18 @@
-//! Random modifications: as CQL, and as what they do to the model.
+//! Generates random INSERT, UPDATE and DELETE statements, with their effects on the model.
 
 use crate::model::Applied;
+use crate::model::Bound;
 use crate::model::Column;
 use crate::model::Datum;
 use crate::model::ELEMENTS;
 use crate::model::Effect;
-use crate::model::End;
 use crate::model::FIRSTS;
 use crate::model::Key;
 use crate::model::Model;
-use crate::model::Moment;
 use crate::model::PARTITIONS;
 use crate::model::Rows;
 use crate::model::SECONDS;
+use crate::model::TimeSpan;
 use quorate_tests::Random;
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -28,9 +28,9 @@ pub(crate) struct Statement {
 }
 
 impl Statement {
-    /// Writes the statement into the model: it was carried out within `when`.
-    pub(crate) fn apply_to(&self, model: &mut Model, when: Moment) {
-        let expiry = self.ttl.map(|ttl| Moment {
+    /// Applies the statement to the model. `when` is the time span in which it was executed.
+    pub(crate) fn apply_to(&self, model: &mut Model, when: TimeSpan) {
+        let expiry = self.ttl.map(|ttl| TimeSpan {
             from: when.from + ttl,
             to: when.to + ttl,
         });
@@ -44,7 +44,7 @@ impl Statement {
                 | Effect::DeleteRows(_)
                 | Effect::Cell(_, _, None)
                 | Effect::Element(_, _, _, None)
-                | Effect::Emptied(..) => None,
+                | Effect::DeleteCollection(..) => None,
             };
             let applied = Applied {
                 timestamp: self.timestamp,
@@ -56,14 +56,14 @@ impl Statement {
     }
 }
 
-/// Makes statements. Timestamps move on slowly, now and then back: ties are frequent.
+/// A generator of statements. Timestamps advance slowly and sometimes go back, so ties are frequent.
 #[derive(Debug)]
 pub(crate) struct Statements {
     count: i64,
     /// The row, and the timestamp, of the last INSERT.
     last: Option<(i32, Key, i64)>,
-    /// What has a TTL already, so that no two that expire tie: which of them wins depends on when
-    /// each was carried out. `None` is the static column.
+    /// The rows and timestamps that already have a TTL. Two expiring cells must not tie, because the winner
+    /// would depend on when each was executed. `None` is the static column.
     expiring: BTreeSet<(i32, Option<Key>, i64)>,
 }
 
@@ -76,11 +76,11 @@ fn below(random: &mut Random, end: i32) -> i32 {
     i32::try_from(random.below(u64::try_from(end).unwrap_or(1))).unwrap_or(0)
 }
 
-fn random_end<T>(random: &mut Random, value: T) -> End<T> {
+fn random_end<T>(random: &mut Random, value: T) -> Bound<T> {
     (!random.one_in(4)).then(|| (value, random.one_in(2)))
 }
 
-/// Some rows of a partition, for a deletion or a SELECT.
+/// Returns a random clustering key restriction, for a DELETE or a SELECT.
 pub(crate) fn random_rows(random: &mut Random) -> Rows {
     let ((first, second), (other_first, other_second)) = (random_key(random), random_key(random));
     match random.below(8) {
@@ -106,7 +106,7 @@ pub(crate) fn random_rows(random: &mut Random) -> Rows {
     clippy::ref_option,
     reason = "the ends are kept as options; every caller has one"
 )]
-fn end_cql<T: std::fmt::Display>(column: &str, low: &End<T>, high: &End<T>) -> String {
+fn end_cql<T: std::fmt::Display>(column: &str, low: &Bound<T>, high: &Bound<T>) -> String {
     let mut cql = String::new();
     for (end, operator) in [(low, '>'), (high, '<')] {
         if let Some((value, included)) = end {
@@ -117,9 +117,10 @@ fn end_cql<T: std::fmt::Display>(column: &str, low: &End<T>, high: &End<T>) -> S
     cql
 }
 
-/// The condition as CQL, beginning with AND.
+/// Formats a restriction as CQL, beginning with AND.
 pub(crate) fn rows_cql(rows: &Rows) -> String {
-    let quoted = |end: &End<char>| end.map(|(second, included)| (format!("'{second}'"), included));
+    let quoted =
+        |end: &Bound<char>| end.map(|(second, included)| (format!("'{second}'"), included));
     let equal = |included: bool| if included { "=" } else { "" };
     match rows {
         Rows::All => String::new(),
@@ -157,7 +158,7 @@ const fn name(column: Column) -> &'static str {
     }
 }
 
-/// A change of the set or the map: what follows SET, and what it does.
+/// Returns a random assignment to the set or the map, as CQL for the SET clause and as effects.
 fn change_elements(random: &mut Random, key: Key) -> (String, Vec<Effect>) {
     let some = |random: &mut Random| -> BTreeSet<i32> {
         let count = 1 + random.below(3);
@@ -189,7 +190,7 @@ fn change_elements(random: &mut Random, key: Key) -> (String, Vec<Effect>) {
     match random.below(4) {
         0 => {
             let mut effects = each(Some(datum));
-            effects.push(Effect::Emptied(key, column, 1));
+            effects.push(Effect::DeleteCollection(key, column, 1));
             (format!("{name} = {written}"), effects)
         }
         1 => (format!("{name} = {name} - {set}"), each(None)),
@@ -208,7 +209,7 @@ fn random_datum(random: &mut Random, column: Column) -> Option<Datum> {
     })
 }
 
-/// One or more columns with new values.
+/// Returns one or more columns with random values.
 fn random_columns(random: &mut Random, from: &[Column]) -> Vec<(Column, Option<Datum>)> {
     let chosen: Vec<Column> = from.iter().copied().filter(|_| random.one_in(2)).collect();
     let chosen = if chosen.is_empty() {
@@ -239,7 +240,7 @@ impl Statements {
         }
     }
 
-    /// The next statement.
+    /// Returns the next statement.
     pub(crate) fn next(&mut self, random: &mut Random) -> Statement {
         self.count += 1;
         let back = i64::try_from(random.below(5)).unwrap_or(0);
@@ -259,7 +260,7 @@ impl Statements {
         }
     }
 
-    /// Sometimes a TTL: few seconds, or more than the test takes.
+    /// Returns no TTL, a TTL of a few seconds, or a TTL that outlasts the test.
     fn ttl(
         &mut self,
         random: &mut Random,
@@ -286,7 +287,7 @@ impl Statements {
         let again = self.last.take().filter(|_| random.one_in(4));
         let (partition, (first, second), timestamp) = again.unwrap_or(fresh);
         self.last = Some((partition, (first, second), timestamp));
-        // A bare key shows whether the row itself lives.
+        // An INSERT of only the key tests the row marker.
         let columns = if random.one_in(3) {
             Vec::new()
         } else {
@@ -381,7 +382,7 @@ impl Statements {
         let key = random_key(random);
         let element = below(random, ELEMENTS);
         let (what, effect) = match random.below(5) {
-            0 => ("e".to_owned(), Effect::Emptied(key, Column::E, 0)),
+            0 => ("e".to_owned(), Effect::DeleteCollection(key, Column::E, 0)),
             1 => (
                 format!("m[{element}]"),
                 Effect::Element(key, Column::M, element, None),

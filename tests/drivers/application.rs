@@ -1,16 +1,16 @@
-//! An application of a foreign driver against three nodes, of which it is told one.
+//! Runs a program that uses a third-party driver against three nodes, with one contact point.
 //!
-//! Each program prints, for some keys of `single.keys`, the node it sent them to, as `routed 7
-//! 127.0.16.2`. That table has one replica, and what the driver worked out must be what a node says
-//! in a receipt.
+//! For some keys of `single.keys`, the program prints the node that it sent them to, such as `routed 7
+//! 127.0.16.2`. That table has one replica, so the driver's choice must match the replica in a node's
+//! receipt.
 //!
-//! Its other program does little, but speaks TLS and logs in.
+//! A second, smaller program for each driver tests TLS and authentication.
 
-use crate::clients::converse;
-use crate::clients::entrust;
+use crate::clients::check_no_passwords;
 use crate::clients::host;
-use crate::clients::listening;
-use crate::clients::no_passwords;
+use crate::clients::pass_credentials;
+use crate::clients::run_client;
+use crate::clients::wait_for_native_port;
 use anyhow::Context;
 use anyhow::bail;
 use anyhow::ensure;
@@ -21,17 +21,17 @@ use quorate_tests::proto;
 use quorate_tests::with_cluster;
 use std::process::Command;
 
-/// Nodes of the cluster.
+/// The number of nodes.
 const NODES: u8 = 3;
 
-/// Runs the program, which is given the address of the first node, and checks where it sent keys.
+/// Runs a program with the first node as its contact point, and checks its token-aware routing.
 pub(crate) fn works(mut command: Command) -> anyhow::Result<()> {
     with_cluster(Setup::nodes(NODES), async |cluster| {
-        listening(cluster, NODES).await?;
+        wait_for_native_port(cluster, NODES).await?;
         command.arg(host(cluster, 1)?);
-        let said = converse(cluster, command).await?;
+        let output = run_client(cluster, command).await?;
         let mut keys = 0;
-        for line in said.lines() {
+        for line in output.lines() {
             if let Some(routed) = line.strip_prefix("routed ") {
                 check_routed(cluster, routed)
                     .await
@@ -39,20 +39,19 @@ pub(crate) fn works(mut command: Command) -> anyhow::Result<()> {
                 keys += 1;
             }
         }
-        ensure!(keys > 0, "no key was routed: {said}");
+        ensure!(keys > 0, "no key was routed: {output}");
         Ok(())
     })
 }
 
-/// Runs a program that gets into a secured cluster, of which it is given the address of the first
-/// node.
-pub(crate) fn gets_in(mut command: Command) -> anyhow::Result<()> {
+/// Runs a program that logs in to a secured cluster, with the first node as its contact point.
+pub(crate) fn check_secured(mut command: Command) -> anyhow::Result<()> {
     with_cluster(Setup::nodes(NODES).secured(), async |cluster| {
-        listening(cluster, NODES).await?;
-        entrust(&mut command, cluster)?;
+        wait_for_native_port(cluster, NODES).await?;
+        pass_credentials(&mut command, cluster)?;
         command.arg(host(cluster, 1)?);
-        let said = converse(cluster, command).await?;
-        no_passwords(cluster, NODES, &said)
+        let output = run_client(cluster, command).await?;
+        check_no_passwords(cluster, NODES, &output)
     })
 }
 

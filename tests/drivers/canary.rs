@@ -1,10 +1,9 @@
-//! Secrets are nowhere to be seen: passwords go every way that a password can go, right ones and
-//! wrong ones, and afterwards logs at their most talkative, errors, traces, system tables and
-//! everything on disk are searched for them.
+//! Tests that passwords never leak. Correct and wrong passwords are sent along every possible path. Then the
+//! trace-level logs, errors, query traces, system tables and all files on disk are searched for them.
 
 use crate::clients::NATIVE_PORT;
 use crate::clients::host;
-use crate::clients::listening;
+use crate::clients::wait_for_native_port;
 use anyhow::Context;
 use anyhow::ensure;
 use quorate_client::Access;
@@ -20,10 +19,10 @@ use scylla::client::session_builder::SessionBuilder;
 use scylla::statement::Statement;
 use std::path::Path;
 
-/// What every password of this test contains, that of the superuser too.
+/// A substring of every password in this test, including the superuser's.
 const CANARY: &str = "canary";
 
-/// Statements with a password in them: good, refused, and of no grammar.
+/// Statements that contain a password: valid ones, rejected ones, and ones with syntax errors.
 const STATEMENTS: [&str; 9] = [
     "CREATE ROLE bob WITH PASSWORD = 'canary-1' AND LOGIN = true",
     "CREATE ROLE bob WITH PASSWORD = 'canary-1' AND LOGIN = true",
@@ -36,7 +35,7 @@ const STATEMENTS: [&str; 9] = [
     "ALTER ROLE bob WITH HASHED PASSWORD = 'canary-7'",
 ];
 
-/// Tables that anybody might look at.
+/// System tables that could expose a password.
 const TABLES: [&str; 7] = [
     "system.prepared_statements",
     "system.local",
@@ -47,11 +46,11 @@ const TABLES: [&str; 7] = [
     "system_traces.events",
 ];
 
-/// What the errors said, and which were seen.
+/// The texts of all errors that the clients received.
 #[derive(Default)]
-struct Said(Vec<String>);
+struct Errors(Vec<String>);
 
-impl Said {
+impl Errors {
     fn note<T, E: std::fmt::Display + std::fmt::Debug>(&mut self, outcome: Result<T, E>) {
         if let Err(error) = outcome {
             self.0.push(format!("{error} {error:?}"));
@@ -60,20 +59,20 @@ impl Said {
 }
 
 #[test]
-fn passwords_are_seen_nowhere() -> anyhow::Result<()> {
+fn passwords_do_not_leak_into_logs_errors_tables_or_files() -> anyhow::Result<()> {
     let setup = Setup::nodes(2).with_roles().set("log_filter=trace");
     with_cluster(setup, async |cluster| {
-        listening(cluster, 2).await?;
-        let mut said = Said::default();
-        through_grpc(cluster, &mut said).await?;
-        through_the_native_protocol(cluster, &mut said).await?;
+        wait_for_native_port(cluster, 2).await?;
+        let mut errors = Errors::default();
+        through_grpc(cluster, &mut errors).await?;
+        through_the_native_protocol(cluster, &mut errors).await?;
         ensure!(
-            said.0.len() > 20,
+            errors.0.len() > 20,
             "only {} errors: {:?}",
-            said.0.len(),
-            said.0
+            errors.0.len(),
+            errors.0
         );
-        for error in &said.0 {
+        for error in &errors.0 {
             ensure!(
                 !error.contains(CANARY),
                 "an error shows a password: {error}"
@@ -90,7 +89,7 @@ fn passwords_are_seen_nowhere() -> anyhow::Result<()> {
         for number in 1..=2 {
             cluster.stop(number).await?;
             let log = cluster.log(number)?;
-            let line = log.lines().find(|line| shows(line.as_bytes()));
+            let line = log.lines().find(|line| contains_password(line.as_bytes()));
             ensure!(line.is_none(), "node {number} logged a password: {line:?}");
             search(&cluster.data_directory(number)?)?;
         }
@@ -98,9 +97,9 @@ fn passwords_are_seen_nowhere() -> anyhow::Result<()> {
     })
 }
 
-/// The password as it is, or as gRPC sends it.
-fn shows(bytes: &[u8]) -> bool {
-    // Base64 of "canary", at each of the places where it can begin in three bytes.
+/// Returns true if `bytes` contains a password, in plain text or in Base64 as gRPC sends it.
+fn contains_password(bytes: &[u8]) -> bool {
+    // The Base64 encodings of "canary" at each of the three possible alignments.
     let forms: [&[u8]; 4] = [CANARY.as_bytes(), b"Y2FuYXJ5", b"NhbmFye", b"jYW5hcn"];
     forms
         .iter()
@@ -112,7 +111,11 @@ fn search(folder: &Path) -> anyhow::Result<()> {
     for path in paths_below(folder) {
         if path.is_file() {
             let bytes = std::fs::read(&path)?;
-            ensure!(!shows(&bytes), "{} has a password in it", path.display());
+            ensure!(
+                !contains_password(&bytes),
+                "{} has a password in it",
+                path.display()
+            );
             files += 1;
         }
     }
@@ -120,18 +123,18 @@ fn search(folder: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn through_grpc(cluster: &mut Cluster, said: &mut Said) -> anyhow::Result<()> {
+async fn through_grpc(cluster: &mut Cluster, errors: &mut Errors) -> anyhow::Result<()> {
     let node = cluster.direct(1)?;
     let client = cluster.client().await?;
     for statement in STATEMENTS {
-        said.note(client.execute(statement, ()).await);
-        said.note(client.prepare(statement).await);
+        errors.note(client.execute(statement, ()).await);
+        errors.note(client.prepare(statement).await);
         let explained = format!("EXPLAIN CONSISTENCY {statement}");
-        said.note(client.execute(&explained, ()).await);
+        errors.note(client.execute(&explained, ()).await);
         let options = quorate_tests::proto::Options::default();
-        said.note(node.execute_with(statement, Vec::new(), options).await);
+        errors.note(node.execute_with(statement, Vec::new(), options).await);
         let batch = format!("BEGIN BATCH {statement}; APPLY BATCH");
-        said.note(client.execute(&batch, ()).await);
+        errors.note(client.execute(&batch, ()).await);
     }
     let address = cluster.client_address(1)?;
     for (role, password) in [
@@ -140,7 +143,7 @@ async fn through_grpc(cluster: &mut Cluster, said: &mut Said) -> anyhow::Result<
         ("bob", "canary-7"),
     ] {
         let access = Access::default().credentials(role, password)?;
-        said.note(
+        errors.note(
             Client::builder()
                 .contact_points([&*address])
                 .access(access)
@@ -158,21 +161,24 @@ async fn session(host: &str, role: &str, password: &str) -> Result<Session, Stri
     builder.build().await.map_err(|error| error.to_string())
 }
 
-async fn through_the_native_protocol(cluster: &mut Cluster, said: &mut Said) -> anyhow::Result<()> {
+async fn through_the_native_protocol(
+    cluster: &mut Cluster,
+    errors: &mut Errors,
+) -> anyhow::Result<()> {
     let host = host(cluster, 2)?;
     for (role, password) in [
         ("bob", "canary-0"),
         ("nobody", "canary-0"),
         (SUPERUSER, "canary-0"),
     ] {
-        said.note(session(&host, role, password).await);
+        errors.note(session(&host, role, password).await);
     }
     let session = session(&host, SUPERUSER, SUPERUSER_PASSWORD).await;
     let session = session
         .map_err(anyhow::Error::msg)
         .context("the superuser")?;
     for statement in STATEMENTS {
-        said.note(session.query_unpaged(statement, ()).await);
+        errors.note(session.query_unpaged(statement, ()).await);
         let mut traced = Statement::new(statement);
         traced.set_tracing(true);
         if let Ok(result) = session.query_unpaged(traced, ()).await
@@ -188,8 +194,8 @@ async fn through_the_native_protocol(cluster: &mut Cluster, said: &mut Said) -> 
             );
         }
         match session.prepare(statement).await {
-            Ok(prepared) => said.note(session.execute_unpaged(&prepared, ()).await),
-            Err(error) => said.note(Err::<(), _>(error)),
+            Ok(prepared) => errors.note(session.execute_unpaged(&prepared, ()).await),
+            Err(error) => errors.note(Err::<(), _>(error)),
         }
     }
     Ok(())

@@ -1,13 +1,14 @@
-//! What the tests of other people's clients share: where their tools are kept, and how a client program
-//! runs beside a cluster. A tool that is missing and cannot be installed fails the test.
+//! Shared code for the tests of third-party clients: installs their tools, and runs a client program against
+//! a cluster. A tool that is missing and cannot be installed fails the test.
 //!
-//! A client program prints what it does, line by line, and `done` at its end. What it cannot do
-//! itself it asks for: for a line such as `! stop 2` the test does that to node 2 and answers `ok`
-//! on the program's input. The verbs are `stop`, `kill` and `start`; `start` answers when the nodes
-//! see each other again. `reissue 2 expired` gives node 2 another certificate: `none` is wrong with
-//! it, or it is `expired`, `misnamed` or `strange`.
+//! A client program prints its progress line by line, and `done` at the end. It controls the cluster by
+//! printing commands: for a line such as `! stop 2`, the test stops node 2 and writes `ok` to the program's
+//! input. The commands are `stop`, `kill` and `start`; `start` is confirmed when the nodes see each other
+//! again. `reissue 2 expired` replaces the certificate of node 2. The defect is `none`, `expired`, `misnamed`
+//! or `strange` (an untrusted CA).
 //!
-//! A client program of a secured cluster finds in its environment how to get in: see [`entrust`].
+//! A client program for a secured cluster reads its credentials from the environment: see
+//! [`pass_credentials`].
 
 use anyhow::Context;
 use anyhow::bail;
@@ -30,17 +31,17 @@ use tokio::io::AsyncWriteExt;
 use tokio::io::BufReader;
 use tokio::net::TcpStream;
 
-/// Where nodes speak the CQL native protocol.
+/// The port of the CQL native protocol.
 pub(crate) const NATIVE_PORT: u16 = 9042;
 
-/// How long a client program may take.
-const CLIENT_MAX: Duration = Duration::from_mins(4);
-/// How long a node that is up may take to listen on its native port.
-const LISTEN_MAX: Duration = Duration::from_secs(10);
-/// Lines that are shown of what a failing tool said.
+/// Timeout for a client program.
+const CLIENT_TIMEOUT: Duration = Duration::from_mins(4);
+/// Timeout for a running node to listen on its native protocol port.
+const LISTEN_TIMEOUT: Duration = Duration::from_secs(10);
+/// The number of stderr lines to show when a tool fails.
 const LINES_MAX: usize = 12;
 
-/// Where things that outlast a test run are kept, as in scripts/env.sh.
+/// Returns the cache directory that persists across test runs, as in `scripts/env.sh`.
 pub(crate) fn cache() -> anyhow::Result<PathBuf> {
     let named = std::env::var_os("QUORATE_CACHE").map(PathBuf::from);
     let general = std::env::var_os("XDG_CACHE_HOME").map(|cache| Path::new(&cache).join("quorate"));
@@ -51,7 +52,7 @@ pub(crate) fn cache() -> anyhow::Result<PathBuf> {
         .context("no folder is known for caches")
 }
 
-/// Runs a tool to its end; when it fails, says how.
+/// Runs a tool to completion. If it fails, the error contains the end of its stderr.
 pub(crate) fn run(command: &mut Command) -> anyhow::Result<Output> {
     let output = command.output().with_context(|| {
         format!("cannot run {command:?}; scripts/setup.sh installs the tools that tests need")
@@ -59,16 +60,16 @@ pub(crate) fn run(command: &mut Command) -> anyhow::Result<Output> {
     if output.status.success() {
         return Ok(output);
     }
-    let said = String::from_utf8_lossy(&output.stderr);
-    let lines: Vec<&str> = said.lines().collect();
+    let printed = String::from_utf8_lossy(&output.stderr);
+    let lines: Vec<&str> = printed.lines().collect();
     let last = lines
         .get(lines.len().saturating_sub(LINES_MAX)..)
         .unwrap_or_default();
     bail!("{command:?}: {}\n{}", output.status, last.join("\n"))
 }
 
-/// Makes something in the cache while no other test does, in this process or another one.
-pub(crate) fn alone<T>(
+/// Calls `make` with a path in the cache, holding a file lock that excludes other tests and processes.
+pub(crate) fn with_cache_lock<T>(
     name: &str,
     make: impl FnOnce(&Path) -> anyhow::Result<T>,
 ) -> anyhow::Result<T> {
@@ -80,10 +81,10 @@ pub(crate) fn alone<T>(
     make(&cache.join(name))
 }
 
-/// A Python environment in the cache that has these packages and can import those modules, made at
-/// the first run.
+/// Returns the interpreter of a cached Python environment with `packages`. Creates the environment if it
+/// cannot import `imports`.
 pub(crate) fn python(name: &str, packages: &[&str], imports: &str) -> anyhow::Result<PathBuf> {
-    alone(name, |environment| {
+    with_cache_lock(name, |environment| {
         let python = environment.join("bin/python");
         let import = format!("import {imports}");
         let tried = || run(Command::new(&python).args(["-c", &import]));
@@ -102,18 +103,18 @@ pub(crate) fn python(name: &str, packages: &[&str], imports: &str) -> anyhow::Re
     })
 }
 
-/// The address of a node, without a port.
+/// Returns the address of a node without a port.
 pub(crate) fn host(cluster: &Cluster, number: u8) -> anyhow::Result<String> {
     let address = cluster.client_address(number)?;
     let (host, _) = address.rsplit_once(':').context("no port")?;
     Ok(host.to_owned())
 }
 
-/// Waits until nodes 1 to `nodes` listen for drivers.
-pub(crate) async fn listening(cluster: &Cluster, nodes: u8) -> anyhow::Result<()> {
+/// Waits until nodes 1 to `nodes` accept native protocol connections.
+pub(crate) async fn wait_for_native_port(cluster: &Cluster, nodes: u8) -> anyhow::Result<()> {
     for number in 1..=nodes {
         let host = host(cluster, number)?;
-        until("drivers can connect", LISTEN_MAX, async || {
+        until("drivers can connect", LISTEN_TIMEOUT, async || {
             let connection = TcpStream::connect((&*host, NATIVE_PORT)).await;
             connection.with_context(|| format!("{host}:{NATIVE_PORT}"))
         })
@@ -122,8 +123,8 @@ pub(crate) async fn listening(cluster: &Cluster, nodes: u8) -> anyhow::Result<()
     Ok(())
 }
 
-/// Tells a client program how to get into a secured cluster: files in PEM, a name, a password.
-pub(crate) fn entrust(command: &mut Command, cluster: &Cluster) -> anyhow::Result<()> {
+/// Passes the PEM files, user name and password of a secured cluster to a client program's environment.
+pub(crate) fn pass_credentials(command: &mut Command, cluster: &Cluster) -> anyhow::Result<()> {
     let security = cluster.security()?;
     command
         .env("QTEST_AUTHORITY", security.authority())
@@ -135,11 +136,15 @@ pub(crate) fn entrust(command: &mut Command, cluster: &Cluster) -> anyhow::Resul
     Ok(())
 }
 
-/// Checks that neither a client nor the nodes 1 to `nodes` wrote a password down.
-pub(crate) fn no_passwords(cluster: &Cluster, nodes: u8, said: &str) -> anyhow::Result<()> {
+/// Checks that no password appears in a client's output or in the logs of nodes 1 to `nodes`.
+pub(crate) fn check_no_passwords(
+    cluster: &Cluster,
+    nodes: u8,
+    printed: &str,
+) -> anyhow::Result<()> {
     ensure!(
-        !said.contains("canary"),
-        "a client shows a password: {said}"
+        !printed.contains("canary"),
+        "a client shows a password: {printed}"
     );
     for number in 1..=nodes {
         let log = cluster.log(number)?;
@@ -148,15 +153,15 @@ pub(crate) fn no_passwords(cluster: &Cluster, nodes: u8, said: &str) -> anyhow::
     Ok(())
 }
 
-/// Runs a client program beside the cluster and does what it asks for. Gives what it printed.
-pub(crate) async fn converse(cluster: &mut Cluster, command: Command) -> anyhow::Result<String> {
-    let conversation = talk(cluster, command);
-    tokio::time::timeout(CLIENT_MAX, conversation)
+/// Runs a client program and executes the cluster commands that it prints. Returns its output.
+pub(crate) async fn run_client(cluster: &mut Cluster, command: Command) -> anyhow::Result<String> {
+    let conversation = drive_client(cluster, command);
+    tokio::time::timeout(CLIENT_TIMEOUT, conversation)
         .await
-        .with_context(|| format!("it did not end within {CLIENT_MAX:?}"))?
+        .with_context(|| format!("it did not end within {CLIENT_TIMEOUT:?}"))?
 }
 
-async fn talk(cluster: &mut Cluster, mut command: Command) -> anyhow::Result<String> {
+async fn drive_client(cluster: &mut Cluster, mut command: Command) -> anyhow::Result<String> {
     command
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
@@ -168,36 +173,38 @@ async fn talk(cluster: &mut Cluster, mut command: Command) -> anyhow::Result<Str
     let mut input = child.stdin.take().context("the client has no input")?;
     let output = child.stdout.take().context("the client has no output")?;
     let mut errors = child.stderr.take().context("the client has no errors")?;
-    let complaints = tokio::spawn(async move {
+    let stderr_output = tokio::spawn(async move {
         let mut bytes = Vec::new();
         errors.read_to_end(&mut bytes).await.map(|_| bytes)
     });
-    let mut said = String::new();
+    let mut printed = String::new();
     let mut lines = BufReader::new(output).lines();
     while let Some(line) = lines.next_line().await? {
         eprintln!("{line}");
-        if let Some(wish) = line.strip_prefix("! ") {
-            grant(cluster, wish).await.context(line.clone())?;
-            // A client that has ended meanwhile is heard of below.
+        if let Some(request) = line.strip_prefix("! ") {
+            execute_command(cluster, request)
+                .await
+                .context(line.clone())?;
+            // If the client has exited meanwhile, its status is checked below.
             let _ = input.write_all(b"ok\n").await;
         }
-        said.push_str(&line);
-        said.push('\n');
+        printed.push_str(&line);
+        printed.push('\n');
     }
     let status = child.wait().await?;
-    let complaints = complaints.await??;
-    let complaints = String::from_utf8_lossy(&complaints);
-    ensure!(status.success(), "{status}\n{said}{complaints}");
+    let stderr_output = stderr_output.await??;
+    let stderr_output = String::from_utf8_lossy(&stderr_output);
+    ensure!(status.success(), "{status}\n{printed}{stderr_output}");
     ensure!(
-        said.lines().last() == Some("done"),
-        "it stopped early: {said}{complaints}"
+        printed.lines().last() == Some("done"),
+        "it stopped early: {printed}{stderr_output}"
     );
-    Ok(said)
+    Ok(printed)
 }
 
-/// Does what a client program asked for.
-async fn grant(cluster: &mut Cluster, wish: &str) -> anyhow::Result<()> {
-    let mut words = wish.split(' ');
+/// Executes a cluster command from a client program.
+async fn execute_command(cluster: &mut Cluster, request: &str) -> anyhow::Result<()> {
+    let mut words = request.split(' ');
     let verb = words.next().context("no verb")?;
     let number: u8 = words.next().context("no node")?.parse()?;
     match (verb, words.next()) {
@@ -206,12 +213,12 @@ async fn grant(cluster: &mut Cluster, wish: &str) -> anyhow::Result<()> {
         ("start", None) => {
             cluster.start(number)?;
             cluster.settle().await?;
-            listening(cluster, number).await
+            wait_for_native_port(cluster, number).await
         }
         ("reissue", Some("none")) => cluster.reissue(number, Flaw::None),
         ("reissue", Some("expired")) => cluster.reissue(number, Flaw::Expired),
         ("reissue", Some("misnamed")) => cluster.reissue(number, Flaw::Misnamed),
         ("reissue", Some("strange")) => cluster.reissue(number, Flaw::Strange),
-        _ => bail!("nobody knows how to {wish}"),
+        _ => bail!("nobody knows how to {request}"),
     }
 }

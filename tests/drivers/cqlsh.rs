@@ -1,9 +1,9 @@
-//! Cassandra's shell, unmodified: it connects, describes a schema so that the description makes the
-//! same schema elsewhere, copies files in and out, pages, and shows errors as it shows Cassandra's.
+//! Tests the unmodified cqlsh: connecting, a DESCRIBE round trip, COPY in both directions, paging, tracing
+//! and error messages.
 
+use crate::clients::check_no_passwords;
 use crate::clients::host;
-use crate::clients::listening;
-use crate::clients::no_passwords;
+use crate::clients::wait_for_native_port;
 use crate::native_python::environment;
 use anyhow::Context;
 use anyhow::ensure;
@@ -21,17 +21,17 @@ use std::time::Duration;
 use tempfile::TempDir;
 use tokio::process::Command;
 
-/// After so long a call of the shell is taken to hang: copying all flights takes minutes.
-const CALL_MAX: Duration = Duration::from_mins(12);
-/// Flights that are copied: all there are.
+/// Timeout for one run of cqlsh. Copying all flights takes minutes.
+const CALL_TIMEOUT: Duration = Duration::from_mins(12);
+/// The number of flights in the demo file, all of which are copied.
 const FLIGHTS: usize = 336_776;
-/// The table they are copied into; its columns stand as in the file.
+/// The columns of the flights table, in the order of the file.
 const FLIGHTS_COLUMNS: &str = "year int, month int, day int, dep_time int, sched_dep_time int, \
     dep_delay int, arr_time int, sched_arr_time int, arr_delay int, carrier text, flight int, \
     tailnum text, origin text, dest text, air_time int, distance int, hour int, minute int, \
     time_hour timestamp";
 
-/// The schema that is described and made again.
+/// The schema for the DESCRIBE round trip.
 const SCHEMA: &str = r#"
 CREATE KEYSPACE shop WITH replication = {'class': 'NetworkTopologyStrategy', 'dc1': 3};
 CREATE KEYSPACE "OldShop" WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 2}
@@ -50,22 +50,22 @@ CREATE TABLE "OldShop".scalars (a ascii PRIMARY KEY, b bigint, c blob, d boolean
   p timeuuid, q tinyint, r uuid, s varchar, t varint);
 "#;
 
-/// The shell, with a home of its own.
+/// The cqlsh program with a temporary home directory.
 struct Shell {
     program: PathBuf,
     home: TempDir,
 }
 
-/// What a call of it gave.
+/// The output of one run of cqlsh.
 #[derive(Debug)]
-struct Said {
+struct ShellOutput {
     out: String,
     err: String,
     success: bool,
 }
 
 impl Shell {
-    /// The shell.
+    /// Locates cqlsh, installing it on the first run.
     fn find() -> anyhow::Result<Self> {
         Ok(Self {
             program: environment()?.with_file_name("cqlsh"),
@@ -77,8 +77,8 @@ impl Shell {
         self.home.path().join(name)
     }
 
-    /// Runs statements that come from a file, as `cqlsh -f`.
-    async fn run(&self, host: &str, statements: &str) -> anyhow::Result<Said> {
+    /// Runs statements from a file with `cqlsh -f`.
+    async fn run(&self, host: &str, statements: &str) -> anyhow::Result<ShellOutput> {
         self.run_with(host, &[], statements).await
     }
 
@@ -87,7 +87,7 @@ impl Shell {
         host: &str,
         options: &[&str],
         statements: &str,
-    ) -> anyhow::Result<Said> {
+    ) -> anyhow::Result<ShellOutput> {
         let file = self.file("statements.cql");
         std::fs::write(&file, statements)?;
         let mut command = Command::new(&self.program);
@@ -104,13 +104,13 @@ impl Shell {
             .env_remove("CQLSH_PORT")
             .stdin(Stdio::null())
             .kill_on_drop(true);
-        let output = tokio::time::timeout(CALL_MAX, command.output())
+        let output = tokio::time::timeout(CALL_TIMEOUT, command.output())
             .await
-            .with_context(|| format!("not within {CALL_MAX:?}: {statements}"))??;
+            .with_context(|| format!("not within {CALL_TIMEOUT:?}: {statements}"))??;
         let out = String::from_utf8(output.stdout)?;
-        // Said to each newer Cassandra too, and no part of what was asked for.
+        // cqlsh prints this warning for any newer Cassandra too. It is not part of the result.
         let old = |line: &&str| line.starts_with("WARNING: cqlsh was built against");
-        Ok(Said {
+        Ok(ShellOutput {
             out: out
                 .split_inclusive('\n')
                 .filter(|line| !old(line))
@@ -120,16 +120,21 @@ impl Shell {
         })
     }
 
-    /// Runs statements none of which may fail; gives what was printed.
+    /// Runs statements that must all succeed, and returns the output.
     async fn succeed(&self, host: &str, statements: &str) -> anyhow::Result<String> {
-        let said = self.run(host, statements).await?;
-        let out: Vec<&str> = said.out.lines().filter(is_no_progress).collect();
-        ensure!(said.success, "{}{statements}: {}", said.err, out.join("\n"));
-        Ok(said.out)
+        let printed = self.run(host, statements).await?;
+        let out: Vec<&str> = printed.out.lines().filter(is_no_progress).collect();
+        ensure!(
+            printed.success,
+            "{}{statements}: {}",
+            printed.err,
+            out.join("\n")
+        );
+        Ok(printed.out)
     }
 }
 
-/// COPY tells how far it is several times a second.
+/// Returns false for the progress lines that COPY prints several times a second.
 fn is_no_progress(line: &&str) -> bool {
     !line.starts_with("Processed: ")
 }
@@ -149,12 +154,12 @@ fn with_shell_on(
 ) -> anyhow::Result<()> {
     let shell = Shell::find()?;
     with_cluster(setup, async |cluster| {
-        listening(cluster, nodes).await?;
+        wait_for_native_port(cluster, nodes).await?;
         test(&shell, cluster).await
     })
 }
 
-/// Asserts that a text has each of these lines, whatever stands around them.
+/// Checks that `text` has each of the given lines, ignoring surrounding whitespace.
 fn lines(text: &str, wanted: &[&str]) -> anyhow::Result<()> {
     for line in wanted {
         ensure!(
@@ -169,10 +174,10 @@ fn lines(text: &str, wanted: &[&str]) -> anyhow::Result<()> {
 fn cqlsh_connects_and_prints_rows() -> anyhow::Result<()> {
     with_shell(1, async |shell, cluster| {
         let host = host(cluster, 1)?;
-        let said = shell.succeed(&host, "SHOW HOST; SHOW VERSION; CONSISTENCY QUORUM;");
-        let said = said.await?;
+        let printed = shell.succeed(&host, "SHOW HOST; SHOW VERSION; CONSISTENCY QUORUM;");
+        let printed = printed.await?;
         lines(
-            &said,
+            &printed,
             &[
                 &format!("Connected to quorate at {host}:9042"),
                 "[cqlsh 6.2.2 | Cassandra 5.0.9 | CQL spec 3.4.7 | Native protocol v5]",
@@ -205,16 +210,16 @@ fn cqlsh_connects_and_prints_rows() -> anyhow::Result<()> {
 }
 
 #[test]
-fn what_cqlsh_describes_makes_the_same_schema_elsewhere() -> anyhow::Result<()> {
+fn cqlsh_describe_output_recreates_the_same_schema() -> anyhow::Result<()> {
     let mut described = String::new();
     with_shell(1, async |shell, cluster| {
         let host = host(cluster, 1)?;
         shell.succeed(&host, SCHEMA).await?;
-        let said = shell.succeed(
+        let printed = shell.succeed(
             &host,
             "DESCRIBE KEYSPACES; DESCRIBE TABLES; DESCRIBE CLUSTER;",
         );
-        let said = said.await?;
+        let printed = printed.await?;
         for name in [
             "shop",
             "\"OldShop\"",
@@ -226,7 +231,7 @@ fn what_cqlsh_describes_makes_the_same_schema_elsewhere() -> anyhow::Result<()> 
             "Cluster: quorate",
             "Partitioner: Murmur3Partitioner",
         ] {
-            ensure!(said.contains(name), "no {name} in\n{said}");
+            ensure!(printed.contains(name), "no {name} in\n{printed}");
         }
         let one = shell.succeed(
             &host,
@@ -259,7 +264,7 @@ fn what_cqlsh_describes_makes_the_same_schema_elsewhere() -> anyhow::Result<()> 
     })
 }
 
-/// The flights of the demo's file, its header line first.
+/// Returns the lines of the demo's flights file, including the header.
 fn flights() -> anyhow::Result<Vec<String>> {
     let packed = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scripts/demo/flights.csv.gz");
     let unpacked = std::process::Command::new("gzip")
@@ -274,10 +279,11 @@ fn flights() -> anyhow::Result<Vec<String>> {
 }
 
 #[test]
-fn cqlsh_copies_text_that_files_of_values_must_quote() -> anyhow::Result<()> {
+fn cqlsh_copy_round_trips_values_that_need_csv_quoting() -> anyhow::Result<()> {
     with_shell(1, async |shell, cluster| {
         let host = host(cluster, 1)?;
-        // No line ends and backslashes: cqlsh itself doubles them in each file it writes.
+        // Avoid newlines and backslashes, because cqlsh itself doubles their escapes in each file that it
+        // writes.
         let statements = r#"
             CREATE KEYSPACE odd WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1};
             CREATE TABLE odd.t (k int PRIMARY KEY, t text, b blob, d decimal, f double, u uuid, i inet);
@@ -291,18 +297,21 @@ fn cqlsh_copies_text_that_files_of_values_must_quote() -> anyhow::Result<()> {
             TRUNCATE odd.t;
             COPY odd.t FROM 'odd.csv' WITH NULL = '<null>';
             SELECT * FROM odd.t;"#;
-        let said = shell.succeed(&host, statements).await?;
-        ensure!(said.contains("5 rows imported from 1 files"), "{said}");
+        let printed = shell.succeed(&host, statements).await?;
+        ensure!(
+            printed.contains("5 rows imported from 1 files"),
+            "{printed}"
+        );
         // The table as it is printed, from the header line to the count.
-        let printed: Vec<&str> = said
+        let tables: Vec<&str> = printed
             .split(" k | ")
             .skip(1)
             .filter_map(|part| part.split_once("(5 rows)"))
             .map(|(table, _)| table)
             .collect();
         ensure!(
-            matches!(&printed[..], [before, after] if before == after),
-            "{said}"
+            matches!(&tables[..], [before, after] if before == after),
+            "{printed}"
         );
         Ok(())
     })
@@ -320,8 +329,8 @@ fn counters_are_copied_by_cqlsh_and_by_the_shell() -> anyhow::Result<()> {
             UPDATE odd.n SET n = n + 5 WHERE k = 1 AND c = 'b';
             COPY odd.n (k, c, n, m) TO 'counts.csv' WITH HEADER = TRUE;
             COPY odd.n (k, c, n, m) FROM 'counts.csv' WITH HEADER = TRUE AND SKIPCOLS = 'm';";
-        let said = shell.succeed(&host, statements).await?;
-        ensure!(said.contains("2 rows exported to 1 files"), "{said}");
+        let printed = shell.succeed(&host, statements).await?;
+        ensure!(printed.contains("2 rows exported to 1 files"), "{printed}");
         let file = shell.file("counts.csv");
         let copy = format!(
             "COPY odd.n FROM '{}' WITH HEADER = TRUE; SELECT * FROM odd.n;",
@@ -331,17 +340,17 @@ fn counters_are_copied_by_cqlsh_and_by_the_shell() -> anyhow::Result<()> {
             .args(["shell", "--format", "csv", "-e", &copy])
             .args(["--host", &cluster.client_address(1)?])
             .output()?;
-        let said = String::from_utf8_lossy(&output.stdout).into_owned();
-        lines(&said, &["k,c,m,n", "1,a,-4,21", "1,b,,15"])
+        let printed = String::from_utf8_lossy(&output.stdout).into_owned();
+        lines(&printed, &["k,c,m,n", "1,a,-4,21", "1,b,,15"])
             .with_context(|| String::from_utf8_lossy(&output.stderr).into_owned())?;
-        let told = String::from_utf8_lossy(&output.stderr);
-        ensure!(told.contains("2 rows imported"), "{told}");
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        ensure!(stderr.contains("2 rows imported"), "{stderr}");
         Ok(())
     })
 }
 
 #[test]
-fn cqlsh_pages() -> anyhow::Result<()> {
+fn cqlsh_paging_returns_all_rows() -> anyhow::Result<()> {
     with_shell(1, async |shell, cluster| {
         let host = host(cluster, 1)?;
         let mut statements = "
@@ -356,18 +365,18 @@ fn cqlsh_pages() -> anyhow::Result<()> {
             )?;
         }
         statements.push_str("PAGING 7; SELECT * FROM shop.t; PAGING OFF; SELECT c FROM shop.t;");
-        let said = shell.succeed(&host, &statements).await?;
-        lines(&said, &["Page size: 7", "PAGING set to OFF"])?;
-        ensure!(said.matches("(200 rows)").count() == 2, "{said}");
-        let rows = said.lines().filter(|line| line.contains(" | ")).count();
-        // Each page has the header line again, or the first only.
-        ensure!(rows >= 201, "{rows} lines of rows in\n{said}");
+        let printed = shell.succeed(&host, &statements).await?;
+        lines(&printed, &["Page size: 7", "PAGING set to OFF"])?;
+        ensure!(printed.matches("(200 rows)").count() == 2, "{printed}");
+        let rows = printed.lines().filter(|line| line.contains(" | ")).count();
+        // The header line may be printed for every page or only for the first.
+        ensure!(rows >= 201, "{rows} lines of rows in\n{printed}");
         Ok(())
     })
 }
 
 #[test]
-fn cqlsh_traces() -> anyhow::Result<()> {
+fn cqlsh_tracing_shows_every_replica() -> anyhow::Result<()> {
     with_shell(3, async |shell, cluster| {
         let host = host(cluster, 1)?;
         let statements = "
@@ -379,14 +388,14 @@ fn cqlsh_traces() -> anyhow::Result<()> {
             SELECT * FROM shop.t WHERE k = 1;
             TRACING OFF;
             SELECT * FROM shop.t WHERE k = 1;";
-        let said = shell.succeed(&host, statements).await?;
-        let traces: Vec<&str> = said.split("Tracing session: ").skip(1).collect();
-        ensure!(traces.len() == 2, "{} traces in\n{said}", traces.len());
+        let printed = shell.succeed(&host, statements).await?;
+        let traces: Vec<&str> = printed.split("Tracing session: ").skip(1).collect();
+        ensure!(traces.len() == 2, "{} traces in\n{printed}", traces.len());
         for trace in traces {
             for part in ["Execute CQL3 query", "Request complete", "source_elapsed"] {
                 ensure!(trace.contains(part), "no {part} in\n{trace}");
             }
-            // What each replica did stands in it.
+            // The trace lists the activity of each replica.
             for number in 1..=3 {
                 let replica = cluster.internode_address(number)?;
                 ensure!(trace.contains(&replica), "no {replica} in\n{trace}");
@@ -397,7 +406,7 @@ fn cqlsh_traces() -> anyhow::Result<()> {
 }
 
 #[test]
-fn cqlsh_shows_errors_as_cassandras() -> anyhow::Result<()> {
+fn cqlsh_shows_the_same_errors_as_with_cassandra() -> anyhow::Result<()> {
     with_shell(1, async |shell, cluster| {
         let host = host(cluster, 1)?;
         let made = "
@@ -442,22 +451,22 @@ fn cqlsh_shows_errors_as_cassandras() -> anyhow::Result<()> {
             ),
         ];
         for (statement, wanted) in cases {
-            let said = shell.run(&host, statement).await?;
-            ensure!(!said.success, "{statement} succeeded: {said:?}");
+            let printed = shell.run(&host, statement).await?;
+            ensure!(!printed.success, "{statement} succeeded: {printed:?}");
             ensure!(
-                said.err.contains(&wanted),
+                printed.err.contains(&wanted),
                 "{statement}\nexpected {wanted}\ngot      {}",
-                said.err
+                printed.err
             );
         }
         Ok(())
     })
 }
 
-/// It is told to check certificates, but the driver below it (3.30.1) does not: it turns the wish
-/// into an option of another meaning. Nodes can do nothing about that.
+/// cqlsh is configured to validate certificates, but its driver (3.30.1) does not: it maps the setting to an
+/// option with another meaning. The server cannot change that.
 #[test]
-fn cqlsh_speaks_tls_and_logs_in() -> anyhow::Result<()> {
+fn cqlsh_connects_with_tls_and_password() -> anyhow::Result<()> {
     with_shell_on(Setup::nodes(3).secured(), 3, async |shell, cluster| {
         let rc = shell.file("cqlshrc");
         let authority = cluster.security()?.authority();
@@ -482,9 +491,9 @@ fn cqlsh_speaks_tls_and_logs_in() -> anyhow::Result<()> {
                  SELECT * FROM shop.t;"
             )?;
             let host = host(cluster, number)?;
-            let said = shell.run_with(&host, &both, &statements).await?;
-            ensure!(said.success, "{said:?}");
-            lines(&said.out, &["0 |  made", &format!("{number} | wrote")])?;
+            let printed = shell.run_with(&host, &both, &statements).await?;
+            ensure!(printed.success, "{printed:?}");
+            lines(&printed.out, &["0 |  made", &format!("{number} | wrote")])?;
             statements.clear();
         }
         let host = host(cluster, 1)?;
@@ -498,11 +507,14 @@ fn cqlsh_speaks_tls_and_logs_in() -> anyhow::Result<()> {
             (&tls, "Remote end requires authentication"),
             (&login, "TLS is required on this port"),
         ] {
-            let said = shell.run_with(&host, options, "SHOW HOST;").await?;
-            ensure!(!said.success && said.err.contains(why), "{why}: {said:?}");
-            all.push_str(&said.err);
+            let printed = shell.run_with(&host, options, "SHOW HOST;").await?;
+            ensure!(
+                !printed.success && printed.err.contains(why),
+                "{why}: {printed:?}"
+            );
+            all.push_str(&printed.err);
         }
-        no_passwords(cluster, 3, &all)
+        check_no_passwords(cluster, 3, &all)
     })
 }
 
@@ -529,18 +541,19 @@ mod real_time {
              COPY demo.flights ({columns}) FROM '{}' {options};",
             given.display()
         );
-            let said = shell.succeed(&host(cluster, 1)?, &load).await?;
+            let printed = shell.succeed(&host(cluster, 1)?, &load).await?;
             let imported = format!("{FLIGHTS} rows imported from 1 files");
-            ensure!(said.contains(&imported), "{said}");
-            // The shell's ten seconds for a page run on while it formats the pages of other ranges.
+            ensure!(printed.contains(&imported), "{printed}");
+            // The default page timeout of ten seconds keeps running while cqlsh formats the pages of other
+            // ranges.
             let store = format!(
                 "CONSISTENCY QUORUM;
              COPY demo.flights ({columns}) TO '{}' {options} AND PAGETIMEOUT = 120;",
                 taken.display()
             );
-            let said = shell.succeed(&host(cluster, 2)?, &store).await?;
+            let printed = shell.succeed(&host(cluster, 2)?, &store).await?;
             let exported = format!("{FLIGHTS} rows exported to 1 files");
-            ensure!(said.contains(&exported), "{said}");
+            ensure!(printed.contains(&exported), "{printed}");
             let text = std::fs::read_to_string(&taken)?;
             let mut taken: Vec<&str> = text.lines().collect();
             taken.sort_unstable();

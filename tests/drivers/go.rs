@@ -1,28 +1,28 @@
-//! A Go program with Apache's gocql does its work.
+//! Tests a Go program that uses Apache's gocql.
 
 use crate::application;
-use crate::clients::alone;
 use crate::clients::run;
+use crate::clients::with_cache_lock;
 use anyhow::Context;
 use std::path::Path;
 use std::path::PathBuf;
 use std::process::Command;
 
-/// The program, built from the sources beside this file with modules kept in the cache.
+/// Builds the program in `drivers/go`, with its modules in the cache, and returns its path.
 fn program() -> anyhow::Result<PathBuf> {
     build(Path::new("."), "go-driver")
 }
 
 /// Builds a package or a file with the modules of the program beside this file.
 pub(crate) fn build(source: &Path, name: &str) -> anyhow::Result<PathBuf> {
-    alone("go-driver", |kept| {
+    with_cache_lock("go-driver", |kept| {
         let program = kept.join("bin").join(name);
         let go = |arguments: &[&str]| {
             let mut command = Command::new("go");
             command
                 .args(arguments)
                 .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("drivers/go"))
-                // No other Go than the one that is here.
+                // Do not download another Go toolchain.
                 .env("GOTOOLCHAIN", "local")
                 .env("GOMODCACHE", kept.join("modules"))
                 .env("GOCACHE", kept.join("build"));
@@ -35,7 +35,7 @@ pub(crate) fn build(source: &Path, name: &str) -> anyhow::Result<PathBuf> {
     })
 }
 
-/// The program that writes and reads steadily.
+/// Returns the command for the continuous read and write workload.
 pub(crate) fn steady() -> anyhow::Result<Command> {
     let program = program()?;
     let mut command = Command::new(program);
@@ -45,16 +45,16 @@ pub(crate) fn steady() -> anyhow::Result<Command> {
 
 #[test]
 #[ignore = "release tier: drivers"]
-fn a_go_program_with_gocql_does_its_work() -> anyhow::Result<()> {
+fn gocql_application_succeeds() -> anyhow::Result<()> {
     let program = program()?;
     application::works(Command::new(program))
 }
 
 #[test]
 #[ignore = "release tier: drivers"]
-fn gocql_speaks_tls_and_logs_in() -> anyhow::Result<()> {
+fn gocql_connects_with_tls_and_password() -> anyhow::Result<()> {
     let program = program()?;
     let mut command = Command::new(program);
     command.arg("secured");
-    application::gets_in(command)
+    application::check_secured(command)
 }

@@ -1,34 +1,35 @@
-//! A Java program with Apache's driver does its work.
+//! Tests a Java program that uses Apache's driver.
 
 use crate::application;
-use crate::clients::alone;
 use crate::clients::run;
+use crate::clients::with_cache_lock;
 use anyhow::Context;
 use std::path::Path;
 use std::path::PathBuf;
 use std::process::Command;
 
-/// What says which jars are needed.
+/// The Maven project that lists the required jars.
 const PROJECT: &str = "pom.xml";
-/// Copies jars to a folder of one's choice; named with its version, as projects pin it.
+/// The Maven goal that copies the dependencies to a directory, with a pinned version.
 const COPY: &str = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies";
-/// Writes the classes of the driver's object mapper while the program is compiled.
+/// The annotation processor that generates the classes of the driver's object mapper.
 const MAPPER: &str = "com.datastax.oss.driver.internal.mapper.processor.MapperProcessor";
 
 fn sources() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("drivers/java")
 }
 
-/// The class path of the program: jars fetched at the first run, classes compiled at each.
+/// Returns the program's class path. Fetches the jars on the first run, and compiles the classes on every
+/// run.
 pub(crate) fn class_path() -> anyhow::Result<String> {
-    alone("java-driver", |kept| {
+    with_cache_lock("java-driver", |kept| {
         run(Command::new("javac").arg("-version"))?;
         let jars = kept.join("jars");
         let project = kept.join(PROJECT);
         let wanted = std::fs::read(sources().join(PROJECT))?;
         if std::fs::read(&project).ok().as_ref() != Some(&wanted) {
             fetch(&jars)?;
-            // Last, so that a fetch that was interrupted is begun again.
+            // Write this last, so that an interrupted fetch is repeated.
             std::fs::write(&project, &wanted)?;
         }
         let classes = kept.join("classes");
@@ -67,7 +68,7 @@ fn fetch(jars: &Path) -> anyhow::Result<()> {
     fetched.map(|_| ())
 }
 
-/// One of our programs, by the class that has its `main`.
+/// Returns the command that runs the `main` method of `class`.
 pub(crate) fn program(class: &str) -> anyhow::Result<Command> {
     let path = class_path()?;
     let mut command = Command::new("java");
@@ -77,14 +78,14 @@ pub(crate) fn program(class: &str) -> anyhow::Result<Command> {
 
 #[test]
 #[ignore = "release tier: drivers"]
-fn a_java_program_with_the_apache_driver_does_its_work() -> anyhow::Result<()> {
+fn java_driver_application_succeeds() -> anyhow::Result<()> {
     let command = program("Main")?;
     application::works(command)
 }
 
 #[test]
 #[ignore = "release tier: drivers"]
-fn the_java_driver_speaks_tls_and_logs_in() -> anyhow::Result<()> {
+fn java_driver_connects_with_tls_and_password() -> anyhow::Result<()> {
     let command = program("Secured")?;
-    application::gets_in(command)
+    application::check_secured(command)
 }

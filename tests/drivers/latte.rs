@@ -1,10 +1,9 @@
-//! latte, a load generator written for Cassandra, runs its writes, reads and both mixed without an
-//! error.
+//! Tests that latte, a load generator for Cassandra, runs write, read and mixed workloads without errors.
 
-use crate::clients::alone;
 use crate::clients::host;
-use crate::clients::listening;
 use crate::clients::run;
+use crate::clients::wait_for_native_port;
+use crate::clients::with_cache_lock;
 use anyhow::ensure;
 use quorate_tests::Setup;
 use quorate_tests::with_cluster;
@@ -12,23 +11,23 @@ use std::path::Path;
 use std::path::PathBuf;
 use std::process::Command;
 
-/// Rows of the table.
+/// The parameter that sets the number of rows.
 const ROWS: &str = "rows=5000";
 
-/// The program, compiled at the first run.
+/// Returns the path of latte, compiling it on the first run.
 fn program() -> anyhow::Result<PathBuf> {
-    alone("latte-tool", |_| {
+    with_cache_lock("latte-tool", |_| {
         let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scripts/latte.sh");
         let made = run(&mut Command::new(script))?;
         Ok(String::from_utf8_lossy(&made.stdout).trim().into())
     })
 }
 
-/// Runs its workloads against so many nodes that each keep every row.
+/// Runs the workloads against `nodes` nodes, each of which is a replica of every row.
 fn works(nodes: u8) -> anyhow::Result<()> {
     let latte = program()?;
     with_cluster(Setup::nodes(nodes), async |cluster| {
-        listening(cluster, nodes).await?;
+        wait_for_native_port(cluster, nodes).await?;
         let host = host(cluster, 1)?;
         let folder = tempfile::TempDir::new()?;
         let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../benches/latte/points.rn");

@@ -1,5 +1,5 @@
-//! The promise: the proto is enough to write a driver in any language, and the drivers and tools that
-//! were written for Cassandra work unchanged.
+//! Driver tests: the proto files suffice to write a driver in any language, and Cassandra's drivers and tools
+//! work unchanged.
 
 mod application;
 mod canary;
@@ -12,15 +12,15 @@ mod go;
 mod java;
 mod latte;
 mod manual;
-mod moving;
 mod native_python;
 mod node;
 mod python;
-mod restarting;
+mod restarts;
 mod scylla;
 mod scylla_secured;
 mod secured;
 mod services;
 mod slow_clients;
 mod steady;
+mod topology_changes;
 mod zipkin;

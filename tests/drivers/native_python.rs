@@ -1,12 +1,12 @@
-//! Cassandra's Python driver, unmodified, against three nodes: in each version of the protocol, while
-//! nodes stop and start, and where one needs a password and a certificate.
+//! Tests Cassandra's unmodified Python driver against three nodes: each protocol version, node restarts,
+//! authentication and TLS.
 
-use crate::clients::converse;
-use crate::clients::entrust;
+use crate::clients::check_no_passwords;
 use crate::clients::host;
-use crate::clients::listening;
-use crate::clients::no_passwords;
+use crate::clients::pass_credentials;
 use crate::clients::python;
+use crate::clients::run_client;
+use crate::clients::wait_for_native_port;
 use quorate_tests::SUPERUSER_PASSWORD;
 use quorate_tests::Setup;
 use quorate_tests::with_cluster;
@@ -14,7 +14,7 @@ use std::path::Path;
 use std::path::PathBuf;
 use std::process::Command;
 
-/// The driver, the shell, and what they compress with; fixed, so that a failure is ours.
+/// The driver, cqlsh and their compression libraries. Versions are pinned, so a new failure is Quorate's.
 const PACKAGES: [&str; 4] = [
     "cassandra-driver==3.30.1",
     "cqlsh==6.2.2",
@@ -22,7 +22,7 @@ const PACKAGES: [&str; 4] = [
     "python-snappy==0.7.3",
 ];
 
-/// A Python that has Cassandra's driver and shell.
+/// Returns a Python interpreter that has Cassandra's driver and cqlsh.
 pub(crate) fn environment() -> anyhow::Result<PathBuf> {
     python(
         "python-native",
@@ -31,7 +31,7 @@ pub(crate) fn environment() -> anyhow::Result<PathBuf> {
     )
 }
 
-/// One of our scripts.
+/// Returns the command that runs a script in `drivers/python_native`.
 pub(crate) fn program(script: &str) -> anyhow::Result<Command> {
     let python = environment()?;
     let scripts = Path::new(env!("CARGO_MANIFEST_DIR")).join("drivers/python_native");
@@ -42,7 +42,7 @@ pub(crate) fn program(script: &str) -> anyhow::Result<Command> {
     Ok(command)
 }
 
-/// Runs one of our scripts against three nodes, which it gets as its first arguments.
+/// Runs a script against three nodes, whose addresses are its first arguments.
 fn check(script: &str, arguments: &[&str]) -> anyhow::Result<()> {
     check_with(Setup::nodes(3), script, arguments)
 }
@@ -50,16 +50,16 @@ fn check(script: &str, arguments: &[&str]) -> anyhow::Result<()> {
 fn check_with(setup: Setup, script: &str, arguments: &[&str]) -> anyhow::Result<()> {
     let mut command = program(script)?;
     with_cluster(setup, async |cluster| {
-        listening(cluster, 3).await?;
+        wait_for_native_port(cluster, 3).await?;
         for number in 1..=3 {
             command.arg(host(cluster, number)?);
         }
         command.args(arguments);
         if cluster.security().is_ok() {
-            entrust(&mut command, cluster)?;
+            pass_credentials(&mut command, cluster)?;
         }
-        let said = converse(cluster, command).await?;
-        no_passwords(cluster, 3, &said)
+        let output = run_client(cluster, command).await?;
+        check_no_passwords(cluster, 3, &output)
     })
 }
 
@@ -80,23 +80,23 @@ fn protocol_5_serves_the_python_driver() -> anyhow::Result<()> {
 }
 
 #[test]
-fn small_applications_get_what_cassandra_gives_them() -> anyhow::Result<()> {
+fn application_corpus_gets_the_same_results_as_on_cassandra() -> anyhow::Result<()> {
     check("corpus.py", &[])
 }
 
 #[test]
 #[ignore = "release tier: process"]
-fn a_python_driver_that_names_no_protocol_finds_the_newest() -> anyhow::Result<()> {
+fn python_driver_negotiates_the_newest_protocol() -> anyhow::Result<()> {
     check("basics.py", &["any", "none"])
 }
 
 #[test]
-fn a_node_that_stops_and_starts_is_no_error_to_the_python_driver() -> anyhow::Result<()> {
+fn python_driver_sees_no_errors_during_restarts() -> anyhow::Result<()> {
     check("restarts.py", &[])
 }
 
 #[test]
-fn who_has_no_password_or_no_permission_is_refused() -> anyhow::Result<()> {
+fn missing_password_or_permission_is_rejected() -> anyhow::Result<()> {
     check_with(
         Setup::nodes(3).with_roles(),
         "login.py",
@@ -105,22 +105,22 @@ fn who_has_no_password_or_no_permission_is_refused() -> anyhow::Result<()> {
 }
 
 #[test]
-fn the_python_driver_speaks_tls_and_logs_in() -> anyhow::Result<()> {
+fn python_driver_connects_with_tls_and_password() -> anyhow::Result<()> {
     check_with(Setup::nodes(3).secured(), "secured.py", &[])
 }
 
 #[test]
-fn the_python_driver_shows_a_certificate_where_one_is_wanted() -> anyhow::Result<()> {
+fn python_driver_connects_with_a_client_certificate() -> anyhow::Result<()> {
     let mut command = program("mutual.py")?;
     with_cluster(Setup::nodes(1).secured(), async |cluster| {
         let authority = cluster.security()?.authority();
         cluster.stop(1).await?;
         cluster.set(1, &format!("client_tls_authority={}", authority.display()))?;
         cluster.start(1)?;
-        listening(cluster, 1).await?;
-        entrust(&mut command, cluster)?;
+        wait_for_native_port(cluster, 1).await?;
+        pass_credentials(&mut command, cluster)?;
         command.arg(host(cluster, 1)?);
-        let said = converse(cluster, command).await?;
-        no_passwords(cluster, 1, &said)
+        let output = run_client(cluster, command).await?;
+        check_no_passwords(cluster, 1, &output)
     })
 }

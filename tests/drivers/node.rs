@@ -1,22 +1,22 @@
-//! A Node.js program with cassandra-driver does its work.
+//! Tests a Node.js program that uses cassandra-driver.
 
 use crate::application;
-use crate::clients::alone;
 use crate::clients::run;
+use crate::clients::with_cache_lock;
 use std::path::Path;
 use std::path::PathBuf;
 use std::process::Command;
 
-/// What says which driver is installed.
+/// The manifest that names the driver's version.
 const PACKAGE: &str = "package.json";
 
 fn sources() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("drivers/node")
 }
 
-/// The folder in the cache that has the driver, installed at the first run.
+/// Returns the cached `node_modules` directory, installing the driver on the first run.
 pub(crate) fn modules() -> anyhow::Result<PathBuf> {
-    alone("node-driver", |kept| {
+    with_cache_lock("node-driver", |kept| {
         let modules = kept.join("node_modules");
         let wanted = std::fs::read(sources().join(PACKAGE))?;
         let mut import = Command::new("node");
@@ -38,7 +38,7 @@ pub(crate) fn modules() -> anyhow::Result<PathBuf> {
     })
 }
 
-/// One of our programs, which finds the driver.
+/// Returns the command that runs a program in `drivers/node` with the cached driver.
 pub(crate) fn program(name: &str) -> anyhow::Result<Command> {
     let modules = modules()?;
     let mut command = Command::new("node");
@@ -48,14 +48,14 @@ pub(crate) fn program(name: &str) -> anyhow::Result<Command> {
 
 #[test]
 #[ignore = "release tier: drivers"]
-fn a_node_js_program_with_cassandra_driver_does_its_work() -> anyhow::Result<()> {
+fn node_js_driver_application_succeeds() -> anyhow::Result<()> {
     let command = program("main.js")?;
     application::works(command)
 }
 
 #[test]
 #[ignore = "release tier: drivers"]
-fn the_node_js_driver_speaks_tls_and_logs_in() -> anyhow::Result<()> {
+fn node_js_driver_connects_with_tls_and_password() -> anyhow::Result<()> {
     let command = program("secured.js")?;
-    application::gets_in(command)
+    application::check_secured(command)
 }

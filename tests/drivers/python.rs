@@ -1,21 +1,21 @@
-//! A script that has nothing but Python's gRPC and the proto files does a driver's work.
+//! Tests a Python client that uses only grpcio and the proto files.
 
-use crate::clients::converse;
 use crate::clients::python;
 use crate::clients::run;
+use crate::clients::run_client;
 use anyhow::Context;
 use quorate_tests::Setup;
 use quorate_tests::with_cluster;
 use std::path::Path;
 use std::process::Command;
 
-/// What the script needs, by its name in the package index.
+/// The PyPI package that the script needs.
 const PACKAGE: &str = "grpcio-tools";
-/// What it imports.
+/// The modules that must be importable.
 const IMPORTS: &str = "grpc, grpc_tools.protoc, google.protobuf";
 
 #[test]
-fn a_python_script_with_grpcio_and_the_proto_does_a_drivers_work() -> anyhow::Result<()> {
+fn python_client_needs_only_grpcio_and_the_proto_files() -> anyhow::Result<()> {
     let python = python("python-driver", &[PACKAGE], IMPORTS)?;
     let checkout = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let stubs = tempfile::tempdir()?;
@@ -37,6 +37,6 @@ fn a_python_script_with_grpcio_and_the_proto_does_a_drivers_work() -> anyhow::Re
         for number in 1..=3 {
             command.arg(cluster.client_address(number)?);
         }
-        converse(cluster, command).await.map(drop)
+        run_client(cluster, command).await.map(drop)
     })
 }

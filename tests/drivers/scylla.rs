@@ -1,8 +1,8 @@
-//! ScyllaDB's Rust driver, unmodified, against three nodes of which it is told one.
+//! Tests ScyllaDB's unmodified Rust driver against three nodes, with one contact point.
 
 use crate::clients::NATIVE_PORT;
 use crate::clients::host;
-use crate::clients::listening;
+use crate::clients::wait_for_native_port;
 use anyhow::Context;
 use anyhow::bail;
 use anyhow::ensure;
@@ -44,19 +44,19 @@ use tokio::task::JoinSet;
 use tokio::task::yield_now;
 use uuid::Uuid;
 
-/// Nodes of the cluster.
+/// The number of nodes.
 const NODES: u8 = 3;
-/// Rows that are read in pages, and the sizes of those.
+/// The number of rows and the page sizes of the paging test.
 const ROWS: i32 = 10_000;
 const PAGE_SIZES: [i32; 2] = [7, 5_000];
-/// Requests in flight while rows are written and while nodes stop and start.
+/// The number of concurrent workers while nodes are restarted.
 const WORKERS: usize = 4;
-/// Rounds the load does between two events.
+/// The number of write and read rounds between two events.
 const ROUNDS: u64 = 200;
-/// How long the driver may take to notice something.
+/// Timeout for the driver to notice a change.
 const WITHIN: Duration = Duration::from_secs(20);
 
-/// A session that knows one contact point, with the driver's own policies, at QUORUM.
+/// Opens a session at QUORUM with one contact point and the driver's default policies.
 async fn session(host: &str, compression: Option<Compression>) -> anyhow::Result<Session> {
     let profile = ExecutionProfile::builder()
         .consistency(Consistency::Quorum)
@@ -65,28 +65,28 @@ async fn session(host: &str, compression: Option<Compression>) -> anyhow::Result
         .known_node(format!("{host}:{NATIVE_PORT}"))
         .default_execution_profile_handle(profile.into_handle())
         .compression(compression)
-        // The driver reads what a schema event named only at its next refresh.
+        // The driver fetches a schema change only at its next metadata refresh.
         .cluster_metadata_refresh_interval(Duration::from_millis(200))
         .build()
         .await
         .with_context(|| format!("no session with {host}"))
 }
 
-/// Runs a test with a session that was told of the second node.
+/// Runs a test with a session whose contact point is node 2.
 fn with_session(
     compression: Option<Compression>,
     test: impl AsyncFnOnce(Arc<Session>, &mut Cluster) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     with_cluster(Setup::nodes(NODES), async |cluster| {
-        listening(cluster, NODES).await?;
+        wait_for_native_port(cluster, NODES).await?;
         let session = session(&host(cluster, 2)?, compression).await?;
-        make(&session).await?;
+        create_schema(&session).await?;
         test(Arc::new(session), cluster).await
     })
 }
 
-/// The keyspaces and tables of the tests.
-async fn make(session: &Session) -> anyhow::Result<()> {
+/// Creates the keyspaces and tables of the tests.
+async fn create_schema(session: &Session) -> anyhow::Result<()> {
     for statement in [
         "CREATE KEYSPACE shop WITH replication = {'class': 'NetworkTopologyStrategy', 'dc1': 3}",
         "CREATE KEYSPACE single WITH replication = {'class': 'NetworkTopologyStrategy', 'dc1': 1}",
@@ -102,7 +102,7 @@ async fn make(session: &Session) -> anyhow::Result<()> {
 async fn insert_of(session: &Session) -> anyhow::Result<PreparedStatement> {
     let insert = "INSERT INTO shop.carts (user, item, note) VALUES (?, ?, ?)";
     let mut insert = session.prepare(insert).await?;
-    // Else the driver's policy may not repeat it when a connection ends.
+    // Otherwise the driver does not retry the statement when a connection closes.
     insert.set_is_idempotent(true);
     Ok(insert)
 }
@@ -142,7 +142,7 @@ fn the_rust_driver_sees_three_nodes_and_routes_to_replicas() -> anyhow::Result<(
     })
 }
 
-/// Where a key of `single.keys` is kept, as a node's receipt says.
+/// Returns the replica of a key of `single.keys`, according to a receipt.
 async fn replica(cluster: &Cluster, key: i32) -> anyhow::Result<IpAddr> {
     let options = proto::Options {
         consistency: proto::Consistency::One.into(),
@@ -162,10 +162,10 @@ async fn replica(cluster: &Cluster, key: i32) -> anyhow::Result<IpAddr> {
     Ok(address.parse()?)
 }
 
-/// A type's name and values of it: the least, the greatest, and what is odd.
+/// The name of a type, and its minimum, maximum and edge-case values.
 type Scalars = (&'static str, Vec<CqlValue>);
 
-/// Texts, bytes and addresses.
+/// Returns values of the text, blob, address and UUID types.
 fn texts() -> Vec<Scalars> {
     let texts = || [String::new(), "\0".to_owned(), "x".repeat(300_000)];
     let timeuuid = |number| CqlValue::Timeuuid(CqlTimeuuid::from_u128(number));
@@ -190,7 +190,7 @@ fn texts() -> Vec<Scalars> {
     ]
 }
 
-/// Numbers of every size.
+/// Returns values of the numeric types and of boolean.
 fn numbers() -> Vec<Scalars> {
     let decimal = |(bytes, scale): (Vec<u8>, i32)| {
         CqlValue::Decimal(CqlDecimal::from_signed_be_bytes_and_exponent(bytes, scale))
@@ -221,7 +221,7 @@ fn numbers() -> Vec<Scalars> {
     ]
 }
 
-/// Days, times and spans.
+/// Returns values of the date, time and duration types.
 fn times() -> Vec<Scalars> {
     let date = |day| CqlValue::Date(CqlDate(day));
     let time = |nanoseconds| CqlValue::Time(CqlTime(nanoseconds));
@@ -246,7 +246,7 @@ fn times() -> Vec<Scalars> {
     ]
 }
 
-/// Types that a value of no bytes belongs to, beside the texts.
+/// The types other than text and blob that accept an empty value.
 const EMPTY: [&str; 11] = [
     "bigint",
     "boolean",
@@ -293,15 +293,15 @@ fn the_rust_driver_binds_and_reads_every_scalar_type() -> anyhow::Result<()> {
     })
 }
 
-/// A user type, as applications have it.
+/// A user-defined type as an application would declare it.
 #[derive(Debug, Clone, PartialEq, scylla::SerializeValue, scylla::DeserializeValue)]
 struct Address {
     street: Option<String>,
     numbers: Vec<i32>,
 }
 
-/// Values made of others, as columns in this order.
-type Made = (
+/// The collection, tuple, user-defined and vector columns of a row, in order.
+type Composites = (
     Vec<i32>,
     BTreeSet<String>,
     BTreeMap<String, BTreeMap<i32, String>>,
@@ -312,16 +312,16 @@ type Made = (
 );
 
 #[test]
-fn the_rust_driver_binds_and_reads_values_made_of_others() -> anyhow::Result<()> {
+fn the_rust_driver_binds_and_reads_composite_types() -> anyhow::Result<()> {
     with_session(Some(Compression::Lz4), async |session, _cluster| {
-        let make = [
+        let create_schema = [
             "CREATE TYPE shop.address (street text, numbers frozen<list<int>>)",
             "CREATE TABLE shop.made (k int PRIMARY KEY, l list<int>, s set<text>, \
              m map<text, frozen<map<int, text>>>, t tuple<int, text>, a address, \
              la list<frozen<address>>, v vector<float, 3>)",
             "CREATE TABLE shop.counts (k int PRIMARY KEY, n counter)",
         ];
-        for cql in make {
+        for cql in create_schema {
             session.query_unpaged(cql, ()).await?;
         }
         let address = |street: Option<&str>, numbers: &[i32]| Address {
@@ -329,7 +329,7 @@ fn the_rust_driver_binds_and_reads_values_made_of_others() -> anyhow::Result<()>
             numbers: numbers.to_vec(),
         };
         let inner = BTreeMap::from([(1, "a".to_owned()), (2, "b".to_owned())]);
-        let wanted: Made = (
+        let wanted: Composites = (
             vec![3, 1, 1],
             BTreeSet::from(["a".to_owned(), "b".to_owned()]),
             BTreeMap::from([("x".to_owned(), inner)]),
@@ -348,7 +348,7 @@ fn the_rust_driver_binds_and_reads_values_made_of_others() -> anyhow::Result<()>
             .query_unpaged(select, ())
             .await?
             .into_rows_result()?;
-        let got = rows.single_row::<Made>()?;
+        let got = rows.single_row::<Composites>()?;
         ensure!(got == wanted, "wrote {wanted:?}, read {got:?}");
         let add = session
             .prepare("UPDATE shop.counts SET n = n + ? WHERE k = 1")
@@ -427,7 +427,7 @@ fn the_rust_driver_sends_batches() -> anyhow::Result<()> {
     })
 }
 
-/// The note of an item, if there is one.
+/// Returns the note of an item, if it has one.
 async fn note(
     session: &Session,
     select: &PreparedStatement,
@@ -463,7 +463,7 @@ fn the_rust_drivers_metadata_follows_other_sessions() -> anyhow::Result<()> {
     })
 }
 
-/// Writes and reads back until it is told to stop.
+/// Writes rows and reads them back until `ends` is set.
 async fn work(
     session: Arc<Session>,
     user: String,
@@ -491,7 +491,7 @@ async fn work(
 }
 
 #[test]
-fn a_node_that_stops_and_starts_is_no_error_to_the_rust_driver() -> anyhow::Result<()> {
+fn the_rust_driver_sees_no_errors_during_restarts() -> anyhow::Result<()> {
     with_session(Some(Compression::Lz4), async |session, cluster| {
         let select = select_of(&session).await?;
         let ends = Arc::new(AtomicBool::new(false));
@@ -506,22 +506,22 @@ fn a_node_that_stops_and_starts_is_no_error_to_the_rust_driver() -> anyhow::Resu
             ));
         }
         for number in 1..=NODES {
-            goes_on(&mut workers, &rounds).await?;
+            wait_for_progress(&mut workers, &rounds).await?;
             cluster.stop(number).await?;
-            goes_on(&mut workers, &rounds)
+            wait_for_progress(&mut workers, &rounds)
                 .await
                 .with_context(|| format!("without node {number}"))?;
             cluster.start(number)?;
             cluster.settle().await?;
-            listening(cluster, number).await?;
+            wait_for_native_port(cluster, number).await?;
             connected(&session).await?;
         }
-        goes_on(&mut workers, &rounds).await?;
+        wait_for_progress(&mut workers, &rounds).await?;
         ends.store(true, Ordering::Relaxed);
         while let Some(ended) = workers.join_next().await {
             ended??;
         }
-        // Prepared before all nodes were restarted.
+        // This statement was prepared before the nodes were restarted.
         let note = note(&session, &select, "user 0", 0).await?;
         ensure!(
             note.as_deref() == Some("note 0 of user 0"),
@@ -531,8 +531,8 @@ fn a_node_that_stops_and_starts_is_no_error_to_the_rust_driver() -> anyhow::Resu
     })
 }
 
-/// Waits until the workers have done some more rounds, all of them being at work.
-async fn goes_on(
+/// Waits until the workers have completed `ROUNDS` more rounds. Fails if a worker has failed.
+async fn wait_for_progress(
     workers: &mut JoinSet<anyhow::Result<()>>,
     rounds: &AtomicU64,
 ) -> anyhow::Result<()> {
@@ -540,7 +540,7 @@ async fn goes_on(
     until("the load goes on", WITHIN, async || {
         yield_now().await;
         if let Some(ended) = workers.try_join_next() {
-            // Not worth waiting for.
+            // The inner result ends the wait at once.
             return Ok(ended.map_err(anyhow::Error::from).and_then(|ended| ended));
         }
         let done = rounds.load(Ordering::Relaxed);
@@ -567,10 +567,10 @@ async fn connected(session: &Session) -> anyhow::Result<()> {
 }
 
 #[test]
-fn statements_that_a_node_has_forgotten_are_prepared_again_unseen() -> anyhow::Result<()> {
+fn evicted_prepared_statements_are_reprepared_transparently() -> anyhow::Result<()> {
     let setup = Setup::nodes(1).set("prepared_statements_max=16");
     with_cluster(setup, async |cluster| {
-        listening(cluster, 1).await?;
+        wait_for_native_port(cluster, 1).await?;
         let session = session(&host(cluster, 1)?, None).await?;
         for statement in [
             "CREATE KEYSPACE few WITH replication = {'class': 'NetworkTopologyStrategy', 'dc1': 1}",

@@ -1,9 +1,9 @@
-//! ScyllaDB's Rust driver, with TLS and a password: who gets in, and who does not.
+//! Tests ScyllaDB's Rust driver with TLS and password authentication, with valid and invalid credentials.
 
 use crate::clients::NATIVE_PORT;
+use crate::clients::check_no_passwords;
 use crate::clients::host;
-use crate::clients::listening;
-use crate::clients::no_passwords;
+use crate::clients::wait_for_native_port;
 use anyhow::Context;
 use anyhow::bail;
 use anyhow::ensure;
@@ -27,15 +27,15 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Nodes of the cluster.
+/// The number of nodes.
 const NODES: u8 = 3;
-/// Rows that are written and read.
+/// The number of rows that are written and read.
 const ROWS: i32 = 30;
-/// How long another certificate may take to be noticed.
+/// Timeout for a node to load a new certificate.
 const WITHIN: Duration = Duration::from_secs(20);
 
-/// Believes this authority; the driver has each node's address checked.
-fn believing(authority: &Path) -> anyhow::Result<Arc<ClientConfig>> {
+/// Returns a TLS configuration that trusts `authority`. The driver verifies each node's address.
+fn tls_config_trusting(authority: &Path) -> anyhow::Result<Arc<ClientConfig>> {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(authority)?)?;
     let provider = Arc::new(rustls::crypto::ring::default_provider());
@@ -46,7 +46,7 @@ fn believing(authority: &Path) -> anyhow::Result<Arc<ClientConfig>> {
     Ok(Arc::new(config))
 }
 
-/// A session that knows one contact point.
+/// Opens a session with one contact point.
 async fn session(
     host: &str,
     authority: Option<&Path>,
@@ -60,7 +60,7 @@ async fn session(
         .default_execution_profile_handle(profile.into_handle())
         .compression(Some(Compression::Lz4));
     if let Some(authority) = authority {
-        builder = builder.tls_context(Some(believing(authority)?));
+        builder = builder.tls_context(Some(tls_config_trusting(authority)?));
     }
     if let Some(password) = password {
         builder = builder.user(SUPERUSER, password);
@@ -93,7 +93,7 @@ async fn work(session: &Session) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// All that the driver says when it does not get in.
+/// Returns the driver's full error for a connection that must fail.
 async fn refusal(
     host: &str,
     authority: Option<&Path>,
@@ -106,13 +106,13 @@ async fn refusal(
 }
 
 #[test]
-fn scyllas_driver_speaks_tls_and_logs_in() -> anyhow::Result<()> {
+fn scylla_driver_connects_with_tls_and_password() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(NODES).secured(), async |cluster| {
-        listening(cluster, NODES).await?;
+        wait_for_native_port(cluster, NODES).await?;
         let host = host(cluster, 1)?;
         let security = cluster.security()?;
-        let (authority, stranger) = (security.authority(), security.strange_authority());
-        let (authority, stranger) = (Some(&*authority), Some(&*stranger));
+        let (authority, untrusted) = (security.authority(), security.strange_authority());
+        let (authority, untrusted) = (Some(&*authority), Some(&*untrusted));
         let password = Some(SUPERUSER_PASSWORD);
 
         let good = session(&host, authority, password).await?;
@@ -120,16 +120,16 @@ fn scyllas_driver_speaks_tls_and_logs_in() -> anyhow::Result<()> {
         ensure!(known == usize::from(NODES), "the driver knows {known}");
         work(&good).await?;
 
-        let mut said = String::new();
+        let mut errors = String::new();
         for (authority, password, why) in [
             (authority, Some("wrong"), "are incorrect"),
             (authority, None, "Authentication"),
-            (stranger, password, "UnknownIssuer"),
+            (untrusted, password, "UnknownIssuer"),
             (None, password, "TLS is required on this port"),
         ] {
             let refused = refusal(&host, authority, password).await.context(why)?;
             ensure!(refused.contains(why), "{why}: {refused}");
-            said.push_str(&refused);
+            errors.push_str(&refused);
         }
         cluster.reissue(1, Flaw::Misnamed)?;
         until("the certificate is noticed", WITHIN, async || {
@@ -138,6 +138,6 @@ fn scyllas_driver_speaks_tls_and_logs_in() -> anyhow::Result<()> {
             Ok(())
         })
         .await?;
-        no_passwords(cluster, NODES, &said)
+        check_no_passwords(cluster, NODES, &errors)
     })
 }

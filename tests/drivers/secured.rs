@@ -1,5 +1,5 @@
-//! Who speaks gRPC to a secured cluster: the Rust driver, the shell, the operator's verbs. Each gets
-//! in with the right certificates and password, and is told clearly what was wrong else.
+//! Tests the gRPC clients of a secured cluster: the Rust driver, the shell and `quorate admin`. Each connects
+//! with valid certificates and password, and otherwise receives a clear error.
 
 use crate::clients::NATIVE_PORT;
 use crate::clients::host;
@@ -24,7 +24,7 @@ use tokio::io::AsyncReadExt;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
-/// How long what changes may take to be seen.
+/// Timeout for a change to take effect.
 const WITHIN: Duration = Duration::from_secs(20);
 
 async fn connect(cluster: &Cluster, access: Access) -> Result<Client, ClientError> {
@@ -33,7 +33,7 @@ async fn connect(cluster: &Cluster, access: Access) -> Result<Client, ClientErro
     builder.access(access).build().await
 }
 
-/// What the driver says when it does not get in.
+/// Returns the driver's error for a connection that must fail.
 async fn refusal(cluster: &Cluster, access: Access) -> anyhow::Result<String> {
     match connect(cluster, access).await {
         Ok(_) => anyhow::bail!("it got in"),
@@ -41,7 +41,7 @@ async fn refusal(cluster: &Cluster, access: Access) -> anyhow::Result<String> {
     }
 }
 
-/// The superuser can log in a moment after the cluster was founded.
+/// Waits until the superuser can log in, which is possible shortly after the cluster is created.
 async fn ready(cluster: &Cluster) -> anyhow::Result<()> {
     let access = cluster.security()?.access()?;
     until("the superuser can log in", WITHIN, async || {
@@ -84,7 +84,7 @@ fn the_rust_driver_needs_tls_and_a_password() -> anyhow::Result<()> {
         let plain = refusal(cluster, Access::default()).await?;
         ensure!(plain.contains("TLS is required on this port"), "{plain}");
 
-        for (flaw, said) in [
+        for (flaw, output_text) in [
             (Flaw::Expired, "expired"),
             (Flaw::Misnamed, "not valid for name"),
             (Flaw::Strange, "UnknownIssuer"),
@@ -93,11 +93,11 @@ fn the_rust_driver_needs_tls_and_a_password() -> anyhow::Result<()> {
             until("the certificate is noticed", WITHIN, async || {
                 let access = cluster.security()?.access()?;
                 let refused = refusal(cluster, access).await?;
-                ensure!(refused.contains(said), "{refused}");
+                ensure!(refused.contains(output_text), "{refused}");
                 Ok(())
             })
             .await?;
-            // Whoever was connected still is.
+            // Existing connections keep working.
             good.execute("SELECT cluster_name FROM system.local", ())
                 .await?;
         }
@@ -106,7 +106,7 @@ fn the_rust_driver_needs_tls_and_a_password() -> anyhow::Result<()> {
 }
 
 #[test]
-fn clients_must_show_a_certificate_where_one_is_wanted() -> anyhow::Result<()> {
+fn client_certificate_is_required_when_configured() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(1).secured(), async |cluster| {
         ready(cluster).await?;
         let authority = cluster.security()?.authority();
@@ -128,7 +128,7 @@ fn clients_must_show_a_certificate_where_one_is_wanted() -> anyhow::Result<()> {
         })
         .await?;
         let without = refusal(cluster, security.access()?).await?;
-        // The node's reason, or what the driver makes of it when the connection was quicker to end.
+        // The error is the node's TLS alert, or the driver's hint if the connection closed first.
         let is_clear = ["CertificateRequired", "a client certificate"];
         ensure!(
             is_clear.iter().any(|words| without.contains(words)),
@@ -138,7 +138,7 @@ fn clients_must_show_a_certificate_where_one_is_wanted() -> anyhow::Result<()> {
     })
 }
 
-/// Runs the bundled program to its end.
+/// Runs `quorate` against node 1 with the environment variables `with`, and returns its output.
 fn run(cluster: &Cluster, arguments: &[&str], with: &[(&str, &str)]) -> anyhow::Result<Output> {
     let mut command = program()?;
     command
@@ -149,7 +149,7 @@ fn run(cluster: &Cluster, arguments: &[&str], with: &[(&str, &str)]) -> anyhow::
     Ok(command.output()?)
 }
 
-fn said(output: &Output) -> String {
+fn output_text(output: &Output) -> String {
     let both = [&*output.stdout, &*output.stderr].concat();
     String::from_utf8_lossy(&both).into_owned()
 }
@@ -166,9 +166,9 @@ fn shell_and_admin_log_in() -> anyhow::Result<()> {
 
         let good = run(cluster, &[&select[..], &tls, &user].concat(), &password)?;
         ensure!(
-            good.status.success() && said(&good).contains("quorate"),
+            good.status.success() && output_text(&good).contains("quorate"),
             "{}",
-            said(&good)
+            output_text(&good)
         );
         let create = "CREATE ROLE bob WITH PASSWORD = 'canary-bob' AND LOGIN = true";
         let created = run(
@@ -176,14 +176,14 @@ fn shell_and_admin_log_in() -> anyhow::Result<()> {
             &[&["shell", "-e", create], &tls[..], &user].concat(),
             &password,
         )?;
-        ensure!(created.status.success(), "{}", said(&created));
+        ensure!(created.status.success(), "{}", output_text(&created));
 
         let status = [&["admin", "status"], &tls[..]].concat();
         let good = run(cluster, &[&status[..], &user].concat(), &password)?;
         ensure!(
-            good.status.success() && said(&good).contains("UN"),
+            good.status.success() && output_text(&good).contains("UN"),
             "{}",
-            said(&good)
+            output_text(&good)
         );
         for (arguments, with, wanted) in [
             (status.clone(), &[][..], "You must log in"),
@@ -192,7 +192,7 @@ fn shell_and_admin_log_in() -> anyhow::Result<()> {
                 &[("QUORATE_PASSWORD", "canary-bob")],
                 "Only superusers",
             ),
-            // Another role from here on, with its rights.
+            // LOGIN switches to another role and its permissions.
             (
                 [
                     &["shell", "-e", "LOGIN bob 'canary-bob'\nCREATE ROLE eve"],
@@ -217,14 +217,14 @@ fn shell_and_admin_log_in() -> anyhow::Result<()> {
             ),
         ] {
             let refused = run(cluster, &arguments, with)?;
-            let said = said(&refused);
+            let output_text = output_text(&refused);
             ensure!(
-                !refused.status.success() && said.contains(wanted),
-                "{arguments:?}: {said}"
+                !refused.status.success() && output_text.contains(wanted),
+                "{arguments:?}: {output_text}"
             );
             ensure!(
-                !said.contains("canary"),
-                "{arguments:?} shows a password: {said}"
+                !output_text.contains("canary"),
+                "{arguments:?} shows a password: {output_text}"
             );
         }
         Ok(())
@@ -232,7 +232,7 @@ fn shell_and_admin_log_in() -> anyhow::Result<()> {
 }
 
 #[test]
-fn a_driver_that_forgot_tls_is_told_so() -> anyhow::Result<()> {
+fn plaintext_driver_gets_a_tls_required_error() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(1).secured(), async |cluster| {
         ready(cluster).await?;
         let mut driver = TcpStream::connect((host(cluster, 1)?, NATIVE_PORT)).await?;
@@ -252,7 +252,7 @@ fn a_driver_that_forgot_tls_is_told_so() -> anyhow::Result<()> {
 }
 
 #[test]
-fn a_new_cluster_that_nobody_could_log_in_to_is_not_founded() -> anyhow::Result<()> {
+fn new_cluster_with_authentication_requires_an_initial_superuser() -> anyhow::Result<()> {
     let setup = Setup::nodes(0).set("authentication=true");
     with_cluster(setup, async |cluster| {
         let number = cluster.add()?;

@@ -1,5 +1,5 @@
-//! What generic gRPC tools ask of a node: its health, its schema by reflection, streams that end in
-//! good order.
+//! Tests the features that generic gRPC tools rely on: health checks, reflection and graceful stream
+//! shutdown.
 
 use anyhow::Context;
 use anyhow::ensure;
@@ -86,7 +86,7 @@ fn health_and_reflection_are_served() -> anyhow::Result<()> {
 }
 
 #[test]
-fn a_node_that_stops_ends_its_streams_in_good_order() -> anyhow::Result<()> {
+fn stopping_node_ends_its_streams_gracefully() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(1), async |cluster| {
         let mut service = cluster.direct(1)?.service;
         let (requests, outgoing) = tokio::sync::mpsc::channel(1);
@@ -108,7 +108,7 @@ fn a_node_that_stops_ends_its_streams_in_good_order() -> anyhow::Result<()> {
         ensure!(answer.id == 7, "{answer:?}");
 
         cluster.stop(1).await?;
-        // An error would mean that the connection was cut.
+        // An error would mean that the connection was closed abruptly.
         while news.try_next().await?.is_some() {}
         ensure!(answers.message().await?.is_none());
         Ok(())

@@ -1,9 +1,9 @@
-//! Clients that say nothing, little, or take no answers, hold next to no memory of a node, and not
-//! for long.
+//! Tests that idle, slow and non-reading clients use little of a node's memory, and are eventually
+//! disconnected.
 
 use crate::clients::NATIVE_PORT;
 use crate::clients::host;
-use crate::clients::listening;
+use crate::clients::wait_for_native_port;
 use anyhow::Context;
 use anyhow::ensure;
 use quorate_tests::Cluster;
@@ -18,9 +18,9 @@ use tokio::io::AsyncReadExt;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
-/// Connections of each kind.
+/// The number of half-open connections of each kind.
 const HALF_OPEN: usize = 500;
-/// The handshake may take ten seconds, and a busy machine some more.
+/// The handshake timeout is ten seconds, and a busy machine adds to that.
 const CLOSED_WITHIN: Duration = Duration::from_secs(30);
 const MIB: u64 = 1 << 20;
 
@@ -41,7 +41,7 @@ async fn ready(cluster: &Cluster) -> anyhow::Result<TcpStream> {
     Ok(stream)
 }
 
-/// Waits until the node closes the connection, whatever it says before.
+/// Waits until the node closes the connection, discarding anything that it sends.
 async fn closed(stream: &mut TcpStream) -> anyhow::Result<()> {
     let mut bytes = [0; 1_024];
     let reading = async { while stream.read(&mut bytes).await.is_ok_and(|read| read > 0) {} };
@@ -51,17 +51,17 @@ async fn closed(stream: &mut TcpStream) -> anyhow::Result<()> {
 }
 
 #[test]
-fn connections_that_never_get_ready_are_closed_and_hold_little() -> anyhow::Result<()> {
+fn incomplete_handshakes_time_out_and_use_little_memory() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(1), async |cluster| {
-        listening(cluster, 1).await?;
+        wait_for_native_port(cluster, 1).await?;
         let before = cluster.resident_bytes(1)?;
         let mut streams = Vec::new();
-        // Nothing; half a header; the beginning of the largest frame that is allowed.
+        // Send nothing, half a header, or the beginning of the largest allowed frame.
         let large = [&[4, 0, 0, 0, 1, 0, 1, 0, 0][..], &[b'x'; 100]].concat();
-        for said in [&[][..], &STARTUP[..5], &large] {
+        for prefix in [&[][..], &STARTUP[..5], &large] {
             for _ in 0..HALF_OPEN {
                 let mut stream = connect(cluster).await?;
-                stream.write_all(said).await?;
+                stream.write_all(prefix).await?;
                 streams.push(stream);
             }
         }
@@ -76,12 +76,12 @@ fn connections_that_never_get_ready_are_closed_and_hold_little() -> anyhow::Resu
             closed(stream).await?;
         }
         ensure!(begun.elapsed() < CLOSED_WITHIN);
-        // Nobody else was kept out.
+        // A new client can still connect.
         ready(cluster).await.map(drop)
     })
 }
 
-/// QUERY on a stream, at ONE, without values.
+/// Encodes a QUERY frame at ONE without values.
 fn query(stream: u8, text: &str) -> Vec<u8> {
     let length = |bytes: usize| u32::try_from(bytes).unwrap_or(0).to_be_bytes();
     let body = [&length(text.len())[..], text.as_bytes(), &[0, 1, 0]].concat();
@@ -89,9 +89,9 @@ fn query(stream: u8, text: &str) -> Vec<u8> {
 }
 
 #[test]
-fn answers_that_nobody_takes_are_not_made() -> anyhow::Result<()> {
+fn unread_responses_apply_backpressure() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(1), async |cluster| {
-        listening(cluster, 1).await?;
+        wait_for_native_port(cluster, 1).await?;
         let node = cluster.direct(1)?;
         let one = proto::Consistency::One;
         for statement in [
@@ -113,7 +113,7 @@ fn answers_that_nobody_takes_are_not_made() -> anyhow::Result<()> {
             stream.write_all(&select.repeat(asked)).await?;
             streams.push(stream);
         }
-        // 1,000 MiB are asked for. Looks until nothing more comes.
+        // The clients have requested 1,000 MiB. Wait until memory stops growing.
         let mut held = 0;
         until("the node has stopped reading", CLOSED_WITHIN, async || {
             let last = held;
@@ -125,7 +125,7 @@ fn answers_that_nobody_takes_are_not_made() -> anyhow::Result<()> {
         })
         .await?;
         ensure!(held < 200 * MIB, "answers that wait hold {held} bytes");
-        // Whoever reads after all gets every answer.
+        // A client that starts reading receives every response.
         let stream = streams.first_mut().context("no stream")?;
         for number in 0..asked {
             let mut header = [0; 9];
@@ -148,23 +148,23 @@ mod real_time {
     use super::*;
 
     #[test]
-    fn a_connection_that_is_silent_for_too_long_is_closed() -> anyhow::Result<()> {
+    fn idle_connection_is_closed_and_active_one_stays_open() -> anyhow::Result<()> {
         let setup = Setup::nodes(1).set("native_idle_timeout_ms=1500");
         with_cluster(setup, async |cluster| {
-            listening(cluster, 1).await?;
+            wait_for_native_port(cluster, 1).await?;
             let mut silent = ready(cluster).await?;
-            let mut talks = ready(cluster).await?;
+            let mut active = ready(cluster).await?;
             let begun = Instant::now();
             while begun.elapsed() < Duration::from_secs(3) {
                 // OPTIONS.
-                talks.write_all(&[4, 0, 0, 0, 5, 0, 0, 0, 0]).await?;
+                active.write_all(&[4, 0, 0, 0, 5, 0, 0, 0, 0]).await?;
                 let mut header = [0; 9];
-                talks
+                active
                     .read_exact(&mut header)
                     .await
                     .context("who talks was cut off")?;
                 let mut body = vec![0; usize::from(header[7]) << 8 | usize::from(header[8])];
-                talks.read_exact(&mut body).await?;
+                active.read_exact(&mut body).await?;
                 tokio::time::sleep(Duration::from_millis(200)).await;
             }
             closed(&mut silent).await

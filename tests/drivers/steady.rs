@@ -1,4 +1,5 @@
-//! Programs that write and read back at QUORUM, each with its driver, until they are told to end or a request fails.
+//! Controls programs that write and read back at QUORUM, each with its own driver, until they are stopped or
+//! a request fails.
 
 use anyhow::Context;
 use anyhow::ensure;
@@ -17,20 +18,20 @@ use tokio::process::Child;
 use tokio::process::ChildStdin;
 use tokio::process::ChildStdout;
 
-/// What the programs write to.
+/// The schema that the programs use.
 pub(crate) const SCHEMA: [&str; 2] = [
     "CREATE KEYSPACE shop WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}",
     "CREATE TABLE shop.steady (who text, n int, v text, PRIMARY KEY ((who, n)))",
 ];
 
-/// A program that makes requests until it is told to end.
-pub(crate) struct Steady {
+/// A running program that sends requests until it is stopped.
+pub(crate) struct SteadyWorkload {
     child: Child,
     input: ChildStdin,
-    said: Lines<BufReader<ChildStdout>>,
+    lines_read: Lines<BufReader<ChildStdout>>,
 }
 
-impl Steady {
+impl SteadyWorkload {
     pub(crate) async fn begin(command: Command) -> anyhow::Result<Self> {
         let mut child = tokio::process::Command::from(command)
             .stdin(Stdio::piped())
@@ -39,18 +40,22 @@ impl Steady {
             .spawn()?;
         let input = child.stdin.take().context("it has no input")?;
         let output = child.stdout.take().context("it has no output")?;
-        let said = BufReader::new(output).lines();
-        let mut steady = Self { child, input, said };
+        let lines_read = BufReader::new(output).lines();
+        let mut steady = Self {
+            child,
+            input,
+            lines_read,
+        };
         ensure!(steady.line().await? == "going");
         Ok(steady)
     }
 
     async fn line(&mut self) -> anyhow::Result<String> {
-        let line = self.said.next_line().await?;
+        let line = self.lines_read.next_line().await?;
         line.context("it has ended: what failed stands above")
     }
 
-    /// Prints what it has done since it was asked last; gives how long the slowest of a hundred requests took, milliseconds.
+    /// Prints the program's statistics since the last call, and returns its p99 latency in milliseconds.
     pub(crate) async fn ask(&mut self, word: &str) -> anyhow::Result<f64> {
         self.input.write_all(format!("{word}\n").as_bytes()).await?;
         let line = self.line().await?;
@@ -62,7 +67,7 @@ impl Steady {
             .parse()?)
     }
 
-    /// Fails if any of its requests has.
+    /// Stops the program. Fails if any of its requests failed.
     pub(crate) async fn end(mut self) -> anyhow::Result<()> {
         self.ask("end").await?;
         ensure!(self.line().await? == "done");
@@ -71,7 +76,7 @@ impl Steady {
     }
 }
 
-/// Waits until so many drivers send their requests to a node.
+/// Waits until `drivers` different drivers send requests to a node.
 pub(crate) async fn until_used(
     cluster: &Cluster,
     number: u8,

@@ -1,8 +1,8 @@
 //! Zipkin, unmodified, creates its schema, stores spans and finds them by tag through a tokenizing index.
 
-use crate::clients::alone;
-use crate::clients::listening;
 use crate::clients::run;
+use crate::clients::wait_for_native_port;
+use crate::clients::with_cache_lock;
 use anyhow::ensure;
 use quorate_tests::Setup;
 use quorate_tests::until;
@@ -20,7 +20,7 @@ const WITHIN: Duration = Duration::from_mins(3);
 
 /// Returns the server's jar, which it fetches from Maven Central on the first run.
 fn jar() -> anyhow::Result<PathBuf> {
-    alone("zipkin", |directory| {
+    with_cache_lock("zipkin", |directory| {
         run(Command::new("mvn")
             .args([
                 "-q",
@@ -53,7 +53,7 @@ fn curl(url: &str, arguments: &[&str]) -> anyhow::Result<Vec<u8>> {
 fn zipkin_finds_traces_by_tag() -> anyhow::Result<()> {
     let jar = jar()?;
     with_cluster(Setup::nodes(3), async |cluster| {
-        listening(cluster, 3).await?;
+        wait_for_native_port(cluster, 3).await?;
         let host = cluster.host(1);
         let log = tempfile::NamedTempFile::new()?;
         let _zipkin = tokio::process::Command::new("java")

@@ -1,4 +1,4 @@
-//! A logged batch happens whole or not at all, even when its coordinator dies half way.
+//! Tests that a logged batch is atomic, even if its coordinator crashes partway through.
 
 use anyhow::ensure;
 use futures_util::StreamExt;
@@ -15,9 +15,9 @@ use std::time::Duration;
 const KILL_AFTER: [usize; 3] = [1, 10, 25];
 const BATCHES: i32 = 60;
 const IN_FLIGHT: usize = 24;
-/// Partitions of one batch: on every node some.
+/// The number of partitions in a batch, enough for every node to own some.
 const PARTS: i32 = 12;
-/// One replica each: what is missing there is missing.
+/// Replication factor 1, so that no other replica can hide a missing write.
 const KEYSPACE: &str =
     "CREATE KEYSPACE shop WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}";
 
@@ -63,7 +63,7 @@ async fn send_and_kill(
     Ok(acknowledged)
 }
 
-/// How many parts of each batch are there.
+/// Returns the number of stored partitions of each batch.
 async fn parts(cluster: &Cluster) -> anyhow::Result<BTreeMap<i64, i32>> {
     use quorate_client::proto::value::Kind;
     let rows = cluster
@@ -84,7 +84,7 @@ async fn parts(cluster: &Cluster) -> anyhow::Result<BTreeMap<i64, i32>> {
 }
 
 #[test]
-fn batches_are_whole_after_their_coordinator_was_killed() -> anyhow::Result<()> {
+fn logged_batches_are_atomic_after_a_coordinator_crash() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(3), async |cluster| {
         let client = cluster.client().await?;
         client.execute(KEYSPACE, ()).await?;
@@ -96,7 +96,7 @@ fn batches_are_whole_after_their_coordinator_was_killed() -> anyhow::Result<()> 
             cluster.start(1)?;
             cluster.settle().await?;
         }
-        // Those who keep a batch look for such as nobody finished every ten seconds.
+        // Batch log holders look for abandoned batches every ten seconds.
         until(
             "every batch is there whole or not at all",
             Duration::from_mins(1),

@@ -1,4 +1,4 @@
-//! A node that is told to stop leaves nothing to do for its next start.
+//! Tests clean shutdown, which leaves no recovery work for the next start.
 
 use anyhow::Context;
 use anyhow::ensure;
@@ -14,7 +14,7 @@ use std::time::Instant;
 
 const ROWS: i64 = 2_000;
 
-/// Makes a table with one replica and fills it.
+/// Creates a table with replication factor 1 and fills it.
 pub(crate) async fn fill(client: &Client) -> anyhow::Result<()> {
     let keyspace = "CREATE KEYSPACE shop WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}";
     client.execute(keyspace, ()).await?;
@@ -33,7 +33,7 @@ pub(crate) async fn fill(client: &Client) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// How many rows there are.
+/// Returns the number of rows.
 pub(crate) async fn count(cluster: &mut Cluster) -> anyhow::Result<i64> {
     let client = cluster.client().await?;
     Ok(client
@@ -42,7 +42,7 @@ pub(crate) async fn count(cluster: &mut Cluster) -> anyhow::Result<i64> {
         .single()?)
 }
 
-/// A number that a node logged in this life, as `name=7`.
+/// Returns a number that node 1 has logged since its last start, in the form `name=7`.
 fn logged(cluster: &Cluster, name: &str) -> anyhow::Result<u64> {
     let log = cluster.log(1)?;
     let words = log.split_whitespace();
@@ -72,7 +72,7 @@ fn a_node_that_was_killed_replays_its_log() -> anyhow::Result<()> {
 }
 
 #[test]
-fn a_node_that_was_told_to_stop_leaves_hints_for_replicas_that_are_late() -> anyhow::Result<()> {
+fn clean_shutdown_stores_hints_for_slow_replicas() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(3), async |cluster| {
         let client = cluster.client().await?;
         let keyspace = "CREATE KEYSPACE shop WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}";
@@ -88,7 +88,7 @@ fn a_node_that_was_told_to_stop_leaves_hints_for_replicas_that_are_late() -> any
                 .await?;
         }
         cluster.stop(1).await?;
-        // What node 3 was sent and has not read goes with it.
+        // Killing node 3 discards the writes that it has not read from its sockets.
         cluster.kill(3)?;
         cluster.start(1)?;
         cluster.start(3)?;
@@ -118,7 +118,7 @@ mod real_time {
     use super::*;
 
     #[test]
-    fn a_node_that_was_told_to_stop_replays_nothing_and_starts_fast() -> anyhow::Result<()> {
+    fn clean_shutdown_needs_no_replay_and_restarts_fast() -> anyhow::Result<()> {
         with_cluster(Setup::nodes(1), async |cluster| {
             let client = cluster.client().await?;
             fill(&client).await?;

@@ -1,4 +1,4 @@
-//! A node that cannot write: for a moment, which it waits out, or for good, which ends it.
+//! Tests commit log write failures. A node survives a transient failure and exits after a permanent one.
 
 use anyhow::Context;
 use anyhow::ensure;
@@ -12,9 +12,9 @@ use quorate_tests::until;
 use quorate_tests::with_cluster;
 use std::time::Duration;
 
-/// So large that some hundred fill a segment of the log.
+/// The size of a value. About a hundred values fill a commit log segment.
 const VALUE_BYTES: usize = 8 << 10;
-/// More than two segments: one may be made ahead.
+/// Enough writes for more than two segments, because one segment may be preallocated.
 const WRITES: i64 = 400;
 
 fn setup(nodes: u8) -> Setup {
@@ -45,7 +45,7 @@ async fn count(client: &Client) -> anyhow::Result<i64> {
     Ok(counted.single()?)
 }
 
-/// Whether node 1 takes another node for running.
+/// Returns true if node 1 sees another node as up.
 async fn is_up(cluster: &Cluster, number: u8) -> anyhow::Result<bool> {
     let address = cluster.internode_address(number)?;
     let status = cluster.direct(1)?.status().await?;
@@ -54,11 +54,11 @@ async fn is_up(cluster: &Cluster, number: u8) -> anyhow::Result<bool> {
 }
 
 #[test]
-fn a_node_whose_log_fails_ends_and_the_others_go_on_without_it() -> anyhow::Result<()> {
+fn node_exits_after_commit_log_failure_and_cluster_continues() -> anyhow::Result<()> {
     with_cluster(setup(3), async |cluster| {
         let client = cluster.client().await?;
         let insert = prepared(&client, 3).await?;
-        // No segment can be made any more.
+        // Without the directory, no new segment can be created.
         std::fs::remove_dir_all(cluster.data_directory(3)?.join("commitlog"))?;
         for key in 0..WRITES {
             write(&client, &insert, key).await?;
@@ -77,13 +77,13 @@ fn a_node_whose_log_fails_ends_and_the_others_go_on_without_it() -> anyhow::Resu
         })
         .await?;
 
-        // What it acknowledged is in its files; what it missed, the others kept.
+        // The node's acknowledged writes are in its table files, and the writes that it missed are hints.
         cluster.start(3)?;
         cluster.settle().await?;
         until("hints are delivered", Duration::from_secs(20), async || {
-            for keeper in [1, 2] {
-                let pending = cluster.direct(keeper)?.pending_hints().await?;
-                ensure!(pending == 0, "node {keeper} keeps {pending} hints");
+            for coordinator in [1, 2] {
+                let pending = cluster.direct(coordinator)?.pending_hints().await?;
+                ensure!(pending == 0, "node {coordinator} keeps {pending} hints");
             }
             Ok(())
         })
@@ -100,7 +100,7 @@ fn a_node_whose_log_fails_ends_and_the_others_go_on_without_it() -> anyhow::Resu
 }
 
 #[test]
-fn a_node_that_is_out_of_files_for_a_moment_writes_again() -> anyhow::Result<()> {
+fn writes_resume_after_file_descriptor_exhaustion() -> anyhow::Result<()> {
     with_cluster(setup(1), async |cluster| {
         let client = cluster.client().await?;
         let insert = prepared(&client, 1).await?;

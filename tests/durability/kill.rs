@@ -1,4 +1,4 @@
-//! All nodes die at once under load, again and again.
+//! Kills all nodes at once under load, repeatedly, and checks that no acknowledged write is lost.
 
 use anyhow::Context;
 use anyhow::ensure;
@@ -24,12 +24,12 @@ use std::time::Duration;
 
 const ROUNDS: u32 = 20;
 const WRITERS: i64 = 8;
-/// Keys below it are registers, written over and over; from it on, each key is written once.
+/// Keys below this one are overwritten repeatedly. Each key from this one on is written once.
 const FIRST_FRESH_KEY: i64 = 1_000;
 
-/// What was tried and what was acknowledged.
+/// The writers' shared record of attempted and acknowledged writes.
 #[derive(Debug, Default)]
-struct Ledger {
+struct WriteLog {
     next_key: AtomicI64,
     next_value: AtomicI64,
     acknowledged: Mutex<BTreeMap<i64, i64>>,
@@ -37,7 +37,7 @@ struct Ledger {
     stop: AtomicBool,
 }
 
-impl Ledger {
+impl WriteLog {
     fn note(&self, key: i64, value: i64) {
         let mut acknowledged = self
             .acknowledged
@@ -59,68 +59,68 @@ impl Ledger {
     }
 }
 
-/// Writes fresh keys and, every other time, its own register, one after another.
-async fn write(client: Client, insert: PreparedStatement, writer: i64, ledger: Arc<Ledger>) {
+/// Alternately overwrites the writer's own key and writes a new key, one request at a time.
+async fn write(client: Client, insert: PreparedStatement, writer: i64, write_log: Arc<WriteLog>) {
     let options = RequestOptions {
         timeout: Some(Duration::from_secs(3)),
         ..RequestOptions::default()
     };
     for turn in 0_u64.. {
-        if ledger.stop.load(Ordering::Relaxed) {
+        if write_log.stop.load(Ordering::Relaxed) {
             return;
         }
         let key = if turn.is_multiple_of(2) {
             writer
         } else {
-            FIRST_FRESH_KEY + ledger.next_key.fetch_add(1, Ordering::Relaxed)
+            FIRST_FRESH_KEY + write_log.next_key.fetch_add(1, Ordering::Relaxed)
         };
-        let value = ledger.next_value.fetch_add(1, Ordering::Relaxed);
+        let value = write_log.next_value.fetch_add(1, Ordering::Relaxed);
         let written = client
             .execute_prepared(&insert, (key, value), options.clone())
             .await;
         if written.is_ok() {
-            ledger.note(key, value);
+            write_log.note(key, value);
         }
     }
 }
 
-/// Puts the cluster under load and kills it in the middle.
+/// Puts the cluster under load and kills all nodes during the load.
 async fn round(
     cluster: &mut Cluster,
-    ledger: &Arc<Ledger>,
+    write_log: &Arc<WriteLog>,
     random: &mut Random,
 ) -> anyhow::Result<()> {
     let client = cluster.client().await?;
     let insert = client
         .prepare("INSERT INTO shop.log (k, v) VALUES (?, ?)")
         .await?;
-    ledger.stop.store(false, Ordering::Relaxed);
+    write_log.stop.store(false, Ordering::Relaxed);
     let writers: Vec<_> = (0..WRITERS)
         .map(|writer| {
             let (client, insert) = (client.clone(), insert.clone());
-            tokio::spawn(write(client, insert, writer, Arc::clone(ledger)))
+            tokio::spawn(write(client, insert, writer, Arc::clone(write_log)))
         })
         .collect();
-    let enough = ledger.count() + 50 + i64::try_from(random.below(250))?;
+    let enough = write_log.count() + 50 + i64::try_from(random.below(250))?;
     let loaded = until(
         "writes are acknowledged",
         Duration::from_secs(20),
         async || {
-            let count = ledger.count();
+            let count = write_log.count();
             ensure!(count >= enough, "{count} of {enough}");
             Ok(())
         },
     )
     .await;
     cluster.kill_all()?;
-    ledger.stop.store(true, Ordering::Relaxed);
+    write_log.stop.store(true, Ordering::Relaxed);
     for writer in writers {
         writer.await?;
     }
     loaded
 }
 
-/// Every row, read at QUORUM.
+/// Returns every row, read at QUORUM.
 async fn read_back(client: &Client) -> Result<BTreeMap<i64, i64>, ClientError> {
     let query = Query::new("SELECT k, v FROM shop.log").options(RequestOptions {
         page_size: Some(500),
@@ -148,9 +148,9 @@ fn no_acknowledged_write_is_lost_when_all_nodes_are_killed_at_once_twenty_times(
                 .execute("CREATE TABLE shop.log (k bigint PRIMARY KEY, v bigint)", ())
                 .await?;
             drop(client);
-            let ledger = Arc::new(Ledger::default());
+            let write_log = Arc::new(WriteLog::default());
             for number in 0..ROUNDS {
-                round(cluster, &ledger, &mut random)
+                round(cluster, &write_log, &mut random)
                     .await
                     .with_context(|| format!("in round {number}"))?;
                 for node in 1..=3 {
@@ -163,7 +163,7 @@ fn no_acknowledged_write_is_lost_when_all_nodes_are_killed_at_once_twenty_times(
             }
             let client = cluster.client().await?;
             let found = read_back(&client).await?;
-            let acknowledged = ledger.acknowledged();
+            let acknowledged = write_log.acknowledged();
             ensure!(
                 acknowledged.len() > 500,
                 "only {} keys were written",
@@ -173,7 +173,7 @@ fn no_acknowledged_write_is_lost_when_all_nodes_are_killed_at_once_twenty_times(
                 .iter()
                 .filter(|(key, value)| {
                     let found = found.get(key);
-                    // A later value of a register was written, though nobody was told.
+                    // An overwritten key may hold a later value whose write was never acknowledged.
                     let fresh = **key >= FIRST_FRESH_KEY;
                     found.is_none_or(|found| {
                         if fresh {

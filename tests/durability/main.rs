@@ -1,8 +1,8 @@
-//! The promise: what was acknowledged is there, whatever befell the processes.
+//! Durability tests: acknowledged writes survive crashes and disk faults.
 
 mod batches;
 mod clean_stop;
-mod damage;
+mod corruption;
 mod failing_log;
 mod fencing;
 mod kill;

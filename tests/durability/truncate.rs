@@ -1,4 +1,4 @@
-//! What a TRUNCATE took away stays away, whatever is replayed or delivered afterwards.
+//! Tests that commit log replay and hint delivery do not resurrect truncated rows.
 
 use anyhow::ensure;
 use quorate_client::proto::Consistency;
@@ -52,7 +52,7 @@ fn a_truncated_table_stays_empty_through_replay_and_hints() -> anyhow::Result<()
             ensure!(rows.len() == 10, "node {number} counts {} rows", rows.len());
         }
 
-        // A node that is away does it before it answers anything.
+        // A node that was down applies the truncation before it serves requests.
         cluster.kill(3)?;
         cluster.settle().await?;
         let node = cluster.direct(1)?;

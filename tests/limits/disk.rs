@@ -1,4 +1,4 @@
-//! A small file system of its own, filled by the node and by somebody else.
+//! Tests a node on a small file system that is filled by the node itself or by another process.
 
 use crate::MINUTE;
 use crate::rows::Rows;
@@ -19,7 +19,7 @@ use tempfile::TempDir;
 
 const VALUE_BYTES: usize = 64 << 10;
 
-/// 192 MiB of ext4, or of memory where there are no loop devices.
+/// A 192 MiB file system: ext4, or tmpfs if loop devices are unavailable.
 struct Disk(TempDir);
 
 impl Disk {
@@ -41,7 +41,7 @@ impl Disk {
         self.0.path().join("disk").join(name)
     }
 
-    /// Takes every block that is left.
+    /// Fills all remaining blocks.
     fn fill(&self) -> anyhow::Result<()> {
         let mut file = File::options()
             .create(true)
@@ -53,7 +53,7 @@ impl Disk {
         Ok(())
     }
 
-    /// Also what the node gives up then.
+    /// Fills the disk, including the space that the node then frees by deleting its spare file.
     async fn fill_to_the_last_block(&self) -> anyhow::Result<()> {
         until("the spare file is given up", MINUTE, async || {
             self.fill()?;
@@ -118,12 +118,13 @@ async fn until_refusing(cluster: &Cluster, is_refusing: bool) -> anyhow::Result<
     .await
 }
 
-/// Gives the key that was refused. No faster than so small a disk would be.
+/// Writes rows until one is rejected, and returns its key. The rate is throttled to suit so small a disk.
 async fn write_until_refused(rows: Rows, mut key: i64) -> anyhow::Result<i64> {
     loop {
         ensure!(key < 100_000, "writes are never refused");
         if let Err(error) = rows.write(key).await {
-            // One that was logged just then waits for room.
+            // A write that was being logged when the disk filled up waits for space, so retry to get the
+            // rejection.
             let error = rows.write(key).await.err().unwrap_or(error);
             ensure!(error.to_string().contains("DISK_FULL"), "{error}");
             return Ok(key);
@@ -134,7 +135,7 @@ async fn write_until_refused(rows: Rows, mut key: i64) -> anyhow::Result<i64> {
 }
 
 #[test]
-fn writes_stop_before_the_disk_is_full_and_go_on_when_a_table_is_dropped() -> anyhow::Result<()> {
+fn writes_are_rejected_before_the_disk_fills_and_resume_after_drop_table() -> anyhow::Result<()> {
     on_small_disk("a disk that the node fills", 1, async |cluster, disk| {
         let kept = Rows::of(cluster, "kept", VALUE_BYTES).await?;
         let ballast = Rows::of(cluster, "ballast", VALUE_BYTES).await?;
@@ -153,8 +154,11 @@ fn writes_stop_before_the_disk_is_full_and_go_on_when_a_table_is_dropped() -> an
             }
         }
         until_refusing(cluster, true).await?;
-        let (status, said) = cluster.page(1, "/ready").await?;
-        ensure!(status == 200 && said.contains("the disk is full"), "{said}");
+        let (status, printed) = cluster.page(1, "/ready").await?;
+        ensure!(
+            status == 200 && printed.contains("the disk is full"),
+            "{printed}"
+        );
         ensure!(
             cluster
                 .metric(1, "quorate_dropped_total{reason=\"disk_full\"}")
@@ -173,9 +177,9 @@ fn writes_stop_before_the_disk_is_full_and_go_on_when_a_table_is_dropped() -> an
         kept.write(10).await?;
         kept.expect(1..=10).await?;
         cluster.stop(1).await?;
-        let said = fs::read_to_string(disk.path("data/rocksdb/LOG"))?;
+        let printed = fs::read_to_string(disk.path("data/rocksdb/LOG"))?;
         ensure!(
-            !said.contains("No space left"),
+            !printed.contains("No space left"),
             "RocksDB has met the full disk"
         );
         Ok(())
@@ -183,8 +187,7 @@ fn writes_stop_before_the_disk_is_full_and_go_on_when_a_table_is_dropped() -> an
 }
 
 #[test]
-fn a_disk_is_filled_to_the_last_block_and_freed_without_a_restart_or_a_loss() -> anyhow::Result<()>
-{
+fn node_recovers_from_a_full_disk_without_restart_or_data_loss() -> anyhow::Result<()> {
     on_small_disk(
         "a disk that somebody else fills",
         1,
@@ -198,7 +201,8 @@ fn a_disk_is_filled_to_the_last_block_and_freed_without_a_restart_or_a_loss() ->
                 disk.fill_to_the_last_block().await?;
                 refused = writing.await??;
                 if is_flushed {
-                    // What the marks are there to prevent. A block may have come free, so it need not fail.
+                    // Force the flush that the free space thresholds normally prevent. It may succeed if a
+                    // block has become free.
                     eprintln!("{:?}", cluster.admin(1, &["flush"]).await);
                 }
                 until_refusing(cluster, true).await?;
@@ -213,7 +217,7 @@ fn a_disk_is_filled_to_the_last_block_and_freed_without_a_restart_or_a_loss() ->
             }
             rows.write(refused).await?;
 
-            // A node starts on a full disk too, and has all that it acknowledged.
+            // A node also starts on a full disk, and has every acknowledged write.
             cluster.kill(1)?;
             disk.fill()?;
             cluster.start(1)?;
@@ -251,7 +255,7 @@ fn one_full_replica_fails_no_request_and_catches_up() -> anyhow::Result<()> {
                 .await?)
         })
         .await?;
-        // It had no room for hints of what it coordinated itself.
+        // The full node had no space for the hints of writes that it coordinated, so repair is needed.
         until("nobody takes it for full", MINUTE, async || {
             ensure!(
                 full.status()
@@ -275,14 +279,14 @@ fn one_full_replica_fails_no_request_and_catches_up() -> anyhow::Result<()> {
 }
 
 #[test]
-fn nothing_depends_on_a_full_node_and_a_new_one_can_join_beside_it() -> anyhow::Result<()> {
+fn requests_and_joins_succeed_while_one_node_is_full() -> anyhow::Result<()> {
     on_small_disk("a join beside a full node", 3, async |cluster, disk| {
         let rows = Rows::of(cluster, "log", 1 << 10).await?;
         let client = &rows.client;
         client
             .execute("CREATE TABLE shop.sums (k int PRIMARY KEY, n counter)", ())
             .await?;
-        // It has the room of its spare file, too little for repairs.
+        // The node keeps the space of its spare file, which is too little for repair.
         ensure!(disk.run(
             "fallocate -l $(($(df -B1 --output=avail disk | tail -1) - 4000000)) disk/filler"
         ));

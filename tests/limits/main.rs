@@ -1,5 +1,6 @@
-//! The promise: a node stays within the memory, disk and processors that it was given, and goes on by itself when there is room
-//! again. These tests make control groups and mount file systems; where they may not, they say so.
+//! Resource limit tests: a node stays within its memory, disk and CPU limits, and recovers by itself when
+//! resources become available. These tests create control groups and mount file systems. Without the
+//! privileges for that, they report themselves as skipped.
 
 mod disk;
 mod memory;
@@ -13,8 +14,8 @@ use std::time::Duration;
 
 const MINUTE: Duration = Duration::from_mins(1);
 
-/// Whether the first node is in the control group that the test wanted.
-fn is_confined(cluster: &Cluster) -> anyhow::Result<bool> {
+/// Returns true if node 1 runs in the test's control group.
+fn is_in_control_group(cluster: &Cluster) -> anyhow::Result<bool> {
     let groups = std::fs::read_to_string(cluster.process_directory(1)?.join("cgroup"))?;
     Ok(groups.contains("quorate-test-"))
 }

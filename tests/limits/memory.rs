@@ -1,7 +1,7 @@
-//! Nodes in control groups, whose kernel ends them when they take too much.
+//! Tests nodes in control groups, where the kernel kills a node that exceeds its memory limit.
 
 use crate::MINUTE;
-use crate::is_confined;
+use crate::is_in_control_group;
 use crate::rows::Rows;
 use anyhow::Context;
 use anyhow::ensure;
@@ -15,9 +15,9 @@ use quorate_tests::with_cluster;
 use std::time::Duration;
 use std::time::Instant;
 
-/// How long the load lasts; `QUORATE_LOAD_SECONDS` says another number (`make endurance`: 600).
+/// The duration of the load. `QUORATE_LOAD_SECONDS` overrides it (`make endurance` uses 600).
 const LOAD_SECONDS: u64 = 30;
-/// Tables by the bytes of their values, and how many clients each has; they share a connection.
+/// The value size and the number of clients for each table. The clients of a table share a connection.
 const TABLES: [(usize, i64); 8] = [
     (256, 256),
     (1 << 10, 128),
@@ -28,20 +28,24 @@ const TABLES: [(usize, i64); 8] = [
     (2 << 20, 8),
     (4 << 20, 8),
 ];
-/// What each table grows to, before rows are written again.
+/// The size at which a table stops growing and its rows are overwritten.
 const TABLE_BYTES: i64 = 256 << 20;
 
-/// What one client did.
+/// The results of one client.
 #[derive(Default)]
-struct Done {
+struct ClientStats {
     written: Vec<i64>,
     answered: u64,
     refused: u64,
 }
 
-/// Writes, and reads what it wrote a while ago, as fast as it can.
-async fn work(rows: Rows, keys: impl Iterator<Item = i64>, ends: Instant) -> anyhow::Result<Done> {
-    let (mut done, mut random) = (Done::default(), Random::new(Random::seed()));
+/// Writes rows and reads earlier ones back, as fast as possible.
+async fn work(
+    rows: Rows,
+    keys: impl Iterator<Item = i64>,
+    ends: Instant,
+) -> anyhow::Result<ClientStats> {
+    let (mut done, mut random) = (ClientStats::default(), Random::new(Random::seed()));
     for key in keys.take_while(|_| Instant::now() < ends) {
         let written = rows.write(key).await.is_ok();
         done.written.extend(written.then_some(key));
@@ -52,7 +56,7 @@ async fn work(rows: Rows, keys: impl Iterator<Item = i64>, ends: Instant) -> any
             "row {earlier} is lost"
         );
         if random.one_in(100) {
-            // Megabytes from each replica; it may be refused.
+            // This reads megabytes from each replica, and may be rejected.
             drop(
                 rows.client
                     .execute("SELECT * FROM shop.of_16384 LIMIT 1000", ())
@@ -69,7 +73,7 @@ async fn work(rows: Rows, keys: impl Iterator<Item = i64>, ends: Instant) -> any
     Ok(done)
 }
 
-/// The most that a node has taken, as the kernel says it.
+/// Returns a node's peak resident memory as the kernel reports it.
 fn peak(cluster: &Cluster, number: u8) -> anyhow::Result<String> {
     let status = std::fs::read_to_string(cluster.process_directory(number)?.join("status"))?;
     let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
@@ -80,12 +84,12 @@ fn peak(cluster: &Cluster, number: u8) -> anyhow::Result<String> {
 }
 
 #[test]
-fn a_cache_that_is_set_too_large_gives_way() -> anyhow::Result<()> {
+fn oversized_block_cache_stays_within_the_memory_limit() -> anyhow::Result<()> {
     let setup = Setup::nodes(1)
         .in_memory(256 << 20)
         .set("block_cache_bytes=4294967296");
     with_cluster(setup, async |cluster| {
-        if !is_confined(cluster)? {
+        if !is_in_control_group(cluster)? {
             return skipped(
                 "a cache that is too large",
                 "no control group can be made here",
@@ -110,7 +114,7 @@ mod real_time {
 
     #[test]
     #[ignore = "release tier: process"]
-    fn three_nodes_of_512_mib_outlast_more_load_than_they_can_take() -> anyhow::Result<()> {
+    fn three_nodes_of_512_mib_survive_overload() -> anyhow::Result<()> {
         let seconds = std::env::var("QUORATE_LOAD_SECONDS");
         let lasts =
             Duration::from_secs(seconds.map_or(Ok(LOAD_SECONDS), |seconds| seconds.parse())?);
@@ -119,7 +123,7 @@ mod real_time {
             .in_memory(512 << 20)
             .production_timing();
         with_cluster(setup, async |cluster| {
-            if !is_confined(cluster)? {
+            if !is_in_control_group(cluster)? {
                 return skipped("load in 512 MiB", "no control group can be made here");
             }
             let mut tables = Vec::new();
@@ -134,7 +138,8 @@ mod real_time {
                     (rows, tokio::spawn(work(rows.clone(), keys, ends)))
                 }));
             }
-            // What is sent to a node that stands still piles up at the others, and then comes over it at once.
+            // Requests for a paused node queue up on the other nodes, and arrive in one burst when it
+            // resumes.
             tokio::time::sleep(lasts / 3).await;
             cluster.pause(3)?;
             tokio::time::sleep(Duration::from_secs(10)).await;

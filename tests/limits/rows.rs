@@ -1,4 +1,4 @@
-//! A table whose values follow from their keys, and do not compress.
+//! A test table whose values are derived from their keys and do not compress.
 
 use anyhow::ensure;
 use quorate_client::Client;
@@ -16,7 +16,7 @@ pub(crate) struct Rows {
 }
 
 impl Rows {
-    /// Of `shop.TABLE`, which is made unless it is there, with values of so many bytes.
+    /// Opens `shop.TABLE`, creating it if necessary, for values of `bytes` bytes.
     pub(crate) async fn of(
         cluster: &mut Cluster,
         table: &str,
@@ -59,7 +59,7 @@ impl Rows {
         Ok(())
     }
 
-    /// Whether a row is there as it was written; an error when there is no answer.
+    /// Returns true if the row has its expected value. Returns an error if the read fails.
     pub(crate) async fn has(&self, key: i64) -> anyhow::Result<bool> {
         let answer = self
             .client

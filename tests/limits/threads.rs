@@ -1,7 +1,7 @@
-//! How many threads there are, and which of them give way.
+//! Tests the number and the scheduling priority of a node's threads.
 
 use crate::MINUTE;
-use crate::is_confined;
+use crate::is_in_control_group;
 use crate::rows::Rows;
 use anyhow::Context;
 use anyhow::ensure;
@@ -12,10 +12,10 @@ use quorate_tests::until;
 use quorate_tests::with_cluster;
 use std::fs;
 
-/// Name and niceness of each thread of the first node.
+/// Returns the name and nice value of each thread of node 1.
 fn threads(cluster: &Cluster) -> anyhow::Result<Vec<(String, i32)>> {
     let tasks = fs::read_dir(cluster.process_directory(1)?.join("task"))?;
-    // One may end meanwhile.
+    // A thread may exit meanwhile.
     let lines = tasks.filter_map(|task| fs::read_to_string(task.ok()?.path().join("stat")).ok());
     let threads = lines.map(|line| {
         let (name, numbers) = line.split_once('(')?.1.rsplit_once(") ")?;
@@ -27,15 +27,15 @@ fn threads(cluster: &Cluster) -> anyhow::Result<Vec<(String, i32)>> {
 }
 
 #[test]
-fn a_quota_of_one_core_makes_one_thread_for_requests() -> anyhow::Result<()> {
+fn cpu_quota_of_one_core_starts_one_worker_thread() -> anyhow::Result<()> {
     with_cluster(
         Setup::nodes(1).with_cores(1).set("worker_threads=0"),
         async |cluster| {
-            if !is_confined(cluster)? {
+            if !is_in_control_group(cluster)? {
                 return skipped("threads by the quota", "no control group can be made here");
             }
             let threads = threads(cluster)?;
-            // The first one is the program's own.
+            // The first worker runs on the main thread.
             ensure!(
                 !threads.iter().any(|(name, _)| name.starts_with("core-")),
                 "{threads:?}"
@@ -46,7 +46,7 @@ fn a_quota_of_one_core_makes_one_thread_for_requests() -> anyhow::Result<()> {
 }
 
 #[test]
-fn compactions_give_way_to_everything_else() -> anyhow::Result<()> {
+fn only_compaction_threads_have_lower_priority() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(1), async |cluster| {
         let rows = Rows::of(cluster, "log", 8).await?;
         let usual = threads(cluster)?.first().context("it has threads")?.1;

@@ -1,4 +1,4 @@
-//! A node is who its data says, wherever it is reached.
+//! Tests that a node's identity comes from its data directory, not from its address.
 
 use crate::KEYSPACE;
 use anyhow::Context;
@@ -11,7 +11,7 @@ use quorate_tests::until;
 use quorate_tests::with_cluster;
 use std::time::Duration;
 
-/// The host id that a node is known by at an address, as `observer` sees it.
+/// Returns the host ID of the node at `address`, as `observer` sees it.
 async fn host_id_at(cluster: &Cluster, observer: u8, address: &str) -> anyhow::Result<Vec<u8>> {
     let status = cluster.direct(observer)?.status().await?;
     let node = status
@@ -23,7 +23,7 @@ async fn host_id_at(cluster: &Cluster, observer: u8, address: &str) -> anyhow::R
 }
 
 #[test]
-fn a_node_that_returns_with_another_address_is_the_same_node() -> anyhow::Result<()> {
+fn node_keeps_its_host_id_after_an_address_change() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(3), async |cluster| {
         let client = cluster.client().await?;
         client.execute(KEYSPACE, ()).await?;
@@ -54,7 +54,7 @@ fn a_node_that_returns_with_another_address_is_the_same_node() -> anyhow::Result
             let values = vec![integer(observer), integer(2)];
             node.execute(insert, values, Consistency::All).await?;
         }
-        // The driver follows as well: it was told of the old address.
+        // The driver learns the new address too, although its contact point was the old one.
         let address = cluster.client_address(3)?;
         until(
             "the driver knows the new address",
@@ -80,7 +80,7 @@ fn a_node_that_returns_with_another_address_is_the_same_node() -> anyhow::Result
 }
 
 #[test]
-fn a_cluster_whose_every_node_has_moved_finds_itself_again() -> anyhow::Result<()> {
+fn cluster_reconnects_after_all_addresses_change() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(3), async |cluster| {
         for number in 1..=3 {
             cluster.stop(number).await?;

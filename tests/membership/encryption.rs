@@ -1,4 +1,4 @@
-//! Nodes know each other by their certificates, which may change while they run.
+//! Tests internode TLS: nodes authenticate each other by certificates, which can be replaced at run time.
 
 use anyhow::Context;
 use anyhow::ensure;
@@ -14,7 +14,7 @@ use std::sync::atomic::AtomicU32;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// How long a refusal may take to be said.
+/// Timeout for a message to appear in a log.
 const WITHIN: Duration = Duration::from_secs(30);
 
 async fn logged(cluster: &Cluster, number: u8, words: &[&str]) -> anyhow::Result<()> {
@@ -22,8 +22,8 @@ async fn logged(cluster: &Cluster, number: u8, words: &[&str]) -> anyhow::Result
     until(&what, WITHIN, async || {
         let log = cluster.log(number)?;
         let mut lines = log.lines();
-        let said = lines.any(|line| words.iter().all(|word| line.contains(word)));
-        said.then_some(()).context("not yet")
+        let output = lines.any(|line| words.iter().all(|word| line.contains(word)));
+        output.then_some(()).context("not yet")
     })
     .await
 }
@@ -39,10 +39,10 @@ async fn shop(client: &Client) -> anyhow::Result<()> {
 }
 
 #[test]
-fn a_node_that_the_authority_does_not_vouch_for_stays_outside() -> anyhow::Result<()> {
+fn node_with_an_invalid_certificate_is_rejected() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(2).secured(), async |cluster| {
         shop(&cluster.client().await?).await?;
-        for (flaw, said) in [
+        for (flaw, output) in [
             (Flaw::Strange, "UnknownIssuer"),
             (Flaw::Expired, "expired"),
             (Flaw::Misnamed, "not valid for name"),
@@ -50,23 +50,23 @@ fn a_node_that_the_authority_does_not_vouch_for_stays_outside() -> anyhow::Resul
             cluster.stop(2).await?;
             cluster.reissue(2, flaw)?;
             cluster.start(2)?;
-            // The others do not believe it; a certificate of another host is no way in either.
-            logged(cluster, 1, &["failed to connect to a peer", "TLS", said]).await?;
+            // The peer rejects the certificate, also if it is valid but names another host.
+            logged(cluster, 1, &["failed to connect to a peer", "TLS", output]).await?;
             if flaw != Flaw::Misnamed {
-                logged(cluster, 1, &["rejected a connection", said]).await?;
+                logged(cluster, 1, &["rejected a connection", output]).await?;
             }
             let seen = cluster.direct(1)?.status().await?;
             let host = cluster.internode_address(2)?;
             let other = seen.nodes.iter().find(|node| node.address == host);
             ensure!(other.is_some_and(|node| !node.up), "it came in: {seen:?}");
-            // A good certificate is all it needs: no restart.
+            // A valid certificate takes effect without a restart.
             cluster.reissue(2, Flaw::None)?;
             cluster
                 .settle()
                 .await
                 .with_context(|| format!("after {flaw:?}"))?;
         }
-        // One that does not encrypt at all.
+        // A node without TLS is rejected too.
         cluster.stop(2).await?;
         for name in ["certificate", "key", "authority"] {
             cluster.set(2, &format!("internode_tls_{name}="))?;
@@ -113,7 +113,7 @@ fn certificates_change_under_load_and_no_request_fails() -> anyhow::Result<()> {
         }
         ends.store(true, Ordering::Relaxed);
         load.await??;
-        // New connections are made with the new ones.
+        // New connections use the new certificates.
         cluster.kill(2)?;
         cluster.start(2)?;
         cluster.settle().await

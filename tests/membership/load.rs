@@ -1,4 +1,4 @@
-//! Clients that notice when something is missed.
+//! A background workload that detects failed requests and lost writes.
 
 use crate::KEYSPACE;
 use anyhow::ensure;
@@ -16,30 +16,30 @@ use std::time::Instant;
 use tokio::task::JoinHandle;
 
 const WORKERS: i64 = 6;
-/// So that the nodes have time for more than requests.
+/// The delay between requests, which leaves the nodes time for background work.
 const PAUSE: Duration = Duration::from_millis(4);
 
-/// What is copied in more than a second.
+/// The number and size of the large rows. Streaming them takes more than a second.
 const SCANS: i64 = 200;
 const SCAN_BYTES: usize = 1 << 20;
 
-/// What the workers share.
+/// The state that the workers share.
 #[derive(Debug, Default)]
 struct Shared {
     stop: AtomicBool,
     done: AtomicI64,
 }
 
-/// Clients that write and read all the time.
+/// Workers that continuously write rows and read them back.
 pub(crate) struct Load {
     shared: Arc<Shared>,
     workers: Vec<JoinHandle<Vec<Failed>>>,
 }
 
-/// A request that failed, and why.
+/// The description of a failed request.
 type Failed = String;
 
-/// Writes a key and reads it back, again and again; gives what failed.
+/// Repeatedly writes a key and reads it back. Returns the failures.
 async fn work(
     client: Client,
     statements: [PreparedStatement; 2],
@@ -77,7 +77,7 @@ async fn work(
 }
 
 impl Load {
-    /// Makes the table `shop.log`, of three replicas, and begins.
+    /// Creates the table `shop.log` with three replicas and starts the workers.
     pub(crate) async fn begin(cluster: &mut Cluster) -> anyhow::Result<Self> {
         let client = cluster.client().await?;
         client.execute(KEYSPACE, ()).await?;
@@ -102,11 +102,11 @@ impl Load {
             workers: workers.collect(),
             shared,
         };
-        load.some_more(100).await?;
+        load.wait_for_requests(100).await?;
         Ok(load)
     }
 
-    /// Adds rows that take a while to move: what is to happen meanwhile does not come too late.
+    /// Adds large rows, so that a movement lasts long enough for the test to intervene.
     pub(crate) async fn fill(cluster: &mut Cluster) -> anyhow::Result<()> {
         let client = cluster.client().await?;
         client
@@ -125,8 +125,8 @@ impl Load {
         Ok(())
     }
 
-    /// Waits until so many more requests were answered.
-    pub(crate) async fn some_more(&self, count: i64) -> anyhow::Result<()> {
+    /// Waits until the workers have completed `count` more rounds.
+    pub(crate) async fn wait_for_requests(&self, count: i64) -> anyhow::Result<()> {
         let done = || self.shared.done.load(Ordering::Relaxed);
         let enough = done() + count;
         until(
@@ -141,7 +141,7 @@ impl Load {
         .await
     }
 
-    /// Ends it. No request may have failed; gives how many there were.
+    /// Stops the workers, asserts that no request failed, and returns the number of rows written.
     pub(crate) async fn end(self) -> anyhow::Result<i64> {
         self.shared.stop.store(true, Ordering::Relaxed);
         let mut failed = Vec::new();

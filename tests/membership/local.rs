@@ -1,4 +1,4 @@
-//! `quorate dev`: a cluster on this machine, beside whatever else has its addresses.
+//! Tests `quorate dev`, which runs a local cluster, including address conflicts with other processes.
 
 use anyhow::Context;
 use anyhow::ensure;
@@ -19,14 +19,14 @@ use tempfile::TempDir;
 
 const WITHIN: Duration = Duration::from_secs(40);
 
-/// A local cluster, from its start to its end.
-struct Local {
+/// A running `quorate dev` process. It is stopped on drop.
+struct DevCluster {
     process: Child,
     directory: TempDir,
 }
 
-impl Local {
-    /// The first node listens at `first`, the others at the addresses that follow.
+impl DevCluster {
+    /// Starts a cluster whose first node listens on `first`. The other nodes use the following addresses.
     fn start(nodes: u8, first: &str) -> anyhow::Result<Self> {
         Self::start_as(&mut program()?, nodes, first)
     }
@@ -44,14 +44,14 @@ impl Local {
         Ok(Self { process, directory })
     }
 
-    fn said(&self) -> anyhow::Result<String> {
+    fn stderr_text(&self) -> anyhow::Result<String> {
         Ok(std::fs::read_to_string(self.directory.path().join("said"))?)
     }
 
-    async fn until_said(&self, words: &str) -> anyhow::Result<()> {
+    async fn wait_for_output(&self, words: &str) -> anyhow::Result<()> {
         until(words, WITHIN, async || {
-            let said = self.said()?;
-            ensure!(said.contains(words), "so far: {said}");
+            let stderr_text = self.stderr_text()?;
+            ensure!(stderr_text.contains(words), "so far: {stderr_text}");
             Ok(())
         })
         .await
@@ -65,9 +65,9 @@ impl Local {
     }
 }
 
-impl Drop for Local {
+impl Drop for DevCluster {
     fn drop(&mut self) {
-        // Killed, it would leave its nodes behind. Failing here only means that it is gone already.
+        // SIGKILL would leave its nodes running. An error only means that the process has already exited.
         if matches!(self.process.try_wait(), Ok(None)) {
             let _ = signal(self.process.id(), "TERM");
             let _ = self.process.wait();
@@ -75,12 +75,12 @@ impl Drop for Local {
     }
 }
 
-/// The process of the node that listens at this address.
+/// Returns the process ID of the node that listens on `address`.
 fn process_at(address: &str) -> anyhow::Result<u32> {
     let setting = format!("listen_address={address}");
     for entry in std::fs::read_dir("/proc")? {
         let entry = entry?;
-        // Most entries are no processes, and processes end while this looks at them.
+        // Many entries are not processes, and a process may exit during the scan.
         let arguments = std::fs::read(entry.path().join("cmdline")).unwrap_or_default();
         let arguments: Vec<&[u8]> = arguments.split(|byte| *byte == 0).collect();
         if arguments.contains(&"serve".as_bytes()) && arguments.contains(&setting.as_bytes()) {
@@ -91,38 +91,39 @@ fn process_at(address: &str) -> anyhow::Result<u32> {
 }
 
 #[test]
-fn a_local_cluster_whose_address_is_taken_says_so_and_joins_nobody() -> anyhow::Result<()> {
-    with_cluster(Setup::nodes(1), async |stranger| {
-        let taken = stranger.host(1);
-        let mut local = Local::start(3, &taken)?;
+fn dev_reports_an_address_in_use_and_joins_no_other_cluster() -> anyhow::Result<()> {
+    with_cluster(Setup::nodes(1), async |other_cluster| {
+        let taken = other_cluster.host(1);
+        let mut local = DevCluster::start(3, &taken)?;
         let status = local.until_ended().await?;
         assert_eq!(
-            local.said()?,
+            local.stderr_text()?,
             format!(
                 "error: node 1 did not start: cannot listen on {taken}:7000: Address already in use (os error 98)\n"
             )
         );
         assert_eq!(status.code(), Some(1));
-        let nodes = stranger.direct(1)?.status().await?.nodes;
+        let nodes = other_cluster.direct(1)?.status().await?.nodes;
         assert_eq!(nodes.len(), 1, "{nodes:?}");
         Ok(())
     })
 }
 
 #[test]
-fn when_one_node_of_a_local_cluster_does_not_start_the_others_end() -> anyhow::Result<()> {
+fn dev_stops_all_nodes_when_one_fails_to_start() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(0), async |network| {
         let last = network.host(3);
         let taken = TcpListener::bind((last.as_str(), 9042))?;
-        let mut local = Local::start(3, &network.host(1))?;
+        let mut local = DevCluster::start(3, &network.host(1))?;
         let status = local.until_ended().await?;
-        let said = local.said()?;
+        let stderr_text = local.stderr_text()?;
         let reason = format!("error: node 3 did not start: cannot listen on {last}:9042: ");
         assert!(
-            said.lines()
+            stderr_text
+                .lines()
                 .last()
                 .is_some_and(|line| line.starts_with(&reason)),
-            "{said}"
+            "{stderr_text}"
         );
         assert_eq!(status.code(), Some(1));
         drop(taken);
@@ -134,17 +135,21 @@ fn when_one_node_of_a_local_cluster_does_not_start_the_others_end() -> anyhow::R
 }
 
 #[test]
-fn a_local_cluster_says_which_node_has_ended_and_goes_on() -> anyhow::Result<()> {
+fn dev_reports_an_exited_node_and_keeps_running() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(0), async |network| {
-        let mut local = Local::start(2, &network.host(1))?;
-        local.until_said("open a shell with").await?;
+        let mut local = DevCluster::start(2, &network.host(1))?;
+        local.wait_for_output("open a shell with").await?;
         for number in 1..=2 {
             let ready = format!("node {number}: drivers at {}:9042", network.host(number));
-            ensure!(local.said()?.contains(&ready), "{}", local.said()?);
+            ensure!(
+                local.stderr_text()?.contains(&ready),
+                "{}",
+                local.stderr_text()?
+            );
         }
         signal(process_at(&network.host(2))?, "KILL")?;
         local
-            .until_said("node 2 exited: signal: 9 (SIGKILL)")
+            .wait_for_output("node 2 exited: signal: 9 (SIGKILL)")
             .await?;
         process_at(&network.host(1))?;
         signal(local.process.id(), "TERM")?;
@@ -158,18 +163,21 @@ fn a_local_cluster_says_which_node_has_ended_and_goes_on() -> anyhow::Result<()>
 }
 
 #[test]
-fn beginning_anew_removes_nothing_of_a_cluster_that_runs() -> anyhow::Result<()> {
+fn dev_fresh_does_not_delete_the_data_of_a_running_cluster() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(0), async |network| {
-        let local = Local::start(1, &network.host(1))?;
-        local.until_said("open a shell").await?;
+        let local = DevCluster::start(1, &network.host(1))?;
+        local.wait_for_output("open a shell").await?;
         let directory = local.directory.path();
         let second = program()?
             .args(["dev", "1", "--fresh", "--data-directory"])
             .arg(directory)
             .args(["--set", &format!("listen_address={}", network.host(2))])
             .output()?;
-        let said = String::from_utf8_lossy(&second.stderr);
-        ensure!(said.contains("nothing was removed"), "it said: {said}");
+        let stderr_text = String::from_utf8_lossy(&second.stderr);
+        ensure!(
+            stderr_text.contains("nothing was removed"),
+            "it said: {stderr_text}"
+        );
         ensure!(!second.status.success(), "it went on");
         ensure!(
             directory.join("node1/commitlog").exists(),
@@ -180,25 +188,25 @@ fn beginning_anew_removes_nothing_of_a_cluster_that_runs() -> anyhow::Result<()>
 }
 
 #[test]
-fn a_node_tells_systemd_how_far_it_is() -> anyhow::Result<()> {
+fn node_reports_its_state_to_systemd() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(0), async |network| {
         let directory = tempfile::tempdir()?;
         let path = directory.path().join("notify");
         let socket = UnixDatagram::bind(&path)?;
         socket.set_read_timeout(Some(WITHIN))?;
-        let hear = || {
-            let mut told = [0; 1_024];
-            let bytes = socket.recv(&mut told)?;
-            let told = told.get(..bytes).context("it is as long as it is")?;
-            anyhow::Ok(String::from_utf8(told.to_vec())?)
+        let receive = || {
+            let mut message = [0; 1_024];
+            let bytes = socket.recv(&mut message)?;
+            let message = message.get(..bytes).context("it is as long as it is")?;
+            anyhow::Ok(String::from_utf8(message.to_vec())?)
         };
         let mut program = program()?;
-        let local = Local::start_as(program.env("NOTIFY_SOCKET", &path), 1, &network.host(1))?;
-        ensure!(hear()? == "READY=1");
-        ensure!(hear()?.starts_with("STATUS="));
-        while hear()? != "STATUS=ready" {}
+        let local = DevCluster::start_as(program.env("NOTIFY_SOCKET", &path), 1, &network.host(1))?;
+        ensure!(receive()? == "READY=1");
+        ensure!(receive()?.starts_with("STATUS="));
+        while receive()? != "STATUS=ready" {}
         drop(local);
-        while hear()? != "STOPPING=1" {}
+        while receive()? != "STOPPING=1" {}
         Ok(())
     })
 }
@@ -206,8 +214,8 @@ fn a_node_tells_systemd_how_far_it_is() -> anyhow::Result<()> {
 #[test]
 fn one_node_of_a_local_cluster_can_be_stopped_and_started() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(0), async |network| {
-        let local = Local::start(1, &network.host(1))?;
-        local.until_said("open a shell").await?;
+        let local = DevCluster::start(1, &network.host(1))?;
+        local.wait_for_output("open a shell").await?;
         for (action, node, expected, is_running) in [
             ("stop", "2", "error: there is no node 2", true),
             ("stop", "1", "node 1 has stopped", false),
@@ -219,8 +227,8 @@ fn one_node_of_a_local_cluster_can_be_stopped_and_started() -> anyhow::Result<()
                 .args(["dev", action, node, "--data-directory"])
                 .arg(local.directory.path())
                 .output()?;
-            let said = String::from_utf8_lossy(&output.stderr);
-            ensure!(said.starts_with(expected), "{said}");
+            let stderr_text = String::from_utf8_lossy(&output.stderr);
+            ensure!(stderr_text.starts_with(expected), "{stderr_text}");
             assert_eq!(output.status.success(), !expected.starts_with("error"));
             assert_eq!(process_at(&network.host(1)).is_ok(), is_running);
             let mut fresh = program()?;

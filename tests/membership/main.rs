@@ -1,21 +1,21 @@
-//! The promise: the nodes agree on who they are and what the schema is, and come and go without
-//! being missed.
+//! Membership tests: nodes agree on the topology and the schema, and join, leave and restart without failing
+//! requests.
 
 mod address;
+mod cluster_creation;
 mod encryption;
-mod founding;
-mod joining;
+mod join;
 mod load;
 mod local;
-mod monitored;
-mod moving;
-mod namesakes;
+mod monitoring;
+mod movement;
 mod rolling_restart;
+mod same_name_replacement;
 mod schema;
-mod starting;
+mod startup;
+mod status;
 mod upgrade;
-mod visible;
 
-/// Three replicas of everything.
+/// A keyspace with replication factor 3.
 const KEYSPACE: &str =
     "CREATE KEYSPACE shop WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}";

@@ -1,4 +1,4 @@
-//! Nodes are restarted, or killed, one after another, and nobody who asks notices.
+//! Tests that clients see no error while nodes are restarted or killed one at a time.
 
 use crate::load::Load;
 use anyhow::ensure;
@@ -8,25 +8,25 @@ use quorate_tests::until;
 use quorate_tests::with_cluster;
 use std::time::Duration;
 
-/// Keeps the cluster under load while each node in turn goes, by `leave`, and comes back.
-async fn none_fails_while_each_goes(
+/// Keeps the cluster under load while each node in turn is taken down by `leave` and restarted.
+async fn restart_each_under_load(
     cluster: &mut Cluster,
     leave: impl AsyncFn(&mut Cluster, u8) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     let load = Load::begin(cluster).await?;
     for number in 1..=3 {
         leave(cluster, number).await?;
-        load.some_more(100).await?;
+        load.wait_for_requests(100).await?;
         cluster.start(number)?;
         cluster.settle().await?;
-        load.some_more(100).await?;
+        load.wait_for_requests(100).await?;
     }
     load.end().await?;
     Ok(())
 }
 
 #[test]
-fn a_node_that_is_told_to_stop_serves_until_everybody_has_heard() -> anyhow::Result<()> {
+fn stopping_node_is_not_ready_but_serves_during_the_stop_delay() -> anyhow::Result<()> {
     with_cluster(
         Setup::nodes(3).set("stop_delay_ms=60000"),
         async |cluster| {
@@ -47,12 +47,12 @@ fn a_node_that_is_told_to_stop_serves_until_everybody_has_heard() -> anyhow::Res
             })
             .await?;
             ensure!(cluster.page(2, "/live").await?.0 == 200);
-            load.some_more(100).await?;
+            load.wait_for_requests(100).await?;
             let (_, numbers) = cluster.page(2, "/metrics").await?;
             ensure!(numbers.contains("quorate_ready 0"), "{numbers}");
-            // Once more: somebody is in a hurry.
+            // A second SIGTERM skips the rest of the delay.
             cluster.stop(2).await?;
-            load.some_more(100).await?;
+            load.wait_for_requests(100).await?;
             load.end().await?;
             Ok(())
         },
@@ -61,7 +61,7 @@ fn a_node_that_is_told_to_stop_serves_until_everybody_has_heard() -> anyhow::Res
 
 #[test]
 #[ignore = "release tier: process"]
-fn an_operator_restarts_all_nodes_with_one_verb() -> anyhow::Result<()> {
+fn admin_rolling_restart_restarts_every_node() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(3), async |cluster| {
         let load = Load::begin(cluster).await?;
         let restarting = cluster.begin_admin(2, &["restart", "--rolling"])?;
@@ -71,10 +71,10 @@ fn an_operator_restarts_all_nodes_with_one_verb() -> anyhow::Result<()> {
             started += cluster.start_ended()?;
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
-        let said = restarting.await??;
-        ensure!(started == 3 && said.starts_with("Restarted "), "{said}");
+        let output = restarting.await??;
+        ensure!(started == 3 && output.starts_with("Restarted "), "{output}");
         cluster.settle().await?;
-        // A node that was drained answers its operator, and ends.
+        // A drained node still responds to admin commands and exits cleanly.
         cluster.admin(3, &["drain"]).await?;
         let refused = cluster.admin(1, &["restart", "--rolling"]).await;
         ensure!(refused.is_err(), "one is down");
@@ -92,15 +92,15 @@ mod real_time {
     #[test]
     fn no_request_fails_during_a_rolling_restart() -> anyhow::Result<()> {
         with_cluster(Setup::nodes(3).short_timeouts(), async |cluster| {
-            none_fails_while_each_goes(cluster, async |cluster, number| cluster.stop(number).await)
+            restart_each_under_load(cluster, async |cluster, number| cluster.stop(number).await)
                 .await
         })
     }
 
     #[test]
-    fn no_request_that_may_be_repeated_fails_when_nodes_are_killed() -> anyhow::Result<()> {
+    fn idempotent_requests_do_not_fail_when_nodes_are_killed() -> anyhow::Result<()> {
         with_cluster(Setup::nodes(3).short_timeouts(), async |cluster| {
-            none_fails_while_each_goes(cluster, async |cluster, number| cluster.kill(number)).await
+            restart_each_under_load(cluster, async |cluster, number| cluster.kill(number)).await
         })
     }
 }

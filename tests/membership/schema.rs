@@ -1,4 +1,4 @@
-//! One schema, whoever changes it and whoever is down meanwhile.
+//! Tests schema agreement under concurrent changes and node outages.
 
 use crate::KEYSPACE;
 use anyhow::ensure;
@@ -17,7 +17,7 @@ use quorate_tests::with_cluster;
 const CREATORS: u8 = 20;
 const ALREADY_EXISTS: u32 = 0x2400;
 
-/// The tables of the keyspace as one node knows them.
+/// Returns the tables of the keyspace as one node sees them.
 async fn tables(cluster: &Cluster, number: u8) -> anyhow::Result<Vec<Table>> {
     let snapshot = cluster.direct(number)?.snapshot().await?;
     let shop = snapshot
@@ -27,7 +27,7 @@ async fn tables(cluster: &Cluster, number: u8) -> anyhow::Result<Vec<Table>> {
     Ok(shop.map(|shop| shop.tables).unwrap_or_default())
 }
 
-/// Creates a table whose one column says who won.
+/// Creates a table with a column named after `creator`, which identifies the winner.
 async fn create(
     cluster: &Cluster,
     creator: u8,
@@ -38,8 +38,8 @@ async fn create(
 }
 
 #[test]
-fn of_twenty_tables_of_one_name_created_at_once_one_is_and_the_others_are_told()
--> anyhow::Result<()> {
+fn one_of_twenty_concurrent_creates_succeeds_and_the_rest_get_already_exists() -> anyhow::Result<()>
+{
     with_cluster(Setup::nodes(3), async |cluster| {
         cluster.client().await?.execute(KEYSPACE, ()).await?;
         let this = &*cluster;
@@ -129,7 +129,7 @@ fn a_node_that_was_down_has_the_schema_after_its_return() -> anyhow::Result<()> 
 }
 
 #[test]
-fn the_schema_changes_with_a_majority_and_is_refused_without() -> anyhow::Result<()> {
+fn schema_change_requires_a_metadata_majority() -> anyhow::Result<()> {
     with_cluster(
         Setup::nodes(3).set("metadata_timeout_ms=3000"),
         async |cluster| {
@@ -149,7 +149,8 @@ fn the_schema_changes_with_a_majority_and_is_refused_without() -> anyhow::Result
                 refusal.detail.is_some(),
                 "expected a typed error, got {refusal}"
             );
-            // Nothing of it appears when the others are back, unless the error said "unknown".
+            // All nodes must agree on the schema afterwards. The change can appear only if its outcome was
+            // unknown.
             cluster.start(2)?;
             cluster.start(3)?;
             cluster.settle().await?;

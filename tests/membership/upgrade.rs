@@ -16,7 +16,7 @@ use std::time::Duration;
 
 const MINUTE: Duration = Duration::from_mins(1);
 
-/// Has a node write each kind of thing there is.
+/// Performs a schema change, an LWT, a logged batch and a counter update through one node.
 async fn write_everything(cluster: &Cluster, number: u8, step: usize) -> anyhow::Result<()> {
     for statement in [
         format!("CREATE TABLE shop.step{step} (k int PRIMARY KEY, v set<int>)"),
@@ -35,11 +35,12 @@ async fn write_everything(cluster: &Cluster, number: u8, step: usize) -> anyhow:
 }
 
 async fn is_not_finalized(cluster: &Cluster, number: u8, why: &str) -> anyhow::Result<()> {
-    let said = cluster.admin(number, &["finalize"]).await;
+    let output = cluster.admin(number, &["finalize"]).await;
     ensure!(
-        said.as_ref()
-            .is_err_and(|said| said.to_string().contains(why)),
-        "{said:?}"
+        output
+            .as_ref()
+            .is_err_and(|output| output.to_string().contains(why)),
+        "{output:?}"
     );
     Ok(())
 }
@@ -63,7 +64,7 @@ async fn finalize(cluster: &mut Cluster, old: PathBuf) -> anyhow::Result<()> {
     })
     .await?;
 
-    // There is no way back now, and trying it does no harm.
+    // A downgrade is now impossible, and attempting it does not harm the data.
     cluster.stop(2).await?;
     cluster.install(2, Some(old))?;
     cluster.start(2)?;
@@ -91,13 +92,13 @@ fn upgrade_roll_back_and_upgrade(release: &str, level: u32) -> anyhow::Result<()
             .iter()
             .flat_map(|program| (1..=3).map(move |number| (program, number)));
         for (step, (program, number)) in steps.enumerate() {
-            // So the other build finds a log to replay too, not only files.
+            // Kill one node, so that the other build also has a commit log to replay.
             if number == 2 {
                 cluster.kill(number)?;
             } else {
                 cluster.stop(number).await?;
             }
-            load.some_more(50).await?;
+            load.wait_for_requests(50).await?;
             if step == 3 && raises_level {
                 is_not_finalized(cluster, 2, "is down").await?;
             }
@@ -114,7 +115,7 @@ fn upgrade_roll_back_and_upgrade(release: &str, level: u32) -> anyhow::Result<()
                 is_not_finalized(cluster, 1, "upgrade it first").await?;
                 is_not_finalized(cluster, 2, "upgrade it first").await?;
             }
-            load.some_more(50).await?;
+            load.wait_for_requests(50).await?;
         }
         if raises_level {
             finalize(cluster, old).await?;

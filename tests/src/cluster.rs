@@ -1,4 +1,7 @@
-//! A cluster of processes, and what can befall it.
+//! A test cluster of `quorate serve` processes.
+//!
+//! [`Setup`] describes the cluster and [`with_cluster`] runs a test on it. [`Cluster`] starts, stops, kills
+//! and pauses nodes, and connects clients to them.
 
 use crate::Direct;
 use crate::Flaw;
@@ -28,16 +31,16 @@ use tokio::io::AsyncReadExt;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
-/// How long nodes may take to see each other. Generous: other tests run beside.
-const SETTLE_MAX: Duration = Duration::from_secs(40);
-/// The same when nodes were added: their rows give way to clients.
-const JOIN_MAX: Duration = Duration::from_mins(4);
-/// How long a node may take to end after SIGTERM.
-const STOP_MAX: Duration = Duration::from_secs(20);
+/// Timeout for the nodes to see each other as up. It is generous because other tests run in parallel.
+const READY_TIMEOUT: Duration = Duration::from_secs(40);
+/// The same timeout after nodes were added. It is longer because streaming yields to client requests.
+const JOIN_TIMEOUT: Duration = Duration::from_mins(4);
+/// Timeout for a node to exit after SIGTERM.
+const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 /// Lines of each node's log that a failing test prints.
 const LOG_LINES_MAX: usize = 120;
 
-/// Seeds that every node is told of.
+/// Maximum number of seeds in each node's configuration.
 const SEEDS_MAX: u8 = 3;
 
 /// Settings of every node, unless the test overrides them.
@@ -56,7 +59,7 @@ const SETTINGS: [&str; 8] = [
     "read_threads=2",
     "log_filter=info",
 ];
-/// And small, since many nodes share a machine.
+/// Small log, cache and buffer sizes, because many nodes share one machine.
 const SMALL: [&str; 4] = [
     "commit_log_segment_bytes=4194304",
     "commit_log_bytes_max=33554432",
@@ -64,7 +67,7 @@ const SMALL: [&str; 4] = [
     "write_buffer_bytes=8388608",
 ];
 
-/// What a test wants.
+/// The configuration of a test cluster.
 #[derive(Debug, Clone)]
 pub struct Setup {
     nodes: u8,
@@ -77,7 +80,7 @@ pub struct Setup {
 }
 
 impl Setup {
-    /// A cluster of this many nodes.
+    /// Returns the setup of a cluster with `nodes` nodes.
     pub const fn nodes(nodes: u8) -> Self {
         Self {
             nodes,
@@ -94,49 +97,49 @@ impl Setup {
         }
     }
 
-    /// Buffers, cache and log are as large as those of a node that is told nothing: for gigabytes.
+    /// Uses the default sizes of the write buffers, cache and commit log, for tests with gigabytes of data.
     #[must_use]
     pub const fn of_usual_size(mut self) -> Self {
         self.sizes = &[];
         self
     }
 
-    /// Each node may have so much memory: with more it ends.
+    /// Limits the memory of each node. A node that exceeds the limit is terminated.
     #[must_use]
     pub const fn in_memory(mut self, bytes: u64) -> Self {
         self.limits.memory_bytes = Some(bytes);
         self
     }
 
-    /// Each node has the time of so many cores, where a control group can be made.
+    /// Limits each node to the CPU time of `count` cores, if a control group can be created.
     #[must_use]
     pub const fn with_cores(mut self, count: u32) -> Self {
         self.limits.cores = Some(count);
         self
     }
 
-    /// New nodes run another program than the one under test.
+    /// Makes new nodes run `program` instead of the binary under test.
     #[must_use]
     pub fn running(mut self, program: PathBuf) -> Self {
         self.program = Some(program);
         self
     }
 
-    /// Each node may have so many files open, connections among them.
+    /// Limits the open files of each node, including sockets.
     #[must_use]
     pub const fn with_files(mut self, count: u32) -> Self {
         self.limits.files = Some(count);
         self
     }
 
-    /// Clients must log in; there is [`SUPERUSER`] to begin with.
+    /// Enables authentication, with [`SUPERUSER`] as the initial role.
     #[must_use]
     pub const fn with_roles(mut self) -> Self {
         self.has_roles = true;
         self
     }
 
-    /// Clients must log in, and everything is encrypted.
+    /// Enables authentication, and TLS for client and internode connections.
     #[must_use]
     pub const fn secured(mut self) -> Self {
         self.is_encrypted = true;
@@ -158,7 +161,7 @@ impl Setup {
         self.short_timeouts().set("gossip_interval_ms=1000")
     }
 
-    /// A setting for every node, as `page_size=100`.
+    /// Adds a setting for every node, such as `page_size=100`.
     #[must_use]
     pub fn set(mut self, setting: &str) -> Self {
         self.settings.push(setting.to_owned());
@@ -166,14 +169,14 @@ impl Setup {
     }
 }
 
-/// Nodes numbered from 1, each on a loopback address and in a rack of its own.
+/// A running test cluster. Nodes are numbered from 1, and each has its own loopback address and rack.
 #[derive(Debug)]
 pub struct Cluster {
-    // Before the directory: the processes end first.
+    // Declared before `directory`, so that the processes are killed before their files are removed.
     nodes: Vec<Process>,
     network: Network,
     settings: Vec<String>,
-    /// The first nodes: the cluster is founded when all of them are there.
+    /// The addresses of the first nodes. The cluster is created once all of them are running.
     seeds: Vec<String>,
     security: Option<Security>,
     access: Access,
@@ -182,10 +185,10 @@ pub struct Cluster {
     directory: TempDir,
 }
 
-/// Starts a cluster, waits until its nodes see each other, and runs a test on it.
+/// Starts a cluster, waits until its nodes see each other as up, and runs a test on it.
 ///
 /// # Errors
-/// Those of the test, after the nodes' logs were printed.
+/// Returns the test's error, after printing the nodes' logs.
 pub fn with_cluster(
     setup: Setup,
     test: impl AsyncFnOnce(&mut Cluster) -> anyhow::Result<()>,
@@ -201,7 +204,7 @@ pub fn with_cluster(
             Err(error) => Err(error),
         };
         if let Err(error) = &outcome {
-            // Before the logs too: whoever sees only their beginning knows what to look for.
+            // Print the error before the logs too, in case the output is truncated.
             eprintln!("failed: {error:#}");
             cluster.print_logs();
         }
@@ -251,18 +254,18 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Starts one more node, which will try to join. Gives its number.
+    /// Starts an additional node, which tries to join the cluster. Returns its number.
     ///
     /// # Errors
-    /// When it cannot be started at all.
+    /// If the process cannot be spawned.
     pub fn add(&mut self) -> anyhow::Result<u8> {
         self.add_with(&[])
     }
 
-    /// As [`Self::add`], with flags of `quorate serve` for its first start.
+    /// Like [`Self::add`], but passes `flags` to `quorate serve` on the first start.
     ///
     /// # Errors
-    /// When it cannot be started at all.
+    /// If the process cannot be spawned.
     pub fn add_with(&mut self, flags: &[&str]) -> anyhow::Result<u8> {
         let number = u8::try_from(self.nodes.len() + 1)?;
         let host = self.network.host(number);
@@ -290,27 +293,31 @@ impl Cluster {
         Ok(number)
     }
 
-    /// Waits until every running node answers, sees exactly the running ones as up, and has the
-    /// newest epoch.
+    /// Waits until every running node responds, sees exactly the running nodes as up, and has the latest
+    /// epoch.
     ///
     /// # Errors
-    /// What was still wrong when the time was up, or that a node ended.
+    /// If a node exits, or the timeout expires. The error names the last unmet condition.
     pub async fn settle(&mut self) -> anyhow::Result<()> {
         let has_grown = self.nodes.len() > self.seeds.len();
-        let within = if has_grown { JOIN_MAX } else { SETTLE_MAX };
+        let within = if has_grown {
+            JOIN_TIMEOUT
+        } else {
+            READY_TIMEOUT
+        };
         until("the running nodes see each other", within, async || {
             for (number, process) in (1_u8..).zip(&mut self.nodes) {
-                if let Some(status) = process.died()? {
-                    // Not worth waiting for.
+                if let Some(status) = process.exit_status()? {
+                    // The inner error ends the wait at once.
                     return Ok(Err(anyhow!("node {number} ended: {status}")));
                 }
             }
-            self.check_settled().await.map(Ok)
+            self.check_ready().await.map(Ok)
         })
         .await?
     }
 
-    async fn check_settled(&mut self) -> anyhow::Result<()> {
+    async fn check_ready(&mut self) -> anyhow::Result<()> {
         let mut running = Vec::new();
         for (number, process) in (1_u8..).zip(&mut self.nodes) {
             if process.is_running() {
@@ -337,18 +344,19 @@ impl Cluster {
         Ok(())
     }
 
-    /// What `quorate admin` says when a node is asked for a verb. Whoever stops waiting for it kills it.
+    /// Runs `quorate admin` against a node and returns its output. Dropping the future kills the command.
     ///
     /// # Errors
-    /// When it fails.
+    /// If the command fails.
     pub async fn admin(&self, number: u8, verb: &[&str]) -> anyhow::Result<String> {
         self.begin_admin(number, verb)?.await
     }
 
-    /// The same, for whoever does something to the cluster meanwhile.
+    /// Like `admin`, but the future does not borrow the cluster, so the test can change the cluster
+    /// meanwhile.
     ///
     /// # Errors
-    /// When there is no such node.
+    /// If the node does not exist.
     pub fn begin_admin(
         &self,
         number: u8,
@@ -368,17 +376,17 @@ impl Cluster {
         let verb = format!("{verb:?}");
         Ok(async move {
             let output = command.kill_on_drop(true).output().await?;
-            let said = String::from_utf8_lossy(&output.stdout).into_owned();
+            let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
             let failed = String::from_utf8_lossy(&output.stderr);
-            ensure!(output.status.success(), "{verb}: {said}{failed}");
-            Ok(said)
+            ensure!(output.status.success(), "{verb}: {stdout}{failed}");
+            Ok(stdout)
         })
     }
 
-    /// Starts nodes that have ended by themselves, as whatever runs them would; gives how many.
+    /// Restarts the nodes that have exited on their own, as a supervisor would. Returns their number.
     ///
     /// # Errors
-    /// When one has failed.
+    /// If a node exited with a failure.
     pub fn start_ended(&mut self) -> anyhow::Result<usize> {
         let mut started = 0;
         for node in &mut self.nodes {
@@ -391,10 +399,10 @@ impl Cluster {
         Ok(started)
     }
 
-    /// A page of a node's port for monitoring: its status, and its text.
+    /// Requests `path` from a node's HTTP port, and returns the status code and the body.
     ///
     /// # Errors
-    /// When nobody answers.
+    /// If the node does not respond.
     pub async fn page(&self, number: u8, path: &str) -> anyhow::Result<(u16, String)> {
         let mut stream = TcpStream::connect(self.http_address(number)?).await?;
         let request = format!("GET {path} HTTP/1.1\r\nhost: node\r\n\r\n");
@@ -407,48 +415,48 @@ impl Cluster {
         Ok((status.parse()?, text.to_owned()))
     }
 
-    /// Where that port is.
+    /// Returns the address of a node's HTTP port.
     ///
     /// # Errors
-    /// When there is no such node.
+    /// If the node does not exist.
     pub fn http_address(&self, number: u8) -> anyhow::Result<String> {
         Ok(format!("{}:{HTTP_PORT}", self.node(number)?.host))
     }
 
-    /// `kill -9` for one node.
+    /// Sends SIGKILL to a node and waits for it to exit.
     ///
     /// # Errors
-    /// When there is no such node.
+    /// If the node does not exist.
     pub fn kill(&mut self, number: u8) -> anyhow::Result<()> {
         let node = self.node_mut(number)?;
-        node.strike()?;
-        node.bury()
+        node.kill()?;
+        node.reap()
     }
 
-    /// `kill -9` for all of them at once.
+    /// Sends SIGKILL to all nodes at once and waits for them to exit.
     ///
     /// # Errors
-    /// When one cannot be killed.
+    /// If a node cannot be killed.
     pub fn kill_all(&mut self) -> anyhow::Result<()> {
-        self.nodes.iter_mut().try_for_each(Process::strike)?;
-        self.nodes.iter_mut().try_for_each(Process::bury)
+        self.nodes.iter_mut().try_for_each(Process::kill)?;
+        self.nodes.iter_mut().try_for_each(Process::reap)
     }
 
-    /// SIGTERM.
+    /// Sends SIGTERM to a node without waiting for it to exit.
     ///
     /// # Errors
-    /// When it does not run.
+    /// If the node is not running.
     pub fn tell_to_stop(&self, number: u8) -> anyhow::Result<()> {
         self.node(number)?.signal("TERM")
     }
 
-    /// SIGTERM, and its end.
+    /// Sends SIGTERM to a node and waits for it to exit.
     ///
     /// # Errors
-    /// When it does not end in time, or with a failure.
+    /// If the node does not exit in time, or exits with a failure.
     pub async fn stop(&mut self, number: u8) -> anyhow::Result<()> {
         self.node(number)?.signal("TERM")?;
-        let status = self.wait_for_end(number, STOP_MAX).await?;
+        let status = self.wait_for_end(number, STOP_TIMEOUT).await?;
         ensure!(
             status.success(),
             "node {number} ended with {status} when it was told to stop"
@@ -456,10 +464,10 @@ impl Cluster {
         Ok(())
     }
 
-    /// Waits until a node has ended on its own.
+    /// Waits until a node has exited on its own, and returns its exit status.
     ///
     /// # Errors
-    /// When it still runs at the end of that time.
+    /// If the node is still running after `within`.
     pub async fn wait_for_end(
         &mut self,
         number: u8,
@@ -472,58 +480,58 @@ impl Cluster {
         .await
     }
 
-    /// Starts a node that does not run, with the data it had.
+    /// Starts a stopped node with its existing data.
     ///
     /// # Errors
-    /// When it runs or cannot be started.
+    /// If the node is already running or cannot be started.
     pub fn start(&mut self, number: u8) -> anyhow::Result<()> {
         self.node_mut(number)?.start(&[])
     }
 
-    /// Starts a node that does not run, with flags of `quorate serve`.
+    /// Starts a stopped node, passing `flags` to `quorate serve`.
     ///
     /// # Errors
-    /// When it runs or cannot be started.
+    /// If the node is already running or cannot be started.
     pub fn start_with(&mut self, number: u8, flags: &[&str]) -> anyhow::Result<()> {
         self.node_mut(number)?.start(flags)
     }
 
-    /// SIGSTOP: the process is there, and does nothing.
+    /// Suspends a node with SIGSTOP. Its connections stay open.
     ///
     /// # Errors
-    /// When it does not run.
+    /// If the node is not running.
     pub fn pause(&self, number: u8) -> anyhow::Result<()> {
         self.node(number)?.signal("STOP")
     }
 
-    /// Sends SIGHUP.
+    /// Sends SIGHUP to a node.
     ///
     /// # Errors
-    /// When it does not run.
+    /// If the node is not running.
     pub fn hang_up(&self, number: u8) -> anyhow::Result<()> {
         self.node(number)?.signal("HUP")
     }
 
-    /// SIGCONT.
+    /// Resumes a suspended node with SIGCONT.
     ///
     /// # Errors
-    /// When it does not run.
+    /// If the node is not running.
     pub fn resume(&self, number: u8) -> anyhow::Result<()> {
         self.node(number)?.signal("CONT")
     }
 
-    /// How many files a running node may have open; those it has stay open.
+    /// Changes the open file limit of a running node. Files that are already open stay open.
     ///
     /// # Errors
-    /// When it does not run.
+    /// If the node is not running.
     pub fn limit_files(&self, number: u8, count: u32) -> anyhow::Result<()> {
         self.node(number)?.limit_files(count)
     }
 
-    /// Gives a node that does not run another address, for its next start.
+    /// Assigns a new address to a stopped node, effective from its next start.
     ///
     /// # Errors
-    /// When there is no such node.
+    /// If the node does not exist.
     pub fn move_to_another_address(&mut self, number: u8) -> anyhow::Result<()> {
         let host = self.network.host(number + 100);
         let node = self.node_mut(number)?;
@@ -532,36 +540,36 @@ impl Cluster {
         Ok(())
     }
 
-    /// Sets something for a node's next start; wins over what was set before.
+    /// Adds a setting for a node's next start. It overrides any earlier value.
     ///
     /// # Errors
-    /// When there is no such node.
+    /// If the node does not exist.
     pub fn set(&mut self, number: u8, setting: &str) -> anyhow::Result<()> {
         self.node_mut(number)?.settings.push(setting.to_owned());
         Ok(())
     }
 
-    /// What a node runs from its next start on; `None`: the program under test.
+    /// Sets the binary that a node runs from its next start. `None` selects the binary under test.
     ///
     /// # Errors
-    /// When there is no such node.
+    /// If the node does not exist.
     pub fn install(&mut self, number: u8, program: Option<PathBuf>) -> anyhow::Result<()> {
         self.node_mut(number)?.program = program;
         Ok(())
     }
 
-    /// Where the system tells of a node's process.
+    /// Returns the `/proc` directory of a node's process.
     ///
     /// # Errors
-    /// When it does not run.
+    /// If the node is not running.
     pub fn process_directory(&self, number: u8) -> anyhow::Result<PathBuf> {
         Ok(PathBuf::from(format!("/proc/{}", self.node(number)?.id()?)))
     }
 
-    /// The value of a series, as `quorate_peers{state="up"}`; it may be a second old.
+    /// Returns the value of a metric series such as `quorate_peers{state="up"}`. It may be one second old.
     ///
     /// # Errors
-    /// When there is none.
+    /// If the series does not exist.
     pub async fn metric(&self, number: u8, series: &str) -> anyhow::Result<f64> {
         let (_, text) = self.page(number, "/metrics").await?;
         let value = text
@@ -572,10 +580,10 @@ impl Cluster {
             .parse()?)
     }
 
-    /// A driver that knows every running node, at QUORUM.
+    /// Returns a driver at consistency level QUORUM, with all running nodes as contact points.
     ///
     /// # Errors
-    /// When no node answers.
+    /// If no node responds.
     pub async fn client(&mut self) -> anyhow::Result<Client> {
         let running = self.nodes.iter_mut().filter_map(|node| {
             node.is_running()
@@ -590,74 +598,74 @@ impl Cluster {
         Ok(client.await?)
     }
 
-    /// One node, asked without the driver.
+    /// Returns a gRPC client for one node that bypasses the driver.
     ///
     /// # Errors
-    /// When there is no such node.
+    /// If the node does not exist.
     pub fn direct(&self, number: u8) -> anyhow::Result<Direct> {
         Direct::new(&self.client_address(number)?, self.access.clone())
     }
 
-    /// The certificates of a cluster that is [`secured`](Setup::secured).
+    /// Returns the certificates of a [`secured`](Setup::secured) cluster.
     ///
     /// # Errors
-    /// When it is not.
+    /// If the cluster does not use TLS.
     pub fn security(&self) -> anyhow::Result<&Security> {
         self.security.as_ref().context("nothing is encrypted")
     }
 
-    /// Gives a node another certificate, running or not.
+    /// Replaces the certificate of a running or stopped node.
     ///
     /// # Errors
-    /// When nothing is encrypted, or there is no such node.
+    /// If the cluster does not use TLS, or the node does not exist.
     pub fn reissue(&self, number: u8, flaw: Flaw) -> anyhow::Result<()> {
         let host = &self.node(number)?.host;
         self.security()?.issue(host, host, flaw)
     }
 
-    /// Where clients reach a node, as host:port.
+    /// Returns a node's gRPC client address as `host:port`.
     ///
     /// # Errors
-    /// When there is no such node.
+    /// If the node does not exist.
     pub fn client_address(&self, number: u8) -> anyhow::Result<String> {
         Ok(format!("{}:{CLIENT_PORT}", self.node(number)?.host))
     }
 
-    /// Where other nodes reach a node, as host:port.
+    /// Returns a node's internode address as `host:port`.
     ///
     /// # Errors
-    /// When there is no such node.
+    /// If the node does not exist.
     pub fn internode_address(&self, number: u8) -> anyhow::Result<String> {
         Ok(format!("{}:{INTERNODE_PORT}", self.node(number)?.host))
     }
 
-    /// Where a node keeps everything.
+    /// Returns a node's data directory.
     ///
     /// # Errors
-    /// When there is no such node.
+    /// If the node does not exist.
     pub fn data_directory(&self, number: u8) -> anyhow::Result<PathBuf> {
         Ok(self.node(number)?.data_directory())
     }
 
-    /// The memory of a node's process, bytes.
+    /// Returns the resident memory of a node's process, in bytes.
     ///
     /// # Errors
-    /// When there is no such node, or it does not run.
+    /// If the node does not exist or is not running.
     pub fn resident_bytes(&self, number: u8) -> anyhow::Result<u64> {
         self.node(number)?.resident_bytes()
     }
 
-    /// The address of the node with this number, whether there is one or not.
+    /// Returns the IP address for a node number, whether or not that node exists.
     pub fn host(&self, number: u8) -> String {
         self.network.host(number)
     }
 
-    /// What a node logged since it was started last.
+    /// Returns a node's log since its last start.
     ///
     /// # Errors
-    /// When there is no such node.
+    /// If the node does not exist.
     pub fn log(&self, number: u8) -> anyhow::Result<String> {
-        Ok(self.node(number)?.log_of_this_life())
+        Ok(self.node(number)?.log_since_start())
     }
 
     fn node(&self, number: u8) -> anyhow::Result<&Process> {

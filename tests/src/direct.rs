@@ -1,4 +1,4 @@
-//! One node asked directly, by the proto alone: no discovery, no routing, no second try.
+//! A plain gRPC client for one node, without the driver's discovery, routing and retries.
 
 use crate::proto;
 use anyhow::Context;
@@ -13,43 +13,43 @@ use std::time::Duration;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 
-/// After so long a call is taken to hang. Tests run side by side: a node may have a tenth of a processor.
+/// Timeout of a call. It is long because tests run in parallel, and a node may get a tenth of a core.
 const TIMEOUT: Duration = Duration::from_mins(1);
-/// As much as nodes take.
+/// The largest message that a node accepts.
 const MESSAGE_BYTES_MAX: usize = 64 << 20;
 
-/// A connection that says as whom it asks.
+/// A channel that adds credentials to each call.
 type Authorized = InterceptedService<Channel, Access>;
 
-/// One node, as its clients and operators reach it.
+/// gRPC clients for the client and admin services of one node.
 #[derive(Debug, Clone)]
 pub struct Direct {
-    /// The gRPC service.
+    /// The client service.
     pub service: QuorateClient<Authorized>,
-    /// The operator's verbs.
+    /// The admin service.
     pub admin: AdminClient<Authorized>,
-    /// The connection under both, as nobody.
+    /// The underlying channel, which sends no credentials.
     pub channel: Channel,
 }
 
-/// Why a node did not do what it was asked.
+/// The error of a failed request.
 #[derive(Debug, Clone)]
 pub struct Refusal {
-    /// gRPC's own code.
+    /// The gRPC status code.
     pub status: tonic::Code,
-    /// gRPC's message.
+    /// The gRPC status message.
     pub message: String,
-    /// What the node said in the status details.
+    /// The error from the status details, if the node sent one.
     pub detail: Option<proto::Error>,
 }
 
 impl Refusal {
-    /// The native protocol's error code; `None` when the node sent no detail.
+    /// Returns the native protocol's error code, or `None` if the node sent no details.
     pub fn code(&self) -> Option<u32> {
         self.detail.as_ref().map(|detail| detail.code)
     }
 
-    /// Code, replicas needed, replicas alive or answered.
+    /// Returns the error code, the number of required replicas, and the number that were alive or responded.
     pub fn numbers(&self) -> Option<(u32, u32, u32)> {
         let detail = self.detail.as_ref()?;
         Some((detail.code, detail.required, detail.received))
@@ -83,10 +83,11 @@ impl From<tonic::Status> for Refusal {
 }
 
 impl Direct {
-    /// The node at `address`, asked with an access. Connects at the first call, and again when that broke.
+    /// Returns a client for the node at `address`. It connects on the first call and reconnects after a
+    /// failure.
     ///
     /// # Errors
-    /// When `address` is none.
+    /// If `address` is invalid.
     pub fn new(address: &str, access: Access) -> anyhow::Result<Self> {
         let channel = access
             .endpoint(address)?
@@ -103,7 +104,7 @@ impl Direct {
         })
     }
 
-    /// Runs a statement with values by position.
+    /// Executes a statement with positional values.
     ///
     /// # Errors
     /// [`Refusal`].
@@ -120,7 +121,7 @@ impl Direct {
         self.execute_with(cql, values, options).await
     }
 
-    /// Runs a statement with options.
+    /// Executes a statement with the given options.
     ///
     /// # Errors
     /// [`Refusal`].
@@ -139,7 +140,7 @@ impl Direct {
         .await
     }
 
-    /// Sends a request as it is.
+    /// Sends a request unchanged.
     ///
     /// # Errors
     /// [`Refusal`].
@@ -151,7 +152,7 @@ impl Direct {
         Ok(answer.into_inner())
     }
 
-    /// Every row of a SELECT, page by page.
+    /// Executes a SELECT and returns the rows of all its pages.
     ///
     /// # Errors
     /// [`Refusal`].
@@ -180,7 +181,7 @@ impl Direct {
         }
     }
 
-    /// The cluster as this node knows it now.
+    /// Returns this node's current view of the topology and schema.
     ///
     /// # Errors
     /// When the node does not answer.
@@ -190,7 +191,7 @@ impl Direct {
         first.context("the node ended the stream")
     }
 
-    /// The nodes as this one sees them.
+    /// Returns the status of all nodes as this node sees it.
     ///
     /// # Errors
     /// When the node does not answer.
@@ -199,7 +200,7 @@ impl Direct {
         Ok(self.admin.clone().status(request).await?.into_inner())
     }
 
-    /// How many hints this node keeps for others.
+    /// Returns the number of hints that this node stores for other nodes.
     ///
     /// # Errors
     /// When the node does not answer.
@@ -211,7 +212,7 @@ impl Direct {
     }
 }
 
-/// The rows of an answer; none when it has none.
+/// Returns the rows of a response, or no rows if it has another kind of result.
 pub fn rows_of(response: proto::ExecuteResponse) -> Vec<Vec<proto::Value>> {
     match response.result {
         Some(proto::execute_response::Result::Rows(rows)) => {
@@ -221,21 +222,21 @@ pub fn rows_of(response: proto::ExecuteResponse) -> Vec<Vec<proto::Value>> {
     }
 }
 
-/// An integer to bind.
+/// Returns an integer bind value.
 pub fn integer(number: impl Into<i64>) -> proto::Value {
     proto::Value {
         kind: Some(Kind::Integer(number.into())),
     }
 }
 
-/// A text to bind.
+/// Returns a text bind value.
 pub fn text(text: impl Into<String>) -> proto::Value {
     proto::Value {
         kind: Some(Kind::Text(text.into())),
     }
 }
 
-/// A value in CQL's own encoding to bind.
+/// Returns a bind value from bytes in the native protocol's encoding.
 pub fn wire(bytes: impl Into<Bytes>) -> proto::Value {
     proto::Value {
         kind: Some(Kind::Wire(bytes.into())),

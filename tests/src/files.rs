@@ -1,10 +1,11 @@
-//! What lies on a node's disk.
+//! Lists the files in a node's data directory.
 
 use std::fs;
 use std::path::Path;
 use std::path::PathBuf;
 
-/// Everything below a folder, itself first. What vanishes meanwhile is left out: files of tables come and go.
+/// Returns `folder` and every path below it. Directories that vanish during the walk are not descended into,
+/// because a running node creates and deletes files.
 pub fn paths_below(folder: &Path) -> Vec<PathBuf> {
     let mut paths = vec![folder.to_owned()];
     let mut looked_at = 0;

@@ -1,16 +1,14 @@
-//! Starts clusters of real processes, for the tests in the folders beside this one.
+//! The harness for the integration tests, which run clusters of real processes.
 //!
-//! Each folder holds one promise: `consistency`, `durability`, `membership`, `cql`, `drivers`, `strangers`, `limits`, `compatibility`. A
-//! test says which nodes it wants ([`Setup`]), gets a [`Cluster`] whose nodes see each other, does
-//! to them what operators and fate do (stop, kill, pause, move), and asks them through the Rust
-//! driver or, where one node alone is meant, through [`Direct`].
+//! Each sibling directory is one test suite: `consistency`, `durability`, `membership`, `cql`, `drivers`,
+//! `strangers` (untrusted clients), `limits` and `compatibility`. A test describes its nodes with a [`Setup`]
+//! and receives a [`Cluster`] whose nodes see each other as up. It then stops, kills, pauses or moves nodes,
+//! and sends requests through the Rust driver or, to address one node, through [`Direct`].
 //!
-//! Clusters never meet: each has loopback addresses of its own (127.0.X.1 and up). Nothing waits
-//! for a fixed time; [`until`] asks again until something is true. When a test fails, the logs of
-//! its nodes are printed.
+//! Clusters are isolated: each has its own loopback addresses (127.0.X.1 and up). Instead of sleeping for a
+//! fixed time, tests use [`until`] to poll a condition. When a test fails, the logs of its nodes are printed.
 //!
-//! The program under test is named by `QUORATE_BIN`; without it, it is
-//! `target/under-test/quorate` of this checkout.
+//! `QUORATE_BIN` names the binary under test. The default is `target/under-test/quorate` in this checkout.
 
 mod cluster;
 mod direct;

@@ -1,39 +1,40 @@
-//! Loopback addresses that no other cluster of this machine has.
+//! Reserves a range of loopback addresses that no other test cluster on this machine uses.
 
 use anyhow::Context;
 use std::net::TcpListener;
 use std::sync::atomic::AtomicU8;
 use std::sync::atomic::Ordering;
 
-/// The port for other nodes; every node has an address of its own.
+/// The internode port. All nodes use the same ports, because each has its own address.
 pub(crate) const INTERNODE_PORT: u16 = 7000;
-/// The port for clients.
+/// The gRPC client port.
 pub(crate) const CLIENT_PORT: u16 = 9160;
-/// The port for probes and monitoring.
+/// The HTTP port for probes and metrics.
 pub(crate) const HTTP_PORT: u16 = 9180;
-/// The first of the networks; those below are for people (`quorate dev` uses 127.0.0).
+/// The third octet of the first test network. Lower ones are left for manual use (`quorate dev` uses
+/// 127.0.0).
 const FIRST: u8 = 16;
-/// How many networks there are.
+/// The number of test networks.
 const COUNT: u8 = 230;
 
-/// Nodes whose addresses must be free.
+/// The number of nodes whose ports must be free before a network is used.
 const FIRST_NODES: u8 = 4;
 
-/// Spreads the clusters of one process.
-static TURN: AtomicU8 = AtomicU8::new(0);
+/// Makes the clusters of one process start their search at different networks.
+static NEXT_OFFSET: AtomicU8 = AtomicU8::new(0);
 
-/// The addresses 127.0.X.1 to 127.0.X.253, held as long as this lives.
+/// The addresses 127.0.X.1 to 127.0.X.253, reserved until this value is dropped.
 #[derive(Debug)]
 pub(crate) struct Network {
     third: u8,
-    /// Bound on 127.0.X.254: who has it, has the network.
+    /// A listener on 127.0.X.254 that serves as the lock for the network.
     _claim: TcpListener,
 }
 
 impl Network {
     pub(crate) fn claim() -> anyhow::Result<Self> {
-        let from =
-            u64::from(std::process::id()) * 7 + u64::from(TURN.fetch_add(1, Ordering::Relaxed));
+        let from = u64::from(std::process::id()) * 7
+            + u64::from(NEXT_OFFSET.fetch_add(1, Ordering::Relaxed));
         let candidates = (0..COUNT).map(|step| {
             let offset = (from + u64::from(step)) % u64::from(COUNT);
             FIRST + u8::try_from(offset).unwrap_or(0)
@@ -53,13 +54,13 @@ impl Network {
         Err(last.context("no network was tried")?).context("no loopback network is free")
     }
 
-    /// The host with this number.
+    /// Returns the IP address of a node.
     pub(crate) fn host(&self, number: u8) -> String {
         format!("127.0.{}.{number}", self.third)
     }
 }
 
-/// Takes a network in which nobody listens either.
+/// Locks a network, and checks that nothing listens on the ports of its first nodes.
 fn claim(third: u8) -> std::io::Result<TcpListener> {
     let claim = TcpListener::bind((format!("127.0.{third}.254"), INTERNODE_PORT))?;
     for number in 1..=FIRST_NODES {

@@ -1,4 +1,4 @@
-//! One node: a process, its data directory, its log.
+//! Manages the process of one node: its resource limits, signals, data directory and log.
 
 use anyhow::Context;
 use anyhow::ensure;
@@ -12,7 +12,7 @@ use std::process::Command;
 use std::process::ExitStatus;
 use std::process::Stdio;
 
-/// What a process may have of the machine; `None`: all that there is.
+/// Resource limits of a process. `None` means unlimited.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Limits {
     pub(crate) memory_bytes: Option<u64>,
@@ -20,11 +20,11 @@ pub(crate) struct Limits {
     pub(crate) cores: Option<u32>,
 }
 
-/// Address space that a node has beside what it uses: stacks, files and what was never touched.
+/// Allowance for address space that is not resident memory: stacks, mapped files and untouched pages.
 const UNUSED_ADDRESSES_BYTES: u64 = 3 << 30;
 
 impl Limits {
-    /// What a shell does to be limited before it becomes the program.
+    /// Returns the shell commands that apply the limits before the shell executes the node.
     fn prelude(self, host: &str) -> anyhow::Result<String> {
         let mut prelude = String::new();
         if let Some(bytes) = self.memory_bytes {
@@ -48,7 +48,7 @@ impl Limits {
     }
 }
 
-/// Where control groups are and which file has their limit, in versions 1 and 2.
+/// The root directory and the limit file of a controller, for cgroup v1 and v2.
 type Controller = [(&'static str, &'static str); 2];
 const MEMORY: Controller = [
     ("/sys/fs/cgroup/memory", "memory.limit_in_bytes"),
@@ -58,15 +58,16 @@ const PROCESSORS: Controller = [
     ("/sys/fs/cgroup/cpu", "cpu.cfs_quota_us"),
     ("/sys/fs/cgroup", "cpu.max"),
 ];
-/// Microseconds of a period.
+/// The CPU quota of one core, in microseconds per period.
 const QUOTA_OF_CORE: u64 = 100_000;
 
-/// A control group with a limit, where this process may make one. Nobody swaps.
+/// Creates a control group with the limit `most`, or returns `None` if that is not permitted. Assumes that
+/// the machine has no swap.
 fn group(host: &str, controller: Controller, most: u64) -> Option<PathBuf> {
     let name = format!("quorate-test-{host}");
     for (root, limit) in controller {
         let group = Path::new(root).join(&name);
-        // It may be there from a life before.
+        // The group may exist from an earlier start.
         let _ = std::fs::create_dir(&group);
         let limit = group.join(limit);
         if limit.exists() && std::fs::write(limit, most.to_string()).is_ok() {
@@ -77,24 +78,24 @@ fn group(host: &str, controller: Controller, most: u64) -> Option<PathBuf> {
     None
 }
 
-/// The first superuser, in clusters whose clients log in.
+/// The name of the initial superuser in clusters with authentication.
 pub const SUPERUSER: &str = "ada";
-/// The password of the first superuser, in clusters whose setup names one.
+/// The password of the initial superuser.
 pub const SUPERUSER_PASSWORD: &str = "canary-of-the-superuser";
 
-/// A node, running or not.
+/// The process of a node, which may be running or stopped.
 #[derive(Debug)]
 pub(crate) struct Process {
     pub(crate) host: String,
     pub(crate) directory: PathBuf,
     pub(crate) settings: Vec<String>,
-    /// What is started; `None`: the program under test.
+    /// The binary to run. `None` selects the binary under test.
     pub(crate) program: Option<PathBuf>,
-    /// What it may have of the machine.
+    /// The resource limits of the process.
     limits: Limits,
     child: Option<Child>,
-    /// Where in the log the current life begins.
-    life_begins: usize,
+    /// The offset in the log at which the current run begins.
+    run_log_offset: usize,
 }
 
 impl Process {
@@ -111,21 +112,21 @@ impl Process {
             program: None,
             limits,
             child: None,
-            life_begins: 0,
+            run_log_offset: 0,
         }
     }
 
     pub(crate) fn start(&mut self, flags: &[&str]) -> anyhow::Result<()> {
         ensure!(self.child.is_none(), "{} runs already", self.host);
         std::fs::create_dir_all(&self.directory)?;
-        self.life_begins = self.log().len();
+        self.run_log_offset = self.log().len();
         let log = File::options()
             .create(true)
             .append(true)
             .open(self.log_file())?;
         let prelude = self.limits.prelude(&self.host)?;
         let program = self.program.clone().map_or_else(binary, Ok)?;
-        let mut command = program_ending_by(&program, "KILL", &prelude);
+        let mut command = command_with_death_signal(&program, "KILL", &prelude);
         command
             .arg("serve")
             .stdin(Stdio::null())
@@ -147,39 +148,40 @@ impl Process {
         Ok(())
     }
 
-    /// Whether the process was started and neither ended nor was killed since.
+    /// Returns true if the process was started and has not exited.
     pub(crate) fn is_running(&mut self) -> bool {
         let child = self.child.as_mut();
         child.is_some_and(|child| matches!(child.try_wait(), Ok(None)))
     }
 
-    /// How it ended although nobody stopped it.
-    pub(crate) fn died(&mut self) -> anyhow::Result<Option<ExitStatus>> {
+    /// Returns the exit status if the process has exited unexpectedly.
+    pub(crate) fn exit_status(&mut self) -> anyhow::Result<Option<ExitStatus>> {
         Ok(match self.child.as_mut() {
             Some(child) => child.try_wait()?,
             None => None,
         })
     }
 
-    /// How it ended when its end was to be expected; `None` while it runs.
+    /// Returns the exit status after an expected exit and allows a restart. Returns `None` while the process
+    /// runs.
     pub(crate) fn ended(&mut self) -> anyhow::Result<Option<ExitStatus>> {
-        let status = self.died()?;
+        let status = self.exit_status()?;
         if status.is_some() {
             self.child = None;
         }
         Ok(status)
     }
 
-    /// `kill -9`, without waiting for its end.
-    pub(crate) fn strike(&mut self) -> anyhow::Result<()> {
+    /// Sends SIGKILL without waiting for the process to exit.
+    pub(crate) fn kill(&mut self) -> anyhow::Result<()> {
         if let Some(child) = self.child.as_mut() {
             child.kill()?;
         }
         Ok(())
     }
 
-    /// Waits for the end of a process that was struck.
-    pub(crate) fn bury(&mut self) -> anyhow::Result<()> {
+    /// Waits for a killed process to exit.
+    pub(crate) fn reap(&mut self) -> anyhow::Result<()> {
         if let Some(mut child) = self.child.take() {
             child.wait()?;
         }
@@ -191,7 +193,7 @@ impl Process {
         signal(child.id(), name)
     }
 
-    /// Lets no file be opened under this number or a greater one.
+    /// Sets the soft open file limit, so that no descriptor with the number `count` or higher can be opened.
     pub(crate) fn limit_files(&self, count: u32) -> anyhow::Result<()> {
         let child = self.child.as_ref().context("the node does not run")?;
         let limited = Command::new("prlimit")
@@ -209,7 +211,7 @@ impl Process {
         Ok(self.child.as_ref().context("it does not run")?.id())
     }
 
-    /// Its memory, bytes.
+    /// Returns the resident memory in bytes.
     pub(crate) fn resident_bytes(&self) -> anyhow::Result<u64> {
         let child = self.child.as_ref().context("it does not run")?;
         let status = std::fs::read_to_string(format!("/proc/{}/status", child.id()))?;
@@ -223,10 +225,12 @@ impl Process {
         String::from_utf8_lossy(&bytes).into_owned()
     }
 
-    /// What it logged since it was started last.
-    pub(crate) fn log_of_this_life(&self) -> String {
+    /// Returns the log since the last start.
+    pub(crate) fn log_since_start(&self) -> String {
         let log = self.log();
-        log.get(self.life_begins..).unwrap_or_default().to_owned()
+        log.get(self.run_log_offset..)
+            .unwrap_or_default()
+            .to_owned()
     }
 
     pub(crate) fn data_directory(&self) -> PathBuf {
@@ -240,9 +244,9 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // Failing here only means that it is gone already.
-        let _ = self.strike();
-        let _ = self.bury();
+        // An error only means that the process has already exited.
+        let _ = self.kill();
+        let _ = self.reap();
         if self.limits.memory_bytes.is_some() || self.limits.cores.is_some() {
             for (root, _) in MEMORY.into_iter().chain(PROCESSORS) {
                 let name = format!("quorate-test-{}", self.host);
@@ -256,7 +260,7 @@ impl Drop for Process {
 /// skipped; `make test-release` and CI count them as failed.
 ///
 /// # Errors
-/// When that cannot be said.
+/// If stderr cannot be written.
 pub fn skipped(what: &str, reason: &str) -> anyhow::Result<()> {
     let line = format!("SKIPPED {what}: {reason}\n");
     Ok(std::io::Write::write_all(
@@ -265,29 +269,29 @@ pub fn skipped(what: &str, reason: &str) -> anyhow::Result<()> {
     )?)
 }
 
-/// Sends a signal, as `TERM`, to a process.
+/// Sends a signal, such as `TERM`, to a process.
 ///
 /// # Errors
-/// When there is no such process.
+/// If the process does not exist.
 pub fn signal(process: u32, name: &str) -> anyhow::Result<()> {
-    let told = Command::new("kill")
+    let status = Command::new("kill")
         .args([&format!("-{name}"), &process.to_string()])
         .status()
         .context("kill cannot be run")?;
-    ensure!(told.success(), "kill -{name} failed");
+    ensure!(status.success(), "kill -{name} failed");
     Ok(())
 }
 
-/// The program under test, to be run without what the tests themselves are configured with.
+/// Returns a command for the binary under test, without the test run's `QUORATE_*` environment variables.
 ///
 /// # Errors
-/// When there is none.
+/// If the binary does not exist.
 pub fn program() -> anyhow::Result<Command> {
-    // It may have processes of its own to stop.
-    Ok(program_ending_by(&binary()?, "TERM", ""))
+    // Use SIGTERM, because the command may have child processes to stop.
+    Ok(command_with_death_signal(&binary()?, "TERM", ""))
 }
 
-fn program_ending_by(program: &Path, signal: &str, prelude: &str) -> Command {
+fn command_with_death_signal(program: &Path, signal: &str, prelude: &str) -> Command {
     let mut command = command(program, signal, prelude);
     for (name, _) in std::env::vars_os() {
         if name.to_string_lossy().starts_with("QUORATE_") {
@@ -297,9 +301,9 @@ fn program_ending_by(program: &Path, signal: &str, prelude: &str) -> Command {
     command
 }
 
-/// Runs a program so that it gets a signal when the thread that started it ends, where the system
-/// can do that: a test run that is interrupted leaves no nodes behind. The `prelude` is for a shell that
-/// becomes the program.
+/// Returns a command that receives `signal` when its parent thread exits, if `setpriv` is available. An
+/// interrupted test run therefore leaves no nodes behind. `prelude` runs in a shell that then executes the
+/// program.
 fn command(program: &Path, signal: &str, prelude: &str) -> Command {
     let setpriv = Path::new("/usr/bin/setpriv");
     let mut words: Vec<&OsStr> = Vec::new();
@@ -317,10 +321,10 @@ fn command(program: &Path, signal: &str, prelude: &str) -> Command {
     command
 }
 
-/// The program under test.
+/// Returns the path of the binary under test.
 ///
 /// # Errors
-/// When it is not there.
+/// If the binary does not exist.
 pub fn binary() -> anyhow::Result<PathBuf> {
     let checkout = Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/under-test/quorate");
     let path = std::env::var_os("QUORATE_BIN").map_or(checkout, PathBuf::from);

@@ -1,11 +1,11 @@
-//! Random choices that a seed repeats.
+//! Seeded random numbers for reproducible tests.
 
-/// A generator of numbers (splitmix64): small, fast, the same on every machine.
+/// A splitmix64 generator. It is small and fast, and produces the same sequence on every machine.
 #[derive(Debug, Clone)]
 pub struct Random(u64);
 
 impl Random {
-    /// The choices of one seed.
+    /// Returns a generator for `seed`.
     pub const fn new(seed: u64) -> Self {
         Self(seed)
     }
@@ -22,7 +22,7 @@ impl Random {
         seed
     }
 
-    /// Any number.
+    /// Returns the next random number.
     pub const fn number(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.0;
@@ -31,17 +31,17 @@ impl Random {
         mixed ^ (mixed >> 31)
     }
 
-    /// A number below `end`, which is not 0.
+    /// Returns a number below `end`, which must not be 0.
     pub const fn below(&mut self, end: u64) -> u64 {
         self.number() % end
     }
 
-    /// Whether one of `of` equal chances came true.
+    /// Returns true with probability 1/`of`.
     pub const fn one_in(&mut self, of: u64) -> bool {
         self.below(of) == 0
     }
 
-    /// One of `choices`; `None` when there are none.
+    /// Returns a random element, or `None` if `choices` is empty.
     pub fn choice<'a, T>(&mut self, choices: &'a [T]) -> Option<&'a T> {
         let count = u64::try_from(choices.len())
             .ok()

@@ -1,5 +1,4 @@
-//! Clusters whose connections are encrypted and whose clients log in: certificates for every node,
-//! and for the client.
+//! Issues the TLS certificates of a test cluster, for each node and for the client.
 
 use crate::SUPERUSER;
 use crate::SUPERUSER_PASSWORD;
@@ -18,26 +17,27 @@ use std::fmt;
 use std::path::Path;
 use std::path::PathBuf;
 
-/// What is wrong with a certificate.
+/// A deliberate defect in a certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Flaw {
-    /// Nothing.
+    /// The certificate is valid.
     None,
-    /// It was good until the year 2001.
+    /// The certificate expired in 2001.
     Expired,
-    /// It names another host.
+    /// The certificate names another host.
     Misnamed,
-    /// An authority vouches for it that nobody believes.
+    /// The certificate is signed by an untrusted CA.
     Strange,
-    /// No server may show it.
+    /// The certificate is valid only for client authentication.
     ForClients,
 }
 
-/// An authority that all believe, one that nobody believes, and a folder for what they issue.
+/// A trusted and an untrusted certificate authority (CA), and a directory for the certificates that they
+/// issue.
 pub struct Security {
     directory: PathBuf,
     authority: CertifiedIssuer<'static, KeyPair>,
-    stranger: CertifiedIssuer<'static, KeyPair>,
+    untrusted_authority: CertifiedIssuer<'static, KeyPair>,
 }
 
 impl fmt::Debug for Security {
@@ -59,36 +59,39 @@ impl Security {
         std::fs::create_dir_all(&directory)?;
         let security = Self {
             authority: authority("The authority")?,
-            stranger: authority("A stranger")?,
+            untrusted_authority: authority("A stranger")?,
             directory,
         };
         std::fs::write(security.authority(), security.authority.pem())?;
-        std::fs::write(security.strange_authority(), security.stranger.pem())?;
+        std::fs::write(
+            security.strange_authority(),
+            security.untrusted_authority.pem(),
+        )?;
         security.issue("client", "client.example", Flaw::None)?;
         Ok(security)
     }
 
-    /// The certificate of the authority that all believe (PEM).
+    /// Returns the path of the trusted CA's certificate (PEM).
     pub fn authority(&self) -> PathBuf {
         self.directory.join("authority.pem")
     }
 
-    /// The certificate of one that nobody believes.
+    /// Returns the path of the untrusted CA's certificate.
     pub fn strange_authority(&self) -> PathBuf {
         self.directory.join("stranger.pem")
     }
 
-    /// A certificate of this name: `client`, or a node's host.
+    /// Returns the path of a certificate. `name` is `client` or a node's host.
     pub fn certificate(&self, name: &str) -> PathBuf {
         self.directory.join(format!("{name}.pem"))
     }
 
-    /// Its key.
+    /// Returns the path of a certificate's private key.
     pub fn key(&self, name: &str) -> PathBuf {
         self.directory.join(format!("{name}.key"))
     }
 
-    /// Issues a certificate, also in place of one that was there.
+    /// Issues a certificate for `host` under the name `file`, replacing any existing one.
     pub fn issue(&self, file: &str, host: &str, flaw: Flaw) -> anyhow::Result<()> {
         let host = if flaw == Flaw::Misnamed {
             "elsewhere.example"
@@ -107,7 +110,7 @@ impl Security {
         }
         let key = KeyPair::generate()?;
         let issuer = if flaw == Flaw::Strange {
-            &self.stranger
+            &self.untrusted_authority
         } else {
             &self.authority
         };
@@ -116,7 +119,7 @@ impl Security {
         replace(&self.certificate(file), &certificate.pem())
     }
 
-    /// What makes a node at this address speak TLS to clients and to other nodes.
+    /// Issues a certificate for a node, and returns the settings that enable client and internode TLS.
     pub(crate) fn settings(&self, host: &str) -> anyhow::Result<Vec<String>> {
         self.issue(host, host, Flaw::None)?;
         let certificate = self.certificate(host).display().to_string();
@@ -131,19 +134,19 @@ impl Security {
         ])
     }
 
-    /// Encrypts, and believes the authority.
+    /// Returns a client TLS configuration that trusts the cluster's CA.
     pub fn tls(&self) -> anyhow::Result<Tls> {
         Ok(Tls::new(std::fs::read(self.authority())?))
     }
 
-    /// That, as the superuser.
+    /// Returns that TLS configuration together with the superuser's credentials.
     pub fn access(&self) -> anyhow::Result<Access> {
         let access = Access::default().tls(self.tls()?);
         Ok(access.credentials(SUPERUSER, SUPERUSER_PASSWORD)?)
     }
 }
 
-/// Nobody ever reads half a file.
+/// Replaces a file atomically, so that a running node never reads a partial file.
 fn replace(path: &Path, text: &str) -> anyhow::Result<()> {
     let fresh = path.with_extension("fresh");
     std::fs::write(&fresh, text)?;

@@ -1,16 +1,16 @@
-//! Waiting for something to become true.
+//! Polls a condition until it holds.
 
 use anyhow::Context;
 use std::time::Duration;
 use std::time::Instant;
 
-/// Between two looks.
+/// The delay between two attempts.
 const PAUSE: Duration = Duration::from_millis(40);
 
-/// Asks `check` again and again until it succeeds.
+/// Calls `check` repeatedly until it succeeds, and returns its result.
 ///
 /// # Errors
-/// The last refusal of `check`, when `within` has passed or one look took longer than that.
+/// Returns the last error of `check` when `within` expires, even if an attempt is still running.
 pub async fn until<T>(
     what: &str,
     within: Duration,

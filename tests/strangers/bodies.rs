@@ -1,9 +1,9 @@
-//! Bodies that are begun and not ended, sent to the gRPC port.
+//! Tests the gRPC port with incomplete request bodies, large headers and unread responses.
 
-use crate::guest::EVE;
-use crate::guest::EVES_PASSWORD;
-use crate::guest::MIB;
-use crate::guest::besieged;
+use crate::harness::EVE;
+use crate::harness::EVES_PASSWORD;
+use crate::harness::MIB;
+use crate::harness::with_abuse;
 use anyhow::ensure;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -14,7 +14,7 @@ use h2::client::ResponseFuture;
 use h2::client::SendRequest;
 use http::Request;
 use quorate_client::proto;
-use quorate_client::proto::session_response::Response as Answer;
+use quorate_client::proto::session_response::Response;
 use quorate_tests::Cluster;
 use quorate_tests::Setup;
 use std::time::Duration;
@@ -22,12 +22,12 @@ use std::time::Instant;
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 
-/// Calls of one connection.
+/// The number of calls on one connection.
 const CALLS: usize = 24;
-/// What each says its message will have.
-const SAID_BYTES: u32 = 60 << 20;
+/// The message length that each call declares.
+const DECLARED_BYTES: u32 = 60 << 20;
 
-/// A connection that speaks HTTP/2, and the task behind it.
+/// An HTTP/2 connection and the task that drives it.
 struct Http2 {
     calls: SendRequest<Bytes>,
     _connection: Task,
@@ -51,11 +51,11 @@ async fn connect(cluster: &Cluster) -> anyhow::Result<Http2> {
     })
 }
 
-/// A call whose message has `said` bytes, of which none is there yet.
+/// Starts a call that declares a message of `declared` bytes, without sending any of them.
 fn begin(
     http: &mut Http2,
     credentials: Option<&str>,
-    said: u32,
+    declared: u32,
 ) -> anyhow::Result<(ResponseFuture, SendStream<Bytes>)> {
     let mut call = Request::post("http://node/quorate.v1.Quorate/Execute")
         .header("content-type", "application/grpc")
@@ -65,14 +65,14 @@ fn begin(
         call = call.header("authorization", format!("Basic {encoded}"));
     }
     let (answer, mut body) = http.calls.send_request(call.body(())?, false)?;
-    let prefix = [&[0][..], &said.to_be_bytes()].concat();
-    // An error means that it was refused already.
+    let prefix = [&[0][..], &declared.to_be_bytes()].concat();
+    // An error means that the call has already been rejected.
     let _ = body.send_data(Bytes::from(prefix), false);
     Ok((answer, body))
 }
 
-/// Sends as much of all bodies as the node takes.
-async fn pour(bodies: &mut [SendStream<Bytes>], each: usize, within: Duration) {
+/// Sends up to `each` bytes on every body, as far as flow control allows.
+async fn send_bodies(bodies: &mut [SendStream<Bytes>], each: usize, within: Duration) {
     let begun = Instant::now();
     let mut left = vec![each; bodies.len()];
     let part = Bytes::from(vec![7; 64 << 10]);
@@ -89,21 +89,21 @@ async fn pour(bodies: &mut [SendStream<Bytes>], each: usize, within: Duration) {
 }
 
 #[test]
-fn calls_without_credentials_are_refused_by_their_headers() -> anyhow::Result<()> {
-    besieged(Setup::nodes(1), async |cluster| {
+fn unauthenticated_calls_are_rejected_before_their_bodies_are_read() -> anyhow::Result<()> {
+    with_abuse(Setup::nodes(1), async |cluster| {
         let before = cluster.resident_bytes(1)?;
         let mut held = Vec::new();
         for _ in 0..4 {
             let mut http = connect(cluster).await?;
             let (mut answers, mut bodies) = (Vec::new(), Vec::new());
             for _ in 0..CALLS {
-                let (answer, body) = begin(&mut http, None, SAID_BYTES)?;
+                let (answer, body) = begin(&mut http, None, DECLARED_BYTES)?;
                 answers.push(answer);
                 bodies.push(body);
             }
-            pour(&mut bodies, SAID_BYTES as usize, Duration::from_secs(2)).await;
+            send_bodies(&mut bodies, DECLARED_BYTES as usize, Duration::from_secs(2)).await;
             for answer in answers {
-                // Who has sent too much before hears nothing: the connection waits, and ends.
+                // A connection that has already sent too much gets no response: it stalls and is then closed.
                 let Ok(Ok(answer)) = tokio::time::timeout(Duration::from_secs(2), answer).await
                 else {
                     continue;
@@ -121,8 +121,8 @@ fn calls_without_credentials_are_refused_by_their_headers() -> anyhow::Result<()
 
 #[test]
 #[ignore = "release tier: process"]
-fn messages_that_do_not_end_hold_no_more_than_they_may() -> anyhow::Result<()> {
-    besieged(Setup::nodes(1), async |cluster| {
+fn incomplete_grpc_messages_use_bounded_memory() -> anyhow::Result<()> {
+    with_abuse(Setup::nodes(1), async |cluster| {
         let mut held = Vec::new();
         let eve = format!("{EVE}:{EVES_PASSWORD}");
         for _ in 0..6 {
@@ -134,7 +134,7 @@ fn messages_that_do_not_end_hold_no_more_than_they_may() -> anyhow::Result<()> {
                 bodies.push(body);
             }
             // All but the last byte.
-            pour(&mut bodies, (16 << 20) - 1, Duration::from_secs(2)).await;
+            send_bodies(&mut bodies, (16 << 20) - 1, Duration::from_secs(2)).await;
             held.push((http, answers, bodies));
         }
         Ok(held)
@@ -143,9 +143,9 @@ fn messages_that_do_not_end_hold_no_more_than_they_may() -> anyhow::Result<()> {
 
 #[test]
 #[ignore = "release tier: process"]
-fn answers_that_nobody_takes_are_their_connections_own_affair() -> anyhow::Result<()> {
-    besieged(Setup::nodes(1), async |cluster| {
-        crate::requests::paint(cluster, 64, 1 << 20).await?;
+fn unread_grpc_responses_affect_only_their_own_connection() -> anyhow::Result<()> {
+    with_abuse(Setup::nodes(1), async |cluster| {
+        crate::requests::create_large_rows(cluster, 64, 1 << 20).await?;
         let mut held: Vec<(Http2, Vec<RecvStream>)> = Vec::new();
         let select = b"SELECT v FROM city.pictures WHERE k = 1";
         // cql = 1, options = 5 with consistency ONE.
@@ -176,14 +176,14 @@ fn answers_that_nobody_takes_are_their_connections_own_affair() -> anyhow::Resul
 
 #[test]
 #[ignore = "release tier: process"]
-fn headers_that_unpack_to_much_are_not_kept() -> anyhow::Result<()> {
-    besieged(Setup::nodes(1), async |cluster| {
+fn hpack_expanded_headers_use_bounded_memory() -> anyhow::Result<()> {
+    with_abuse(Setup::nodes(1), async |cluster| {
         let before = cluster.resident_bytes(1)?;
         let mut held = Vec::new();
         for _ in 0..150 {
             let mut http = connect(cluster).await?;
             let mut calls = Vec::new();
-            // The first call says its headers, the others only that they have the same.
+            // The first call sends the headers in full, and the others refer to them in the HPACK table.
             for _ in 0..100 {
                 let mut call = Request::post("http://node/grpc.health.v1.Health/Check");
                 for number in 0..100 {
@@ -202,10 +202,10 @@ fn headers_that_unpack_to_much_are_not_kept() -> anyhow::Result<()> {
 
 #[test]
 #[ignore = "release tier: process"]
-fn answers_without_content_count_too() -> anyhow::Result<()> {
-    besieged(Setup::nodes(1), async |cluster| {
+fn empty_responses_count_towards_the_memory_limit() -> anyhow::Result<()> {
+    with_abuse(Setup::nodes(1), async |cluster| {
         let socket = TcpStream::connect(cluster.client_address(1)?).await?;
-        // Nothing may be answered.
+        // With a window of 0, the node cannot send any response.
         let asking = h2::client::Builder::new()
             .initial_window_size(0)
             .handshake(socket);
@@ -218,7 +218,7 @@ fn answers_without_content_count_too() -> anyhow::Result<()> {
             .header("te", "trailers")
             .header("authorization", format!("Basic {eve}"));
         let (answer, mut body) = calls.send_request(session.body(())?, false)?;
-        // Requests for nothing: only their id.
+        // Each request contains only its ID.
         let requests = Bytes::from([0, 0, 0, 0, 2, 8, 1].repeat(9_000));
         let begun = Instant::now();
         while begun.elapsed() < Duration::from_secs(8) {
@@ -237,8 +237,8 @@ fn answers_without_content_count_too() -> anyhow::Result<()> {
 #[test]
 #[ignore = "release tier: process"]
 fn a_stream_that_is_not_read_does_not_stop_others_of_its_connection() -> anyhow::Result<()> {
-    besieged(Setup::nodes(1), async |cluster| {
-        crate::requests::paint(cluster, 64, 1 << 20).await?;
+    with_abuse(Setup::nodes(1), async |cluster| {
+        crate::requests::create_large_rows(cluster, 64, 1 << 20).await?;
         let mut node = cluster.direct(1)?;
         let ask = |cql: &str| proto::ExecuteRequest {
             statement: Some(proto::execute_request::Statement::Cql(cql.to_owned())),
@@ -249,7 +249,7 @@ fn a_stream_that_is_not_read_does_not_stop_others_of_its_connection() -> anyhow:
             let all = ask("SELECT k, v FROM city.pictures");
             streams.push(node.service.execute_stream(all).await?.into_inner());
         }
-        // Until they hold what they may.
+        // Wait until the streams have reached their buffer limit.
         tokio::time::sleep(Duration::from_secs(2)).await;
         let requests = (0..100).map(move |id| proto::SessionRequest {
             id,
@@ -263,13 +263,13 @@ fn a_stream_that_is_not_read_does_not_stop_others_of_its_connection() -> anyhow:
             let mut rows = 0;
             while let Some(answer) = answers.message().await? {
                 let answer = answer.response;
-                rows += usize::from(matches!(answer, Some(Answer::Execute(_))));
+                rows += usize::from(matches!(answer, Some(Response::Execute(_))));
             }
             anyhow::Ok(rows)
         };
         let rows = tokio::time::timeout(Duration::from_secs(10), all).await??;
         ensure!(rows == 100, "{rows} answers");
-        // Nothing of the streams is lost.
+        // The streams still deliver every row.
         for pages in &mut streams {
             let mut rows = 0;
             while let Some(page) = pages.message().await? {

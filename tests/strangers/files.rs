@@ -1,4 +1,4 @@
-//! Users of the same machine.
+//! Tests that other users of the machine cannot access a node's files.
 
 use anyhow::ensure;
 use quorate_client::proto::Consistency;
@@ -9,7 +9,7 @@ use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-/// What others than the node's user may do with its files.
+/// Returns the paths that grant any permission to the group or to others.
 fn open_to_others(directory: &Path) -> Vec<String> {
     let mut open = Vec::new();
     for path in paths_below(directory) {
@@ -24,7 +24,7 @@ fn open_to_others(directory: &Path) -> Vec<String> {
 }
 
 #[test]
-fn nobody_else_reads_a_nodes_files() -> anyhow::Result<()> {
+fn data_files_are_accessible_only_to_their_owner() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(1).with_roles(), async |cluster| {
         let node = cluster.direct(1)?;
         let create = "CREATE ROLE eve WITH PASSWORD = 'an apple'";
@@ -36,7 +36,7 @@ fn nobody_else_reads_a_nodes_files() -> anyhow::Result<()> {
         let directory = cluster.data_directory(1)?;
         let open = open_to_others(&directory);
         ensure!(open.is_empty(), "{open:?}");
-        // As nodes of old made them.
+        // Set the permissions that older releases used.
         cluster.stop(1).await?;
         for path in paths_below(&directory) {
             std::fs::set_permissions(path, Permissions::from_mode(0o755))?;

@@ -1,13 +1,13 @@
-//! Strangers, and clients that mean no good, in front of a node that has 512 MiB of memory: nobody gets in,
-//! nobody takes it down. Whatever they do, another client is served all the while, and when they have gone
-//! the memory is back.
+//! Tests unauthenticated and abusive clients against a node with 512 MiB of memory. They can neither gain
+//! access nor crash the node. A well-behaved client is served throughout, and the memory is released after
+//! they disconnect.
 
 mod bodies;
-mod doors;
+mod connections;
 mod files;
-mod guest;
+mod harness;
+mod internode;
 mod native;
-mod nodes;
 mod passwords;
 mod requests;
 mod statements;

@@ -1,4 +1,4 @@
-//! The native protocol by hand, so that it can be spoken badly.
+//! A minimal native protocol client that can also send invalid frames.
 
 use anyhow::Context;
 use anyhow::bail;
@@ -10,10 +10,10 @@ use tokio::io::AsyncReadExt;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
-/// Where nodes speak it.
+/// The port of the CQL native protocol.
 pub(crate) const PORT: u16 = 9042;
-/// How long a node may take to answer.
-const ANSWER_MAX: Duration = Duration::from_secs(30);
+/// Timeout for a response.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) const ERROR: u8 = 0;
 pub(crate) const STARTUP: u8 = 1;
@@ -24,17 +24,17 @@ pub(crate) const PREPARE: u8 = 9;
 pub(crate) const REGISTER: u8 = 11;
 pub(crate) const AUTH_RESPONSE: u8 = 15;
 
-/// A connection in version 4.
+/// A connection that uses protocol version 4.
 pub(crate) struct Native(pub(crate) TcpStream);
 
-/// What a node said.
+/// A response frame.
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct Response {
     pub(crate) opcode: u8,
     pub(crate) body: Vec<u8>,
 }
 
-impl Answer {
+impl Response {
     pub(crate) async fn read(from: &mut (impl AsyncRead + Unpin)) -> anyhow::Result<Self> {
         let reading = async {
             let mut header = [0; 9];
@@ -44,13 +44,13 @@ impl Answer {
             from.read_exact(&mut body).await?;
             Ok(Self { opcode, body })
         };
-        let read: std::io::Result<Self> = tokio::time::timeout(ANSWER_MAX, reading)
+        let read: std::io::Result<Self> = tokio::time::timeout(RESPONSE_TIMEOUT, reading)
             .await
             .context("the node did not answer")?;
         read.context("the node closed the connection")
     }
 
-    /// The code and the text of an error.
+    /// Returns the code and message if this is an ERROR frame.
     pub(crate) fn error(&self) -> Option<(u32, String)> {
         let (code, rest) = self.body.split_first_chunk::<4>()?;
         let text = String::from_utf8_lossy(rest.get(2..)?);
@@ -58,7 +58,7 @@ impl Answer {
     }
 }
 
-/// A frame of version 4.
+/// Encodes a version 4 frame.
 pub(crate) fn frame(stream: i16, opcode: u8, body: &[u8]) -> Vec<u8> {
     let [high, low] = stream.to_be_bytes();
     let length = u32::try_from(body.len()).unwrap_or(u32::MAX);
@@ -70,17 +70,17 @@ fn long(text: &str) -> Vec<u8> {
     [&length.to_be_bytes(), text.as_bytes()].concat()
 }
 
-/// QUERY at ONE, without values or pages.
+/// Encodes a QUERY frame at ONE, without values or paging.
 pub(crate) fn query(stream: i16, text: &str) -> Vec<u8> {
     frame(stream, QUERY, &[&long(text)[..], &[0, 1, 0]].concat())
 }
 
-/// PREPARE.
+/// Encodes a PREPARE frame.
 pub(crate) fn prepare(stream: i16, text: &str) -> Vec<u8> {
     frame(stream, PREPARE, &long(text))
 }
 
-/// STARTUP with these options.
+/// Encodes a STARTUP frame with the given options.
 pub(crate) fn startup(options: &[(&str, &str)]) -> Vec<u8> {
     let string = |text: &str| {
         let length = u16::try_from(text.len()).unwrap_or(u16::MAX);
@@ -97,7 +97,7 @@ pub(crate) fn startup(options: &[(&str, &str)]) -> Vec<u8> {
     frame(0, STARTUP, &body)
 }
 
-/// SASL PLAIN.
+/// Encodes an `AUTH_RESPONSE` frame for SASL PLAIN.
 pub(crate) fn credentials(name: &str, password: &str) -> Vec<u8> {
     frame(0, AUTH_RESPONSE, &long(&format!("\0{name}\0{password}")))
 }
@@ -117,17 +117,17 @@ impl Native {
         Ok(self.0.write_all(bytes).await?)
     }
 
-    pub(crate) async fn answer(&mut self) -> anyhow::Result<Answer> {
-        Answer::read(&mut self.0).await
+    pub(crate) async fn answer(&mut self) -> anyhow::Result<Response> {
+        Response::read(&mut self.0).await
     }
 
-    /// Sends one frame and waits for its answer.
-    pub(crate) async fn ask(&mut self, frame: &[u8]) -> anyhow::Result<Answer> {
+    /// Sends one frame and waits for its response.
+    pub(crate) async fn ask(&mut self, frame: &[u8]) -> anyhow::Result<Response> {
         self.send(frame).await?;
         self.answer().await
     }
 
-    /// A connection that has logged in.
+    /// Connects and logs in.
     pub(crate) async fn log_in(host: &str, name: &str, password: &str) -> anyhow::Result<Self> {
         Self::log_in_with(host, name, password, &[]).await
     }
@@ -150,7 +150,7 @@ impl Native {
         Ok(native)
     }
 
-    /// Whether the node closes the connection within this time, whatever it says before.
+    /// Returns true if the node closes the connection in time. Discards anything that it sends.
     pub(crate) async fn is_closed_within(&mut self, within: Duration) -> bool {
         let mut bytes = [0; 4_096];
         let reading = async { while self.0.read(&mut bytes).await.is_ok_and(|read| read > 0) {} };

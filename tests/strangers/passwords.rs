@@ -1,8 +1,8 @@
-//! Floods of wrong passwords, and roles that come back.
+//! Tests floods of wrong passwords, and roles that are dropped and recreated.
 
-use crate::guest::EVE;
-use crate::guest::EVES_PASSWORD;
-use crate::guest::besieged;
+use crate::harness::EVE;
+use crate::harness::EVES_PASSWORD;
+use crate::harness::with_abuse;
 use crate::native::ERROR;
 use crate::native::Native;
 use crate::native::RESULT;
@@ -15,7 +15,7 @@ use quorate_tests::until;
 use std::time::Duration;
 use tokio::task::JoinSet;
 
-/// Tries one wrong password after another, for ever.
+/// Tries wrong passwords in an endless loop.
 async fn guess(host: String, name: String, first: u32) {
     for guess in first.. {
         let _ = Native::log_in(&host, &name, &format!("guess {guess}")).await;
@@ -24,21 +24,21 @@ async fn guess(host: String, name: String, first: u32) {
 
 #[test]
 #[ignore = "release tier: process"]
-fn a_flood_of_wrong_passwords_keeps_nobody_else_from_logging_in() -> anyhow::Result<()> {
-    besieged(Setup::nodes(1), async |cluster| {
+fn flood_of_wrong_passwords_does_not_block_other_logins() -> anyhow::Result<()> {
+    with_abuse(Setup::nodes(1), async |cluster| {
         let host = cluster.host(1);
         let node = cluster.direct(1)?;
         let mut guesses = JoinSet::new();
         for number in 0..300 {
             guesses.spawn(guess(host.clone(), "ada".to_owned(), number * 1_000_000));
         }
-        // Passwords that the node has never seen.
+        // Use new passwords, which cannot be in the node's cache.
         for number in 0..10 {
             let create =
                 format!("CREATE ROLE new{number} WITH PASSWORD = 'p{number}' AND LOGIN = true");
             node.execute(&create, Vec::new(), Consistency::One).await?;
             let (name, password) = (format!("new{number}"), format!("p{number}"));
-            // Names share lanes by chance, and so may this one with that of the flood.
+            // Role names are hashed to queues, so this role may share the flooded queue and need a retry.
             until(
                 "a new role can log in",
                 Duration::from_secs(20),
@@ -68,8 +68,8 @@ async fn change(cluster: &Cluster, statements: &[&str]) -> anyhow::Result<()> {
 }
 
 #[test]
-fn a_role_that_comes_back_is_somebody_else() -> anyhow::Result<()> {
-    besieged(Setup::nodes(1), async |cluster| {
+fn recreated_role_does_not_inherit_old_connections() -> anyhow::Result<()> {
+    with_abuse(Setup::nodes(1), async |cluster| {
         let host = cluster.host(1);
         let grant = "GRANT SELECT ON city.guests TO eve";
         change(cluster, &[grant]).await?;

@@ -1,15 +1,15 @@
-//! Requests and answers of clients that have logged in.
+//! Tests the memory limits for the requests and responses of authenticated clients.
 
-use crate::guest::EVE;
-use crate::guest::EVES_PASSWORD;
-use crate::guest::MIB;
-use crate::guest::besieged;
-use crate::native::Answer;
+use crate::harness::EVE;
+use crate::harness::EVES_PASSWORD;
+use crate::harness::MIB;
+use crate::harness::with_abuse;
 use crate::native::ERROR;
 use crate::native::Native;
 use crate::native::QUERY;
 use crate::native::REGISTER;
 use crate::native::RESULT;
+use crate::native::Response;
 use crate::native::frame;
 use crate::native::query;
 use crate::native::startup;
@@ -25,8 +25,12 @@ use quorate_tests::wire;
 use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 
-/// Rows of this size.
-pub(crate) async fn paint(cluster: &Cluster, count: i64, bytes: usize) -> anyhow::Result<()> {
+/// Creates `city.pictures` with `count` rows of `bytes` bytes.
+pub(crate) async fn create_large_rows(
+    cluster: &Cluster,
+    count: i64,
+    bytes: usize,
+) -> anyhow::Result<()> {
     let node = cluster.direct(1)?;
     let table = "CREATE TABLE city.pictures (k int PRIMARY KEY, v blob)";
     node.execute(table, Vec::new(), Consistency::One).await?;
@@ -40,16 +44,16 @@ pub(crate) async fn paint(cluster: &Cluster, count: i64, bytes: usize) -> anyhow
 
 #[test]
 #[ignore = "release tier: process"]
-fn clients_that_never_read_block_nobody() -> anyhow::Result<()> {
-    besieged(
+fn clients_that_never_read_do_not_block_others() -> anyhow::Result<()> {
+    with_abuse(
         Setup::nodes(1).set("requests_in_flight_max=256"),
         async |cluster| {
-            paint(cluster, 64, 1 << 20).await?;
+            create_large_rows(cluster, 64, 1 << 20).await?;
             let host = cluster.host(1);
             let mut held = Vec::new();
             for _ in 0..8 {
                 let mut native = Native::log_in(&host, SUPERUSER, SUPERUSER_PASSWORD).await?;
-                // First many small answers, so that the node expects small ones; these are read.
+                // First read many small responses, so that the node expects small ones.
                 for stream in 0..500 {
                     let small = query(stream, "SELECT v FROM city.guests WHERE k = 0");
                     ensure!(native.ask(&small).await?.opcode == RESULT);
@@ -65,8 +69,8 @@ fn clients_that_never_read_block_nobody() -> anyhow::Result<()> {
                 native.send(&large).await?;
                 held.push(native);
             }
-            // Whoever reads after all gets every answer, be it that the node had too much to do. The last one:
-            // the others may have been slow for too long already.
+            // A client that starts reading gets every response, though some may be Overloaded errors. Use the
+            // last connection, because the others may already have timed out.
             tokio::time::sleep(Duration::from_secs(2)).await;
             let mut native = held.pop().context("nobody")?;
             let mut rows = 0;
@@ -88,14 +92,14 @@ fn clients_that_never_read_block_nobody() -> anyhow::Result<()> {
 
 #[test]
 #[ignore = "release tier: process"]
-fn a_result_that_is_too_large_is_refused_and_named() -> anyhow::Result<()> {
-    besieged(Setup::nodes(1), async |cluster| {
-        paint(cluster, 100, 1 << 20).await?;
+fn oversized_result_is_rejected_with_a_memory_error() -> anyhow::Result<()> {
+    with_abuse(Setup::nodes(1), async |cluster| {
+        create_large_rows(cluster, 100, 1 << 20).await?;
         let host = cluster.host(1);
         let mut held = Vec::new();
         for _ in 0..6 {
             let mut native = Native::log_in(&host, SUPERUSER, SUPERUSER_PASSWORD).await?;
-            // Without pages; and one row that is repeated in many columns.
+            // Send an unpaged scan, and a query that repeats one value in many columns.
             let whole = native.ask(&query(1, "SELECT v FROM city.pictures")).await?;
             let columns = vec!["toJson(v)"; 500].join(", ");
             let wide = format!("SELECT {columns} FROM city.pictures WHERE k = 1");
@@ -116,15 +120,15 @@ fn a_result_that_is_too_large_is_refused_and_named() -> anyhow::Result<()> {
 
 #[test]
 #[ignore = "release tier: process"]
-fn frames_that_do_not_end_hold_no_more_than_they_may() -> anyhow::Result<()> {
-    besieged(Setup::nodes(1), async |cluster| {
+fn incomplete_frames_use_bounded_memory() -> anyhow::Result<()> {
+    with_abuse(Setup::nodes(1), async |cluster| {
         let host = cluster.host(1);
         let mut held = Vec::new();
         for _ in 0..60 {
             let mut native = Native::log_in(&host, EVE, EVES_PASSWORD).await?;
             let mut unfinished = frame(1, QUERY, &vec![b'x'; 15 << 20]);
             unfinished.truncate((15 << 20) - 1);
-            // Some are refused by their headers; what comes is thrown away.
+            // Some frames are rejected by their header, and their bodies are discarded.
             let sending = native.send(&unfinished);
             let _ = tokio::time::timeout(Duration::from_secs(5), sending).await;
             held.push(native);
@@ -135,10 +139,10 @@ fn frames_that_do_not_end_hold_no_more_than_they_may() -> anyhow::Result<()> {
 
 #[test]
 #[ignore = "release tier: process"]
-fn compressed_frames_count_by_what_they_unpack_to() -> anyhow::Result<()> {
-    besieged(Setup::nodes(1), async |cluster| {
+fn compressed_frames_are_limited_by_their_uncompressed_size() -> anyhow::Result<()> {
+    with_abuse(Setup::nodes(1), async |cluster| {
         let host = cluster.host(1);
-        // 15 MiB of a statement that is none, in 60 KiB.
+        // An invalid statement of 15 MiB that compresses to 60 KiB.
         let text = vec![b' '; 15 << 20];
         let body = [&(text.len() as u32).to_be_bytes()[..], &text, &[0, 1, 0]].concat();
         let packed = lz4_flex::block::compress(&body);
@@ -152,28 +156,28 @@ fn compressed_frames_count_by_what_they_unpack_to() -> anyhow::Result<()> {
             native.send(&bomb.repeat(50)).await?;
             held.push(native);
         }
-        // Each is answered, be it that there was no room.
+        // Every frame gets a response, even if it is only an Overloaded error.
         let last = held.last_mut().context("nobody")?;
         for _ in 0..50 {
             ensure!(last.answer().await?.opcode == ERROR);
         }
-        // Before somebody has logged in, it may not become more than a login is.
-        let mut stranger = Native::connect_to(&host).await?;
+        // Before authentication, a frame may not decompress to more than a login needs.
+        let mut unauthenticated = Native::connect_to(&host).await?;
         let hello = startup(&[("CQL_VERSION", "3.0.0"), ("COMPRESSION", "lz4")]);
-        ensure!(stranger.ask(&hello).await?.opcode == 3);
+        ensure!(unauthenticated.ask(&hello).await?.opcode == 3);
         let mut login = bomb.clone();
         login[4] = crate::native::AUTH_RESPONSE;
-        let refused = stranger.ask(&login).await?;
+        let refused = unauthenticated.ask(&login).await?;
         ensure!(refused.opcode == ERROR, "{refused:?}");
-        held.push(stranger);
+        held.push(unauthenticated);
         Ok(held)
     })
 }
 
 #[test]
 #[ignore = "release tier: process"]
-fn whoever_is_told_of_events_and_does_not_listen_holds_little() -> anyhow::Result<()> {
-    besieged(Setup::nodes(1), async |cluster| {
+fn unread_events_use_bounded_memory() -> anyhow::Result<()> {
+    with_abuse(Setup::nodes(1), async |cluster| {
         let host = cluster.host(1);
         let mut held = Vec::new();
         let kind = b"SCHEMA_CHANGE";
@@ -199,9 +203,9 @@ fn whoever_is_told_of_events_and_does_not_listen_holds_little() -> anyhow::Resul
 }
 
 #[test]
-fn whoever_asks_much_and_reads_gets_all_of_it() -> anyhow::Result<()> {
-    besieged(Setup::nodes(1), async |cluster| {
-        paint(cluster, 20, 1_900_000).await?;
+fn pipelined_large_responses_are_all_delivered() -> anyhow::Result<()> {
+    with_abuse(Setup::nodes(1), async |cluster| {
+        create_large_rows(cluster, 20, 1_900_000).await?;
         let host = cluster.host(1);
         let mut native = Native::log_in(&host, SUPERUSER, SUPERUSER_PASSWORD).await?;
         for _ in 0..3 {
@@ -219,8 +223,8 @@ fn whoever_asks_much_and_reads_gets_all_of_it() -> anyhow::Result<()> {
 }
 
 #[test]
-fn who_wants_to_be_told_hears_at_once_what_is_too_much() -> anyhow::Result<()> {
-    besieged(Setup::nodes(1), async |cluster| {
+fn throw_on_overload_returns_errors_instead_of_backpressure() -> anyhow::Result<()> {
+    with_abuse(Setup::nodes(1), async |cluster| {
         let host = cluster.host(1);
         let mut refused = Vec::new();
         let mut native = None;
@@ -237,7 +241,7 @@ fn who_wants_to_be_told_hears_at_once_what_is_too_much() -> anyhow::Result<()> {
             });
             let mut count = 0;
             for _ in 0..20_000 {
-                let answer = Answer::read(&mut reader).await?;
+                let answer = Response::read(&mut reader).await?;
                 match answer.error() {
                     None => ensure!(answer.opcode == RESULT, "{answer:?}"),
                     Some((code, text)) => {
@@ -249,7 +253,7 @@ fn who_wants_to_be_told_hears_at_once_what_is_too_much() -> anyhow::Result<()> {
             refused.push(count);
             native = Some((reader, sending.await??));
         }
-        // Whoever does not want it is read when there is room.
+        // Without the option, the node delays reading until it has capacity.
         ensure!(
             refused.first() == Some(&0) && refused.last() > Some(&0),
             "{refused:?}"
@@ -260,8 +264,8 @@ fn who_wants_to_be_told_hears_at_once_what_is_too_much() -> anyhow::Result<()> {
 
 #[test]
 #[ignore = "release tier: process"]
-fn a_client_that_never_pauses_is_not_cut_off() -> anyhow::Result<()> {
-    besieged(Setup::nodes(1), async |cluster| {
+fn continuously_sending_client_does_not_hit_the_frame_timeout() -> anyhow::Result<()> {
+    with_abuse(Setup::nodes(1), async |cluster| {
         let host = cluster.host(1);
         let native = Native::log_in(&host, SUPERUSER, SUPERUSER_PASSWORD).await?;
         let (reader, mut writer) = native.0.into_split();
@@ -270,7 +274,7 @@ fn a_client_that_never_pauses_is_not_cut_off() -> anyhow::Result<()> {
             let mut sink = tokio::io::sink();
             tokio::io::copy(&mut reader, &mut sink).await
         });
-        // Parts that never end where frames do, for longer than one frame may take.
+        // Send chunks that do not end on frame boundaries, for longer than the timeout of one frame.
         let long = "x".repeat(70_000);
         let select = format!("SELECT v FROM city.guests WHERE k = 0 /* {long} */");
         let frames = query(1, &select).repeat(50);
@@ -288,9 +292,9 @@ fn a_client_that_never_pauses_is_not_cut_off() -> anyhow::Result<()> {
 
 #[test]
 #[ignore = "release tier: process"]
-fn idle_connections_keep_little_of_what_they_had() -> anyhow::Result<()> {
-    besieged(Setup::nodes(1), async |cluster| {
-        paint(cluster, 1, 1_900_000).await?;
+fn idle_connections_release_their_buffers() -> anyhow::Result<()> {
+    with_abuse(Setup::nodes(1), async |cluster| {
+        create_large_rows(cluster, 1, 1_900_000).await?;
         let host = cluster.host(1);
         let before = cluster.resident_bytes(1)?;
         let mut held = Vec::new();

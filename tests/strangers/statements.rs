@@ -1,8 +1,8 @@
-//! Statements that are short and mean much.
+//! Tests statements that are cheap to send but expensive to parse, execute or cache.
 
-use crate::guest::EVE;
-use crate::guest::EVES_PASSWORD;
-use crate::guest::besieged;
+use crate::harness::EVE;
+use crate::harness::EVES_PASSWORD;
+use crate::harness::with_abuse;
 use crate::native::ERROR;
 use crate::native::Native;
 use crate::native::prepare;
@@ -20,20 +20,20 @@ fn list(count: u32) -> String {
 }
 
 #[test]
-fn lists_that_multiply_are_refused_before_they_do() -> anyhow::Result<()> {
-    besieged(Setup::nodes(1), async |cluster| {
+fn large_in_list_products_are_rejected_before_expansion() -> anyhow::Result<()> {
+    with_abuse(Setup::nodes(1), async |cluster| {
         let host = cluster.host(1);
         let node = cluster.direct(1)?;
         let table = "CREATE TABLE city.houses (a text, b text, c text, d text, v text, PRIMARY KEY ((a, b), c, d))";
         node.execute(table, Vec::new(), Consistency::One).await?;
         let many = list(9_000);
-        // From somebody without any right.
+        // A role without permissions can still query system tables.
         let mut eve = Native::log_in(&host, EVE, EVES_PASSWORD).await?;
         let tables = format!(
             "SELECT * FROM system_schema.columns WHERE keyspace_name IN ({many}) AND table_name IN ({many}) AND column_name IN ({many})"
         );
         ensure!(eve.ask(&query(1, &tables)).await?.opcode == ERROR);
-        // Keys, rows, what is written for each of them, and many such statements in one batch.
+        // Multiply partition keys, clustering keys, written values, and statements in a batch.
         let mut ada = Native::log_in(&host, SUPERUSER, SUPERUSER_PASSWORD).await?;
         let few = list(300);
         let long = "x".repeat(100_000);
@@ -63,8 +63,8 @@ fn lists_that_multiply_are_refused_before_they_do() -> anyhow::Result<()> {
 
 #[test]
 #[ignore = "release tier: process"]
-fn long_texts_of_short_words_are_refused() -> anyhow::Result<()> {
-    besieged(Setup::nodes(1), async |cluster| {
+fn statements_with_millions_of_tokens_are_rejected() -> anyhow::Result<()> {
+    with_abuse(Setup::nodes(1), async |cluster| {
         let host = cluster.host(1);
         let mut held = Vec::new();
         for _ in 0..10 {
@@ -85,12 +85,12 @@ fn long_texts_of_short_words_are_refused() -> anyhow::Result<()> {
 
 #[test]
 #[ignore = "release tier: process"]
-fn prepared_statements_take_no_more_than_they_may() -> anyhow::Result<()> {
-    besieged(Setup::nodes(1), async |cluster| {
+fn prepared_statements_and_traces_use_bounded_memory() -> anyhow::Result<()> {
+    with_abuse(Setup::nodes(1), async |cluster| {
         let host = cluster.host(1);
         let mut eve = Native::log_in(&host, EVE, EVES_PASSWORD).await?;
         for number in 0..40 {
-            // Of 15 MB, and of one that fits.
+            // Prepare a statement of 15 MiB, and one that fits in the cache.
             for bytes in [15 << 20, 2 << 20] {
                 let text = format!(
                     "SELECT * FROM system.local WHERE key = 'local{number}{}'",
@@ -110,7 +110,7 @@ fn prepared_statements_take_no_more_than_they_may() -> anyhow::Result<()> {
         for _ in 0..400 {
             eve.ask(&traced).await?;
         }
-        // The node has forgotten none of what the guest uses, or prepares it again.
+        // The probe's statements must still work, even if the node has to prepare them again.
         drop(eve);
         Ok(())
     })

@@ -1,8 +1,8 @@
 //! Runs the programs of the README and the driver pages against three nodes.
 
 use super::blocks;
-use crate::clients::listening;
 use crate::clients::run;
+use crate::clients::wait_for_native_port;
 use crate::go;
 use crate::java;
 use crate::native_python;
@@ -26,7 +26,7 @@ fn check(
     command: impl Fn(&Path) -> anyhow::Result<Command>,
 ) -> anyhow::Result<()> {
     with_cluster(Setup::nodes(3), async |cluster| {
-        listening(cluster, 3).await?;
+        wait_for_native_port(cluster, 3).await?;
         let blocks = blocks(page, cluster)?;
         for schema in blocks.iter().filter(|block| block.language == "sql") {
             run(program()?.args(["shell", "--host", &cluster.host(1), "-e", &schema.text]))?;

@@ -1,4 +1,4 @@
-//! What nodes show at their port for monitoring, and what Prometheus makes of it.
+//! Tests a node's HTTP monitoring endpoints, and the dashboard and alerts with a real Prometheus.
 
 use crate::load::Load;
 use anyhow::Context;
@@ -28,8 +28,8 @@ use tokio::io::AsyncWriteExt;
 const MINUTE: Duration = Duration::from_mins(1);
 const DASHBOARD: &str = include_str!("../../deploy/monitoring/dashboard.json");
 
-/// What nothing here can move, and why.
-const STILL: [(&str, &str); 13] = [
+/// Metrics that this test cannot change, each with the reason.
+const STATIC_METRICS: [(&str, &str); 13] = [
     ("quorate_condition", "see the tests of durability"),
     ("quorate_level", "see upgrade.rs"),
     ("quorate_disk_writes_refused", "see the tests of limits"),
@@ -51,16 +51,16 @@ const STILL: [(&str, &str); 13] = [
     ("process_start_time_seconds", "it is started once"),
 ];
 
-/// What only a node with TLS has.
+/// A metric that only a node with TLS exports.
 const CERTIFICATE: &str = "quorate_certificate_expiry_timestamp_seconds";
 
-/// What was seen of each series; nothing, too, when it was not there.
+/// The values observed for each node and series. `None` records that the series was absent.
 #[derive(Default)]
-struct Seen(BTreeMap<(u8, String), BTreeSet<Option<String>>>);
+struct Observations(BTreeMap<(u8, String), BTreeSet<Option<String>>>);
 
-impl Seen {
-    /// Takes note of all numbers of a node.
-    async fn look(&mut self, cluster: &Cluster, number: u8) -> anyhow::Result<String> {
+impl Observations {
+    /// Scrapes a node, records its values, and returns the page.
+    async fn scrape(&mut self, cluster: &Cluster, number: u8) -> anyhow::Result<String> {
         let (status, text) = cluster.page(number, "/metrics").await?;
         ensure!(status == 200, "{text}");
         let is_first = !self.0.keys().any(|(node, _)| *node == number);
@@ -76,17 +76,17 @@ impl Seen {
                 values.insert(now.get(series.as_str()).cloned());
             }
         }
-        // Nobody gets newer ones sooner.
+        // The node caches its metrics for one second.
         tokio::time::sleep(Duration::from_millis(1_100)).await;
         Ok(text)
     }
 
-    /// Looks again and again until a line is there.
+    /// Scrapes a node repeatedly until its metrics contain `line`.
     async fn until(&mut self, cluster: &Cluster, number: u8, line: &str) -> anyhow::Result<()> {
         let ends = Instant::now() + MINUTE;
         loop {
-            // Nobody may answer yet.
-            let text = self.look(cluster, number).await.unwrap_or_default();
+            // The node may not be listening yet.
+            let text = self.scrape(cluster, number).await.unwrap_or_default();
             if text.contains(line) {
                 return Ok(());
             }
@@ -94,7 +94,7 @@ impl Seen {
         }
     }
 
-    fn has_moved(&self, name: &str) -> bool {
+    fn has_changed(&self, name: &str) -> bool {
         let mut of_metric = self.0.iter().filter(|((_, series), _)| {
             let rest = series.strip_prefix(name);
             rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(['{', '_']))
@@ -113,14 +113,14 @@ fn promtool(arguments: &[&str], input: &str) -> anyhow::Result<()> {
     let mut stdin = checking.stdin.take().context("it has an input")?;
     stdin.write_all(input.as_bytes())?;
     drop(stdin);
-    let said = checking.wait_with_output()?;
-    let text = String::from_utf8_lossy(&said.stderr).into_owned();
-    ensure!(said.status.success(), "{arguments:?}: {text}");
+    let output = checking.wait_with_output()?;
+    let text = String::from_utf8_lossy(&output.stderr).into_owned();
+    ensure!(output.status.success(), "{arguments:?}: {text}");
     Ok(())
 }
 
-/// Empties a table while the first node writes to it, until one of these writes was planned again.
-async fn plan_again(cluster: &Cluster) -> anyhow::Result<()> {
+/// Truncates a table during writes through node 1, until one of the writes is replanned.
+async fn force_replan(cluster: &Cluster) -> anyhow::Result<()> {
     let node = cluster.direct(1)?;
     let ask = |text| node.execute(text, Vec::new(), Consistency::All);
     ask("CREATE TABLE shop.notes (k int PRIMARY KEY)").await?;
@@ -137,8 +137,8 @@ async fn plan_again(cluster: &Cluster) -> anyhow::Result<()> {
     .await
 }
 
-/// Reads a deleted row, and writes, while a replica stands still.
-async fn make_trouble(cluster: &Cluster) -> anyhow::Result<()> {
+/// Reads a deleted row and writes while a replica is paused, to change the metrics for slow replicas.
+async fn exercise_slow_replica(cluster: &Cluster) -> anyhow::Result<()> {
     let node = cluster.direct(1)?;
     let ask = async |text: &str, level| node.execute(text, Vec::new(), level).await;
     ask(
@@ -163,7 +163,7 @@ async fn make_trouble(cluster: &Cluster) -> anyhow::Result<()> {
         until(series, MINUTE, async || {
             let slow = slow.next().context("they take turns")?;
             cluster.pause(slow)?;
-            // It may fail.
+            // The request may fail.
             drop(ask(statement, level).await);
             tokio::time::sleep(Duration::from_millis(1_100)).await;
             cluster.resume(slow)?;
@@ -179,7 +179,7 @@ async fn make_trouble(cluster: &Cluster) -> anyhow::Result<()> {
 
 #[test]
 #[ignore = "release tier: process"]
-fn every_panel_shows_something() -> anyhow::Result<()> {
+fn every_dashboard_panel_has_data() -> anyhow::Result<()> {
     let rules = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/monitoring/alerts.yaml");
     let rules = rules.to_str().context("a path is text")?;
     promtool(&["check", "rules", rules], "")?;
@@ -231,7 +231,7 @@ fn every_panel_shows_something() -> anyhow::Result<()> {
             );
             let file = directory.path().join("prometheus.yml");
             std::fs::write(&file, config)?;
-            // An address of the test's own network, which no node has.
+            // Use an address in the test's own network that no node has.
             let address = nodes[0].replace(".1:9180", ".250:9090");
             let mut prometheus = tokio::process::Command::new("prometheus");
             prometheus.arg(format!("--config.file={}", file.display()));
@@ -259,7 +259,8 @@ fn every_panel_shows_something() -> anyhow::Result<()> {
             cluster.admin(2, &["movement", "resume"]).await?;
             cluster.settle().await?;
             load.end().await?;
-            // Only at its port for nodes, or Prometheus would not believe it.
+            // Use the expired certificate only on the internode port. Otherwise Prometheus would reject the
+            // node.
             cluster.stop(1).await?;
             let security = cluster.security()?;
             security.issue("old", &cluster.host(1), Flaw::Expired)?;
@@ -286,10 +287,10 @@ async fn until_shown(address: &str, query: &str) -> anyhow::Result<()> {
 }
 
 #[test]
-fn the_port_answers_while_the_engine_is_opened() -> anyhow::Result<()> {
+fn http_port_responds_while_the_storage_engine_opens() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(1), async |cluster| {
         cluster.kill(1)?;
-        // Reading this takes for ever, as a long replay would.
+        // Reading from a FIFO blocks forever, which simulates a long replay.
         let endless = cluster.data_directory(1)?.join("truncations");
         ensure!(Command::new("mkfifo").arg(endless).status()?.success());
         cluster.start(1)?;
@@ -307,7 +308,7 @@ fn the_port_answers_while_the_engine_is_opened() -> anyhow::Result<()> {
 }
 
 #[test]
-fn rows_that_a_replica_lacks_are_counted_when_it_gets_them() -> anyhow::Result<()> {
+fn read_repair_metric_counts_rows_sent_to_a_stale_replica() -> anyhow::Result<()> {
     with_cluster(
         Setup::nodes(3).set("hinted_handoff=false"),
         async |cluster| {
@@ -329,7 +330,7 @@ fn rows_that_a_replica_lacks_are_counted_when_it_gets_them() -> anyhow::Result<(
     )
 }
 
-/// Asks Prometheus for what a query gives now.
+/// Runs an instant query in Prometheus.
 async fn ask(address: &str, query: &str) -> anyhow::Result<Value> {
     let encoded = query.bytes().map(|byte| format!("%{byte:02X}"));
     let encoded: String = encoded.collect();
@@ -349,26 +350,26 @@ mod real_time {
 
     #[test]
     #[ignore = "release tier: process"]
-    fn each_metric_moves_when_it_should() -> anyhow::Result<()> {
+    fn each_metric_changes_with_its_event() -> anyhow::Result<()> {
         with_cluster(Setup::nodes(3).short_timeouts(), async |cluster| {
-            let mut seen = Seen::default();
-            seen.look(cluster, 1).await?;
+            let mut seen = Observations::default();
+            seen.scrape(cluster, 1).await?;
             let load = Load::begin(cluster).await?;
-            load.some_more(300).await?;
+            load.wait_for_requests(300).await?;
             until("a request is seen in flight", MINUTE, async || {
-                seen.look(cluster, 1).await?;
-                ensure!(seen.has_moved("quorate_requests_in_flight"));
+                seen.scrape(cluster, 1).await?;
+                ensure!(seen.has_changed("quorate_requests_in_flight"));
                 Ok(())
             })
             .await?;
-            plan_again(cluster).await?;
+            force_replan(cluster).await?;
             cluster.admin(1, &["flush"]).await?;
             cluster.kill(3)?;
             let near = "quorate_ranges_one_failure_from_it{keyspace=\"shop\"} ";
             seen.until(cluster, 1, "quorate_peers{state=\"down\"} 1")
                 .await?;
-            load.some_more(300).await?;
-            let text = seen.look(cluster, 1).await?;
+            load.wait_for_requests(300).await?;
+            let text = seen.scrape(cluster, 1).await?;
             ensure!(
                 text.contains(near) && !text.contains(&format!("{near}0\n")),
                 "{text}"
@@ -398,7 +399,7 @@ mod real_time {
             cluster.admin(1, &["repair"]).await?;
             seen.until(cluster, 1, "quorate_repair_age_seconds{")
                 .await?;
-            make_trouble(cluster).await?;
+            exercise_slow_replica(cluster).await?;
             cluster.settle().await?;
             Load::fill(cluster).await?;
             let new = cluster.add()?;
@@ -418,14 +419,14 @@ mod real_time {
             seen.until(cluster, new, "quorate_node_state{state=\"Normal\"}")
                 .await?;
             cluster.settle().await?;
-            let text = seen.look(cluster, new).await?;
-            seen.look(cluster, 1).await?;
+            let text = seen.scrape(cluster, new).await?;
+            seen.scrape(cluster, 1).await?;
             for metric in CATALOGUE.iter().filter(|metric| metric.name != CERTIFICATE) {
                 let name = metric.name;
                 let is_there = seen.0.keys().any(|(_, series)| series.contains(name));
-                let is_still = STILL.iter().any(|(still, _)| *still == name);
+                let is_still = STATIC_METRICS.iter().any(|(still, _)| *still == name);
                 ensure!(is_there, "nobody has seen {name}");
-                ensure!(is_still || seen.has_moved(name), "{name} stands still");
+                ensure!(is_still || seen.has_changed(name), "{name} stands still");
             }
             let (_, served) = cluster.page(1, "/monitoring/dashboard.json").await?;
             ensure!(served == DASHBOARD);

@@ -1,4 +1,4 @@
-//! Who may join.
+//! Tests the conditions under which a node can join a cluster.
 
 use anyhow::ensure;
 use quorate_client::proto::Consistency;
@@ -25,7 +25,7 @@ fn a_node_joins_while_there_are_no_tables() -> anyhow::Result<()> {
 }
 
 #[test]
-fn data_of_another_cluster_refuses_the_start() -> anyhow::Result<()> {
+fn node_with_data_of_another_cluster_refuses_to_start() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(1), async |cluster| {
         cluster.stop(1).await?;
         cluster.set(1, "cluster_name=other")?;

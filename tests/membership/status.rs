@@ -1,4 +1,5 @@
-//! Whoever looks sees what happens: nodes that end, and how much each holds.
+//! Tests the cluster state that operators see: failure detection, the load of each node, and the shell's
+//! node.
 
 use crate::KEYSPACE;
 use anyhow::ensure;
@@ -11,7 +12,7 @@ use quorate_tests::with_cluster;
 use std::time::Duration;
 use std::time::Instant;
 
-/// With heartbeats of one second, silence alone would take about eighteen.
+/// The limit for detecting a killed node. Missed one-second heartbeats alone would take about 18 s.
 const SECONDS: Duration = Duration::from_secs(5);
 
 async fn is_up(cluster: &Cluster, observer: u8, number: u8) -> anyhow::Result<bool> {
@@ -29,16 +30,16 @@ fn the_shell_stays_on_the_node_that_it_was_given() -> anyhow::Result<()> {
             .args(["shell", "--format", "csv", "-e", &statements])
             .args(["--host", &cluster.client_address(2)?])
             .output()?;
-        let said = String::from_utf8_lossy(&output.stdout).into_owned();
-        let answers = said.lines().filter(|line| line.starts_with("127."));
+        let printed = String::from_utf8_lossy(&output.stdout).into_owned();
+        let answers = printed.lines().filter(|line| line.starts_with("127."));
         let answers: Vec<&str> = answers.collect();
-        ensure!(answers == vec![cluster.host(2); 6], "{said}");
+        ensure!(answers == vec![cluster.host(2); 6], "{printed}");
         Ok(())
     })
 }
 
 #[test]
-fn nodes_know_how_much_the_others_hold() -> anyhow::Result<()> {
+fn status_reports_the_load_of_every_node() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(3), async |cluster| {
         let client = cluster.client().await?;
         client.execute(KEYSPACE, ()).await?;
@@ -71,11 +72,12 @@ mod real_time {
     use super::*;
 
     #[test]
-    fn a_killed_node_is_down_within_seconds_everywhere_and_stays_so() -> anyhow::Result<()> {
+    fn killed_node_is_marked_down_within_seconds_and_stays_down() -> anyhow::Result<()> {
         let setup = Setup::nodes(3).production_timing();
         with_cluster(setup, async |cluster| {
             let address = cluster.internode_address(3)?;
-            // They may have called it before it listened.
+            // Ignore earlier log lines, since the peers may have tried to connect before node 3 was
+            // listening.
             let before = [cluster.log(1)?.len(), cluster.log(2)?.len()];
             cluster.kill(3)?;
             until("both see it down", SECONDS, async || {
@@ -102,14 +104,17 @@ mod real_time {
             for (observer, before) in (1..).zip(before) {
                 let log = cluster.log(observer)?.split_off(before);
                 for words in ["failed to connect to a peer", "peer is down"] {
-                    let said = log
+                    let printed = log
                         .lines()
                         .filter(|line| line.contains(words) && line.contains(&address));
-                    let said = said.filter(|line| line.contains("WARN")).count();
-                    ensure!(said == 1, "node {observer} says '{words}' {said} times");
+                    let printed = printed.filter(|line| line.contains("WARN")).count();
+                    ensure!(
+                        printed == 1,
+                        "node {observer} says '{words}' {printed} times"
+                    );
                 }
             }
-            // Drivers wait after DDL until all nodes say the same, and would wait for this one.
+            // After DDL, drivers wait for schema agreement. They must not wait for the node that is down.
             let versions = "SELECT schema_version FROM system.peers";
             let versions = cluster
                 .direct(1)?

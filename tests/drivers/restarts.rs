@@ -1,16 +1,17 @@
-//! Five drivers write and read at QUORUM while nodes are restarted, drained and stopped: none of them sees an error.
+//! Tests that five drivers see no error at QUORUM while nodes are restarted, drained and stopped.
 //!
-//! The requests are idempotent, so a driver may repeat one whose connection was closed; the programs repeat nothing.
+//! The requests are idempotent, so a driver may retry one whose connection was closed. The programs
+//! themselves never retry.
 
 use crate::clients::NATIVE_PORT;
 use crate::clients::host;
-use crate::clients::listening;
+use crate::clients::wait_for_native_port;
 use crate::go;
 use crate::java;
 use crate::native_python;
 use crate::node;
 use crate::steady::SCHEMA;
-use crate::steady::Steady;
+use crate::steady::SteadyWorkload;
 use crate::steady::until_used;
 use anyhow::Context;
 use anyhow::ensure;
@@ -25,10 +26,10 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// How long requests go on after a step, so that each driver meets what it has left.
-const AFTERMATH: Duration = Duration::from_secs(1);
+/// The time for which requests continue after a step, so that every driver encounters its effects.
+const OBSERVATION_TIME: Duration = Duration::from_secs(1);
 
-/// What the programs do, with ScyllaDB's driver and its own policies.
+/// Runs the same workload as the external programs, with ScyllaDB's driver and its default policies.
 async fn steady_in_rust(contact: String, ends: Arc<AtomicBool>) -> anyhow::Result<()> {
     let builder = SessionBuilder::new().known_node(format!("{contact}:{NATIVE_PORT}"));
     let session = Box::pin(builder.build()).await?;
@@ -54,9 +55,12 @@ async fn steady_in_rust(contact: String, ends: Arc<AtomicBool>) -> anyhow::Resul
     Ok(())
 }
 
-/// Takes nodes away in each of the three ways, each time from drivers that use them.
-async fn operate(cluster: &mut Cluster, all: &mut [(&'static str, Steady)]) -> anyhow::Result<()> {
-    // The Rust driver is no program.
+/// Performs a rolling restart, a drain and a SIGTERM, each on nodes that the drivers are using.
+async fn operate(
+    cluster: &mut Cluster,
+    all: &mut [(&'static str, SteadyWorkload)],
+) -> anyhow::Result<()> {
+    // The Rust driver runs in this process and is not in `all`.
     let drivers = all.len() + 1;
     until_all_are_used(cluster, drivers).await?;
     restart_all(cluster).await?;
@@ -69,7 +73,7 @@ async fn operate(cluster: &mut Cluster, all: &mut [(&'static str, Steady)]) -> a
     cluster.start(3)?;
     cluster.settle().await?;
 
-    // The only node that the drivers were told of.
+    // Node 1 is the drivers' only contact point.
     cluster.stop(1).await?;
     none_has_failed(all, "while a node got SIGTERM").await
 }
@@ -81,7 +85,7 @@ async fn until_all_are_used(cluster: &Cluster, drivers: usize) -> anyhow::Result
     Ok(())
 }
 
-/// The verb sets the pace: nobody waits for the drivers.
+/// Restarts all nodes at the pace of `admin restart --rolling`, without waiting for the drivers.
 async fn restart_all(cluster: &mut Cluster) -> anyhow::Result<()> {
     let restarting = tokio::spawn(cluster.begin_admin(2, &["restart", "--rolling"])?);
     let mut started = 0;
@@ -89,13 +93,16 @@ async fn restart_all(cluster: &mut Cluster) -> anyhow::Result<()> {
         started += cluster.start_ended()?;
         sleep(Duration::from_millis(50)).await;
     }
-    let said = restarting.await??;
-    ensure!(started == 3, "{started} were started: {said}");
+    let output = restarting.await??;
+    ensure!(started == 3, "{started} were started: {output}");
     cluster.settle().await
 }
 
-async fn none_has_failed(all: &mut [(&'static str, Steady)], when: &str) -> anyhow::Result<()> {
-    sleep(AFTERMATH).await;
+async fn none_has_failed(
+    all: &mut [(&'static str, SteadyWorkload)],
+    when: &str,
+) -> anyhow::Result<()> {
+    sleep(OBSERVATION_TIME).await;
     for (driver, steady) in all {
         let asked = steady.ask(when).await;
         asked.with_context(|| format!("{driver}, {when}"))?;
@@ -121,13 +128,13 @@ mod real_time {
             ("the Node.js driver", node::program("steady.js")?),
             ("the Java driver", java::program("Steady")?),
         ];
-        // The pace of nodes that are told nothing. gocql returns to a node 11 s after it is up: were the
-        // two others restarted within that time, it would have none.
+        // Use production timing. gocql reconnects to a node 11 s after it is up. If the other two were
+        // restarted within that time, it would have no node left.
         let setup = Setup::nodes(3)
             .set("stop_delay_ms=5000")
             .production_timing();
         with_cluster(setup, async |cluster| {
-            listening(cluster, 3).await?;
+            wait_for_native_port(cluster, 3).await?;
             let client = cluster.client().await?;
             for statement in SCHEMA {
                 client.execute(statement, ()).await?;
@@ -136,7 +143,10 @@ mod real_time {
             let mut all = Vec::new();
             for (driver, mut command) in programs {
                 command.arg(host(cluster, 1)?);
-                all.push((driver, Steady::begin(command).await.context(driver)?));
+                all.push((
+                    driver,
+                    SteadyWorkload::begin(command).await.context(driver)?,
+                ));
             }
             let ends = Arc::new(AtomicBool::new(false));
             let rust = tokio::spawn(Box::pin(steady_in_rust(
@@ -145,7 +155,7 @@ mod real_time {
             )));
             let operated = operate(cluster, &mut all).await;
             ends.store(true, Ordering::Relaxed);
-            // First: if it has failed, it was waited for in vain.
+            // Check this first: if the Rust driver has failed, `operate` timed out waiting for it.
             rust.await?.context("the Rust driver")?;
             operated?;
             for (driver, steady) in all {

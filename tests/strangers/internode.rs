@@ -1,4 +1,4 @@
-//! The port between nodes.
+//! Tests authentication on the internode port.
 
 use anyhow::ensure;
 use quorate_internode::CallError;
@@ -24,8 +24,8 @@ use uuid::Uuid;
 
 const SECRET: &str = "0123456789abcdef0123456789abcdef";
 
-/// Asks for what holds the hashes of all passwords, as a node would that wants to join.
-async fn ask_for_hashes(
+/// Requests the metadata snapshot, as a joining node would. It contains all password hashes.
+async fn request_metadata_snapshot(
     cluster: &Cluster,
     secret: Option<&str>,
     identity: Option<Identity>,
@@ -55,21 +55,21 @@ async fn ask_for_hashes(
 }
 
 #[test]
-fn whoever_does_not_know_the_secret_gets_nothing() -> anyhow::Result<()> {
+fn internode_requests_require_the_shared_secret() -> anyhow::Result<()> {
     let setup = Setup::nodes(3)
         .with_roles()
         .set(&format!("internode_secret={SECRET}"));
     with_cluster(setup, async |cluster| {
         for secret in [None, Some("fedcba9876543210")] {
-            let answer = ask_for_hashes(cluster, secret, None).await?;
+            let answer = request_metadata_snapshot(cluster, secret, None).await?;
             ensure!(answer.is_err(), "{secret:?}: {answer:?}");
         }
-        let answer = ask_for_hashes(cluster, Some(SECRET), None).await?;
+        let answer = request_metadata_snapshot(cluster, Some(SECRET), None).await?;
         ensure!(
             matches!(answer, Ok(PeerReply::MetadataSnapshot(Some(_)))),
             "{answer:?}"
         );
-        // Nor is it to be found where settings are shown, or in a log.
+        // The secret appears neither in the settings table nor in the log.
         let node = cluster.direct(1)?;
         let settings = node.every_row(
             "SELECT * FROM system_views.settings",
@@ -83,7 +83,7 @@ fn whoever_does_not_know_the_secret_gets_nothing() -> anyhow::Result<()> {
 }
 
 #[test]
-fn a_clients_certificate_makes_no_node() -> anyhow::Result<()> {
+fn client_certificate_is_rejected_on_the_internode_port() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(1).secured(), async |cluster| {
         let security = cluster.security()?;
         let identity = |name: &str| {
@@ -96,20 +96,20 @@ fn a_clients_certificate_makes_no_node() -> anyhow::Result<()> {
         };
         security.issue("reader", "127.0.0.1", Flaw::ForClients)?;
         security.issue("node", "127.0.0.1", Flaw::None)?;
-        // Of the same authority: one for clients, one for another host, and a node's.
+        // All three are from the trusted CA: a client-only certificate, one for another host, and a node's.
         for name in ["reader", "client"] {
-            let answer = ask_for_hashes(cluster, None, Some(identity(name)?)).await?;
+            let answer = request_metadata_snapshot(cluster, None, Some(identity(name)?)).await?;
             ensure!(answer.is_err(), "{name}: {answer:?}");
         }
         let node = identity("node")?;
-        let answer = ask_for_hashes(cluster, None, Some(node.clone())).await?;
+        let answer = request_metadata_snapshot(cluster, None, Some(node.clone())).await?;
         ensure!(answer.is_ok(), "{answer:?}");
-        // An authority that vouches for all servers of a company says by a name which of them are nodes.
+        // If the CA also signs other servers, `internode_tls_name` identifies the certificates of nodes.
         cluster.stop(1).await?;
         cluster.set(1, "internode_tls_name=nodes.example")?;
         cluster.start(1)?;
         cluster.settle().await?;
-        let answer = ask_for_hashes(cluster, None, Some(node)).await?;
+        let answer = request_metadata_snapshot(cluster, None, Some(node)).await?;
         ensure!(answer.is_err(), "{answer:?}");
         Ok(())
     })

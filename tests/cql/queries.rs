@@ -1,13 +1,13 @@
-//! Random SELECTs: as CQL, and as what the model answers.
+//! Generates random SELECT statements, and computes their expected results from the model.
 
 use crate::model::Ambiguous;
 use crate::model::Datum;
 use crate::model::Found;
 use crate::model::Model;
-use crate::model::Moment;
 use crate::model::PARTITIONS;
 use crate::model::Row;
 use crate::model::Rows;
+use crate::model::TimeSpan;
 use crate::statements::random_rows;
 use crate::statements::rows_cql;
 use quorate_client::proto::Value;
@@ -20,7 +20,7 @@ const COLUMNS: &str =
 
 /// A SELECT.
 #[derive(Debug, Clone)]
-pub(crate) enum Question {
+pub(crate) enum Query {
     Partition {
         partition: i32,
         rows: Rows,
@@ -34,11 +34,11 @@ pub(crate) enum Question {
     },
     Distinct,
     Count(i32),
-    /// Of all rows those that a filter lets through; or only how many they are.
+    /// A filtered scan of all rows. If the flag is true, it selects only their count.
     Filtered(Filter, bool),
 }
 
-/// What is asked of rows one by one.
+/// A row filter for ALLOW FILTERING.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Filter {
     None,
@@ -71,7 +71,7 @@ impl Filter {
         format!(" WHERE {condition} ALLOW FILTERING")
     }
 
-    fn lets(self, row: &Row) -> bool {
+    fn accepts(self, row: &Row) -> bool {
         let above = |found: &Found, least: i32| match found {
             Some((Datum::Number(number), _)) => *number > least,
             _ => false,
@@ -86,8 +86,8 @@ impl Filter {
     }
 }
 
-impl Question {
-    /// One of a whole partition, in either direction.
+impl Query {
+    /// Returns a query for a whole partition, in either order.
     pub(crate) const fn whole(partition: i32, reversed: bool) -> Self {
         Self::Partition {
             partition,
@@ -97,7 +97,7 @@ impl Question {
         }
     }
 
-    /// Any.
+    /// Returns a random query.
     pub(crate) fn any(random: &mut Random) -> Self {
         let partition = i32::try_from(random.below(5)).unwrap_or(0);
         match random.below(15) {
@@ -177,7 +177,7 @@ impl Question {
         }
     }
 
-    /// The partitions it is about.
+    /// Returns the partitions that the query reads.
     pub(crate) fn partitions(&self) -> Vec<i32> {
         match self {
             Self::Partition { partition, .. } | Self::Count(partition) => vec![*partition],
@@ -191,8 +191,12 @@ impl Question {
         }
     }
 
-    /// What the model answers.
-    pub(crate) fn answer(&self, model: &Model, now: Moment) -> Result<Vec<Vec<Value>>, Ambiguous> {
+    /// Returns the expected rows according to the model.
+    pub(crate) fn answer(
+        &self,
+        model: &Model,
+        now: TimeSpan,
+    ) -> Result<Vec<Vec<Value>>, Ambiguous> {
         let mut rows = Vec::new();
         for partition in self.partitions() {
             let wanted = match self {
@@ -207,7 +211,7 @@ impl Question {
                     ..
                 } => found.truncate(*limit),
                 Self::Distinct => found.truncate(1),
-                Self::Filtered(filter, _) => found.retain(|row| filter.lets(row)),
+                Self::Filtered(filter, _) => found.retain(|row| filter.accepts(row)),
                 _ => {}
             }
             rows.extend(found.into_iter().map(|row| (partition, row)));

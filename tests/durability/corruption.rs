@@ -1,4 +1,4 @@
-//! A commit log that no crash can have left is named, not passed over in silence.
+//! Tests that corruption or loss that a crash cannot explain is reported, not silently ignored.
 
 use crate::clean_stop::count;
 use crate::clean_stop::fill;
@@ -10,7 +10,7 @@ use std::path::Path;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// The segment with the most records, its number, and how many of its bytes are used.
+/// Returns the path, number and used bytes of the fullest commit log segment.
 fn fullest_segment(data: &Path) -> anyhow::Result<(PathBuf, u64, usize)> {
     let mut fullest: Option<(PathBuf, u64, usize)> = None;
     for entry in std::fs::read_dir(data.join("commitlog"))? {
@@ -36,7 +36,7 @@ fn fullest_segment(data: &Path) -> anyhow::Result<(PathBuf, u64, usize)> {
 }
 
 #[test]
-fn a_flipped_bit_in_the_middle_of_the_log_refuses_the_start_and_is_named() -> anyhow::Result<()> {
+fn commit_log_corruption_prevents_startup_and_reports_its_offset() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(1), async |cluster| {
         let client = cluster.client().await?;
         fill(&client).await?;
@@ -87,7 +87,7 @@ fn a_flipped_bit_in_the_middle_of_the_log_refuses_the_start_and_is_named() -> an
 }
 
 #[test]
-fn a_node_whose_tables_are_gone_does_not_answer_for_them() -> anyhow::Result<()> {
+fn node_with_missing_table_files_refuses_to_start() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(1), async |cluster| {
         cluster.stop(1).await?;
         std::fs::remove_dir_all(cluster.data_directory(1)?.join("rocksdb"))?;

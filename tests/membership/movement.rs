@@ -1,4 +1,4 @@
-//! Nodes come with tables there, leave and are replaced, and rows go where they belong, under load.
+//! Tests range movements under load: nodes join, leave and are replaced, and rows reach their new replicas.
 
 use crate::KEYSPACE;
 use crate::load::Load;
@@ -23,7 +23,7 @@ async fn host_id(cluster: &Cluster, number: u8) -> anyhow::Result<String> {
     Ok(id.to_string())
 }
 
-/// The rows that a node's clients can read at QUORUM.
+/// Returns the number of rows read through a node at QUORUM.
 async fn count(cluster: &Cluster, number: u8) -> anyhow::Result<usize> {
     let node = cluster.direct(number)?;
     let rows = node.every_row("SELECT k FROM shop.log", Consistency::Quorum, 500);
@@ -31,35 +31,38 @@ async fn count(cluster: &Cluster, number: u8) -> anyhow::Result<usize> {
 }
 
 #[test]
-fn nodes_come_leave_and_are_replaced_and_no_request_fails() -> anyhow::Result<()> {
+fn join_leave_and_replace_fail_no_request() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(3), async |cluster| {
         let load = Load::begin(cluster).await?;
         let fourth = cluster.add()?;
         let fifth = cluster.add()?;
         cluster.settle().await?;
-        load.some_more(200).await?;
-        let said = cluster.admin(2, &["leave"]).await?;
-        ensure!(said.contains("can be stopped"), "{said}");
+        load.wait_for_requests(200).await?;
+        let output = cluster.admin(2, &["leave"]).await?;
+        ensure!(output.contains("can be stopped"), "{output}");
         cluster.stop(2).await?;
         cluster.settle().await?;
-        load.some_more(200).await?;
+        load.wait_for_requests(200).await?;
         let dead = host_id(cluster, 3).await?;
         cluster.kill(3)?;
         let sixth = cluster.add_with(&["--replace", &dead, "--set", "rack=rack3"])?;
         cluster.settle().await?;
-        load.some_more(200).await?;
+        load.wait_for_requests(200).await?;
         let written = usize::try_from(load.end().await?)?;
         for number in [1, fourth, fifth, sixth] {
             ensure!(count(cluster, number).await? == written, "node {number}");
         }
-        let said = cluster.admin(1, &["movement"]).await?;
-        ensure!(said.trim() == "No range movement is in progress", "{said}");
+        let output = cluster.admin(1, &["movement"]).await?;
+        ensure!(
+            output.trim() == "No range movement is in progress",
+            "{output}"
+        );
         Ok(())
     })
 }
 
 #[test]
-fn replicas_become_more_and_fewer_and_every_row_stays() -> anyhow::Result<()> {
+fn replication_factor_changes_keep_every_row() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(5), async |cluster| {
         let load = Load::begin(cluster).await?;
         for factor in [1, 3, 5, 2] {
@@ -69,8 +72,8 @@ fn replicas_become_more_and_fewer_and_every_row_stays() -> anyhow::Result<()> {
             let node = cluster.direct(1)?;
             node.execute(&alter, Vec::new(), Consistency::Quorum)
                 .await?;
-            until_nothing_moves(cluster).await?;
-            load.some_more(100).await?;
+            wait_for_movement_end(cluster).await?;
+            load.wait_for_requests(100).await?;
         }
         let written = usize::try_from(load.end().await?)?;
         ensure!(count(cluster, 2).await? == written);
@@ -78,37 +81,41 @@ fn replicas_become_more_and_fewer_and_every_row_stays() -> anyhow::Result<()> {
     })
 }
 
-/// Waits until `admin movement` says something.
-async fn until_said(cluster: &Cluster, what: &str) -> anyhow::Result<()> {
+/// Waits until the output of `admin movement` contains `what`.
+async fn wait_for_output(cluster: &Cluster, what: &str) -> anyhow::Result<()> {
     until(what, Duration::from_mins(4), async || {
-        let said = cluster.admin(2, &["movement"]).await?;
-        ensure!(said.contains(what), "{said}");
+        let output = cluster.admin(2, &["movement"]).await?;
+        ensure!(output.contains(what), "{output}");
         Ok(())
     })
     .await
 }
 
-/// Asks the node that has begun a movement: another one may not know of it yet.
-async fn until_nothing_moves(cluster: &Cluster) -> anyhow::Result<()> {
+/// Waits until no movement is in progress. Asks node 1, which started it, since others may not know of it
+/// yet.
+async fn wait_for_movement_end(cluster: &Cluster) -> anyhow::Result<()> {
     until("nothing moves", Duration::from_mins(10), async || {
-        let said = cluster.admin(1, &["movement"]).await?;
-        ensure!(said.trim() == "No range movement is in progress", "{said}");
+        let output = cluster.admin(1, &["movement"]).await?;
+        ensure!(
+            output.trim() == "No range movement is in progress",
+            "{output}"
+        );
         Ok(())
     })
     .await
 }
 
-/// Pauses a movement as soon as there is one: until then that is refused.
+/// Pauses a movement as soon as it exists. The command fails until then.
 async fn pause_at_once(cluster: &Cluster, asked: u8) -> anyhow::Result<()> {
     until("a movement is paused", Duration::from_mins(4), async || {
-        let said = cluster.admin(asked, &["movement", "pause"]).await?;
-        ensure!(said.contains("paused"), "{said}");
+        let output = cluster.admin(asked, &["movement", "pause"]).await?;
+        ensure!(output.contains("paused"), "{output}");
         Ok(())
     })
     .await
 }
 
-/// Starts a node and waits until it is there for the three that serve.
+/// Starts a node and waits until nodes 1 to 3 see it as up.
 async fn start_again(cluster: &mut Cluster, number: u8) -> anyhow::Result<()> {
     cluster.start(number)?;
     let address = cluster.internode_address(number)?;
@@ -118,59 +125,59 @@ async fn start_again(cluster: &mut Cluster, number: u8) -> anyhow::Result<()> {
     .await?;
     until("all take it for up", Duration::from_mins(1), async || {
         for asked in 1..=3 {
-            let said = cluster.admin(asked, &["movement"]).await?;
-            ensure!(!said.contains("Down"), "{said}");
+            let output = cluster.admin(asked, &["movement"]).await?;
+            ensure!(!output.contains("Down"), "{output}");
         }
         Ok(())
     })
     .await
 }
 
-/// Kills a node and starts it again, while clients go on.
+/// Kills and restarts a node while the workload continues.
 async fn kill_and_start(cluster: &mut Cluster, load: &Load, number: u8) -> anyhow::Result<()> {
     cluster.kill(number)?;
-    until_said(cluster, "Down").await?;
-    load.some_more(100).await?;
+    wait_for_output(cluster, "Down").await?;
+    load.wait_for_requests(100).await?;
     start_again(cluster, number).await
 }
 
-/// Tells node 3 to leave, and kills the operator's program in a step.
-async fn leave_and_look_away(cluster: &Cluster, step: &str) -> anyhow::Result<()> {
+/// Runs `admin leave` on node 3, and kills that command when the movement reaches `step`.
+async fn start_leave_and_disconnect(cluster: &Cluster, step: &str) -> anyhow::Result<()> {
     tokio::select! {
         left = cluster.admin(3, &["leave"]) => anyhow::bail!("it has ended before {step}: {left:?}"),
-        seen = until_said(cluster, step) => seen,
+        seen = wait_for_output(cluster, step) => seen,
     }
 }
 
 #[test]
 #[ignore = "release tier: process"]
-fn a_movement_goes_on_whoever_is_killed_in_whichever_step() -> anyhow::Result<()> {
+fn movement_survives_crashes_in_every_step() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(3), async |cluster| {
         let load = Load::begin(cluster).await?;
         Load::fill(cluster).await?;
         let new = cluster.add()?;
         pause_at_once(cluster, 2).await?;
-        until_said(cluster, "copying, paused").await?;
+        wait_for_output(cluster, "copying, paused").await?;
         kill_and_start(cluster, &load, new).await?;
         kill_and_start(cluster, &load, 1).await?;
-        // Rows can be copied without a node that loses ranges, but not compared.
+        // Streaming can finish without a node that loses ranges, but post-streaming repair cannot.
         cluster.kill(3)?;
-        until_said(cluster, "Down").await?;
+        wait_for_output(cluster, "Down").await?;
         cluster.admin(2, &["movement", "resume"]).await?;
-        until_said(cluster, "settling").await?;
-        until_said(cluster, "to be up").await?;
+        wait_for_output(cluster, "settling").await?;
+        wait_for_output(cluster, "to be up").await?;
         cluster.admin(2, &["movement", "pause"]).await?;
         start_again(cluster, 3).await?;
         kill_and_start(cluster, &load, new).await?;
         kill_and_start(cluster, &load, 1).await?;
         cluster.admin(2, &["movement", "resume"]).await?;
         cluster.settle().await?;
-        leave_and_look_away(cluster, "copying").await?;
+        start_leave_and_disconnect(cluster, "copying").await?;
         cluster.admin(2, &["movement", "abort"]).await?;
-        // All four stay.
+        // After the abort, all four nodes remain members.
         cluster.settle().await?;
-        leave_and_look_away(cluster, "settling").await?;
-        until_said(cluster, "No range movement is in progress").await?;
+        start_leave_and_disconnect(cluster, "settling").await?;
+        wait_for_output(cluster, "No range movement is in progress").await?;
         let status = cluster.admin(2, &["status"]).await?;
         ensure!(status.matches("UN").count() == 3, "{status}");
         cluster.stop(3).await?;
@@ -184,15 +191,15 @@ fn a_movement_goes_on_whoever_is_killed_in_whichever_step() -> anyhow::Result<()
 
 #[test]
 #[ignore = "release tier: process"]
-fn copying_goes_on_after_nodes_died_in_the_middle_of_it() -> anyhow::Result<()> {
+fn streaming_resumes_after_node_crashes() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(3), async |cluster| {
         let load = Load::begin(cluster).await?;
         Load::fill(cluster).await?;
         let new = cluster.add()?;
-        until_said(cluster, "copying").await?;
+        wait_for_output(cluster, "copying").await?;
         for number in [new, 1, new] {
             cluster.kill(number)?;
-            load.some_more(30).await?;
+            load.wait_for_requests(30).await?;
             start_again(cluster, number).await?;
         }
         cluster.settle().await?;
@@ -209,7 +216,7 @@ fn copying_goes_on_after_nodes_died_in_the_middle_of_it() -> anyhow::Result<()> 
 
 #[test]
 #[ignore = "release tier: process"]
-fn a_row_that_is_larger_than_any_write_moves_too() -> anyhow::Result<()> {
+fn row_larger_than_the_mutation_limit_is_streamed() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(1), async |cluster| {
         let (node, one) = (cluster.direct(1)?, Consistency::One);
         for statement in [
@@ -218,7 +225,7 @@ fn a_row_that_is_larger_than_any_write_moves_too() -> anyhow::Result<()> {
         ] {
             node.execute(statement, Vec::new(), one).await?;
         }
-        // More than a segment of the log has here.
+        // The row grows larger than a commit log segment of this cluster.
         for page in 0..6 {
             let update = format!("UPDATE shop.albums SET pages[{page}] = ? WHERE k = 1");
             node.execute(&update, vec![wire(vec![page; 1 << 20])], one)
@@ -226,18 +233,18 @@ fn a_row_that_is_larger_than_any_write_moves_too() -> anyhow::Result<()> {
         }
         let new = cluster.add()?;
         cluster.settle().await?;
-        let said = cluster.admin(new, &["repair"]).await?;
-        ensure!(said.contains(" 0 partitions"), "{said}");
+        let output = cluster.admin(new, &["repair"]).await?;
+        ensure!(output.contains(" 0 partitions"), "{output}");
         Ok(())
     })
 }
 
 #[test]
 #[ignore = "release tier: process"]
-fn a_datacenter_comes_and_goes_and_every_row_stays() -> anyhow::Result<()> {
+fn adding_and_removing_a_datacenter_keeps_every_row() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(3), async |cluster| {
         let load = Load::begin(cluster).await?;
-        load.some_more(300).await?;
+        load.wait_for_requests(300).await?;
         let there = ["--set", "datacenter=east"];
         let far = [cluster.add_with(&there)?, cluster.add_with(&there)?];
         cluster.settle().await?;
@@ -248,11 +255,11 @@ fn a_datacenter_comes_and_goes_and_every_row_stays() -> anyhow::Result<()> {
             let node = cluster.direct(1)?;
             node.execute(&alter, Vec::new(), Consistency::Quorum)
                 .await?;
-            until_nothing_moves(cluster).await?;
-            load.some_more(100).await
+            wait_for_movement_end(cluster).await?;
+            load.wait_for_requests(100).await
         };
         replicate("'dc1': 3, 'east': 2").await?;
-        // There, without asking anybody here.
+        // LOCAL_QUORUM reads only the replicas in the new datacenter.
         let rows = cluster.direct(far[0])?;
         let rows = rows.every_row("SELECT k FROM shop.log", Consistency::LocalQuorum, 500);
         ensure!(rows.await?.len() > 400);
@@ -269,7 +276,7 @@ fn a_datacenter_comes_and_goes_and_every_row_stays() -> anyhow::Result<()> {
 
 #[test]
 #[ignore = "release tier: process"]
-fn a_movement_waits_when_it_is_told_to() -> anyhow::Result<()> {
+fn movement_can_be_paused_and_resumed() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(3), async |cluster| {
         let load = Load::begin(cluster).await?;
         Load::fill(cluster).await?;
@@ -277,9 +284,9 @@ fn a_movement_waits_when_it_is_told_to() -> anyhow::Result<()> {
         ensure!(plan.is_err(), "three replicas need three nodes");
         let new = cluster.add()?;
         pause_at_once(cluster, 1).await?;
-        load.some_more(300).await?;
-        let said = cluster.admin(2, &["movement"]).await?;
-        ensure!(said.contains("paused"), "{said}");
+        load.wait_for_requests(300).await?;
+        let output = cluster.admin(2, &["movement"]).await?;
+        ensure!(output.contains("paused"), "{output}");
         cluster.admin(2, &["movement", "resume"]).await?;
         cluster.settle().await?;
         let plan = cluster.admin(new, &["plan", "leave"]).await?;
@@ -292,15 +299,16 @@ fn a_movement_waits_when_it_is_told_to() -> anyhow::Result<()> {
 
 #[test]
 #[ignore = "release tier: process"]
-fn the_ring_is_evened_out_and_a_node_changes_its_rack_under_load() -> anyhow::Result<()> {
+fn rebalance_and_rack_change_succeed_under_load() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(1), async |cluster| {
-        // One after the other: when the last two that came leave again, the ring is as even as it was before them.
+        // Add nodes one at a time. Removing the last two would restore an even ring, so earlier ones leave
+        // below.
         for _ in 2..=5 {
             cluster.add()?;
             cluster.settle().await?;
         }
         let load = Load::begin(cluster).await?;
-        load.some_more(300).await?;
+        load.wait_for_requests(300).await?;
         for number in [2, 4] {
             cluster.admin(number, &["leave"]).await?;
             cluster.stop(number).await?;
@@ -320,7 +328,7 @@ fn the_ring_is_evened_out_and_a_node_changes_its_rack_under_load() -> anyhow::Re
         ensure!(status.contains("cellar"), "{status}");
         cluster.stop(3).await?;
         ensure!(cluster.start(3).is_ok());
-        load.some_more(100).await?;
+        load.wait_for_requests(100).await?;
         let written = usize::try_from(load.end().await?)?;
         for number in [1, 5] {
             ensure!(count(cluster, number).await? == written, "node {number}");
@@ -329,44 +337,43 @@ fn the_ring_is_evened_out_and_a_node_changes_its_rack_under_load() -> anyhow::Re
     })
 }
 
-/// Which of so many nodes decide about the metadata.
-async fn deciders(cluster: &Cluster, asked: u8, nodes: u8) -> anyhow::Result<Vec<u8>> {
+/// Returns the numbers of the metadata replicas among nodes 1 to `nodes`.
+async fn metadata_replicas(cluster: &Cluster, asked: u8, nodes: u8) -> anyhow::Result<Vec<u8>> {
     let described = cluster.admin(asked, &["describecluster", "--output", "json"]);
     let described = described.await?;
-    let mut deciders = Vec::new();
+    let mut metadata_replicas = Vec::new();
     for number in 1..=nodes {
         let address = format!("\"{}\"", cluster.internode_address(number)?);
         let replicas = described.split("metadata_replicas").nth(1);
         let replicas = replicas.and_then(|rest| rest.split(']').next());
         if replicas.context("they are named")?.contains(&address) {
-            deciders.push(number);
+            metadata_replicas.push(number);
         }
     }
-    ensure!(deciders.len() == 3, "{described}");
-    Ok(deciders)
+    ensure!(metadata_replicas.len() == 3, "{described}");
+    Ok(metadata_replicas)
 }
 
 #[test]
 #[ignore = "release tier: process"]
-fn another_node_decides_for_a_dead_one_and_its_rows_get_new_replicas_when_it_is_removed()
--> anyhow::Result<()> {
+fn dead_metadata_replica_is_replaced_and_removal_restores_replication() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(4), async |cluster| {
         let load = Load::begin(cluster).await?;
-        load.some_more(300).await?;
+        load.wait_for_requests(300).await?;
         let written = usize::try_from(load.end().await?)?;
-        let dead = deciders(cluster, 1, 4).await?.remove(2);
+        let dead = metadata_replicas(cluster, 1, 4).await?.remove(2);
         let id = host_id(cluster, dead).await?;
         cluster.kill(dead)?;
         until("another one decides", Duration::from_mins(3), async || {
             tokio::time::sleep(Duration::from_secs(1)).await;
-            ensure!(!deciders(cluster, 1, 4).await?.contains(&dead));
+            ensure!(!metadata_replicas(cluster, 1, 4).await?.contains(&dead));
             Ok(())
         })
         .await?;
         cluster.admin(1, &["remove", &id]).await?;
         cluster.settle().await?;
-        let said = cluster.admin(1, &["repair"]).await?;
-        ensure!(said.contains(" 0 partitions"), "{said}");
+        let output = cluster.admin(1, &["repair"]).await?;
+        ensure!(output.contains(" 0 partitions"), "{output}");
         let node = cluster.direct(1)?;
         let rows = node.every_row("SELECT k FROM shop.log", Consistency::Three, 500);
         ensure!(rows.await?.len() == written);
@@ -376,11 +383,11 @@ fn another_node_decides_for_a_dead_one_and_its_rows_get_new_replicas_when_it_is_
 
 #[test]
 #[ignore = "release tier: process"]
-fn when_most_of_those_that_decide_are_lost_the_others_go_on() -> anyhow::Result<()> {
+fn recover_restores_metadata_after_losing_a_majority() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(5), async |cluster| {
-        let mut deciders = deciders(cluster, 1, 5).await?;
-        let lost = [deciders.remove(0), deciders.remove(0)];
-        let left = deciders.remove(0);
+        let mut metadata_replicas = metadata_replicas(cluster, 1, 5).await?;
+        let lost = [metadata_replicas.remove(0), metadata_replicas.remove(0)];
+        let left = metadata_replicas.remove(0);
         let ids = [
             host_id(cluster, lost[0]).await?,
             host_id(cluster, lost[1]).await?,

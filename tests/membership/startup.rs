@@ -1,4 +1,4 @@
-//! A start that cannot succeed says why, and hurts nobody.
+//! Tests node startup. A node that cannot start reports the reason and does not affect the cluster.
 
 use crate::KEYSPACE;
 use anyhow::Context;
@@ -22,15 +22,16 @@ use tonic_health::pb::health_client::HealthClient;
 const WITHIN: Duration = Duration::from_secs(20);
 
 #[test]
-fn a_node_that_nobody_reaches_does_not_join_and_says_so() -> anyhow::Result<()> {
+fn unreachable_node_does_not_join_and_reports_why() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(1), async |cluster| {
-        // That others have heard of its true address is not enough: they would be told the wrong one.
+        // Make the new node's real address a seed. Being reached there must not suffice, because the node
+        // would advertise the wrong address.
         cluster.stop(1).await?;
         let seeds = format!("seeds={},{}", cluster.host(1), cluster.host(2));
         cluster.set(1, &seeds)?;
         cluster.start(1)?;
         cluster.settle().await?;
-        // Nobody listens there.
+        // Nothing listens on this address.
         let wrong = format!("advertise_address={}", cluster.host(99));
         let number = cluster.add_with(&["--set", &wrong])?;
         let reason = "no node of the cluster has connected to this node";
@@ -64,7 +65,7 @@ fn a_node_that_nobody_reaches_does_not_join_and_says_so() -> anyhow::Result<()> 
 }
 
 #[test]
-fn a_node_does_not_change_its_datacenter() -> anyhow::Result<()> {
+fn node_refuses_to_start_in_another_datacenter() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(1), async |cluster| {
         cluster.stop(1).await?;
         cluster.start_with(1, &["--set", "datacenter=elsewhere"])?;
@@ -78,7 +79,7 @@ fn a_node_does_not_change_its_datacenter() -> anyhow::Result<()> {
 }
 
 #[test]
-fn a_node_that_was_away_knows_the_schema_when_it_serves() -> anyhow::Result<()> {
+fn restarted_node_catches_up_on_the_schema_before_serving() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(3), async |cluster| {
         cluster.stop(3).await?;
         let client = cluster.client().await?;
@@ -103,7 +104,7 @@ fn a_node_that_was_away_knows_the_schema_when_it_serves() -> anyhow::Result<()> 
 }
 
 #[test]
-fn the_first_role_is_never_refused() -> anyhow::Result<()> {
+fn initial_superuser_is_never_rejected_during_startup() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(1).with_roles(), async |cluster| {
         cluster.kill(1)?;
         std::fs::remove_dir_all(cluster.data_directory(1)?)?;

@@ -1,7 +1,7 @@
-//! Connections that say nothing, or nonsense.
+//! Tests connection limits and timeouts with clients that send nothing or invalid data.
 
-use crate::guest::MIB;
-use crate::guest::besieged;
+use crate::harness::MIB;
+use crate::harness::with_abuse;
 use crate::native::Native;
 use crate::native::OPTIONS;
 use crate::native::PORT;
@@ -19,28 +19,28 @@ use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
-/// More than the node may have files.
+/// The number of idle connections per port, which exceeds the node's open file limit.
 const SILENT: usize = 1_100;
 
 #[test]
 #[ignore = "release tier: process"]
-fn strangers_leave_files_for_writes_and_room_for_others() -> anyhow::Result<()> {
+fn unauthenticated_connections_do_not_exhaust_files_or_connection_slots() -> anyhow::Result<()> {
     let setup = Setup::nodes(1).short_timeouts().with_files(1_024);
-    besieged(setup, async |cluster| {
+    with_abuse(setup, async |cluster| {
         let client = cluster.client_address(1)?;
         let internode = cluster.internode_address(1)?;
         let native = format!("{}:{PORT}", cluster.host(1));
         let mut held = Vec::new();
-        // For longer than strangers may stay.
+        // Keep this up for longer than the handshake timeout.
         for _ in 0..2 {
             for address in [&native, &client, &internode] {
                 for _ in 0..SILENT {
-                    let mut stranger = TcpStream::connect(address).await?;
-                    // Some say something, which makes them no guests.
+                    let mut unauthenticated = TcpStream::connect(address).await?;
+                    // Sending OPTIONS does not make a connection authenticated.
                     if address == &native {
-                        stranger.write_all(&frame(1, OPTIONS, &[])).await?;
+                        unauthenticated.write_all(&frame(1, OPTIONS, &[])).await?;
                     }
-                    held.push(stranger);
+                    held.push(unauthenticated);
                 }
             }
             cluster.direct(1)?.status().await?;
@@ -52,7 +52,7 @@ fn strangers_leave_files_for_writes_and_room_for_others() -> anyhow::Result<()> 
     })
 }
 
-/// What HTTP/2 begins with, and headers of 8 MiB in frames that do not end.
+/// Returns the HTTP/2 preface, followed by 8 MiB of header frames without END_HEADERS.
 fn endless_headers() -> Vec<u8> {
     let frame = |kind: u8, stream: u8, body: &[u8]| {
         let [_, length @ ..] = u32::try_from(body.len()).unwrap_or(0).to_be_bytes();
@@ -61,18 +61,18 @@ fn endless_headers() -> Vec<u8> {
     // One literal header without indexing, as long as all that follows.
     let value = vec![b'x'; 16_000];
     let name = [&[0, 1][..], b"a", &[0x7f, 0x81, 0xff, 0xff, 0x03]].concat();
-    let mut said = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec();
-    said.extend(frame(4, 0, &[]));
-    said.extend(frame(1, 1, &name));
+    let mut bytes = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec();
+    bytes.extend(frame(4, 0, &[]));
+    bytes.extend(frame(1, 1, &name));
     for _ in 0..(8 << 20) / value.len() {
-        said.extend(frame(9, 1, &value));
+        bytes.extend(frame(9, 1, &value));
     }
-    said
+    bytes
 }
 
 #[test]
-fn grpc_on_the_port_for_drivers_is_answered_and_not_held() -> anyhow::Result<()> {
-    besieged(Setup::nodes(1), async |cluster| {
+fn grpc_on_the_native_port_gets_an_error_and_is_not_buffered() -> anyhow::Result<()> {
+    with_abuse(Setup::nodes(1), async |cluster| {
         let native = format!("{}:{PORT}", cluster.host(1));
         let refused = Direct::new(&native, Access::default())?.status().await;
         let refused = refused.err().map(|error| format!("{error:#}"));
@@ -82,14 +82,14 @@ fn grpc_on_the_port_for_drivers_is_answered_and_not_held() -> anyhow::Result<()>
             "{refused}"
         );
         let before = cluster.resident_bytes(1)?;
-        let (said, mut held) = (endless_headers(), Vec::new());
+        let (bytes, mut held) = (endless_headers(), Vec::new());
         let mut most = before;
         for _ in 0..40 {
-            let mut stranger = TcpStream::connect(&native).await?;
-            // The node ends it before all is said.
-            let saying = stranger.write_all(&said);
-            let _ = tokio::time::timeout(Duration::from_millis(200), saying).await;
-            held.push(stranger);
+            let mut unauthenticated = TcpStream::connect(&native).await?;
+            // The node closes the connection before everything is sent.
+            let sending = unauthenticated.write_all(&bytes);
+            let _ = tokio::time::timeout(Duration::from_millis(200), sending).await;
+            held.push(unauthenticated);
             most = most.max(cluster.resident_bytes(1)?);
         }
         let grown = most.saturating_sub(before);
@@ -100,8 +100,8 @@ fn grpc_on_the_port_for_drivers_is_answered_and_not_held() -> anyhow::Result<()>
 
 #[test]
 #[ignore = "release tier: process"]
-fn a_frame_that_does_not_end_ends_its_connection_and_a_quiet_client_stays() -> anyhow::Result<()> {
-    besieged(Setup::nodes(1), async |cluster| {
+fn incomplete_frame_times_out_but_idle_connection_stays_open() -> anyhow::Result<()> {
+    with_abuse(Setup::nodes(1), async |cluster| {
         let host = cluster.host(1);
         let mut quiet = Native::log_in(&host, SUPERUSER, SUPERUSER_PASSWORD).await?;
         let mut slow = Native::log_in(&host, SUPERUSER, SUPERUSER_PASSWORD).await?;
@@ -123,8 +123,8 @@ fn a_frame_that_does_not_end_ends_its_connection_and_a_quiet_client_stays() -> a
 
 #[test]
 #[ignore = "release tier: process"]
-fn what_comes_before_a_login_is_little_and_short() -> anyhow::Result<()> {
-    besieged(Setup::nodes(1), async |cluster| {
+fn unauthenticated_connections_are_limited_in_memory_and_time() -> anyhow::Result<()> {
+    with_abuse(Setup::nodes(1), async |cluster| {
         let before = cluster.resident_bytes(1)?;
         let mut held = Vec::new();
         let v5 = |mut frame: Vec<u8>| {
@@ -134,20 +134,20 @@ fn what_comes_before_a_login_is_little_and_short() -> anyhow::Result<()> {
         let hello = startup(&[("CQL_VERSION", "3.0.0"), ("COMPRESSION", "lz4")]);
         for number in 0..400 {
             let mut native = Native::connect(cluster).await?;
-            let said = match number % 4 {
-                // Questions without end, of which the answers are not read.
+            let bytes = match number % 4 {
+                // Many requests whose responses are never read.
                 0 => frame(1, OPTIONS, &[]).repeat(20_000),
-                // Segments that are none, and a half one of the largest size.
+                // Invalid segments, and half of a segment of the maximum size.
                 1 => [v5(hello.clone()), vec![0xff; 60_000]].concat(),
                 2 => [v5(hello.clone()), vec![0; 60_000]].concat(),
-                // Many options, which nobody needs.
+                // A STARTUP with many unknown options.
                 _ => {
                     let name = "x".repeat(50);
                     startup(&vec![(name.as_str(), "y"); 1_000])
                 }
             };
             // The node may have closed it already.
-            let sending = native.send(&said);
+            let sending = native.send(&bytes);
             let _ = tokio::time::timeout(Duration::from_millis(50), sending).await;
             held.push(native);
         }

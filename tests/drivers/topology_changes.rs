@@ -1,12 +1,12 @@
-//! Drivers of three languages write and read at QUORUM while nodes come and go: none of them sees an error.
+//! Tests that drivers in three languages see no error at QUORUM while nodes join and leave.
 
 use crate::clients::host;
-use crate::clients::listening;
+use crate::clients::wait_for_native_port;
 use crate::go;
 use crate::native_python;
 use crate::node;
 use crate::steady::SCHEMA;
-use crate::steady::Steady;
+use crate::steady::SteadyWorkload;
 use crate::steady::until_used;
 use anyhow::Context;
 use anyhow::ensure;
@@ -22,10 +22,10 @@ use quorate_tests::with_cluster;
 use std::time::Duration;
 use std::time::Instant;
 
-/// Megabytes in rows of a kilobyte that are there when nodes come; `QUORATE_MOVED_MB` says another number, to measure with:
-/// on a machine that does nothing else, for then latencies are judged too.
+/// Megabytes of 1 KB rows to load before a node joins. `QUORATE_MOVED_MB` overrides this for measurements. It
+/// also enables the latency check, so use it only on an otherwise idle machine.
 const MOVED_MB: i64 = 20;
-/// How long requests are counted while nothing moves, for each of them.
+/// The duration of the baseline measurement, per megabyte loaded.
 const QUIET_PER_MB: Duration = Duration::from_millis(30);
 
 async fn fill(cluster: &mut Cluster, megabytes: i64) -> anyhow::Result<()> {
@@ -39,7 +39,7 @@ async fn fill(cluster: &mut Cluster, megabytes: i64) -> anyhow::Result<()> {
     let written = stream::iter(0..megabytes * 1_000).map(|k| {
         let (client, insert) = (client.clone(), insert.clone());
         async move {
-            // Nothing that compresses well.
+            // The values must not compress well.
             let words = (0..125_u64)
                 .map(|word| (k as u64 ^ word << 32).wrapping_mul(0x9e37_79b9_7f4a_7c15));
             let value: Vec<u8> = words
@@ -55,7 +55,7 @@ async fn fill(cluster: &mut Cluster, megabytes: i64) -> anyhow::Result<()> {
 
 #[test]
 #[ignore = "release tier: drivers"]
-fn drivers_of_three_languages_see_no_error_while_nodes_come_and_go() -> anyhow::Result<()> {
+fn drivers_of_three_languages_see_no_errors_while_nodes_join_and_leave() -> anyhow::Result<()> {
     let programs = [
         (
             "Cassandra's Python driver",
@@ -68,14 +68,14 @@ fn drivers_of_three_languages_see_no_error_while_nodes_come_and_go() -> anyhow::
     let megabytes = measured.as_deref().map_or(Ok(MOVED_MB), str::parse)?;
     let quiet = QUIET_PER_MB * u32::try_from(megabytes)?;
     with_cluster(Setup::nodes(3).of_usual_size(), async |cluster| {
-        listening(cluster, 3).await?;
+        wait_for_native_port(cluster, 3).await?;
         fill(cluster, megabytes).await?;
         let mut all = Vec::new();
         for (driver, mut command) in programs {
             command.arg(host(cluster, 1)?);
-            all.push(Steady::begin(command).await.context(driver)?);
+            all.push(SteadyWorkload::begin(command).await.context(driver)?);
         }
-        let ask = async |all: &mut Vec<Steady>, word: &str| -> anyhow::Result<Vec<f64>> {
+        let ask = async |all: &mut Vec<SteadyWorkload>, word: &str| -> anyhow::Result<Vec<f64>> {
             try_join_all(all.iter_mut().map(|steady| steady.ask(word))).await
         };
         tokio::time::sleep(quiet).await;
@@ -84,7 +84,7 @@ fn drivers_of_three_languages_see_no_error_while_nodes_come_and_go() -> anyhow::
         let before = ask(&mut all, "while nothing moves").await?;
         let begun = Instant::now();
         let new = cluster.add()?;
-        // Asking the nodes all the time would be load too.
+        // Poll the log, because status requests would add load.
         until(
             "it serves",
             Duration::from_mins(2) + 20 * quiet,

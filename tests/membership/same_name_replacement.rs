@@ -1,4 +1,5 @@
-//! What `replace_same_name` may empty, and what not. Names themselves are tried in `tests/kubernetes`.
+//! Tests which data directories `replace_same_name` may erase. Replacement by host name is tested in
+//! `tests/kubernetes`.
 
 use crate::load::Load;
 use anyhow::Context;
@@ -27,8 +28,7 @@ async fn is_refused(cluster: &mut Cluster, number: u8, why: &str) -> anyhow::Res
 }
 
 #[test]
-fn a_node_that_has_left_starts_anew_and_one_that_was_taken_for_dead_keeps_its_rows()
--> anyhow::Result<()> {
+fn replace_same_name_erases_a_node_that_left_but_not_one_removed_as_dead() -> anyhow::Result<()> {
     with_cluster(
         Setup::nodes(4).secured().set("replace_same_name=true"),
         async |cluster| {
@@ -71,10 +71,10 @@ fn a_node_that_has_left_starts_anew_and_one_that_was_taken_for_dead_keeps_its_ro
             })
             .await?;
             cluster.kill(4)?;
-            // NS1.
+            // NS1: a node that was removed as dead keeps its data, and refuses to start.
             is_refused(cluster, 4, "start it with an empty data directory").await?;
 
-            // An address is no name.
+            // An IP address does not count as a name, so the empty node needs `--replace`.
             cluster.kill(3)?;
             std::fs::remove_dir_all(cluster.data_directory(3)?)?;
             is_refused(cluster, 3, "--replace").await

@@ -1,4 +1,4 @@
-//! A node under siege, and the guest who must not notice.
+//! Runs an abusive workload against a node, while a well-behaved client checks that it is still served.
 
 use crate::native::Native;
 use crate::native::RESULT;
@@ -24,28 +24,28 @@ use std::time::Duration;
 use tokio::task::JoinHandle;
 
 pub(crate) const MIB: u64 = 1 << 20;
-/// All that the node may have.
+/// The node's memory limit.
 const MEMORY_BYTES: u64 = 512 * MIB;
-/// What a node may keep of what it had: caches, and what its allocator has not given back yet.
-const KEPT_BYTES: u64 = 128 * MIB;
-/// How long that takes.
-const BACK_WITHIN: Duration = Duration::from_secs(90);
-/// Between two requests of the guest.
+/// The memory that a node may retain after the abuse: caches, and pages that the allocator has not released.
+const RETAINED_BYTES: u64 = 128 * MIB;
+/// Timeout for the node to release its memory, and for the probe to make progress.
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(90);
+/// The delay between two requests of the probe.
 const PAUSE: Duration = Duration::from_millis(20);
-/// How long the guest waits for an answer.
-const PATIENCE: Duration = Duration::from_secs(15);
-/// Requests that the guest makes while the siege lasts, at least.
+/// Timeout for a request of the probe.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
+/// The minimum number of probe requests that must succeed while the abusive connections are held.
 const SERVED_MIN: u32 = 20;
 
-/// Somebody who has an account and no rights.
+/// A role that can log in but has no permissions.
 pub(crate) const EVE: &str = "eve";
 pub(crate) const EVES_PASSWORD: &str = "an apple";
 
-/// Runs `siege` on a node of little memory. What it gives back is kept while the guest is watched, and is
-/// gone when the memory has to be back.
-pub(crate) fn besieged<H>(
+/// Runs `abuse` against a node with little memory. Its result, usually open connections, is kept while the
+/// probe is checked. It is then dropped, and the node must release its memory.
+pub(crate) fn with_abuse<H>(
     setup: Setup,
-    siege: impl AsyncFnOnce(&mut Cluster) -> anyhow::Result<H>,
+    abuse: impl AsyncFnOnce(&mut Cluster) -> anyhow::Result<H>,
 ) -> anyhow::Result<()> {
     with_cluster(
         setup.short_timeouts().with_roles().in_memory(MEMORY_BYTES),
@@ -59,15 +59,15 @@ pub(crate) fn besieged<H>(
             node.execute(&statement, Vec::new(), Consistency::One).await?;
         }
             let before = cluster.resident_bytes(1)?;
-            let guest = Guest::arrive(cluster)?;
-            let besiegers = siege(cluster).await?;
-            guest.is_served().await?;
+            let probe = Probe::start(cluster)?;
+            let abusers = abuse(cluster).await?;
+            probe.wait_for_progress().await?;
             let held = cluster.resident_bytes(1)?;
-            drop(besiegers);
-            until("the memory is back", BACK_WITHIN, async || {
+            drop(abusers);
+            until("the memory is back", RECOVERY_TIMEOUT, async || {
                 let now = cluster.resident_bytes(1)?;
                 ensure!(
-                    now <= before + KEPT_BYTES,
+                    now <= before + RETAINED_BYTES,
                     "{} MiB before, {} MiB under siege, {} MiB now",
                     before / MIB,
                     held / MIB,
@@ -76,34 +76,38 @@ pub(crate) fn besieged<H>(
                 Ok(())
             })
             .await?;
-            guest.leave().await
+            probe.stop().await
         },
     )
 }
 
-/// Writes and reads all the time, over both protocols, and logs in anew now and then.
-struct Guest {
+/// A well-behaved client that continuously writes and reads over gRPC, and periodically logs in and reads
+/// over a new native protocol connection.
+struct Probe {
     served: Arc<AtomicU32>,
-    leaves: Arc<AtomicBool>,
-    stay: JoinHandle<anyhow::Result<()>>,
+    stop_flag: Arc<AtomicBool>,
+    task: JoinHandle<anyhow::Result<()>>,
 }
 
-impl Guest {
-    fn arrive(cluster: &Cluster) -> anyhow::Result<Self> {
+impl Probe {
+    fn start(cluster: &Cluster) -> anyhow::Result<Self> {
         let access = Access::default().credentials(SUPERUSER, SUPERUSER_PASSWORD)?;
         let node = Direct::new(&cluster.client_address(1)?, access)?;
         let host = cluster.host(1);
-        let (served, leaves): (Arc<AtomicU32>, Arc<AtomicBool>) = Default::default();
-        let (counts, ends) = (Arc::clone(&served), Arc::clone(&leaves));
-        let stay = tokio::spawn(async move {
+        let (served, stop_flag): (Arc<AtomicU32>, Arc<AtomicBool>) = Default::default();
+        let (counts, ends) = (Arc::clone(&served), Arc::clone(&stop_flag));
+        let task = tokio::spawn(async move {
             while !ends.load(Ordering::Relaxed) {
                 let number = counts.load(Ordering::Relaxed);
-                tokio::time::timeout(PATIENCE, write_and_read(&node, i32::try_from(number)?))
-                    .await
-                    .unwrap_or_else(|late| Err(late.into()))
-                    .with_context(|| format!("request {number} of the guest"))?;
+                tokio::time::timeout(
+                    REQUEST_TIMEOUT,
+                    write_and_read(&node, i32::try_from(number)?),
+                )
+                .await
+                .unwrap_or_else(|late| Err(late.into()))
+                .with_context(|| format!("request {number} of the guest"))?;
                 if number % 10 == 0 {
-                    drive_by(&host)
+                    query_on_new_connection(&host)
                         .await
                         .with_context(|| format!("visit {number} of the guest"))?;
                 }
@@ -114,18 +118,18 @@ impl Guest {
         });
         Ok(Self {
             served,
-            leaves,
-            stay,
+            stop_flag,
+            task,
         })
     }
 
-    /// Waits until some more requests were answered.
-    async fn is_served(&self) -> anyhow::Result<()> {
+    /// Waits until `SERVED_MIN` more requests have succeeded, or the probe has failed.
+    async fn wait_for_progress(&self) -> anyhow::Result<()> {
         let wanted = self.served.load(Ordering::Relaxed) + SERVED_MIN;
-        until("the guest is served", BACK_WITHIN, async || {
+        until("the guest is served", RECOVERY_TIMEOUT, async || {
             let served = self.served.load(Ordering::Relaxed);
             ensure!(
-                served >= wanted || self.stay.is_finished(),
+                served >= wanted || self.task.is_finished(),
                 "{served} requests of {wanted}"
             );
             Ok(())
@@ -133,9 +137,9 @@ impl Guest {
         .await
     }
 
-    async fn leave(self) -> anyhow::Result<()> {
-        self.leaves.store(true, Ordering::Relaxed);
-        self.stay.await?
+    async fn stop(self) -> anyhow::Result<()> {
+        self.stop_flag.store(true, Ordering::Relaxed);
+        self.task.await?
     }
 }
 
@@ -150,8 +154,8 @@ async fn write_and_read(node: &Direct, number: i32) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A new connection of a driver.
-async fn drive_by(host: &str) -> anyhow::Result<()> {
+/// Opens a native protocol connection, logs in and runs a query.
+async fn query_on_new_connection(host: &str) -> anyhow::Result<()> {
     let mut native = Native::log_in(host, SUPERUSER, SUPERUSER_PASSWORD).await?;
     let answer = native
         .ask(&query(1, "SELECT v FROM city.guests WHERE k = 0"))

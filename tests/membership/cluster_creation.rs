@@ -1,4 +1,4 @@
-//! There is one cluster, whatever a node has lost.
+//! Tests cluster creation and metadata recovery. Losing a node's data never creates a second cluster.
 
 use crate::KEYSPACE;
 use anyhow::Context;
@@ -41,7 +41,7 @@ async fn count(cluster: &Cluster, number: u8, level: Consistency) -> anyhow::Res
         .len())
 }
 
-async fn says(cluster: &Cluster, number: u8, words: &str) -> anyhow::Result<()> {
+async fn wait_for_log(cluster: &Cluster, number: u8, words: &str) -> anyhow::Result<()> {
     until(
         &format!("node {number} says '{words}'"),
         WITHIN,
@@ -57,21 +57,21 @@ async fn says(cluster: &Cluster, number: u8, words: &str) -> anyhow::Result<()> 
 }
 
 #[test]
-fn a_seed_that_lost_its_disk_founds_no_second_cluster() -> anyhow::Result<()> {
+fn seed_that_lost_its_disk_does_not_create_a_second_cluster() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(3), async |cluster| {
         fill(cluster).await?;
         cluster.kill_all()?;
         std::fs::remove_dir_all(cluster.data_directory(1)?)?;
         cluster.start(1)?;
-        says(cluster, 1, "no cluster found yet").await?;
+        wait_for_log(cluster, 1, "no cluster found yet").await?;
         ensure!(cluster.direct(1)?.status().await.is_err(), "it serves");
 
         cluster.start(2)?;
         cluster.start(3)?;
         let status = cluster.wait_for_end(1, WITHIN).await?;
         ensure!(!status.success(), "it ended with {status}");
-        says(cluster, 1, "start it with the data directory of that node").await?;
-        // The others are what they were, and find their log again at every start.
+        wait_for_log(cluster, 1, "start it with the data directory of that node").await?;
+        // The other nodes are unaffected, and load their metadata log on every start.
         for number in [2, 3] {
             cluster.stop(number).await?;
             cluster.start(number)?;
@@ -87,7 +87,7 @@ fn a_seed_that_lost_its_disk_founds_no_second_cluster() -> anyhow::Result<()> {
 }
 
 #[test]
-fn a_cluster_is_founded_without_the_other_seeds_when_ordered() -> anyhow::Result<()> {
+fn found_cluster_flag_creates_a_cluster_without_the_other_seeds() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(2), async |cluster| {
         cluster.kill_all()?;
         for number in [1, 2] {
@@ -95,7 +95,7 @@ fn a_cluster_is_founded_without_the_other_seeds_when_ordered() -> anyhow::Result
         }
         cluster.start_with(2, &["--found-cluster"])?;
         cluster.settle().await?;
-        // The order does nothing where a cluster is known.
+        // The flag has no effect if an existing cluster is found.
         cluster.start_with(1, &["--found-cluster"])?;
         cluster.settle().await?;
         assert_eq!(cluster.direct(1)?.status().await?.nodes.len(), 2);
@@ -104,10 +104,10 @@ fn a_cluster_is_founded_without_the_other_seeds_when_ordered() -> anyhow::Result
 }
 
 #[test]
-fn seeds_under_other_names_found_one_cluster() -> anyhow::Result<()> {
+fn seeds_with_alias_addresses_create_one_cluster() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(3), async |cluster| {
         cluster.kill_all()?;
-        // 127.0.1.2 is also called 127.0.258.
+        // 127.0.258 is another spelling of 127.0.1.2.
         let name = |number: u8| -> anyhow::Result<String> {
             let [_, _, third, fourth] = cluster.host(number).parse::<Ipv4Addr>()?.octets();
             Ok(format!("127.0.{}", u16::from_be_bytes([third, fourth])))
@@ -141,33 +141,33 @@ fn find(directory: &Path, name: &str) -> anyhow::Result<PathBuf> {
     anyhow::bail!("{} holds no {name}", directory.display())
 }
 
-/// Stops a node, damages its metadata log, sees it refused, and starts it with the way out.
-async fn damage_and_renew(cluster: &mut Cluster, number: u8) -> anyhow::Result<()> {
+/// Stops a node, corrupts its metadata log, checks that it refuses to start, and starts it with
+/// `--renew-metadata`.
+async fn corrupt_and_renew(cluster: &mut Cluster, number: u8) -> anyhow::Result<()> {
     cluster.stop(number).await?;
     let log = find(&cluster.data_directory(number)?, "metadata-log")?;
     std::fs::write(log, "damaged")?;
     cluster.start(number)?;
     let status = cluster.wait_for_end(number, WITHIN).await?;
     ensure!(!status.success(), "it ended with {status}");
-    says(cluster, number, "--renew-metadata").await?;
+    wait_for_log(cluster, number, "--renew-metadata").await?;
     cluster.start_with(number, &["--renew-metadata"])?;
     cluster.settle().await
 }
 
 #[test]
-fn nodes_whose_metadata_log_is_damaged_take_it_over_anew_and_keep_their_rows() -> anyhow::Result<()>
-{
+fn renew_metadata_replaces_a_corrupt_log_and_keeps_the_rows() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(3), async |cluster| {
         fill(cluster).await?;
-        // One after the other: the log goes on although the first has no vote yet.
-        damage_and_renew(cluster, 3).await?;
-        damage_and_renew(cluster, 2).await?;
+        // Renew two nodes in sequence. The log makes progress although the first cannot vote yet.
+        corrupt_and_renew(cluster, 3).await?;
+        corrupt_and_renew(cluster, 2).await?;
         let create = "CREATE TABLE shop.orders (number int PRIMARY KEY)";
         cluster
             .direct(3)?
             .execute(create, Vec::new(), Consistency::Quorum)
             .await?;
-        // The order is left where it is, and does nothing more.
+        // The flag has no further effect if it stays on the command line.
         cluster.stop(3).await?;
         cluster.start_with(3, &["--renew-metadata"])?;
         cluster.settle().await?;
