@@ -1,8 +1,8 @@
-//! What must be true of every history, one guarantee per file.
+//! Checkers for the guarantees that every history must satisfy, one per module.
 //!
-//! A write that was not acknowledged may be there or not, now or later; only a refusal before
-//! anything was done counts as absent. Everything is judged by the order in which versions win
-//! (timestamp, then deletion over value, then the greater value), never by wall clocks.
+//! A write that was not acknowledged may take effect at any time or never. Only a write that was rejected
+//! before any work was done counts as absent. Versions are compared in last-write-wins order (timestamp, then
+//! deletion over value, then the greater value), never by wall clocks.
 
 mod lww;
 
@@ -32,12 +32,12 @@ use crate::history::History;
 use lww::Timeline;
 use std::fmt;
 
-/// A guarantee that did not hold.
+/// A violated guarantee.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violation {
-    /// The checker that says so.
+    /// The name of the guarantee.
     pub guarantee: &'static str,
-    /// What was seen.
+    /// A description of the evidence.
     pub what: String,
 }
 
@@ -47,7 +47,7 @@ impl fmt::Display for Violation {
     }
 }
 
-/// Runs every checker that judges a history.
+/// Runs every checker that needs only the history.
 pub fn check_history(history: &History) -> Vec<Violation> {
     let timeline = Timeline::of(history);
     let mut violations = Vec::new();

@@ -1,4 +1,5 @@
-//! The nodes of one world: their disks, which outlive them, and their lives.
+//! The simulated cluster. It starts, crashes, pauses and stops nodes, and routes client requests to them. A
+//! node's disk and clock persist across its incarnations.
 
 mod losses;
 
@@ -46,10 +47,10 @@ use tokio::sync::Notify;
 use tokio::sync::oneshot;
 use uuid::Uuid;
 
-/// How long a node that stops waits for the requests in progress.
+/// The time for which a stopping node waits for in-flight requests.
 const GOODBYE: Duration = Duration::from_secs(1);
 
-/// The nodes. A clone is a handle to the same.
+/// The nodes of a simulation. Clones share the same state.
 #[derive(Clone)]
 pub struct Cluster(Arc<Inner>);
 
@@ -63,7 +64,7 @@ struct Inner {
     stations: Mutex<Vec<Station>>,
 }
 
-/// One node, dead or alive.
+/// The state of one node that persists across restarts.
 struct Station {
     host: HostId,
     address: Endpoint,
@@ -72,34 +73,35 @@ struct Station {
     clock: Arc<WallClock>,
     lives: u64,
     life: Option<Living>,
-    /// It will never start again.
+    /// Whether the node has failed permanently.
     is_dead: bool,
-    /// The dead node whose place it takes.
+    /// The dead node that this one replaces.
     replaces: Option<HostId>,
-    /// The node of whose disk this one has a copy.
+    /// The node whose disk this one has a copy of.
     clone_of: Option<NodeIndex>,
 }
 
-/// A life of a node.
+/// One incarnation of a node, from its start to its crash.
 #[derive(Clone)]
 struct Living {
     group: Group,
     ended: Arc<Notify>,
     engine: SimEngine,
-    /// `None` until it is open.
+    /// `None` until the node has been opened.
     node: Option<Node<SimWorld>>,
 }
 
-/// Why a client has no answer of a node.
+/// The reason why a client received no response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NoAnswer {
-    /// Nobody takes connections: nothing was done.
+    /// The node accepts no connections, so the request was not executed.
     NotConnected,
-    /// The node died, or took too long.
+    /// The node crashed or the request timed out.
     Lost,
 }
 
-/// Who node number `index` is, in all worlds: with its first disk, and with the one that replaced it.
+/// Returns the host ID of a node, which is the same for every seed. `disk` is 0 for its first disk, and a
+/// replacement disk gives it a new identity.
 fn host_id(index: NodeIndex, disk: u128) -> HostId {
     HostId(Uuid::from_u128(
         0x5100_0000_4000_8000 << 64 | disk << 32 | (index as u128 + 1),
@@ -122,7 +124,7 @@ impl Cluster {
         history: Arc<Mutex<History>>,
     ) -> Self {
         let mut rng = Rng::stream(plan.seed, "clocks", 0);
-        // The last station is for a clone.
+        // The last slot is for a clone.
         let stations = (0..=plan.nodes).map(|index| {
             let clock = WallClock::default();
             clock.set(
@@ -154,37 +156,37 @@ impl Cluster {
         }))
     }
 
-    /// What the seed is about.
+    /// Returns the plan of this run.
     pub fn plan(&self) -> &Plan {
         &self.0.plan
     }
 
-    /// The time and the tasks.
+    /// Returns the executor.
     pub fn executor(&self) -> &Executor {
         &self.0.executor
     }
 
-    /// The network between the nodes.
+    /// Returns the network.
     pub fn network(&self) -> &Network {
         &self.0.network
     }
 
-    /// What was recorded so far.
+    /// Returns the history recorded so far.
     pub fn history(&self) -> &Mutex<History> {
         &self.0.history
     }
 
-    /// Every hint that was ever stored.
+    /// Returns every hint that was ever stored.
     pub(crate) fn stored_hints(&self) -> Vec<HintRecord> {
         lock(&self.0.stored_hints).clone()
     }
 
-    /// The numbers of all nodes.
+    /// Returns the indexes of all nodes.
     pub fn indices(&self) -> std::ops::Range<NodeIndex> {
         0..self.0.plan.nodes
     }
 
-    /// Something went wrong that no checker looks for.
+    /// Records a failure that no checker covers.
     pub fn trouble(&self, what: String) {
         self.0.executor.note(format_args!("trouble: {what}"));
         lock(&self.0.history).troubles.push(what);
@@ -198,30 +200,30 @@ impl Cluster {
         self.with(index, |station| station.life.clone()).flatten()
     }
 
-    /// A node that takes connections.
+    /// Returns a node if it accepts connections.
     pub fn node(&self, index: NodeIndex) -> Option<Node<SimWorld>> {
         self.life(index)?.node
     }
 
-    /// The node's identity.
+    /// Returns a node's host ID.
     pub fn host(&self, index: NodeIndex) -> HostId {
         let host = self.with(index, |station| station.host);
         host.unwrap_or_else(|| host_id(index, 0))
     }
 
-    /// Where everybody looks for the cluster.
+    /// Returns the seed addresses.
     fn seeds(&self) -> Vec<Endpoint> {
         (0..self.0.plan.seeds)
             .map(|seed| address(seed, 0))
             .collect()
     }
 
-    /// The node's disk.
+    /// Returns a node's disk.
     pub(crate) fn disk(&self, index: NodeIndex) -> Option<Arc<Mutex<Disk>>> {
         self.with(index, |station| station.disk.clone())
     }
 
-    /// Makes a node's disk slower or faster.
+    /// Sets the latency and fault state of a node's disk.
     pub fn set_disk_profile(&self, index: NodeIndex, profile: DiskProfile) {
         self.with(index, |station| *lock(&station.profile) = profile);
     }
@@ -238,8 +240,8 @@ impl Cluster {
         self.with(index, |station| station.clock.set_hours_ahead(hours));
     }
 
-    /// Starts a node that is not running. `moved`: it comes back under another address, unless it has
-    /// that of a seed: somebody must be there, so that nobody is lost for good.
+    /// Starts a node unless it is running or dead. If `moved` is true, it gets a new address, except that
+    /// seeds keep theirs so that the nodes can always find each other.
     pub fn start(&self, index: NodeIndex, moved: bool) {
         let plan = &self.0.plan;
         let seeds = self.seeds();
@@ -248,7 +250,7 @@ impl Cluster {
                 return None;
             }
             station.lives += 1;
-            // With another disk and another address it would be one node more.
+            // With both a new disk and a new address, it would be an additional node.
             let is_member = station.host == host_id(index, 0);
             if moved && is_member && !seeds.contains(&station.address) {
                 station.address = address(index, station.lives);
@@ -397,7 +399,7 @@ impl Cluster {
         }
     }
 
-    /// Writes down each state of the cluster that the node comes to know.
+    /// Records every metadata state that the node learns.
     async fn watch_metadata(self, index: NodeIndex, node: Node<SimWorld>) {
         let mut seen = 0;
         let mut epoch = None;
@@ -445,13 +447,13 @@ impl Cluster {
             mutation_bytes_max: 1 << 20,
             sweep_interval: plan.sweep_interval,
             repair_interval: plan.repair_interval,
-            // Longer than any read takes, and any disk to write what it found lacking.
+            // Longer than any read takes, including the write of its read repair on a slow disk.
             purge_delay: plan.request_timeout * 2 + Duration::from_secs(4),
             ..NodeConfig::default()
         }
     }
 
-    /// A node loses power.
+    /// Crashes a node as a power failure would.
     pub fn crash(&self, index: NodeIndex) {
         let Some(Some(life)) = self.with(index, |station| station.life.take()) else {
             return;
@@ -460,11 +462,11 @@ impl Cluster {
         life.engine.lose_power();
         self.0.network.close(index);
         self.0.executor.kill(life.group);
-        // Its connections break: what others do for it ends.
+        // Break its connections, which cancels its requests on other nodes.
         life.ended.notify_waiters();
     }
 
-    /// A node is stopped as operators stop it: what it began is finished and in files.
+    /// Shuts a node down cleanly: it finishes in-flight requests and flushes its data.
     pub async fn stop(&self, index: NodeIndex) {
         let goodbye = |node: Node<SimWorld>| async move {
             node.stop_serving();
@@ -477,7 +479,7 @@ impl Cluster {
         self.crash(index);
     }
 
-    /// A node stands still.
+    /// Suspends a node.
     pub fn pause(&self, index: NodeIndex) {
         if let Some(life) = self.life(index) {
             self.0.executor.note(format_args!("n{index} stands still"));
@@ -485,7 +487,7 @@ impl Cluster {
         }
     }
 
-    /// A node goes on.
+    /// Resumes a suspended node.
     pub fn resume(&self, index: NodeIndex) {
         if let Some(life) = self.life(index) {
             self.0.executor.note(format_args!("n{index} goes on"));
@@ -493,8 +495,8 @@ impl Cluster {
         }
     }
 
-    /// Sends a client's request to a node and waits for the answer. The request belongs to the node
-    /// and dies with it.
+    /// Sends a client request to a node and waits up to `patience` for the response. The request runs as a
+    /// task of the node, so a crash cancels it.
     pub async fn request<T, F>(
         &self,
         index: NodeIndex,
@@ -518,7 +520,7 @@ impl Cluster {
         let asked = Box::pin(ask(node));
         let executor = &self.0.executor;
         executor.spawn(life.group, async move {
-            // A client that hangs up takes its request with it, wherever that stands.
+            // A client that disconnects cancels its request at any point.
             if let Either::Left((said, _)) = select(asked, gone).await {
                 let _ = answer.send(said);
             }
@@ -532,7 +534,7 @@ impl Cluster {
         outcome
     }
 
-    /// Ends all lives, so that what they hold on one another goes.
+    /// Drops all running nodes and tasks, to break the reference cycles between them.
     pub(crate) fn shut_down(&self) {
         for index in 0..=self.0.plan.nodes {
             let life = self.with(index, |station| station.life.take());

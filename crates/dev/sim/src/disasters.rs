@@ -1,5 +1,4 @@
-//! What befalls a cluster once in a run and is worse than a fault: afterwards something is not as it
-//! was.
+//! Injects disasters: events that happen at most once in a run and, unlike faults, have lasting effects.
 
 use crate::cluster::Cluster;
 use crate::cluster::DiskCopy;
@@ -19,7 +18,7 @@ pub(crate) async fn prepare(cluster: &Cluster) -> Result<Option<DiskCopy>, Strin
     cluster.copy_disk(node).await.map(Some)
 }
 
-/// Lets the plan's disaster happen, at some moment of the first half of the faults.
+/// Injects the plan's disaster at a random time in the first half of the fault phase.
 pub(crate) async fn strike(cluster: Cluster, copy: Option<DiskCopy>) {
     let plan = cluster.plan();
     let Some(disaster) = plan.disaster else {
@@ -33,7 +32,7 @@ pub(crate) async fn strike(cluster: Cluster, copy: Option<DiskCopy>) {
     executor.note(format_args!("{disaster:?}"));
     match disaster {
         Disaster::LostDisk { after_power_cut } => {
-            // The first seed is the one that founds clusters.
+            // Prefer the first seed, which is the node that creates clusters.
             let node = if rng.chance(0.3) { node } else { 0 };
             if after_power_cut {
                 cluster.indices().for_each(|other| cluster.crash(other));
@@ -54,7 +53,7 @@ pub(crate) async fn strike(cluster: Cluster, copy: Option<DiskCopy>) {
             }
             cluster.lose_log(node);
             cluster.start(node, false);
-            // What a start without a log leaves behind may do harm at the next one.
+            // A start without a log may leave state that only causes harm at the next start.
             executor.sleep(plan.fault_time / 4).await;
             cluster.crash(node);
             cluster.start(node, false);
@@ -85,7 +84,7 @@ pub(crate) async fn strike(cluster: Cluster, copy: Option<DiskCopy>) {
                 executor.sleep(time).await;
             }
         }
-        // The end of the faults brings it back.
+        // The node is restarted when the fault phase ends.
         Disaster::LongAbsence => cluster.crash(node),
         Disaster::CrossedAddresses => {
             let other = (node + 1 + rng.index(plan.nodes - 1)) % plan.nodes;

@@ -1,8 +1,8 @@
-//! What of a node is durable: merged rows, hints, truncations, small files. Everything here survives
-//! a crash; what does not is in [`crate::engine`].
+//! The durable state of a simulated node: merged rows, hints, truncations and small files. Everything here
+//! survives a crash. The volatile state is in [`crate::engine`].
 //!
-//! The commit log is not modelled byte by byte: a write that was synced is in the tables here, since
-//! replaying the log would bring it there. What would be there without it is kept beside them.
+//! The commit log is not modelled byte by byte. A synced write is applied directly to the tables, as a replay
+//! would do. A separate copy holds the flushed data, which is all that remains if the log is lost.
 
 use bytes::Bytes;
 use quorate_cluster::TableSchema;
@@ -20,11 +20,11 @@ use std::collections::BTreeMap;
 #[derive(Debug, Clone, Default)]
 pub struct Disk {
     pub(crate) tables: BTreeMap<TableId, MemoryTable>,
-    /// What of the tables is in files: all that is there without the log.
+    /// The flushed data of each table, which survives the loss of the commit log.
     flushed: BTreeMap<TableId, MemoryTable>,
     /// The epoch of each table's last truncation.
     pub(crate) truncated: BTreeMap<TableId, Epoch>,
-    /// A planted bug.
+    /// Injected bug: accept writes that were planned before a truncation.
     pub(crate) takes_old_plans: bool,
     pub(crate) hints: BTreeMap<HostId, HintQueue>,
     pub(crate) blobs: BTreeMap<String, Bytes>,
@@ -36,7 +36,7 @@ pub struct Disk {
     pub(crate) corrupt: BTreeMap<TableId, TokenRange>,
 }
 
-/// The hints for one target, by number.
+/// The hints for one target, by sequence number.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct HintQueue {
     pub(crate) last_number: u64,
@@ -44,7 +44,7 @@ pub(crate) struct HintQueue {
 }
 
 impl Disk {
-    /// Merges a mutation in.
+    /// Merges a mutation into its table.
     pub(crate) fn apply(&mut self, mutation: &Mutation) -> Result<(), EngineError> {
         let id = mutation.table;
         let table = self.tables.get_mut(&id);
@@ -57,7 +57,7 @@ impl Disk {
         Ok(())
     }
 
-    /// Makes a table that is not there, and empties one that was truncated since, for good.
+    /// Creates the table if it is missing, and durably empties it if the schema has a newer truncation.
     pub(crate) fn follow(&mut self, schema: &TableSchema) {
         let table = self.tables.entry(schema.id).or_default();
         if schema.truncated > self.truncated.get(&schema.id).copied().unwrap_or_default() {
@@ -82,7 +82,7 @@ impl Disk {
         }
     }
 
-    /// Forgets the rows of these ranges for good.
+    /// Durably deletes the rows of the given ranges.
     pub(crate) fn clear(&mut self, id: TableId, ranges: &[TokenRange]) {
         let tables = [self.tables.get_mut(&id), self.flushed.get_mut(&id)];
         for table in tables.into_iter().flatten() {
@@ -92,7 +92,7 @@ impl Disk {
         }
     }
 
-    /// Writes a table to files, or all of them.
+    /// Flushes one table, or all tables for `None`.
     pub(crate) fn flush(&mut self, table: Option<TableId>) {
         let tables = self.tables.iter();
         let wanted = tables.filter(|(id, _)| table.is_none_or(|table| table == **id));
@@ -100,7 +100,7 @@ impl Disk {
             .extend(wanted.map(|(id, table)| (*id, table.clone())));
     }
 
-    /// The commit log is gone, and what it alone held; whether that was anything.
+    /// Discards the commit log and all unflushed data. Returns true if any data was lost.
     pub(crate) fn lose_log(&mut self) -> bool {
         (self.log_position, self.has_lost_log) = (0, true);
         let before = self.tables.clone();
@@ -116,7 +116,7 @@ impl Disk {
         queue.hints.insert(queue.last_number, hint);
     }
 
-    /// Whether a hint waits here for its target.
+    /// Returns true if this disk stores the given hint for `target`.
     pub(crate) fn keeps_hint(&self, target: HostId, wanted: &Hint) -> bool {
         let queue = self.hints.get(&target);
         queue.is_some_and(|queue| queue.hints.values().any(|hint| hint == wanted))

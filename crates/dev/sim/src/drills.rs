@@ -1,6 +1,6 @@
-//! Orders of events that chance hardly ever finds, played on purpose: a message is kept back while ranges change hands, or while a
-//! deletion is forgotten, and arrives afterwards. Each is what one rule of movements, proofs or indexes is there for, and loses or
-//! revives rows without it.
+//! Scripted scenarios for event orders that random seeds almost never produce. A message is delayed while
+//! ranges move or a tombstone is purged, and arrives afterwards. Each scenario tests one rule of movements,
+//! repair watermarks or indexes, and loses or resurrects rows if that rule is disabled.
 
 mod machine_faults;
 
@@ -26,16 +26,16 @@ use quorate_types::ConsistencyLevel::One;
 use quorate_types::ConsistencyLevel::Quorum;
 use std::time::Duration;
 
-/// Enough for some to lie in ranges of each kind.
+/// The number of rows, enough for some to lie in each kind of range.
 const ROWS: usize = 40;
 const NODES: usize = 4;
-/// The node that misses something.
+/// The node that misses writes.
 const LAGGARD: NodeIndex = 3;
-/// Requests outlast a movement.
+/// Long enough for a request to outlast a movement.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-/// Longer than a proof takes to come into force.
+/// The table's gc_grace, which is longer than a repair watermark takes to become effective.
 const GRACE: Duration = Duration::from_secs(70);
-/// Enough for all that is on its way to arrive.
+/// Long enough for all in-flight messages to arrive.
 const MOMENT: Duration = Duration::from_secs(2);
 const PATIENCE: Duration = Duration::from_mins(5);
 
@@ -43,7 +43,7 @@ const INSERT: &str = "INSERT INTO ks.t (k) VALUES (?)";
 const DELETE: &str = "DELETE FROM ks.t WHERE k = ?";
 const SELECT: &str = "SELECT k FROM ks.t WHERE k = ?";
 
-/// What is played.
+/// A scripted scenario.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Drill {
     /// Writes that were planned before a movement arrive after its end.
@@ -83,7 +83,7 @@ pub enum Drill {
 }
 
 impl Drill {
-    /// The one that is there for a bug; `None`: seeds find it.
+    /// Returns the scenario that detects an injected bug, or `None` if random seeds detect it.
     pub const fn against(bug: PlantedBug) -> Option<Self> {
         Some(match bug {
             PlantedBug::ServeOldWrites => Self::WriteOutlastsMovement,
@@ -105,7 +105,7 @@ impl Drill {
         })
     }
 
-    /// A world in which nothing else goes wrong, and nothing mends by itself what the drill does.
+    /// Returns a plan with no other faults, and no background repair that would hide the scenario's effect.
     pub(crate) fn plan(self, seed: u64) -> Plan {
         let has_hints = self == Self::HintOutlastsDeletion;
         Plan {
@@ -128,7 +128,8 @@ impl Drill {
         }
     }
 
-    /// Plays it: how many rows reads have missed, or seen although they were deleted. An error: it could not be played.
+    /// Runs the scenario. Returns the number of lost or resurrected rows, or an error if it could not be
+    /// completed.
     pub(crate) async fn play(self, cluster: Cluster) -> Result<usize, String> {
         let stage = Stage(cluster);
         match self {
@@ -214,7 +215,7 @@ impl Stage {
         self.without_laggard(INSERT).await?;
         let network = self.0.network();
         network.keep_back(|_, request| matches!(request, PeerRequest::Repair { .. }));
-        // They wait in vain for their repairs.
+        // These reads time out waiting for their read repairs.
         drop(self.each(0, SELECT, All).await);
         self.delete_before_arrival().await
     }
@@ -236,7 +237,7 @@ impl Stage {
             self.ask(0, format!("CREATE INDEX ON ks.t ({column})"), One)
                 .await?;
         }
-        // The others are the only quorum.
+        // The remaining nodes now form the only quorum.
         self.0.crash(LAGGARD);
         self.sleep(REQUEST_TIMEOUT).await;
         let network = self.0.network();
@@ -251,7 +252,8 @@ impl Stage {
         Ok(ROWS - found)
     }
 
-    /// The rows that are there when what was kept back has arrived after all were deleted, and that was forgotten.
+    /// Deletes all rows, purges the tombstones, and then delivers the delayed messages. Returns the number of
+    /// resurrected rows.
     async fn delete_before_arrival(&self) -> Result<usize, String> {
         self.each(0, DELETE, All).await?;
         self.forget_deletions().await?;
@@ -260,7 +262,7 @@ impl Stage {
         self.each(0, SELECT, All).await
     }
 
-    /// Makes requests, some of whose messages arrive only when something else has happened.
+    /// Runs `requests`, and delays the messages that `is_late` selects until `meanwhile` has completed.
     async fn outlast(
         &self,
         is_late: fn(NodeIndex, &PeerRequest) -> bool,
@@ -302,7 +304,7 @@ impl Stage {
         Ok(())
     }
 
-    /// Starts a node, and waits until all serve and nothing moves.
+    /// Starts a node, and waits until all nodes serve and no movement is in progress.
     async fn start(&self, node: NodeIndex) -> Result<(), String> {
         self.0.start(node, false);
         until(&self.0, PATIENCE, "they do not meet", all_together).await?;
@@ -320,7 +322,7 @@ impl Stage {
         self.start(LAGGARD).await
     }
 
-    /// Does all that it takes for deletions to leave the disks.
+    /// Runs the repairs and waits that are needed for tombstones to be purged.
     async fn forget_deletions(&self) -> Result<(), String> {
         for by in 0..2 {
             self.sleep(GRACE + MOMENT).await;
@@ -340,7 +342,7 @@ impl Stage {
         }
     }
 
-    /// Asks for a statement with each key, all at once; gives how many rows came.
+    /// Executes a statement concurrently for each key. Returns the total number of rows received.
     async fn each(
         &self,
         node: NodeIndex,

@@ -1,9 +1,9 @@
-//! The engine in memory, behind the node's `Engine` trait: the real merge, the real read, latencies
-//! from the seed, and a disk that keeps only what was synced.
+//! An in-memory implementation of the node's `Engine` trait. It uses the real merge and read code, draws
+//! latencies from the seed, and keeps only synced data on its disk.
 //!
-//! Writes queue for one of three lanes (log, hints, small files). A lane syncs what has queued, all
-//! of it at once, and answers when the sync is over. A crash in the middle of a sync leaves a prefix
-//! of it on the disk, nobody knows which. **E1** holds as in the engine on disk.
+//! Writes wait in one of three queues (commit log, hints, small files). Each queue syncs all of its waiting
+//! writes together, and completes them when the sync ends. A crash during a sync leaves a random prefix of
+//! them on the disk. **E1** holds as in the real storage engine.
 
 mod lanes;
 mod profile;
@@ -52,7 +52,7 @@ use std::time::Duration;
 
 pub use profile::DiskProfile;
 
-/// The engine of one life of a node. A clone is a handle to the same.
+/// The storage engine of one incarnation of a node. Clones share the same state.
 #[derive(Clone)]
 pub struct SimEngine(Arc<Inner>);
 
@@ -73,12 +73,12 @@ struct State {
     lanes: Lanes,
     closed: bool,
     counters: BTreeMap<TableId, Counters>,
-    /// Of this life.
+    /// The number of writes in this incarnation.
     writes: u64,
-    /// The number of the last write of each token.
+    /// The sequence number of the last write to each token.
     written: BTreeMap<TableId, BTreeMap<Token, u64>>,
     life: u64,
-    /// With [`PlantedBug::AckBeforeSync`]: what reads see, the disk being behind.
+    /// With [`PlantedBug::AckBeforeSync`], the tables that reads see, which are ahead of the disk.
     unsynced_view: Option<BTreeMap<TableId, MemoryTable>>,
 }
 
@@ -90,7 +90,7 @@ struct Counters {
     swept_entries: u64,
 }
 
-/// What one life's engine is made of.
+/// The parameters of a new engine.
 pub(crate) struct EngineParts {
     pub(crate) executor: Executor,
     pub(crate) group: Group,
@@ -98,18 +98,18 @@ pub(crate) struct EngineParts {
     pub(crate) profile: Arc<Mutex<DiskProfile>>,
     pub(crate) planted: Option<PlantedBug>,
     pub(crate) rng: Rng,
-    /// Which of the node's lives it is.
+    /// Identifies the node's incarnation.
     pub(crate) life: u64,
-    /// Every hint that was ever stored, by anybody.
+    /// Every hint that any node has ever stored.
     pub(crate) stored_hints: Arc<Mutex<Vec<HintRecord>>>,
-    /// Whose engine it is.
+    /// The node's host ID.
     pub(crate) host: HostId,
-    /// Where it is written down what was stored.
+    /// The history in which stored writes are recorded.
     pub(crate) history: Arc<Mutex<History>>,
 }
 
 impl SimEngine {
-    /// Opens what is on the disk; tables that are known and not there yet are made.
+    /// Opens the disk, and creates any of `tables` that are missing.
     pub(crate) fn open(parts: EngineParts, tables: &[Arc<TableSchema>]) -> Self {
         let unsynced_view = {
             let mut disk = lock(&parts.disk);
@@ -151,7 +151,7 @@ impl SimEngine {
         }))
     }
 
-    /// The power goes: of what is being synced, a prefix is on the disk.
+    /// Simulates a power failure. A random prefix of each sync in progress reaches the disk.
     pub(crate) fn lose_power(&self) {
         let mut state = lock(&self.0.state);
         let state = &mut *state;
@@ -165,7 +165,7 @@ impl SimEngine {
         }
     }
 
-    /// What is on the disk of a range.
+    /// Returns the durable data of a token range.
     pub(crate) fn held(&self, table: TableId, range: TokenRange) -> Option<Held> {
         let disk = lock(&self.0.disk);
         let mut entries = disk.tables.get(&table)?.clone();
@@ -207,7 +207,7 @@ impl SimEngine {
     }
 
     fn answer(&self, command: &ReadCommand) -> Result<DataReply, EngineError> {
-        // No client may read so much at once.
+        // Only repair and streaming read without a tombstone limit.
         let compares = command.limits.tombstones == u32::MAX
             && matches!(command.target, ReadTarget::Range(_) | ReadTarget::Copy(_));
         if compares && self.0.planted == Some(PlantedBug::LoseRanges) {
@@ -255,7 +255,7 @@ impl SimEngine {
         Ok(())
     }
 
-    /// The planted bug: seen and acknowledged at once, durable later or never.
+    /// Injected bug: makes a write visible before it is durable. Returns true if the bug is enabled.
     fn apply_unsynced(&self, mutation: &Mutation) -> bool {
         let mut state = lock(&self.0.state);
         let Some(view) = &mut state.unsynced_view else {
@@ -268,7 +268,7 @@ impl SimEngine {
     }
 }
 
-/// What a replica with a planted bug makes of its reply to a read that an index leads.
+/// Applies an injected bug to a replica's reply to an index read.
 fn with_planted(bug: Option<PlantedBug>, mut reply: DataReply, command: &ReadCommand) -> DataReply {
     let is_led = command
         .choice
@@ -547,7 +547,7 @@ impl Engine for SimEngine {
             .collect()
     }
 
-    /// Its disks fill up and lose power; they do not fail.
+    /// Never completes: simulated disks fill up and lose power, but have no fatal errors.
     fn poisoned(&self) -> impl Future<Output = String> + Send {
         std::future::pending()
     }

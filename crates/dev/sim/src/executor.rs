@@ -1,9 +1,9 @@
-//! Tasks and time in one thread: which ready task runs next is drawn from the seed, and when none
-//! is ready the clock jumps to the next timer.
+//! A deterministic single-threaded executor with virtual time. The seed chooses which ready task runs next.
+//! When no task is ready, the clock jumps to the next timer.
 //!
-//! Every task belongs to a [`Group`]: one life of a node, or the world around the nodes. A group that
-//! is killed takes its tasks with it, wherever they stand; one that is paused neither runs nor
-//! notices, and finds everything that became due when it goes on.
+//! Every task belongs to a [`Group`]: one incarnation of a node, or the simulation around the nodes. Killing
+//! a group drops its tasks at their current await points. A paused group does not run, and handles everything
+//! that became due when it resumes.
 //!
 //! # Invariants
 //!
@@ -29,33 +29,33 @@ use std::task::Wake;
 use std::task::Waker;
 use std::time::Duration;
 
-/// Polls in one instant after which the world is taken for stuck.
+/// The number of polls without progress of time after which the run counts as livelocked.
 const POLLS_PER_INSTANT_MAX: u64 = 200_000;
 
-/// Locks; what a panic left behind is reported by the run that panicked, not by the next lock.
+/// Locks a mutex and ignores poisoning. The run that panicked reports the panic, not the next lock.
 pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Tasks that live and die together.
+/// A set of tasks that are paused and killed together.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Group(u64);
 
 impl Group {
-    /// The world around the nodes; it never dies.
+    /// The tasks outside the nodes. This group is never killed.
     pub const WORLD: Self = Self(0);
 }
 
-/// Why a run ended without its result.
+/// The reason why a run ended without a result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Stuck {
-    /// Nobody waits for anything that can still happen.
+    /// No task is ready and no timer is set.
     #[error("every task waits, and no timer is set")]
     Deadlock,
-    /// Tasks wake one another without time passing.
+    /// Tasks keep waking one another without time passing.
     #[error("tasks run without end at {0:?}")]
     Livelock(Duration),
-    /// The time allowed is over.
+    /// The limit of virtual time was reached.
     #[error("not done after {0:?} of virtual time")]
     OutOfTime(Duration),
 }
@@ -64,7 +64,7 @@ type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
 type Action = Box<dyn FnOnce() + Send>;
 type TaskId = u64;
 
-/// The executor. A clone is a handle to the same.
+/// The executor. Clones share the same state.
 #[derive(Clone)]
 pub struct Executor(Arc<Shared>);
 
@@ -128,7 +128,7 @@ impl Core {
 }
 
 impl Executor {
-    /// An empty world at time zero.
+    /// Returns an executor with no tasks, at time zero.
     pub fn new(order: Rng, trace: Trace) -> Self {
         let groups = BTreeMap::from([(Group::WORLD, GroupState::default())]);
         Self(Arc::new(Shared {
@@ -145,24 +145,24 @@ impl Executor {
         }))
     }
 
-    /// Microseconds since the world began.
+    /// Returns the virtual time, in microseconds since the start of the run.
     pub fn now_micros(&self) -> u64 {
         lock(&self.0.core).now_micros
     }
 
-    /// Notes an event in the trace.
+    /// Records an event in the trace.
     pub fn note(&self, event: fmt::Arguments<'_>) {
         let now_micros = self.now_micros();
         lock(&self.0.trace).note(now_micros, event);
     }
 
-    /// The trace's hash, and how many events it has.
+    /// Returns the trace's hash and its number of events.
     pub fn trace_hash(&self) -> (u64, u64) {
         let trace = lock(&self.0.trace);
         (trace.hash(), trace.events())
     }
 
-    /// A new group, alive.
+    /// Creates a group.
     pub fn new_group(&self) -> Group {
         let mut core = lock(&self.0.core);
         let group = Group(core.next_sequence());
@@ -170,12 +170,12 @@ impl Executor {
         group
     }
 
-    /// Whether a group was not killed.
+    /// Returns true if a group has not been killed.
     pub fn is_alive(&self, group: Group) -> bool {
         lock(&self.0.core).groups.contains_key(&group)
     }
 
-    /// Runs a task beside the others; one for a dead group is dropped.
+    /// Spawns a task in a group. If the group has been killed, the task is dropped.
     pub fn spawn(&self, group: Group, task: impl Future<Output = ()> + Send + 'static) {
         self.spawn_boxed(group, Box::pin(task));
     }
@@ -203,7 +203,7 @@ impl Executor {
         waker.wake();
     }
 
-    /// Does something after a while, unless the group is dead by then.
+    /// Runs an action after a delay, unless the group has been killed by then.
     pub fn after(&self, delay: Duration, group: Group, action: impl FnOnce() + Send + 'static) {
         let mut core = lock(&self.0.core);
         let due = core.now_micros.saturating_add(delay.as_micros() as u64);
@@ -212,7 +212,7 @@ impl Executor {
         core.timers.insert((due, sequence), timer);
     }
 
-    /// Waits.
+    /// Returns a future that completes after `duration` of virtual time.
     pub fn sleep(&self, duration: Duration) -> Sleep {
         let now = self.now_micros();
         Sleep {
@@ -222,14 +222,14 @@ impl Executor {
         }
     }
 
-    /// Stops a group's tasks where they stand; what becomes due meanwhile waits.
+    /// Suspends a group. Its tasks and timers that become due wait until it resumes.
     pub fn pause(&self, group: Group) {
         if let Some(state) = lock(&self.0.core).groups.get_mut(&group) {
             state.paused = true;
         }
     }
 
-    /// Lets a paused group go on.
+    /// Resumes a paused group.
     pub fn resume(&self, group: Group) {
         let (tasks, actions) = {
             let mut core = lock(&self.0.core);
@@ -248,7 +248,7 @@ impl Executor {
         }
     }
 
-    /// Ends a group and its tasks.
+    /// Kills a group and drops its tasks.
     pub fn kill(&self, group: Group) {
         let dead = {
             let mut core = lock(&self.0.core);
@@ -265,7 +265,7 @@ impl Executor {
         drop(dead);
     }
 
-    /// Ends everything, so that handles which tasks hold on one another go too.
+    /// Drops all tasks and timers, to break the reference cycles between them.
     pub fn shut_down(&self) {
         loop {
             let (tasks, timers, groups) = {
@@ -284,7 +284,7 @@ impl Executor {
         }
     }
 
-    /// Runs the world until `main` completes.
+    /// Runs tasks until `main` completes.
     ///
     /// # Errors
     /// [`Stuck`].
@@ -362,7 +362,7 @@ impl Executor {
         drop(task);
     }
 
-    /// Goes to the next timer and fires it.
+    /// Advances the clock to the next timer and fires it.
     fn pass_time(&self, limit: Duration) -> Result<(), Stuck> {
         let mut core = lock(&self.0.core);
         let Some(((due, _), timer)) = core.timers.pop_first() else {
@@ -399,7 +399,7 @@ impl fmt::Debug for Executor {
     }
 }
 
-/// Completes when its time has come.
+/// A future that completes at a given virtual time.
 #[derive(Debug)]
 pub struct Sleep {
     executor: Executor,

@@ -1,4 +1,4 @@
-//! What goes wrong, when, and for how long; drawn from a stream of its own.
+//! Injects faults. Their kinds, times and durations are drawn from a separate random stream.
 
 use crate::cluster::Cluster;
 use crate::engine::DiskProfile;
@@ -12,14 +12,14 @@ use std::sync::Arc;
 use std::sync::Mutex;
 use std::time::Duration;
 
-/// Lets faults happen until it is told to stop. A clone is a handle to the same.
+/// Injects faults until it is stopped. Clones share the same state.
 #[derive(Clone)]
 pub struct Nemesis {
     cluster: Cluster,
     stopped: Arc<Mutex<bool>>,
 }
 
-/// How to take a fault back.
+/// The action that reverts a fault.
 enum Undo {
     Start(Vec<NodeIndex>),
     Resume(NodeIndex),
@@ -30,7 +30,7 @@ enum Undo {
 }
 
 impl Nemesis {
-    /// One that waits to be let loose.
+    /// Returns a fault injector that has not started yet.
     pub fn new(cluster: Cluster) -> Self {
         Self {
             cluster,
@@ -38,7 +38,7 @@ impl Nemesis {
         }
     }
 
-    /// Lets faults happen, one after the other and side by side.
+    /// Injects faults, which may overlap, until `heal` is called.
     pub async fn rage(self) {
         let plan = self.cluster.plan();
         let mut rng = Rng::stream(plan.seed, "faults", 0);
@@ -209,7 +209,7 @@ impl Nemesis {
         }
     }
 
-    /// No more faults; those that are there are taken back.
+    /// Stops injecting faults, and reverts the active ones.
     pub fn heal(&self) {
         *lock(&self.stopped) = true;
         let cluster = &self.cluster;

@@ -1,4 +1,5 @@
-//! What clients asked and what they got, and what was seen of the nodes: all that checkers judge.
+//! The history of a run, which is the input of the checkers: client requests with their results, and
+//! observations of the nodes. Times are virtual microseconds since the start of the run.
 
 use crate::plan::COLUMNS;
 use bytes::Bytes;
@@ -15,27 +16,27 @@ use std::sync::Arc;
 /// One cell that clients write and read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Register {
-    /// Index of its table in the plan.
+    /// The index of the table in the plan.
     pub table: usize,
-    /// Its partition key.
+    /// The partition key.
     pub partition: i64,
-    /// Its clustering key; 0 in a table without.
+    /// The clustering key, or 0 if the table has none.
     pub row: i64,
-    /// Index of its column.
+    /// The index of the column.
     pub column: usize,
 }
 
-/// What a client knows of the timestamp of a write: equal bounds when it knows it.
+/// Bounds on the timestamp of a write. They are equal if the client knows the timestamp.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Stamp {
-    /// Not before.
+    /// The inclusive lower bound.
     pub low: i64,
-    /// Not after.
+    /// The inclusive upper bound.
     pub high: i64,
 }
 
 impl Stamp {
-    /// A timestamp that is known.
+    /// Returns the bounds of a known timestamp.
     pub const fn exactly(micros: i64) -> Self {
         Self {
             low: micros,
@@ -43,59 +44,59 @@ impl Stamp {
         }
     }
 
-    /// The timestamp, when the client knows it.
+    /// Returns the timestamp if it is known.
     pub fn known(self) -> Option<i64> {
         (self.low == self.high).then_some(self.low)
     }
 
-    /// Whether it may be this one.
+    /// Returns true if `micros` lies within the bounds.
     pub const fn may_be(self, micros: i64) -> bool {
         self.low <= micros && micros <= self.high
     }
 }
 
-/// How a write ended.
+/// The outcome of a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WriteOutcome {
-    /// Acknowledged, at this time.
+    /// The write was acknowledged at this time.
     Acknowledged(u64),
-    /// It may or may not be there, now or later.
+    /// The write may take effect at any time, or never.
     Unknown,
-    /// Refused before anything was done.
+    /// The write was rejected before any work was done.
     Refused,
 }
 
 /// One write request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Write {
-    /// When it left the client.
+    /// The time at which the client sent the request.
     pub invoked: u64,
-    /// How it ended.
+    /// The outcome of the request.
     pub outcome: WriteOutcome,
-    /// Its level.
+    /// The consistency level.
     pub level: ConsistencyLevel,
-    /// Its timestamp.
+    /// The write timestamp.
     pub stamp: Stamp,
-    /// The cells it writes: a value that no other write has, or `None` for a deletion.
+    /// The written cells, each with a unique value or `None` for a deletion.
     pub cells: Vec<(Register, Option<i64>)>,
-    /// The statement, for people.
+    /// The statement, for reports.
     pub text: String,
 }
 
 /// A write that a replica made durable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Stored {
-    /// When.
+    /// The time at which the write became durable.
     pub at: u64,
     /// The replica.
     pub host: HostId,
-    /// The partition key. Its table is left out: a partition has the same replicas in each.
+    /// The partition key. The table is omitted, because a key has the same replicas in every table.
     pub partition: i64,
-    /// The timestamp of what was written.
+    /// The write timestamp.
     pub timestamp: i64,
 }
 
-/// The timestamp of the first thing that a mutation writes: one request gives the same to all.
+/// Returns the first timestamp in a mutation. All cells of one request have the same timestamp.
 fn timestamp_of(mutation: &Mutation) -> Option<i64> {
     mutation.entries.iter().find_map(|entry| {
         let row = Row::decode(&entry.fragment).ok()?;
@@ -106,7 +107,7 @@ fn timestamp_of(mutation: &Mutation) -> Option<i64> {
     })
 }
 
-/// An `int` or a `bigint`, from its bytes.
+/// Decodes an `int` or a `bigint`.
 pub(crate) fn integer(bytes: &[u8]) -> Option<i64> {
     match bytes.len() {
         4 => bytes
@@ -116,80 +117,80 @@ pub(crate) fn integer(bytes: &[u8]) -> Option<i64> {
     }
 }
 
-/// A value as a read showed it.
+/// A value that a read returned.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Seen {
     /// The value.
     pub value: i64,
-    /// Its timestamp.
+    /// The write timestamp.
     pub timestamp: i64,
 }
 
-/// One read that was answered.
+/// A successful read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Read {
-    /// When it left the client.
+    /// The time at which the client sent the request.
     pub invoked: u64,
-    /// When its last page came.
+    /// The time at which the last page arrived.
     pub completed: u64,
-    /// Its level.
+    /// The consistency level.
     pub level: ConsistencyLevel,
-    /// Every cell it asked for, and what it showed there.
+    /// Every requested cell, with the value that was returned for it.
     pub cells: Vec<(Register, Option<Seen>)>,
-    /// Whether it was made after everything had healed.
+    /// Whether this is a final read, made after all faults had healed.
     pub is_final: bool,
-    /// The statement, for people.
+    /// The statement, for reports.
     pub text: String,
 }
 
-/// A read of the rows of a table whose values fulfil conditions.
+/// An index query: a read of the rows whose values match conditions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Search {
-    /// Of all cells of the table, row by row; those of rows that it did not show have nothing.
+    /// A read of all cells of the table, row by row. The cells of rows that were not returned are empty.
     pub read: Read,
-    /// By column: where the value must lie, if that is tested.
+    /// For each column, the range that its value must lie in, if it is restricted.
     pub wanted: [Option<RangeInclusive<i64>>; COLUMNS.len()],
 }
 
 impl Search {
-    /// The cells of each row.
+    /// Returns the cells of each row.
     pub fn rows(&self) -> impl Iterator<Item = &[(Register, Option<Seen>)]> {
         self.read.cells.chunks(self.wanted.len())
     }
 
-    /// Whether one of [`Self::rows`] was among the result.
+    /// Returns true if one of [`Self::rows`] was in the result.
     pub fn shows(&self, row: &[(Register, Option<Seen>)]) -> bool {
         row.iter().any(|(_, seen)| seen.is_some())
     }
 }
 
-/// A node's state of the cluster at some moment.
+/// An observation of a node's metadata.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MetadataSeen {
-    /// Which node.
+    /// The observed node.
     pub host: HostId,
-    /// When.
+    /// The time of the observation.
     pub at: u64,
-    /// Its epoch.
+    /// The metadata epoch.
     pub epoch: u64,
     /// The encoded state.
     pub bytes: Bytes,
 }
 
-/// A change of the schema.
+/// A schema change request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SchemaRequest {
-    /// When it left the client.
+    /// The time at which the client sent the request.
     pub invoked: u64,
-    /// The table it is about.
+    /// The name of the table.
     pub table: String,
-    /// What it does to it.
+    /// The kind of change.
     pub action: SchemaAction,
-    /// How it ended.
+    /// The outcome of the request.
     pub outcome: WriteOutcome,
 }
 
-/// What a schema change does.
+/// The kind of a schema change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SchemaAction {
     /// CREATE TABLE, without IF NOT EXISTS.
@@ -198,13 +199,13 @@ pub enum SchemaAction {
     Drop,
 }
 
-/// Rows of a partition that conditional requests write.
+/// The number of rows in a partition of the LWT table.
 pub const ROWS: usize = 3;
 
-/// A partition that conditional requests write.
+/// The model of one partition of the LWT table.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Partition {
-    /// Its static column.
+    /// The value of the static column.
     pub shared: Option<i64>,
     /// The values of its rows.
     pub rows: [Option<i64>; ROWS],
@@ -224,46 +225,46 @@ impl Partition {
     }
 }
 
-/// What a conditional request does, or a serial read.
+/// The operation of a lightweight transaction (LWT) or a serial read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Deed {
-    /// Inserts a row if it is not there.
+    /// Inserts a row if it does not exist.
     Insert {
-        /// Which.
+        /// The clustering key.
         row: i64,
-        /// With this value.
+        /// The value to insert.
         value: i64,
     },
-    /// Replaces a row's value.
+    /// Replaces a row's value by compare-and-set.
     Replace {
-        /// Which row.
+        /// The clustering key.
         row: i64,
-        /// The value that it must have.
+        /// The expected value.
         old: i64,
-        /// The new one.
+        /// The new value.
         value: i64,
     },
-    /// Deletes a row if it is there.
+    /// Deletes a row if it exists.
     Remove {
-        /// Which.
+        /// The clustering key.
         row: i64,
     },
-    /// Replaces a row's value, and writes it to another row too.
+    /// Replaces a row's value by compare-and-set, and writes the new value to a second row in the same batch.
     Both {
-        /// Which row.
+        /// The clustering key.
         row: i64,
-        /// The value that it must have.
+        /// The expected value.
         old: i64,
-        /// The new one of both.
+        /// The new value of both rows.
         value: i64,
-        /// The other row.
+        /// The clustering key of the second row.
         other: i64,
     },
-    /// Replaces the static value.
+    /// Replaces the static value by compare-and-set.
     Share {
-        /// That it must have.
+        /// The expected value.
         old: Option<i64>,
-        /// The new one.
+        /// The new value.
         value: i64,
     },
     /// Reads the partition.
@@ -271,11 +272,11 @@ pub enum Deed {
 }
 
 impl Deed {
-    /// What it makes of a partition; or, if it changes nothing, what its client is shown: all values that are not null.
-    /// As in Cassandra, a request that neither tests nor writes the static column is not shown its value.
+    /// Applies the operation to a partition and returns the new state.
     ///
     /// # Errors
-    /// See above.
+    /// If the operation changes nothing, returns the non-null values that the client receives. As in
+    /// Cassandra, these include the static column only if the request tests or writes it.
     pub fn act(self, key: i64, state: &Partition) -> Result<Partition, Vec<i64>> {
         let refused = |values: &[Option<i64>]| Err(values.iter().copied().flatten().collect());
         match self {
@@ -323,136 +324,137 @@ impl Deed {
     }
 }
 
-/// What became of a conditional request.
+/// The outcome of an LWT or a serial read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
-    /// It was applied.
+    /// The LWT was applied.
     Applied,
-    /// It was not, for this was there; or this was read.
+    /// The values returned by a read, or by an LWT whose condition failed.
     Shown(Vec<i64>),
-    /// It never happened, nor will.
+    /// The request was not applied and never will be.
     Never,
-    /// It may have happened, or may still.
+    /// The request may have been applied, or may be applied later.
     Unknown,
 }
 
-/// A conditional request, or a serial read.
+/// An LWT or a serial read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Decision {
-    /// When it left the client.
+    /// The time at which the client sent the request.
     pub invoked: u64,
-    /// When its outcome was known.
+    /// The time at which the outcome became known.
     pub completed: Option<u64>,
-    /// What it does.
+    /// The operation.
     pub deed: Deed,
-    /// How it ended.
+    /// The outcome of the request.
     pub verdict: Verdict,
-    /// With this its client can ask, when it does not know.
+    /// The ticket with which `SETTLE` resolves an unknown outcome.
     pub ticket: Option<String>,
 }
 
-/// A row of the table that is truncated under load. Nobody writes it twice.
+/// A row of the table that is truncated under load. Each row is written only once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FilledRow {
-    /// Its partition key.
+    /// The partition key.
     pub partition: i64,
-    /// Its clustering key.
+    /// The clustering key.
     pub row: i64,
-    /// When its write left the client.
+    /// The time at which the client sent the request.
     pub invoked: u64,
-    /// When that was answered, however.
+    /// The time of the response, whether it was a success or an error.
     pub ended: Option<u64>,
-    /// How it ended.
+    /// The outcome of the request.
     pub outcome: WriteOutcome,
 }
 
-/// A write of the table that has a view.
+/// A write to the base table of the view.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Move {
-    /// Its key.
+    /// The row's key.
     pub row: i64,
-    /// The partition of the view that it puts the row into; `None`: it deletes it.
+    /// The view partition that the write puts the row into, or `None` for a deletion.
     pub group: Option<i64>,
-    /// A value that no other write has.
+    /// A value that is unique to this write.
     pub mark: i64,
-    /// Its timestamp; of a conditional write, which is its row's only one, any.
+    /// The write timestamp. It is arbitrary for an LWT, which is the only write of its row.
     pub timestamp: i64,
-    /// When it left the client.
+    /// The time at which the client sent the request.
     pub invoked: u64,
-    /// How it ended.
+    /// The outcome of the request.
     pub outcome: WriteOutcome,
 }
 
-/// A read of a partition of the view that was answered, at QUORUM as all writes of its base.
+/// A successful read of one view partition. Like all writes to the base table, it uses QUORUM.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ViewRead {
-    /// Which partition.
+    /// The view's partition key.
     pub group: i64,
-    /// When it left the client.
+    /// The time at which the client sent the request.
     pub invoked: u64,
-    /// When it was answered.
+    /// The time of the response.
     pub completed: u64,
-    /// The rows that it shows, with their marks.
+    /// The returned rows, with their marks.
     pub rows: BTreeMap<i64, i64>,
 }
 
 /// Rows of numbers, sorted.
 pub type Table = Vec<Vec<i64>>;
 
-/// Everything that was recorded.
+/// Everything that a run has recorded.
 #[derive(Debug, Clone, Default)]
 pub struct History {
-    /// Replicas of each partition.
+    /// The initial replication factor.
     pub replication_factor: u32,
-    /// Whether that changes, and who replicates what.
+    /// Whether the replication factor and replica placement can change in this run.
     pub moves: bool,
-    /// The cluster when it began to work: who replicates what.
+    /// The metadata at the start of the workload, which determines replica placement.
     pub formed: Option<Arc<Metadata>>,
-    /// Writes, as they were invoked.
+    /// The writes, in order of invocation.
     pub writes: Vec<Write>,
-    /// What the replicas have stored, in order of time.
+    /// The writes that replicas have stored, in chronological order.
     pub stored: Vec<Stored>,
-    /// Reads that were answered, as they were.
+    /// The successful reads.
     pub reads: Vec<Read>,
-    /// Reads by indexes. The rows that they showed are among the reads too.
+    /// The index queries. The rows that they returned are also in `reads`.
     pub searches: Vec<Search>,
-    /// What was added to counters, as it was invoked.
+    /// The counter increments, in order of invocation.
     pub increments: Vec<Write>,
-    /// Reads of counters that were answered; their timestamps mean nothing.
+    /// The successful counter reads. Their timestamps are meaningless.
     pub counted: Vec<Read>,
-    /// Conditional requests and serial reads, by partition, as they were invoked.
+    /// The LWTs and serial reads of each partition, in order of invocation.
     pub decisions: BTreeMap<i64, Vec<Decision>>,
-    /// Rows that were written to the table that is truncated.
+    /// The rows written to the truncated table.
     pub filled: Vec<FilledRow>,
-    /// Reads of its partitions that were answered: a cell for each row that they show.
+    /// The successful reads of that table, with one cell for each returned row.
     pub refilled: Vec<Read>,
-    /// Its truncations that were acknowledged: when each was asked for, and answered.
+    /// The invocation and acknowledgement times of its acknowledged truncations.
     pub truncated: Vec<(u64, u64)>,
-    /// Writes of the table that has a view, as they were invoked.
+    /// The writes to the view's base table, in order of invocation.
     pub moves_of_rows: Vec<Move>,
     /// Reads of the view.
     pub view_reads: Vec<ViewRead>,
-    /// What the view showed in the end, and what its base.
+    /// The final contents of the view and of its base table.
     pub view_and_base: Option<(Table, Table)>,
-    /// When a replica first lost writes that it had acknowledged. Only one replica does.
+    /// The time at which a replica first lost acknowledged writes. At most one replica loses writes.
     pub log_lost_at: Option<u64>,
-    /// When it last did.
+    /// The time at which that replica last lost writes.
     pub last_loss_at: u64,
     /// The number of datacenters.
     pub datacenters: usize,
     /// Whether that replica must be fenced, so that the loss does not affect what a quorum held.
     pub is_loss_fenced: bool,
-    /// What the nodes knew of the cluster, in order of time.
+    /// The observations of the nodes' metadata, in chronological order.
     pub metadata: Vec<MetadataSeen>,
-    /// Changes of the schema.
+    /// The schema changes.
     pub schema: Vec<SchemaRequest>,
-    /// The tables that each node knew in the end.
+    /// The final table names on each node.
     pub final_tables: Vec<Vec<String>>,
-    /// Requests that were answered with an error.
+    /// The number of requests that failed with an error.
     pub errors: u64,
-    /// Pages whose read found replicas different and repaired them.
+    /// The number of pages that needed read repair.
     pub read_repairs: u64,
-    /// What went wrong beyond what checkers look for: nodes that do not start, no convergence.
+    /// Failures that no checker covers, such as a node that does not start or a cluster that does not
+    /// converge.
     pub troubles: Vec<String>,
 }
 
@@ -463,7 +465,7 @@ impl History {
         self.last_loss_at = now;
     }
 
-    /// A node has made a mutation durable, which counts when it is a replica.
+    /// Records that a node has made a mutation durable, if the node is one of its replicas.
     pub fn note_stored(&mut self, mutation: &Mutation, host: HostId, at: u64) {
         let place = integer(&mutation.key).zip(timestamp_of(mutation));
         let Some((partition, timestamp)) = place else {
@@ -490,8 +492,8 @@ impl History {
         })
     }
 
-    /// Replicas that certainly have a write, or certainly were asked by a read, at a level. When ranges move, only
-    /// majorities mean something.
+    /// Returns the number of replicas that a write or read at `level` certainly reaches. In runs with range
+    /// movements, only majorities give a guarantee.
     pub const fn replicas_at(&self, level: ConsistencyLevel) -> u32 {
         let level = match level {
             // A datacenter may have a single replica.
@@ -512,8 +514,9 @@ impl History {
         }
     }
 
-    /// Whether a read must meet what so many replicas held at some time before it: R + W > N. One that
-    /// lost its log since then does not count, unless a quorum held the write and the replica is fenced.
+    /// Returns true if a read must overlap with the `holders` replicas that had a write at time `since`: R +
+    /// W > N. A replica that has lost its log since then does not count, unless a quorum had the write and
+    /// the replica is fenced.
     pub fn must_meet(&self, holders: u32, since: u64, read: &Read) -> bool {
         let is_repaired = self.is_loss_fenced && holders > self.replication_factor / 2;
         let lost = !is_repaired

@@ -1,13 +1,12 @@
-//! The seeded world: time, network, disk, faults, checkers.
+//! A deterministic simulator for Quorate clusters: virtual time, network, disks, faults and checkers.
 //!
-//! Runs whole clusters of [`quorate_node::Node`]s, their drivers unchanged, in one thread with virtual
-//! time: everything that happens follows from one seed. Clients work while nodes crash, stand still
-//! and cannot hear one another, and in some seeds lose what they had; then everything heals, and the
-//! [`checkers`] judge what clients saw and what the nodes hold. Knows nothing of RocksDB, sockets or
-//! clocks.
+//! Runs whole clusters of unmodified [`quorate_node::Node`]s in one thread, and derives every event from one
+//! seed. Clients send requests while nodes crash, pause, are partitioned and, for some seeds, lose data. Then
+//! all faults heal, and the [`checkers`] verify the clients' results and the nodes' data. The simulator uses
+//! no RocksDB, sockets or real clocks.
 //!
-//! Start with [`run_seed`], then `scenario.rs` (what a run is), `world.rs` (what a node sees of it),
-//! `network.rs` and `engine.rs` (what it is made of), and [`checkers`].
+//! Start with [`run_seed`], then read `scenario.rs` (the phases of a run), `world.rs` (a node's interface to
+//! the simulation), `network.rs` and `engine.rs` (the simulated components), and [`checkers`].
 
 pub mod checkers;
 pub mod cluster;
@@ -49,36 +48,36 @@ use std::time::Duration;
 use trace::Trace;
 use trace::TraceSink;
 
-/// Virtual time after which a run is taken for endless.
+/// The virtual time after which a run counts as stuck.
 const TIME_MAX: Duration = Duration::from_hours(1);
 
-/// What a run found.
+/// The result of a run.
 #[derive(Debug, Clone)]
 pub struct Report {
     /// The seed.
     pub seed: u64,
-    /// The rolling hash of everything that happened.
+    /// The rolling hash of all events.
     pub trace_hash: u64,
-    /// Events of the trace.
+    /// The number of events in the trace.
     pub events: u64,
-    /// Virtual time that passed.
+    /// The virtual duration of the run.
     pub time: Duration,
-    /// Writes that were sent, and how many were acknowledged.
+    /// The numbers of sent and of acknowledged writes.
     pub writes: (u64, u64),
-    /// Reads that were answered.
+    /// The number of successful reads.
     pub reads: u64,
-    /// Requests that were answered with an error.
+    /// The number of requests that failed with an error.
     pub errors: u64,
-    /// Hints that were stored.
+    /// The number of stored hints.
     pub hints: u64,
-    /// Reads that found replicas different and repaired them.
+    /// The number of pages that needed read repair.
     pub read_repairs: u64,
-    /// Guarantees that did not hold.
+    /// The violated guarantees.
     pub violations: Vec<Violation>,
 }
 
 impl Report {
-    /// The line that runs this seed again.
+    /// Returns the command that reruns this seed.
     pub fn replay(&self) -> String {
         format!("cargo run -p quorate-sim -- --seed {}", self.seed)
     }
@@ -110,10 +109,10 @@ impl fmt::Display for Report {
     }
 }
 
-/// A world in which no node is started yet.
+/// Creates a simulated cluster in which no node has started yet.
 fn create(mut plan: Plan, planted: Option<PlantedBug>, sink: Option<TraceSink>) -> Cluster {
     let seed = plan.seed;
-    // This bug needs an undetected loss. Only the counters may then be held against it.
+    // This bug needs an undetected loss, so only the counter checker may detect it.
     let is_loss_fenced = planted != Some(PlantedBug::KeepShardId);
     if !is_loss_fenced {
         plan.conditional_share = 0.0;
@@ -138,10 +137,10 @@ fn create(mut plan: Plan, planted: Option<PlantedBug>, sink: Option<TraceSink>) 
     Cluster::new(executor, network, plan, planted, history)
 }
 
-/// Plays a drill: how many rows reads have missed, or seen although they were deleted.
+/// Runs a scripted scenario, and returns the number of lost or resurrected rows.
 ///
 /// # Errors
-/// Why it could not be played to its end.
+/// If the scenario could not be completed.
 pub fn run_drill(drill: Drill, seed: u64, planted: Option<PlantedBug>) -> Result<usize, String> {
     let cluster = create(drill.plan(seed), planted, None);
     let played = cluster
@@ -151,7 +150,7 @@ pub fn run_drill(drill: Drill, seed: u64, planted: Option<PlantedBug>) -> Result
     played.map_err(|stuck| stuck.to_string())?
 }
 
-/// Runs the world of a seed to its end.
+/// Runs the simulation of one seed and checks its history.
 pub fn run_seed(seed: u64, planted: Option<PlantedBug>, sink: Option<TraceSink>) -> Report {
     let cluster = create(Plan::draw(seed), planted, sink);
     let executor = cluster.executor();

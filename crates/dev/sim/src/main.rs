@@ -1,4 +1,4 @@
-//! `quorate-sim`: runs seeds, or one seed with everything that happens in it.
+//! The `quorate-sim` command: runs a range of seeds, or one seed with its full trace.
 
 use clap::Parser;
 use quorate_sim::planted::PlantedBug;
@@ -83,7 +83,7 @@ fn main() -> io::Result<ExitCode> {
 
 fn print_lines() -> TraceSink {
     Box::new(|line| {
-        // A closed pipe ends the lines, not the run.
+        // A closed pipe ends the output, but not the run.
         let _ = writeln!(io::stdout(), "{line}");
     })
 }

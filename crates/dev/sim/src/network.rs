@@ -1,9 +1,9 @@
-//! The network between nodes: messages take their time, overtake one another, are lost, and some
-//! links carry nothing for a while, both ways or one.
+//! The simulated network. Messages are delayed, reordered and lost, and links can be cut in one or both
+//! directions.
 //!
-//! A call to a process that is gone fails at once, as a refused or reset connection does; one to a
-//! paused process, or over a cut link, is not heard of until its time is up. Requests reach a peer at
-//! most once; only gossip, which nobody waits for, may arrive twice.
+//! A call to a crashed process fails at once, as a refused or reset connection does. A call to a paused
+//! process or over a cut link times out. Requests are delivered at most once; only gossip, which has no
+//! reply, may be duplicated.
 
 mod forgery;
 mod weather;
@@ -54,10 +54,10 @@ pub use weather::Weather;
 /// The cluster's name.
 pub(crate) const CLUSTER_NAME: &str = "sim";
 
-/// The number of a node in this world.
+/// The index of a node in the simulation.
 pub type NodeIndex = usize;
 
-/// The network. A clone is a handle to the same.
+/// The network. Clones share the same state.
 #[derive(Clone)]
 pub struct Network(Arc<Inner>);
 
@@ -65,9 +65,9 @@ struct Inner {
     executor: Executor,
     planted: Option<PlantedBug>,
     state: Mutex<State>,
-    /// Of the comparisons that nodes do.
+    /// The checker for the repairs that nodes run.
     witnesses: Mutex<Witnesses>,
-    /// How long deletions must be kept.
+    /// The minimum time for which tombstones are kept.
     gc_grace: Duration,
 }
 
@@ -75,16 +75,16 @@ struct State {
     rng: Rng,
     weather: Weather,
     listeners: BTreeMap<Endpoint, Listener>,
-    /// Who does not hear whom: (from, to), and how many reasons there are for it.
+    /// The cut links as (from, to), each with the number of active faults that cut it.
     cuts: BTreeMap<(NodeIndex, NodeIndex), u32>,
-    /// Which requests of which senders are kept back, and those that are.
+    /// Selects the requests to delay. `late` holds the delayed ones.
     is_late: fn(NodeIndex, &PeerRequest) -> bool,
     late: Vec<(Endpoint, Letter)>,
-    /// Who waits for the next proposal.
+    /// The channel that is notified of the next metadata proposal.
     lookout: Option<oneshot::Sender<NodeIndex>>,
 }
 
-/// A process that takes connections.
+/// A process that accepts connections.
 #[derive(Clone)]
 struct Listener {
     index: NodeIndex,
@@ -92,33 +92,34 @@ struct Listener {
     node: Node<SimWorld>,
 }
 
-/// Who sends.
+/// The sender of a message.
 #[derive(Debug, Clone)]
 pub(crate) struct Sender {
     pub(crate) index: NodeIndex,
     pub(crate) host: HostId,
-    /// The life of it that sends.
+    /// The task group of the sending incarnation.
     pub(crate) group: Group,
-    /// Tells when that life ends. (A `watch` channel would wake its waiters in an order of its own.)
+    /// Notified when that incarnation ends. A `watch` channel would wake its waiters in a nondeterministic
+    /// order.
     pub(crate) ended: Arc<Notify>,
 }
 
 type Reply = oneshot::Sender<Result<Answered, CallError>>;
 
-/// What a message's way through the network is.
+/// The outcome of sending a message.
 enum Way {
-    /// Nobody listens there.
+    /// No process listens at the address.
     Refused(Duration),
-    /// It never arrives, and nobody is told.
+    /// The message is silently dropped.
     Lost,
-    /// The connection breaks under it.
+    /// The connection is reset before the message arrives.
     Reset(Duration),
-    /// It arrives; when there is a second time, the connection breaks then, and whatever the peer is
-    /// doing with the request ends there.
+    /// The message arrives. If the second duration is set, the connection breaks that much later, which
+    /// cancels the request on the peer.
     Arrives(Duration, Listener, Option<Duration>),
 }
 
-/// One request under way.
+/// A request in flight.
 struct Letter {
     from: Sender,
     caller: Introduction,
@@ -152,7 +153,7 @@ impl Network {
         }))
     }
 
-    /// A node begins to take connections.
+    /// Makes a node accept connections.
     pub(crate) fn listen(
         &self,
         address: Endpoint,
@@ -165,7 +166,7 @@ impl Network {
         drop(before);
     }
 
-    /// A node is gone.
+    /// Removes the listeners of a node.
     pub(crate) fn close(&self, index: NodeIndex) {
         let gone: Vec<Listener> = {
             let mut state = lock(&self.0.state);
@@ -181,12 +182,12 @@ impl Network {
         drop(gone);
     }
 
-    /// From here on nothing of what `from` sends reaches `to`.
+    /// Cuts the link from `from` to `to`, in that direction only.
     pub fn cut(&self, from: NodeIndex, to: NodeIndex) {
         *lock(&self.0.state).cuts.entry((from, to)).or_default() += 1;
     }
 
-    /// Takes one reason for a cut away.
+    /// Reverts one call of `cut`. The link works again when all cuts of it are reverted.
     pub fn mend(&self, from: NodeIndex, to: NodeIndex) {
         let mut state = lock(&self.0.state);
         if let Some(reasons) = state.cuts.get_mut(&(from, to)) {
@@ -197,19 +198,19 @@ impl Network {
         }
     }
 
-    /// Every link carries everything, as it should.
+    /// Restores all links, and ends message loss and latency spikes.
     pub fn heal(&self) {
         let mut state = lock(&self.0.state);
         state.cuts.clear();
         state.weather = Weather::CALM;
     }
 
-    /// From here on such requests of such senders stay on their way.
+    /// Delays all further requests that `is_late` selects, until `let_go` is called.
     pub(crate) fn keep_back(&self, is_late: fn(NodeIndex, &PeerRequest) -> bool) {
         lock(&self.0.state).is_late = is_late;
     }
 
-    /// What was kept back goes on; gives how many requests that are.
+    /// Releases the delayed requests and returns their number.
     pub(crate) fn let_go(&self) -> usize {
         self.keep_back(|_, _| false);
         let late = std::mem::take(&mut lock(&self.0.state).late);
@@ -220,19 +221,21 @@ impl Network {
         count
     }
 
-    /// Tells who next begins a round for an entry of the metadata log, before any other node has heard of it.
+    /// Returns a channel that receives the next node to start a Paxos round of the metadata log, before its
+    /// messages are delivered.
     pub(crate) fn next_proposer(&self) -> oneshot::Receiver<NodeIndex> {
         let (lookout, proposer) = oneshot::channel();
         lock(&self.0.state).lookout = Some(lookout);
         proposer
     }
 
-    /// From here on messages fare like this.
+    /// Sets the delay and loss parameters of all links.
     pub fn set_weather(&self, weather: Weather) {
         lock(&self.0.state).weather = weather;
     }
 
-    /// Asks a peer. The request leaves with the call, not with the first poll.
+    /// Sends a request and returns a future for the reply. The request is sent at once, not on the first
+    /// poll.
     pub(crate) fn call(
         &self,
         from: &Sender,
@@ -258,7 +261,8 @@ impl Network {
             match select(answered, timer).await {
                 Either::Left((Ok(outcome), _)) => outcome,
                 Either::Left((Err(_), timer)) => {
-                    // The peer died with the request. Only an open link tells so.
+                    // The peer crashed while handling the request. The caller notices only if the link is not
+                    // cut.
                     if to_index.is_some_and(|to| network.is_cut(to, caller)) {
                         timer.await;
                         return Err(CallError::TimedOut);
@@ -272,7 +276,7 @@ impl Network {
         }
     }
 
-    /// Tells a peer something; gossip may arrive twice.
+    /// Sends a one-way message. Gossip may be delivered twice.
     pub(crate) fn send(
         &self,
         from: &Sender,
@@ -300,14 +304,15 @@ impl Network {
         }
     }
 
-    /// Sends a letter on its way; returns which node it is for, when somebody listens there.
+    /// Sends a request. Returns the index of the receiving node, unless no process listens there or the
+    /// request is delayed.
     fn post(&self, to: &Endpoint, letter: Letter) -> Option<NodeIndex> {
         if let PeerRequest::Metadata(Request::Prepare { .. } | Request::Propose { .. }) =
             letter.request
         {
             let lookout = lock(&self.0.state).lookout.take();
             if let Some(lookout) = lookout {
-                // It may look elsewhere by now.
+                // The receiver may have been dropped.
                 let _ = lookout.send(letter.from.index);
             }
         }
@@ -333,7 +338,8 @@ impl Network {
             }
             Way::Lost => {
                 executor.note(format_args!("n{from} -> {to} {kind} lost"));
-                // Kept until nobody waits any more: a dropped sender would tell.
+                // Keep the request until it has timed out, because dropping its reply channel would wake the
+                // caller.
                 let keep_for = letter.timeout + Duration::from_secs(1);
                 executor.after(keep_for, Group::WORLD, move || drop(letter));
             }
@@ -348,7 +354,7 @@ impl Network {
         index
     }
 
-    /// Tells the sender's gossip what became of a connection.
+    /// Reports a refused or reset connection to the sender's failure detector.
     fn raise_doubt(&self, from: &Sender, at: &Endpoint, is_refused: bool, delay: Duration) {
         let sender = {
             let state = lock(&self.0.state);
@@ -366,7 +372,7 @@ impl Network {
     fn fail(&self, delay: Duration, reply: Option<Reply>, error: CallError) {
         if let Some(reply) = reply {
             self.0.executor.after(delay, Group::WORLD, move || {
-                // The caller may be dead.
+                // The caller may have crashed.
                 let _ = reply.send(Err(error));
             });
         }
@@ -412,7 +418,7 @@ impl Network {
         (way, Some(index))
     }
 
-    /// What was found of the comparisons that nodes did.
+    /// Takes the violations that the repair checker has found.
     pub(crate) fn violations(&self) -> Vec<Violation> {
         lock(&self.0.witnesses).violations()
     }
@@ -422,7 +428,7 @@ impl Network {
         lock(&self.0.witnesses).note_loss(process);
     }
 
-    /// What a node that takes connections holds of a range.
+    /// Returns a running node's data in a token range.
     fn held_by(&self, (host, index): Process, table: TableId, range: TokenRange) -> Option<Held> {
         let node = {
             let state = lock(&self.0.state);
@@ -435,7 +441,8 @@ impl Network {
         node.engine().held(table, range)
     }
 
-    /// A node is asked about a range that is compared; `was_kept`: it has done what it was asked for.
+    /// Passes a repair command to the repair checker. `was_kept` is false before the node executes it, and
+    /// true afterwards.
     fn witness(
         &self,
         from: &Sender,
@@ -474,7 +481,7 @@ impl Network {
         }
     }
 
-    /// A letter is at its peer's door.
+    /// Delivers a request to its peer.
     fn deliver(&self, listener: Listener, letter: Letter, breaks_after: Option<Duration>) {
         let Listener { index, group, node } = listener;
         let network = self.clone();
@@ -490,7 +497,7 @@ impl Network {
                 select(cut_off, Box::pin(over)).await;
             }
         });
-        // A task of a dead life is dropped, and the sender with it: the caller sees a reset.
+        // If the peer has crashed, the task is dropped with its reply channel, and the caller sees a reset.
         self.0.executor.spawn(group, async move {
             let Letter {
                 from,
@@ -562,7 +569,7 @@ impl Network {
         }
         executor.note(format_args!("n{from} => n{to} {said}"));
         executor.after(delay, Group::WORLD, move || {
-            // The caller may have given up.
+            // The caller may have timed out.
             let _ = reply.send(Ok(answered));
         });
     }
@@ -577,17 +584,17 @@ impl Network {
         state.weather.delay(&mut state.rng)
     }
 
-    /// The links that are cut now.
+    /// Returns the links that are currently cut.
     pub fn cut_links(&self) -> BTreeSet<(NodeIndex, NodeIndex)> {
         lock(&self.0.state).cuts.keys().copied().collect()
     }
 }
 
-/// Each letter introduces its sender, as each stream does between real nodes.
+/// Returns the handshake that accompanies each request. Real nodes send it once per stream.
 fn introduction(from: &Sender, to: &Destination) -> Introduction {
     Introduction {
         from: from.host,
-        // Nobody shows a certificate here.
+        // The simulation has no certificates.
         address: to.address.clone(),
         cluster_name: CLUSTER_NAME.to_owned(),
         host: to.host,
@@ -595,7 +602,7 @@ fn introduction(from: &Sender, to: &Destination) -> Introduction {
     }
 }
 
-/// What a request is, and a number that stands for its content.
+/// Returns the kind of a request and a hash of its content, for the trace.
 fn describe(request: &PeerRequest) -> (&'static str, u64) {
     let of = |bytes: &[u8]| hash_bytes(0, bytes) & 0xffff_ffff;
     match request {

@@ -1,5 +1,5 @@
-//! What one seed is about: the cluster's size, the tables, the mix of requests, which faults happen
-//! and how often. Everything is drawn once, at the beginning, so that runs differ widely.
+//! The parameters of a run: cluster size, tables, request mix, and the kinds and rates of faults. They are
+//! all drawn from the seed at the start, so that runs differ widely.
 
 use crate::engine::DiskProfile;
 use crate::rng::Rng;
@@ -9,29 +9,29 @@ use std::time::Duration;
 /// A kind of fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FaultKind {
-    /// One node loses power and comes back later.
+    /// One node loses power and restarts later.
     Crash,
     /// All nodes lose power at once.
     CrashAll,
-    /// One node stands still for a while.
+    /// One node is suspended for a while.
     Pause,
-    /// Two nodes do not hear one another.
+    /// The link between two nodes is cut in both directions.
     CutLink,
-    /// One node does not hear another.
+    /// The link between two nodes is cut in one direction.
     CutOneWay,
-    /// One node hears nobody and is heard by nobody.
+    /// All links of one node are cut.
     Isolate,
-    /// One node is heard by all and hears nobody, or the other way round.
+    /// All incoming or all outgoing links of one node are cut.
     IsolateOneWay,
-    /// The nodes fall into two halves.
+    /// The network is partitioned into two random groups.
     Split,
-    /// Messages are late or lost.
+    /// Messages are delayed or lost.
     Weather,
     /// A wall clock jumps.
     ClockJump,
     /// A disk becomes slow.
     SlowDisk,
-    /// A disk has no room.
+    /// A disk is full.
     FullDisk,
     /// A disk completes no sync.
     StalledDisk,
@@ -40,7 +40,7 @@ pub enum FaultKind {
 }
 
 impl FaultKind {
-    /// All of them.
+    /// All kinds of fault.
     pub const EVERY: [Self; 14] = [
         Self::Crash,
         Self::CrashAll,
@@ -59,24 +59,24 @@ impl FaultKind {
     ];
 }
 
-/// What befalls a cluster at most once in a run, beside its faults.
+/// An event with lasting effects that happens at most once in a run, in addition to the faults.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Disaster {
-    /// A node, most often the first seed, starts again with an empty disk.
+    /// A node, usually the first seed, restarts with an empty disk.
     LostDisk {
-        /// All nodes lost power, and the others come back later.
+        /// Whether all nodes lose power, and the others restart later.
         after_power_cut: bool,
     },
-    /// A node's commit log is gone when it starts again; its files are there.
+    /// A node restarts without its commit log, but with its table files.
     LostLog {
-        /// The node was stopped, so that nothing was in the log alone.
+        /// Whether the node was shut down cleanly, so that the log held no unflushed data.
         after_clean_stop: bool,
     },
     /// A node's disk is replaced with a copy from before its last restart.
     OldCopy,
-    /// A replica is away for longer than deletions must be kept, and hints are.
+    /// A replica is down for longer than gc_grace and the hint window.
     LongAbsence,
-    /// Two nodes lose power, and each comes back under the address of the other.
+    /// Two nodes lose power and restart with their addresses swapped.
     CrossedAddresses,
     /// A second process starts from an old copy of a node's disk, and runs for a while.
     Clone,
@@ -100,100 +100,101 @@ pub struct TablePlan {
 /// The columns that clients write.
 pub const COLUMNS: [&str; 2] = ["v", "w"];
 
-/// What one seed is about.
+/// The parameters of one run.
 #[derive(Debug, Clone)]
 pub struct Plan {
     /// The seed.
     pub seed: u64,
-    /// How many nodes there are.
+    /// The number of nodes.
     pub nodes: usize,
-    /// How many of them come later than the others. `None`: ranges never move, else nodes also leave, or die for good and are
-    /// replaced, and factors change.
+    /// The number of nodes that join later. With `None`, ranges never move. Otherwise nodes also leave, or
+    /// die and are replaced, and the replication factor changes.
     pub late: Option<usize>,
     /// The number of datacenters. If there are several, the first has two replicas and each other has one.
     pub datacenters: usize,
-    /// Replicas of each partition, in the beginning.
+    /// The initial replication factor.
     pub replication_factor: u32,
-    /// Tokens of each node.
+    /// The number of tokens per node.
     pub num_tokens: u32,
-    /// Nodes that lose power while the cluster forms.
+    /// The number of crashes while the cluster forms.
     pub crashes_while_forming: u64,
-    /// Clients that work side by side.
+    /// The number of concurrent clients.
     pub clients: usize,
-    /// The mean time a client thinks between requests.
+    /// The mean time between a client's requests.
     pub think_time: Duration,
-    /// How long faults happen.
+    /// The duration of the fault phase.
     pub fault_time: Duration,
-    /// Keys of partitions: 0 up to here.
+    /// The number of partition keys, starting at 0.
     pub partitions: i64,
-    /// Clustering keys: 0 up to here.
+    /// The number of clustering keys, starting at 0.
     pub rows: i64,
     /// The tables.
     pub tables: Vec<TablePlan>,
-    /// Which faults happen.
+    /// The kinds of fault to inject.
     pub faults: Vec<FaultKind>,
     /// The mean time between faults.
     pub fault_interval: Duration,
-    /// How long a fault lasts, in the mean.
+    /// The mean duration of a fault.
     pub fault_duration: Duration,
-    /// The share of requests that are conditional, or serial reads.
+    /// The share of requests that are LWTs or serial reads.
     pub conditional_share: f64,
     /// The share of the other requests that add to counters or read them.
     pub counter_share: f64,
     /// The share of the other requests that are writes.
     pub write_share: f64,
-    /// The share of writes whose row nobody else writes or reads.
+    /// The share of writes to the ledger table, whose rows no other client writes or reads.
     pub ledger_share: f64,
     /// The share of the other writes that delete.
     pub delete_share: f64,
     /// The share of writes that are batches.
     pub batch_share: f64,
-    /// The share of writes whose timestamp the client gives.
+    /// The share of writes with a client-supplied timestamp.
     pub client_timestamp_share: f64,
-    /// The share of requests whose client hangs up before the answer.
+    /// The share of requests whose client may disconnect before the response.
     pub hang_up_share: f64,
-    /// The levels of writes, each as often as it stands here.
+    /// The consistency levels of writes. Repeated entries are chosen more often.
     pub write_levels: Vec<ConsistencyLevel>,
-    /// The levels of reads, each as often as it stands here.
+    /// The consistency levels of reads. Repeated entries are chosen more often.
     pub read_levels: Vec<ConsistencyLevel>,
-    /// Whether a table is truncated again and again.
+    /// Whether a table is truncated repeatedly.
     pub truncations: bool,
-    /// The share of requests that move rows in a view or read it; none: there is no view.
+    /// The share of requests that write to the view's base table or read the view. With 0, there is no view.
     pub view_share: f64,
-    /// Whether the schema changes meanwhile.
+    /// Whether the schema changes during the workload.
     pub schema_changes: bool,
-    /// Whether nodes may come back under another address.
+    /// Whether nodes may restart with a new address.
     pub addresses_change: bool,
     /// The time between gossip rounds.
     pub gossip_interval: Duration,
-    /// How long a request may take.
+    /// The timeout of reads and writes.
     pub request_timeout: Duration,
-    /// How often hints are looked for.
+    /// The interval of hint delivery.
     pub hint_interval: Duration,
-    /// How often tables are swept.
+    /// The interval of tombstone GC.
     pub sweep_interval: Duration,
-    /// In which time replicas are compared. Mostly not at all: it would hide what others leave undone.
+    /// The interval of scheduled repair. Usually `None`, because repair would hide the failures of other
+    /// mechanisms.
     pub repair_interval: Option<Duration>,
-    /// How long deletions must be kept.
+    /// The minimum time for which tombstones are kept.
     pub gc_grace: Duration,
-    /// How long a replica is given hints while it is away; zero: nobody is given any.
+    /// The time for which hints are stored for a replica that is down. Zero disables hints.
     pub hint_window: Duration,
-    /// How fast disks are.
+    /// The latencies of the disks.
     pub disk: DiskProfile,
-    /// Of the nodes, the first so many are everybody's seeds.
+    /// The number of seeds, which are the first nodes.
     pub seeds: usize,
-    /// What else happens.
+    /// The disaster of this run, if any.
     pub disaster: Option<Disaster>,
 }
 
 impl Plan {
-    /// The plan of a seed.
+    /// Derives a plan from a seed.
     pub fn draw(seed: u64) -> Self {
         let mut rng = Rng::stream(seed, "plan", 0);
         let rng = &mut rng;
         let disaster = disaster(&mut Rng::stream(seed, "disaster", 0));
         let loses_disk = matches!(disaster, Some(Disaster::LostDisk { .. }));
-        // Whoever leads on after that may lead with sums of the past.
+        // After losing its log, a counter leader could continue from outdated sums, so test more counters.
         let loses_log = matches!(disaster, Some(Disaster::LostLog { .. }));
         let mut moving = Rng::stream(seed, "moves", 0);
         let needs_fixed_members = matches!(
@@ -211,7 +212,7 @@ impl Plan {
         };
         let replication_factor = match rng.below(10) {
             _ if datacenters > 1 => datacenters as u32 + 1,
-            // Of two replicas both are needed for a quorum: none may be lost.
+            // With two replicas, a quorum needs both, so neither may be lost.
             0 if !loses_disk => 2,
             1 if nodes == 5 => 5,
             _ => 3,
@@ -304,13 +305,13 @@ impl Plan {
                 is_full: false,
                 is_stalled: false,
             },
-            // Whoever has nothing asks the others whether there is a cluster.
+            // A node with an empty disk needs another seed to learn that a cluster exists.
             seeds: rng.between(if loses_disk { 2 } else { 1 }, 3) as usize,
             disaster,
         };
         if disaster == Some(Disaster::LongAbsence) {
             let mut plan = plan.with_short_memory();
-            // They would start the absent one again.
+            // Reverting these faults would restart the absent node.
             let starts = [FaultKind::Crash, FaultKind::CrashAll];
             plan.faults.retain(|kind| !starts.contains(kind));
             plan
@@ -318,7 +319,7 @@ impl Plan {
             && Rng::stream(seed, "memory", 0).chance(0.4)
         {
             let mut plan = plan.with_short_memory();
-            // Whatever a replica misses it has from comparisons alone.
+            // Without hints, only repair delivers missed writes.
             plan.hint_window = Duration::ZERO;
             plan
         } else {
@@ -326,7 +327,7 @@ impl Plan {
         }
     }
 
-    /// Nodes that found the cluster.
+    /// Returns the number of nodes that form the initial cluster.
     pub fn founders(&self) -> usize {
         self.nodes - self.late.unwrap_or(0)
     }
@@ -367,7 +368,7 @@ impl Plan {
         self.datacenters == 1 || others.count() > usize::from(datacenter == 1)
     }
 
-    /// Rows are deleted, and the deletions are forgotten as soon as may be.
+    /// Makes deletions frequent, and purges their tombstones as early as possible.
     fn with_short_memory(mut self) -> Self {
         self.gc_grace = Duration::from_secs(1);
         self.hint_window = Duration::from_millis(500);

@@ -1,12 +1,13 @@
-//! Bugs that tests plant, to see that the checkers find them. Never part of a plain run.
+//! Bugs that tests inject to verify that the checkers detect them. A normal run has none.
 //!
-//! Each can be chosen when a run starts (`--plant`). The engine's can be switched on by the cargo
-//! feature of the same name too; the features named like [`PlantedBug::SkipReadRepair`] and
-//! [`PlantedBug::CountReplicaTwice`] reach into the coordinator itself, where the ones here only act as if.
+//! `--plant` selects a bug at the start of a run. The engine's bugs can also be enabled by the cargo feature
+//! of the same name. The features named like [`PlantedBug::SkipReadRepair`] and
+//! [`PlantedBug::CountReplicaTwice`] change the coordinator itself, whereas the variants here only imitate
+//! those bugs.
 
 use clap::ValueEnum;
 
-/// A bug on purpose.
+/// An injected bug.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum PlantedBug {
     /// The engine acknowledges writes before they are durable.
@@ -81,7 +82,7 @@ impl PlantedBug {
         matches!(bug, Some(Self::IgnoreLostWrites | Self::KeepShardId))
     }
 
-    /// What the cargo features say of the engine.
+    /// Returns the engine bug that the cargo features enable, if any.
     pub const fn of_features() -> Option<Self> {
         if cfg!(feature = "planted-ack-before-sync") {
             Some(Self::AckBeforeSync)

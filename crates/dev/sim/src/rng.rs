@@ -1,4 +1,4 @@
-//! Chance from a seed: independent streams, so that drawing more from one shifts no other.
+//! Seeded random numbers in independent streams, so that extra draws from one stream do not affect another.
 
 /// One stream of random numbers (SplitMix64).
 #[derive(Debug, Clone)]
@@ -13,7 +13,7 @@ const fn mix(mut z: u64) -> u64 {
 }
 
 impl Rng {
-    /// The stream of this name and number under a seed.
+    /// Returns the stream with this name and number for a seed.
     pub fn stream(seed: u64, name: &str, number: u64) -> Self {
         let mut state = mix(seed.wrapping_add(GOLDEN));
         for byte in name.bytes() {
@@ -22,49 +22,49 @@ impl Rng {
         Self(mix(state ^ number.wrapping_mul(GOLDEN)))
     }
 
-    /// 64 random bits.
+    /// Returns 64 random bits.
     pub fn draw(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(GOLDEN);
         mix(self.0)
     }
 
-    /// A number below `bound`; 0 when the bound is 0.
+    /// Returns a number below `bound`, or 0 if `bound` is 0.
     pub fn below(&mut self, bound: u64) -> u64 {
         let wide = u128::from(self.draw()) * u128::from(bound);
         (wide >> 64) as u64
     }
 
-    /// A number from `low` to `high`, both included.
+    /// Returns a number from `low` to `high` inclusive.
     pub fn between(&mut self, low: u64, high: u64) -> u64 {
         low + self.below(high.saturating_sub(low) + 1)
     }
 
-    /// An index of a list of this length; 0 for an empty one.
+    /// Returns an index into a list of this length, or 0 for an empty list.
     pub fn index(&mut self, length: usize) -> usize {
         self.below(length as u64) as usize
     }
 
-    /// A number from 0 to 1.
+    /// Returns a number from 0 up to but excluding 1.
     pub fn unit(&mut self) -> f64 {
         (self.draw() >> 11) as f64 / (1_u64 << 53) as f64
     }
 
-    /// Whether something of this probability happens.
+    /// Returns true with the given probability.
     pub fn chance(&mut self, probability: f64) -> bool {
         self.unit() < probability
     }
 
-    /// A number whose logarithm is spread evenly.
+    /// Returns a log-uniformly distributed number between `low` and `high`.
     pub fn log_uniform(&mut self, low: f64, high: f64) -> f64 {
         (low.ln() + self.unit() * (high.ln() - low.ln())).exp()
     }
 
-    /// A waiting time of this mean.
+    /// Returns an exponentially distributed number with the given mean.
     pub fn exponential(&mut self, mean: f64) -> f64 {
         -mean * (1.0 - self.unit()).ln()
     }
 
-    /// One of a list; `None` when it is empty.
+    /// Returns a random element, or `None` if the list is empty.
     pub fn pick<'a, T>(&mut self, list: &'a [T]) -> Option<&'a T> {
         list.get(self.index(list.len()))
     }

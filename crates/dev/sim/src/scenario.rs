@@ -1,4 +1,4 @@
-//! A run from beginning to end: the cluster forms, works under faults, heals, and is looked at.
+//! The phases of a run: the cluster forms, serves a workload under faults, heals, and is checked.
 //!
 //! ```text
 //!   form ──▶ work under faults ──▶ heal: faults stop, everything must converge in bounded time
@@ -64,23 +64,23 @@ use std::sync::Arc;
 use std::sync::Mutex;
 use std::time::Duration;
 
-/// How long the cluster may take to form.
+/// Timeout for the cluster to form.
 const FORMING_MAX: Duration = Duration::from_mins(1);
-/// How long it may take to converge once faults have stopped.
+/// Timeout for the cluster to converge after faults have stopped.
 const CONVERGING_MAX: Duration = Duration::from_mins(3);
-/// The same when something may wait for a node that is dead.
+/// The same timeout for runs in which a movement may wait for a dead node.
 const MOVING_MAX: Duration = Duration::from_mins(45);
-/// How often it is looked at meanwhile.
+/// The interval at which a condition is polled.
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);
-/// Between the end of the work and the final look: longer than logged batches wait for their replay,
-/// with some rounds of hints after it.
+/// The delay between the workload and the final reads. It covers the replay of logged batches and several
+/// rounds of hint delivery after that.
 const SETTLING: Duration = Duration::from_secs(25);
-/// Tables that clients make side by side in the end.
+/// The number of tables that are created concurrently at the end.
 const TABLES_AT_ONCE: usize = 20;
-/// How long clients go on after faults have stopped: longer than what faults have delayed takes.
+/// The time for which clients continue after faults have stopped. It exceeds the delays that faults cause.
 const AFTERGLOW: Duration = Duration::from_secs(4);
 
-/// Runs a plan; returns what the comparison of the replicas found.
+/// Runs the plan, and returns the violations found in the replicas' data.
 pub(crate) async fn run(cluster: Cluster, planted: Option<PlantedBug>) -> Vec<Violation> {
     if let Err(trouble) = form(&cluster, planted).await {
         cluster.trouble(trouble);
@@ -106,7 +106,7 @@ pub(crate) async fn run(cluster: Cluster, planted: Option<PlantedBug>) -> Vec<Vi
     violations
 }
 
-/// Whether every hint that was ever stored did its work.
+/// Checks that every stored hint has reached its target.
 fn check_hints(cluster: &Cluster) -> Vec<Violation> {
     let held = cluster.indices().filter_map(|index| {
         let disk = cluster.disk(index)?;
@@ -119,11 +119,11 @@ fn check_hints(cluster: &Cluster) -> Vec<Violation> {
     let held: BTreeMap<_, _> = held.collect();
     let now_millis = wall_seconds(cluster) * 1_000;
     let mut hints = cluster.stored_hints();
-    // Of what is older, rows may be deleted and the deletions forgotten.
+    // The rows of older hints may have been deleted, and their tombstones purged.
     let grace_millis = cluster.plan().gc_grace.as_millis() as u64;
     hints.retain(|(_, hint)| hint.created_millis + grace_millis > now_millis);
     if let Some(metadata) = cluster.newest_metadata() {
-        // Others got what was kept for nodes that replicate it no more.
+        // Hints for nodes that are no longer replicas were forwarded to the new replicas.
         hints.retain(|(target, hint)| {
             let mutation = EncodedMutation::decode(hint.mutation.clone());
             mutation.map_or(true, |mutation| {
@@ -141,7 +141,7 @@ fn check_hints(cluster: &Cluster) -> Vec<Violation> {
     })
 }
 
-/// The true time, seconds since 1970.
+/// Returns the true time in seconds since 1970.
 fn wall_seconds(cluster: &Cluster) -> u64 {
     (WALL_BEGIN_MICROS as u64 + cluster.executor().now_micros()) / 1_000_000
 }
@@ -202,7 +202,8 @@ async fn form(cluster: &Cluster, planted: Option<PlantedBug>) -> Result<(), Stri
     Ok(())
 }
 
-/// Empties every table: nothing that happens later may empty it again, and by the slowest clock what follows is older.
+/// Truncates every table before the workload. No later event may repeat this truncation, even for writes
+/// whose timestamps are older because of a slow clock.
 async fn truncate_all(cluster: &Cluster) {
     for table in &cluster.plan().tables {
         let text = format!("TRUNCATE ks.{}", table.name);
@@ -210,7 +211,7 @@ async fn truncate_all(cluster: &Cluster) {
     }
 }
 
-/// Runs a schema statement on every node at once; it must succeed on all, being idempotent.
+/// Runs an idempotent schema statement on all nodes at once. It must succeed on each.
 async fn everywhere(cluster: &Cluster, text: &str) -> Result<(), String> {
     let asked = cluster.members().into_iter();
     let asked = asked.map(|node| statement(cluster, node, PATIENCE, text.to_owned()));
@@ -271,7 +272,7 @@ async fn work_under_faults(cluster: &Cluster, copy: Option<DiskCopy>) {
     }
 }
 
-/// Runs a task beside the caller, who can wait for its end.
+/// Spawns a task, and returns a channel that signals its completion.
 fn joined(
     cluster: &Cluster,
     task: impl Future<Output = ()> + Send + 'static,
@@ -279,13 +280,13 @@ fn joined(
     let (done, ended) = tokio::sync::oneshot::channel();
     cluster.executor().spawn(Group::WORLD, async move {
         task.await;
-        // Nobody may be waiting.
+        // The receiver may have been dropped.
         let _ = done.send(());
     });
     ended
 }
 
-/// Waits until something holds, looking every now and then.
+/// Polls a condition until it holds or `limit` expires.
 pub(crate) async fn until(
     cluster: &Cluster,
     limit: Duration,
@@ -305,7 +306,8 @@ pub(crate) async fn until(
     }
 }
 
-/// Every node that is left serves, thinks every other up, and is at the same epoch; nothing moves.
+/// Checks that every member serves, sees all others as up and has the same epoch, and that no movement is in
+/// progress.
 pub(crate) fn all_together(cluster: &Cluster) -> Result<(), String> {
     let mut epochs = Vec::new();
     let members = cluster.members();
@@ -346,8 +348,8 @@ pub(crate) fn all_together(cluster: &Cluster) -> Result<(), String> {
     Ok(())
 }
 
-/// Nodes that have lost their disk at an address of which the others had not heard yet: each is one more that asks to join, and
-/// rightly waits as long as the one that it was is down.
+/// Counts the nodes that lost their disk at an address that the others did not know yet. Each appears as an
+/// additional node, and correctly waits to join while its former identity is down.
 fn strangers(cluster: &Cluster, metadata: &Metadata) -> usize {
     let others = cluster.indices().filter(|index| !cluster.is_member(*index));
     others
@@ -355,14 +357,15 @@ fn strangers(cluster: &Cluster, metadata: &Metadata) -> usize {
         .count()
 }
 
-/// Whether clients have asked for more replicas than nodes have stayed: nothing can be read or written at ALL then.
+/// Returns true if the replication factor exceeds the number of remaining nodes, so that requests at ALL must
+/// fail.
 fn lacks_nodes(metadata: &Metadata) -> bool {
     let keyspace = metadata.keyspace("ks");
     let factor = keyspace.map_or(0, |keyspace| keyspace.replication.total_factor());
     factor as usize > metadata.present_nodes().count()
 }
 
-/// As [`all_together`], and no hint waits for delivery to one of them.
+/// Like [`all_together`], but also checks that no hint is pending for a member.
 fn all_quiet(cluster: &Cluster) -> Result<(), String> {
     all_together(cluster)?;
     let members = cluster.members();
@@ -399,7 +402,7 @@ async fn converge(cluster: &Cluster) -> Result<(), String> {
     cluster.executor().note(format_args!("all are together"));
     if cluster.members().len() < cluster.plan().nodes {
         restart_one_by_one(cluster).await?;
-        // Whoever was refused by the last of them asks it again after a moment.
+        // A node whose connection the last restarted node refused retries after a moment.
         cluster.executor().sleep(Duration::from_secs(1)).await;
     }
     new_table_works(cluster).await?;
@@ -410,7 +413,7 @@ async fn converge(cluster: &Cluster) -> Result<(), String> {
     Ok(())
 }
 
-/// What a stranger may have done to the metadata of the others shows when they start again.
+/// Restarts each member, to reveal any damage that a non-member has done to its stored metadata.
 async fn restart_one_by_one(cluster: &Cluster) -> Result<(), String> {
     for index in cluster.members() {
         cluster.crash(index);
@@ -421,8 +424,8 @@ async fn restart_one_by_one(cluster: &Cluster) -> Result<(), String> {
     Ok(())
 }
 
-/// Without faults everything works: a table made through one node takes writes through all the
-/// others at once.
+/// Checks that, without faults, a table created through one node immediately accepts writes through every
+/// node.
 async fn new_table_works(cluster: &Cluster) -> Result<(), String> {
     let text = "CREATE TABLE ks.afterwards (pk int PRIMARY KEY, v int)".to_owned();
     let members = cluster.members();
@@ -450,8 +453,8 @@ async fn new_table_works(cluster: &Cluster) -> Result<(), String> {
     Ok(())
 }
 
-/// Without faults nobody who changes the schema is starved, however many do at once: not on slow disks
-/// either, where a round takes longer.
+/// Checks that, without faults, no concurrent schema change starves, even if slow disks make Paxos rounds
+/// longer.
 async fn many_tables_at_once(cluster: &Cluster) -> Result<(), String> {
     let members = cluster.members();
     let slow = DiskProfile {
@@ -480,8 +483,8 @@ async fn many_tables_at_once(cluster: &Cluster) -> Result<(), String> {
     Ok(())
 }
 
-/// Reads every table from all that is left, through two nodes: the first read repairs, the second must
-/// agree.
+/// Performs the final reads of every table from all remaining replicas. Each is done twice, through random
+/// nodes: the first read repairs, and the second must agree.
 async fn look(cluster: &Cluster) -> Result<(), String> {
     let mut rng = Rng::stream(cluster.plan().seed, "looking", 0);
     let members = cluster.members();
@@ -530,7 +533,7 @@ async fn look(cluster: &Cluster) -> Result<(), String> {
     Ok(())
 }
 
-/// Every row that was ever meant for the ledger.
+/// Returns every cell that any write tried to insert into the ledger.
 fn ledger_cells(cluster: &Cluster, ledger: usize) -> Vec<Register> {
     let history = lock(cluster.history());
     let cells = history.writes.iter().flat_map(|write| &write.cells);
@@ -547,7 +550,7 @@ fn known_tables(node: &impl Frontend) -> Vec<String> {
     tables.cloned().collect()
 }
 
-/// Compares what the replicas of each partition hold.
+/// Compares the data of the replicas of each partition.
 fn compare_replicas(cluster: &Cluster) -> Vec<Violation> {
     let members = cluster.members();
     let first = members.first().and_then(|index| cluster.node(*index));
@@ -593,7 +596,7 @@ fn compare_replicas(cluster: &Cluster) -> Vec<Violation> {
         let natural = metadata.replicas(keyspace, Token::of_key(key)).natural;
         let hosts = natural.iter().map(|replica| replica.host_id);
         let left: Vec<HostId> = hosts.filter(|host| replicas.contains_key(host)).collect();
-        // Only where the last reads have asked, and so repaired, every replica that is left.
+        // Compare only if the final reads have contacted, and so repaired, every remaining replica.
         let asked = match cluster.level_of_all() {
             ConsistencyLevel::All => natural.len(),
             _ => natural.len() / 2 + 1,
@@ -613,14 +616,14 @@ fn compare_replicas(cluster: &Cluster) -> Vec<Violation> {
     violations
 }
 
-/// Reads all of a table, but for deletions that may be forgotten.
+/// Returns a command that reads a whole table, except for purgeable tombstones.
 pub(crate) fn everything_of(table: TableId, now: u32, gc_grace: Duration) -> ReadCommand {
     ReadCommand {
         choice: None,
         table,
         epoch: Epoch::NONE,
         now: NowInSeconds(now),
-        // Some have forgotten already what others have not.
+        // Some replicas have already purged tombstones that others still have.
         purge_before_secs: now.saturating_sub(gc_grace.as_secs() as u32),
         target: ReadTarget::Range(TokenRange::FULL),
         slices: vec![Slice::everything()],

@@ -1,5 +1,5 @@
-//! A client that changes the schema: tables made by several nodes at once, columns added under load,
-//! tables dropped, keyspaces told to have more replicas or fewer.
+//! The schema workload: creates tables through several nodes at once, adds columns under load, drops tables,
+//! and changes the replication factor.
 
 use crate::cluster::Cluster;
 use crate::executor::Group;
@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::sync::Mutex;
 use std::time::Duration;
 
-/// How long a client waits for a change.
+/// The client's timeout for a schema change.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(15);
 /// The mean time between changes.
 const PAUSE_MICROS: f64 = 1_200_000.0;
@@ -72,7 +72,8 @@ pub(crate) async fn change_schema(cluster: Cluster, stopped: Arc<Mutex<bool>>) {
                 {
                     format!("ALTER TABLE ks.{table} ADD more{number} text")
                 } else {
-                    // Of two replicas one may die, and a node may leave meanwhile.
+                    // Keep at least two replicas and one spare node, because a node may die and another may
+                    // leave meanwhile.
                     let known = cluster.newest_metadata();
                     let present = known.map_or(0, |metadata| metadata.present_nodes().count());
                     let factor = rng.between(2, (present as u64).max(4) - 1);
@@ -89,12 +90,12 @@ pub(crate) async fn change_schema(cluster: Cluster, stopped: Arc<Mutex<bool>>) {
     }
 }
 
-/// The property of a keyspace with so many replicas.
+/// Returns the replication property for `factor` replicas.
 pub(crate) fn replication(factor: u64) -> String {
     format!("replication = {{'class': 'SimpleStrategy', 'replication_factor': {factor}}}")
 }
 
-/// Most clients wait; some hang up in the middle.
+/// Returns the client's timeout. It is sometimes very short, to simulate a disconnect during the request.
 fn a_patience(rng: &mut Rng, hang_up_share: f64) -> Duration {
     if rng.chance(4.0 * hang_up_share) {
         Duration::from_micros(rng.log_uniform(200.0, 100_000.0) as u64)
@@ -103,8 +104,8 @@ fn a_patience(rng: &mut Rng, hang_up_share: f64) -> Duration {
     }
 }
 
-/// Makes a table through several nodes at once. It may be dropped later when it is certain that
-/// nobody is still making it.
+/// Creates a table through several nodes at once. The table becomes a candidate for DROP only if no attempt
+/// has an unknown outcome.
 async fn make(
     cluster: Cluster,
     asked: Vec<(NodeIndex, Duration)>,
@@ -121,7 +122,7 @@ async fn make(
     }
 }
 
-/// Sends a change and writes down what comes of it.
+/// Sends a schema change and records its outcome.
 async fn change_table(
     cluster: Cluster,
     node: NodeIndex,

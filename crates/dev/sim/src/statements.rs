@@ -1,4 +1,4 @@
-//! The requests that clients make: CQL with its values, and which cells it writes or reads.
+//! Generates the clients' CQL statements, with their bind values and the cells that they write or read.
 
 use crate::history::Register;
 use crate::plan::COLUMNS;
@@ -7,37 +7,37 @@ use crate::plan::TablePlan;
 use crate::rng::Rng;
 use quorate_query::BoundValue;
 
-/// A modification.
+/// An INSERT, UPDATE or DELETE.
 #[derive(Debug, Clone)]
 pub(crate) struct Modification {
-    /// CQL.
+    /// The CQL text.
     pub(crate) text: String,
-    /// One for each marker.
+    /// One value for each bind marker.
     pub(crate) values: Vec<BoundValue>,
-    /// The cells it writes.
+    /// The cells that the statement writes.
     pub(crate) cells: Vec<(Register, Option<i64>)>,
 }
 
 /// A SELECT.
 #[derive(Debug, Clone)]
 pub(crate) struct Selection {
-    /// CQL.
+    /// The CQL text.
     pub(crate) text: String,
-    /// One for each marker.
+    /// One value for each bind marker.
     pub(crate) values: Vec<BoundValue>,
-    /// The cells it asks for.
+    /// The cells that the statement reads.
     pub(crate) cells: Vec<Register>,
-    /// Index of its table.
+    /// The index of the table.
     pub(crate) table: usize,
 }
 
-/// Makes statements for a plan's tables.
+/// A generator of statements for a plan's tables.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Statements<'a> {
     plan: &'a Plan,
 }
 
-/// A place in a table.
+/// The position of a row in a table.
 #[derive(Debug, Clone, Copy)]
 struct Place<'a> {
     table: &'a TablePlan,
@@ -56,7 +56,7 @@ impl Place<'_> {
         }
     }
 
-    /// `pk = ? AND ck = ?`, and what goes in.
+    /// Returns the WHERE condition for the row's primary key, and its bind values.
     fn condition(self) -> (&'static str, Vec<BoundValue>) {
         if self.table.clustered {
             ("pk = ? AND ck = ?", integers(&[self.partition, self.row]))
@@ -71,12 +71,13 @@ fn integers(values: &[i64]) -> Vec<BoundValue> {
 }
 
 impl<'a> Statements<'a> {
-    /// For the tables of this plan.
+    /// Returns a generator for the tables of `plan`.
     pub(crate) const fn new(plan: &'a Plan) -> Self {
         Self { plan }
     }
 
-    /// How the ledger is created: a table whose rows are written once and deleted once at most.
+    /// Returns the CREATE statement of the ledger, a table whose rows are written once and deleted at most
+    /// once.
     pub(crate) fn create_ledger(self) -> String {
         let gc_grace = self.plan.gc_grace.as_secs();
         format!(
@@ -85,8 +86,8 @@ impl<'a> Statements<'a> {
         )
     }
 
-    /// A new row of the ledger. Nothing overwrites it and nobody reads it before the end, so what a
-    /// replica misses is not mended by chance.
+    /// Returns an INSERT of a new ledger row. The row is neither overwritten nor read before the end, so a
+    /// write that a replica misses is not repaired by chance.
     pub(crate) fn put_in_ledger(self, fresh: i64) -> Modification {
         Modification {
             text: "INSERT INTO ks.ledger (pk, v) VALUES (?, ?)".to_owned(),
@@ -95,7 +96,7 @@ impl<'a> Statements<'a> {
         }
     }
 
-    /// Deletes a row of the ledger.
+    /// Returns a DELETE of a ledger row.
     pub(crate) fn delete_from_ledger(self, key: i64) -> Modification {
         Modification {
             text: "DELETE FROM ks.ledger WHERE pk = ?".to_owned(),
@@ -113,7 +114,7 @@ impl<'a> Statements<'a> {
         }
     }
 
-    /// Reads all of the ledger, where these rows may be.
+    /// Returns a scan of the ledger, which may contain `cells`.
     pub(crate) fn select_ledger(self, cells: Vec<Register>) -> Selection {
         Selection {
             text: "SELECT pk, v, writetime(v), w, writetime(w) FROM ks.ledger".to_owned(),
@@ -123,12 +124,12 @@ impl<'a> Statements<'a> {
         }
     }
 
-    /// The ledger's number among the tables.
+    /// Returns the table index of the ledger.
     pub(crate) const fn ledger(self) -> usize {
         self.plan.tables.len()
     }
 
-    /// How a table is created.
+    /// Returns the CREATE statement of a table.
     pub(crate) fn create_table(self, table: &TablePlan, read_repair: &str) -> String {
         let (key, order) = match (table.clustered, table.descending) {
             (false, _) => ("pk int PRIMARY KEY", ""),
@@ -160,7 +161,7 @@ impl<'a> Statements<'a> {
         })
     }
 
-    /// Writes values: one of the columns, or both. `fresh` gives values that no other write has.
+    /// Returns a write of one or both columns. `fresh` supplies unique values.
     pub(crate) fn put(self, rng: &mut Rng, mut fresh: impl FnMut() -> i64) -> Option<Modification> {
         let place = self.place(rng)?;
         let both = rng.chance(0.4);
@@ -207,7 +208,7 @@ impl<'a> Statements<'a> {
         })
     }
 
-    /// Deletes a cell, a row, a range of rows or a partition.
+    /// Returns a DELETE of a cell, a row, a range of rows or a partition.
     pub(crate) fn delete(self, rng: &mut Rng) -> Option<Modification> {
         let place = self.place(rng)?;
         let name = &place.table.name;
@@ -246,7 +247,7 @@ impl<'a> Statements<'a> {
         })
     }
 
-    /// The cells of some rows of a partition.
+    /// Returns the cells of the rows `from` to `to` of a partition.
     fn cells_of(place: Place<'_>, from: i64, to: i64) -> Vec<Register> {
         let (from, to) = if place.table.clustered {
             (from, to)
@@ -261,7 +262,7 @@ impl<'a> Statements<'a> {
             .collect()
     }
 
-    /// Reads a row, a slice, a partition or a whole table.
+    /// Returns a SELECT of a row, a slice, a partition or a whole table.
     pub(crate) fn select(self, rng: &mut Rng) -> Option<Selection> {
         let place = self.place(rng)?;
         let last = self.plan.rows - 1;
@@ -300,7 +301,7 @@ impl<'a> Statements<'a> {
         })
     }
 
-    /// Reads everything of a table.
+    /// Returns a SELECT of a whole table.
     pub(crate) fn select_all(self, number: usize) -> Option<Selection> {
         let table = self.plan.tables.get(number)?;
         let cells = (0..self.plan.partitions).flat_map(|partition| {

@@ -1,4 +1,4 @@
-//! Nodes that come late, leave, die for good and are replaced, and operators who take movements back.
+//! The topology workload: nodes join, leave, die and are replaced, and operators abort movements.
 
 use crate::cluster::Cluster;
 use crate::executor::Group;
@@ -18,15 +18,15 @@ use std::time::Duration;
 
 /// The mean time between changes.
 const PAUSE_MICROS: f64 = 1_500_000.0;
-/// How often the metadata log is looked at for entries of movements, and how many of them somebody is struck at.
+/// The interval at which the movement is polled, and the probability of a fault when it has advanced.
 const LOOK_INTERVAL: Duration = Duration::from_millis(30);
 const STRIKE_CHANCE: f64 = 0.2;
-/// And in how many of the rounds that lead to an entry.
+/// The probability of a fault when a node starts a Paxos round of the metadata log.
 const PROPOSER_CHANCE: f64 = 0.03;
-/// Until a node that is dead is thought so.
+/// The time for the other nodes to mark a dead node down.
 const MOURNING: Duration = Duration::from_secs(5);
 
-/// Changes who is there until `stopped`; then sees to it that nobody is missed who is dead.
+/// Changes the topology until `stopped`, and then removes any dead node that is still a member.
 pub(crate) async fn change_topology(cluster: Cluster, stopped: Arc<Mutex<bool>>) {
     let plan = cluster.plan();
     let mut rng = Rng::stream(plan.seed, "topology", 0);
@@ -54,8 +54,8 @@ pub(crate) async fn change_topology(cluster: Cluster, stopped: Arc<Mutex<bool>>)
                     take_out(&cluster, asked, node, false).await;
                 });
             }
-            // Whoever founds the cluster must be there when a seed is asked for it.
-            // With a disaster, two replicas would be lost.
+            // Seeds must stay alive, so that new nodes can find the cluster. In a run with a disaster, two
+            // replicas would be lost.
             4 if dead.is_none()
                 && plan.disaster.is_none()
                 && plan.datacenters == 1
@@ -65,7 +65,7 @@ pub(crate) async fn change_topology(cluster: Cluster, stopped: Arc<Mutex<bool>>)
             {
                 cluster.die(node);
                 dead = Some(node);
-                // It must stand in the same rack.
+                // The replacement must be in the same rack.
                 let is_like_it = |next: &NodeIndex| next % 2 == node % 2;
                 if let Some(next) = late.clone().next().filter(is_like_it) {
                     late.next();
@@ -87,13 +87,13 @@ pub(crate) async fn change_topology(cluster: Cluster, stopped: Arc<Mutex<bool>>)
         let asked = rng.index(plan.nodes);
         let known = cluster.newest_metadata();
         let is_moving = known.is_some_and(|metadata| metadata.movement.is_some());
-        // What moves may wait for the dead one: that ends by itself.
+        // A movement may be waiting for the dead node. That wait times out by itself.
         if !is_moving {
             take_out(&cluster, asked, node, true).await;
         }
         executor.sleep(MOURNING).await;
     }
-    // There may be fewer nodes than there are to be replicas.
+    // The replication factor may now exceed the number of nodes.
     let text = format!("ALTER KEYSPACE ks WITH {}", replication(2));
     while dead.is_some() {
         let members = cluster.members();
@@ -106,8 +106,9 @@ pub(crate) async fn change_topology(cluster: Cluster, stopped: Arc<Mutex<bool>>)
     }
 }
 
-/// Strikes just before the metadata log gets an entry, mostly whoever proposes it; and after one with which a movement begins, goes
-/// on or ends, mostly those who have something to do in it. Until `stopped`.
+/// Injects faults at the critical moments of movements, until `stopped`. Just before a metadata log entry, it
+/// usually hits the proposer. After an entry that starts, advances or ends a movement, it usually hits a node
+/// that the movement waits for.
 pub(crate) async fn strike_movers(cluster: Cluster, stopped: Arc<Mutex<bool>>) {
     let mut rng = Rng::stream(cluster.plan().seed, "strikes", 0);
     let executor = cluster.executor();
@@ -143,7 +144,7 @@ pub(crate) async fn strike_movers(cluster: Cluster, stopped: Arc<Mutex<bool>>) {
             executor.sleep(lasts).await;
             cluster.start(node, false);
         } else {
-            // It goes on with what it knew.
+            // Cut only the incoming links, so that the node continues with outdated metadata.
             let others = cluster.indices().filter(|other| *other != node);
             let links: Vec<_> = others.map(|other| (other, node)).collect();
             for (from, to) in &links {
@@ -157,7 +158,7 @@ pub(crate) async fn strike_movers(cluster: Cluster, stopped: Arc<Mutex<bool>>) {
     }
 }
 
-/// Has a node leave.
+/// Asks the node `asked` to decommission `node`, or to remove it if it is dead.
 async fn take_out(cluster: &Cluster, asked: NodeIndex, node: NodeIndex, is_dead: bool) {
     let host = cluster.host(node);
     let change = LayoutChange::TakeOut {
@@ -175,7 +176,7 @@ async fn change_layout(cluster: &Cluster, asked: NodeIndex, change: LayoutChange
     executor.note(format_args!("{wanted}: {answer:?}"));
 }
 
-/// Whether the others know the node.
+/// Returns true if the node is in the newest metadata.
 fn is_known(cluster: &Cluster, node: NodeIndex) -> bool {
     let metadata = cluster.newest_metadata();
     metadata.is_some_and(|metadata| metadata.nodes.contains_key(&cluster.host(node)))

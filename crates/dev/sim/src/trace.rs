@@ -1,13 +1,13 @@
-//! What happened, as one number: a rolling hash over (time, event). Two runs of one seed that differ
-//! anywhere end with different hashes.
+//! The trace of a run: a rolling hash over (time, event). Two runs of one seed that differ anywhere end with
+//! different hashes.
 
 use std::fmt;
 use std::fmt::Write as _;
 
-/// Where the lines of a trace go.
+/// A callback that receives the lines of a trace.
 pub type TraceSink = Box<dyn FnMut(&str) + Send>;
 
-/// The rolling hash, and the lines when somebody wants them.
+/// The rolling hash, with an optional sink for the lines.
 #[derive(Default)]
 pub struct Trace {
     hash: u64,
@@ -22,7 +22,7 @@ impl fmt::Debug for Trace {
 }
 
 impl Trace {
-    /// An empty trace.
+    /// Returns an empty trace.
     pub fn new(sink: Option<TraceSink>) -> Self {
         Self {
             hash: 0xcbf2_9ce4_8422_2325,
@@ -31,17 +31,17 @@ impl Trace {
         }
     }
 
-    /// The hash of everything so far.
+    /// Returns the hash of all events so far.
     pub const fn hash(&self) -> u64 {
         self.hash
     }
 
-    /// Events so far, silent ones left out.
+    /// Returns the number of events so far, not counting calls of `mix`.
     pub const fn events(&self) -> u64 {
         self.events
     }
 
-    /// Notes an event.
+    /// Records an event in the trace.
     pub fn note(&mut self, now_micros: u64, event: fmt::Arguments<'_>) {
         self.events += 1;
         self.mix(now_micros);
@@ -59,14 +59,14 @@ impl Trace {
         }
     }
 
-    /// Notes a number without a line for it.
+    /// Adds a number to the hash without emitting a line.
     pub const fn mix(&mut self, number: u64) {
         self.hash = (self.hash ^ number).wrapping_mul(0x0000_0100_0000_01b3);
         self.hash ^= self.hash >> 29;
     }
 }
 
-/// FNV-1a over what is written.
+/// A writer that updates an FNV-1a hash.
 struct Hashed<'a>(&'a mut u64);
 
 impl fmt::Write for Hashed<'_> {
@@ -76,7 +76,7 @@ impl fmt::Write for Hashed<'_> {
     }
 }
 
-/// FNV-1a, going on from `hash`.
+/// Continues the FNV-1a hash `hash` over `bytes`.
 pub fn hash_bytes(mut hash: u64, bytes: &[u8]) -> u64 {
     for byte in bytes {
         hash = (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3);
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn the_hash_knows_time_text_and_order_but_not_who_listens() {
+    fn hash_depends_on_time_text_and_order_but_not_on_the_sink() {
         let base = hash_of(&[(1, "a"), (2, "b")], None);
         assert_eq!(base, hash_of(&[(1, "a"), (2, "b")], Some(Box::new(|_| {}))));
         assert_ne!(base, hash_of(&[(2, "b"), (1, "a")], None));

@@ -1,5 +1,5 @@
-//! Clients: they ask random nodes for random things, one after the other, and write down what they
-//! asked and what they got.
+//! The client workload. Each client sends random requests to random nodes, one at a time, and records them
+//! with their results in the history.
 
 pub(crate) mod counting;
 pub(crate) mod deciding;
@@ -45,7 +45,7 @@ use std::sync::Arc;
 use std::sync::Mutex;
 use std::time::Duration;
 
-/// How long a client waits for a node.
+/// The client's timeout for a request.
 const PATIENCE: Duration = Duration::from_secs(6);
 
 type Answer = Result<Result<Response, RequestError>, NoAnswer>;
@@ -56,13 +56,13 @@ pub(crate) struct Client {
     number: u64,
     rng: Rng,
     values: u64,
-    /// Rows it put into the ledger and did not delete.
+    /// The ledger rows that this client has inserted and not deleted.
     ledger: Vec<i64>,
     stopped: Arc<Mutex<bool>>,
 }
 
 impl Client {
-    /// Client number `number` of a world; it works until `stopped`.
+    /// Returns the client with the given number. It runs until `stopped` is set.
     pub(crate) fn new(cluster: Cluster, number: u64, stopped: Arc<Mutex<bool>>) -> Self {
         let rng = Rng::stream(cluster.plan().seed, "client", number);
         Self {
@@ -75,7 +75,7 @@ impl Client {
         }
     }
 
-    /// Asks and asks.
+    /// Sends random requests until the client is stopped.
     pub(crate) async fn work(mut self) {
         let mean = self.cluster.plan().think_time.as_micros() as f64;
         while !*lock(&self.stopped) {
@@ -170,7 +170,7 @@ impl Client {
         let (number, values) = (self.number, &mut self.values);
         let mut fresh = || {
             *values += 1;
-            // Positive, so that greater values are greater bytes too.
+            // Values are positive, so that their numeric order equals their byte order.
             (*values << 8 | number) as i64
         };
         let deletes = self.rng.chance(plan.delete_share);
@@ -189,7 +189,8 @@ impl Client {
         statements.put(&mut self.rng, fresh)
     }
 
-    /// A clock as far off as the nodes' are. Coarse at times, so that timestamps collide.
+    /// Returns a client timestamp with as much error as the nodes' clocks. It is sometimes rounded, so that
+    /// timestamps collide.
     fn client_clock(&mut self) -> i64 {
         let error = CLOCK_ERROR_MAX.as_micros() as u64;
         let wall = WALL_BEGIN_MICROS + self.now() as i64 - error as i64;
@@ -201,8 +202,8 @@ impl Client {
         }
     }
 
-    /// What is known of the timestamp that a coordinator will give: its clock is not further behind
-    /// than clocks may be, and it may come to the request late.
+    /// Returns the bounds of a timestamp that the coordinator assigns. Its clock is behind by at most the
+    /// maximum error, and it may handle the request arbitrarily late.
     fn unknown_stamp(&self) -> Stamp {
         let behind = CLOCK_ERROR_MAX.as_micros() as i64;
         Stamp {
@@ -219,7 +220,7 @@ impl Client {
             return;
         };
         history.errors += u64::from(matches!(answer, Ok(Err(_))));
-        // Of several mutations some may have been sent.
+        // After an error, some of a batch's mutations may still have been sent.
         if !(several && matches!(answer, Ok(Err(_)))) {
             write.outcome = outcome_of(answer, now);
         }
@@ -271,7 +272,7 @@ impl Client {
         }
     }
 
-    /// Reads page after page, each from another node.
+    /// Reads all pages of a query, each through a random node.
     async fn read_pages(
         &mut self,
         selection: Selection,
@@ -320,7 +321,7 @@ impl Client {
         self.cluster.request(node, patience, asked).await
     }
 
-    /// Most clients wait; some hang up in the middle.
+    /// Returns the client's timeout. It is sometimes very short, to simulate a disconnect during the request.
     fn patience(&mut self) -> Duration {
         if self.rng.chance(self.cluster.plan().hang_up_share) {
             Duration::from_micros(self.rng.log_uniform(100.0, 1_000_000.0) as u64)
@@ -355,7 +356,7 @@ impl Client {
     }
 }
 
-/// Runs a statement on a node, prepared there first or not.
+/// Executes a statement on a node, optionally preparing it there first.
 pub(crate) async fn execute(
     node: Node<SimWorld>,
     prepared: bool,
@@ -377,7 +378,7 @@ pub(crate) async fn execute(
     node.execute(request).await
 }
 
-/// Reads a whole table from all that is left, through a node that is up: what is there in the end.
+/// Performs a final read of a whole table from all remaining replicas, through a running node.
 pub(crate) async fn read_finally(
     cluster: &Cluster,
     node: NodeIndex,
@@ -412,7 +413,7 @@ pub(crate) async fn read_finally(
     Ok(())
 }
 
-/// How a write of one mutation ended, `now`.
+/// Returns the outcome of a single-mutation write that completed at `now`.
 fn outcome_of(answer: &Answer, now: u64) -> WriteOutcome {
     match answer {
         Ok(Ok(_)) => WriteOutcome::Acknowledged(now),
@@ -422,7 +423,7 @@ fn outcome_of(answer: &Answer, now: u64) -> WriteOutcome {
     }
 }
 
-/// Whether the node did nothing at all.
+/// Returns true if the error means that the request had no effect.
 const fn is_refusal(error: &RequestError) -> bool {
     match error {
         RequestError::Unavailable { .. }
@@ -448,7 +449,7 @@ const fn is_refusal(error: &RequestError) -> bool {
     }
 }
 
-/// What came of a request, in a word or two.
+/// Returns a short description of a response, for the trace.
 pub(crate) fn summary(answer: &Answer) -> String {
     match answer {
         Ok(Ok(_)) => "ok".to_owned(),
@@ -457,7 +458,7 @@ pub(crate) fn summary(answer: &Answer) -> String {
     }
 }
 
-/// Whether the receipt speaks of a read repair.
+/// Returns true if the receipt reports a read repair.
 fn has_repaired(answer: &Answer) -> bool {
     let Ok(Ok(response)) = answer else {
         return false;
@@ -480,7 +481,7 @@ fn rows_of(answer: Answer) -> Result<ResultSet, String> {
     }
 }
 
-/// What the rows of an answer show in each cell that was asked for.
+/// Returns the value that `rows` contain for each requested cell.
 fn show(
     selection: &Selection,
     plan: &Plan,

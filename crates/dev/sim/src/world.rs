@@ -1,4 +1,4 @@
-//! One life of a node, as its drivers see it: the `World` of the simulator.
+//! The simulator's implementation of `World`: the clocks, network and storage of one incarnation of a node.
 
 use crate::disk::Disk;
 use crate::engine::SimEngine;
@@ -23,13 +23,13 @@ use std::sync::atomic::AtomicI64;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// What the wall clocks show when a world begins, microseconds since 1970.
+/// The true time at the start of a run, in microseconds since 1970.
 pub const WALL_BEGIN_MICROS: i64 = 1_750_000_000_000_000;
 
-/// No wall clock is further from the true time than this.
+/// The maximum difference between a wall clock and the true time.
 pub const CLOCK_ERROR_MAX: Duration = Duration::from_millis(100);
 
-/// A node's wall clock: how far off, and how fast it runs away.
+/// A node's wall clock, with an offset and a drift.
 #[derive(Debug, Default)]
 pub struct WallClock {
     offset_micros: AtomicI64,
@@ -39,7 +39,7 @@ pub struct WallClock {
 }
 
 impl WallClock {
-    /// Sets both; jumps when it was set before.
+    /// Sets the offset and the drift. The clock jumps if they change.
     pub fn set(&self, offset_micros: i64, drift_per_million: i64) {
         self.offset_micros.store(offset_micros, Ordering::Relaxed);
         self.drift_per_million
@@ -56,7 +56,7 @@ impl WallClock {
         self.ahead_micros.load(Ordering::Relaxed) != 0
     }
 
-    /// What it shows at a true time.
+    /// Returns the clock's reading at the given virtual time.
     pub fn read(&self, now_micros: u64) -> i64 {
         let now = i64::try_from(now_micros).unwrap_or(i64::MAX);
         let drift = now / 1_000_000 * self.drift_per_million.load(Ordering::Relaxed);
@@ -69,11 +69,11 @@ impl WallClock {
     }
 }
 
-/// One life of a node. A clone is a handle to the same.
+/// The environment of one incarnation of a node. Clones share the same state.
 #[derive(Clone)]
 pub struct SimWorld(Arc<Life>);
 
-/// What a life is made of.
+/// The components of one incarnation.
 pub(crate) struct Life {
     pub(crate) executor: Executor,
     pub(crate) group: Group,

@@ -1,4 +1,4 @@
-//! Whole clusters under faults, seed after seed, and the simulator's own promises.
+//! Runs simulated clusters under faults for many seeds, and tests the simulator itself.
 
 use clap::ValueEnum;
 use quorate_sim::Report;
@@ -15,15 +15,15 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering;
 use std::thread;
 
-/// Seeds that the fast tier runs.
+/// The number of seeds in the fast tier.
 const SEEDS: u64 = 50;
-/// Seeds that both tiers run together.
+/// The number of seeds in both tiers together.
 const RELEASE_SEEDS: u64 = 200;
 /// One of the seeds below this must catch each injected bug.
 const SEARCHED_SEEDS: u64 = 200;
-/// Seeds of each drill: they change how long things take, not what happens.
+/// The number of seeds for each scripted scenario. They vary the timing, not the sequence of events.
 const DRILL_SEEDS: u64 = 3;
-/// Seeds side by side.
+/// The number of seeds that run in parallel.
 const THREADS: usize = 2;
 /// The futures of a whole cluster are polled on one stack.
 const STACK_BYTES: usize = 16 << 20;
@@ -33,7 +33,8 @@ fn first_seed() -> u64 {
     env::var("QUORATE_SEED").map_or(0, |seed| seed.parse().expect("QUORATE_SEED is a number"))
 }
 
-/// Runs seeds on a few threads until one fails; returns the failures that were found, in words.
+/// Runs seeds on several threads and returns the failure reports. With `stop_at_first`, stops after a
+/// failure.
 fn run_seeds(seeds: Range<u64>, planted: Option<PlantedBug>, stop_at_first: bool) -> Vec<String> {
     let next = AtomicU64::new(seeds.start);
     let failures = Mutex::new(Vec::new());
@@ -85,7 +86,7 @@ fn check_guarantees(offsets: Range<u64>) {
 }
 
 #[test]
-fn the_same_seed_is_the_same_run() {
+fn same_seed_produces_the_same_trace() {
     let run = |seed| -> Report { run_seed(seed, None, None) };
     for seed in 0..8 {
         let (one, other) = (run(seed), run(seed));
@@ -96,7 +97,7 @@ fn the_same_seed_is_the_same_run() {
 }
 
 #[test]
-fn the_world_is_rough_enough_to_mean_something() {
+fn runs_exercise_errors_hints_and_read_repair() {
     let reports: Vec<Report> = (0..20).map(|seed| run_seed(seed, None, None)).collect();
     let sum = |of: fn(&Report) -> u64| reports.iter().map(of).sum::<u64>();
     assert!(
@@ -145,7 +146,7 @@ fn planted_bugs_are_caught() {
 }
 
 #[test]
-fn no_drill_loses_or_revives_a_row() {
+fn no_drill_loses_or_resurrects_a_row() {
     let mut failures = Vec::new();
     for drill in Drill::value_variants() {
         let played = (0..DRILL_SEEDS).map(|seed| (drill, seed, run_drill(*drill, seed, None)));
@@ -155,7 +156,7 @@ fn no_drill_loses_or_revives_a_row() {
 }
 
 #[test]
-fn each_drill_does_when_its_rule_is_left_out() {
+fn each_drill_detects_its_injected_bug() {
     let mut unnoticed = Vec::new();
     for bug in PlantedBug::value_variants() {
         if let Some(drill) = Drill::against(*bug) {

@@ -1,5 +1,5 @@
-//! A counter shows every increment that was acknowledged, and none twice: what was acknowledged ≤ its value ≤
-//! what may have been counted. (Invariants of the node's counters.)
+//! Checks that a counter includes every acknowledged increment and counts none twice: acknowledged sum ≤
+//! value ≤ sum of all increments that may have been applied.
 
 use super::Violation;
 use crate::history::History;
@@ -7,7 +7,7 @@ use crate::history::Read;
 use crate::history::Register;
 use crate::history::WriteOutcome;
 
-/// Judges every read of a counter. Increments are positive.
+/// Checks every counter read. All increments are positive.
 pub fn check(history: &History) -> Vec<Violation> {
     let mut violations = Vec::new();
     for read in &history.counted {
@@ -28,7 +28,7 @@ pub fn check(history: &History) -> Vec<Violation> {
     violations
 }
 
-/// What a read of a counter must show at least, and at most.
+/// Returns the minimum and maximum value that a read of a counter may return.
 fn bounds(history: &History, read: &Read, counter: Register) -> (i64, i64) {
     let (mut least, mut most) = (0, 0);
     for increment in &history.increments {
@@ -67,13 +67,13 @@ mod tests {
     }
 
     #[test]
-    fn a_sum_lies_between_what_was_acknowledged_and_what_may_be() {
+    fn counter_lies_between_acknowledged_and_possible_sum() {
         assert_eq!([5, 6].map(verdict), [0, 0]);
         assert_eq!([0, 4, 7, 10, 12].map(verdict), [1; 5]);
     }
 
     #[test]
-    fn a_replica_that_was_not_asked_may_have_it_alone() {
+    fn quorum_read_may_miss_an_increment_at_one() {
         let mut history = sample();
         let one = quorate_types::ConsistencyLevel::One;
         history.increments = vec![put(5, 1, 0).at_level(one).acknowledged(3)];

@@ -1,8 +1,8 @@
-//! Conditional requests and serial reads happen one after the other: there is an order that agrees with time and in which
-//! each of them is answered as it was.
+//! Checks that lightweight transactions (LWTs) and serial reads are linearizable: some sequential order
+//! respects real time and explains every response.
 //!
-//! Wing and Gong's search, with Lowe's memory of what was tried (Lowe: Testing for linearizability, 2017). A request whose
-//! outcome is unknown may have happened at any time since it was sent, or never.
+//! This is Wing and Gong's search with Lowe's memoization (Lowe: Testing for linearizability, 2017). A
+//! request with an unknown outcome may have taken effect at any time since it was sent, or never.
 
 use super::Violation;
 use crate::history::Decision;
@@ -11,19 +11,19 @@ use crate::history::Partition;
 use crate::history::Verdict;
 use std::collections::BTreeSet;
 
-/// Situations after which the search gives up.
+/// The number of search states after which the search gives up.
 const SITUATIONS_MAX: usize = 1_000_000;
 
-/// What a search found.
+/// The result of a search.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Found {
     Order,
     None,
-    /// There are too many.
+    /// There are too many requests or states to search.
     Undecided,
 }
 
-/// Judges partition by partition.
+/// Checks each partition separately.
 pub fn check(history: &History) -> Vec<Violation> {
     let mut violations = Vec::new();
     for (partition, decisions) in &history.decisions {
@@ -72,7 +72,7 @@ fn search(partition: i64, decisions: &[Decision]) -> Found {
             let all = decisions.iter().enumerate();
             all.filter(|(index, _)| done & 1 << index == 0)
         };
-        // Whatever began after somebody had his answer comes after him.
+        // A request that began after another one completed must be ordered after it.
         let first_answer = open().filter_map(|(_, one)| one.completed).min();
         for (index, decision) in open() {
             if first_answer.is_some_and(|at| decision.invoked > at) {
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn an_order_is_found_if_there_is_one() {
+    fn linearizable_history_is_accepted() {
         let replace = Deed::Replace {
             row: 0,
             old: 7,

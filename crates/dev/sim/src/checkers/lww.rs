@@ -1,4 +1,4 @@
-//! The writes of each cell, and which version of it wins: last write wins, per cell.
+//! The last-write-wins model: indexes writes by cell, and determines which version of a cell wins.
 
 use crate::history::History;
 use crate::history::Read;
@@ -9,7 +9,7 @@ use crate::history::WriteOutcome;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-/// A version of a cell, in the order in which versions win.
+/// A version of a cell. The greater version wins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Version {
     pub(super) timestamp: i64,
@@ -32,7 +32,7 @@ impl From<Seen> for Version {
     }
 }
 
-/// All writes, by cell.
+/// All writes of a history, indexed by cell.
 #[derive(Debug)]
 pub struct Timeline<'a> {
     history: &'a History,
@@ -40,7 +40,7 @@ pub struct Timeline<'a> {
 }
 
 impl<'a> Timeline<'a> {
-    /// Sorts a history's writes by cell.
+    /// Indexes a history's writes by cell.
     pub fn of(history: &'a History) -> Self {
         let mut cells: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for write in &history.writes {
@@ -55,7 +55,7 @@ impl<'a> Timeline<'a> {
         self.cells.get(&register).into_iter().flatten().copied()
     }
 
-    /// The write of this value, when there was one that was not refused.
+    /// Returns the write of `value`, unless there is none or it was rejected.
     pub(super) fn writer_of(&self, register: Register, value: i64) -> Option<&'a Write> {
         self.writes(register)
             .filter(|(write, _)| write.outcome != WriteOutcome::Refused)
@@ -63,8 +63,8 @@ impl<'a> Timeline<'a> {
             .map(|(write, _)| write)
     }
 
-    /// The greatest version that was acknowledged before `read` began, by enough replicas that the
-    /// read must have met one of them.
+    /// Returns the minimum version that `read` must see: the greatest one that was acknowledged before the
+    /// read began, by enough replicas to overlap with the read's.
     pub(super) fn floor(&self, register: Register, read: &Read) -> Option<Version> {
         self.writes(register)
             .filter(|(write, _)| {
@@ -79,13 +79,13 @@ impl<'a> Timeline<'a> {
             .max()
     }
 
-    /// The [`floor`](Self::floor), unless it is a deletion.
+    /// Returns the [`floor`](Self::floor), unless it is a deletion.
     pub(super) fn value_floor(&self, register: Register, read: &Read) -> Option<Version> {
         let floor = self.floor(register, read)?;
         (floor.state != State::Deleted).then_some(floor)
     }
 
-    /// Whether a read must find a value in a cell, and whichever of those that may have won lies in the range.
+    /// Returns true if a read must find a value in a cell, and every value that may have won lies in `range`.
     pub(super) fn must_lie_in(
         &self,
         register: Register,
@@ -102,7 +102,7 @@ impl<'a> Timeline<'a> {
         })
     }
 
-    /// Whether a deletion that began before `before` may be newer than `version`.
+    /// Returns true if `version` is a deletion, or a deletion that began by `before` may supersede it.
     pub(super) fn may_be_deleted(&self, register: Register, version: Version, before: u64) -> bool {
         version.state == State::Deleted
             || self.writes(register).any(|(write, value)| {

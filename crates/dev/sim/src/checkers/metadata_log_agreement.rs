@@ -1,12 +1,12 @@
-//! The metadata log is one log: the state at an epoch is the same bytes on every node, and no node's
-//! epoch goes back, restarts included. (Design, section 5; invariants ML1 and ML2.)
+//! Checks that all nodes have the same metadata log (invariants ML1 and ML2). The state at an epoch is
+//! byte-identical on every node, and no node's epoch decreases, even across restarts.
 
 use super::Violation;
 use crate::history::MetadataSeen;
 use quorate_types::HostId;
 use std::collections::BTreeMap;
 
-/// Judges what was seen of the nodes' metadata, in order of time.
+/// Checks the observed metadata states, which must be in chronological order.
 pub fn check(metadata: &[MetadataSeen]) -> Vec<Violation> {
     let mut first_seen: BTreeMap<u64, &MetadataSeen> = BTreeMap::new();
     let mut latest: BTreeMap<HostId, u64> = BTreeMap::new();

@@ -1,6 +1,6 @@
-//! What a quorum read has shown, later quorum reads show too, or something that wins over it: also
-//! when the write was never acknowledged. (Blocking read repair; semantics 4.5, invariant CR4 of the
-//! coordinator's read.)
+//! Checks that quorum reads are monotonic. Once a quorum read has returned a version, later quorum reads
+//! return it or a newer one, even if its write was never acknowledged. Blocking read repair provides this
+//! (invariant CR4 of the coordinator's read).
 
 use super::Violation;
 use super::lww::State;
@@ -12,7 +12,7 @@ use crate::history::Read;
 use crate::history::Register;
 use std::collections::BTreeMap;
 
-/// Judges each pair of quorum reads of which one ended before the other began.
+/// Checks each pair of quorum reads in which one completed before the other began.
 pub fn check(history: &History, timeline: &Timeline<'_>) -> Vec<Violation> {
     let quorum = history.replication_factor / 2 + 1;
     let mut reads: Vec<&Read> = history
@@ -51,8 +51,8 @@ pub fn check(history: &History, timeline: &Timeline<'_>) -> Vec<Violation> {
     violations
 }
 
-/// The version that a read certainly met in each cell. A cell that must have had a value and had
-/// none was met deleted.
+/// Returns the version that a read certainly observed in each cell. An empty cell that must have had a value
+/// counts as an observed deletion.
 fn versions_shown(read: &Read, timeline: &Timeline<'_>) -> Vec<(Register, Version)> {
     let version = |register: Register, seen: Option<_>| match seen {
         Some(seen) => Some(Version::from(seen)),
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_seen_before_a_replica_lost_its_log_need_not_be_in_the_next_quorum() {
+    fn unfenced_log_loss_excuses_a_non_monotonic_quorum_read() {
         let mut history = sample();
         history.writes.push(put(7, 10, 5));
         history.reads.push(quorum_read(20, 30, Some((7, 5))));
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn newer_values_are_progress() {
+    fn newer_values_are_accepted() {
         let mut history = sample();
         history.writes.push(put(7, 10, 5));
         history.writes.push(put(8, 10, 6));

@@ -1,5 +1,5 @@
-//! A write is acknowledged when as many replicas hold it as its level says, not before, and each of them
-//! counts once. (Block-for: semantics 3.1; invariants of the coordinator's write.)
+//! Checks that a write is acknowledged only after as many distinct replicas have stored it as its consistency
+//! level requires.
 
 use super::Violation;
 use crate::history::History;
@@ -9,8 +9,8 @@ use quorate_types::ConsistencyLevel;
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 
-/// Judges every write that was acknowledged, partition by partition, by what the replicas had stored
-/// when the client heard of it.
+/// Checks each partition of every acknowledged write against the replicas that had stored it at the time of
+/// the acknowledgement.
 pub fn check(history: &History) -> Vec<Violation> {
     let mut copies: BTreeMap<(i64, i64), Vec<&Stored>> = BTreeMap::new();
     for stored in &history.stored {
@@ -26,7 +26,7 @@ pub fn check(history: &History) -> Vec<Violation> {
             continue;
         };
         let needed = if history.moves {
-            // However few replicas there may have been.
+            // The replication factor may have changed, so require only one replica.
             u32::from(write.level != ConsistencyLevel::Any)
         } else {
             history.replicas_at(write.level)
@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_not_acknowledged_or_only_hinted_needs_no_replica() {
+    fn unacknowledged_and_hinted_writes_need_no_replica() {
         let mut history = sample();
         history.writes.push(put(7, 10, 5));
         let hinted = put(7, 10, 5).at_level(ConsistencyLevel::Any);

@@ -1,10 +1,11 @@
-//! A read by indexes misses no row whose acknowledged cells fulfil its conditions, on whatever replicas each of them lies.
+//! Checks that an index query misses no row whose acknowledged cells match its conditions, even if those
+//! cells are on different replicas.
 
 use super::Violation;
 use super::lww::Timeline;
 use crate::history::History;
 
-/// Judges every search.
+/// Checks every index query.
 pub fn check(history: &History, timeline: &Timeline<'_>) -> Vec<Violation> {
     let mut violations = Vec::new();
     for search in &history.searches {
@@ -33,7 +34,7 @@ mod tests {
     use crate::checkers::samples::*;
 
     #[test]
-    fn a_row_is_missed_only_when_all_that_may_have_won_fits() {
+    fn missing_row_is_flagged_only_if_every_possible_winner_matches() {
         let verdict = |later| {
             let mut history = sample();
             history.writes = vec![put(7, 10, 5).acknowledged(20), later];

@@ -1,11 +1,11 @@
-//! A value that is read was written: by a request that had begun and was not refused, to that cell,
-//! with that timestamp. (Reconciliation only ever chooses among versions; semantics 1.2.)
+//! Checks that every value that is read was written to that cell, with that timestamp, by a request that had
+//! begun and was not rejected. Reconciliation only chooses among existing versions.
 
 use super::Violation;
 use super::lww::Timeline;
 use crate::history::History;
 
-/// Judges every read, whatever its level.
+/// Checks every read, at any consistency level.
 pub fn check(history: &History, timeline: &Timeline<'_>) -> Vec<Violation> {
     let mut violations = Vec::new();
     for read in &history.reads {
@@ -40,7 +40,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_nobody_wrote_or_that_was_refused_is_flagged() {
+    fn unwritten_or_rejected_value_is_flagged() {
         let mut history = sample();
         history.writes.push(put(7, 10, 5).acknowledged(20));
         history.reads.push(quorum_read(30, 40, Some((7, 5))));

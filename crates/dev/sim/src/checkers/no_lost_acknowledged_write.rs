@@ -1,12 +1,12 @@
-//! What was acknowledged, at whatever level, is there when everything has healed: the final reads, at
-//! ALL, show it or something that wins over it. (Design, idea 6: nothing acknowledged is lost.)
+//! Checks that no acknowledged write is lost, at any consistency level. After all faults have healed, the
+//! final reads at ALL must return it or a newer version.
 
 use super::Violation;
 use super::lww::Timeline;
 use super::no_stale_quorum_read::shows_less;
 use crate::history::History;
 
-/// Judges the final reads. Deletions: `no_resurrected_delete`.
+/// Checks the final reads. `no_resurrected_delete` covers deletions.
 pub fn check(history: &History, timeline: &Timeline<'_>) -> Vec<Violation> {
     let reads = history.reads.iter().filter(|read| read.is_final);
     reads

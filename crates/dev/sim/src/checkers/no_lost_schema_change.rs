@@ -1,5 +1,6 @@
-//! Of concurrent CREATE TABLEs of one name one at most succeeds, and what was acknowledged is there
-//! on every node in the end. (One log decides the schema: design, idea 4.)
+//! Checks that at most one of several concurrent CREATE TABLE statements for one name succeeds, and that
+//! every acknowledged schema change eventually reaches every node. The metadata log orders all schema
+//! changes.
 
 use super::Violation;
 use crate::history::History;
@@ -8,7 +9,7 @@ use crate::history::SchemaRequest;
 use crate::history::WriteOutcome;
 use std::collections::BTreeMap;
 
-/// Judges the changes of tables that are created once and dropped at most once.
+/// Checks the tables that are created once and dropped at most once.
 pub fn check(history: &History) -> Vec<Violation> {
     let mut tables: BTreeMap<&str, Vec<&SchemaRequest>> = BTreeMap::new();
     for request in &history.schema {
@@ -81,7 +82,7 @@ mod tests {
     const DONE: WriteOutcome = WriteOutcome::Acknowledged(5);
 
     #[test]
-    fn two_winners_of_one_name_are_flagged() {
+    fn two_successful_creates_of_one_table_are_flagged() {
         let create = || request(SchemaAction::Create, DONE);
         assert_eq!(verdict(vec![create()], &[&["t"]]), 0);
         assert_eq!(verdict(vec![create(), create()], &[&["t"]]), 1);

@@ -1,6 +1,6 @@
-//! What was deleted stays away unless it is written again, however long a replica that missed the
-//! deletion was away: a read that must meet an acknowledged deletion shows nothing that it covers.
-//! (Purging: semantics 1.9.)
+//! Checks that deleted data stays deleted unless it is rewritten, however long a replica that missed the
+//! deletion was down. A read whose replicas overlap with an acknowledged deletion's returns nothing that it
+//! covers.
 
 use super::Violation;
 use super::lww::State;
@@ -8,8 +8,8 @@ use super::lww::Timeline;
 use super::no_stale_quorum_read::shows_less;
 use crate::history::History;
 
-/// Judges every read of cells whose newest acknowledged version is a deletion; the other cells are the
-/// matter of `no_stale_quorum_read` and `no_lost_acknowledged_write`.
+/// Checks every read of cells whose newest acknowledged version is a deletion. `no_stale_quorum_read` and
+/// `no_lost_acknowledged_write` cover the other cells.
 pub fn check(history: &History, timeline: &Timeline<'_>) -> Vec<Violation> {
     let reads = history.reads.iter();
     reads
@@ -52,7 +52,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_that_is_written_again_is_back() {
+    fn rewritten_row_is_not_a_resurrection() {
         let mut history = sample();
         history.writes.push(delete(10, 50).acknowledged(20));
         history.writes.push(put(8, 10, 51));

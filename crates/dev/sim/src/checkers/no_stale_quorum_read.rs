@@ -1,6 +1,5 @@
-//! A read sees every write that was acknowledged before it began, or something that wins over it,
-//! when the replicas that acknowledged and those that were read must overlap: R + W > N (Dynamo,
-//! section 4.5; semantics 3.1).
+//! Checks that a read returns every write that was acknowledged before it began, or a newer version, whenever
+//! the replicas of the write and of the read must overlap: R + W > N (Dynamo, section 4.5).
 
 use super::Violation;
 use super::lww::Timeline;
@@ -9,7 +8,7 @@ use crate::history::History;
 use crate::history::Read;
 use crate::history::Register;
 
-/// Judges every read, against the values it must meet. Deletions: `no_resurrected_delete`.
+/// Checks every read against the values that it must see. `no_resurrected_delete` covers deletions.
 pub fn check(history: &History, timeline: &Timeline<'_>) -> Vec<Violation> {
     let reads = history.reads.iter().filter(|read| !read.is_final);
     reads
@@ -24,7 +23,7 @@ pub fn check(history: &History, timeline: &Timeline<'_>) -> Vec<Violation> {
         .collect()
 }
 
-/// What of a read is older than the floor of its cell, in words.
+/// Describes each cell in which a read returned a version older than the cell's floor.
 pub(super) fn shows_less(
     read: &Read,
     timeline: &Timeline<'_>,
@@ -72,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_that_began_before_the_acknowledgement_or_do_not_overlap_are_free() {
+    fn concurrent_and_non_overlapping_reads_may_be_stale() {
         let mut history = sample();
         history.writes.push(put(7, 10, 5).acknowledged(20));
         let weak = put(8, 10, 6).at_level(ConsistencyLevel::One);
@@ -97,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn the_order_is_that_of_timestamps() {
+    fn versions_are_ordered_by_timestamp() {
         let mut history = sample();
         history.writes.push(put(7, 10, 50).acknowledged(20));
         history.writes.push(put(8, 30, 40).acknowledged(35));

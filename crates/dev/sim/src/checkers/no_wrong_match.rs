@@ -1,9 +1,10 @@
-//! A read by indexes shows no row that does not fulfil its conditions. That what it shows is new enough, the checkers of all reads say.
+//! Checks that an index query returns only rows that match its conditions. The general read checkers verify
+//! that the rows are recent enough.
 
 use super::Violation;
 use crate::history::History;
 
-/// Judges every search.
+/// Checks every index query.
 pub fn check(history: &History) -> Vec<Violation> {
     let mut violations = Vec::new();
     for search in &history.searches {
@@ -26,7 +27,7 @@ mod tests {
     use crate::checkers::samples::*;
 
     #[test]
-    fn a_row_that_does_not_fit_is_flagged() {
+    fn non_matching_row_is_flagged() {
         let verdict = |seen| {
             let mut history = sample();
             history

@@ -1,4 +1,5 @@
-//! Nobody keeps rows of ranges that others replicate: they would be back, as they were, with the range.
+//! Checks that no node keeps rows of ranges that it does not replicate. Such stale rows would reappear if the
+//! node regained the range.
 
 use super::Violation;
 use super::replicas_equal_after_healing::Holdings;
@@ -6,7 +7,7 @@ use super::replicas_equal_after_healing::PartitionName;
 use quorate_types::HostId;
 use std::collections::BTreeMap;
 
-/// Judges what each node holds by whether it replicates that.
+/// Checks that each node is a replica of every partition that it stores.
 pub fn check(
     held: &BTreeMap<HostId, Holdings>,
     replicates: impl Fn(HostId, &PartitionName) -> bool,
@@ -30,7 +31,7 @@ mod tests {
     use uuid::Uuid;
 
     #[test]
-    fn a_partition_that_was_not_cleared_is_noticed() {
+    fn partition_on_a_non_replica_is_flagged() {
         let host = |number| HostId(Uuid::from_u128(number));
         let partition = ("t".to_owned(), vec![1]);
         let holdings = Holdings::from([(partition, Vec::new())]);

@@ -1,5 +1,5 @@
-//! When replicas are told that they were equal, each of them holds whatever any of them held when they began to be compared, as far
-//! as that has not changed since. Only then may a deletion be forgotten.
+//! Checks repair watermarks. When a repair records a watermark, every replica must have all data that any of
+//! them had when the repair began, unless it has changed since. Only then is it safe to purge tombstones.
 
 use super::Violation;
 use crate::network::NodeIndex;
@@ -16,19 +16,19 @@ use std::collections::BTreeSet;
 /// A replica. The index distinguishes a clone from its original.
 pub type Process = (HostId, NodeIndex);
 
-/// A comparison: who does it, of which table, and where its range begins.
+/// Identifies a repair by its coordinator, its table and the start of its range.
 type Comparison = (Process, TableId, i64);
 
-/// What a replica holds of a range.
+/// A replica's data in a token range.
 #[derive(Debug, Clone)]
 pub struct Held {
-    /// The table's last truncation there.
+    /// The epoch of the table's last truncation on this replica.
     pub truncated: Epoch,
     /// The entries.
     pub entries: MemoryTable,
 }
 
-/// What replicas held when they began to be compared.
+/// Snapshots of the replicas' data at the start of each repair, and the violations found so far.
 #[derive(Debug, Default)]
 pub struct Witnesses {
     begun: BTreeMap<Comparison, Begun>,
@@ -43,7 +43,7 @@ struct Begun {
 }
 
 impl Witnesses {
-    /// A comparison begins for some of its replicas, or begins again.
+    /// Records the data of some replicas when a repair starts or restarts.
     pub fn begin(
         &mut self,
         (by, table, range): (Process, TableId, TokenRange),
@@ -58,15 +58,15 @@ impl Witnesses {
         }
     }
 
-    /// Records that `host` has confirmed the result of a comparison.
+    /// Records that `host` has confirmed the result of a repair.
     pub fn end(&mut self, (by, table, range): (Process, TableId, TokenRange), host: Process) {
         if let Some(begun) = self.begun.get_mut(&(by, table, range.start())) {
             begun.confirmed.extend([by, host]);
         }
     }
 
-    /// Exempts a replica that loses data from the comparisons that it has confirmed already. No protocol can prevent
-    /// such a loss; the fence makes up for it.
+    /// Exempts a replica that loses data from the repairs that it has already confirmed. No protocol can
+    /// prevent such a loss; fencing compensates for it.
     pub fn note_loss(&mut self, host: Process) {
         for begun in self
             .begun
@@ -77,7 +77,8 @@ impl Witnesses {
         }
     }
 
-    /// A replica has taken note that they are equal: judges all by what they hold now, as `seen` shows it.
+    /// Checks the current data of all replicas when one of them records the watermark. `seen` returns the
+    /// visible partitions of a table.
     pub fn judge(
         &mut self,
         (by, table, range): (Process, TableId, TokenRange),
@@ -103,7 +104,8 @@ impl Witnesses {
             let now = now.get(other)?;
             let is_same = then.truncated == now.truncated;
             let now = seen(&now.entries);
-            // The others may have forgotten by now what was deleted here meanwhile.
+            // Ignore partitions that have changed here since, because the others may have purged their
+            // deletions.
             let mut still = seen(&then.entries);
             still.retain(|partition| is_same && now.contains(partition));
             Some((*other, then.truncated, still))
@@ -128,7 +130,7 @@ impl Witnesses {
         }
     }
 
-    /// What was found.
+    /// Takes the violations found so far.
     pub fn violations(&mut self) -> Vec<Violation> {
         std::mem::take(&mut self.violations)
     }
@@ -146,7 +148,7 @@ mod tests {
         (HostId(Uuid::from_u128(number)), 0)
     }
 
-    /// Rows of these keys.
+    /// Returns data with one row for each key.
     fn holding(keys: &[&'static str]) -> Held {
         let mut entries = MemoryTable::default();
         for key in keys {
@@ -163,7 +165,7 @@ mod tests {
         }
     }
 
-    /// The keys that a table has, out of `a`, `b` and `c`.
+    /// Returns the partitions of a table among `a`, `b` and `c`.
     fn seen(table: &MemoryTable) -> Vec<PartitionData> {
         let keys = ["a", "b", "c"].into_iter();
         let there = keys.filter(|key| {
@@ -180,7 +182,8 @@ mod tests {
         partitions.collect()
     }
 
-    /// How many violations there are when host 1 held `a`, host 2 `b`, and now they hold these.
+    /// Returns the number of violations if host 1 had `a` and host 2 had `b`, and they now have the given
+    /// keys.
     fn judged(one: &[&'static str], other: &[&'static str], is_over: bool) -> usize {
         let comparison = (host(1), TableId(Uuid::nil()), TokenRange::FULL);
         let mut witnesses = Witnesses::default();
@@ -215,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_that_lacks_what_another_one_held_and_holds_is_noticed() {
+    fn replica_that_lacks_unchanged_data_after_repair_is_flagged() {
         assert_eq!(judged(&["a", "b"], &["a", "b", "c"], true), 0);
         assert_eq!(judged(&["a", "b"], &["b"], true), 1);
         assert_eq!(judged(&["a", "b"], &["b"], false), 0, "nobody said so");

@@ -1,9 +1,9 @@
-//! When faults have stopped, hints are delivered and every row was read at ALL (which repairs), the
-//! replicas of each partition hold the same. (Reconciliation converges: semantics 1.2, invariant M1 of
-//! `quorate_data::reconcile`.)
+//! Checks that replicas converge (invariant M1 of `quorate_data::reconcile`). After faults have stopped,
+//! hints are delivered and every row has been read at ALL (which runs read repair), all replicas of a
+//! partition must be equal.
 //!
-//! What a replica holds is what it would tell a reader: rows under their deletions, and the deletions
-//! that still matter.
+//! Replicas are compared by the data that they would return to a coordinator: rows with their deletions
+//! applied, and the tombstones that are not yet purgeable.
 
 use super::Violation;
 use quorate_data::Entry;
@@ -11,13 +11,13 @@ use quorate_types::HostId;
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 
-/// A partition: its table's name and its key's bytes.
+/// Identifies a partition by its table name and encoded key.
 pub type PartitionName = (String, Vec<u8>);
 
-/// What one replica holds.
+/// The partitions that one replica stores.
 pub type Holdings = BTreeMap<PartitionName, Vec<Entry>>;
 
-/// Compares what the replicas of each partition hold. `placement` says whose replicas matter.
+/// Compares the replicas of each partition. `placement` returns the replicas to compare.
 pub fn check(
     replicas: &BTreeMap<HostId, Holdings>,
     placement: impl Fn(&PartitionName) -> Vec<HostId>,
@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_that_holds_something_else_or_nothing_is_flagged() {
+    fn differing_or_missing_partition_is_flagged() {
         let everybody = |_: &PartitionName| vec![host(1), host(2), host(3)];
         let equal = |number| (host(number), holding(b"a"));
         let replicas = BTreeMap::from([equal(1), equal(2), equal(3)]);

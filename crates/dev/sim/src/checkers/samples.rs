@@ -1,4 +1,4 @@
-//! For the checkers' own tests: short histories of one cell under replication factor 3.
+//! Builders for the checkers' unit tests: short histories of one cell with replication factor 3.
 
 use crate::history::History;
 use crate::history::Read;
@@ -36,12 +36,12 @@ fn write(value: Option<i64>, invoked: u64, timestamp: i64) -> Write {
     }
 }
 
-/// A write of a value that timed out.
+/// Returns a write that timed out.
 pub(super) fn put(value: i64, invoked: u64, timestamp: i64) -> Write {
     write(Some(value), invoked, timestamp)
 }
 
-/// A deletion that timed out.
+/// Returns a deletion that timed out.
 pub(super) fn delete(invoked: u64, timestamp: i64) -> Write {
     write(None, invoked, timestamp)
 }
@@ -85,7 +85,7 @@ pub(super) fn final_read(invoked: u64, completed: u64, seen: Option<(i64, i64)>)
     }
 }
 
-/// The read, of the rows whose first column lies in the range.
+/// Turns a read into an index query for the rows whose first column lies in `wanted`.
 pub(super) const fn search(wanted: RangeInclusive<i64>, read: Read) -> Search {
     Search {
         read,

@@ -1,8 +1,8 @@
-//! A hint that was stored durably reaches its target once both are up and hear one another, however
-//! often the node that keeps it restarts. (Semantics 3.6; invariant E7 of the storage engine's hints.)
+//! Checks that a durably stored hint reaches its target once both nodes are up and connected, however often
+//! the node that stores it restarts (invariant E7 of the storage engine's hints).
 //!
-//! Judged before the final reads, which would repair what a lost hint left undone: merging the hint's
-//! mutation into what the target holds must change nothing that a reader could see.
+//! This check runs before the final reads, whose read repair would hide a lost hint. Merging the hint's
+//! mutation into the target's data must not change any visible result.
 
 use super::Violation;
 use quorate_data::DataReply;
@@ -20,11 +20,11 @@ use quorate_types::NowInSeconds;
 use quorate_types::TableId;
 use std::collections::BTreeMap;
 
-/// A hint as it was stored, and for whom.
+/// A stored hint and its target.
 pub type HintRecord = (HostId, Hint);
 
-/// Judges what was stored against what the nodes hold, and the epoch of each table's last truncation there. Tables that are gone
-/// excuse their hints, so does a later truncation, and a gc_grace that is over by now: later they must not be delivered.
+/// Checks the stored hints against each node's tables and their last truncation epochs. A hint is exempt if
+/// its table was dropped or truncated later, or if it is older than gc_grace and so must not be delivered.
 pub fn check<'a>(
     hints: &[HintRecord],
     now_millis: u64,
@@ -70,7 +70,7 @@ pub fn check<'a>(
     violations
 }
 
-/// What a reader would be told of the mutation's partition; `None` when it cannot be read.
+/// Returns the visible contents of the mutation's partition, or `None` if it cannot be read.
 fn partition_of(table: &MemoryTable, mutation: &Mutation) -> Option<DataReply> {
     let command = ReadCommand {
         choice: None,
@@ -111,7 +111,7 @@ mod tests {
         Mutation::new(id, Epoch(1), Bytes::from_static(b"key"))
     }
 
-    /// Writes the row at a timestamp.
+    /// Returns a mutation that writes the row at `timestamp`.
     fn row(timestamp: i64) -> Mutation {
         let cell = Cell {
             column: ColumnId(1),
@@ -135,14 +135,14 @@ mod tests {
         }
     }
 
-    /// Deletes all rows at a timestamp.
+    /// Returns a mutation that deletes all rows at `timestamp`.
     fn deletion(timestamp: i64) -> Mutation {
         let mut deletion = mutation();
         deletion.insert_range_tombstone(&Slice::everything(), tombstone(timestamp));
         deletion
     }
 
-    /// Made at second 100, for a table whose gc_grace is 50.
+    /// Returns a hint created at second 100, for a table with a gc_grace of 50 seconds.
     fn hint(mutation: &Mutation) -> HintRecord {
         let hint = Hint {
             created_millis: 100_000,
@@ -169,26 +169,26 @@ mod tests {
     }
 
     #[test]
-    fn what_was_overwritten_meanwhile_need_not_be_there() {
+    fn overwritten_hint_is_not_flagged() {
         assert_eq!(verdict(&[row(5)], &[row(7)]), 0);
         assert_eq!(verdict(&[row(5)], &[deletion(7)]), 0);
         assert_eq!(verdict(&[row(9)], &[deletion(7)]), 1);
     }
 
     #[test]
-    fn a_table_that_is_gone_excuses_its_hints() {
+    fn hint_for_a_dropped_table_is_not_flagged() {
         assert_eq!(check(&[hint(&row(5))], 149_000, |_, _| None), []);
     }
 
     #[test]
-    fn a_hint_that_came_to_its_end_may_be_thrown_away() {
+    fn expired_hint_is_not_flagged() {
         let table = MemoryTable::default();
         let held = |_, _| Some((&table, Epoch(1)));
         assert_eq!(check(&[hint(&row(5))], 150_000, held), []);
     }
 
     #[test]
-    fn what_was_truncated_is_not_hinted_for() {
+    fn hint_from_before_a_truncation_is_not_flagged() {
         let table = MemoryTable::default();
         let held = |_, _| Some((&table, Epoch(2)));
         assert_eq!(check(&[hint(&row(5))], 149_000, held), []);

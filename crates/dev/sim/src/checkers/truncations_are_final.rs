@@ -1,4 +1,4 @@
-//! What was there before a TRUNCATE never shows after it, and what is written after it stays.
+//! Checks that rows written before a TRUNCATE never reappear, and that rows written after it are kept.
 
 use super::Violation;
 use crate::history::FilledRow;
@@ -11,15 +11,15 @@ use quorate_types::Epoch;
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 
-/// The time in which a truncation may take away what is being written: from when the first node knew of it until no majority was
-/// left that did not.
+/// The period in which a truncation may remove concurrent writes. It begins when the first node learns of the
+/// truncation, and ends when the nodes that have not can no longer form a majority.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Window {
     begin: u64,
     end: u64,
 }
 
-/// Judges every read of the table that is truncated.
+/// Checks every read of the truncated table.
 pub fn check(history: &History) -> Vec<Violation> {
     let windows = windows(history);
     let mut violations = Vec::new();
@@ -65,7 +65,7 @@ fn must_show(history: &History, windows: &[Window], row: &FilledRow, read: &Read
     at <= read.invoked && !windows.iter().any(may_be_gone) && history.must_meet(holders, at, read)
 }
 
-/// Those of all truncations, whatever their clients heard.
+/// Returns the windows of all truncations, whether or not they were acknowledged.
 fn windows(history: &History) -> Vec<Window> {
     let mut known: BTreeMap<Epoch, Vec<u64>> = BTreeMap::new();
     let mut epochs = BTreeSet::new();
@@ -96,7 +96,7 @@ fn windows(history: &History) -> Vec<Window> {
         .formed
         .as_ref()
         .map_or(0, |metadata| metadata.present_nodes().count());
-    // So many replicas of a partition may be ignorant: the others are a majority.
+    // This many replicas of a partition may be unaware while the others still form a majority.
     let ignorant = history.replication_factor.saturating_sub(1) as usize / 2;
     let windows = known.into_values().filter_map(|firsts| {
         let enough = if history.moves {
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_is_there_until_a_truncation_that_began_after_it() {
+    fn row_must_be_visible_until_a_later_truncation_completes() {
         assert_eq!(verdict(true, &[]), 0);
         assert_eq!(verdict(false, &[]), 1);
         assert_eq!(verdict(true, &[(15, 30)]), 0, "side by side");

@@ -1,4 +1,5 @@
-//! A view shows a row where the row's newest write puts it, and nowhere else; in the end it shows just what its base has.
+//! Checks that a materialized view has each row only in the partition that its newest write selects, and that
+//! the view finally equals its base table.
 
 use super::Violation;
 use crate::history::History;
@@ -7,7 +8,7 @@ use crate::history::ViewRead;
 use crate::history::WriteOutcome;
 use std::collections::BTreeMap;
 
-/// Judges every read of the view.
+/// Checks every read of the view.
 pub fn check(history: &History) -> Vec<Violation> {
     let mut rows: BTreeMap<i64, Vec<&Move>> = BTreeMap::new();
     let sent = history.moves_of_rows.iter();
@@ -28,7 +29,7 @@ pub fn check(history: &History) -> Vec<Violation> {
             let mut winners = may_win(history, moves, read);
             let is_right = match read.rows.get(row) {
                 Some(mark) => winners.flatten().any(|one| {
-                    // Of writes that tie, each column has its own winner.
+                    // When timestamps tie, each column has its own winner.
                     let mut ties = moves.iter().filter(|tie| tie.timestamp == one.timestamp);
                     one.group == Some(read.group) && ties.any(|tie| tie.mark == *mark)
                 }),
@@ -50,13 +51,14 @@ pub fn check(history: &History) -> Vec<Violation> {
     violations
 }
 
-/// The writes of a row of which the read may have seen the effect; `None` among them: it may have seen none.
+/// Returns the writes of a row that may be the winner for `read`. `None` means that it may have seen no
+/// write.
 fn may_win<'m>(
     history: &History,
     moves: &'m [&'m Move],
     read: &'m ViewRead,
 ) -> impl Iterator<Item = Option<&'m Move>> + use<'m> {
-    // A deletion wins a tie, else the greater value.
+    // A deletion wins a tie; otherwise the greater value does.
     let rank = |one: &Move| (one.timestamp, one.group.is_none(), one.group);
     let is_certain = |one: &&&Move| match one.outcome {
         WriteOutcome::Acknowledged(at) => {
@@ -78,7 +80,8 @@ fn may_win<'m>(
 mod tests {
     use super::*;
 
-    /// Of a read of group 1 that shows the row with this mark, after these writes: group and outcome, marked 1, 2, …
+    /// Returns the number of violations for a read of group 1 that returns the mark `shown`. `writes` lists
+    /// the group and outcome of each write, and their marks are 1, 2 and so on.
     fn verdict(writes: &[(i64, WriteOutcome)], shown: Option<i64>) -> usize {
         let moves = (1..).zip(writes).map(|(mark, (group, outcome))| Move {
             row: 7,
@@ -102,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_is_where_its_last_write_has_put_it_or_one_that_may_have_come_since() {
+    fn view_row_follows_the_last_acknowledged_or_a_possible_later_write() {
         let (done, unknown) = (WriteOutcome::Acknowledged(20), WriteOutcome::Unknown);
         assert_eq!(verdict(&[(1, done)], Some(1)), 0);
         assert_eq!(verdict(&[(1, done)], None), 1);

@@ -1,4 +1,4 @@
-//! What a node that is down comes back without.
+//! Simulates data loss: lost disks and commit logs, restored copies, clones, corruption and dead nodes.
 
 use super::Cluster;
 use super::host_id;
@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::sync::Mutex;
 use std::time::Duration;
 
-/// How long peers get to store what they have heard of a restart.
+/// The time that peers get to persist their knowledge of a restart.
 const PEERS_STORE_WITHIN: Duration = Duration::from_secs(10);
 
 /// A copy of a stopped node's disk.
@@ -115,25 +115,25 @@ impl Cluster {
         }
     }
 
-    /// Whether the node has the disk with which the cluster was founded. Another one makes it another
-    /// node, which cannot take the place of the lost one while there are tables.
+    /// Returns true if the node still has its original disk. A new disk makes it a different node, which
+    /// cannot take the place of the lost one while there are tables.
     pub fn is_member(&self, index: NodeIndex) -> bool {
         self.host(index) == host_id(index, 0)
     }
 
-    /// Whether the node was ever started.
+    /// Returns true if the node was ever started.
     pub fn has_come(&self, index: NodeIndex) -> bool {
         self.with(index, |station| station.lives > 0) == Some(true)
     }
 
-    /// What the node that knows most knows of the cluster.
+    /// Returns the metadata with the highest epoch among the running nodes.
     pub fn newest_metadata(&self) -> Option<Arc<Metadata>> {
         let nodes = self.indices().filter_map(|index| self.node(index));
         let known = nodes.map(|node| node.metadata());
         known.max_by_key(|metadata| metadata.epoch)
     }
 
-    /// Whether the node belongs to the cluster no more.
+    /// Returns true if the node has left the cluster.
     pub fn has_left(&self, index: NodeIndex) -> bool {
         let metadata = self.newest_metadata();
         metadata.is_some_and(|metadata| {
@@ -142,7 +142,7 @@ impl Cluster {
         })
     }
 
-    /// The nodes that are left of the cluster.
+    /// Returns the nodes that have started, have their original disk, and have not left.
     pub fn members(&self) -> Vec<NodeIndex> {
         let is_here = |index: &NodeIndex| {
             self.is_member(*index) && self.has_come(*index) && !self.has_left(*index)
@@ -150,7 +150,7 @@ impl Cluster {
         self.indices().filter(is_here).collect()
     }
 
-    /// A node dies for good, with its disk.
+    /// Kills a node permanently. Its disk is lost too.
     pub fn die(&self, index: NodeIndex) {
         self.crash(index);
         self.executor().note(format_args!("n{index} is dead"));
@@ -161,15 +161,15 @@ impl Cluster {
         }
     }
 
-    /// A node that has not come yet takes the place of a dead one.
+    /// Starts a new node as the replacement of a dead one.
     pub fn replace(&self, dead: NodeIndex, index: NodeIndex) {
         let dead = self.host(dead);
         self.with(index, |station| station.replaces = Some(dead));
         self.start(index, false);
     }
 
-    /// The level at which everything that is left can be read: when a replica is gone for good, the
-    /// others are a quorum.
+    /// Returns the consistency level that reads all remaining replicas: ALL, or QUORUM if a replica has lost
+    /// its disk.
     pub fn level_of_all(&self) -> ConsistencyLevel {
         if self.indices().all(|index| self.is_member(index)) {
             ConsistencyLevel::All
@@ -178,7 +178,7 @@ impl Cluster {
         }
     }
 
-    /// A node that is down gets an empty disk.
+    /// Gives a stopped node an empty disk.
     pub fn lose_disk(&self, index: NodeIndex) {
         let lost = self.with(index, |station| {
             station.host = host_id(index, 1);
@@ -186,12 +186,12 @@ impl Cluster {
         });
         let Some(lost) = lost else { return };
         self.0.executor.note(format_args!("n{index} lost its disk"));
-        // Hints that nobody else keeps went with it.
+        // The hints on that disk are lost with it.
         let lost = lock(&lost);
         lock(&self.0.stored_hints).retain(|(target, hint)| !lost.keeps_hint(*target, hint));
     }
 
-    /// The commit log of a node that is down is gone.
+    /// Deletes the commit log of a stopped node.
     pub fn lose_log(&self, index: NodeIndex) {
         let Some(disk) = self.disk(index) else { return };
         if !lock(&disk).lose_log() {
@@ -202,13 +202,13 @@ impl Cluster {
             .executor
             .note(format_args!("n{index} lost writes with its log"));
         lock(&self.0.history).note_loss(now);
-        // What was delivered to it may be among them.
+        // The lost writes may include hints that were delivered to it.
         let host = self.host(index);
         self.network().note_loss((host, index));
         lock(&self.0.stored_hints).retain(|(target, _)| *target != host);
     }
 
-    /// Two nodes that are down come back under one another's address.
+    /// Swaps the addresses of two stopped nodes.
     pub fn cross_addresses(&self, one: NodeIndex, other: NodeIndex) {
         let mut stations = lock(&self.0.stations);
         if let Ok([one, other]) = stations.get_disjoint_mut([one, other]) {

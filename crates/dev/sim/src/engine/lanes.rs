@@ -1,4 +1,4 @@
-//! The queues of an engine, and what a sync brings to the disk.
+//! The write queues of the simulated engine, and the changes that a sync applies to the disk.
 
 use super::SimEngine;
 use crate::disk::Disk;
@@ -19,7 +19,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// What syncs by itself, beside the others.
+/// A write queue that syncs independently of the others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Lane {
     Log,
@@ -27,10 +27,10 @@ pub(super) enum Lane {
     Blobs,
 }
 
-/// A change of the disk.
+/// A change to the disk.
 pub(super) enum Effect {
     Write(EncodedMutation),
-    /// Of this table.
+    /// Truncates a table.
     Truncate(Arc<TableSchema>),
     Clear(TableId, Vec<TokenRange>),
     /// Empties a table together with its corrupt file.
@@ -50,11 +50,11 @@ pub(super) enum Effect {
         up_to: u64,
     },
     Blob(String, Bytes),
-    /// Writes a table to files, or all of them.
+    /// Flushes one table, or all tables for `None`.
     Flush(Option<TableId>),
 }
 
-/// A change that waits for its sync, and who waits for it.
+/// A change that waits for its sync, with its completion channel.
 pub(super) struct Job {
     pub(super) effect: Effect,
     done: oneshot::Sender<Result<(), EngineError>>,
@@ -88,7 +88,7 @@ impl Lanes {
         (!self.log.syncing.is_empty()).then_some(self.log.completed_syncs)
     }
 
-    /// What was being synced; what only waited is gone.
+    /// Takes the jobs that were being synced, and drops those that were still waiting.
     pub(super) fn take_syncing(&mut self) -> [Vec<Job>; 3] {
         let lanes = std::mem::take(self);
         [lanes.log.syncing, lanes.hints.syncing, lanes.blobs.syncing]
@@ -96,7 +96,8 @@ impl Lanes {
 }
 
 impl Effect {
-    /// Whether a full disk refuses it. A start has its room set aside: no node begins without it.
+    /// Returns true if a full disk rejects this change. The files that startup writes have reserved space,
+    /// because no node can start without them.
     pub(super) fn needs_room(&self) -> bool {
         match self {
             Self::Write(_) | Self::StoreHint { .. } => true,
@@ -148,7 +149,7 @@ impl Effect {
 }
 
 impl SimEngine {
-    /// Queues a change, and starts a sync when none is under way.
+    /// Queues a change, and starts a sync if none is in progress.
     pub(super) fn enqueue(
         &self,
         lane: Lane,
@@ -187,14 +188,14 @@ impl SimEngine {
         let profile = *lock(&self.0.profile);
         let latency = profile.sync_latency(&mut lock(&self.0.state).rng);
         if self.0.planted == Some(PlantedBug::AckBeforeSync) && lane == Lane::Log {
-            // Nobody waits for it: synced every now and then.
+            // No write waits for the sync, so it happens only periodically.
             latency + Duration::from_secs(1)
         } else {
             latency
         }
     }
 
-    /// Tells the checkers what this node holds from now on.
+    /// Records the synced writes in the history, for the checkers.
     fn write_down(&self, jobs: &[Job]) {
         let now = self.0.executor.now_micros();
         let mut history = lock(&self.0.history);
@@ -241,7 +242,7 @@ impl SimEngine {
         };
         self.start_sync(lane);
         for (done, answer) in answers {
-            // Whoever asked may have given up.
+            // The caller may have dropped its receiver.
             let _ = done.send(answer);
         }
     }

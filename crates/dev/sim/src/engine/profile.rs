@@ -1,32 +1,32 @@
-//! How fast a disk is: latencies drawn from the node's stream.
+//! The latency model of a simulated disk. Latencies are drawn from the node's random stream.
 
 use crate::rng::Rng;
 use std::time::Duration;
 
-/// No operation takes longer.
+/// The maximum latency of an operation.
 const LATENCY_MAX: Duration = Duration::from_secs(3);
 
-/// The speed of one node's disk.
+/// The latency and fault state of one node's disk.
 #[derive(Debug, Clone, Copy)]
 pub struct DiskProfile {
-    /// The mean of a sync, microseconds.
+    /// The mean latency of a sync, in microseconds.
     pub sync_micros: f64,
-    /// The mean of a read, microseconds.
+    /// The mean latency of a read, in microseconds.
     pub read_micros: f64,
-    /// How often an operation takes very long.
+    /// The probability that an operation has a latency spike.
     pub hiccup_chance: f64,
-    /// How long at most.
+    /// The maximum length of a spike, in microseconds.
     pub hiccup_micros_max: u64,
-    /// Everything takes this many times as long.
+    /// A factor that is applied to every latency.
     pub slowness: f64,
-    /// There is no room: writes and hints are refused.
+    /// Whether the disk is full and rejects writes and hints.
     pub is_full: bool,
-    /// No sync completes.
+    /// Whether syncs never complete.
     pub is_stalled: bool,
 }
 
 impl DiskProfile {
-    /// A disk without surprises.
+    /// A healthy disk without latency spikes.
     pub const CALM: Self = Self {
         sync_micros: 500.0,
         read_micros: 80.0,

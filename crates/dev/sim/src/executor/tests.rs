@@ -1,4 +1,4 @@
-//! Time, order and death of tasks in the seeded executor.
+//! Tests virtual time, scheduling order, and killing and pausing of tasks.
 
 use super::*;
 
@@ -44,7 +44,7 @@ fn the_order_of_ready_tasks_comes_from_the_seed() {
 }
 
 #[test]
-fn a_killed_group_ends_where_it_stands_and_takes_no_new_tasks() {
+fn killed_group_drops_its_tasks_and_accepts_no_new_ones() {
     let executor = world(1);
     let group = executor.new_group();
     let ran = Arc::new(AtomicBool::new(false));
@@ -74,7 +74,7 @@ fn a_killed_group_ends_where_it_stands_and_takes_no_new_tasks() {
 }
 
 #[test]
-fn a_paused_group_finds_what_became_due_when_it_goes_on() {
+fn paused_group_runs_due_timers_when_resumed() {
     let executor = world(1);
     let group = executor.new_group();
     let woke = Arc::new(Mutex::new(Vec::new()));
@@ -101,7 +101,7 @@ fn a_paused_group_finds_what_became_due_when_it_goes_on() {
 }
 
 #[test]
-fn worlds_that_cannot_go_on_say_so() {
+fn deadlock_timeout_and_livelock_are_reported() {
     assert_eq!(
         world(1).run(std::future::pending::<()>(), LIMIT),
         Err(Stuck::Deadlock)

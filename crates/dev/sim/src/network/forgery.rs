@@ -1,4 +1,4 @@
-//! Planted bugs that change a request at its peer's door, so that the peer acts as if a rule were left out.
+//! Injected bugs that modify a request on delivery, so that the peer behaves as if a rule were disabled.
 
 use crate::planted::PlantedBug;
 use crate::world::SimWorld;
@@ -17,7 +17,7 @@ use quorate_node::World;
 use quorate_types::NowInSeconds;
 use std::time::Duration;
 
-/// Changes what `asked` is about to be asked, if the bug is about that.
+/// Modifies a request for the node `asked`, if `bug` applies to it.
 pub(super) fn forge(
     bug: PlantedBug,
     request: &mut PeerRequest,

@@ -1,25 +1,25 @@
-//! How messages fare: how long they take, how often they are lost.
+//! The delay and loss model of the simulated network.
 
 use crate::rng::Rng;
 use std::time::Duration;
 
-/// The state of all links together.
+/// The delay, loss and duplication parameters of all links.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Weather {
-    /// The mean delay of a message, microseconds; drawn anew for each, so they overtake.
+    /// The mean delay in microseconds. Each message draws its own delay, so messages are reordered.
     pub delay_micros: f64,
-    /// How often a message takes very long.
+    /// The probability that a message has a latency spike.
     pub spike_chance: f64,
-    /// How long at most.
+    /// The maximum length of a spike, in microseconds.
     pub spike_micros_max: u64,
-    /// How often a message is lost.
+    /// The probability that a message is lost.
     pub loss_chance: f64,
-    /// How often gossip arrives twice.
+    /// The probability that a gossip message is duplicated.
     pub duplicate_chance: f64,
 }
 
 impl Weather {
-    /// Nothing goes wrong.
+    /// A healthy network.
     pub const CALM: Self = Self {
         delay_micros: 300.0,
         spike_chance: 0.0,
@@ -28,7 +28,7 @@ impl Weather {
         duplicate_chance: 0.0,
     };
 
-    /// Something goes wrong now and then.
+    /// Returns random parameters for an unreliable network.
     pub fn stormy(rng: &mut Rng) -> Self {
         let sometimes = |rng: &mut Rng, low, high| {
             if rng.chance(0.4) {

@@ -1,4 +1,4 @@
-//! Clients that count: they add to counters and read them.
+//! The counter workload: clients increment and read counters.
 
 use super::Client;
 use super::PATIENCE;
@@ -24,12 +24,12 @@ use std::time::Duration;
 use uuid::Timestamp;
 use uuid::Uuid;
 
-/// How the table of counters is created.
+/// The CREATE statement of the counter table.
 pub(crate) const CREATE: &str =
     "CREATE TABLE IF NOT EXISTS ks.counts (pk int PRIMARY KEY, n counter)";
-/// The counters, by their keys.
+/// The number of counters.
 const COUNTERS: i64 = 3;
-/// How often a client asks for what has a name.
+/// The maximum number of attempts for an increment with an idempotency key.
 const ATTEMPTS: u32 = 4;
 const SELECT: &str = "SELECT pk, n FROM ks.counts";
 
@@ -43,7 +43,7 @@ const fn register(counter: i64) -> Register {
 }
 
 impl Client {
-    /// Adds to a counter, or reads it.
+    /// Increments or reads a random counter.
     pub(super) async fn count(&mut self) {
         let counter = self.rng.below(COUNTERS as u64) as i64;
         if self.rng.chance(0.7) {
@@ -74,7 +74,7 @@ impl Client {
                 invoked: self.now(),
                 outcome: WriteOutcome::Unknown,
                 level,
-                // A shard has that of its beginning.
+                // The timestamp is unused, because a counter shard keeps the one from its creation.
                 stamp: Stamp::exactly(0),
                 cells: vec![(register(counter), Some(delta))],
                 text: text.clone(),
@@ -103,7 +103,7 @@ impl Client {
             ));
             let mut outcome = outcome_of(&answer, self.now());
             if outcome == WriteOutcome::Refused && !again.is_empty() {
-                // That says nothing of the attempts before.
+                // A rejected retry does not determine the outcome of earlier attempts.
                 outcome = WriteOutcome::Unknown;
             }
             if let Some(increment) = lock(self.cluster.history()).increments.get_mut(index) {
@@ -121,7 +121,7 @@ impl Client {
         }
     }
 
-    /// A time UUID by the client's clock.
+    /// Returns an idempotency key: a time UUID from the client's clock.
     pub(super) fn name_operation(&mut self) -> Uuid {
         let micros = self.client_clock() as u64;
         let nanos = micros % 1_000_000 * 1_000;
@@ -138,7 +138,7 @@ impl Client {
     }
 }
 
-/// Reads one counter, or all after everything has healed, and writes down what they show.
+/// Reads one counter and records the result. With `None`, performs the final read of all counters.
 async fn read(
     cluster: &Cluster,
     node: NodeIndex,
@@ -190,7 +190,7 @@ async fn read(
     Ok(())
 }
 
-/// Reads all counters from all that is left, through a node that is up.
+/// Reads all counters from all remaining replicas, through a running node.
 pub(crate) async fn read_counters_finally(
     cluster: &Cluster,
     node: NodeIndex,

@@ -1,5 +1,5 @@
-//! Clients that write on conditions: they insert, compare and replace, delete, and read what was decided. Whoever hears that
-//! an outcome is unknown asks until it is settled.
+//! The LWT workload: conditional inserts, updates and deletes, and serial reads. A client resolves an unknown
+//! outcome by retrying or with `SETTLE`.
 
 use super::Answer;
 use super::Client;
@@ -25,17 +25,18 @@ use quorate_types::ConsistencyLevel;
 use quorate_types::RequestError;
 use std::time::Duration;
 
-/// How the table of conditional writes is created.
+/// The CREATE statement of the LWT table.
 pub(crate) const CREATE: &str = "CREATE TABLE IF NOT EXISTS ks.decided \
      (pk int, ck int, s bigint static, v bigint, PRIMARY KEY (pk, ck))";
-/// Partitions that are worked on side by side.
+/// The number of partitions in use at one time.
 const PARTITIONS: i64 = 2;
-/// Requests after which a partition is left alone: the checker can still try all orders.
+/// The number of requests after which a partition is retired, so that the linearizability search stays
+/// feasible.
 const REQUESTS_MAX: usize = 60;
-/// How often a client asks what became of a request.
+/// The maximum number of attempts for a request, and for resolving its outcome.
 const ATTEMPTS: u32 = 5;
 
-/// What an answer shows besides whether it was applied: all values that are not null, in order.
+/// Returns the `[applied]` flag of a response, if it has one, and its other non-null values in order.
 fn values_of(answer: &Answer) -> Result<(Option<bool>, Vec<i64>), String> {
     let Ok(Ok(Response {
         outcome: Outcome::Rows(page),
@@ -58,7 +59,7 @@ fn values_of(answer: &Answer) -> Result<(Option<bool>, Vec<i64>), String> {
 }
 
 impl Deed {
-    /// CQL that does it.
+    /// Returns the operation as CQL.
     fn text(self, partition: i64) -> String {
         let replace = |row: i64, old: i64, value: i64| {
             format!(
@@ -92,7 +93,7 @@ impl Deed {
 }
 
 impl Client {
-    /// Has something decided.
+    /// Runs a random LWT or serial read, and records its outcome.
     pub(super) async fn decide(&mut self) {
         let cluster = self.cluster.clone();
         let (partition, state) = self.partition();
@@ -140,7 +141,7 @@ impl Client {
                 .is_some_and(|operation| operation.is_repeated);
             let mut verdict = verdict_of(&answer, deed);
             if is_again && verdict == Verdict::Never && !is_final(&answer) {
-                // That says nothing of the attempts before.
+                // A rejected retry does not determine the outcome of earlier attempts.
                 verdict = Verdict::Unknown;
             }
             executor.note(format_args!(
@@ -172,7 +173,7 @@ impl Client {
         }
     }
 
-    /// A partition, and what it holds by all that is known.
+    /// Returns a random active partition, and its state according to the LWTs known to be applied.
     fn partition(&mut self) -> (i64, Partition) {
         let mut partition = self.rng.below(PARTITIONS as u64) as i64;
         let history = lock(self.cluster.history());
@@ -197,7 +198,7 @@ impl Client {
         self.values += 1;
         let value = (self.values << 8 | self.number) as i64;
         let row = self.rng.index(ROWS);
-        // Some are mistaken.
+        // Sometimes use a wrong expected value.
         let known = state.rows.get(row).copied().flatten();
         let old = known.filter(|_| self.rng.chance(0.9)).unwrap_or(1);
         let other = ((row + 1) % ROWS) as i64;
@@ -222,7 +223,8 @@ impl Client {
     }
 }
 
-/// All clients of a run use the same: what SERIAL decides and what LOCAL_SERIAL does are two things.
+/// Returns the serial consistency level. All clients of a run use the same one, because SERIAL and
+/// LOCAL_SERIAL are not linearizable with respect to each other.
 fn serial_level(cluster: &Cluster) -> ConsistencyLevel {
     if cluster.plan().seed.is_multiple_of(4) && cluster.plan().datacenters == 1 {
         ConsistencyLevel::LocalSerial
@@ -231,7 +233,7 @@ fn serial_level(cluster: &Cluster) -> ConsistencyLevel {
     }
 }
 
-/// Whether the cluster says that under this name nothing has happened, nor ever will.
+/// Returns true if the error is final for the idempotency key, so that it also covers earlier attempts.
 const fn is_final(answer: &Answer) -> bool {
     matches!(answer, Ok(Err(RequestError::ConditionalTimeout { .. })))
 }
@@ -276,7 +278,7 @@ fn write_down(
     }
 }
 
-/// Asks what became of a request.
+/// Resolves the outcome of an LWT with `SETTLE`.
 async fn settle(
     cluster: &Cluster,
     node: NodeIndex,
@@ -302,7 +304,8 @@ async fn settle(
     Ok(())
 }
 
-/// Settles what is still unknown, and reads every partition: as it was decided, and what all replicas have.
+/// Resolves the remaining unknown outcomes. Then reads every partition, serially and from all remaining
+/// replicas.
 pub(crate) async fn settle_finally(
     cluster: &Cluster,
     a_node: &mut impl FnMut() -> NodeIndex,
@@ -317,7 +320,7 @@ pub(crate) async fn settle_finally(
     };
     for (decision, ticket) in open {
         match settle(cluster, a_node(), decision, &ticket).await {
-            // Whoever starts again remembers nothing of what was before.
+            // Replicas lose their record of outcomes when they restart.
             Err(why) if !why.contains("no longer recorded") => return Err(why),
             _ => {}
         }

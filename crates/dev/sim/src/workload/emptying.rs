@@ -1,4 +1,4 @@
-//! Clients of a table that is truncated again and again while they use it.
+//! The truncation workload: clients use a table that is truncated repeatedly.
 
 use super::Client;
 use super::PATIENCE;
@@ -23,7 +23,7 @@ use std::sync::Arc;
 use std::sync::Mutex;
 use std::time::Duration;
 
-/// How the table is created.
+/// The CREATE statement of the table.
 pub(crate) const CREATE: &str =
     "CREATE TABLE IF NOT EXISTS ks.emptied (pk int, c bigint, PRIMARY KEY (pk, c))";
 const PARTITIONS: u64 = 2;
@@ -40,7 +40,7 @@ const fn register(partition: i64, row: i64) -> Register {
 }
 
 impl Client {
-    /// Adds a row that nobody else has, or reads a partition.
+    /// Inserts a unique row, or reads a partition.
     pub(super) async fn fill(&mut self) {
         let partition = self.rng.below(PARTITIONS) as i64;
         let node = self.a_node();
@@ -82,7 +82,7 @@ impl Client {
     }
 }
 
-/// Reads a partition and writes down which rows it shows.
+/// Reads a partition and records its rows.
 async fn read(
     cluster: &Cluster,
     node: NodeIndex,
@@ -111,7 +111,7 @@ async fn read(
     let cells = rows
         .into_iter()
         .map(|row| (register(partition, row), Some(seen(row))));
-    // Also when there is none, it says which partition was read.
+    // This extra cell identifies the partition even if the result is empty.
     let cells = cells.chain([(register(partition, 0), None)]);
     lock(cluster.history()).refilled.push(Read {
         invoked,
@@ -124,7 +124,7 @@ async fn read(
     Ok(())
 }
 
-/// Reads all partitions from all that is left, through a node that is up.
+/// Reads all partitions from all remaining replicas, through a running node.
 pub(crate) async fn read_rows_finally(cluster: &Cluster, node: NodeIndex) -> Result<(), String> {
     for partition in 0..PARTITIONS as i64 {
         read(cluster, node, cluster.level_of_all(), partition).await?;

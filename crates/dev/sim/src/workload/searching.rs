@@ -1,4 +1,5 @@
-//! Clients that look for rows by what they hold. The engines here have no indexes and scan, which changes no answer.
+//! The index workload: clients query rows by value. The simulated engines have no indexes and scan instead,
+//! which gives the same results.
 
 use super::Client;
 use crate::executor::lock;
@@ -9,14 +10,15 @@ use crate::plan::TablePlan;
 use crate::statements::Statements;
 use quorate_types::ConsistencyLevel;
 
-/// The statements that give each column of a table its index.
+/// Returns the statements that create an index on each column of a table.
 pub(crate) fn create_indexes(table: &TablePlan) -> [String; COLUMNS.len()] {
     let name = &table.name;
     COLUMNS.map(|column| format!("CREATE INDEX IF NOT EXISTS ON ks.{name} ({column}) USING 'sai'"))
 }
 
 impl Client {
-    /// Asks for the rows whose values, of one column or both, are newer or older than some: values grow.
+    /// Queries the rows whose values in one or both columns are above or below a threshold. Values grow over
+    /// time, so this selects newer or older writes.
     pub(super) async fn search(&mut self) {
         let cluster = self.cluster.clone();
         let plan = cluster.plan();

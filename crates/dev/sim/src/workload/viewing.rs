@@ -1,4 +1,5 @@
-//! Clients of a table whose rows move between the partitions of a view, which is made while they do.
+//! The view workload: clients move rows between the partitions of a materialized view, which is created while
+//! they run.
 
 use super::Client;
 use super::PATIENCE;
@@ -19,19 +20,19 @@ use quorate_request::Options;
 use quorate_types::ConsistencyLevel;
 use std::time::Duration;
 
-/// How the table is created.
+/// The CREATE statement of the base table.
 pub(crate) const CREATE: &str =
     "CREATE TABLE IF NOT EXISTS ks.viewed (pk bigint PRIMARY KEY, g int, mark bigint)";
 const CREATE_VIEW: &str = "CREATE MATERIALIZED VIEW IF NOT EXISTS ks.grouped AS SELECT * FROM ks.viewed \
     WHERE g IS NOT NULL AND pk IS NOT NULL PRIMARY KEY (g, pk)";
-/// Rows that are written again and again.
+/// The number of rows that are overwritten repeatedly.
 const ROWS: u64 = 6;
 const GROUPS: u64 = 3;
-/// How long deletions of stale pointers take at most, without faults.
+/// The maximum time for deleting stale view entries when there are no faults.
 const CLEANING: Duration = Duration::from_secs(10);
 
 impl Client {
-    /// Moves a row, deletes it, or adds one that nobody writes again; or reads a partition of the view.
+    /// Moves a row, deletes it, inserts a row that is never overwritten, or reads a partition of the view.
     pub(super) async fn view(&mut self) {
         let (node, group) = (self.a_node(), self.rng.below(GROUPS) as i64);
         if self.rng.chance(0.4) {
@@ -112,7 +113,7 @@ async fn select(
     rows
 }
 
-/// Reads a partition of the view and writes down which rows it shows, if it is answered.
+/// Reads a partition of the view, and records its rows if the read succeeds.
 async fn read_group(cluster: &Cluster, node: NodeIndex, group: i64) {
     let text = format!("SELECT pk, mark FROM ks.grouped WHERE g = {group}");
     let invoked = cluster.executor().now_micros();
@@ -128,7 +129,7 @@ async fn read_group(cluster: &Cluster, node: NodeIndex, group: i64) {
     }
 }
 
-/// Makes the view some time after the work has begun, however often that has to be asked for.
+/// Creates the view at a random time during the workload, retrying until that is acknowledged.
 pub(crate) async fn make_view(cluster: Cluster) {
     let mut rng = Rng::stream(cluster.plan().seed, "viewing", 0);
     let mut pause = rng.below(cluster.plan().fault_time.as_micros() as u64 / 2);
@@ -143,7 +144,8 @@ pub(crate) async fn make_view(cluster: Cluster) {
     }
 }
 
-/// Reads view and base from all that is left, through a node that is up. Without one of its replicas a view is not built.
+/// Reads the view and its base table from all remaining replicas, through a running node. The view cannot
+/// finish building if a replica is missing.
 pub(crate) async fn read_view_finally(cluster: &Cluster, node: NodeIndex) -> Result<(), String> {
     let level = cluster.level_of_all();
     let base = select(cluster, node, level, "SELECT pk, g, mark FROM ks.viewed").await?;
@@ -154,7 +156,7 @@ pub(crate) async fn read_view_finally(cluster: &Cluster, node: NodeIndex) -> Res
     for group in 0..GROUPS as i64 {
         read_group(cluster, node, group).await;
     }
-    // Replicas are compared next.
+    // Let the cleanup finish, because the replicas are compared next.
     cluster.executor().sleep(CLEANING).await;
     if level == ConsistencyLevel::All {
         lock(cluster.history()).view_and_base = Some((view, base));
