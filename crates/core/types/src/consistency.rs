@@ -4,7 +4,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-/// How many replicas must answer before a request does.
+/// The number of replicas that must respond before a request completes.
 ///
 /// The discriminants are the CQL native protocol's codes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -34,7 +34,7 @@ pub enum ConsistencyLevel {
     LocalOne = 0xA,
 }
 
-/// A code that names no consistency level.
+/// An unknown protocol code for a consistency level.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("Unknown code {0} for a consistency level")]
 pub struct UnknownConsistencyCode(pub u16);
@@ -60,7 +60,7 @@ impl ConsistencyLevel {
         self as u16
     }
 
-    /// Reads a protocol code.
+    /// Returns the level with the given protocol code.
     pub fn from_code(code: u16) -> Result<Self, UnknownConsistencyCode> {
         Self::EVERY
             .into_iter()
@@ -90,7 +90,7 @@ impl ConsistencyLevel {
         matches!(self, Self::LocalQuorum | Self::LocalOne | Self::LocalSerial)
     }
 
-    /// Whether the level asks for Paxos.
+    /// Whether the level requires Paxos.
     pub const fn is_serial(self) -> bool {
         matches!(self, Self::Serial | Self::LocalSerial)
     }
@@ -102,7 +102,7 @@ impl fmt::Display for ConsistencyLevel {
     }
 }
 
-/// A name that is no consistency level.
+/// An unknown consistency level name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("unknown consistency level '{0}'")]
 pub struct UnknownConsistencyName(pub String);
@@ -118,7 +118,7 @@ impl FromStr for ConsistencyLevel {
     }
 }
 
-/// What kind of write a timeout or failure speaks of (the protocol's `writeType`).
+/// The kind of write that timed out or failed (the protocol's `writeType`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum WriteType {
     /// One mutation.
@@ -176,7 +176,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_level_survives_its_code_and_its_name() {
+    fn consistency_level_round_trips_through_code_and_name() {
         for level in ConsistencyLevel::EVERY {
             assert_eq!(ConsistencyLevel::from_code(level.code()), Ok(level));
             assert_eq!(level.name().to_lowercase().parse(), Ok(level));

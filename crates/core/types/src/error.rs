@@ -1,5 +1,5 @@
-//! Why a request was refused or failed: one variant per error of the CQL native protocol, with the
-//! numbers it carries. Every edge (gRPC, native protocol, shell, driver) speaks this one type.
+//! Request errors: one variant per error of the CQL native protocol, with the fields that it carries. Every
+//! interface (gRPC, native protocol, shell, driver) uses this one type.
 
 use crate::ConsistencyLevel;
 use crate::WriteType;
@@ -10,31 +10,31 @@ use bytes::Bytes;
 /// The messages are Cassandra's, since clients match on them.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RequestError {
-    /// The node failed in a way that is its own fault. Nothing is known of the request's effect.
+    /// An internal error of the node. The effect of the request is unknown.
     #[error("{0}")]
     Server(String),
     /// The client broke the protocol. Nothing was done.
     #[error("{0}")]
     Protocol(String),
-    /// Nobody is known by this name and password. Nothing was done.
+    /// The user name or password is wrong. Nothing was done.
     #[error("{0}")]
     Authentication(String),
     /// Too few replicas are alive. Nothing was done.
     #[error("Cannot achieve consistency level {level}{}", in_datacenter(datacenter.as_ref()))]
     Unavailable {
-        /// The level asked for.
+        /// The requested consistency level.
         level: ConsistencyLevel,
-        /// Replicas it needs.
+        /// The number of replicas required.
         required: u32,
         /// Replicas alive.
         alive: u32,
         /// Set when the numbers are those of one datacenter.
         datacenter: Option<String>,
     },
-    /// The node has too much to do. Nothing was done.
+    /// The node is overloaded. Nothing was done.
     #[error("{0}")]
     Overloaded(String),
-    /// The node does not serve yet, or no more. Nothing was done.
+    /// The node has not started serving requests, or has stopped. Nothing was done.
     #[error("{0}")]
     Bootstrapping(String),
     /// A TRUNCATE failed; some replicas may have truncated.
@@ -43,30 +43,31 @@ pub enum RequestError {
     /// Too few replicas acknowledged in time. The write may still be applied.
     #[error("Operation timed out - received only {received} responses.")]
     WriteTimeout {
-        /// The level asked for.
+        /// The requested consistency level.
         level: ConsistencyLevel,
-        /// Acknowledgements that came.
+        /// Acknowledgements received.
         received: u32,
         /// Acknowledgements that were needed.
         block_for: u32,
-        /// What was being written.
+        /// The kind of write.
         write_type: WriteType,
     },
-    /// A conditional request took too long.
+    /// A lightweight transaction (LWT) timed out with a known outcome.
     #[error("{}", conditional_timeout(*received, *block_for, *contentions, *is_applied))]
     ConditionalTimeout {
-        /// The level that was not reached: the serial one, or, if it is applied, the usual one.
+        /// The level that was not reached: the serial level or, if the write is applied, the commit level.
         level: ConsistencyLevel,
         /// Replicas that answered.
         received: u32,
         /// Replicas that were needed.
         block_for: u32,
-        /// How often other requests were in the way.
+        /// The number of retries caused by competing requests.
         contentions: u32,
-        /// Whether it is applied, only that too few replicas have said so. If not, nothing was written, nor will be.
+        /// True if the write is applied but too few replicas acknowledged it. If false, nothing was written and
+        /// nothing will be.
         is_applied: bool,
     },
-    /// A conditional request may be applied, now or later, or not.
+    /// The outcome of an LWT is unknown: it may be applied now, later or never.
     #[error(
         "CAS operation result is unknown - proposal accepted by {received} but not a quorum. To \
          find out whether it was applied, run: SETTLE {ticket}"
@@ -78,47 +79,47 @@ pub enum RequestError {
         received: u32,
         /// Replicas that were needed.
         block_for: u32,
-        /// What SETTLE is asked with: a blob.
+        /// The blob to pass to `SETTLE` to resolve the outcome.
         ticket: String,
     },
     /// Too few replicas answered in time.
     #[error("Operation timed out - received only {received} responses.")]
     ReadTimeout {
-        /// The level asked for.
+        /// The requested consistency level.
         level: ConsistencyLevel,
-        /// Answers that came.
+        /// Responses received.
         received: u32,
-        /// Answers that were needed.
+        /// Responses required.
         block_for: u32,
-        /// Whether one of them was data.
+        /// Whether a response contained data rather than a digest.
         data_present: bool,
     },
     /// Replicas failed the read.
-    #[error("{}", failed(*received, failures))]
+    #[error("{}", failure_message(*received, failures))]
     ReadFailure {
-        /// The level asked for.
+        /// The requested consistency level.
         level: ConsistencyLevel,
-        /// Answers that came.
+        /// Responses received.
         received: u32,
-        /// Answers that were needed.
+        /// Responses required.
         block_for: u32,
-        /// Whether one of them was data.
+        /// Whether a response contained data rather than a digest.
         data_present: bool,
-        /// Which replica failed (its address), and why.
+        /// The address and failure reason of each replica that failed.
         failures: Vec<(String, FailureReason)>,
     },
     /// Replicas failed the write. It may be applied on others.
-    #[error("{}", failed(*received, failures))]
+    #[error("{}", failure_message(*received, failures))]
     WriteFailure {
-        /// The level asked for.
+        /// The requested consistency level.
         level: ConsistencyLevel,
-        /// Acknowledgements that came.
+        /// Acknowledgements received.
         received: u32,
         /// Acknowledgements that were needed.
         block_for: u32,
-        /// What was being written.
+        /// The kind of write.
         write_type: WriteType,
-        /// Which replica failed (its address), and why.
+        /// The address and failure reason of each replica that failed.
         failures: Vec<(String, FailureReason)>,
     },
     /// A function refused its arguments.
@@ -130,19 +131,19 @@ pub enum RequestError {
         function: String,
         /// Its argument types.
         argument_types: Vec<String>,
-        /// What went wrong.
+        /// The error message.
         message: String,
     },
-    /// The text is no CQL.
+    /// The statement is not valid CQL.
     #[error("{0}")]
     Syntax(String),
-    /// The user may not do this.
+    /// The user lacks a required permission.
     #[error("{0}")]
     Unauthorized(String),
-    /// The statement makes no sense for this schema or these values.
+    /// The statement is invalid for this schema or these values.
     #[error("{0}")]
     Invalid(String),
-    /// A setting of the statement is not possible.
+    /// An option of the statement is invalid.
     #[error("{0}")]
     Config(String),
     /// The keyspace or table exists.
@@ -150,33 +151,33 @@ pub enum RequestError {
     AlreadyExists {
         /// Its keyspace.
         keyspace: String,
-        /// The table, when it is one.
+        /// The table name, or `None` if the keyspace is the object that exists.
         table: Option<String>,
     },
-    /// The node knows no statement of this id.
+    /// The node has no prepared statement with this ID.
     #[error(
         "Prepared query with ID {0:x} not found (either the query was not prepared on this host (maybe the host has been restarted?) or you have prepared too many queries and it has been evicted from the internal cache)"
     )]
     Unprepared(Bytes),
 }
 
-/// Why a replica failed a request (the protocol's failure codes).
+/// The reason that a replica failed a request (the protocol's failure codes).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u16)]
 pub enum FailureReason {
-    /// No reason of the list.
+    /// Any other reason.
     Unknown = 0,
-    /// The read met more tombstones than it may.
+    /// The read exceeded the tombstone limit.
     ReadTooManyTombstones = 1,
-    /// Its time was up before it was done.
+    /// The request's deadline passed on the replica.
     Timeout = 2,
-    /// The replica knows no such table, or another form of it.
+    /// The replica does not have the table, or has an incompatible definition of it.
     IncompatibleSchema = 3,
     /// The answer is too large.
     ReadSize = 4,
-    /// The node went down meanwhile.
+    /// The replica went down during the request.
     NodeDown = 5,
-    /// Its disk has too little room. Cassandra has no such reason: the code is far from all of its own.
+    /// The replica is low on disk space. Cassandra has no such reason, so the code is far above Cassandra's codes.
     DiskFull = 0x100,
 }
 
@@ -308,7 +309,7 @@ fn already_exists(keyspace: &str, table: Option<&String>) -> String {
     }
 }
 
-fn failed(received: u32, failures: &[(String, FailureReason)]) -> String {
+fn failure_message(received: u32, failures: &[(String, FailureReason)]) -> String {
     let reasons: Vec<String> = failures
         .iter()
         .map(|(from, reason)| format!("{} from /{from}", reason.name()))

@@ -1,4 +1,4 @@
-//! Identities: nodes, their addresses, tables, epochs, ballots.
+//! Identifiers of nodes, clusters and tables; network endpoints; metadata epochs; Paxos ballots.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::str::FromStr;
 use uuid::Uuid;
 
-/// A node's identity: made once, kept on its disk, the same after every change of address.
+/// A node's ID. It is generated once, stored on the node's disk, and survives changes of address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct HostId(pub Uuid);
 
@@ -17,15 +17,15 @@ impl fmt::Display for HostId {
     }
 }
 
-/// A cluster's identity: drawn when it is founded, so that a second one of the same name is another.
+/// A cluster's ID. It is generated when the cluster is created, and distinguishes clusters with the same name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClusterId(pub Uuid);
 
 impl ClusterId {
-    /// Of a node that belongs to no cluster yet.
+    /// The cluster ID of a node that has not joined a cluster yet.
     pub const NONE: Self = Self(Uuid::nil());
 
-    /// Whether both may be of one cluster: they are equal, or one of them belongs to none yet.
+    /// Returns whether two IDs are compatible: they are equal, or one of them is `NONE`.
     #[must_use]
     pub fn admits(self, other: Self) -> bool {
         self == other || self == Self::NONE || other == Self::NONE
@@ -38,7 +38,7 @@ impl fmt::Display for ClusterId {
     }
 }
 
-/// A table's identity, unique for ever: a table dropped and created again has a new one.
+/// A table's ID. It is never reused: a table that is dropped and created again gets a new one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TableId(pub Uuid);
 
@@ -48,7 +48,7 @@ impl fmt::Display for TableId {
     }
 }
 
-/// Where a node can be reached: host name or address, and port. An attribute, not an identity.
+/// A node's network address: host name or IP address, and port. It can change, so it does not identify the node.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Endpoint {
     /// Host name, IPv4 or IPv6 address (without brackets).
@@ -57,7 +57,7 @@ pub struct Endpoint {
     pub port: u16,
 }
 
-/// Text that is no `host:port`.
+/// The text is not of the form `host:port`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("expected host:port, got '{0}'")]
 pub struct EndpointError(pub String);
@@ -73,14 +73,14 @@ impl fmt::Display for Endpoint {
 }
 
 impl Endpoint {
-    /// The address, when the host is an IP address and no name.
+    /// Returns the socket address, or `None` if the host is a name rather than an IP address.
     pub fn socket_address(&self) -> Option<SocketAddr> {
         let address: IpAddr = self.host.parse().ok()?;
         Some(SocketAddr::new(address, self.port))
     }
 
-    /// As [`Self::socket_address`], for tables that must show one. A host that is a name is shown with the address of another
-    /// endpoint of the `same` node, or as `0.0.0.0`.
+    /// Like [`Self::socket_address`], for tables that must show an IP address. If the host is a name, uses the IP
+    /// address of `same`, another endpoint of the same node, or else `0.0.0.0`.
     pub fn shown_address(&self, same: Option<&Self>) -> SocketAddr {
         let known = self.socket_address().or_else(|| same?.socket_address());
         let address = known.map_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED), |known| known.ip());
@@ -92,17 +92,17 @@ impl FromStr for Endpoint {
     type Err = EndpointError;
 
     fn from_str(text: &str) -> Result<Self, EndpointError> {
-        let refused = || EndpointError(text.to_owned());
-        let (host, port) = text.rsplit_once(':').ok_or_else(refused)?;
+        let invalid = || EndpointError(text.to_owned());
+        let (host, port) = text.rsplit_once(':').ok_or_else(invalid)?;
         let host = match host.strip_prefix('[') {
-            Some(inner) => inner.strip_suffix(']').ok_or_else(refused)?,
-            None if host.contains(':') => return Err(refused()),
+            Some(inner) => inner.strip_suffix(']').ok_or_else(invalid)?,
+            None if host.contains(':') => return Err(invalid()),
             None => host,
         };
         if host.is_empty() {
-            return Err(refused());
+            return Err(invalid());
         }
-        let port = port.parse().map_err(|_| refused())?;
+        let port = port.parse().map_err(|_| invalid())?;
         Ok(Self {
             host: host.to_owned(),
             port,
@@ -110,7 +110,7 @@ impl FromStr for Endpoint {
     }
 }
 
-/// The index of an entry of the metadata log; the state after that entry carries it too.
+/// The index of a metadata log entry, and the version of the metadata after that entry is applied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Epoch(pub u64);
 
@@ -131,12 +131,12 @@ impl fmt::Display for Epoch {
     }
 }
 
-/// A Paxos number: ordered by time, then by the proposer, so that no two proposers share one.
+/// A Paxos ballot. Ballots are ordered by time and then by proposer, so no two proposers share one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ballot {
     /// Microseconds since 1970, never repeated by one proposer.
     pub micros: u64,
-    /// Who proposes.
+    /// The proposing node.
     pub proposer: HostId,
 }
 
@@ -147,7 +147,7 @@ impl Ballot {
         proposer: HostId(Uuid::nil()),
     };
 
-    /// A ballot of `proposer` that is larger than `seen`, and not before `now_micros`.
+    /// Returns a ballot of `proposer` that is greater than `seen` and not earlier than `now_micros`.
     #[must_use]
     pub fn after(seen: Self, now_micros: u64, proposer: HostId) -> Self {
         Self {
@@ -162,7 +162,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn endpoints_survive_their_text() {
+    fn endpoint_round_trips_through_text() {
         for text in ["127.0.0.1:7000", "node-1.example:9042", "[::1]:7000"] {
             assert_eq!(
                 text.parse::<Endpoint>().map(|e| e.to_string()),
@@ -183,14 +183,14 @@ mod tests {
     }
 
     #[test]
-    fn two_clusters_never_admit_each_other_and_a_new_node_is_admitted() {
+    fn cluster_id_admits_only_equal_or_unset_id() {
         let (one, other) = (ClusterId(Uuid::from_u128(1)), ClusterId(Uuid::from_u128(2)));
         assert!(one.admits(one) && !one.admits(other));
         assert!(one.admits(ClusterId::NONE) && ClusterId::NONE.admits(one));
     }
 
     #[test]
-    fn a_new_ballot_is_larger_than_the_one_it_saw_even_when_the_clock_is_behind() {
+    fn next_ballot_exceeds_seen_ballot_when_clock_is_behind() {
         let me = HostId(Uuid::from_u128(7));
         let seen = Ballot {
             micros: 1_000,

@@ -1,9 +1,9 @@
-//! The nouns that every crate speaks: tokens, host ids, endpoints, consistency levels,
-//! write timestamps, epochs, ballots.
+//! Basic types shared by all crates: tokens, host IDs, endpoints, consistency levels, write timestamps, epochs and
+//! ballots.
 //!
-//! A type lives here only when three crates or more use it. Nothing here decides anything
-//! beyond what the noun itself means (a [`Token`] is never the ring's minimum; a
-//! [`ConsistencyLevel`] has one wire code). Start with [`Token`] and [`ConsistencyLevel`].
+//! A type belongs here only if at least three crates use it. The crate holds no logic beyond each type's own
+//! invariants (a [`Token`] is never the ring's minimum; a [`ConsistencyLevel`] has one wire code). Start with
+//! [`Token`] and [`ConsistencyLevel`].
 
 mod consistency;
 mod error;

@@ -1,15 +1,15 @@
-//! What roles may be allowed to do.
+//! Permissions that can be granted to roles.
 
 use std::fmt;
 
-/// What may be done.
+/// An operation that a role may be permitted to perform on a resource.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Permission {
-    /// Make keyspaces, tables or roles.
+    /// Create keyspaces, tables or roles.
     Create,
-    /// Change them; for roles also their passwords.
+    /// Alter keyspaces, tables or roles, including role passwords.
     Alter,
-    /// Remove them.
+    /// Drop keyspaces, tables or roles.
     Drop,
     /// Read rows.
     Select,
@@ -21,14 +21,14 @@ pub enum Permission {
     Describe,
     /// Call functions.
     Execute,
-    /// See masked columns as they are.
+    /// Read the unmasked values of masked columns.
     Unmask,
     /// Read masked columns, masked.
     SelectMasked,
 }
 
 impl Permission {
-    /// All of them, in the order in which they are listed.
+    /// All permissions, in listing order.
     pub const ALL: [Self; 10] = [
         Self::Create,
         Self::Alter,
@@ -42,7 +42,7 @@ impl Permission {
         Self::SelectMasked,
     ];
 
-    /// Its name, upper case.
+    /// Returns the CQL name, in upper case.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Create => "CREATE",

@@ -1,11 +1,11 @@
-//! Times: what writes carry, what queries judge expiry by, what drivers wait by. No clock is
-//! read here; values come in.
+//! Time types: write timestamps, the query time used for expiry, monotonic time and deadlines. This module reads no
+//! clock; callers pass the values in.
 
 use std::fmt;
 use std::time::Duration;
 
-/// The time a write carries, in microseconds: larger wins. Clients may choose it freely, but not
-/// `i64::MIN`, which stands for "no deletion" (semantics: reconciliation 1.1).
+/// The timestamp of a write, in microseconds; the greater timestamp wins. Clients may choose any value except
+/// `i64::MIN`, which means "no deletion".
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct WriteTimestamp(i64);
 
@@ -15,12 +15,12 @@ pub struct WriteTimestamp(i64);
 pub struct TimestampOutOfBounds;
 
 impl WriteTimestamp {
-    /// The smallest legal one.
+    /// The smallest valid timestamp.
     pub const MIN: Self = Self(i64::MIN + 1);
-    /// The largest legal one.
+    /// The largest valid timestamp.
     pub const MAX: Self = Self(i64::MAX);
 
-    /// Takes microseconds.
+    /// Creates a timestamp from microseconds, rejecting `i64::MIN`.
     pub const fn new(micros: i64) -> Result<Self, TimestampOutOfBounds> {
         if micros == i64::MIN {
             Err(TimestampOutOfBounds)
@@ -29,7 +29,7 @@ impl WriteTimestamp {
         }
     }
 
-    /// Takes microseconds; `i64::MIN` becomes [`Self::MIN`].
+    /// Creates a timestamp from microseconds; `i64::MIN` becomes [`Self::MIN`].
     pub const fn saturating(micros: i64) -> Self {
         if micros == i64::MIN {
             Self::MIN
@@ -50,7 +50,8 @@ impl fmt::Display for WriteTimestamp {
     }
 }
 
-/// The second by which one request judges expiry, everywhere alike: shipped to replicas.
+/// The time, in seconds, at which a request evaluates expiry. It is sent to the replicas so that all use the same
+/// value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct NowInSeconds(pub u32);
 
@@ -59,7 +60,7 @@ pub struct NowInSeconds(pub u32);
 pub struct Monotonic(pub u64);
 
 impl Monotonic {
-    /// This much later.
+    /// Returns the instant `duration` later, saturating on overflow.
     #[must_use]
     pub fn after(self, duration: Duration) -> Self {
         Self(
@@ -74,18 +75,18 @@ impl Monotonic {
     }
 }
 
-/// When a request's time is up, on this node's monotonic clock. Between nodes the remaining time
-/// travels, not the instant.
+/// The instant at which a request times out, on this node's monotonic clock. Messages between nodes carry the
+/// remaining time instead of the instant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Deadline(pub Monotonic);
 
 impl Deadline {
-    /// What remains at `now`; zero when it is over.
+    /// Returns the time remaining at `now`, or zero if the deadline has passed.
     pub const fn remaining(self, now: Monotonic) -> Duration {
         self.0.since(now)
     }
 
-    /// Whether it is over.
+    /// Returns whether the deadline has passed at `now`.
     pub fn has_passed(self, now: Monotonic) -> bool {
         now >= self.0
     }
@@ -96,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_smallest_integer_is_no_timestamp() {
+    fn write_timestamp_rejects_i64_min() {
         assert_eq!(WriteTimestamp::new(i64::MIN), Err(TimestampOutOfBounds));
         assert_eq!(
             TimestampOutOfBounds.to_string(),
@@ -106,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn a_passed_deadline_leaves_nothing() {
+    fn passed_deadline_has_zero_remaining_time() {
         let deadline = Deadline(Monotonic(10).after(Duration::from_micros(5)));
         assert_eq!(deadline.remaining(Monotonic(12)), Duration::from_micros(3));
         assert_eq!(deadline.remaining(Monotonic(20)), Duration::ZERO);

@@ -1,4 +1,4 @@
-//! Places on the ring.
+//! Tokens and token ranges: positions on the ring.
 //!
 //! # Invariants
 //!
@@ -8,17 +8,17 @@
 use crate::murmur3_h1;
 use std::fmt;
 
-/// A partition's place on the ring. Never `i64::MIN` (**T1**).
+/// A partition's position on the ring. Never `i64::MIN` (**T1**).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Token(i64);
 
 impl Token {
-    /// The last place of the ring.
+    /// The last token of the ring.
     pub const MAX: Self = Self(i64::MAX);
-    /// The first place of the ring.
+    /// The first token of the ring.
     pub const MIN: Self = Self(i64::MIN + 1);
 
-    /// Takes a raw hash; `i64::MIN` becomes `i64::MAX`, as in Cassandra.
+    /// Creates a token from a raw hash; `i64::MIN` becomes `i64::MAX`, as in Cassandra.
     pub const fn new(raw: i64) -> Self {
         if raw == i64::MIN {
             Self::MAX
@@ -27,7 +27,7 @@ impl Token {
         }
     }
 
-    /// The token of a partition key's bytes (semantics 2.2: one component bare, several framed).
+    /// Returns the token of a serialized partition key (a single component as is, several components framed).
     pub fn of_key(key: &[u8]) -> Self {
         Self::new(murmur3_h1(key))
     }
@@ -97,7 +97,7 @@ impl TokenRange {
         self.start < token.0 && token.0 <= self.end.0
     }
 
-    /// What both hold.
+    /// Returns the tokens common to both ranges, or `None` if the ranges are disjoint.
     pub fn intersection(self, other: Self) -> Option<Self> {
         Self::new(self.start.max(other.start), self.end.min(other.end))
     }
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn the_minimum_is_no_token() {
+    fn token_is_never_i64_min() {
         assert_eq!(Token::new(i64::MIN), Token::MAX);
         assert_eq!(
             Token::of_key(&bytes_of_hex("653cbefb85ec3111b4e38fa9bc7cbcae")),
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn sorted_bytes_sort_like_the_ring_and_come_back() {
+    fn sorted_bytes_preserve_ring_order_and_round_trip() {
         let tokens = [i64::MIN + 1, -5, -1, 0, 1, 77, i64::MAX].map(Token::new);
         for pair in tokens.windows(2) {
             assert!(pair[0].to_sorted_bytes() < pair[1].to_sorted_bytes());
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn a_range_holds_its_end_and_not_its_start() {
+    fn range_includes_end_and_excludes_start() {
         let range = TokenRange::new(10, Token::new(20)).unwrap();
         assert!(!range.contains(Token::new(10)));
         assert!(range.contains(Token::new(11)));
