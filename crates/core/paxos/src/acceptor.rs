@@ -1,17 +1,18 @@
-//! What an acceptor remembers of one decision, and the two rules it answers by.
+//! The Paxos acceptor for a single decision: its state, and its rules for prepare and propose requests.
 //!
-//! The rules change the state in memory. An answer that says yes is a promise about the state,
-//! so it may leave only once the state is durable; [`SlotLog`](crate::SlotLog) sees to that with
+//! The rules change the state in memory only. A positive reply commits the acceptor to that state, so it may be
+//! sent only after the state is durable; [`SlotLog`](crate::SlotLog) enforces this with
 //! [`Persist`](crate::Persist).
 //!
 //! # Invariants
 //!
-//! * **P1** The promised ballot never goes back, nor does the accepted one.
-//! * **P2** A value accepted under or above a ballot that chose one is the chosen one. (This is
-//!   what makes a decision a decision. It follows from all the others, for the whole system.)
+//! * **P1** Neither the promised nor the accepted ballot ever decreases.
+//! * **P2** Once a value is chosen under a ballot, every value accepted under that or a higher ballot is the chosen
+//!   one. (This is the safety property of Paxos. It holds for the whole system and follows from the other
+//!   invariants.)
 //! * **P3** The accepted ballot is at most the promised one.
-//! * **P4** One ballot is promised at most once. So of two tries under one ballot (a proposer that
-//!   restarts while its clock jumps back) at most one finds a majority.
+//! * **P4** A ballot is promised at most once. So if two attempts use one ballot (a proposer restarts while its
+//!   clock jumps back), at most one of them gets a majority.
 //! * **P5** Under one ballot at most one value is accepted.
 
 use crate::codec;
@@ -22,12 +23,12 @@ use bytes::BufMut;
 use bytes::Bytes;
 use quorate_types::Ballot;
 
-/// What an acceptor remembers of one decision.
+/// The state of a Paxos acceptor for a single decision.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct AcceptorState {
-    /// Nothing under a smaller ballot is answered with yes any more.
+    /// The highest ballot promised. Requests with a lower ballot are rejected.
     pub promised: Ballot,
-    /// What it has accepted last.
+    /// The most recently accepted ballot and value.
     pub accepted: Option<(Ballot, Bytes)>,
 }
 
@@ -38,8 +39,8 @@ impl AcceptorState {
         accepted: None,
     };
 
-    /// Answers a prepare: promises a ballot larger than every earlier one, and says what it has
-    /// accepted. A repeated prepare is rejected like any other that is not larger (P4).
+    /// Handles a prepare: promises the ballot if it exceeds every earlier one, and returns the last accepted value.
+    /// A duplicate prepare is rejected, because its ballot is not higher (P4).
     #[must_use = "a promise may leave only once the state is durable"]
     pub fn prepare(&mut self, ballot: Ballot) -> PrepareReply {
         if ballot <= self.promised {
@@ -51,8 +52,8 @@ impl AcceptorState {
         PrepareReply::Promise { accepted }
     }
 
-    /// Answers a propose: accepts the value unless a larger ballot was promised. A repeated
-    /// propose is accepted again, for the first answer may be lost.
+    /// Handles a propose: accepts the value unless a higher ballot was promised. A duplicate propose is accepted
+    /// again, because the first reply may have been lost.
     #[must_use = "an accept may leave only once the state is durable"]
     pub fn propose(&mut self, ballot: Ballot, value: Bytes) -> ProposeReply {
         let accepted = self.accepted_ballot();
@@ -73,7 +74,7 @@ impl AcceptorState {
         ProposeReply::Accept
     }
 
-    /// As bytes, for the disk.
+    /// Encodes the state for storage.
     pub fn encode(&self) -> Bytes {
         let mut out = codec::begin();
         codec::put_ballot(&mut out, self.promised);
@@ -88,7 +89,7 @@ impl AcceptorState {
         out.freeze()
     }
 
-    /// From bytes of the disk. The value shares them.
+    /// Decodes a stored state. The accepted value shares the buffer of `bytes`.
     pub fn decode(mut bytes: Bytes) -> Result<Self, DecodeError> {
         codec::expect_version(&mut bytes)?;
         let promised = codec::take_ballot(&mut bytes)?;
@@ -127,7 +128,7 @@ mod tests {
     use crate::tests::ballot;
     use proptest::prelude::*;
 
-    /// Plays `p3` (prepare ballot 3) and `3=x` (propose x under 3) to a new acceptor.
+    /// Runs a script against a new acceptor: `p3` prepares ballot 3, and `3=x` proposes x under ballot 3.
     fn play(script: &str) -> String {
         let mut state = AcceptorState::NEW;
         let mut out = Vec::new();
@@ -168,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn a_propose_under_a_promise_is_rejected() {
+    fn propose_below_promised_ballot_is_rejected() {
         assert_eq!(play("p3 2=x 3=x"), "yes no(3,0) accept");
         assert_eq!(
             play("3=x 2=y 4=z p4 p5"),
@@ -178,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn a_promise_tells_what_was_accepted_last() {
+    fn promise_reports_last_accepted_value() {
         assert_eq!(play("1=x p2 2=y p3"), "accept yes(1=x) accept yes(2=y)");
     }
 
@@ -194,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn the_bytes_of_an_acceptor_are_these() {
+    fn acceptor_encoding_matches_fixture() {
         let mut state = AcceptorState::NEW;
         assert_eq!(state.encode().len(), 1 + 24 + 1);
         let _ = state.propose(ballot(0x0102), Bytes::from_static(b"xy"));
@@ -209,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn impossible_acceptors_are_refused() {
+    fn decode_rejects_invalid_acceptor_state() {
         let mut state = AcceptorState::NEW;
         let _ = state.propose(ballot(5), Bytes::from_static(b"x"));
         state.promised = ballot(4);
@@ -222,7 +223,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn an_acceptor_survives_its_bytes(
+        fn acceptor_state_round_trips(
             script in prop::collection::vec((0u64..6, prop::option::of(any::<u8>())), 0..20),
         ) {
             let mut state = AcceptorState::NEW;
@@ -241,7 +242,7 @@ mod tests {
         }
 
         #[test]
-        fn any_bytes_are_an_acceptor_or_an_error(bytes in prop::collection::vec(0u8..3, 0..80)) {
+        fn decoding_arbitrary_bytes_returns_acceptor_or_error(bytes in prop::collection::vec(0u8..3, 0..80)) {
             let bytes = Bytes::from(bytes);
             if let Ok(state) = AcceptorState::decode(bytes.clone()) {
                 prop_assert_eq!(state.encode(), bytes);

@@ -1,4 +1,4 @@
-//! Records and acceptors as bytes, for the disk.
+//! The on-disk encoding of log records and acceptor states.
 //!
 //! Numbers are big endian. A ballot is `micros (8) · proposer (16)`.
 //!
@@ -10,8 +10,8 @@
 //!             1 · 'F' · slot (8)
 //! ```
 //!
-//! The leading 1 is the format's version. There is no checksum and no length: what keeps these
-//! bytes (a commit log record, a table's cell) has both.
+//! The leading 1 is the format version. There is no checksum or length, because the container of these bytes (a
+//! commit log record or a table cell) provides both.
 
 use bytes::Buf;
 use bytes::BufMut;
@@ -25,18 +25,18 @@ use uuid::Uuid;
 /// The format that this build writes, and the only one it reads.
 const VERSION: u8 = 1;
 
-/// Bytes that are no record of ours.
+/// An error from decoding a record or an acceptor state.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
-    /// They end too early.
+    /// The input is truncated.
     #[error("expected {expected} more bytes, {remaining} remain")]
     TooShort {
-        /// Needed.
+        /// Bytes required.
         expected: usize,
-        /// There.
+        /// Bytes available.
         remaining: usize,
     },
-    /// Nothing may follow, but something does.
+    /// The input has trailing bytes.
     #[error("{0} bytes follow the end")]
     TooLong(usize),
     /// A format this build does not know.
@@ -45,12 +45,12 @@ pub enum DecodeError {
     /// A tag this build does not know.
     #[error("unknown tag {0}")]
     UnknownTag(u8),
-    /// An acceptor that no acceptor could have become.
+    /// The acceptor state violates invariant P3.
     #[error("the accepted ballot is larger than the promised one")]
     AcceptedBeyondPromise,
 }
 
-/// Starts a value of this format.
+/// Returns a buffer that starts with the format version.
 pub(crate) fn begin() -> BytesMut {
     let mut out = BytesMut::new();
     out.put_u8(VERSION);

@@ -1,15 +1,16 @@
-//! Who decides, and what their answers to one proposal come to.
+//! The electorate (the acceptors of a decision) and the counting of their votes on one proposal.
 //!
 //! # Invariants
 //!
-//! * **Q2** Each acceptor counts once, a stranger never.
+//! * **Q2** Each acceptor counts once. A node outside the electorate never counts.
 
 use crate::message::ProposeReply;
 use quorate_types::Ballot;
 use quorate_types::HostId;
 use std::collections::BTreeSet;
 
-/// Acceptors of which a majority must agree; while a range moves, majorities of those before and of those to come.
+/// The acceptors of which a majority must agree. During a range movement, both a majority of the current replicas
+/// and a majority of the pending replicas must agree.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Electorate {
     side: BTreeSet<HostId>,
@@ -17,7 +18,7 @@ pub struct Electorate {
 }
 
 impl Electorate {
-    /// A majority of these decides.
+    /// Creates an electorate that requires a majority of `acceptors`.
     pub const fn new(acceptors: BTreeSet<HostId>) -> Self {
         Self {
             side: acceptors,
@@ -25,7 +26,7 @@ impl Electorate {
         }
     }
 
-    /// A majority of these must agree too.
+    /// Additionally requires a majority of a second set of acceptors.
     #[must_use]
     pub fn and(self, acceptors: BTreeSet<HostId>) -> Self {
         Self {
@@ -38,12 +39,12 @@ impl Electorate {
         std::iter::once(&self.side).chain(&self.other_side)
     }
 
-    /// Everybody who is asked.
+    /// Returns the acceptors of both sets.
     pub fn members(&self) -> BTreeSet<HostId> {
         self.sides().flatten().copied().collect()
     }
 
-    /// The fewest who are enough.
+    /// Returns the size of the smallest quorum.
     pub fn needed(&self) -> usize {
         let majority = |side: &BTreeSet<HostId>| side.len() / 2 + 1;
         let own = majority(&self.side);
@@ -54,12 +55,12 @@ impl Electorate {
         })
     }
 
-    /// Whether it is asked.
+    /// Returns whether `host` is an acceptor in either set.
     pub fn contains(&self, host: HostId) -> bool {
         self.sides().any(|side| side.contains(&host))
     }
 
-    /// Whether those for whom `agrees` holds are enough. Nobody is never enough.
+    /// Returns whether the acceptors for which `agrees` holds form a quorum. The empty set is never a quorum.
     pub fn is_enough(&self, agrees: impl Fn(HostId) -> bool) -> bool {
         self.sides().all(|side| {
             let agreeing = side.iter().filter(|host| agrees(**host)).count();
@@ -68,49 +69,49 @@ impl Electorate {
     }
 }
 
-/// Answers to one proposal.
+/// The acceptors' replies to one proposal.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub struct Votes {
     accepts: BTreeSet<HostId>,
     rejects: BTreeSet<HostId>,
-    /// Those of `rejects` that may have accepted it before.
-    doubtful: BTreeSet<HostId>,
+    /// The members of `rejects` that may have accepted the proposal earlier.
+    maybe_accepted: BTreeSet<HostId>,
 }
 
-/// What answers come to.
+/// The outcome of a proposal according to the votes received so far.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Verdict {
-    /// Others may still decide it.
+    /// The outcome depends on replies that are still outstanding.
     Open,
-    /// Enough have accepted it.
+    /// A quorum has accepted the proposal.
     Chosen,
-    /// Nobody has accepted it or ever will.
+    /// No acceptor has accepted the proposal, and none ever will.
     Nothing,
-    /// Too few can accept it any more, but somebody has, or may have.
+    /// The proposal can no longer reach a quorum, but some acceptor has or may have accepted it.
     Uncertain,
 }
 
 impl Votes {
-    /// Counts the answer of an acceptor to a proposal under this ballot.
+    /// Records an acceptor's reply to the proposal made under `ballot`.
     pub fn count(&mut self, from: HostId, ballot: Ballot, reply: ProposeReply) {
         match reply {
             ProposeReply::Accept => {
-                // It stands whatever else came: the reject answered a repetition.
+                // An accept overrides a reject from the same acceptor, which was the reply to a duplicate.
                 self.rejects.remove(&from);
-                self.doubtful.remove(&from);
+                self.maybe_accepted.remove(&from);
                 self.accepts.insert(from);
             }
             ProposeReply::Reject { .. } if self.accepts.contains(&from) => {}
             ProposeReply::Reject { accepted, .. } => {
                 self.rejects.insert(from);
                 if accepted >= ballot {
-                    self.doubtful.insert(from);
+                    self.maybe_accepted.insert(from);
                 }
             }
         }
     }
 
-    /// What has come so far.
+    /// Returns the outcome according to the votes received so far.
     pub fn verdict(&self, electorate: &Electorate) -> Verdict {
         assert!(self.accepts.is_disjoint(&self.rejects), "Q2");
         let mut voters = self.accepts.union(&self.rejects);
@@ -119,14 +120,14 @@ impl Votes {
             return Verdict::Chosen;
         }
         let has_rejected = |host| self.rejects.contains(&host);
-        let is_feared = !self.accepts.is_empty() || !self.doubtful.is_empty();
-        if !is_feared && electorate.members().into_iter().all(has_rejected) {
+        let may_be_accepted = !self.accepts.is_empty() || !self.maybe_accepted.is_empty();
+        if !may_be_accepted && electorate.members().into_iter().all(has_rejected) {
             return Verdict::Nothing;
         }
-        if is_feared && !electorate.is_enough(|host| !has_rejected(host)) {
+        if may_be_accepted && !electorate.is_enough(|host| !has_rejected(host)) {
             return Verdict::Uncertain;
         }
-        // Too many rejects to win, perhaps, but those who have not answered may tell that all rejected.
+        // Even if a quorum is out of reach, the outstanding replies may still show that all acceptors rejected.
         Verdict::Open
     }
 }
@@ -145,7 +146,7 @@ mod tests {
         electorate: &Electorate,
         accepts: &[u64],
         rejects: &[u64],
-        doubtful: &[u64],
+        maybe_accepted: &[u64],
     ) -> Verdict {
         let mut votes = Votes::default();
         let reject = |accepted| ProposeReply::Reject {
@@ -155,7 +156,7 @@ mod tests {
         for (answers, reply) in [
             (accepts, ProposeReply::Accept),
             (rejects, reject(1)),
-            (doubtful, reject(6)),
+            (maybe_accepted, reject(6)),
         ] {
             for number in answers {
                 votes.count(host(*number), ballot(5), reply);
@@ -165,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn a_majority_decides_and_only_the_rejects_of_all_are_nothing() {
+    fn majority_chooses_and_only_unanimous_rejection_is_definite() {
         let three = Electorate::new(hosts(&[1, 2, 3]));
         assert_eq!(verdict(&three, &[1], &[], &[]), Verdict::Open);
         assert_eq!(verdict(&three, &[1, 3], &[2], &[]), Verdict::Chosen);
@@ -178,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn while_a_range_moves_both_sides_must_agree() {
+    fn range_movement_requires_current_and_pending_majorities() {
         let moving = Electorate::new(hosts(&[1, 2, 3])).and(hosts(&[2, 3, 4]));
         assert_eq!(moving.members(), hosts(&[1, 2, 3, 4]));
         assert_eq!(verdict(&moving, &[1, 2], &[], &[]), Verdict::Open);

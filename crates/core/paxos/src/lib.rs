@@ -1,15 +1,14 @@
-//! Paxos: one decision by a majority that may lose messages and crash, and a log of them.
+//! Paxos: single decisions by a majority of acceptors that may crash or lose messages, and a log of such decisions.
 //!
-//! [`AcceptorState`] is what an acceptor remembers of one decision and the two rules it answers
-//! by. [`Proposer`] drives one decision. [`SlotLog`] puts decisions in a row: it keeps the decided
-//! ones and the acceptor of the next. A value is opaque bytes; who the acceptors are is told by the
-//! caller. Nothing here sends, stores or reads a clock: what must be durable before an answer
-//! leaves comes out wrapped in [`Persist`].
+//! [`AcceptorState`] holds an acceptor's state and rules for one decision. [`Proposer`] drives one decision.
+//! [`SlotLog`] is a sequence of decisions: it holds the decided slots and the acceptor of the next slot. Values are
+//! opaque bytes, and the caller supplies the set of acceptors. The crate does no I/O and reads no clock: a reply
+//! that may be sent only after a record is durable is returned in a [`Persist`].
 //!
-//! The metadata log uses all three. [`register`] is for conditional writes, where many small changes of one partition are
-//! decided one after another.
+//! The metadata log uses all three types. [`register`] serves lightweight transactions (LWTs), which decide many
+//! small changes to one partition in sequence.
 //!
-//! # Words
+//! # Terminology
 //!
 //! A value is *accepted* by an acceptor, *chosen* once a majority accepted it under one ballot, and
 //! *decided* on a node that has learned that it was chosen.

@@ -1,8 +1,8 @@
-//! Decisions in a row: the decided slots of one node, and the acceptor of the next one.
+//! The Paxos log of one node: the decided slots, and the acceptor of the next slot.
 //!
-//! Slots are [`Epoch`]s, from 1. The log decides nothing by itself: it answers proposers, learns
-//! what was chosen, and hands entries to nodes that are behind. It holds no file: each change
-//! comes out as a [`Record`] that must be durable before the answer leaves ([`Persist`]).
+//! Slots are [`Epoch`]s, starting at 1. The log is passive: it replies to proposers, learns chosen values, and
+//! serves entries to nodes that are behind. It does no I/O: each change is returned as a [`Record`] that must be
+//! durable before the reply is sent ([`Persist`]).
 //!
 //! ```text
 //!   1 ........ floor | floor+1 ........ last | last+1 = next | later
@@ -14,13 +14,13 @@
 //!
 //! * **SL1** No gaps: every slot from the floor to the last one is decided here and kept.
 //! * **SL2** A slot is promised or accepted only while it is the next one.
-//! * **SL3** Every answer that binds this node (a promise, an accept, the reject of a propose) carries
-//!   the record that it stands on, even when it repeats an earlier one: that one's record may still
-//!   be on its way to the disk. The reject of a prepare binds nobody, and neither does "learned":
-//!   until the entry is durable here, the acceptor that it replaces is.
+//! * **SL3** Every reply that binds this node (a promise, an accept, the reject of a propose) carries the record
+//!   that it depends on, even if it repeats an earlier reply, whose record may not be durable yet. The reject of a
+//!   prepare is not binding, and neither is `Learned`: until the entry is durable here, the acceptor state that it
+//!   replaces is durable.
 //! * **SL4** A decided value never changes.
-//! * **SL5** After a crash at any moment, the durable records give back a log whose every answer that
-//!   has left still holds.
+//! * **SL5** After a crash at any moment, the log recovered from the durable records honours every reply that was
+//!   sent.
 
 use crate::acceptor::AcceptorState;
 use crate::message::PrepareReply;
@@ -33,19 +33,19 @@ use quorate_types::Ballot;
 use quorate_types::Epoch;
 use std::collections::BTreeMap;
 
-/// Larger slots are garbage; so the next slot can always be counted.
+/// The highest valid slot. The limit ensures that computing the next slot cannot overflow.
 const SLOT_MAX: Epoch = Epoch(1 << 62);
 
-/// Two values for one slot: Paxos was broken (a disk lost what it had promised to keep).
-/// Nothing was changed; this node must stop.
+/// Two different values were decided for one slot, which violates Paxos safety (a disk lost durable state). The log
+/// is unchanged, and this node must stop.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("this node and a peer have committed different values for log entry {slot}")]
 pub struct Disagreement {
-    /// Which slot.
+    /// The slot with conflicting values.
     pub slot: Epoch,
 }
 
-/// Records that no log could have written.
+/// An inconsistency in the stored records, found during recovery.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RecoverError {
     /// Entries are missing.
@@ -53,25 +53,25 @@ pub enum RecoverError {
     Gap {
         /// The slot of the record.
         found: Epoch,
-        /// The next slot by the records before it.
+        /// The next slot according to the preceding records.
         next: Epoch,
     },
     /// Two values for one slot.
     #[error("two values are recorded for log entry {slot}")]
     TwoValues {
-        /// Which slot.
+        /// The slot with conflicting values.
         slot: Epoch,
     },
-    /// No log could ever be so long.
+    /// The slot number is out of range.
     #[error("log entry number {slot} is out of range")]
     TooLarge {
-        /// Which slot.
+        /// The invalid slot.
         slot: Epoch,
     },
-    /// An acceptor went back: the records are not in the order in which they were made.
+    /// A promised ballot decreased: the records are not in the order in which they were written.
     #[error("the promised ballot of log entry {slot} decreases")]
     PromiseWentBack {
-        /// Which slot.
+        /// The slot of the acceptor record.
         slot: Epoch,
     },
 }
@@ -80,13 +80,13 @@ pub enum RecoverError {
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct SlotLog {
     floor: Epoch,
-    /// Of the slots after the floor, without gaps (SL1).
+    /// The values of the slots after the floor, without gaps (SL1).
     entries: BTreeMap<Epoch, Bytes>,
     acceptor: AcceptorState,
 }
 
-/// Where a slot lies.
-enum Place<'a> {
+/// The status of a slot in this log.
+enum SlotStatus<'a> {
     InSnapshot,
     Decided(&'a Bytes),
     Next,
@@ -94,7 +94,7 @@ enum Place<'a> {
 }
 
 impl SlotLog {
-    /// Nothing decided.
+    /// Creates an empty log.
     pub const fn new() -> Self {
         Self {
             floor: Epoch::NONE,
@@ -103,9 +103,9 @@ impl SlotLog {
         }
     }
 
-    /// From the records of an earlier life, in the order they were made durable (or: the floor,
-    /// the entries by slot, the acceptor). Of those that a later one replaces, an older acceptor or
-    /// an entry under the floor, any may be missing.
+    /// Rebuilds the log after a restart. The records must be in the order in which they became durable, or else in
+    /// this order: the floor, the entries by slot, the acceptor. Superseded records (an older acceptor state, an
+    /// entry below the floor) may be missing.
     pub fn recover(records: impl IntoIterator<Item = Record>) -> Result<Self, RecoverError> {
         let mut log = Self::new();
         for record in records {
@@ -114,27 +114,27 @@ impl SlotLog {
                     return Err(RecoverError::TooLarge { slot });
                 }
                 Record::Floor { slot } => log.raise_floor(slot),
-                Record::Entry { slot, value } => match log.place(slot) {
-                    Place::InSnapshot => {}
-                    Place::Decided(known) if *known == value => {}
-                    Place::Decided(_) => return Err(RecoverError::TwoValues { slot }), // SL4
-                    Place::Next => log.append(value),
-                    Place::Later => return Err(log.gap(slot)), // SL1
+                Record::Entry { slot, value } => match log.slot_status(slot) {
+                    SlotStatus::InSnapshot => {}
+                    SlotStatus::Decided(known) if *known == value => {}
+                    SlotStatus::Decided(_) => return Err(RecoverError::TwoValues { slot }), // SL4
+                    SlotStatus::Next => log.append(value),
+                    SlotStatus::Later => return Err(log.gap(slot)), // SL1
                 },
-                Record::Acceptor { slot, state } => match log.place(slot) {
-                    Place::InSnapshot | Place::Decided(_) => {}
-                    Place::Next if state.promised < log.acceptor.promised => {
+                Record::Acceptor { slot, state } => match log.slot_status(slot) {
+                    SlotStatus::InSnapshot | SlotStatus::Decided(_) => {}
+                    SlotStatus::Next if state.promised < log.acceptor.promised => {
                         return Err(RecoverError::PromiseWentBack { slot });
                     }
-                    Place::Next => log.acceptor = state,
-                    Place::Later => return Err(log.gap(slot)), // SL1
+                    SlotStatus::Next => log.acceptor = state,
+                    SlotStatus::Later => return Err(log.gap(slot)), // SL1
                 },
             }
         }
         Ok(log)
     }
 
-    /// Answers any request.
+    /// Handles a request of any kind.
     pub fn answer(&mut self, request: Request) -> Result<Persist<Reply>, Disagreement> {
         match request {
             Request::Prepare { slot, ballot } => Ok(self.prepare(slot, ballot)),
@@ -150,10 +150,10 @@ impl SlotLog {
         }
     }
 
-    /// Answers a prepare: `Prepared`, or why the slot is not open here.
+    /// Handles a prepare. Replies `Prepared`, or with the reason that the slot is not open on this node.
     pub fn prepare(&mut self, slot: Epoch, ballot: Ballot) -> Persist<Reply> {
-        if let Some(closed) = self.closed(slot) {
-            return Persist::nothing(closed); // SL2
+        if let Some(reply) = self.closed_slot_reply(slot) {
+            return Persist::nothing(reply); // SL2
         }
         let reply = self.acceptor.prepare(ballot);
         let binds = matches!(reply, PrepareReply::Promise { .. });
@@ -169,14 +169,14 @@ impl SlotLog {
         }
     }
 
-    /// Answers a propose: `Proposed`, or why the slot is not open here.
+    /// Handles a propose. Replies `Proposed`, or with the reason that the slot is not open on this node.
     pub fn propose(&mut self, slot: Epoch, ballot: Ballot, value: Bytes) -> Persist<Reply> {
-        if let Some(closed) = self.closed(slot) {
-            return Persist::nothing(closed); // SL2
+        if let Some(reply) = self.closed_slot_reply(slot) {
+            return Persist::nothing(reply); // SL2
         }
         let reply = self.acceptor.propose(ballot, value);
-        // A reject says "never under this ballot": it stands on the promise of a larger one, which
-        // must not be forgotten in a crash after the proposer was told that nothing happened.
+        // A reject guarantees that this ballot will never be accepted. That depends on the promise of a higher
+        // ballot, which must survive a crash once the proposer has been told that its proposal had no effect.
         self.with_acceptor(Reply::Proposed {
             slot,
             ballot,
@@ -184,21 +184,21 @@ impl SlotLog {
         })
     }
 
-    /// Takes the value chosen for `slot`. Answers `Learned`, or `Behind` when earlier ones are
-    /// missing. A record comes out exactly when the slot was news. A learned value may be used at
-    /// once: it is chosen, durable here or not.
+    /// Records the value chosen for `slot`. Replies `Learned`, or `Behind` if earlier slots are missing. The reply
+    /// carries a record exactly when the slot is newly learned. A learned value may be used at once, because it is
+    /// chosen whether or not it is durable here.
     pub fn learn(&mut self, slot: Epoch, value: Bytes) -> Result<Persist<Reply>, Disagreement> {
-        match self.place(slot) {
-            Place::Later => {
+        match self.slot_status(slot) {
+            SlotStatus::Later => {
                 let next = self.next();
                 return Ok(Persist::nothing(Reply::Behind { next }));
             }
-            Place::Decided(known) if *known != value => return Err(Disagreement { slot }), // SL4
-            Place::Decided(_) | Place::InSnapshot => {
+            SlotStatus::Decided(known) if *known != value => return Err(Disagreement { slot }), // SL4
+            SlotStatus::Decided(_) | SlotStatus::InSnapshot => {
                 let next = self.next();
                 return Ok(Persist::nothing(Reply::Learned { next }));
             }
-            Place::Next => self.append(value.clone()),
+            SlotStatus::Next => self.append(value.clone()),
         }
         let next = self.next();
         let record = Record::Entry { slot, value };
@@ -232,8 +232,8 @@ impl SlotLog {
         Persist::first(Record::Floor { slot: floor }, ())
     }
 
-    /// Jumps to a snapshot of the state at `epoch` that a peer sent and that is durable here.
-    /// Nothing happens when the log knows as much, or when no log could ever be so long.
+    /// Advances the log to a snapshot at `epoch` that a peer sent and that is durable here. Does nothing if the log
+    /// has already reached `epoch`, or if `epoch` is out of range.
     pub fn install_snapshot(&mut self, epoch: Epoch) -> Persist<()> {
         if epoch <= self.last() || epoch > SLOT_MAX {
             return Persist::nothing(());
@@ -249,12 +249,12 @@ impl SlotLog {
             .map_or(self.floor, |(slot, _)| *slot)
     }
 
-    /// The first slot it doesn't know: the one to propose for.
+    /// Returns the first slot not known to be decided, which is the slot to propose for.
     pub fn next(&self) -> Epoch {
         self.last().next()
     }
 
-    /// The slots up to and with this one are in a snapshot only.
+    /// Returns the last slot that is available only in a snapshot.
     pub const fn floor(&self) -> Epoch {
         self.floor
     }
@@ -264,33 +264,32 @@ impl SlotLog {
         self.entries.get(&slot)
     }
 
-    /// What the acceptor of the next slot has promised: a proposal from here takes a ballot after
-    /// it.
+    /// Returns the ballot promised for the next slot. A local proposal must use a higher ballot.
     pub const fn promised(&self) -> Ballot {
         self.acceptor.promised
     }
 
-    fn place(&self, slot: Epoch) -> Place<'_> {
+    fn slot_status(&self, slot: Epoch) -> SlotStatus<'_> {
         if slot <= self.floor {
-            return Place::InSnapshot;
+            return SlotStatus::InSnapshot;
         }
         match self.entries.get(&slot) {
-            Some(value) => Place::Decided(value),
-            None if slot == self.next() => Place::Next,
-            None => Place::Later,
+            Some(value) => SlotStatus::Decided(value),
+            None if slot == self.next() => SlotStatus::Next,
+            None => SlotStatus::Later,
         }
     }
 
-    /// Why `slot` has no acceptor here; nothing when it has (SL2).
-    fn closed(&self, slot: Epoch) -> Option<Reply> {
-        match self.place(slot) {
-            Place::InSnapshot => Some(Reply::SnapshotNeeded { floor: self.floor }),
-            Place::Decided(value) => {
+    /// Returns the reply for a slot that has no acceptor here, or `None` for the next slot (SL2).
+    fn closed_slot_reply(&self, slot: Epoch) -> Option<Reply> {
+        match self.slot_status(slot) {
+            SlotStatus::InSnapshot => Some(Reply::SnapshotNeeded { floor: self.floor }),
+            SlotStatus::Decided(value) => {
                 let value = value.clone();
                 Some(Reply::Decided { slot, value })
             }
-            Place::Next => None,
-            Place::Later => Some(Reply::Behind { next: self.next() }),
+            SlotStatus::Next => None,
+            SlotStatus::Later => Some(Reply::Behind { next: self.next() }),
         }
     }
 
@@ -306,7 +305,7 @@ impl SlotLog {
         self.check();
     }
 
-    /// Entries up to and with `slot` are covered by a snapshot; what is undecided up to there, too.
+    /// Discards all state up to and including `slot`, decided or not, because a snapshot covers it.
     fn raise_floor(&mut self, slot: Epoch) {
         if slot <= self.floor {
             return;
@@ -492,7 +491,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slot_is_news_once() {
+    fn relearning_a_slot_writes_no_record() {
         assert_eq!(
             play("1!x 2p5 1!x 2=y@5 1!x"),
             "[E1:x]learned(2) [A2:5]promise learned(2) [A2:5y]accept learned(2)"
@@ -500,7 +499,7 @@ mod tests {
     }
 
     #[test]
-    fn the_next_slot_s_acceptor_starts_anew() {
+    fn next_slot_starts_with_fresh_acceptor() {
         assert_eq!(
             play("1p9 1=x@9 1!y 2p1"),
             "[A1:9]promise [A1:9x]accept [E1:y]learned(2) [A2:1]promise"
@@ -517,7 +516,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_come_in_order_and_no_more_than_asked() {
+    fn fetch_returns_entries_in_order_up_to_limit() {
         assert_eq!(
             play("1!a 2!b 3!c >0 >2 >3 >9"),
             "[E1:a]learned(2) [E2:b]learned(3) [E3:c]learned(4) \
@@ -526,7 +525,7 @@ mod tests {
     }
 
     #[test]
-    fn below_the_floor_only_a_snapshot_helps() {
+    fn slots_below_floor_require_snapshot() {
         assert_eq!(
             play("1!a 2!b 3!c cut3 >1 >2 2p5 2!b 4p1"),
             "[E1:a]learned(2) [E2:b]learned(3) [E3:c]learned(4) [F2]cut \
@@ -535,7 +534,7 @@ mod tests {
     }
 
     #[test]
-    fn undecided_slots_are_never_cut_off() {
+    fn truncation_keeps_undecided_slots() {
         assert_eq!(
             play("1!a 2p5 cut9 2p6 cut9 cut0 >1"),
             "[E1:a]learned(2) [A2:5]promise [F1]cut [A2:6]promise cut cut entries(;2)"
@@ -543,7 +542,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_jumps_ahead_and_never_back() {
+    fn snapshot_install_only_advances_log() {
         assert_eq!(
             play("1!a 2p5 snap1 snap4 4p1 5p1 snap4 snap3"),
             "[E1:a]learned(2) [A2:5]promise installed [F4]installed snapshot(4) [A5:1]promise \
@@ -557,7 +556,7 @@ mod tests {
     }
 
     #[test]
-    fn records_that_no_log_has_written_are_refused() {
+    fn recovery_rejects_inconsistent_records() {
         let entry = |slot, value| Record::Entry {
             slot: Epoch(slot),
             value: bytes(value),

@@ -1,4 +1,4 @@
-//! What proposers ask and acceptors answer. Plain values: how they travel is the transport's.
+//! Paxos requests and replies. These are plain values; the transport defines their encoding.
 
 use bytes::Bytes;
 use quorate_types::Ballot;
@@ -7,14 +7,14 @@ use quorate_types::Epoch;
 /// An acceptor's answer to a prepare.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum PrepareReply {
-    /// It will answer no smaller ballot.
+    /// The acceptor promises to reject lower ballots.
     Promise {
-        /// What it has accepted last, and under which ballot.
+        /// The most recently accepted ballot and value.
         accepted: Option<(Ballot, Bytes)>,
     },
-    /// It has promised this ballot, which is not smaller.
+    /// The acceptor has already promised an equal or higher ballot.
     Reject {
-        /// What a next try must exceed.
+        /// The ballot that a retry must exceed.
         promised: Ballot,
     },
 }
@@ -22,102 +22,103 @@ pub enum PrepareReply {
 /// An acceptor's answer to a propose.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum ProposeReply {
-    /// It has accepted the value.
+    /// The acceptor has accepted the value.
     Accept,
-    /// It has promised a larger ballot and will never accept the value under this one.
+    /// The acceptor has promised a higher ballot and will never accept the value under this one.
     Reject {
-        /// What a next try must exceed.
+        /// The ballot that a retry must exceed.
         promised: Ballot,
-        /// The largest ballot it has accepted a value under, [`Ballot::NONE`] for none. Those only
-        /// grow, so a smaller one than the proposer's proves that it has not accepted the value
-        /// before, either.
+        /// The highest ballot under which the acceptor has accepted a value, or [`Ballot::NONE`]. It never
+        /// decreases, so a ballot lower than the proposer's proves that the proposal was not accepted earlier
+        /// either.
         accepted: Ballot,
     },
 }
 
-/// Asked of a node's [`SlotLog`](crate::SlotLog).
+/// A request to a node's [`SlotLog`](crate::SlotLog).
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Request {
     /// First phase of deciding a slot.
     Prepare {
-        /// Which decision.
+        /// The slot to decide.
         slot: Epoch,
-        /// Under which number.
+        /// The proposer's ballot.
         ballot: Ballot,
     },
     /// Second phase.
     Propose {
-        /// Which decision.
+        /// The slot to decide.
         slot: Epoch,
-        /// Under which number.
+        /// The proposer's ballot.
         ballot: Ballot,
         /// The value to accept.
         value: Bytes,
     },
-    /// Tells what was chosen.
+    /// Announces a chosen value.
     Learn {
-        /// Which decision.
+        /// The decided slot.
         slot: Epoch,
         /// The chosen value.
         value: Bytes,
     },
     /// Asks for decided entries.
     Fetch {
-        /// Those after this slot.
+        /// Only entries after this slot are returned.
         after: Epoch,
-        /// At most so many.
+        /// The maximum number of entries.
         count_max: u32,
     },
 }
 
-/// What a node's [`SlotLog`](crate::SlotLog) answers.
+/// A reply from a node's [`SlotLog`](crate::SlotLog).
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Reply {
-    /// To a prepare.
+    /// The reply to a prepare.
     Prepared {
-        /// As asked.
+        /// The slot of the request.
         slot: Epoch,
-        /// As asked.
+        /// The ballot of the request.
         ballot: Ballot,
         /// The acceptor's answer.
         reply: PrepareReply,
     },
-    /// To a propose.
+    /// The reply to a propose.
     Proposed {
-        /// As asked.
+        /// The slot of the request.
         slot: Epoch,
-        /// As asked.
+        /// The ballot of the request.
         ballot: Ballot,
         /// The acceptor's answer.
         reply: ProposeReply,
     },
-    /// To a prepare or propose: that slot is decided.
+    /// A reply to a prepare or propose: the slot is already decided.
     Decided {
-        /// As asked.
+        /// The slot of the request.
         slot: Epoch,
-        /// What was chosen.
+        /// The chosen value.
         value: Bytes,
     },
-    /// To a prepare, propose or learn: I lack entries before that slot, send me those from `next`.
+    /// A reply to a prepare, propose or learn: the node lacks earlier entries and needs those from `next` on.
     Behind {
-        /// The first slot I don't know.
+        /// The first slot that the replying node lacks.
         next: Epoch,
     },
-    /// To a learn: known now (or before), though not necessarily durable yet.
+    /// A reply to a learn: the node has the value, though not necessarily durably yet.
     Learned {
-        /// The first slot I don't know.
+        /// The first slot that the replying node lacks.
         next: Epoch,
     },
-    /// To a fetch: decided entries, in order and without gaps; none when there are no newer ones.
+    /// A reply to a fetch: decided entries, in order and without gaps. Empty if there are no newer entries.
     Entries {
         /// Slot and value.
         entries: Vec<(Epoch, Bytes)>,
-        /// The first slot I don't know: there is more to fetch when it is after the last of `entries`.
+        /// The first slot that the replying node lacks. There is more to fetch if slots lie between `entries` and
+        /// this one.
         next: Epoch,
     },
-    /// To a prepare, propose or fetch: those slots are decided, but only a snapshot has them.
+    /// A reply to a prepare, propose or fetch: the slots are decided, but are available only in a snapshot.
     SnapshotNeeded {
-        /// The slots up to and with this one are in the snapshot only.
+        /// The last slot that is available only in the snapshot.
         floor: Epoch,
     },
 }

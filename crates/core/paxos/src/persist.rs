@@ -1,4 +1,4 @@
-//! "Durable first, then answer", as a type.
+//! Log records, and a wrapper that enforces "persist first, then reply".
 //!
 //! A [`SlotLog`](crate::SlotLog) changes in memory and gives back its answer wrapped together with
 //! the record of the change. The caller makes the record durable and then unwraps the answer:
@@ -18,10 +18,10 @@
 //! # assert_eq!(SlotLog::recover(records), Ok(log));
 //! ```
 //!
-//! Records must become durable in the order in which they were made: a later one may stand on an
-//! earlier one. Several may be synced together. What is kept may be less than all of them: a later
-//! acceptor replaces an earlier one, an entry replaces the acceptor of its slot, a floor replaces the
-//! entries up to it. Nothing else replaces an acceptor: losing it breaks its promise.
+//! Records must become durable in the order in which they were made, because a later record may depend on an
+//! earlier one. Several may be synced together. Superseded records may be discarded: a later acceptor state
+//! replaces an earlier one, an entry replaces the acceptor state of its slot, and a floor replaces the entries up
+//! to it. An acceptor state must otherwise be kept, because losing it breaks its promise.
 
 use crate::acceptor::AcceptorState;
 use crate::codec;
@@ -35,16 +35,16 @@ use quorate_types::Epoch;
 pub enum Record {
     /// The acceptor of an undecided slot; replaces every earlier one.
     Acceptor {
-        /// Of which slot.
+        /// The undecided slot.
         slot: Epoch,
-        /// What it remembers.
+        /// The acceptor's state.
         state: AcceptorState,
     },
-    /// A decided slot. Comes out once, when the slot is learned.
+    /// A decided slot. Emitted once, when the slot is learned.
     Entry {
-        /// Which.
+        /// The decided slot.
         slot: Epoch,
-        /// What was chosen.
+        /// The chosen value.
         value: Bytes,
     },
     /// The slots up to and with this one are covered by a snapshot; their entries may be deleted.
@@ -55,7 +55,7 @@ pub enum Record {
 }
 
 impl Record {
-    /// As bytes, for the disk.
+    /// Encodes the record for storage.
     pub fn encode(&self) -> Bytes {
         let mut out = codec::begin();
         let (Self::Acceptor { slot, .. } | Self::Entry { slot, .. } | Self::Floor { slot }) = self;
@@ -78,7 +78,7 @@ impl Record {
         out.freeze()
     }
 
-    /// From bytes of the disk. Values share them.
+    /// Decodes a stored record. Values share the buffer of `bytes`.
     pub fn decode(mut bytes: Bytes) -> Result<Self, DecodeError> {
         codec::expect_version(&mut bytes)?;
         let tag = codec::take_u8(&mut bytes)?;
@@ -98,7 +98,7 @@ impl Record {
     }
 }
 
-/// An answer that may leave only once a record is durable.
+/// A reply that may be sent only after a record is durable.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[must_use = "the record must be durable before the answer leaves"]
 pub struct Persist<T> {
@@ -121,13 +121,13 @@ impl<T> Persist<T> {
         }
     }
 
-    /// What must be durable first; nothing when the answer promises nothing.
+    /// Returns the record that must be durable first, or `None` if the reply is not binding.
     pub const fn record(&self) -> Option<&Record> {
         self.record.as_ref()
     }
 
-    /// The answer. Calling this says: [`Self::record`] is durable. When that failed, drop this
-    /// and stop the log: what it holds in memory is ahead of the disk.
+    /// Returns the reply. Call this only after [`Self::record`] is durable. If the write failed, drop this value
+    /// and stop the log, because its state in memory is ahead of the disk.
     pub fn once_durable(self) -> T {
         self.answer
     }
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn the_bytes_of_records_are_these() {
+    fn record_encoding_matches_fixtures() {
         let slot = Epoch(0x0102);
         let value = Bytes::from_static(b"xy");
         assert_eq!(
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_of_another_build_are_refused() {
+    fn decode_rejects_unknown_formats() {
         let decode = |bytes: &'static [u8]| Record::decode(Bytes::from_static(bytes));
         assert_eq!(
             decode(b""),
@@ -202,12 +202,12 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_record_survives_its_bytes(record in any_record()) {
+        fn record_round_trips(record in any_record()) {
             prop_assert_eq!(Record::decode(record.encode()), Ok(record));
         }
 
         #[test]
-        fn a_cut_record_never_panics(record in any_record(), cut in any::<prop::sample::Index>()) {
+        fn decoding_truncated_record_never_panics(record in any_record(), cut in any::<prop::sample::Index>()) {
             let bytes = record.encode();
             let cut = cut.index(bytes.len());
             if let Ok(shorter) = Record::decode(bytes.slice(..cut)) {

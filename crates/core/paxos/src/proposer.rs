@@ -1,8 +1,8 @@
-//! Drives one decision under one ballot: whom to ask, what to propose, when it is chosen.
+//! The Paxos proposer: a state machine that drives one decision under one ballot.
 //!
-//! The machine holds no socket, clock or thread. The driver sends what an [`Action`] says, feeds
-//! the replies back, and calls [`Proposer::on_timeout`] when it has waited long enough. After an
-//! action that ends it, a next try is a new [`Proposer`] with a larger ballot.
+//! The proposer has no socket, clock or thread. The caller sends the messages that an [`Action`] requests, passes
+//! the replies back, and calls [`Proposer::on_timeout`] when its timeout expires. After a final action, a retry
+//! needs a new [`Proposer`] with a higher ballot.
 //!
 //! ```text
 //!   start ──▶ Preparing ──majority promised──▶ Proposing ──majority accepted──▶ Chosen
@@ -12,13 +12,13 @@
 //!
 //! # Invariants
 //!
-//! * **Q1** It proposes the value accepted under the largest ballot that its majority reported, and
-//!   its own value only if none was reported.
-//! * **Q3** It calls a value chosen only after a majority accepted it under this ballot, or after a
-//!   node that knows the decision said so.
-//! * **Q4** It says [`Action::Preempted`] or [`Action::Unanswered`] only if nobody has accepted its
-//!   proposal or ever will: those mean "nothing happened". Anything else is [`Action::Uncertain`].
-//! * **Q5** It ends once; afterwards every action is [`Action::Wait`].
+//! * **Q1** The proposer proposes the value accepted under the highest ballot that its majority reported, and its
+//!   own value only if none was reported.
+//! * **Q3** It reports a value as chosen only after a majority accepted it under this ballot, or after a node
+//!   reported the slot as decided.
+//! * **Q4** It returns [`Action::Preempted`] or [`Action::Unanswered`] only if no acceptor has accepted its
+//!   proposal or ever will: both mean that the attempt had no effect. Any other failure is [`Action::Uncertain`].
+//! * **Q5** It finishes once; afterwards every action is [`Action::Wait`].
 
 use crate::electorate::Electorate;
 use crate::electorate::Verdict;
@@ -34,50 +34,50 @@ use quorate_types::HostId;
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 
-/// What the driver of a [`Proposer`] must do.
+/// The next action that the caller of a [`Proposer`] must take.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Action {
-    /// Nothing, until the next reply or the timeout.
+    /// Wait for the next reply or the timeout.
     Wait,
     /// Send a prepare.
     SendPrepare {
-        /// To these.
+        /// The recipients.
         to: BTreeSet<HostId>,
-        /// Under this ballot.
+        /// The ballot to prepare.
         ballot: Ballot,
     },
     /// Send a propose.
     SendPropose {
-        /// To these.
+        /// The recipients.
         to: BTreeSet<HostId>,
-        /// Under this ballot.
+        /// The ballot of the proposal.
         ballot: Ballot,
         /// The value, which may be another proposer's.
         value: Bytes,
     },
-    /// Over: this value was chosen. Tell everybody ([`Request::Learn`]).
+    /// Final: this value was chosen. Announce it to all nodes ([`Request::Learn`]).
     Chosen {
         /// The value.
         value: Bytes,
-        /// Whether it equals the one this proposer was made with. Two proposers of equal bytes
-        /// both hear yes: put something unique into a value when that matters.
+        /// Whether the value equals this proposer's own. This is true for every proposer of the same bytes, so
+        /// include something unique in the value if that matters.
         mine: bool,
     },
-    /// Over: another proposer is ahead, and this one's value was accepted by nobody. Wait a random
-    /// while, then start anew with a larger ballot.
+    /// Final: another proposer has a higher ballot, and no acceptor accepted this proposal. Back off for a random
+    /// time, then retry with a higher ballot.
     Preempted {
         /// The ballot to exceed.
         by: Ballot,
     },
-    /// Over: too few answered the prepare in time. Nothing was proposed; a new try is safe.
+    /// Final: too few acceptors answered the prepare in time. Nothing was proposed, so a retry is safe.
     Unanswered {
-        /// Promises that came.
+        /// Promises received.
         received: usize,
         /// Promises needed.
         required: usize,
     },
-    /// Over: the value was proposed, but not enough answers came to know whether it is or will be
-    /// chosen. A new round with the same value (and a larger ballot) settles it.
+    /// Final: the value was proposed, but the replies do not show whether it is or will be chosen. A new round with
+    /// the same value and a higher ballot resolves the outcome.
     Uncertain,
 }
 
@@ -96,19 +96,19 @@ pub struct Proposer {
 enum Phase {
     New,
     Preparing {
-        /// What each that promised has accepted before.
+        /// The previously accepted ballot and value of each acceptor that has promised.
         promises: BTreeMap<HostId, Option<(Ballot, Bytes)>>,
     },
     Proposing {
         value: Bytes,
         votes: Votes,
     },
-    Over,
+    Finished,
 }
 
 impl Proposer {
-    /// A try to get `value` chosen for `slot` by a majority of `acceptors`. The ballot must be one
-    /// that this proposer has never used ([`Ballot::after`] the largest seen).
+    /// Creates an attempt to get `value` chosen for `slot` by a majority of `acceptors`. The ballot must be one
+    /// that this proposer has never used ([`Ballot::after`] the highest seen).
     pub fn new(slot: Epoch, ballot: Ballot, acceptors: BTreeSet<HostId>, value: Bytes) -> Self {
         Self {
             slot,
@@ -120,7 +120,7 @@ impl Proposer {
         }
     }
 
-    /// The first thing to do. Asked again, nothing.
+    /// Starts the prepare phase. Later calls return `Action::Wait`.
     pub fn start(&mut self) -> Action {
         if self.phase != Phase::New {
             return Action::Wait;
@@ -134,8 +134,8 @@ impl Proposer {
         }
     }
 
-    /// Takes a reply to this proposer's prepare (of this slot and ballot: the caller knows by the
-    /// request it answers; else use [`Self::on_reply`]).
+    /// Handles a reply to this proposer's prepare. The caller must know that the reply is for this slot and ballot;
+    /// otherwise use [`Self::on_reply`].
     pub fn on_prepare_reply(&mut self, from: HostId, reply: PrepareReply) -> Action {
         let Phase::Preparing { promises } = &mut self.phase else {
             return Action::Wait;
@@ -149,7 +149,7 @@ impl Proposer {
                     .as_ref()
                     .is_none_or(|(under, _)| *under < self.ballot);
                 if !before {
-                    return Action::Wait; // no acceptor says that; counting it could break Q1
+                    return Action::Wait; // no correct acceptor sends this; counting it could break Q1
                 }
                 promises.entry(from).or_insert(accepted);
                 self.propose_if_promised()
@@ -157,7 +157,7 @@ impl Proposer {
             PrepareReply::Reject { promised } => {
                 self.ballot_max = self.ballot_max.max(promised);
                 if promised <= self.ballot {
-                    // The second of two equal prepares; the first one's promise may still come.
+                    // This rejects a duplicate prepare; the promise for the original may still arrive.
                     return Action::Wait;
                 }
                 self.end(Action::Preempted { by: promised })
@@ -165,7 +165,7 @@ impl Proposer {
         }
     }
 
-    /// Takes a reply to this proposer's propose (of this slot and ballot, as above).
+    /// Handles a reply to this proposer's propose. The caller must know that it is for this slot and ballot.
     pub fn on_propose_reply(&mut self, from: HostId, reply: ProposeReply) -> Action {
         let Phase::Proposing { value, votes } = &mut self.phase else {
             return Action::Wait;
@@ -192,9 +192,9 @@ impl Proposer {
         }
     }
 
-    /// Takes what a [`SlotLog`](crate::SlotLog) answered; replies to another slot or ballot are
-    /// ignored. `Behind` is nothing to the proposer: bring the peer up to date, then send it
-    /// [`Self::request`] again. `SnapshotNeeded` neither: this node must catch up and give up.
+    /// Handles a reply from a [`SlotLog`](crate::SlotLog), ignoring replies for another slot or ballot. Two replies
+    /// are left to the caller. On `Behind`, bring the peer up to date and send it [`Self::request`] again. On
+    /// `SnapshotNeeded`, this node must abandon the attempt and catch up.
     pub fn on_reply(&mut self, from: HostId, reply: Reply) -> Action {
         match reply {
             Reply::Prepared {
@@ -218,16 +218,16 @@ impl Proposer {
         }
     }
 
-    /// Takes the news that the slot is decided.
+    /// Handles a notification that the slot is decided.
     pub fn on_decided(&mut self, value: Bytes) -> Action {
-        if self.phase == Phase::Over {
+        if self.phase == Phase::Finished {
             return Action::Wait; // Q5
         }
         let mine = value == self.mine;
         self.end(Action::Chosen { value, mine })
     }
 
-    /// Gives up waiting.
+    /// Ends the attempt after a timeout.
     pub fn on_timeout(&mut self) -> Action {
         let required = self.required();
         match &self.phase {
@@ -240,16 +240,16 @@ impl Proposer {
                 self.end(Action::Unanswered { received, required })
             }
             Phase::Proposing { .. } => self.end(Action::Uncertain),
-            Phase::Over => Action::Wait,
+            Phase::Finished => Action::Wait,
         }
     }
 
-    /// What is being asked at the moment, for a peer that must be asked again; nothing before the
-    /// start and after the end.
+    /// Returns the request of the current phase, for resending to a peer. Returns `None` before the start and after
+    /// the end.
     pub fn request(&self) -> Option<Request> {
         let (slot, ballot) = (self.slot, self.ballot);
         match &self.phase {
-            Phase::New | Phase::Over => None,
+            Phase::New | Phase::Finished => None,
             Phase::Preparing { .. } => Some(Request::Prepare { slot, ballot }),
             Phase::Proposing { value, .. } => Some(Request::Propose {
                 slot,
@@ -259,12 +259,12 @@ impl Proposer {
         }
     }
 
-    /// The largest ballot seen, its own included: a new try takes one after it.
+    /// Returns the highest ballot seen, including the proposer's own. A retry must exceed it.
     pub const fn ballot_max(&self) -> Ballot {
         self.ballot_max
     }
 
-    /// More than half of the acceptors; of none, one, which never comes.
+    /// Returns the size of a majority. With no acceptors this is one, which is never reached.
     fn required(&self) -> usize {
         self.acceptors.members().len() / 2 + 1
     }
@@ -292,7 +292,7 @@ impl Proposer {
     }
 
     fn end(&mut self, action: Action) -> Action {
-        self.phase = Phase::Over;
+        self.phase = Phase::Finished;
         action
     }
 }

@@ -1,8 +1,9 @@
-//! A register: a partition whose changes are decided one after another, each under a ballot of its own.
+//! Per-partition Paxos state (a register) for LWTs. Changes to the partition are decided in sequence, each under
+//! its own ballot.
 //!
-//! What is accepted are changes of rows, not whole values. So those that were chosen must all stay visible: as rows, or
-//! inside of an accepted change that whoever comes next takes along ([`Outlook`]). The acceptor here judges ballots; its
-//! rows, and the [`Entry`] beside them, are with its store.
+//! Acceptors accept changes to rows, not whole values. Every chosen change must therefore stay visible: either as
+//! rows, or inside an accepted change that the next proposer carries forward ([`Outlook`]). The acceptor in this
+//! module only compares ballots; the replica's store holds the rows and the [`Entry`].
 //!
 //! ```text
 //!   prepare ──▶ promise + entry + rows ──▶ outlook ──▶ the proposer's own accept ──▶ the others': with a majority, rows appear
@@ -10,38 +11,40 @@
 //!
 //! # Invariants
 //!
-//! * **RG1** A ballot is promised once, and only above all that was promised or accepted before.
-//! * **RG2** Under a larger promise, or beside a newer entry, nothing is accepted, not even again: the entry may have come
-//!   from another replica, which promised nothing here.
-//! * **RG3** A majority shows all that was chosen. What a proposer sees below its ballot is exactly that.
+//! * **RG1** A ballot is promised once, and only if it exceeds every ballot promised or accepted before.
+//! * **RG2** Nothing is accepted, not even a duplicate, if a higher ballot is promised or a newer entry exists: the
+//!   entry may have been copied from another replica, without a promise here.
+//! * **RG3** The replies of a majority contain every chosen change. Below its ballot, a proposer sees exactly the
+//!   chosen changes.
 
 use quorate_types::Ballot;
 
-/// What a replica has accepted last, kept among the rows. Of two the one with the larger ballot stays, of these the decided
-/// one.
+/// The last proposal that a replica accepted, stored with the rows. When two entries are merged, the higher ballot
+/// wins; with equal ballots, the decided entry wins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Entry<C> {
-    /// Under which ballot.
+    /// The ballot of the proposal.
     pub ballot: Ballot,
     /// Whether a majority has accepted it, so that its rows are applied.
     pub is_decided: bool,
-    /// The change, and what it took along.
+    /// The change, including earlier changes that it carries forward.
     pub change: C,
 }
 
-/// What an acceptor has promised. It may forget that as long as it promises nothing at or below it again.
+/// The ballot that an acceptor has promised. The acceptor may discard it, provided that it never again promises an
+/// equal or lower ballot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Promised(pub Ballot);
 
-/// The ballot that is in the way.
+/// A rejection, holding the ballot that preempted the request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Outbid(pub Ballot);
 
 impl Promised {
-    /// Answers a prepare; `accepted` is the ballot of the entry.
+    /// Handles a prepare; `accepted` is the ballot of the stored entry.
     ///
     /// # Errors
-    /// What a next try must exceed.
+    /// Returns the ballot that a retry must exceed.
     pub fn prepare(&mut self, accepted: Ballot, ballot: Ballot) -> Result<(), Outbid> {
         let known = self.0.max(accepted);
         if ballot <= known {
@@ -51,10 +54,10 @@ impl Promised {
         Ok(())
     }
 
-    /// Answers a propose. Whoever is told yes merges the change in, also when the entry has it already.
+    /// Handles a propose. On success the caller must merge the change in, even if the entry already contains it.
     ///
     /// # Errors
-    /// What a next try must exceed.
+    /// Returns the ballot that a retry must exceed.
     pub fn propose(&mut self, accepted: Ballot, ballot: Ballot) -> Result<(), Outbid> {
         let known = self.0.max(accepted);
         if ballot < known || ballot == Ballot::NONE {
@@ -64,25 +67,26 @@ impl Promised {
         Ok(())
     }
 
-    /// Whether the ballot can be accepted without another look at the entry: it was looked at for this very promise. What
-    /// hints and repairs have brought since then is merged with what is accepted.
+    /// Returns whether `ballot` is the promised one, and so can be accepted without reading the entry again: the
+    /// entry was read for this promise. Data that hints and repairs have delivered since is merged with the
+    /// accepted change.
     pub fn is_of(self, ballot: Ballot) -> bool {
         self.0 == ballot
     }
 }
 
-/// What a majority of promises says of the changes before a ballot.
+/// The earlier changes that a proposer must carry forward, derived from a majority of promises.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Outlook<'e, C> {
-    /// A change that may have been chosen, though nobody knows: it counts as applied, and must be taken along. Until it is
-    /// decided, nothing may be said of the rows.
+    /// A change that may have been chosen. It counts as applied and must be carried forward. No result based on the
+    /// rows may be returned until it is decided.
     pub undecided: Option<&'e C>,
-    /// The last one that was decided, when some of the replicas lack it: must be taken along too.
+    /// The last decided change, if some of the replicas lack it. It must be carried forward too.
     pub lacking: Option<&'e C>,
 }
 
 impl<'e, C> Outlook<'e, C> {
-    /// Looks at the entries that came with the promises; `None` for a replica without one.
+    /// Examines the entries returned with the promises; `None` stands for a replica without an entry.
     pub fn of(entries: &[Option<&'e Entry<C>>]) -> Self {
         let known = || entries.iter().copied().flatten();
         let newest = |is_decided: bool| {
@@ -135,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_accepted_under_a_larger_promise_not_even_again() {
+    fn propose_below_promise_is_rejected_even_if_repeated() {
         let mut promised = Promised(ballot(4));
         let mut propose = |accepted, number| promised.propose(ballot(accepted), ballot(number));
         assert_eq!((propose(0, 4), propose(4, 4)), (Ok(()), Ok(())));
@@ -153,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_be_chosen_and_what_some_lack_is_taken_along() {
+    fn undecided_and_missing_changes_are_carried_forward() {
         let outlook = |entries: &[Option<&Entry<char>>]| {
             let Outlook { undecided, lacking } = Outlook::of(entries);
             (undecided.copied(), lacking.copied())

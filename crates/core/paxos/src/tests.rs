@@ -1,4 +1,4 @@
-//! The proposer as conversations, every run of a small decision, and many runs of a bad cluster.
+//! Paxos tests: scripted proposer tests, exhaustive model checks, and random fault schedules.
 
 mod exhaustive;
 mod proposing;
@@ -9,7 +9,7 @@ use quorate_types::Ballot;
 use quorate_types::HostId;
 use uuid::Uuid;
 
-/// The ballot of this number, by proposer 9; 0 is nobody's.
+/// Returns the ballot with this number for proposer 9; 0 gives `Ballot::NONE`.
 pub(crate) fn ballot(number: u64) -> Ballot {
     match number {
         0 => Ballot::NONE,

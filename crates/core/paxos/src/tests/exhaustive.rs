@@ -1,10 +1,10 @@
-//! Every run of one decision by three acceptors and a few proposers of one ballot each.
+//! Exhaustive model check of one decision, with three acceptors and a few proposers that use one ballot each.
 //!
-//! A message once sent stays in the air for ever and may arrive at any time, any number of times,
-//! or never: that is loss, repetition and reordering in one. An acceptor that crashes and comes
-//! back from its durable state is one that was slow, so crashes are in it, too (losing state is
-//! what the schedules test). A proposer takes the replies it acts on when it acts: having taken
-//! some before makes no difference. States are told apart by a hash of 64 bits.
+//! A sent message stays in flight for ever and may arrive at any time, any number of times, or never. This models
+//! loss, duplication and reordering. An acceptor that crashes and recovers its durable state is equivalent to a
+//! slow one, so crashes are covered too (the `schedules` tests cover lost state). A proposer receives replies at
+//! the moment that it acts on them, because receiving some earlier makes no difference. States are identified by a
+//! 64-bit hash.
 
 use crate::tests::ballot_of;
 use crate::tests::host;
@@ -22,21 +22,21 @@ const ACCEPTORS: usize = 3;
 #[derive(Debug, Clone)]
 struct World {
     acceptors: [AcceptorState; ACCEPTORS],
-    tries: Vec<Try>,
+    attempts: Vec<Attempt>,
 }
 
-/// One proposer, and what the acceptors have answered to it.
+/// One proposer and the replies that the acceptors have sent to it.
 #[derive(Debug, Clone)]
-struct Try {
+struct Attempt {
     proposer: Proposer,
-    /// What it proposes, once it does.
+    /// The proposed value, once there is one.
     value: Option<Bytes>,
-    /// By acceptor; what a repetition is answered does not matter.
+    /// Prepare replies by acceptor. Replies to duplicates do not matter.
     promised: [Option<PrepareReply>; ACCEPTORS],
-    /// By acceptor; a repetition may be answered differently.
+    /// Propose replies by acceptor. A duplicate may get a different reply.
     proposed: [Vec<ProposeReply>; ACCEPTORS],
-    /// It may have been told that nobody has accepted its value or ever will.
-    told_nothing: bool,
+    /// Whether the proposer may have concluded that no acceptor has accepted its value or ever will.
+    reported_no_effect: bool,
 }
 
 fn ballot(proposer: usize) -> Ballot {
@@ -56,24 +56,24 @@ impl World {
             let value = Bytes::from(format!("value {index}"));
             let mut proposer = Proposer::new(Epoch(1), ballot(index), acceptors.clone(), value);
             proposer.start();
-            Try {
+            Attempt {
                 proposer,
                 value: None,
                 promised: Default::default(),
                 proposed: Default::default(),
-                told_nothing: false,
+                reported_no_effect: false,
             }
         };
         Self {
             acceptors: std::array::from_fn(|_| AcceptorState::NEW),
-            tries: (0..proposers).map(start).collect(),
+            attempts: (0..proposers).map(start).collect(),
         }
     }
 
-    /// Every world that may follow, and some that are this one again.
+    /// Returns all successor states. Some may equal this state.
     fn successors(&self) -> Vec<Self> {
         let mut all = Vec::new();
-        for index in 0..self.tries.len() {
+        for index in 0..self.attempts.len() {
             for acceptor in 0..ACCEPTORS {
                 all.extend(self.with_prepare_delivered(index, acceptor));
                 all.extend(self.with_propose_delivered(index, acceptor));
@@ -88,26 +88,26 @@ impl World {
         let mut next = self.clone();
         let reply = next.acceptors[acceptor].prepare(ballot(index));
         let promised = matches!(reply, PrepareReply::Promise { .. });
-        next.tries[index].promised[acceptor] = promised.then_some(reply);
+        next.attempts[index].promised[acceptor] = promised.then_some(reply);
         promised.then_some(next)
     }
 
     fn with_propose_delivered(&self, index: usize, acceptor: usize) -> Option<Self> {
-        let value = self.tries[index].value.clone()?;
+        let value = self.attempts[index].value.clone()?;
         let mut next = self.clone();
         let reply = next.acceptors[acceptor].propose(ballot(index), value);
-        let replies = &mut next.tries[index].proposed[acceptor];
+        let replies = &mut next.attempts[index].proposed[acceptor];
         if replies.contains(&reply) {
             return None;
         }
         replies.push(reply);
-        next.hear(index);
+        next.deliver_replies(index);
         Some(next)
     }
 
     fn with_proposal(&self, index: usize, absent: usize) -> Option<Self> {
         let mut next = self.clone();
-        let this = &mut next.tries[index];
+        let this = &mut next.attempts[index];
         if this.value.is_some() {
             return None;
         }
@@ -124,9 +124,9 @@ impl World {
         Some(next)
     }
 
-    /// Feeds each choice of one reply per acceptor, and of a repeated one both orders; remembers
-    /// what the proposer may make of it.
-    fn hear(&mut self, index: usize) {
+    /// Feeds the proposer every combination of one reply per acceptor, and both orders of differing replies to a
+    /// duplicate. Records the conclusions that the proposer can reach.
+    fn deliver_replies(&mut self, index: usize) {
         let ways = |replies: &Vec<ProposeReply>| {
             let mut ways = vec![vec![]];
             for first in replies {
@@ -136,20 +136,20 @@ impl World {
             }
             ways
         };
-        let [a, b, c] = self.tries[index].proposed.each_ref().map(ways);
+        let [a, b, c] = self.attempts[index].proposed.each_ref().map(ways);
         for a in &a {
             for b in &b {
                 for c in &c {
-                    let told_nothing = self.tell(index, [a, b, c]);
-                    self.tries[index].told_nothing |= told_nothing;
+                    let reported_no_effect = self.reports_no_effect(index, [a, b, c]);
+                    self.attempts[index].reported_no_effect |= reported_no_effect;
                 }
             }
         }
     }
 
-    /// Whether the proposer, told these replies, says that nothing happened.
-    fn tell(&self, index: usize, replies: [&[ProposeReply]; ACCEPTORS]) -> bool {
-        let mut proposer = self.tries[index].proposer.clone();
+    /// Returns whether these replies make the proposer report that its attempt had no effect.
+    fn reports_no_effect(&self, index: usize, replies: [&[ProposeReply]; ACCEPTORS]) -> bool {
+        let mut proposer = self.attempts[index].proposer.clone();
         for (acceptor, replies) in (0..).zip(replies) {
             for reply in replies {
                 match proposer.on_propose_reply(host(acceptor), *reply) {
@@ -165,36 +165,39 @@ impl World {
         false
     }
 
-    /// The same for worlds that differ only in the names of the acceptors. What else a proposer
-    /// remembers follows from its value.
+    /// Returns a hash that is equal for states that differ only in the order of the acceptors. The rest of a
+    /// proposer's state follows from its value.
     fn identity(&self) -> u64 {
         let of_acceptor = |acceptor: usize| {
-            let answers = |this: &Try| hash(&(&this.promised[acceptor], &this.proposed[acceptor]));
-            let answers: Vec<u64> = self.tries.iter().map(answers).collect();
+            let answers =
+                |this: &Attempt| hash(&(&this.promised[acceptor], &this.proposed[acceptor]));
+            let answers: Vec<u64> = self.attempts.iter().map(answers).collect();
             hash(&(&self.acceptors[acceptor], answers))
         };
-        let tries = self.tries.iter();
-        let tries: Vec<_> = tries.map(|this| (&this.value, this.told_nothing)).collect();
+        let attempts = self.attempts.iter();
+        let attempts: Vec<_> = attempts
+            .map(|this| (&this.value, this.reported_no_effect))
+            .collect();
         (0..ACCEPTORS)
             .map(of_acceptor)
-            .fold(hash(&tries), u64::wrapping_add)
+            .fold(hash(&attempts), u64::wrapping_add)
     }
 
     fn has_accepted(&self, index: usize, acceptor: usize) -> bool {
-        self.tries[index].proposed[acceptor].contains(&ProposeReply::Accept)
+        self.attempts[index].proposed[acceptor].contains(&ProposeReply::Accept)
     }
 
-    /// The value chosen under the ballot of this try.
+    /// Returns the value chosen under the ballot of this attempt.
     fn chosen(&self, index: usize) -> Option<&Bytes> {
         let accepts = (0..ACCEPTORS).filter(|acceptor| self.has_accepted(index, *acceptor));
-        let value = self.tries[index].value.as_ref();
+        let value = self.attempts[index].value.as_ref();
         value.filter(|_| accepts.count() > ACCEPTORS / 2)
     }
 
     fn check(&self) {
-        for (index, this) in self.tries.iter().enumerate() {
+        for (index, this) in self.attempts.iter().enumerate() {
             let accepted = (0..ACCEPTORS).any(|acceptor| self.has_accepted(index, acceptor));
-            assert!(!(this.told_nothing && accepted), "Q4: {self:#?}");
+            assert!(!(this.reported_no_effect && accepted), "Q4: {self:#?}");
             for earlier in 0..index {
                 let chosen = self.chosen(earlier);
                 let same = chosen == this.value.as_ref();
@@ -204,7 +207,7 @@ impl World {
     }
 }
 
-/// Visits every world; how many there are, and in how many all ballots chose.
+/// Visits every state. Returns the number of states, and the number in which every ballot chose a value.
 fn explore(proposers: usize) -> (usize, usize) {
     let mut seen = BTreeSet::new();
     let mut open = vec![World::new(proposers)];
@@ -213,8 +216,8 @@ fn explore(proposers: usize) -> (usize, usize) {
         for next in world.successors() {
             if seen.insert(next.identity()) {
                 next.check();
-                let mut tries = 0..proposers;
-                all_chosen += usize::from(tries.all(|index| next.chosen(index).is_some()));
+                let mut attempts = 0..proposers;
+                all_chosen += usize::from(attempts.all(|index| next.chosen(index).is_some()));
                 open.push(next);
             }
         }

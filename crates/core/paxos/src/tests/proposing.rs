@@ -1,4 +1,4 @@
-//! One proposer with three acceptors, told things one after the other.
+//! Scripted tests of one proposer with three acceptors.
 
 use crate::tests::ballot;
 use crate::tests::host;
@@ -109,7 +109,7 @@ fn a_repeated_reply_is_not_a_second_acceptor() {
 }
 
 #[test]
-fn a_stranger_does_not_count() {
+fn reply_from_non_acceptor_is_ignored() {
     assert_eq!(play("a+ d+"), "", "Q2");
     assert_eq!(play("a+ b+ a! d! d?9"), "propose(3,mine)", "Q2");
     assert_eq!(play("d-9 a+ b+"), "propose(3,mine)", "Q2");
@@ -128,28 +128,28 @@ fn the_value_accepted_last_is_proposed_instead_of_its_own() {
 }
 
 #[test]
-fn a_promise_that_no_acceptor_gives_is_not_counted() {
+fn invalid_promise_is_not_counted() {
     assert_eq!(play("a+ b+5=x c+6=y"), "", "Q1");
 }
 
 #[test]
-fn a_larger_promise_ends_the_try_before_anything_is_proposed() {
+fn higher_promise_preempts_before_proposing() {
     assert_eq!(play("a+ b-7 c+"), "preempted(7)", "Q4, Q5");
 }
 
 #[test]
-fn the_reject_of_a_repeated_prepare_is_no_larger_promise() {
+fn reject_of_duplicate_prepare_does_not_preempt() {
     assert_eq!(play("a-5 a+ b+"), "propose(3,mine)");
 }
 
 #[test]
-fn too_few_promises_in_time_mean_that_nothing_happened() {
+fn prepare_timeout_reports_unanswered() {
     assert_eq!(play("timeout"), "unanswered(0/2)", "Q4");
     assert_eq!(play("a+ timeout b+"), "unanswered(1/2)", "Q4, Q5");
 }
 
 #[test]
-fn rejected_by_all_means_that_nothing_happened() {
+fn unanimous_rejection_reports_preempted() {
     assert_eq!(
         play("a+ b+ a?7 b?8 c?7"),
         "propose(3,mine) preempted(8)",
@@ -158,7 +158,7 @@ fn rejected_by_all_means_that_nothing_happened() {
 }
 
 #[test]
-fn rejected_by_most_is_not_yet_rejected_by_all() {
+fn majority_rejection_is_not_definite() {
     assert_eq!(
         play("a+ b+ a?7 b?8 timeout"),
         "propose(3,mine) uncertain",
@@ -180,7 +180,7 @@ fn one_reject_does_not_stop_a_majority() {
 }
 
 #[test]
-fn an_acceptor_that_has_accepted_something_later_may_have_accepted_this_before() {
+fn reject_with_later_accepted_ballot_is_uncertain() {
     assert_eq!(
         play("a+ b+ a?7,6 b?7 c?7"),
         "propose(3,mine) uncertain",
@@ -206,14 +206,14 @@ fn an_accept_outweighs_the_reject_of_its_repetition() {
 }
 
 #[test]
-fn a_decided_slot_ends_the_try() {
+fn decided_slot_ends_attempt() {
     assert_eq!(play("a+ =x b+"), "chosen(x)", "Q3, Q5");
     assert_eq!(play("a+ b+ =mine a!"), "propose(3,mine) chosen(mine,mine)");
     assert_eq!(play("timeout =x"), "unanswered(0/2)", "Q5");
 }
 
 #[test]
-fn a_peer_can_be_asked_again_what_is_being_asked() {
+fn current_request_is_available_for_resending() {
     assert_eq!(
         play("ask a+ b+1=x ask a! b! ask start"),
         "prepare? propose(3,x) propose?(x) chosen(x) nothing"
@@ -285,7 +285,7 @@ fn a_reply_to_another_slot_or_ballot_is_ignored() {
 }
 
 #[test]
-fn the_largest_ballot_seen_is_what_a_next_try_must_exceed() {
+fn ballot_max_tracks_highest_ballot_seen() {
     let acceptors = BTreeSet::from(["a", "b", "c"].map(acceptor));
     let mut proposer = Proposer::new(Epoch(1), ballot(5), acceptors, bytes("mine"));
     assert_eq!(proposer.ballot_max(), ballot(5));

@@ -1,9 +1,9 @@
-//! Every run of a few requests on one register with three replicas, each under a ballot of its own.
+//! Exhaustive model check of a few LWTs on one partition with three replicas, each LWT under its own ballot.
 //!
-//! A request adds its number to the partition, whose rows are the set of numbers. Messages may come late, twice or
-//! never; hints, repairs and copies of ranges may bring rows and entries from one replica to another at any time. What a
-//! proposer sees must be exactly what was chosen before, and nothing that was chosen may get lost. Rules that are left out
-//! on purpose must be missed.
+//! A request adds its number to the partition, whose rows are the set of numbers. Messages may be delayed,
+//! duplicated or lost. Hints, repair and streaming may copy rows and entries between replicas at any time. A
+//! proposer must see exactly the changes chosen before, and no chosen change may be lost. The check must also
+//! detect each injected bug.
 
 use crate::register::Entry;
 use crate::register::Outlook;
@@ -17,12 +17,12 @@ use std::hash::Hasher;
 
 const REPLICAS: usize = 3;
 
-/// Numbers of requests, a bit for each.
+/// A bit set of request numbers.
 type Numbers = u8;
 
-/// A rule that is left out.
+/// An injected bug: a protocol rule that is left out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Mistake {
+enum InjectedBug {
     /// An acceptor forgets its promise, as after a restart without a ceiling.
     ForgetsPromise,
     /// A repeated accept is taken although a larger ballot is promised.
@@ -31,14 +31,14 @@ enum Mistake {
     ProposesEarly,
     /// An undecided change is passed over.
     IgnoresUndecided,
-    /// The last decided change is not taken along.
+    /// The last decided change is not carried forward.
     LeavesGap,
-    /// It is brought to them and not taken along: a proposer who asked one of them before that may meet the next change at the
-    /// third replica alone.
+    /// The last decided change is sent to the replicas that lack it, but not carried forward. A proposer that
+    /// queried one of them earlier may then find only the next change at the third replica.
     OnlyBringsIt,
     /// Rows that are newer than the ballot are used.
     UsesNewerRows,
-    /// An entry is copied before the rows that it speaks of.
+    /// An entry is copied before the rows that it describes.
     CopiesEntryAlone,
 }
 
@@ -52,16 +52,16 @@ struct Replica {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 struct Proposal {
     change: Numbers,
-    /// What its conditions were judged by.
+    /// The rows on which the request's conditions were evaluated.
     seen: Numbers,
-    /// Whether all of that is known to be decided, so that a refusal could be answered.
-    is_settled: bool,
+    /// Whether all of `seen` is known to be decided, so that a failed condition could be reported.
+    is_all_decided: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-struct Try {
-    /// What came with the promises.
-    shown: [Option<(Option<Entry<Numbers>>, Numbers)>; REPLICAS],
+struct Attempt {
+    /// The entry and rows returned with each promise.
+    replies: [Option<(Option<Entry<Numbers>>, Numbers)>; REPLICAS],
     proposal: Option<Proposal>,
     accepts: Numbers,
 }
@@ -69,15 +69,15 @@ struct Try {
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct World {
     replicas: [Replica; REPLICAS],
-    tries: Vec<Try>,
-    /// How often something may still be brought from one replica to another.
+    attempts: Vec<Attempt>,
+    /// The remaining number of copies between replicas.
     copies: u8,
 }
 
-/// Which replica proposes for each request, and what is wrong.
+/// The proposing replica of each request, and the injected bug.
 struct Rules<'r> {
-    homes: &'r [usize],
-    mistake: Option<Mistake>,
+    leaders: &'r [usize],
+    bug: Option<InjectedBug>,
 }
 
 const fn bit(index: usize) -> Numbers {
@@ -97,7 +97,7 @@ impl Replica {
         self.entry.map_or(Ballot::NONE, |entry| entry.ballot)
     }
 
-    /// Takes an entry in, as the store merges it.
+    /// Merges an entry as the store does.
     fn merge(&mut self, entry: Option<Entry<Numbers>>) {
         let rank = |entry: &Option<Entry<_>>| entry.map(|entry| (entry.ballot, entry.is_decided));
         if rank(&entry) > rank(&self.entry) {
@@ -124,34 +124,34 @@ impl World {
             entry: None,
             rows: 0,
         };
-        let new = Try {
-            shown: [None; REPLICAS],
+        let new = Attempt {
+            replies: [None; REPLICAS],
             proposal: None,
             accepts: 0,
         };
         Self {
             replicas: [replica; REPLICAS],
-            tries: vec![new; requests],
+            attempts: vec![new; requests],
             copies,
         }
     }
 
-    /// This world after something happened to a replica and a request.
+    /// Returns a copy of this state with one replica and one request changed.
     fn after(
         &self,
         at: usize,
         request: usize,
-        happens: impl FnOnce(&mut Replica, &mut Try),
+        happens: impl FnOnce(&mut Replica, &mut Attempt),
     ) -> Self {
         let mut next = self.clone();
-        happens(&mut next.replicas[at], &mut next.tries[request]);
+        happens(&mut next.replicas[at], &mut next.attempts[request]);
         next
     }
 
     fn successors(&self, rules: &Rules<'_>) -> Vec<Self> {
         let mut all = Vec::new();
-        for request in 0..self.tries.len() {
-            match self.tries[request].proposal {
+        for request in 0..self.attempts.len() {
+            match self.attempts[request].proposal {
                 None => self.prepare(rules, request, &mut all),
                 Some(proposal) => self.propose(rules, request, proposal, &mut all),
             }
@@ -163,11 +163,11 @@ impl World {
     }
 
     fn prepare(&self, rules: &Rules<'_>, request: usize, all: &mut Vec<Self>) {
-        let (home, shown) = (rules.homes[request], &self.tries[request].shown);
-        let is_wrong = |mistake| rules.mistake == Some(mistake);
+        let (leader, replies) = (rules.leaders[request], &self.attempts[request].replies);
+        let has_bug = |bug| rules.bug == Some(bug);
         for at in 0..REPLICAS {
             // A proposer promises to itself first.
-            if shown[at].is_some() || (at != home && shown[home].is_none()) {
+            if replies[at].is_some() || (at != leader && replies[leader].is_none()) {
                 continue;
             }
             let mut replica = self.replicas[at];
@@ -177,30 +177,30 @@ impl World {
                 .prepare(accepted, ballot_of(request))
                 .is_ok()
             {
-                if is_wrong(Mistake::ForgetsPromise) {
+                if has_bug(InjectedBug::ForgetsPromise) {
                     replica.promised = self.replicas[at].promised;
                 }
                 all.push(self.after(at, request, |changed, own| {
                     *changed = replica;
-                    own.shown[at] = Some((replica.entry, replica.rows));
+                    own.replies[at] = Some((replica.entry, replica.rows));
                 }));
             }
         }
-        let others = (0..REPLICAS).filter(|at| *at != home);
+        let others = (0..REPLICAS).filter(|at| *at != leader);
         for other in others {
-            if let (Some(own), Some(others)) = (shown[home], shown[other])
+            if let (Some(own), Some(others)) = (replies[leader], replies[other])
                 && let Some(proposal) = decide(rules, request, &[own, others])
             {
-                let mut next = self.after(home, request, |_, own| {
-                    own.shown = [None; REPLICAS];
+                let mut next = self.after(leader, request, |_, own| {
+                    own.replies = [None; REPLICAS];
                     own.proposal = Some(proposal);
                 });
                 let entries = [own.0, others.0].into_iter().flatten();
                 let decided = entries.filter(|entry| entry.is_decided);
                 if let Some(last) = decided.max_by_key(|entry| entry.ballot)
-                    && is_wrong(Mistake::OnlyBringsIt)
+                    && has_bug(InjectedBug::OnlyBringsIt)
                 {
-                    for at in [home, other] {
+                    for at in [leader, other] {
                         next.replicas[at].merge(Some(last));
                         next.replicas[at].rows |= last.change;
                     }
@@ -211,20 +211,21 @@ impl World {
     }
 
     fn propose(&self, rules: &Rules<'_>, request: usize, proposal: Proposal, all: &mut Vec<Self>) {
-        let (home, accepts) = (rules.homes[request], self.tries[request].accepts);
+        let (leader, accepts) = (rules.leaders[request], self.attempts[request].accepts);
         let (change, own_ballot) = (proposal.change, ballot_of(request));
-        let is_wrong = |mistake| rules.mistake == Some(mistake);
+        let has_bug = |bug| rules.bug == Some(bug);
         for at in 0..REPLICAS {
             let replica = &self.replicas[at];
-            // A prepare that was under way all the time.
+            // A delayed prepare arrives.
             let mut late = *replica;
             let has_promised = late.promised.prepare(late.accepted(), own_ballot).is_ok();
-            if has_promised && !has(accepts, at) && !is_wrong(Mistake::ForgetsPromise) {
+            if has_promised && !has(accepts, at) && !has_bug(InjectedBug::ForgetsPromise) {
                 all.push(self.after(at, request, |changed, _| *changed = late));
             }
-            let may_ask = at == home || has(accepts, home) || is_wrong(Mistake::ProposesEarly);
+            let may_ask =
+                at == leader || has(accepts, leader) || has_bug(InjectedBug::ProposesEarly);
             let mut asked = *replica;
-            let is_again = is_wrong(Mistake::AcceptsAgain) && replica.accepted() == own_ballot;
+            let is_again = has_bug(InjectedBug::AcceptsAgain) && replica.accepted() == own_ballot;
             // As acceptors do: the entry is not read again.
             let accepted = if asked.promised.is_of(own_ballot) {
                 Ballot::NONE
@@ -233,19 +234,19 @@ impl World {
             };
             if may_ask && (asked.promised.propose(accepted, own_ballot).is_ok() || is_again) {
                 // With the proposer's own accept, the next one makes a majority.
-                asked.accept(request, change, at != home);
+                asked.accept(request, change, at != leader);
                 all.push(self.after(at, request, |changed, own| {
                     *changed = asked;
                     own.accepts |= bit(at);
                 }));
             }
         }
-        if has(accepts, home) && accepts & !bit(home) != 0 {
-            all.push(self.after(home, request, |own, _| own.accept(request, change, true)));
+        if has(accepts, leader) && accepts & !bit(leader) != 0 {
+            all.push(self.after(leader, request, |own, _| own.accept(request, change, true)));
         }
     }
 
-    /// Hints, repairs, ranges that move: rows and entries come from one replica to another.
+    /// Models hints, repair and streaming: rows and entries are copied from one replica to another.
     fn copy(&self, rules: &Rules<'_>, all: &mut Vec<Self>) {
         let pairs = (0..REPLICAS).flat_map(|from| (0..REPLICAS).map(move |to| (from, to)));
         for (from, to) in pairs.filter(|(from, to)| from != to) {
@@ -258,11 +259,11 @@ impl World {
                 all.push(next);
             };
             bring(source.rows, source.entry);
-            if rules.mistake == Some(Mistake::CopiesEntryAlone) {
+            if rules.bug == Some(InjectedBug::CopiesEntryAlone) {
                 bring(0, source.entry);
             }
             // A read repairs the rows that it reads.
-            for request in (0..self.tries.len()).filter(|request| has(source.rows, *request)) {
+            for request in (0..self.attempts.len()).filter(|request| has(source.rows, *request)) {
                 bring(bit(request), None);
             }
             // A hint holds one change with its entry.
@@ -272,14 +273,14 @@ impl World {
         }
     }
 
-    /// What was chosen: each number under the first ballot that chose it; those of one ballot in their order.
+    /// Returns the chosen numbers, each under the first ballot that chose it, and in order within a ballot.
     fn chosen(&self) -> Vec<(usize, usize)> {
         let mut chosen: Vec<(usize, usize)> = Vec::new();
-        for (request, one) in self.tries.iter().enumerate() {
+        for (request, one) in self.attempts.iter().enumerate() {
             let Some(proposal) = one.proposal.filter(|_| one.accepts.count_ones() >= 2) else {
                 continue;
             };
-            for number in (0..self.tries.len()).filter(|number| has(proposal.change, *number)) {
+            for number in (0..self.attempts.len()).filter(|number| has(proposal.change, *number)) {
                 if chosen.iter().all(|(_, known)| *known != number) {
                     chosen.push((request, number));
                 }
@@ -288,14 +289,14 @@ impl World {
         chosen
     }
 
-    /// What is wrong with it.
+    /// Returns the invariant that this state violates, if any.
     fn fault(&self) -> Option<&'static str> {
         let chosen = self.chosen();
         let sum = |places: &mut dyn Iterator<Item = &(usize, usize)>| {
             places.fold(0, |sum, (_, number)| sum | bit(*number))
         };
         let all = sum(&mut chosen.iter());
-        for (request, one) in self.tries.iter().enumerate() {
+        for (request, one) in self.attempts.iter().enumerate() {
             let Some(proposal) = one.proposal else {
                 continue;
             };
@@ -303,7 +304,7 @@ impl World {
             let below = sum(&mut chosen.iter().filter(|place| place.0 < request));
             let last = chosen.iter().filter(|place| has(seen, place.1)).max();
             let prefix = sum(&mut chosen.iter().filter(|place| Some(*place) <= last));
-            if proposal.is_settled && (seen != prefix || below & !seen != 0) {
+            if proposal.is_all_decided && (seen != prefix || below & !seen != 0) {
                 return Some("a request was judged by something else than what was chosen before");
             }
             let own = chosen.iter().find(|place| place.1 == request);
@@ -328,27 +329,28 @@ impl World {
     }
 }
 
-/// What a request proposes, given what a majority showed; `None`: it begins again above the rows that are newer.
+/// Returns a request's proposal given the replies of a majority, or `None` if it must restart with a ballot above
+/// newer rows.
 fn decide(
     rules: &Rules<'_>,
     request: usize,
-    shown: &[(Option<Entry<Numbers>>, Numbers)],
+    replies: &[(Option<Entry<Numbers>>, Numbers)],
 ) -> Option<Proposal> {
-    let is_wrong = |mistake| rules.mistake == Some(mistake);
-    let rows = shown.iter().fold(0, |rows, (_, some)| rows | some);
-    if rows >> (request + 1) != 0 && !is_wrong(Mistake::UsesNewerRows) {
+    let has_bug = |bug| rules.bug == Some(bug);
+    let rows = replies.iter().fold(0, |rows, (_, some)| rows | some);
+    if rows >> (request + 1) != 0 && !has_bug(InjectedBug::UsesNewerRows) {
         return None;
     }
-    let entries: Vec<_> = shown.iter().map(|(entry, _)| entry.as_ref()).collect();
+    let entries: Vec<_> = replies.iter().map(|(entry, _)| entry.as_ref()).collect();
     let Outlook { undecided, lacking } = Outlook::of(&entries);
-    let undecided = undecided.filter(|_| !is_wrong(Mistake::IgnoresUndecided));
-    let leaves_gap = is_wrong(Mistake::LeavesGap) || is_wrong(Mistake::OnlyBringsIt);
+    let undecided = undecided.filter(|_| !has_bug(InjectedBug::IgnoresUndecided));
+    let leaves_gap = has_bug(InjectedBug::LeavesGap) || has_bug(InjectedBug::OnlyBringsIt);
     let lacking = lacking.filter(|_| !leaves_gap);
     let undecided_change = undecided.copied().unwrap_or(0);
     Some(Proposal {
         change: bit(request) | undecided_change | lacking.copied().unwrap_or(0),
         seen: rows | undecided_change,
-        is_settled: undecided.is_none(),
+        is_all_decided: undecided.is_none(),
     })
 }
 
@@ -358,9 +360,9 @@ fn hash(world: &World) -> u64 {
     hasher.finish()
 }
 
-/// Looks at every world that can be; how many there are, or the first fault.
+/// Visits every reachable state. Returns the number of states, or the first violation.
 fn search(rules: &Rules<'_>, copies: u8) -> Result<usize, &'static str> {
-    let mut left = vec![World::new(rules.homes.len(), copies)];
+    let mut left = vec![World::new(rules.leaders.len(), copies)];
     let mut known: BTreeSet<u64> = left.iter().map(hash).collect();
     while let Some(world) = left.pop() {
         if let Some(fault) = world.fault() {
@@ -373,42 +375,39 @@ fn search(rules: &Rules<'_>, copies: u8) -> Result<usize, &'static str> {
 }
 
 /// Proposers that are the same replica, change once, or all differ.
-const HOMES: [&[usize]; 5] = [&[0, 0, 0], &[0, 0, 1], &[0, 1, 0], &[0, 1, 1], &[0, 1, 2]];
+const LEADERS: [&[usize]; 5] = [&[0, 0, 0], &[0, 0, 1], &[0, 1, 0], &[0, 1, 1], &[0, 1, 2]];
 
 #[test]
-fn no_run_of_a_few_requests_loses_or_invents_anything() {
-    let three = HOMES.map(|homes| (homes, 2));
+fn register_never_loses_or_invents_changes() {
+    let three = LEADERS.map(|leaders| (leaders, 2));
     let four: [(&[usize], u8); 2] = [(&[0, 1, 0, 2], 0), (&[0, 0, 1, 1], 0)];
     let mut worlds = 0;
-    for (homes, copies) in three.into_iter().chain(four) {
-        let rules = Rules {
-            homes,
-            mistake: None,
-        };
+    for (leaders, copies) in three.into_iter().chain(four) {
+        let rules = Rules { leaders, bug: None };
         worlds += search(&rules, copies).unwrap();
     }
     assert!(worlds > 100_000, "{worlds}");
 }
 
 #[test]
-fn each_rule_is_missed_when_it_is_left_out() {
-    for mistake in [
-        Mistake::ForgetsPromise,
-        Mistake::AcceptsAgain,
-        Mistake::ProposesEarly,
-        Mistake::IgnoresUndecided,
-        Mistake::LeavesGap,
-        Mistake::OnlyBringsIt,
-        Mistake::UsesNewerRows,
-        Mistake::CopiesEntryAlone,
+fn model_check_detects_each_injected_bug() {
+    for bug in [
+        InjectedBug::ForgetsPromise,
+        InjectedBug::AcceptsAgain,
+        InjectedBug::ProposesEarly,
+        InjectedBug::IgnoresUndecided,
+        InjectedBug::LeavesGap,
+        InjectedBug::OnlyBringsIt,
+        InjectedBug::UsesNewerRows,
+        InjectedBug::CopiesEntryAlone,
     ] {
-        let is_found = |homes: &&[usize]| {
+        let is_found = |leaders: &&[usize]| {
             let rules = Rules {
-                homes,
-                mistake: Some(mistake),
+                leaders,
+                bug: Some(bug),
             };
             search(&rules, 1).is_err()
         };
-        assert!(HOMES.iter().any(is_found), "{mistake:?}");
+        assert!(LEADERS.iter().any(is_found), "{bug:?}");
     }
 }

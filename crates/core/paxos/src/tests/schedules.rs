@@ -1,12 +1,12 @@
-//! Four nodes, several slots, and everything that goes wrong, in many random schedules.
+//! Randomized fault schedules over four nodes and several slots.
 //!
 //! Messages are lost, repeated and reordered. A node answers from memory but its records reach the
 //! disk later, in order; a crash loses those still on their way, together with the answers that
 //! waited for them. Clocks jump, so that a restarted proposer may use a ballot again. The acceptors
 //! of a slot are three of the four nodes, named by the value decided before it.
 //!
-//! What is checked at every step is what the headers promise; afterwards the faults stop, and the
-//! nodes must agree and go on.
+//! Every step checks the invariants in the module headers. Afterwards the faults stop, and the nodes must agree and
+//! make progress.
 
 use crate::tests::ballot_of;
 use crate::tests::host;
@@ -21,9 +21,9 @@ use std::collections::VecDeque;
 
 const NODES: usize = 4;
 
-/// What a schedule may break on purpose, to see that the checks notice.
+/// A bug injected into a schedule to verify that the checks detect it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Sabotage {
+enum InjectedBug {
     None,
     /// Answers leave before their records are durable.
     AnswerFirst,
@@ -37,14 +37,14 @@ enum Sabotage {
 enum Message {
     Request(Request),
     Reply(Reply),
-    /// The state at that slot; what is in it is not modelled.
+    /// A snapshot at this slot; its content is not modelled.
     Snapshot(Epoch),
 }
 
 struct Node {
     log: SlotLog,
     disk: Vec<Bytes>,
-    /// On their way to the disk, and the answers that wait for them.
+    /// Records that are not durable yet, with the replies that wait for them.
     unsynced: VecDeque<(Bytes, HostId, Reply)>,
     proposer: Option<(Epoch, Ballot, Proposer)>,
     value: Option<Bytes>,
@@ -53,18 +53,18 @@ struct Node {
 
 struct World {
     nodes: Vec<Node>,
-    /// From, to, what.
-    air: Vec<(usize, usize, Message)>,
-    sabotage: Sabotage,
+    /// Messages in flight: sender, recipient and message.
+    in_flight: Vec<(usize, usize, Message)>,
+    bug: InjectedBug,
     random: Box<dyn FnMut() -> u64>,
     values: u64,
     /// Every accept whose answer left.
     accepts: BTreeMap<(Epoch, Ballot), BTreeMap<Bytes, BTreeSet<usize>>>,
-    /// What a proposer or a learner took for decided.
+    /// The values that a proposer or learner considered decided.
     decided: BTreeMap<Epoch, Bytes>,
-    /// Proposals of which their proposer was told that nothing happened.
-    nothing: BTreeSet<(Epoch, Ballot, usize)>,
-    /// Ballots used twice: nothing can be said of those by their name.
+    /// Proposals whose proposer reported that they had no effect.
+    without_effect: BTreeSet<(Epoch, Ballot, usize)>,
+    /// Ballots used twice, which therefore do not identify one proposal.
     reused: BTreeSet<(Epoch, Ballot)>,
     used: BTreeSet<(Epoch, Ballot)>,
     violation: Option<String>,
@@ -82,7 +82,7 @@ fn acceptors_after(value: Option<&Bytes>) -> BTreeSet<HostId> {
 }
 
 impl World {
-    fn new(seed: u64, sabotage: Sabotage) -> Self {
+    fn new(seed: u64, bug: InjectedBug) -> Self {
         let node = || Node {
             log: SlotLog::new(),
             disk: Vec::new(),
@@ -93,13 +93,13 @@ impl World {
         };
         Self {
             nodes: (0..NODES).map(|_| node()).collect(),
-            air: Vec::new(),
-            sabotage,
+            in_flight: Vec::new(),
+            bug,
             random: Box::new(random(seed)),
             values: 0,
             accepts: BTreeMap::new(),
             decided: BTreeMap::new(),
-            nothing: BTreeSet::new(),
+            without_effect: BTreeSet::new(),
             reused: BTreeSet::new(),
             used: BTreeSet::new(),
             violation: None,
@@ -110,18 +110,18 @@ impl World {
         ((self.random)() % count as u64) as usize
     }
 
-    /// One thing happens.
+    /// Performs one random event.
     fn step(&mut self) {
         let node = self.below(NODES);
         match self.below(100) {
-            0..70 if !self.air.is_empty() => {
-                let index = self.below(self.air.len());
+            0..70 if !self.in_flight.is_empty() => {
+                let index = self.below(self.in_flight.len());
                 let repeated = self.below(5) == 0;
                 let lost = self.below(20) == 0;
                 let (from, to, message) = if repeated {
-                    self.air[index].clone()
+                    self.in_flight[index].clone()
                 } else {
-                    self.air.swap_remove(index)
+                    self.in_flight.swap_remove(index)
                 };
                 if !lost {
                     self.deliver(from, to, message);
@@ -148,7 +148,7 @@ impl World {
     }
 
     fn send(&mut self, from: usize, to: usize, message: Message) {
-        self.air.push((from, to, message));
+        self.in_flight.push((from, to, message));
     }
 
     fn deliver(&mut self, from: usize, to: usize, message: Message) {
@@ -179,12 +179,12 @@ impl World {
         self.note_decided(to);
         let record = answer.record().map(Record::encode);
         let reply = answer.once_durable(); // by `sync`, below
-        let trusted = match (&reply, self.sabotage) {
-            (_, Sabotage::AnswerFirst) => true,
-            (Reply::Proposed { reply, .. }, Sabotage::TrustRepeats) => {
+        let trusted = match (&reply, self.bug) {
+            (_, InjectedBug::AnswerFirst) => true,
+            (Reply::Proposed { reply, .. }, InjectedBug::TrustRepeats) => {
                 unchanged && *reply == ProposeReply::Accept
             }
-            (Reply::Proposed { reply, .. }, Sabotage::TrustRejects) => {
+            (Reply::Proposed { reply, .. }, InjectedBug::TrustRejects) => {
                 *reply != ProposeReply::Accept
             }
             _ => false,
@@ -194,23 +194,23 @@ impl World {
                 let asker = host(from as u64);
                 self.nodes[to].unsynced.push_back((record, asker, reply));
             }
-            _ => self.leave(to, from, reply),
+            _ => self.send_reply(to, from, reply),
         }
     }
 
-    /// An answer leaves: from now on it must hold.
-    fn leave(&mut self, from: usize, to: usize, reply: Reply) {
+    /// Sends a reply, which is binding from now on.
+    fn send_reply(&mut self, from: usize, to: usize, reply: Reply) {
         self.send(from, to, Message::Reply(reply));
     }
 
-    /// Some of the records on their way arrive.
+    /// Makes some of the unsynced records durable.
     fn sync(&mut self, node: usize) {
         let count = 1 + self.below(self.nodes[node].unsynced.len());
         for _ in 0..count {
             let (record, asker, reply) = self.nodes[node].unsynced.pop_front().unwrap();
             self.note_durable(node, &record);
             self.nodes[node].disk.push(record);
-            self.leave(node, index(asker), reply);
+            self.send_reply(node, index(asker), reply);
         }
     }
 
@@ -331,7 +331,7 @@ impl World {
                 }
             }
             Action::Preempted { .. } | Action::Unanswered { .. } => {
-                self.nothing.insert((slot, ballot, node));
+                self.without_effect.insert((slot, ballot, node));
             }
             Action::Uncertain => {}
             Action::Wait | Action::SendPrepare { .. } | Action::SendPropose { .. } => {
@@ -347,7 +347,7 @@ impl World {
         }
     }
 
-    /// Whatever a node holds as decided is decided.
+    /// Checks the node's last decided entry against the decisions seen so far.
     fn note_decided(&mut self, node: usize) {
         let last = self.nodes[node].log.last();
         if let Some(value) = self.nodes[node].log.entry(last).cloned() {
@@ -363,7 +363,7 @@ impl World {
                 self.violation = Some(format!("P5: {values:?}"));
             }
             for (value, nodes) in values {
-                // In order of ballots: what was chosen below binds what is accepted from here on.
+                // In ballot order: a value chosen under a lower ballot constrains every later accept.
                 if let Some((_, before)) = chosen.get(slot)
                     && before != value
                 {
@@ -378,7 +378,7 @@ impl World {
         for (slot, (_, value)) in chosen {
             self.decide(slot, &value);
         }
-        for (slot, ballot, node) in &self.nothing {
+        for (slot, ballot, node) in &self.without_effect {
             let reused = self.reused.contains(&(*slot, *ballot));
             if !reused && self.accepts.contains_key(&(*slot, *ballot)) {
                 self.violation = Some(format!("Q4: node {node}, {ballot:?}"));
@@ -386,9 +386,9 @@ impl World {
         }
     }
 
-    /// The faults stop: everybody is back, everything arrives, one node proposes.
+    /// Stops the faults: all nodes are up, all messages arrive, and one node proposes.
     fn heal(&mut self) {
-        self.air.clear();
+        self.in_flight.clear();
         for node in 0..NODES {
             self.time_out(node);
             while !self.nodes[node].unsynced.is_empty() {
@@ -402,9 +402,10 @@ impl World {
         self.nodes[newest].clock = clock;
         let before = self.nodes[newest].log.last();
         self.propose(newest);
-        while !self.air.is_empty() || self.nodes.iter().any(|node| !node.unsynced.is_empty()) {
-            if !self.air.is_empty() {
-                let (from, to, message) = self.air.remove(0);
+        while !self.in_flight.is_empty() || self.nodes.iter().any(|node| !node.unsynced.is_empty())
+        {
+            if !self.in_flight.is_empty() {
+                let (from, to, message) = self.in_flight.remove(0);
                 self.deliver(from, to, message);
             }
             for node in 0..NODES {
@@ -438,9 +439,9 @@ fn random(seed: u64) -> impl FnMut() -> u64 {
     }
 }
 
-/// Plays a schedule; what went wrong, and the number of decided slots.
-fn play(seed: u64, sabotage: Sabotage) -> (Option<String>, usize) {
-    let mut world = World::new(seed, sabotage);
+/// Runs a schedule. Returns the violation, if any, and the number of decided slots.
+fn play(seed: u64, bug: InjectedBug) -> (Option<String>, usize) {
+    let mut world = World::new(seed, bug);
     for _ in 0..120 {
         world.step();
         if world.violation.is_some() {
@@ -456,9 +457,9 @@ fn play(seed: u64, sabotage: Sabotage) -> (Option<String>, usize) {
 }
 
 /// Whether some schedule breaks the invariant of this name.
-fn breaks(invariant: &str, sabotage: Sabotage) -> bool {
+fn breaks(invariant: &str, bug: InjectedBug) -> bool {
     (0..20_000).any(|seed| {
-        let (violation, _) = play(seed, sabotage);
+        let (violation, _) = play(seed, bug);
         violation.is_some_and(|what| what.starts_with(invariant))
     })
 }
@@ -467,7 +468,7 @@ fn breaks(invariant: &str, sabotage: Sabotage) -> bool {
 fn no_schedule_decides_a_slot_twice_and_all_heal() {
     let mut decided = 0;
     for seed in 0..20_000 {
-        let (violation, count) = play(seed, Sabotage::None);
+        let (violation, count) = play(seed, InjectedBug::None);
         assert_eq!(violation, None, "seed {seed}");
         decided += count;
     }
@@ -476,23 +477,23 @@ fn no_schedule_decides_a_slot_twice_and_all_heal() {
 
 #[test]
 fn answering_before_the_record_is_durable_would_be_noticed() {
-    assert!(breaks("P2", Sabotage::AnswerFirst));
+    assert!(breaks("P2", InjectedBug::AnswerFirst));
 }
 
 #[test]
 fn trusting_that_a_repeated_accept_is_durable_would_be_noticed() {
-    assert!(breaks("P2", Sabotage::TrustRepeats), "SL3");
+    assert!(breaks("P2", InjectedBug::TrustRepeats), "SL3");
 }
 
 #[test]
 fn trusting_that_a_reject_is_durable_would_be_noticed() {
-    assert!(breaks("Q4", Sabotage::TrustRejects), "SL3");
+    assert!(breaks("Q4", InjectedBug::TrustRejects), "SL3");
 }
 
 #[test]
 fn a_ballot_of_one_proposer_used_twice_is_in_the_schedules() {
     let reused = (0..200).any(|seed| {
-        let mut world = World::new(seed, Sabotage::None);
+        let mut world = World::new(seed, InjectedBug::None);
         (0..120).for_each(|_| world.step());
         !world.reused.is_empty()
     });
