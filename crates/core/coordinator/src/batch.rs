@@ -1,15 +1,16 @@
-//! Who keeps a logged batch until all of it is written (semantics 3.8).
+//! Selects the batch log replicas, which store a logged batch until all of its mutations are written.
 
 use quorate_cluster::Node;
 use quorate_types::ConsistencyLevel;
 use quorate_types::HostId;
 use quorate_types::RequestError;
 
-/// How many nodes keep a batch beside its coordinator.
-const KEEPERS: usize = 2;
+/// The number of batch log replicas.
+const BATCH_LOG_REPLICAS: usize = 2;
 
-/// Two live nodes of the coordinator's datacenter, in other racks where possible; the coordinator
-/// itself only when it is alone, or when anything is enough.
+/// Returns the batch log replicas: up to two other live nodes of the coordinator's datacenter, in other racks where
+/// possible. If there are none, returns the coordinator itself, provided that it is the only node or `level` is
+/// ANY.
 ///
 /// # Errors
 /// [`RequestError::Unavailable`] when no other node is alive.
@@ -27,20 +28,20 @@ pub fn batch_keepers<'a>(
         .map(|node| (node.rack == coordinator.rack, random(), node.host_id))
         .collect();
     candidates.sort_unstable();
-    let keepers: Vec<HostId> = candidates
+    let replicas: Vec<HostId> = candidates
         .into_iter()
-        .take(KEEPERS)
+        .take(BATCH_LOG_REPLICAS)
         .map(|(_, _, host)| host)
         .collect();
-    if !keepers.is_empty() {
-        return Ok(keepers);
+    if !replicas.is_empty() {
+        return Ok(replicas);
     }
     if is_alone || level == ConsistencyLevel::Any {
         return Ok(vec![coordinator.host_id]);
     }
     Err(RequestError::Unavailable {
         level: ConsistencyLevel::Two,
-        required: KEEPERS as u32,
+        required: BATCH_LOG_REPLICAS as u32,
         alive: 0,
         datacenter: None,
     })

@@ -1,11 +1,12 @@
-//! How many replicas a consistency level waits for, computed in this one place (semantics 3.1).
+//! Computes the replica responses that a consistency level requires (`BlockFor`) and counts responses against that
+//! requirement (`Tally`). No other module does this arithmetic.
 //!
 //! # Invariants
 //!
-//! * **B1** A replica is counted at most once, whatever it sends.
+//! * **B1** A replica is counted at most once, however many responses it sends.
 //! * **B2** A level that is local to a datacenter counts no other datacenter's replicas.
-//! * **B3** While a token moves, a level is satisfied only when it is by the replicas in effect and by those to come; an answer
-//!   counts for each of the two that its replica belongs to.
+//! * **B3** During a range movement, a level must be satisfied by both the current and the pending replicas. A
+//!   response counts for each of the two sets that its replica belongs to.
 
 use crate::Replicas;
 use quorate_cluster::NextReplicas;
@@ -19,18 +20,18 @@ use smallvec::SmallVec;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// What a request waits for. Kept by its receipt.
+/// The replica responses that a request must wait for. The receipt reports them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BlockFor {
     level: ConsistencyLevel,
     scope: Scope,
-    /// What the replicas to come must satisfy too, while the token moves.
-    next: Option<Arc<NextSide>>,
+    /// The additional requirement on the pending replicas during a range movement.
+    next: Option<Arc<PendingRequirement>>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
-struct NextSide {
-    /// Whose answers count for the layout in effect.
+struct PendingRequirement {
+    /// The current replicas.
     natural: Arc<[Arc<Replica>]>,
     next: Arc<NextReplicas>,
     scope: Scope,
@@ -38,11 +39,11 @@ struct NextSide {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Scope {
-    /// So many replicas, wherever they are.
+    /// This number of replicas, in any datacenter.
     Anywhere(u32),
-    /// So many replicas of one datacenter.
+    /// This number of replicas in one datacenter.
     Datacenter(Arc<str>, u32),
-    /// So many replicas of each datacenter.
+    /// A number of replicas for each datacenter.
     Each(BTreeMap<Arc<str>, u32>),
 }
 
@@ -50,8 +51,8 @@ const fn majority(replicas: u32) -> u32 {
     replicas / 2 + 1
 }
 
-/// Replicas that the strategy asks for in `datacenter`. With SimpleStrategy there is one number for
-/// all of them, as in Cassandra.
+/// Returns the replication factor in `datacenter`. `SimpleStrategy` has one factor for all datacenters, as in
+/// Cassandra.
 fn local_factor(strategy: &ReplicationStrategy, datacenter: &str) -> u32 {
     match strategy {
         ReplicationStrategy::Simple { factor } => *factor,
@@ -63,10 +64,10 @@ fn local_factor(strategy: &ReplicationStrategy, datacenter: &str) -> u32 {
 }
 
 impl BlockFor {
-    /// What a read at `level` waits for.
+    /// Returns the requirement for a read at `level`.
     ///
     /// # Errors
-    /// [`RequestError::Invalid`] for ANY, and for the serial levels, which are no number of replicas.
+    /// [`RequestError::Invalid`] for ANY, and for the serial levels, which need Paxos rather than a replica count.
     pub fn read(
         level: ConsistencyLevel,
         strategy: &ReplicationStrategy,
@@ -87,7 +88,7 @@ impl BlockFor {
         }
     }
 
-    /// What a write at `level` waits for.
+    /// Returns the requirement for a write at `level`.
     ///
     /// # Errors
     /// [`RequestError::Invalid`] for the serial levels.
@@ -113,11 +114,11 @@ impl BlockFor {
         level: ConsistencyLevel,
         replicas: &ReplicaSet,
         local_datacenter: &Arc<str>,
-    ) -> Option<Arc<NextSide>> {
+    ) -> Option<Arc<PendingRequirement>> {
         let next = replicas.next.as_ref()?;
         // ANY may be satisfied without any replica.
         (level != ConsistencyLevel::Any).then(|| {
-            Arc::new(NextSide {
+            Arc::new(PendingRequirement {
                 natural: Arc::clone(&replicas.natural),
                 next: Arc::clone(next),
                 scope: Self::scope(level, &next.strategy, local_datacenter),
@@ -163,26 +164,28 @@ impl BlockFor {
         self.level
     }
 
-    /// Replicas waited for, over all datacenters: of those in effect.
+    /// Returns the number of current replicas required, over all datacenters.
     pub fn total(&self) -> u32 {
         self.scope.total()
     }
 
     /// Whether an answer of `replica` counts (**B2**).
     pub fn counts(&self, replica: &Replica) -> bool {
-        let is_next = |side: &NextSide| side.has_next(replica) && side.scope.counts(replica);
+        let is_next =
+            |side: &PendingRequirement| side.is_pending(replica) && side.scope.counts(replica);
         let next = self.next.as_deref();
         self.is_natural(replica) && self.scope.counts(replica) || next.is_some_and(is_next)
     }
 
-    /// Whether it is a replica in effect. Where nothing moves nobody else is asked.
+    /// Returns whether `replica` is a current replica. Outside a range movement, only current replicas are
+    /// contacted.
     fn is_natural(&self, replica: &Replica) -> bool {
         self.next
             .as_ref()
             .is_none_or(|side| has(&side.natural, replica))
     }
 
-    /// Whether these replicas, each alive, can satisfy it.
+    /// Checks that the live replicas can satisfy the level.
     ///
     /// # Errors
     /// [`RequestError::Unavailable`], with the numbers of the datacenter that falls short where the
@@ -206,11 +209,11 @@ impl BlockFor {
         }
     }
 
-    /// The fewest of `candidates` (nearest first) that can satisfy it, and the rest.
+    /// Splits `candidates` (nearest first) into the fewest replicas that satisfy the level, and the spare replicas.
     pub fn choose(&self, mut candidates: Replicas) -> (Replicas, Replicas) {
         if let Some(side) = &self.next {
-            // Those first that count for both layouts.
-            candidates.sort_by_key(|one| !(has(&side.natural, one) && side.has_next(one)));
+            // Prefer replicas that are both current and pending.
+            candidates.sort_by_key(|one| !(has(&side.natural, one) && side.is_pending(one)));
         }
         let mut tally = Tally::new(self);
         let (mut chosen, mut spare) = (Replicas::new(), Replicas::new());
@@ -233,8 +236,8 @@ fn has(replicas: &[Arc<Replica>], wanted: &Replica) -> bool {
     replicas.iter().any(|one| one.host_id == wanted.host_id)
 }
 
-impl NextSide {
-    fn has_next(&self, replica: &Replica) -> bool {
+impl PendingRequirement {
+    fn is_pending(&self, replica: &Replica) -> bool {
         has(&self.next.replicas, replica)
     }
 }
@@ -262,16 +265,16 @@ pub struct Tally {
     block_for: BlockFor,
     counted: SmallVec<[HostId; 5]>,
     received: u32,
-    /// Where each datacenter has a number of its own.
+    /// Counts per datacenter, for `Scope::Each`.
     by_datacenter: SmallVec<[(Arc<str>, u32); 3]>,
-    /// Those that are replicas to come.
+    /// The tally of the pending replicas.
     next: Option<Box<Self>>,
 }
 
 impl Tally {
-    /// Nobody has answered yet.
+    /// Creates a tally with no responses.
     pub fn new(block_for: &BlockFor) -> Self {
-        let of_next = |side: &Arc<NextSide>| {
+        let pending_tally = |side: &Arc<PendingRequirement>| {
             Box::new(Self::new(&BlockFor {
                 level: block_for.level,
                 scope: side.scope.clone(),
@@ -279,7 +282,7 @@ impl Tally {
             }))
         };
         Self {
-            next: block_for.next.as_ref().map(of_next),
+            next: block_for.next.as_ref().map(pending_tally),
             block_for: block_for.clone(),
             counted: SmallVec::new(),
             received: 0,
@@ -290,12 +293,12 @@ impl Tally {
     /// Counts an answer; a second one of the same replica changes nothing (**B1**).
     pub fn count(&mut self, replica: &Replica) {
         if let (Some(next), Some(side)) = (&mut self.next, &self.block_for.next)
-            && side.has_next(replica)
+            && side.is_pending(replica)
         {
             next.count(replica);
         }
         let is_counted = self.block_for.is_natural(replica) && self.block_for.scope.counts(replica);
-        if !is_counted || !self.take(replica.host_id) {
+        if !is_counted || !self.insert(replica.host_id) {
             return;
         }
         self.received += 1;
@@ -314,8 +317,8 @@ impl Tally {
         );
     }
 
-    /// Notes a replica; whether it is new. With the planted bug every answer is.
-    fn take(&mut self, host: HostId) -> bool {
+    /// Records a replica and returns whether it is new. With the injected bug, every response counts as new.
+    fn insert(&mut self, host: HostId) -> bool {
         let is_new = !self.counted.contains(&host);
         if is_new {
             self.counted.push(host);
@@ -323,11 +326,11 @@ impl Tally {
         is_new || cfg!(feature = "planted-count-replica-twice")
     }
 
-    /// Whether one more answer of `replica`'s kind would bring the level nearer.
+    /// Returns whether a response from `replica` would bring the level closer to being satisfied.
     pub fn is_wanted(&self, replica: &Replica) -> bool {
         let side = self.block_for.next.as_ref();
         if let (Some(next), Some(side)) = (&self.next, side)
-            && side.has_next(replica)
+            && side.is_pending(replica)
             && next.is_wanted(replica)
         {
             return true;
@@ -344,12 +347,13 @@ impl Tally {
         }
     }
 
-    /// Answers counted so far, of replicas in effect.
+    /// Returns the number of responses from current replicas.
     pub const fn received(&self) -> u32 {
         self.received
     }
 
-    /// How many answers there are and how many are needed, where they are too few; else of the replicas in effect.
+    /// Returns the responses received and required: for the pending replicas if only they fall short, otherwise for
+    /// the current replicas.
     pub fn numbers(&self) -> (u32, u32) {
         match &self.next {
             Some(next) if self.own_shortfall().is_none() && !next.is_satisfied() => next.numbers(),
@@ -369,7 +373,8 @@ impl Tally {
             .map_or(0, |(_, count)| *count)
     }
 
-    /// Required, counted, and the datacenter they speak of; `None` when enough have answered.
+    /// Returns the responses required, the responses counted, and the datacenter concerned; `None` if the level is
+    /// satisfied.
     fn shortfall(&self) -> Option<(u32, u32, Option<String>)> {
         let next = || self.next.as_ref()?.shortfall();
         self.own_shortfall().or_else(next)
@@ -388,7 +393,7 @@ impl Tally {
     }
 }
 
-/// Why a serial read of several partitions is refused.
+/// Returns the error for a serial read of several partitions.
 pub fn one_partition_only() -> RequestError {
     RequestError::Invalid(
         "SERIAL/LOCAL_SERIAL consistency may only be requested for one partition at a time"

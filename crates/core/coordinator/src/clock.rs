@@ -1,14 +1,13 @@
-//! The coordinator's clock: a hybrid logical clock in microseconds (semantics 1.10).
+//! The coordinator's clock: a hybrid logical clock in microseconds.
 //!
 //! # Invariants
 //!
 //! * **HC1** No two calls of [`HybridClock::next`] give the same timestamp.
 //! * **HC2** A timestamp is never behind one that was observed before, whatever the wall clock does.
 //!
-//! Observed timestamps alone would let a slow node fall behind again as soon as it hears nothing. So it
-//! follows the fastest wall clock among its peers as well ([`HybridClock::follow`]): a write that begins
-//! after another one was answered gets the later timestamp wherever it is coordinated, up to the time
-//! that a message takes.
+//! With observed timestamps alone, a node with a slow clock would fall behind whenever it receives no messages. The
+//! clock therefore also follows the fastest wall clock among its peers ([`HybridClock::follow`]). A write that
+//! begins after another was acknowledged gets the later timestamp on any coordinator, to within the message delay.
 
 use quorate_types::WriteTimestamp;
 use std::sync::atomic::AtomicI64;
@@ -28,7 +27,7 @@ pub fn cluster_time_if_ahead(
     median.filter(|median| own_micros.saturating_sub(*median) > AHEAD_MAX_MICROS)
 }
 
-/// Stamps writes. Shared by all requests of a node without a lock.
+/// Generates write timestamps. Shared by all requests of a node without a lock.
 #[derive(Debug)]
 pub struct HybridClock {
     last: AtomicI64,
@@ -45,7 +44,7 @@ impl HybridClock {
         }
     }
 
-    /// A timestamp later than all before it, and not before `wall_micros`.
+    /// Returns a timestamp later than all previous ones, and not before `wall_micros`.
     pub fn next(&self, wall_micros: i64) -> WriteTimestamp {
         let wall_micros = wall_micros.saturating_add(self.ahead.load(Ordering::Relaxed));
         let mut last = self.last.load(Ordering::Relaxed);
@@ -61,13 +60,14 @@ impl HybridClock {
         }
     }
 
-    /// What it shows: not before anything given or observed, nor before the clock that is followed.
+    /// Returns the current time without advancing the clock. It is not before any issued or observed timestamp, nor
+    /// before the followed wall clock.
     pub fn read(&self, wall_micros: i64) -> WriteTimestamp {
         let wall = wall_micros.saturating_add(self.ahead.load(Ordering::Relaxed));
         WriteTimestamp::saturating(wall.max(self.last.load(Ordering::Relaxed)))
     }
 
-    /// The latest timestamp that was given or observed: what other nodes are told.
+    /// Returns the latest issued or observed timestamp, which is sent to other nodes.
     pub fn latest(&self) -> WriteTimestamp {
         WriteTimestamp::saturating(self.last.load(Ordering::Relaxed))
     }
@@ -77,9 +77,9 @@ impl HybridClock {
         self.ahead.store(ahead_micros.max(0), Ordering::Relaxed);
     }
 
-    /// Takes note of a timestamp another node gave, so that ours come after it. One that is further
-    /// ahead of the wall clock than `trusted_micros` is not followed: a single broken clock must not
-    /// carry the whole cluster into the future.
+    /// Observes another node's timestamp, so that later local timestamps exceed it. A timestamp more than
+    /// `trusted_micros` ahead of the wall clock is ignored: a single broken clock must not move the whole cluster
+    /// into the future.
     pub fn observe(&self, timestamp: WriteTimestamp, wall_micros: i64, trusted_micros: i64) {
         if timestamp.micros() <= wall_micros.saturating_add(trusted_micros) {
             self.last.fetch_max(timestamp.micros(), Ordering::Relaxed);
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slow_node_stamps_after_a_fast_one_even_when_it_has_heard_nothing_for_a_while() {
+    fn idle_slow_clock_follows_faster_peer() {
         let (fast, slow) = (HybridClock::new(), HybridClock::new());
         slow.follow(300);
         let first = fast.next(10_300);
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn a_trusted_peers_timestamp_is_passed_and_a_wild_one_is_not() {
+    fn observe_ignores_timestamps_too_far_ahead() {
         let clock = HybridClock::new();
         clock.observe(WriteTimestamp::saturating(1_500), 1_000, 600);
         assert_eq!(clock.next(1_000).micros(), 1_501);

@@ -1,5 +1,5 @@
-//! What a majority of promises says of a partition: which changes below their ballot are chosen or may be, what its rows are,
-//! and what became of requests (step C5; `quorate_paxos::register` has the rule).
+//! Interprets a majority of Paxos promises for one partition: which earlier changes are or may be chosen, the rows,
+//! and the outcomes of earlier requests (step C5). `quorate_paxos::register` defines the rules.
 
 use quorate_data::CorruptFragment;
 use quorate_data::DataReply;
@@ -14,33 +14,34 @@ use quorate_paxos::register::Entry as PaxosEntry;
 use quorate_paxos::register::Outlook;
 use quorate_types::HostId;
 
-/// What a replica says with its promise.
+/// A replica's reply to a successful prepare.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Promised {
-    /// Which.
+    /// The replica.
     pub host: HostId,
-    /// Its register.
+    /// The replica's Paxos state for the partition.
     pub register: Register,
-    /// What is stored where the last decided change wrote, if it was asked for that.
+    /// The stored entries that the last decided change wrote to, if they were requested.
     pub last: Vec<Entry>,
-    /// Its answers to what is read.
+    /// The replica's replies to the reads of the round.
     pub rows: Vec<DataReply>,
-    /// What it knows of each request that was asked for.
+    /// The outcome that the replica has recorded for each queried request.
     pub fates: Vec<Option<Fate>>,
-    /// Of requests named at or before this (microseconds) it may have forgotten some.
+    /// The replica may have discarded the outcomes of requests with IDs at or before this time, in microseconds.
     pub remembers_since: u64,
 }
 
-/// What is known of a request.
+/// The status of a request according to a majority of promises.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Known {
-    /// Its fate, for good.
+    /// The request has this final outcome.
     Fate(Fate),
-    /// It is part of the change that has to be taken along: that decides.
+    /// The request is part of the undecided change that must be carried forward; deciding that change fixes the
+    /// outcome.
     Carried(Fate),
-    /// Nobody has ever accepted it, nor will under a smaller ballot.
+    /// The request has not been chosen, and cannot be under a lower ballot.
     New,
-    /// Too few remember that far back.
+    /// Too few replicas retain outcomes as old as this request.
     Forgotten,
 }
 
@@ -55,7 +56,8 @@ impl<'p> Promises<'p> {
             .map(|promised| promised.register.accepted.as_ref())
     }
 
-    /// A change that may have been chosen, and the last that was decided if some lack it: both must be taken along.
+    /// Returns the change that may have been chosen, and the last decided change if some replicas lack it. Both
+    /// must be carried forward.
     pub fn open_changes(self) -> (Option<&'p Accepted>, Option<&'p Accepted>) {
         let entry = |accepted: Option<&'p Accepted>| {
             accepted.map(|accepted| PaxosEntry {
@@ -70,14 +72,14 @@ impl<'p> Promises<'p> {
         (undecided.copied(), lacking.copied())
     }
 
-    /// What is known of the request that was asked for with this index.
+    /// Returns the status of `request`, which was queried at position `index`.
     pub fn fate(self, index: usize, request: RequestId, electorate: &Electorate) -> Known {
-        let mut said = self.0.iter().filter_map(|one| *one.fates.get(index)?);
+        let mut recorded = self.0.iter().filter_map(|one| *one.fates.get(index)?);
         let decided = || {
             let mut decided = self.accepted().flatten().filter(|one| one.is_decided);
             decided.find_map(|accepted| accepted.fate_of(request))
         };
-        if let Some(fate) = said.next().or_else(decided) {
+        if let Some(fate) = recorded.next().or_else(decided) {
             return Known::Fate(fate);
         }
         let (undecided, _) = self.open_changes();
@@ -95,7 +97,7 @@ impl<'p> Promises<'p> {
         }
     }
 
-    /// The newest timestamp of whatever was read, or accepted before.
+    /// Returns the newest timestamp among the rows read and the ballots accepted.
     pub fn newest(self) -> Result<i64, CorruptFragment> {
         let accepted = self.accepted().flatten().map(|one| one.ballot.micros).max();
         let accepted = accepted.and_then(|micros| i64::try_from(micros).ok());
@@ -153,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_is_new_only_when_a_majority_remembers_that_far_back() {
+    fn request_is_new_only_if_majority_retains_its_time() {
         let electorate = Electorate::new(BTreeSet::from([1, 2, 3].map(host)));
         let fate =
             |promises: &[Promised], request| Promises(promises).fate(0, id(request), &electorate);
@@ -173,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_that_is_older_than_a_decided_one_is_dead() {
+    fn undecided_change_older_than_decided_one_is_ignored() {
         let promises = [
             promised(1, Some((30, false, 20))),
             promised(2, Some((50, true, 40))),

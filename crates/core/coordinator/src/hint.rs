@@ -1,36 +1,36 @@
-//! Whether a write that a replica missed is kept for it, and for how long (semantics 3.6).
+//! Hinted handoff policy: whether to store a hint for a write that a replica missed, and when the hint expires.
 
 use std::time::Duration;
 
-/// When hints are kept.
+/// The settings that limit the storing of hints.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HintPolicy {
-    /// Off: replicas that missed writes wait for read repair and anti-entropy.
+    /// If false, replicas that missed writes depend on read repair and anti-entropy repair.
     pub enabled: bool,
     /// A node down for longer gets no more hints: it must be repaired.
     pub window: Duration,
-    /// Bytes kept for one node.
+    /// The maximum size of the hints for one node, in bytes.
     pub bytes_per_host_max: u64,
 }
 
-/// Why no hint was kept. The write's range then is dirty on that replica until repair.
+/// The reason that no hint was stored. The replica then lacks the write until its range is repaired.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum HintRefusal {
     /// Hinted handoff is off.
     Disabled,
     /// The node has been down for longer than the window.
     WindowOver,
-    /// As many bytes as may be are kept for it.
+    /// The node's hints have reached the size limit.
     Full,
 }
 
 impl HintPolicy {
-    /// Decides for a target that has been down for `down_for` (zero when it is up and merely late),
-    /// and for which `bytes` are kept. How old those are says nothing: one that the target refuses
-    /// may lie there long after its return.
+    /// Checks whether a hint may be stored for a node that has been down for `down_for` (zero if it is up but slow)
+    /// and has `bytes` of stored hints. The age of those hints is irrelevant: a hint that the node rejects can
+    /// remain long after the node has returned.
     ///
     /// # Errors
-    /// The reason why not.
+    /// Returns the reason that the hint must not be stored.
     pub fn check(&self, down_for: Duration, bytes: u64) -> Result<(), HintRefusal> {
         if !self.enabled {
             Err(HintRefusal::Disabled)
@@ -44,8 +44,8 @@ impl HintPolicy {
     }
 }
 
-/// Whether a write made at `created_millis` comes too late for a table with this gc_grace: what
-/// deleted its rows may be purged by now, and they would be back.
+/// Returns whether a write made at `created_millis` is older than the table's `gc_grace_seconds`. Tombstones that
+/// cover the write may have been purged by now, so delivering it could resurrect deleted rows.
 pub const fn comes_too_late(created_millis: u64, gc_grace_secs: u32, now_millis: u64) -> bool {
     created_millis.saturating_add(gc_grace_secs as u64 * 1_000) <= now_millis
 }
@@ -65,13 +65,13 @@ mod tests {
     }
 
     #[test]
-    fn the_window_ends_by_downtime() {
+    fn hint_is_refused_after_downtime_exceeds_window() {
         assert_eq!(policy().check(3 * HOUR, 0), Ok(()));
         assert_eq!(policy().check(4 * HOUR, 0), Err(HintRefusal::WindowOver));
     }
 
     #[test]
-    fn a_full_store_and_a_disabled_one_refuse() {
+    fn hint_is_refused_when_full_or_disabled() {
         assert_eq!(policy().check(HOUR, 1000), Err(HintRefusal::Full));
         let off = HintPolicy {
             enabled: false,
@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_comes_too_late_when_gc_grace_is_over() {
+    fn hint_expires_after_gc_grace() {
         assert!(!comes_too_late(5_000, 10, 14_999));
         assert!(comes_too_late(5_000, 10, 15_000));
         assert!(comes_too_late(5_000, 0, 5_000));

@@ -1,5 +1,5 @@
-//! How fast answers come: per replica, to ask the nearest first; over all, to know when a read is
-//! slow enough to ask another replica too (semantics 4.1, 4.3), and when rows that move between nodes had better go slower.
+//! Tracks read latencies. The mean per replica orders replicas by proximity. The overall histogram sets the delay
+//! for speculative retries, and throttles streaming when it slows down client reads.
 
 use hdrhistogram::Histogram;
 use quorate_types::HostId;
@@ -9,23 +9,24 @@ use std::time::Duration;
 
 /// Weight of a new sample in a replica's running mean.
 const SAMPLE_WEIGHT: f64 = 0.1;
-/// Samples after which the histogram begins anew, so that old times fade.
+/// Samples after which a new histogram is started, so that old latencies age out.
 const HISTOGRAM_SAMPLES_MAX: u64 = 10_000;
-/// Fewer samples say nothing about a percentile.
+/// The minimum number of samples for a meaningful percentile.
 const HISTOGRAM_SAMPLES_MIN: u64 = 100;
-/// A percentile is looked for again after so many samples: that walks the histogram.
-const PERCENTILE_GOOD_FOR: u64 = 100;
+/// Samples after which a cached percentile is recomputed, which walks the histogram.
+const PERCENTILE_REFRESH_SAMPLES: u64 = 100;
 
-/// Rows that move slow down when more than one in a hundred answers takes longer than this many times what one in a hundred took before.
-const HARM: u32 = 2;
-/// How long the answers of a moment count. When no rows have moved for ten of them, what answers take is usual again.
-const MOMENT: Duration = Duration::from_millis(500);
-/// Fewer answers say nothing of one in a hundred.
-const MOMENT_SAMPLES_MIN: u64 = 50;
-/// No page waits longer.
+/// Streaming slows down when more than 1% of reads take longer than this multiple of the p99 latency before
+/// streaming.
+const SLOWDOWN_FACTOR: u32 = 2;
+/// The throttle's measurement window. After ten windows without streaming, the baseline latency is measured again.
+const WINDOW: Duration = Duration::from_millis(500);
+/// The minimum number of reads in a window for a meaningful p99.
+const WINDOW_SAMPLES_MIN: u64 = 50;
+/// The maximum delay of a streamed page.
 const WAIT_MAX: Duration = Duration::from_secs(1);
-/// Rows move at least so fast, in bytes a second; beside clients they begin so.
-const PACE_MIN: f64 = (4 << 20) as f64;
+/// The minimum streaming rate in bytes per second, and the initial rate while clients are active.
+const STREAM_RATE_MIN: f64 = (4 << 20) as f64;
 
 /// Latencies of reads, in microseconds.
 #[derive(Debug)]
@@ -33,53 +34,53 @@ pub struct LatencyTracker {
     means: BTreeMap<HostId, f64>,
     current: Histogram<u64>,
     previous: Option<Histogram<u64>>,
-    /// The percentile that was asked for last, and what came of it.
-    known: Option<Percentile>,
-    /// When the last answer came.
+    /// The most recently requested percentile and its value.
+    cached: Option<CachedPercentile>,
+    /// The time of the last read response.
     answered: Option<Monotonic>,
-    pace: Pace,
+    pace: StreamThrottle,
 }
 
-/// How fast rows move beside clients' requests.
+/// Adaptive rate limit for streaming that competes with client requests.
 #[derive(Debug, Default)]
-struct Pace {
-    /// An answer that takes longer is slow; from before rows moved.
+struct StreamThrottle {
+    /// The latency above which a read counts as slow, derived from latencies before streaming began.
     slow_after: Duration,
     answers: u64,
     slow: u64,
-    /// When the moment began, and the bytes that went since.
-    begun: Monotonic,
+    /// The start of the current window; `bytes` counts the bytes streamed since.
+    window_start: Monotonic,
     bytes: f64,
-    /// Bytes a second; `None`: as fast as they can.
+    /// The rate limit in bytes per second, or `None` for no limit.
     limit: Option<f64>,
-    /// When the next rows may go.
+    /// The earliest time at which the next page may be sent.
     next: Monotonic,
-    /// When some went last.
+    /// The time of the last request to send a page.
     last: Option<Monotonic>,
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Percentile {
+struct CachedPercentile {
     asked: f64,
-    /// Samples when it was looked for.
+    /// The sample count when the value was computed.
     samples: u64,
     found: Duration,
 }
 
 impl LatencyTracker {
-    /// Nothing measured yet.
+    /// Creates a tracker with no samples.
     pub fn new() -> Self {
         Self {
             means: BTreeMap::new(),
             current: empty_histogram(),
             previous: None,
-            known: None,
+            cached: None,
             answered: None,
-            pace: Pace::default(),
+            pace: StreamThrottle::default(),
         }
     }
 
-    /// A replica answered a read after this long.
+    /// Records the latency of a replica's response to a read.
     pub fn record(&mut self, now: Monotonic, replica: HostId, took: Duration) {
         self.answered = Some(now);
         let micros = took.as_micros() as f64;
@@ -91,36 +92,36 @@ impl LatencyTracker {
             .saturating_record(u64::try_from(took.as_micros()).unwrap_or(u64::MAX));
         if self.current.len() >= HISTOGRAM_SAMPLES_MAX {
             self.previous = Some(std::mem::replace(&mut self.current, empty_histogram()));
-            self.known = None;
+            self.cached = None;
         }
     }
 
-    /// So many bytes are about to move to another node: after which time they may.
+    /// Reserves bandwidth for streaming `bytes` to another node, and returns the delay before they may be sent.
     pub fn pace(&mut self, now: Monotonic, bytes: usize) -> Duration {
-        let moment = now.since(self.pace.begun);
+        let window = now.since(self.pace.window_start);
         let last = self.pace.last.replace(now);
-        if last.is_none_or(|last| now.since(last) >= 10 * MOMENT) {
-            let usual = self.percentile(99.0).unwrap_or(Duration::MAX);
-            let has_clients = self.answered.is_some_and(|then| now.since(then) < MOMENT);
-            self.pace = Pace {
-                limit: has_clients.then_some(PACE_MIN),
-                slow_after: usual.saturating_mul(HARM),
-                begun: now,
+        if last.is_none_or(|last| now.since(last) >= 10 * WINDOW) {
+            let baseline = self.percentile(99.0).unwrap_or(Duration::MAX);
+            let has_clients = self.answered.is_some_and(|then| now.since(then) < WINDOW);
+            self.pace = StreamThrottle {
+                limit: has_clients.then_some(STREAM_RATE_MIN),
+                slow_after: baseline.saturating_mul(SLOWDOWN_FACTOR),
+                window_start: now,
                 last: Some(now),
-                ..Pace::default()
+                ..StreamThrottle::default()
             };
-        } else if moment >= 4 * MOMENT
-            || moment >= MOMENT && self.pace.answers >= MOMENT_SAMPLES_MIN
+        } else if window >= 4 * WINDOW
+            || window >= WINDOW && self.pace.answers >= WINDOW_SAMPLES_MIN
         {
-            self.pace.adapt(moment);
-            self.pace.begun = now;
+            self.pace.adapt(window);
+            self.pace.window_start = now;
         }
         let pace = &mut self.pace;
         pace.bytes += bytes as f64;
         let Some(limit) = pace.limit else {
             return Duration::ZERO;
         };
-        // Whoever waits for long is given up, and asks again.
+        // Cap the delay, because a request that waits too long times out and is retried.
         let begins = pace.next.clamp(now, now.after(WAIT_MAX));
         pace.next = begins.after(Duration::from_secs_f64(bytes as f64 / limit));
         begins.since(now)
@@ -134,11 +135,11 @@ impl LatencyTracker {
     /// The time within which this share (0 to 100) of answers came; `None` with too few samples.
     pub fn percentile(&mut self, percentile: f64) -> Option<Duration> {
         let samples = self.current.len();
-        if let Some(known) = self.known
-            && known.asked.to_bits() == percentile.to_bits()
-            && samples < known.samples + PERCENTILE_GOOD_FOR
+        if let Some(cached) = self.cached
+            && cached.asked.to_bits() == percentile.to_bits()
+            && samples < cached.samples + PERCENTILE_REFRESH_SAMPLES
         {
-            return Some(known.found);
+            return Some(cached.found);
         }
         let histogram = match &self.previous {
             Some(previous) => previous,
@@ -146,7 +147,7 @@ impl LatencyTracker {
             None => return None,
         };
         let found = Duration::from_micros(histogram.value_at_percentile(percentile));
-        self.known = Some(Percentile {
+        self.cached = Some(CachedPercentile {
             asked: percentile,
             samples,
             found,
@@ -155,19 +156,19 @@ impl LatencyTracker {
     }
 }
 
-impl Pace {
-    fn adapt(&mut self, moment: Duration) {
-        let rate = self.bytes / moment.as_secs_f64();
+impl StreamThrottle {
+    fn adapt(&mut self, window: Duration) {
+        let rate = self.bytes / window.as_secs_f64();
         let limit = self.limit.unwrap_or(f64::INFINITY);
         let limit = if self.slow * 100 > self.answers {
             limit.min(rate) / 2.0
         } else {
-            // What was allowed and not used has not been found harmless.
+            // An unused allowance has not been shown to be harmless, so stay near the actual rate.
             limit.min(2.0 * rate) * 1.25
         };
-        // Few answers, and quick ones: hardly anybody asks. Few that are slow: that may be why.
-        let has_clients = self.answers >= MOMENT_SAMPLES_MIN || self.slow > 0;
-        self.limit = has_clients.then_some(limit.max(PACE_MIN));
+        // A few fast reads mean that clients are idle. A few slow reads may mean that streaming is starving them.
+        let has_clients = self.answers >= WINDOW_SAMPLES_MIN || self.slow > 0;
+        self.limit = has_clients.then_some(limit.max(STREAM_RATE_MIN));
         (self.answers, self.slow, self.bytes) = (0, 0, 0.0);
     }
 }
@@ -200,7 +201,7 @@ mod tests {
         assert!(tracker.mean_micros(HostId(Uuid::from_u128(3))) < 1.0);
     }
 
-    /// How fast rows move, in MB a second, when each answer takes so long; over ten seconds.
+    /// Returns the streaming rate in MB per second over ten seconds in which every read takes `took`.
     fn moved(tracker: &mut LatencyTracker, from: Monotonic, took: Duration) -> f64 {
         let (mut now, mut pages) = (from, 0);
         let replica = HostId(Uuid::from_u128(1));
@@ -215,15 +216,15 @@ mod tests {
     }
 
     #[test]
-    fn rows_move_slower_while_clients_wait_longer_than_before() {
+    fn streaming_slows_down_when_read_latency_rises() {
         let mut tracker = LatencyTracker::new();
         let replica = HostId(Uuid::from_u128(1));
         for _ in 0..200 {
             tracker.record(Monotonic::default(), replica, Duration::from_millis(5));
         }
-        let begun = Monotonic::default().after(Duration::from_mins(1));
-        let later = |secs| begun.after(Duration::from_secs(secs));
-        assert!(moved(&mut tracker, begun, Duration::from_millis(8)) > 190.0);
+        let start = Monotonic::default().after(Duration::from_mins(1));
+        let later = |secs| start.after(Duration::from_secs(secs));
+        assert!(moved(&mut tracker, start, Duration::from_millis(8)) > 190.0);
         let slow = moved(&mut tracker, later(10), Duration::from_millis(30));
         assert!(slow < 40.0, "{slow}");
         let least = moved(&mut tracker, later(20), Duration::from_millis(30));
@@ -233,17 +234,17 @@ mod tests {
     }
 
     #[test]
-    fn beside_clients_rows_begin_slowly_and_without_them_nothing_waits() {
+    fn streaming_starts_throttled_only_with_active_clients() {
         let mut tracker = LatencyTracker::new();
-        let begun = Monotonic::default().after(Duration::from_mins(1));
-        tracker.record(begun, HostId(Uuid::from_u128(1)), Duration::from_millis(5));
+        let start = Monotonic::default().after(Duration::from_mins(1));
+        tracker.record(start, HostId(Uuid::from_u128(1)), Duration::from_millis(5));
         let mut second_page = |now| {
             tracker.pace(now, 1 << 20);
             tracker.pace(now, 1 << 20)
         };
-        assert_eq!(second_page(begun), Duration::from_millis(250));
-        assert_eq!(second_page(begun.after(4 * MOMENT)), Duration::ZERO);
-        assert_eq!(second_page(begun.after(100 * MOMENT)), Duration::ZERO);
+        assert_eq!(second_page(start), Duration::from_millis(250));
+        assert_eq!(second_page(start.after(4 * WINDOW)), Duration::ZERO);
+        assert_eq!(second_page(start.after(100 * WINDOW)), Duration::ZERO);
     }
 
     #[test]
@@ -277,7 +278,7 @@ mod tests {
             tracker.percentile(99.0).unwrap().as_millis()
         };
         assert_eq!(record(1, HISTOGRAM_SAMPLES_MIN), 1);
-        assert!(record(20, PERCENTILE_GOOD_FOR) >= 19);
+        assert!(record(20, PERCENTILE_REFRESH_SAMPLES) >= 19);
         assert!(record(1, 2 * HISTOGRAM_SAMPLES_MAX) <= 1);
     }
 }

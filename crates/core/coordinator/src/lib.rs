@@ -1,10 +1,9 @@
-//! One request, one machine: how many must answer, whom to ask, when to give up, what to hint and
-//! what to repair.
+//! Coordinator logic, with one state machine per request: which replicas to contact, how many must respond, when to
+//! fail, and which hints and read repairs to send.
 //!
-//! Everything here is a plain state machine or function: replies, failures and the passing of time
-//! come in as inputs, decisions go out as effects, and a thin driver (`quorate-node`'s
-//! `write_path.rs` and `read_path.rs`, or the simulator) carries them out. It knows the cluster's
-//! replica sets, but nothing of sockets, clocks, disks or CQL.
+//! Everything here is a pure state machine or function. Replies, failures and elapsed time are inputs; decisions
+//! are returned as effects, which the caller (the write and read paths of `quorate-node`, or the simulator) carries
+//! out. The crate knows the cluster's replica sets, but has no sockets, clocks, disks or CQL.
 //!
 //! Start with [`BlockFor`] (the arithmetic of consistency levels), then [`mod@write`] and [`mod@read`].
 
@@ -50,5 +49,5 @@ use quorate_cluster::Replica;
 use smallvec::SmallVec;
 use std::sync::Arc;
 
-/// Some replicas of a set, which are shared with it.
+/// A subset of a replica set. The replicas are shared with that set.
 pub type Replicas = SmallVec<[Arc<Replica>; 3]>;

@@ -1,4 +1,4 @@
-//! Decides one search for the nearest rows.
+//! The coordinator's state machine for one nearest-neighbour (vector) search.
 //!
 //! ```text
 //!   Ask each node for its nearest keys ──▶ Read the nearest of them at the level ──nothing nearer can be missing──▶ Done
@@ -6,12 +6,13 @@
 //!        └───────────four times as many───────────┴──too few, and replicas may have parts of a row──▶ Scan ──▶ Done
 //! ```
 //!
-//! Lists differ from node to node, so nothing is compared by digest. What a replica says of a row is a hint: the row is tested and
-//! measured as the level reads it, and a stale vector falls out, as does a row that fails a condition which replicas cannot test.
+//! Candidate lists differ between nodes, so digests are not used. A replica's candidates are only suggestions: each
+//! row is read at the consistency level, then filtered and scored. This removes rows with a stale vector, and rows
+//! that fail a condition that replicas cannot evaluate.
 //!
 //! # Invariants
 //!
-//! * **NR1** No row is left out for which a replica that was asked has a nearer vector in the lists that it read.
+//! * **NR1** No row is omitted for which a queried replica has a nearer vector in the lists that it read.
 
 use bytes::Bytes;
 use quorate_data::DataReply;
@@ -28,23 +29,24 @@ use quorate_types::RequestError;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-/// Rows that are read in one step, unless more are wanted.
-const READ_AT_ONCE_MAX: usize = 1_000;
+/// The maximum number of rows read in one step, unless the query requests more.
+const READ_BATCH_MAX: usize = 1_000;
 
-/// What to do next.
+/// The next step of a nearest-neighbour search.
 #[derive(Debug, PartialEq, Eq)]
 pub enum NearestStep {
-    /// Send this to nodes that satisfy the level in every range, and on from where they stop: [`NearestRead::take_keys`].
+    /// Send this command to nodes that satisfy the level in every range, continuing from where they stop. Pass the
+    /// replies to [`NearestRead::take_keys`].
     Ask(ReadCommand),
     /// Read these rows at the level, by partition key and suffix: [`NearestRead::take_rows`].
     Read(Vec<(Bytes, Bytes)>),
     /// Read this at the level, to its end: [`NearestRead::take_rows`].
     Scan(ReadCommand),
-    /// [`NearestRead::finish`].
+    /// The search is complete: call [`NearestRead::finish`].
     Done,
 }
 
-/// One search under way.
+/// A nearest-neighbour search in progress.
 #[derive(Debug)]
 pub struct NearestRead {
     command: ReadCommand,
@@ -52,19 +54,19 @@ pub struct NearestRead {
     wanted: Nearest,
     /// Whether rows are put together from several replicas.
     is_merged: bool,
-    /// How many keys nodes were asked for last; none before the first time.
-    asked: u32,
-    /// Not read yet.
-    offered: BTreeSet<Ranked>,
+    /// The number of keys last requested from each node; zero before the first request.
+    requested_keys: u32,
+    /// Candidates that have not been read yet.
+    candidates: BTreeSet<Ranked>,
     read: BTreeSet<(Bytes, Bytes)>,
-    /// How near a row can be that a node has not named; `None`: there is none.
-    unnamed: Option<Closeness>,
+    /// The best possible score of a row that no node has returned, or `None` if there is no such row.
+    unseen_score_max: Option<Closeness>,
     has_scanned: bool,
     found: NearestRows,
 }
 
 impl NearestRead {
-    /// `None`: the command does not look for the nearest rows.
+    /// Starts a search. Returns `None` if the command is not a nearest-neighbour query.
     pub fn new(command: &ReadCommand, is_merged: bool) -> Option<Self> {
         let mut choice = command.choice.clone()?;
         choice.is_compared = false;
@@ -74,23 +76,23 @@ impl NearestRead {
             found: NearestRows::new(choice.nearest()?),
             choice,
             is_merged,
-            asked: 0,
-            offered: BTreeSet::new(),
+            requested_keys: 0,
+            candidates: BTreeSet::new(),
             read: BTreeSet::new(),
-            unnamed: Some(Closeness(u64::MAX)),
+            unseen_score_max: Some(Closeness(u64::MAX)),
             has_scanned: false,
         })
     }
 
-    /// What is to be done, now that the last step is.
+    /// Returns the next step. The previous step must be complete.
     pub fn next_step(&mut self) -> NearestStep {
         let farthest = self.found.farthest();
         let mut keys = Vec::new();
-        // The more rows were read in vain, the more at once.
-        let at_once = self.read.len().min(READ_AT_ONCE_MAX);
-        while keys.len() < at_once.max(self.wanted.count as usize)
-            && let Some((Reverse(closeness), key, suffix)) = self.offered.pop_first()
-            && Some(closeness) > farthest
+        // The batch grows with the number of rows already read without completing the result.
+        let batch_size = self.read.len().min(READ_BATCH_MAX);
+        while keys.len() < batch_size.max(self.wanted.count as usize)
+            && let Some((Reverse(score), key, suffix)) = self.candidates.pop_first()
+            && Some(score) > farthest
         {
             if self.read.insert((key.clone(), suffix.clone())) {
                 keys.push((key, suffix));
@@ -99,18 +101,19 @@ impl NearestRead {
         if !keys.is_empty() {
             return NearestStep::Read(keys);
         }
-        let may_lack = self.unnamed > farthest;
-        if may_lack && self.asked < Nearest::COUNT_MAX {
-            self.asked = (4 * self.asked).clamp(self.wanted.count, Nearest::COUNT_MAX);
-            (self.unnamed, self.offered) = (None, BTreeSet::new());
-            let count = self.asked;
+        let may_lack = self.unseen_score_max > farthest;
+        if may_lack && self.requested_keys < Nearest::COUNT_MAX {
+            self.requested_keys =
+                (4 * self.requested_keys).clamp(self.wanted.count, Nearest::COUNT_MAX);
+            (self.unseen_score_max, self.candidates) = (None, BTreeSet::new());
+            let count = self.requested_keys;
             let more = Nearest {
                 count,
                 ..self.wanted.clone()
             };
             return NearestStep::Ask(self.command_for(Wanted::Nearest(Box::new(more))));
         }
-        // One replica may have the vector of a row, and another what makes it pass.
+        // One replica may have a row's vector, and another the values that satisfy the filter.
         let may_be_torn = self.is_merged && farthest.is_none() && !self.choice.tests.is_empty();
         if (may_lack || may_be_torn) && !std::mem::replace(&mut self.has_scanned, true) {
             self.found.clear();
@@ -132,23 +135,26 @@ impl NearestRead {
         }
     }
 
-    /// Takes a node's reply to [`NearestStep::Ask`].
+    /// Adds the candidates from a node's reply to [`NearestStep::Ask`].
     pub fn take_keys(&mut self, reply: &DataReply) {
         let keys: Vec<Ranked> = NearestRows::keys_of(reply).collect();
-        let is_cut = reply.chosen.as_ref().is_some_and(|it| it.count > 0);
-        if is_cut || keys.len() >= self.asked as usize {
-            self.unnamed = self.unnamed.max(keys.last().map(|(last, ..)| last.0));
+        let is_truncated = reply.chosen.as_ref().is_some_and(|it| it.count > 0);
+        if is_truncated || keys.len() >= self.requested_keys as usize {
+            self.unseen_score_max = self
+                .unseen_score_max
+                .max(keys.last().map(|(last, ..)| last.0));
         }
-        self.offered.extend(keys);
-        // The rest is as good as not named.
-        while self.offered.len() > 4 * Nearest::COUNT_MAX as usize {
-            self.unnamed = self
-                .unnamed
-                .max(self.offered.pop_last().map(|(it, ..)| it.0));
+        self.candidates.extend(keys);
+        // Treat excess candidates as if they had not been returned.
+        while self.candidates.len() > 4 * Nearest::COUNT_MAX as usize {
+            self.unseen_score_max = self
+                .unseen_score_max
+                .max(self.candidates.pop_last().map(|(it, ..)| it.0));
         }
     }
 
-    /// Takes rows as the level has read them, but for those that are `failing` some condition: also one that replicas cannot test.
+    /// Adds rows read at the consistency level, except those that `failing` reports as failing a condition,
+    /// including conditions that replicas cannot evaluate.
     pub fn take_rows(
         &mut self,
         reply: &DataReply,
@@ -157,7 +163,7 @@ impl NearestRead {
         self.found.take(reply, self.command.now, failing)
     }
 
-    /// What the rows that were found so far take in memory.
+    /// Returns the memory used by the rows found so far.
     pub const fn bytes(&self) -> usize {
         self.found.bytes()
     }

@@ -1,17 +1,17 @@
-//! Decides one read: whom to ask, when to answer, whom to repair.
+//! The coordinator's state machine for one read: contacts replicas, compares digests, reconciles and repairs.
 //!
 //! ```text
 //!   plan ──▶ Comparing ──enough replied, digests agree──────────────▶ Done(rows)
 //!               │  └──a replica failed or is slow──▶ ask a spare one
-//!               └──digests differ──▶ (Gathering) ──▶ Reconciling ──▶ Repairing ──▶ Done(rows)
+//!               └──digests differ──▶ (CollectingKeys) ──▶ Reconciling ──▶ Repairing ──▶ Done(rows)
 //!            any of them ──deadline, too many failed──▶ Done(error)
-//!            any of them ──a replica knows better─────▶ planned again
+//!            any of them ──a replica has a newer epoch▶ planned again
 //! ```
 //!
-//! A read of one partition asks the nearest replica for data and the others for digests; a read of
-//! a token range asks all of them for data and skips the comparing (semantics 4.2, 4.7), unless replicas pick
-//! rows out: then their candidates are compared, and where those differ the rows are read as they are. Where an index leads,
-//! only those rows: the keys of all replicas' candidates are gathered first.
+//! A single-partition read requests data from the nearest replica and digests from the others. A token range read
+//! requests data from all contacts and skips the digest comparison, unless the replicas filter rows. In that case
+//! their candidate rows are compared, and on a mismatch the rows are read unfiltered. If an index drives the read,
+//! the keys of all replicas' candidates are collected first, and only those rows are read.
 //!
 //! # Invariants
 //!
@@ -46,16 +46,16 @@ use quorate_types::RequestError;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Whom a read asks.
+/// The replicas to contact for a read.
 #[derive(Debug, Clone)]
 pub struct ReadPlan {
-    /// What the answer waits for.
+    /// The responses required.
     pub block_for: BlockFor,
-    /// Asked at once, nearest first.
+    /// The replicas contacted at the start, nearest first.
     pub contacts: Replicas,
-    /// Alive too, asked when a contact fails or is slow.
+    /// Other live replicas, contacted when a contact fails or is slow.
     pub spare: Replicas,
-    /// Down: not asked, but named by the receipt.
+    /// Replicas that are down. They are not contacted, but the receipt lists them.
     pub down: Replicas,
 }
 
@@ -94,7 +94,7 @@ impl ReadPlan {
     }
 }
 
-/// What happened to a read.
+/// An event for the read state machine.
 #[derive(Debug, Clone)]
 pub enum Input {
     /// A replica sent rows.
@@ -103,24 +103,24 @@ pub enum Input {
     Digest(HostId, RowDigest),
     /// A replica refused, or could not be reached.
     Failed(HostId, FailureReason),
-    /// A replica refused, since it knows of changes that the plan did not.
+    /// A replica rejected the read because its metadata is newer than the plan's.
     Stale(HostId),
-    /// The read is slower than most: ask one more replica.
+    /// The speculative retry delay has passed: contact one more replica.
     SpeculationDue,
-    /// A replica has durably what it lacked.
+    /// A replica has durably applied its read repair.
     Repaired(HostId),
-    /// The request's time is up.
+    /// The request's deadline has passed.
     DeadlinePassed,
 }
 
-/// What to do next.
+/// An action that the caller of the read state machine must perform.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Effect {
     /// Ask the replica for rows.
     AskData(HostId),
     /// Ask the replica for a digest.
     AskDigest(HostId),
-    /// Send the replica what it lacks.
+    /// Send the replica these read repair mutations.
     Repair(HostId, Vec<Mutation>),
     /// Answer the client, now.
     Answer(Result<DataReply, RequestError>),
@@ -130,7 +130,7 @@ pub enum Effect {
 
 #[derive(Debug)]
 enum Reply {
-    Owing,
+    Pending,
     Data(DataReply),
     Digest(RowDigest),
     Failed(FailureReason),
@@ -149,10 +149,10 @@ enum Phase {
     /// Waiting for one data reply and digests.
     Comparing,
     /// Waiting for the keys of candidates.
-    Gathering,
+    CollectingKeys,
     /// Waiting for data replies only.
     Reconciling,
-    /// Waiting for replicas to take what they lacked.
+    /// Waiting for replicas to acknowledge read repairs.
     Repairing {
         merged: DataReply,
         holders: Box<Tally>,
@@ -160,22 +160,22 @@ enum Phase {
     Done,
 }
 
-/// Where candidates differed.
+/// The state of a filtered read that fell back to other commands because the replicas' candidates differed.
 #[derive(Debug)]
-struct Detour {
+struct Fallback {
     first: ReadCommand,
-    /// How often the command has changed.
+    /// The number of times that the command has changed.
     round: u8,
-    /// How far keys were gathered, if not to the end.
-    gathered_to: Option<Position>,
+    /// The position at which key collection stopped, if it did not reach the end.
+    collected_to: Option<Position>,
 }
 
-/// The machine of one read (step R4).
+/// The state machine of one read (step R4).
 #[derive(Debug)]
 pub struct Read {
     command: ReadCommand,
-    /// Once something else is asked than was at first.
-    detour: Option<Box<Detour>>,
+    /// Set once the command differs from the original.
+    fallback: Option<Box<Fallback>>,
     block_for: BlockFor,
     read_repair: bool,
     contacts: Vec<Contact>,
@@ -187,8 +187,8 @@ pub struct Read {
 }
 
 impl Read {
-    /// Begins a read of one partition, or one that picks rows out: data of the first contact, digests of the
-    /// others. `read_repair` is the table's option (BLOCKING or not).
+    /// Starts a single-partition or filtered read: requests data from the first contact and digests from the
+    /// others. `read_repair` is whether the table's option is BLOCKING.
     pub fn compared(
         plan: ReadPlan,
         mut command: ReadCommand,
@@ -210,7 +210,7 @@ impl Read {
         (read, effects)
     }
 
-    /// Begins a read of a token range: data of all contacts.
+    /// Starts a token range read: requests data from all contacts.
     pub fn range(plan: ReadPlan, command: ReadCommand, read_repair: bool) -> (Self, Vec<Effect>) {
         let read = Self::new(plan, command, read_repair, Phase::Reconciling);
         let effects = read
@@ -230,7 +230,7 @@ impl Read {
         let contacts = plan.contacts.into_iter().map(Contact::new).collect();
         Self {
             command,
-            detour: None,
+            fallback: None,
             block_for: plan.block_for,
             read_repair,
             contacts,
@@ -242,7 +242,7 @@ impl Read {
         }
     }
 
-    /// Takes what happened, `elapsed` after the request's start.
+    /// Handles an event that occurred `elapsed` after the start of the request, and returns the resulting effects.
     pub fn on(&mut self, elapsed: Duration, input: Input) -> Vec<Effect> {
         if matches!(self.phase, Phase::Done) {
             return Vec::new();
@@ -278,14 +278,14 @@ impl Read {
         effects: &mut Vec<Effect>,
     ) {
         let reconciling = self.needs_data();
-        // What was picked out says nothing of the rest, for which it was asked again.
+        // Ignore a reply to an earlier command: a filtered result lacks rows that the current command needs.
         let is_out_of_date = match &reply {
             Reply::Data(reply) => {
-                let wants_keys = |_| matches!(self.phase, Phase::Gathering);
+                let wants_keys = |_| matches!(self.phase, Phase::CollectingKeys);
                 let has_keys = reply.chosen.as_ref().map(|chosen| chosen.is_keys);
                 has_keys != self.command.choice.as_ref().map(wants_keys)
             }
-            Reply::Digest(_) | Reply::Owing | Reply::Failed(_) => false,
+            Reply::Digest(_) | Reply::Pending | Reply::Failed(_) => false,
         };
         if is_out_of_date {
             return;
@@ -293,8 +293,8 @@ impl Read {
         let Some(contact) = self.contact(host) else {
             return;
         };
-        // A digest that arrives while data is awaited says nothing new; a second reply neither.
-        let useful = matches!(contact.reply, Reply::Owing)
+        // Ignore duplicate replies, and digests that arrive while data is required.
+        let useful = matches!(contact.reply, Reply::Pending)
             && (!reconciling || matches!(reply, Reply::Data(_)));
         if !useful {
             return;
@@ -307,15 +307,15 @@ impl Read {
     fn advance(&mut self, effects: &mut Vec<Effect>) {
         match self.phase {
             Phase::Comparing => self.compare(effects),
-            Phase::Gathering => self.gather(effects),
+            Phase::CollectingKeys => self.collect_keys(effects),
             Phase::Reconciling => self.reconcile(effects),
             Phase::Repairing { .. } | Phase::Done => {}
         }
     }
 
-    /// Whether digests are of no use any more.
+    /// Returns whether the current phase requires data rather than digests.
     const fn needs_data(&self) -> bool {
-        matches!(self.phase, Phase::Gathering | Phase::Reconciling)
+        matches!(self.phase, Phase::CollectingKeys | Phase::Reconciling)
     }
 
     /// Replicas that replied, as the level counts them; `data_only` leaves digests out.
@@ -325,7 +325,7 @@ impl Read {
             match contact.reply {
                 Reply::Data(_) => tally.count(&contact.replica),
                 Reply::Digest(_) if !data_only => tally.count(&contact.replica),
-                Reply::Digest(_) | Reply::Owing | Reply::Failed(_) => {}
+                Reply::Digest(_) | Reply::Pending | Reply::Failed(_) => {}
             }
         }
         tally
@@ -336,7 +336,7 @@ impl Read {
             .iter()
             .find_map(|contact| match &contact.reply {
                 Reply::Data(reply) => Some(reply),
-                Reply::Digest(_) | Reply::Owing | Reply::Failed(_) => None,
+                Reply::Digest(_) | Reply::Pending | Reply::Failed(_) => None,
             })
     }
 
@@ -357,7 +357,7 @@ impl Read {
         }
     }
 
-    /// Whether every reply so far says the same as `data`. A single reply agrees with itself.
+    /// Returns whether every reply so far matches `data`. A single reply agrees with itself.
     fn digests_agree(&self, data: &DataReply) -> bool {
         let mut others = self
             .contacts
@@ -367,7 +367,7 @@ impl Read {
                 Reply::Data(reply) if !std::ptr::eq(reply, data) => {
                     Some(reply.digest(&self.command))
                 }
-                Reply::Data(_) | Reply::Owing | Reply::Failed(_) => None,
+                Reply::Data(_) | Reply::Pending | Reply::Failed(_) => None,
             })
             .peekable();
         if others.peek().is_none() {
@@ -377,67 +377,69 @@ impl Read {
         others.all(|digest| digest == expected)
     }
 
-    /// Asks all that sent a digest for their rows; data that came already is kept, unless it was picked out.
+    /// Requests data from every replica that sent a digest. Data already received is kept, unless it was filtered.
     fn start_reconciling(&mut self, effects: &mut Vec<Effect>) {
         self.phase = Phase::Reconciling;
         self.verdict = DigestVerdict::Differed;
         let choice = self.command.choice.as_ref();
-        let is_led = choice.map(|choice| choice.lead().is_some());
-        if let Some(is_led) = is_led {
-            self.detour = Some(Box::new(Detour {
+        let uses_index = choice.map(|choice| choice.lead().is_some());
+        if let Some(uses_index) = uses_index {
+            self.fallback = Some(Box::new(Fallback {
                 first: self.command.clone(),
                 round: 1,
-                gathered_to: None,
+                collected_to: None,
             }));
-            if is_led {
-                self.phase = Phase::Gathering;
+            if uses_index {
+                self.phase = Phase::CollectingKeys;
                 self.command.ask_for_keys();
             } else {
                 self.command.read_plainly();
             }
         }
-        self.ask_again(is_led.is_some(), effects);
+        self.ask_again(uses_index.is_some(), effects);
     }
 
-    /// Unites the candidates of replicas that satisfy the level: whatever was acknowledged makes its row one on some of them.
-    fn gather(&mut self, effects: &mut Vec<Effect>) {
+    /// Takes the union of the candidate keys of replicas that satisfy the level. A matching row that was
+    /// acknowledged is a candidate on at least one of them.
+    fn collect_keys(&mut self, effects: &mut Vec<Effect>) {
         let tally = self.tally(true);
         self.received = tally.received();
         if !tally.is_satisfied() {
             return;
         }
         let (_, keys) = self.take_data();
-        let (command, gathered_to) = self.command.of_candidates(&keys);
+        let (command, collected_to) = self.command.of_candidates(&keys);
         (self.command, self.phase) = (command, Phase::Reconciling);
-        if let Some(detour) = &mut self.detour {
-            (detour.round, detour.gathered_to) = (2, gathered_to);
+        if let Some(fallback) = &mut self.fallback {
+            (fallback.round, fallback.collected_to) = (2, collected_to);
         }
         self.ask_again(true, effects);
     }
 
-    /// Asks for rows: everybody when the command `is_new`, else those who sent a digest.
+    /// Requests data: from every contact that has not failed if the command `is_new`, otherwise from those that
+    /// sent a digest.
     fn ask_again(&mut self, is_new: bool, effects: &mut Vec<Effect>) {
         for contact in &mut self.contacts {
             let is_asked = match contact.reply {
                 Reply::Digest(_) => true,
-                Reply::Data(_) | Reply::Owing => is_new,
+                Reply::Data(_) | Reply::Pending => is_new,
                 Reply::Failed(_) => false,
             };
             if is_asked {
-                contact.reply = Reply::Owing;
+                contact.reply = Reply::Pending;
                 effects.push(Effect::AskData(contact.replica.host_id));
             }
         }
         self.advance(effects);
     }
 
-    /// Who sent data, and that data.
+    /// Takes the data replies, and returns them with their senders.
     fn take_data(&mut self) -> (Vec<HostId>, Vec<DataReply>) {
         self.contacts
             .iter_mut()
             .filter_map(|contact| match &mut contact.reply {
                 Reply::Data(reply) => Some((contact.replica.host_id, std::mem::take(reply))),
-                Reply::Digest(_) | Reply::Owing | Reply::Failed(_) => None,
+                Reply::Digest(_) | Reply::Pending | Reply::Failed(_) => None,
             })
             .unzip()
     }
@@ -456,8 +458,9 @@ impl Read {
         // R7 resolve: digests agree, or reconcile.
         match merge_replies(&self.command, &replies) {
             Ok(merged) => self.repair(&hosts, merged.reply, merged.repairs, effects),
-            Err(damage) => {
-                let error = RequestError::Server(format!("a replica sent a corrupt row: {damage}"));
+            Err(corruption) => {
+                let error =
+                    RequestError::Server(format!("a replica sent a corrupt row: {corruption}"));
                 self.finish(Err(error), effects);
             }
         }
@@ -531,7 +534,7 @@ impl Read {
         }
     }
 
-    /// **CR4**: not before enough replicas hold what is answered.
+    /// Answers the client once enough replicas hold the merged rows (**CR4**).
     fn answer_when_held(&mut self, effects: &mut Vec<Effect>) {
         if let Phase::Repairing { merged, holders } = &mut self.phase
             && holders.is_satisfied()
@@ -554,7 +557,7 @@ impl Read {
         let Some(contact) = self.contact(host) else {
             return;
         };
-        if !matches!(contact.reply, Reply::Owing) {
+        if !matches!(contact.reply, Reply::Pending) {
             return;
         }
         contact.reply = Reply::Failed(reason);
@@ -566,8 +569,8 @@ impl Read {
         }
     }
 
-    /// A replica that was being repaired is lost: the others, and a spare one, are read anew. Waiting
-    /// for the deadline would help nobody.
+    /// Handles the failure of a replica during read repair: reads again from the other contacts and a spare
+    /// replica, instead of waiting for the deadline.
     fn repair_failed(
         &mut self,
         elapsed: Duration,
@@ -581,7 +584,7 @@ impl Read {
                 contact.reply = Reply::Failed(reason);
                 contact.took = elapsed;
             } else if !matches!(contact.reply, Reply::Failed(_)) {
-                contact.reply = Reply::Owing;
+                contact.reply = Reply::Pending;
                 effects.push(Effect::AskData(contact.replica.host_id));
             }
         }
@@ -592,7 +595,7 @@ impl Read {
         }
     }
 
-    /// Asks a spare replica, and as many more as it takes.
+    /// Contacts one spare replica, and more until the level can be satisfied or none is left.
     fn replace_lost(&mut self, effects: &mut Vec<Effect>) {
         self.speculate(effects);
         for _ in 0..self.spare.len() {
@@ -619,11 +622,11 @@ impl Read {
         });
     }
 
-    /// Whether even all that still owe a reply would not be enough.
+    /// Returns whether the level is out of reach even if all outstanding replies arrive.
     fn cannot_succeed(&self) -> bool {
         let mut best = self.tally(self.needs_data());
         for contact in &self.contacts {
-            if matches!(contact.reply, Reply::Owing) {
+            if matches!(contact.reply, Reply::Pending) {
                 best.count(&contact.replica);
             }
         }
@@ -640,7 +643,7 @@ impl Read {
             .iter()
             .filter_map(|contact| match contact.reply {
                 Reply::Failed(reason) => Some((contact.replica.address.to_string(), reason)),
-                Reply::Data(_) | Reply::Digest(_) | Reply::Owing => None,
+                Reply::Data(_) | Reply::Digest(_) | Reply::Pending => None,
             })
             .collect();
         if failures
@@ -659,11 +662,11 @@ impl Read {
         }
     }
 
-    /// What a client hears when its time is up now.
+    /// Returns the timeout error for the current state.
     pub fn timeout(&self) -> RequestError {
         let (received, block_for) = self.numbers();
         let data_present = self.data_present();
-        // With data at hand, enough replies would have answered: one too few is the honest number.
+        // With data present, enough replies would have completed the read, so report at most one too few.
         let received = if data_present {
             received.min(block_for - 1)
         } else {
@@ -677,11 +680,11 @@ impl Read {
         }
     }
 
-    /// Replies and how many are needed, where they are too few.
+    /// Returns the replies received and required, for the replica set that falls short.
     fn numbers(&self) -> (u32, u32) {
         match self.phase {
             Phase::Comparing => self.tally(false).numbers(),
-            Phase::Gathering | Phase::Reconciling => self.tally(true).numbers(),
+            Phase::CollectingKeys | Phase::Reconciling => self.tally(true).numbers(),
             Phase::Repairing { .. } | Phase::Done => (self.received, self.block_for.total()),
         }
     }
@@ -690,8 +693,8 @@ impl Read {
         assert!(!matches!(self.phase, Phase::Done), "CR1");
         if let Ok(reply) = &mut outcome {
             assert!(self.received >= self.block_for.total(), "CR2");
-            // Points that were read to their end say nothing of what lies behind the keys that were gathered.
-            if let Some(end) = self.detour.as_mut().and_then(|it| it.gathered_to.take()) {
+            // If key collection stopped early, the result is complete only up to that position.
+            if let Some(end) = self.fallback.as_mut().and_then(|it| it.collected_to.take()) {
                 reply.stopped_at = reply.stopped_at.take().into_iter().chain([end]).min();
             }
         }
@@ -710,7 +713,7 @@ impl Read {
         matches!(self.phase, Phase::Done)
     }
 
-    /// What is waited for.
+    /// Returns the responses required.
     pub const fn block_for(&self) -> &BlockFor {
         &self.block_for
     }
@@ -730,35 +733,35 @@ impl Read {
         !self.spare.is_empty()
     }
 
-    /// What replicas are asked now.
+    /// Returns the command that is currently sent to replicas.
     pub const fn command(&self) -> &ReadCommand {
         &self.command
     }
 
-    /// How often that has changed.
+    /// Returns the number of times that the command has changed.
     pub fn round(&self) -> u8 {
-        self.detour.as_ref().map_or(0, |detour| detour.round)
+        self.fallback.as_ref().map_or(0, |fallback| fallback.round)
     }
 
-    /// What was asked at first, to be planned again.
+    /// Returns the original command, for planning the read again.
     pub fn first_command(&self) -> &ReadCommand {
-        self.detour.as_ref().map_or(&self.command, |it| &it.first)
+        self.fallback.as_ref().map_or(&self.command, |it| &it.first)
     }
 
-    /// How many of the replicas have answered.
+    /// Returns the share of the replicas that have responded.
     pub fn coverage(&self) -> Coverage {
         let replicas = self.contacts.len() + self.spare.len() + self.down.len();
         Coverage::of(self.received as usize, replicas)
     }
 
-    /// What each replica did, for the receipt.
+    /// Returns each replica's part in the read, for the receipt.
     pub fn replica_receipts(&self) -> Vec<ReplicaReceipt> {
         let asked = self.contacts.iter().map(|contact| ReplicaReceipt {
             replica: Replica::clone(&contact.replica),
             alive: true,
             asked: true,
             answer: match contact.reply {
-                Reply::Owing => None,
+                Reply::Pending => None,
                 _ if contact.repaired => Some(Answer::Repaired),
                 Reply::Data(_) => Some(Answer::Data),
                 Reply::Digest(_) => Some(Answer::Digest),
@@ -785,7 +788,7 @@ impl Contact {
     const fn new(replica: Arc<Replica>) -> Self {
         Self {
             replica,
-            reply: Reply::Owing,
+            reply: Reply::Pending,
             took: Duration::ZERO,
             repaired: false,
         }

@@ -1,4 +1,4 @@
-//! What a request was and what it delivered: every request can say so.
+//! Receipts: reports of how a request was executed and which guarantee it delivered. Any request can return one.
 
 use quorate_cluster::Replica;
 use quorate_types::Ballot;
@@ -9,34 +9,34 @@ use quorate_types::WriteTimestamp;
 use std::fmt;
 use std::time::Duration;
 
-/// What became of one request.
+/// The report of one request's execution.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Receipt {
     /// The metadata epoch the whole request saw.
     pub epoch: Epoch,
     /// The level asked for.
     pub level: ConsistencyLevel,
-    /// Replicas that the strategy wants of the partition.
+    /// The replication factor of the partition.
     pub replication_factor: u32,
     /// Replicas waited for.
     pub block_for: u32,
-    /// Replicas that had answered when the client was.
+    /// The number of replicas that had responded when the client was answered.
     pub answered: u32,
-    /// The replica set, and what each did.
+    /// The replicas, and each one's part in the request.
     pub replicas: Vec<ReplicaReceipt>,
-    /// Whether what the replicas said agreed; `None` for writes.
+    /// The result of comparing the replicas' responses; `None` for writes.
     pub digests: Option<DigestVerdict>,
     /// The timestamp that a write carries.
     pub timestamp: Option<WriteTimestamp>,
-    /// When each step of the path was done.
+    /// The completion time of each step of the request path.
     pub steps: Vec<Step>,
     /// How many reads (partitions, ranges, pages) or mutations this sums up.
     pub parts: u32,
-    /// How a conditional request or a serial read was decided.
+    /// The Paxos details of an LWT or serial read.
     pub decision: Option<Decision>,
 }
 
-/// How a conditional request or a serial read was decided.
+/// The Paxos details of an LWT or serial read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Decision {
     /// SERIAL or LOCAL_SERIAL.
@@ -45,7 +45,7 @@ pub struct Decision {
     pub ballot: Ballot,
     /// Round trips between the replicas.
     pub round_trips: u32,
-    /// How often other requests were in the way.
+    /// The number of retries caused by competing requests.
     pub contentions: u32,
 }
 
@@ -60,14 +60,14 @@ impl fmt::Display for Decision {
     }
 }
 
-/// What one replica did.
+/// One replica's part in a request.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ReplicaReceipt {
-    /// Which.
+    /// The replica.
     pub replica: Replica,
     /// Whether it was thought alive when the request was planned.
     pub alive: bool,
-    /// Its answer by the time the client was answered; `None` while it owed one, or was not asked.
+    /// The replica's response by the time the client was answered; `None` if it was outstanding or not requested.
     pub answer: Option<Answer>,
     /// Whether it was asked.
     pub asked: bool,
@@ -88,11 +88,11 @@ pub enum Answer {
     Failed(FailureReason),
     /// It is down: a hint is kept for it.
     Hinted,
-    /// It lacked something the others had, and has it now.
+    /// The replica lacked data that others had, and was repaired.
     Repaired,
 }
 
-/// How many of a partition's replicas had answered when the client was.
+/// The share of a partition's replicas that had responded when the client was answered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Coverage {
     /// All.
@@ -115,7 +115,7 @@ impl Coverage {
     }
 }
 
-/// Whether the replicas that answered a read said the same.
+/// The result of comparing the replicas' responses to a read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DigestVerdict {
     /// Only one was asked: nothing was compared.
@@ -141,7 +141,7 @@ pub struct Step {
 }
 
 impl ReplicaReceipt {
-    /// What it answered, in words; nothing when it was not asked.
+    /// Returns the replica's response as text, or an empty string if it was not contacted.
     pub fn said(&self) -> String {
         match self.answer {
             None if self.asked => "no answer yet".to_owned(),
@@ -168,7 +168,7 @@ impl fmt::Display for DigestVerdict {
 }
 
 impl Receipt {
-    /// What the client may rely on, in one sentence; it follows from the numbers, not from hope.
+    /// Returns one sentence that states the guarantee to the client, derived from the actual response counts.
     pub fn guarantee(&self) -> String {
         let (answered, factor) = (self.answered, self.replication_factor);
         if let Some(decision) = &self.decision {
@@ -215,7 +215,7 @@ impl Receipt {
         )
     }
 
-    /// As [`Receipt::and`], where nobody may want one.
+    /// Like [`Receipt::and`], for optional receipts.
     #[must_use]
     pub fn sum(one: Option<Self>, other: Option<Self>) -> Option<Self> {
         match (one, other) {
@@ -224,7 +224,7 @@ impl Receipt {
         }
     }
 
-    /// Sums up two parts of one request: what the weaker of them promises, and how many there were.
+    /// Combines the receipts of two parts of one request: keeps the weaker guarantee and adds the part counts.
     #[must_use]
     pub fn and(self, other: Self) -> Self {
         let parts = self.parts + other.parts;
@@ -246,7 +246,7 @@ impl Receipt {
 }
 
 impl DigestVerdict {
-    /// What to say of two reads together: the more eventful of the two.
+    /// Combines the verdicts of two reads. The precedence is `Repaired`, `Differed`, `SingleReplica`, `Agreed`.
     #[must_use]
     pub const fn and(self, other: Self) -> Self {
         match (self, other) {

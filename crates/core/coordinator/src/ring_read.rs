@@ -1,11 +1,11 @@
-//! Reads a range of tokens piece by piece: each piece has one set of replicas.
+//! Reads a token range piece by piece. A piece is a subrange with a single replica set.
 //!
 //! ```text
 //!   next_pieces ──▶ each is read as a whole, side by side ──▶ take, in order ──▶ next_pieces … ──none──▶ finish
 //! ```
 //!
-//! Whoever asked looks at the rows; here they are looked at only when there may be enough of them and pieces
-//! are left.
+//! The caller interprets the rows. This module counts live rows only when the limit may have been reached and
+//! pieces remain.
 
 use quorate_cluster::Keyspace;
 use quorate_cluster::Metadata;
@@ -26,22 +26,22 @@ use quorate_types::TokenRange;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// Pieces that are read side by side.
-const AT_ONCE_MAX: usize = 32;
+/// The maximum number of pieces read concurrently.
+const CONCURRENCY_MAX: usize = 32;
 
-/// One read of a range of tokens under way.
+/// A token range read in progress.
 #[derive(Debug)]
 pub struct RingRead {
     command: ReadCommand,
     range: TokenRange,
     pieces: VecDeque<(TokenRange, ReplicaSet)>,
     /// The pieces that are being read.
-    asked: VecDeque<(TokenRange, ReplicaSet)>,
-    /// Whether the first of them is asked for no more rows than are left.
+    in_flight: VecDeque<(TokenRange, ReplicaSet)>,
+    /// Whether the first piece in flight was requested with exactly the remaining row limit.
     is_first_exact: bool,
-    /// The piece that was read last,
+    /// The piece that was read last.
     current: Option<TokenRange>,
-    /// and how many were.
+    /// The number of pieces read so far.
     taken: usize,
     /// Live rows of the first `counted` partitions.
     rows: u32,
@@ -51,7 +51,7 @@ pub struct RingRead {
 }
 
 impl RingRead {
-    /// Begins a read of `range`; what lies before the command's position was read already.
+    /// Starts a read of `range`, skipping everything before the command's paging position.
     pub fn new(
         metadata: &Metadata,
         keyspace: &Keyspace,
@@ -61,7 +61,7 @@ impl RingRead {
         Self {
             pieces: ring_pieces(metadata, keyspace, range, command.after.as_ref()),
             range,
-            asked: VecDeque::new(),
+            in_flight: VecDeque::new(),
             is_first_exact: false,
             current: None,
             taken: 0,
@@ -73,22 +73,22 @@ impl RingRead {
         }
     }
 
-    /// What to read next, and from whom; nothing: the read is over.
+    /// Returns the next commands and their replicas. An empty result means that the read is complete.
     pub fn next_pieces(&mut self) -> Vec<(ReplicaSet, ReadCommand)> {
-        let count = self.at_once().min(self.pieces.len());
+        let count = self.concurrency().min(self.pieces.len());
         self.is_first_exact = self.counted == self.read.partitions.len();
-        self.asked = self.pieces.drain(..count).collect();
-        let asked = self.asked.iter().map(|(piece, replicas)| {
+        self.in_flight = self.pieces.drain(..count).collect();
+        let in_flight = self.in_flight.iter().map(|(piece, replicas)| {
             let mut command = self.command.clone();
             command.target = ReadTarget::Range(*piece);
             command.limits.rows -= self.rows;
             (replicas.clone(), command)
         });
-        asked.collect()
+        in_flight.collect()
     }
 
-    /// How many pieces are worth reading at once, as those before them were.
-    fn at_once(&self) -> usize {
+    /// Estimates how many pieces to read concurrently, from the results of the previous pieces.
+    fn concurrency(&self) -> usize {
         let pieces_for = |read: usize, limit: u32| {
             let left = (limit as usize).saturating_sub(read);
             left / (read / self.taken.max(1)).max(1)
@@ -100,52 +100,55 @@ impl RingRead {
             (Some(choice), Some(chosen)) => {
                 pieces_for(chosen.rows_read as usize, choice.rows_read_max)
             }
-            _ => AT_ONCE_MAX,
+            _ => CONCURRENCY_MAX,
         };
         let worth = pieces_for(entries, limits.rows)
             .min(pieces_for(self.bytes, limits.reply_bytes))
             .min(looked_at);
-        worth.min(3 * self.taken).clamp(1, AT_ONCE_MAX)
+        worth.min(3 * self.taken).clamp(1, CONCURRENCY_MAX)
     }
 
-    /// Whether replies to the pieces that were given last are still wanted.
+    /// Returns whether replies to the latest batch of pieces are still needed.
     pub fn wants_more(&self) -> bool {
-        !self.asked.is_empty()
+        !self.in_flight.is_empty()
     }
 
-    /// Takes the reply to the first of the pieces that were given and not taken. Those after it may not be wanted any more.
+    /// Adds the reply to the first outstanding piece. Replies to later pieces may no longer be needed afterwards.
     pub fn take(&mut self, reply: DataReply) -> Result<(), RequestError> {
-        if !std::mem::take(&mut self.is_first_exact) && self.has_too_much(&reply)? {
-            // It was asked for more rows than are left by now: the next time for fewer.
-            while let Some(asked) = self.asked.pop_back() {
-                self.pieces.push_front(asked);
+        if !std::mem::take(&mut self.is_first_exact) && self.exceeds_row_limit(&reply)? {
+            // The reply exceeds the remaining row limit: read the piece again with a lower limit.
+            while let Some(in_flight) = self.in_flight.pop_back() {
+                self.pieces.push_front(in_flight);
             }
             return Ok(());
         }
-        self.current = self.asked.pop_front().map(|(piece, _)| piece);
+        self.current = self.in_flight.pop_front().map(|(piece, _)| piece);
         self.taken += 1;
         self.bytes += reply.bytes();
         self.read.partitions.extend(reply.partitions);
         self.read.stopped_at = reply.stopped_at;
         if self.command.choice.is_some() {
-            self.read.chosen = Some(Box::new(both(self.read.chosen.take(), reply.chosen)));
+            self.read.chosen = Some(Box::new(merge_filter_results(
+                self.read.chosen.take(),
+                reply.chosen,
+            )));
         }
-        let is_last = self.pieces.is_empty() && self.asked.is_empty();
+        let is_last = self.pieces.is_empty() && self.in_flight.is_empty();
         if self.read.stopped_at.is_none() && !is_last && self.is_full()? {
             // The limit ended exactly with this piece: the next page begins after it.
             self.read.stopped_at = self.after_piece();
             self.pieces.clear();
-            self.asked.clear();
+            self.in_flight.clear();
         }
         if self.read.stopped_at.is_some() {
             self.pieces.clear();
-            self.asked.clear();
+            self.in_flight.clear();
         }
         Ok(())
     }
 
-    /// Whether there are more rows in a reply than are left to read.
-    fn has_too_much(&mut self, reply: &DataReply) -> Result<bool, RequestError> {
+    /// Returns whether a reply has more live rows than the remaining limit.
+    fn exceeds_row_limit(&mut self, reply: &DataReply) -> Result<bool, RequestError> {
         let rows_max = self.command.limits.rows as usize;
         let entries = |partitions: &[PartitionData]| {
             let partitions = partitions.iter();
@@ -185,13 +188,13 @@ impl RingRead {
             }
             _ => false,
         };
-        // Where nothing is known to go on from, there was nothing to read.
+        // Without a position to resume from, nothing has been read yet, so the read continues.
         Ok(has_read_enough && self.after_piece().is_some()
             || self.rows >= limits.rows
             || self.bytes >= limits.reply_bytes as usize)
     }
 
-    /// What was to be read in whole: to begin again with.
+    /// Returns the command of the whole read, for restarting it.
     pub fn into_command(self) -> ReadCommand {
         self.command
     }
@@ -201,7 +204,7 @@ impl RingRead {
         self.read
     }
 
-    /// The place after the piece that was read last; `None` when the range ended too.
+    /// Returns the paging position after the last piece read, or `None` if the range ends there.
     fn after_piece(&self) -> Option<Position> {
         if self
             .current
@@ -224,8 +227,8 @@ impl RingRead {
     }
 }
 
-/// What was picked out of two pieces that follow one another; of one that was read plainly nothing is told.
-fn both(first: Option<Box<Chosen>>, second: Option<Box<Chosen>>) -> Chosen {
+/// Merges the filter results of two consecutive pieces. A piece that was read unfiltered has none.
+fn merge_filter_results(first: Option<Box<Chosen>>, second: Option<Box<Chosen>>) -> Chosen {
     let is_whole = second.is_some();
     let mut second = second.map_or(
         Chosen {
@@ -247,8 +250,7 @@ fn both(first: Option<Box<Chosen>>, second: Option<Box<Chosen>>) -> Chosen {
     second
 }
 
-/// The pieces of `range` that still have to be read, in ring order, neighbours with the same replicas
-/// joined.
+/// Returns the unread pieces of `range` in ring order, merging adjacent pieces that have the same replicas.
 pub fn ring_pieces(
     metadata: &Metadata,
     keyspace: &Keyspace,
@@ -275,7 +277,7 @@ pub fn ring_pieces(
     pieces
 }
 
-/// Whether two ranges have the same replicas, in whatever order.
+/// Returns whether two replica sets have the same hosts, in any order.
 fn same_hosts(one: &ReplicaSet, other: &ReplicaSet) -> bool {
     let all_in = |one: &[Arc<Replica>], other: &[Arc<Replica>]| {
         let mut hosts = one.iter().map(|replica| replica.host_id);
@@ -289,10 +291,10 @@ fn same_hosts(one: &ReplicaSet, other: &ReplicaSet) -> bool {
     is_next_same && all_in(&one.natural, &other.natural)
 }
 
-/// As replicas count them: static values alone are one.
+/// Counts live rows as replicas do: a partition with only static values counts as one row.
 fn live_rows_of(partition: &PartitionData, now: NowInSeconds) -> Result<u32, RequestError> {
-    let live = live_rows(partition, now).map_err(|damage| {
-        RequestError::Server(format!("a replica sent a corrupt row: {damage}"))
+    let live = live_rows(partition, now).map_err(|corruption| {
+        RequestError::Server(format!("a replica sent a corrupt row: {corruption}"))
     })?;
     let alone = usize::from(live.static_row.is_some());
     Ok(live.rows.len().max(alone) as u32)

@@ -1,23 +1,23 @@
-//! Decides one write: whom to send it to, when to answer, for whom to keep a hint.
+//! The coordinator's state machine for one write: sends it to the replicas, answers the client and stores hints.
 //!
-//! A write goes to *every* live replica at every level; the level only decides when the client is
-//! answered (semantics 3.2).
+//! A write goes to *every* live replica at every consistency level; the level only determines when the client is
+//! answered.
 //!
 //! ```text
 //!   plan ──▶ Waiting ──enough acknowledged────────▶ Answered(ok) ─┐
 //!              ├──too many failed─────────────────▶ Answered(failure)├──▶ late ones: hint
 //!              ├──deadline────────────────────────▶ Answered(timeout)┤
-//!              └──a replica knows better──────────▶ planned again ───┘
+//!              └──a replica has a newer epoch─────▶ planned again ───┘
 //! ```
 //!
 //! # Invariants
 //!
 //! * **CW1** A write is answered, or planned again, exactly once.
-//! * **CW2** Success is answered only when distinct replicas satisfying the level acknowledged
-//!   (for ANY: or a hint was stored).
-//! * **CW3** Every replica of the plan ends acknowledged or handed to the hints, never forgotten.
-//! * **CW4** A write is settled only when it is durable somewhere, and every replica that is not to be
-//!   repaired has it or a stored hint.
+//! * **CW2** Success is reported only when distinct replicas satisfying the level have acknowledged (or, for ANY, a
+//!   hint was stored).
+//! * **CW3** Every replica of the plan either acknowledges the write or is passed to hinted handoff.
+//! * **CW4** A write needs no retry (`is_settled`) only when it is durable somewhere, and every replica that is not
+//!   left to repair has the write or a stored hint.
 
 use crate::Answer;
 use crate::BlockFor;
@@ -37,12 +37,12 @@ use smallvec::SmallVec;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Whom a write goes to.
+/// The replicas to contact for a write.
 #[derive(Debug, Clone)]
 pub struct WritePlan {
-    /// What the client's answer waits for.
+    /// The acknowledgements required before the client is answered.
     pub block_for: BlockFor,
-    /// Replicas alive, in effect and to come: each gets the write.
+    /// The live replicas, current and pending. Each is sent the write.
     pub contacts: Replicas,
     /// Replicas down: each gets a hint at once.
     pub down: Replicas,
@@ -86,35 +86,34 @@ impl WritePlan {
     }
 }
 
-/// What happened to a write.
+/// An event for the write state machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Input {
-    /// The replica has it durably.
+    /// The replica has made the write durable.
     Acknowledged(HostId),
     /// The replica refused, or could not be reached.
     Failed(HostId, FailureReason),
-    /// The replica refused, since it knows of changes that the plan did not.
+    /// The replica rejected the write because its metadata is newer than the plan's.
     Stale(HostId),
     /// A hint for this replica is stored durably.
     HintStored(HostId),
-    /// No hint is kept for this replica, as for no other write: read repair and anti-entropy must
-    /// help it.
+    /// The hint policy stores no hints for this replica, so it depends on read repair and anti-entropy repair.
     HintRefused(HostId),
     /// The hint for this replica could not be stored this time.
     HintFailed(HostId),
-    /// The request's time is up.
+    /// The request's deadline has passed.
     DeadlinePassed,
 }
 
-/// What to do next.
+/// An action that the caller of the write state machine must perform.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Effect {
     /// Send the replica the write.
     Send(HostId),
     /// Answer the client, now.
     Answer(Result<(), RequestError>),
-    /// Catch up with this replica and plan the write again, in place of an answer. What others have acknowledged does not count
-    /// for the next plan.
+    /// Fetch newer metadata from this replica and plan the write again, instead of answering. Acknowledgements
+    /// received so far do not count for the next plan.
     PlanAgain(HostId),
     /// Keep a hint for the replica.
     Hint(HostId),
@@ -122,23 +121,23 @@ pub enum Effect {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Progress {
-    Owing,
+    Pending,
     Acknowledged,
     Failed(FailureReason),
     Hinted,
 }
 
-/// What became of the hint for a replica.
+/// The state of the hint for a replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum HintProgress {
     Unneeded,
-    Ordered,
+    Requested,
     Stored,
     Refused,
     Failed,
 }
 
-/// One replica, and how far it is.
+/// A replica and the progress of the write on it.
 #[derive(Debug)]
 struct Contact {
     replica: Arc<Replica>,
@@ -157,18 +156,18 @@ impl Contact {
         }
     }
 
-    /// Whether it has the write, or will get it.
-    fn is_provided(&self) -> bool {
+    /// Returns whether the replica has acknowledged the write or has a stored hint for it.
+    fn has_write_or_hint(&self) -> bool {
         self.progress == Progress::Acknowledged || self.hint == HintProgress::Stored
     }
 
-    /// Whether something about it is still open.
-    fn is_open(&self) -> bool {
-        self.progress == Progress::Owing || self.hint == HintProgress::Ordered
+    /// Returns whether the replica's response or the storing of its hint is outstanding.
+    fn is_outstanding(&self) -> bool {
+        self.progress == Progress::Pending || self.hint == HintProgress::Requested
     }
 }
 
-/// The machine of one write (step W4).
+/// The state machine of one write (step W4).
 #[derive(Debug)]
 pub struct Write {
     block_for: BlockFor,
@@ -179,39 +178,39 @@ pub struct Write {
 }
 
 impl Write {
-    /// Begins. The returned effects send the write to each live replica and hint those that are down.
+    /// Starts the write. The returned effects send it to each live replica and store hints for those that are down.
     pub fn new(plan: WritePlan, write_type: WriteType) -> (Self, Vec<Effect>) {
         let tally = Tally::new(&plan.block_for);
         let sends = plan.contacts.iter().map(|to| Effect::Send(to.host_id));
         let hints = plan.down.iter().map(|to| Effect::Hint(to.host_id));
         let effects = sends.chain(hints).collect();
-        let owing = plan
+        let pending = plan
             .contacts
             .into_iter()
-            .map(|replica| Contact::new(replica, Progress::Owing, HintProgress::Unneeded));
+            .map(|replica| Contact::new(replica, Progress::Pending, HintProgress::Unneeded));
         let down = plan
             .down
             .into_iter()
-            .map(|replica| Contact::new(replica, Progress::Hinted, HintProgress::Ordered));
+            .map(|replica| Contact::new(replica, Progress::Hinted, HintProgress::Requested));
         let write = Self {
             block_for: plan.block_for,
             write_type,
-            contacts: owing.chain(down).collect(),
+            contacts: pending.chain(down).collect(),
             tally,
             answered: false,
         };
         (write, effects)
     }
 
-    /// Takes what happened, `elapsed` after the request's start.
+    /// Handles an event that occurred `elapsed` after the start of the request, and returns the resulting effects.
     pub fn on(&mut self, elapsed: Duration, input: Input) -> Vec<Effect> {
         let mut effects = Vec::new();
         match input {
             Input::Acknowledged(host) => self.acknowledged(elapsed, host, &mut effects),
             Input::Failed(host, reason) => self.failed(elapsed, host, reason, &mut effects),
             Input::Stale(host) => {
-                // Once it is answered it belongs to its own time: late replicas get it as a hint.
-                if !self.answered && self.owing(host).is_some() {
+                // A write that has been answered is not planned again; the replica gets a hint instead.
+                if !self.answered && self.pending(host).is_some() {
                     self.answered = true;
                     effects.push(Effect::PlanAgain(host));
                 }
@@ -231,7 +230,7 @@ impl Write {
     }
 
     fn acknowledged(&mut self, elapsed: Duration, host: HostId, effects: &mut Vec<Effect>) {
-        let Some(contact) = self.owing(host) else {
+        let Some(contact) = self.pending(host) else {
             return;
         };
         contact.progress = Progress::Acknowledged;
@@ -250,11 +249,11 @@ impl Write {
         reason: FailureReason,
         effects: &mut Vec<Effect>,
     ) {
-        let Some(contact) = self.owing(host) else {
+        let Some(contact) = self.pending(host) else {
             return;
         };
         contact.progress = Progress::Failed(reason);
-        contact.hint = HintProgress::Ordered;
+        contact.hint = HintProgress::Requested;
         contact.took = elapsed;
         effects.push(Effect::Hint(host));
         if self.block_for.level() != ConsistencyLevel::Any && self.cannot_succeed() {
@@ -265,9 +264,9 @@ impl Write {
 
     fn deadline_passed(&mut self, effects: &mut Vec<Effect>) {
         for contact in &mut self.contacts {
-            if contact.progress == Progress::Owing {
+            if contact.progress == Progress::Pending {
                 contact.progress = Progress::Failed(FailureReason::Timeout);
-                contact.hint = HintProgress::Ordered;
+                contact.hint = HintProgress::Requested;
                 effects.push(Effect::Hint(contact.replica.host_id));
             }
         }
@@ -284,11 +283,11 @@ impl Write {
         }
     }
 
-    /// Whether even all that still owe an answer would not be enough.
+    /// Returns whether the level is out of reach even if all outstanding replicas acknowledge.
     fn cannot_succeed(&self) -> bool {
         let mut best = self.tally.clone();
         for contact in &self.contacts {
-            if contact.progress == Progress::Owing {
+            if contact.progress == Progress::Pending {
                 best.count(&contact.replica);
             }
         }
@@ -300,12 +299,12 @@ impl Write {
             .iter()
             .filter_map(|contact| match contact.progress {
                 Progress::Failed(reason) => Some((contact.replica.address.to_string(), reason)),
-                Progress::Owing | Progress::Acknowledged | Progress::Hinted => None,
+                Progress::Pending | Progress::Acknowledged | Progress::Hinted => None,
             })
             .collect()
     }
 
-    /// A failure when a replica gave a reason of its own; when all were merely late, a timeout.
+    /// Returns a timeout error if every failure was a timeout, and a write failure otherwise.
     fn failure(&self) -> RequestError {
         let failures = self.failures();
         if failures
@@ -324,12 +323,12 @@ impl Write {
         }
     }
 
-    /// What a client hears when its time is up now.
+    /// Returns the timeout error for the current state.
     pub fn timeout(&self) -> RequestError {
         let (received, block_for) = self.tally.numbers();
         RequestError::WriteTimeout {
             level: self.block_for.level(),
-            // An acknowledgement may race with the deadline; "timed out with enough" helps nobody.
+            // An acknowledgement may race with the deadline; never report a timeout with enough responses.
             received: received.min(block_for.saturating_sub(1)),
             block_for,
             write_type: self.write_type,
@@ -347,12 +346,12 @@ impl Write {
         effects.push(Effect::Answer(outcome));
     }
 
-    /// The replica, if it still owes an answer.
-    fn owing(&mut self, host: HostId) -> Option<&mut Contact> {
+    /// Returns the contact for `host` if its response is outstanding.
+    fn pending(&mut self, host: HostId) -> Option<&mut Contact> {
         self.contacts
             .iter_mut()
             .find(|contact| contact.replica.host_id == host)
-            .filter(|contact| contact.progress == Progress::Owing)
+            .filter(|contact| contact.progress == Progress::Pending)
     }
 
     /// Whether the client has its answer, or gets it by another plan (**CW1**).
@@ -360,27 +359,27 @@ impl Write {
         self.answered
     }
 
-    /// Whether a replica has it, failed, or is down.
+    /// Returns whether no response from `host` is outstanding: it acknowledged, failed or is down.
     pub fn is_done_with(&self, host: HostId) -> bool {
         let mut contacts = self.contacts.iter();
-        !contacts.any(|one| one.replica.host_id == host && one.progress == Progress::Owing)
+        !contacts.any(|one| one.replica.host_id == host && one.progress == Progress::Pending)
     }
 
-    /// Whether no replica owes an answer any more, and no hint is being stored (**CW3**).
+    /// Returns whether no response is outstanding and no hint is being stored (**CW3**).
     pub fn is_over(&self) -> bool {
-        !self.contacts.iter().any(Contact::is_open)
+        !self.contacts.iter().any(Contact::is_outstanding)
     }
 
-    /// Whether nobody need try again to bring the write to its replicas (**CW4**). Those that get no
-    /// hints must be repaired anyway; as long as the write lies nowhere, repair would not find it.
+    /// Returns whether the write needs no retry to reach its replicas (**CW4**). Replicas that get no hints need
+    /// repair anyway, but repair can only find a write that is stored somewhere.
     pub fn is_settled(&self) -> bool {
         let mut contacts = self.contacts.iter();
         self.is_over()
-            && self.contacts.iter().any(Contact::is_provided)
+            && self.contacts.iter().any(Contact::has_write_or_hint)
             && contacts.all(|contact| contact.hint != HintProgress::Failed)
     }
 
-    /// What is waited for.
+    /// Returns the acknowledgements required.
     pub const fn block_for(&self) -> &BlockFor {
         &self.block_for
     }
@@ -390,14 +389,14 @@ impl Write {
         self.tally.received()
     }
 
-    /// How many of the replicas have acknowledged.
+    /// Returns the share of the replicas that have acknowledged.
     pub fn coverage(&self) -> Coverage {
         let contacts = self.contacts.iter();
         let acknowledged = contacts.filter(|contact| contact.progress == Progress::Acknowledged);
         Coverage::of(acknowledged.count(), self.contacts.len())
     }
 
-    /// What each replica did, for the receipt.
+    /// Returns each replica's part in the write, for the receipt.
     pub fn replica_receipts(&self) -> Vec<ReplicaReceipt> {
         self.contacts
             .iter()
@@ -406,7 +405,7 @@ impl Write {
                 alive: contact.progress != Progress::Hinted,
                 asked: contact.progress != Progress::Hinted,
                 answer: match contact.progress {
-                    Progress::Owing => None,
+                    Progress::Pending => None,
                     Progress::Acknowledged => Some(Answer::Acknowledged),
                     Progress::Failed(reason) => Some(Answer::Failed(reason)),
                     Progress::Hinted => Some(Answer::Hinted),

@@ -1,5 +1,5 @@
-//! Whatever becomes of a cluster: of a write and a read whose levels promise it, some replica is asked by both, although they were
-//! planned by states next to one another in the metadata log.
+//! Property test of quorum intersection during topology changes. If their levels guarantee it, a write and a read
+//! share a replica, even when they were planned at adjacent epochs of the metadata log.
 
 use crate::BlockFor;
 use proptest::prelude::*;
@@ -55,7 +55,7 @@ enum Move {
     Leave(u32),
     Replace(u32),
     Replicate(u32, u32),
-    /// Who stands in another rack and owns another token.
+    /// Moves the given node to another rack and the given token.
     Place(u32, i64),
 }
 
@@ -196,9 +196,9 @@ fn states(
         }
     };
     let mut metadata = begun.ok()?.0;
-    let anew = Metadata::decode(&metadata.encode()).unwrap();
+    let decoded = Metadata::decode(&metadata.encode()).unwrap();
     let ranges = |metadata: &Metadata| metadata.replica_ranges(metadata.keyspace("k").unwrap());
-    assert_eq!(ranges(&metadata), ranges(&anew));
+    assert_eq!(ranges(&metadata), ranges(&decoded));
     let (mut states, mut aborted) = (vec![before], Vec::new());
     while let Some(movement) = metadata.movement.clone() {
         states.push(metadata.clone());
@@ -223,7 +223,7 @@ fn replicas(metadata: &Metadata, token: Token) -> ReplicaSet {
     metadata.replicas(metadata.keyspace("k").unwrap(), token)
 }
 
-/// Whether some read is satisfied by nodes of which none is needed by the write.
+/// Returns whether a read and a write can be satisfied by disjoint sets of nodes.
 fn may_miss(
     writer: (&Metadata, ConsistencyLevel),
     reader: (&Metadata, ConsistencyLevel),
@@ -300,7 +300,8 @@ proptest! {
             };
             for (at, state) in states.iter().enumerate() {
                 for (other, reader) in states.iter().enumerate() {
-                    // What the comparison of Settling is for, and replicas that refuse old reads.
+                    // These cases are covered by post-streaming repair (`Settling`) and by replicas that reject
+                    // stale reads.
                     let is_settled = |state: &Metadata| {
                         state.movement.as_ref().is_some_and(|one| one.step == MovementStep::Settling)
                     };

@@ -1,4 +1,4 @@
-//! The block-for table of semantics 3.1, row by row.
+//! Tests of the responses required by each consistency level.
 
 use super::*;
 use quorate_cluster::Access;
@@ -48,7 +48,7 @@ fn totals(level: ConsistencyLevel) -> (Option<u32>, Option<u32>) {
 }
 
 #[test]
-fn levels_wait_for_the_numbers_of_the_table() {
+fn each_level_requires_expected_replica_count() {
     let table = [
         (ConsistencyLevel::Any, (None, Some(1))),
         (ConsistencyLevel::One, (Some(1), Some(1))),
@@ -67,7 +67,7 @@ fn levels_wait_for_the_numbers_of_the_table() {
     }
 }
 
-/// The answers of some of six nodes: 1 to 3 replicate a token that goes to 3 to 6.
+/// Returns whether `answers` satisfy the level for a token that moves from nodes 1 to 3 to nodes 3 to 6.
 fn is_enough(level: ConsistencyLevel, is_read: bool, is_settling: bool, answers: &[u128]) -> bool {
     let replicas = |numbers: &[u128]| -> Vec<Arc<Replica>> {
         let numbers = numbers.iter();
@@ -101,7 +101,7 @@ fn is_enough(level: ConsistencyLevel, is_read: bool, is_settling: bool, answers:
 }
 
 #[test]
-fn while_a_token_moves_a_level_is_satisfied_by_both_layouts() {
+fn range_movement_requires_current_and_pending_replicas() {
     let quorum = |answers| is_enough(ConsistencyLevel::Quorum, false, false, answers);
     assert!(quorum(&[1, 3, 4, 5]), "B3");
     assert!(!quorum(&[1, 2, 3, 4]), "two of the four to come");
@@ -115,7 +115,7 @@ fn while_a_token_moves_a_level_is_satisfied_by_both_layouts() {
 }
 
 #[test]
-fn a_replica_that_answers_twice_is_one_replica() {
+fn duplicate_response_counts_once() {
     let block_for = BlockFor::read(
         ConsistencyLevel::Quorum,
         &ReplicationStrategy::Simple { factor: 3 },
@@ -215,7 +215,7 @@ fn three_of_two_is_never_available() {
 }
 
 #[test]
-fn levels_of_the_wrong_kind_are_refused_in_cassandras_words() {
+fn unsupported_levels_fail_with_cassandra_messages() {
     let simple = ReplicationStrategy::Simple { factor: 3 };
     let any = BlockFor::read(
         ConsistencyLevel::Any,

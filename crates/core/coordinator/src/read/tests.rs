@@ -1,5 +1,5 @@
-//! Reads as conversations: `a=7` a sends data saying 7, `a#7` a digest of 7, `a!` a fails, `a~` a has
-//! what it was sent, `?` the read is slow, `@` the deadline passes.
+//! Scripted read tests. Notation: `a=7` a sends data 7, `a#7` a sends a digest of 7, `a!` a fails, `a~` a
+//! acknowledges its repair, `?` the speculative retry is due, `@` the deadline passes.
 
 use super::*;
 use bytes::Bytes;
@@ -114,7 +114,7 @@ fn timestamp_of(reply: &DataReply) -> i64 {
     })
 }
 
-fn say(effects: Vec<Effect>) -> Vec<String> {
+fn describe(effects: Vec<Effect>) -> Vec<String> {
     effects
         .into_iter()
         .map(|effect| match effect {
@@ -148,18 +148,18 @@ fn input(word: &str) -> Input {
     }
 }
 
-fn converse((mut read, effects): (Read, Vec<Effect>), conversation: &str) -> String {
-    let mut said = say(effects);
-    for word in conversation.split_whitespace() {
-        said.extend(say(read.on(Duration::ZERO, input(word))));
+fn run_script((mut read, effects): (Read, Vec<Effect>), script: &str) -> String {
+    let mut output = describe(effects);
+    for word in script.split_whitespace() {
+        output.extend(describe(read.on(Duration::ZERO, input(word))));
     }
-    said.join("; ")
+    output.join("; ")
 }
 
-fn play(level: ConsistencyLevel, conversation: &str) -> String {
-    converse(
+fn play(level: ConsistencyLevel, script: &str) -> String {
+    run_script(
         Read::compared(plan(level, "").unwrap(), command(), true),
-        conversation,
+        script,
     )
 }
 
@@ -188,12 +188,12 @@ fn a_repeated_reply_is_not_a_second_replica() {
 }
 
 #[test]
-fn one_asks_one_replica_and_compares_nothing() {
+fn read_at_one_contacts_one_replica_without_digests() {
     assert_eq!(play(ConsistencyLevel::One, "a=7"), "data? a; rows 7");
 }
 
 #[test]
-fn a_replica_that_lacks_a_row_has_it_before_the_client_does() {
+fn read_repair_completes_before_client_is_answered() {
     assert_eq!(
         play(ConsistencyLevel::Quorum, "a=0 b#7 b=7 a~"),
         "data? a; digest? b; data? b; repair a x1; rows 7"
@@ -201,7 +201,7 @@ fn a_replica_that_lacks_a_row_has_it_before_the_client_does() {
 }
 
 #[test]
-fn a_repair_that_nobody_acknowledges_times_the_read_out() {
+fn unacknowledged_read_repair_times_out() {
     assert_eq!(
         play(ConsistencyLevel::Quorum, "a=0 b#7 b=7 @"),
         "data? a; digest? b; data? b; repair a x1; \
@@ -218,9 +218,9 @@ fn a_replica_lost_while_it_is_repaired_is_replaced_by_a_spare_one() {
 }
 
 #[test]
-fn a_replica_lost_while_it_is_repaired_fails_the_read_at_once_when_nobody_can_replace_it() {
-    let said = play(ConsistencyLevel::All, "a=0 b#7 c#7 b=7 c=7 a!");
-    assert!(said.contains("ReadFailure: Operation failed"), "{said}");
+fn replica_failure_during_repair_fails_read_without_spare() {
+    let output = play(ConsistencyLevel::All, "a=0 b#7 c#7 b=7 c=7 a!");
+    assert!(output.contains("ReadFailure: Operation failed"), "{output}");
 }
 
 #[test]
@@ -231,7 +231,7 @@ fn without_read_repair_the_merged_rows_are_answered_at_once() {
         false,
     );
     assert_eq!(
-        converse(read, "a=0 b#7 b=7"),
+        run_script(read, "a=0 b#7 b=7"),
         "data? a; digest? b; data? b; rows 7"
     );
 }
@@ -249,9 +249,9 @@ fn a_replica_that_fails_is_replaced_by_a_spare_one() {
 }
 
 #[test]
-fn a_read_is_planned_again_when_a_replica_knows_better() {
-    let said = play(ConsistencyLevel::Quorum, "a=5 b* b#5 c=5");
-    assert!(said.ends_with("plan again with b"), "{said}");
+fn stale_plan_is_planned_again() {
+    let output = play(ConsistencyLevel::Quorum, "a=5 b* b#5 c=5");
+    assert!(output.ends_with("plan again with b"), "{output}");
 }
 
 #[test]
@@ -268,19 +268,19 @@ fn a_slow_read_asks_one_more_replica() {
 
 #[test]
 fn too_many_failures_answer_before_the_deadline() {
-    let said = play(ConsistencyLevel::All, "a=7 b!");
+    let output = play(ConsistencyLevel::All, "a=7 b!");
     assert!(
-        said.contains("ReadFailure: Operation failed - received 1"),
-        "{said}"
+        output.contains("ReadFailure: Operation failed - received 1"),
+        "{output}"
     );
 }
 
 #[test]
-fn the_deadline_says_whether_data_was_there() {
-    let timeout = |conversation: &str| {
+fn timeout_reports_whether_data_was_present() {
+    let timeout = |script: &str| {
         let plan = plan(ConsistencyLevel::Quorum, "").unwrap();
         let (mut read, _) = Read::compared(plan, command(), true);
-        let effects = conversation
+        let effects = script
             .split_whitespace()
             .flat_map(|word| read.on(Duration::ZERO, input(word)))
             .collect::<Vec<_>>();
@@ -302,13 +302,13 @@ fn the_deadline_says_whether_data_was_there() {
 fn a_range_read_takes_data_from_all_contacts_and_repairs() {
     let read = Read::range(plan(ConsistencyLevel::Quorum, "").unwrap(), command(), true);
     assert_eq!(
-        converse(read, "a=7 b=0 b~"),
+        run_script(read, "a=7 b=0 b~"),
         "data? a; data? b; repair b x1; rows 7"
     );
 }
 
 #[test]
-fn too_few_replicas_alive_is_said_before_anybody_is_asked() {
+fn read_plan_is_unavailable_with_too_few_live_replicas() {
     assert_eq!(
         plan(ConsistencyLevel::Quorum, "bc").unwrap_err(),
         RequestError::Unavailable {
@@ -321,15 +321,15 @@ fn too_few_replicas_alive_is_said_before_anybody_is_asked() {
 }
 
 #[test]
-fn nothing_is_said_after_the_answer() {
+fn finished_read_emits_no_effects() {
     assert_eq!(
         play(ConsistencyLevel::One, "a=7 b=9 @ ?"),
         "data? a; rows 7"
     );
 }
 
-/// As [`rows`], picked out by a replica whose candidates say `candidates`.
-fn picked(timestamp: i64, candidates: u128) -> DataReply {
+/// Like [`rows`], but filtered by a replica whose candidates have the digest `candidates`.
+fn filtered_rows(timestamp: i64, candidates: u128) -> DataReply {
     DataReply {
         chosen: Some(Box::new(Chosen {
             count: 0,
@@ -343,7 +343,7 @@ fn picked(timestamp: i64, candidates: u128) -> DataReply {
     }
 }
 
-fn picking() -> ReadCommand {
+fn filtering_command() -> ReadCommand {
     ReadCommand {
         choice: Some(Choice {
             tests: Vec::new(),
@@ -358,40 +358,40 @@ fn picking() -> ReadCommand {
 }
 
 #[test]
-fn rows_that_replicas_picked_are_answered_when_their_candidates_agree() {
+fn filtered_read_answers_when_candidates_agree() {
     let plan = plan(ConsistencyLevel::Quorum, "").unwrap();
-    let (mut read, effects) = Read::compared(plan, picking(), true);
+    let (mut read, effects) = Read::compared(plan, filtering_command(), true);
     assert!(read.command().choice.as_ref().unwrap().is_compared);
-    assert_eq!(say(effects), ["data? a", "digest? b"]);
-    let data = Input::Data(host('a'), picked(7, 1));
+    assert_eq!(describe(effects), ["data? a", "digest? b"]);
+    let data = Input::Data(host('a'), filtered_rows(7, 1));
     assert!(read.on(Duration::ZERO, data).is_empty());
-    let digest = Input::Digest(host('b'), picked(0, 1).digest(&picking()));
-    assert_eq!(say(read.on(Duration::ZERO, digest)), ["rows 7"]);
+    let digest = Input::Digest(host('b'), filtered_rows(0, 1).digest(&filtering_command()));
+    assert_eq!(describe(read.on(Duration::ZERO, digest)), ["rows 7"]);
 }
 
 #[test]
-fn where_candidates_differ_all_rows_are_read_as_they_are() {
+fn filtered_read_falls_back_to_unfiltered_on_mismatch() {
     let plan = plan(ConsistencyLevel::Quorum, "").unwrap();
-    let (mut read, _) = Read::compared(plan, picking(), true);
-    read.on(Duration::ZERO, Input::Data(host('a'), picked(7, 1)));
+    let (mut read, _) = Read::compared(plan, filtering_command(), true);
+    read.on(Duration::ZERO, Input::Data(host('a'), filtered_rows(7, 1)));
     // Another one is asked meanwhile, and answers when it is too late.
     assert_eq!(
-        say(read.on(Duration::ZERO, Input::SpeculationDue)),
+        describe(read.on(Duration::ZERO, Input::SpeculationDue)),
         ["digest? c"]
     );
-    let digest = Input::Digest(host('b'), picked(0, 2).digest(&picking()));
+    let digest = Input::Digest(host('b'), filtered_rows(0, 2).digest(&filtering_command()));
     assert_eq!(
-        say(read.on(Duration::ZERO, digest)),
+        describe(read.on(Duration::ZERO, digest)),
         ["data? a", "data? b", "data? c"]
     );
     assert!(read.command().choice.is_none());
-    let late = Input::Data(host('c'), picked(9, 3));
+    let late = Input::Data(host('c'), filtered_rows(9, 3));
     assert!(read.on(Duration::ZERO, late).is_empty());
     read.on(Duration::ZERO, Input::Data(host('a'), rows(7)));
-    let said = say(read.on(Duration::ZERO, Input::Data(host('b'), rows(8))));
-    assert_eq!(said, ["repair a x1"]);
+    let output = describe(read.on(Duration::ZERO, Input::Data(host('b'), rows(8))));
+    assert_eq!(output, ["repair a x1"]);
     assert_eq!(
-        say(read.on(Duration::ZERO, Input::Repaired(host('a')))),
+        describe(read.on(Duration::ZERO, Input::Repaired(host('a')))),
         ["rows 8"]
     );
 }

@@ -1,5 +1,5 @@
-//! Writes as conversations: `a+` a acknowledges, `a!` a fails, `a?` a times out there, `a~` a hint
-//! for a is stored, `a-` none is kept for it, `a/` it could not be stored, `@` the deadline passes.
+//! Scripted write tests. Notation: `a+` a acknowledges, `a!` a fails, `a?` a times out, `a~` a hint for a is
+//! stored, `a-` the hint is refused, `a/` storing it fails, `@` the deadline passes.
 
 use super::*;
 use uuid::Uuid;
@@ -31,7 +31,7 @@ fn plan(level: ConsistencyLevel, down: &str) -> Result<WritePlan, RequestError> 
     )
 }
 
-fn say(effects: Vec<Effect>) -> Vec<String> {
+fn describe(effects: Vec<Effect>) -> Vec<String> {
     effects
         .into_iter()
         .map(|effect| match effect {
@@ -44,16 +44,16 @@ fn say(effects: Vec<Effect>) -> Vec<String> {
         .collect()
 }
 
-fn play(level: ConsistencyLevel, down: &str, conversation: &str) -> String {
-    played(level, down, conversation).0
+fn play(level: ConsistencyLevel, down: &str, script: &str) -> String {
+    run_script(level, down, script).0
 }
 
-/// What was said, and the machine after it.
-fn played(level: ConsistencyLevel, down: &str, conversation: &str) -> (String, Write) {
+/// Runs a script and returns its effects as text, with the final state machine.
+fn run_script(level: ConsistencyLevel, down: &str, script: &str) -> (String, Write) {
     let (mut write, effects) = Write::new(plan(level, down).unwrap(), WriteType::Simple);
-    let mut said = say(effects);
-    said.retain(|what| !what.starts_with("send"));
-    for word in conversation.split_whitespace() {
+    let mut output = describe(effects);
+    output.retain(|what| !what.starts_with("send"));
+    for word in script.split_whitespace() {
         let who = host(word.chars().next().unwrap());
         let input = match word.chars().last() {
             Some('+') => Input::Acknowledged(who),
@@ -65,9 +65,9 @@ fn played(level: ConsistencyLevel, down: &str, conversation: &str) -> (String, W
             Some('/') => Input::HintFailed(who),
             _ => Input::DeadlinePassed,
         };
-        said.extend(say(write.on(Duration::ZERO, input)));
+        output.extend(describe(write.on(Duration::ZERO, input)));
     }
-    (said.join("; "), write)
+    (output.join("; "), write)
 }
 
 #[test]
@@ -91,7 +91,7 @@ fn a_replica_that_is_late_is_hinted_after_the_answer() {
 }
 
 #[test]
-fn the_deadline_answers_a_timeout_and_hints_the_silent() {
+fn deadline_returns_timeout_and_hints_pending_replicas() {
     assert_eq!(
         play(ConsistencyLevel::All, "", "a+ b+ @"),
         "hint c; WriteTimeout: Operation timed out - received only 2 responses."
@@ -100,10 +100,10 @@ fn the_deadline_answers_a_timeout_and_hints_the_silent() {
 
 #[test]
 fn too_many_failures_answer_before_the_deadline() {
-    let said = play(ConsistencyLevel::Quorum, "", "a! b+ c! @");
+    let output = play(ConsistencyLevel::Quorum, "", "a! b+ c! @");
     assert!(
-        said.starts_with("hint a; hint c; WriteFailure: Operation failed - received 1"),
-        "{said}"
+        output.starts_with("hint a; hint c; WriteFailure: Operation failed - received 1"),
+        "{output}"
     );
 }
 
@@ -121,8 +121,8 @@ fn one_failure_does_not_hurt_a_quorum() {
 }
 
 #[test]
-fn a_write_is_planned_again_when_a_replica_knows_better_unless_it_is_answered() {
-    let quorum = |conversation| play(ConsistencyLevel::Quorum, "", conversation);
+fn stale_plan_is_planned_again_unless_already_answered() {
+    let quorum = |script| play(ConsistencyLevel::Quorum, "", script);
     assert_eq!(
         quorum("a+ b* c+"),
         "plan again with b; hint b",
@@ -142,7 +142,7 @@ fn any_is_satisfied_by_a_stored_hint_and_quorum_is_not() {
 }
 
 #[test]
-fn unavailable_is_said_before_anything_is_sent() {
+fn write_plan_is_unavailable_with_too_few_live_replicas() {
     assert_eq!(
         plan(ConsistencyLevel::Quorum, "bc").unwrap_err(),
         RequestError::Unavailable {
@@ -165,17 +165,17 @@ fn unavailable_is_said_before_anything_is_sent() {
 
 #[test]
 fn every_replica_ends_acknowledged_or_hinted() {
-    let (said, write) = played(ConsistencyLevel::One, "", "a+ @");
-    assert_eq!(said, "ok; hint b; hint c");
+    let (output, write) = run_script(ConsistencyLevel::One, "", "a+ @");
+    assert_eq!(output, "ok; hint b; hint c");
     assert!(!write.is_over(), "the hints are being stored");
-    let (_, write) = played(ConsistencyLevel::One, "", "a+ @ b~ c-");
+    let (_, write) = run_script(ConsistencyLevel::One, "", "a+ @ b~ c-");
     assert!(write.is_over());
 }
 
 #[test]
-fn a_write_is_settled_when_each_replica_has_it_or_a_hint() {
-    let settled = |down, conversation| {
-        played(ConsistencyLevel::One, down, conversation)
+fn write_needs_no_retry_once_each_replica_has_it_or_a_hint() {
+    let settled = |down, script| {
+        run_script(ConsistencyLevel::One, down, script)
             .1
             .is_settled()
     };
@@ -185,6 +185,6 @@ fn a_write_is_settled_when_each_replica_has_it_or_a_hint() {
     assert!(settled("c", "a+ b+ c~"));
     assert!(!settled("c", "a+ b+ c/"), "c would miss it");
     assert!(settled("c", "a+ b+ c-"), "c must be repaired anyway");
-    let nowhere = played(ConsistencyLevel::Any, "abc", "a- b- c-").1;
+    let nowhere = run_script(ConsistencyLevel::Any, "abc", "a- b- c-").1;
     assert!(nowhere.is_over() && !nowhere.is_settled());
 }
