@@ -1,13 +1,14 @@
-//! Taking news of one host in: what is newer replaces what is known, what leaves a hole is refused.
+//! Applies a delta to the known state of one host: newer values replace older ones, and a delta that would leave a
+//! version gap is ignored.
 //!
-//! Leaves of the machine. Whether a peer is thereby up or down is decided there, not here.
+//! These are helpers of the gossip state machine, which decides whether a peer is up or down.
 //!
 //! # Invariants
 //!
-//! * **GA1** Neither a generation nor, within one, any version ever goes back.
-//! * **GA2** No holes: of a host's generation everything up to its largest version is known. So a
-//!   delta that starts after what is known is refused; the next exchange brings the rest. (It comes
-//!   when a node asks, restarts, and gets the answer to its former life's question.)
+//! * **GA1** A generation never decreases, and neither does any version within one generation.
+//! * **GA2** No gaps: within a host's generation, everything up to the highest known version is known. A delta that
+//!   starts after that version is therefore ignored, and the next exchange supplies the rest. (This happens when a
+//!   node restarts and receives the reply to a request of its previous run.)
 
 use crate::message::Delta;
 use crate::state::ApplicationState;
@@ -17,41 +18,42 @@ use crate::state::VersionedValue;
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
-/// What a delta brought.
+/// The result of merging a delta.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum News {
+pub(crate) enum MergeOutcome {
     /// Nothing new, or nothing that can be used (GA1, GA2).
     Nothing,
-    /// More of the same life.
-    More {
-        /// Whether the node's heart has beaten since.
+    /// Newer state of the same generation.
+    Updated {
+        /// Whether the heartbeat advanced.
         heartbeat: bool,
-        /// What has another value now.
+        /// The application states whose values changed.
         changed: Vec<ApplicationState>,
     },
-    /// A later life; what was known is replaced.
-    NewLife {
-        /// What it says, all of it.
+    /// A later generation, which replaces the known state.
+    NewGeneration {
+        /// All application states of the new generation.
         changed: Vec<ApplicationState>,
     },
 }
 
-/// What the first news of a host makes known; nothing when its beginning is missing (GA2).
+/// Returns the state in the first delta of a generation, or `None` if the delta does not start at the beginning
+/// (GA2).
 pub(crate) fn first(delta: Delta) -> Option<EndpointState> {
-    (delta.newer_than == HeartbeatVersion::NONE).then(|| normal(delta.state))
+    (delta.newer_than == HeartbeatVersion::NONE).then(|| normalize(delta.state))
 }
 
-/// Merges news of a known host.
-pub(crate) fn merge(known: &mut EndpointState, delta: Delta) -> News {
+/// Merges a delta into the state of a known host.
+pub(crate) fn merge(known: &mut EndpointState, delta: Delta) -> MergeOutcome {
     match delta.state.generation.cmp(&known.generation) {
-        Ordering::Less => News::Nothing, // GA1
-        Ordering::Equal if delta.newer_than > known.version_max() => News::Nothing, // GA2
-        Ordering::Equal => merge_same_life(known, normal(delta.state)),
+        Ordering::Less => MergeOutcome::Nothing, // GA1
+        Ordering::Equal if delta.newer_than > known.version_max() => MergeOutcome::Nothing, // GA2
+        Ordering::Equal => merge_same_generation(known, normalize(delta.state)),
         Ordering::Greater => match first(delta) {
-            None => News::Nothing,
+            None => MergeOutcome::Nothing,
             Some(state) => {
                 *known = state;
-                News::NewLife {
+                MergeOutcome::NewGeneration {
                     changed: known.states.keys().copied().collect(),
                 }
             }
@@ -59,40 +61,40 @@ pub(crate) fn merge(known: &mut EndpointState, delta: Delta) -> News {
     }
 }
 
-fn merge_same_life(known: &mut EndpointState, news: EndpointState) -> News {
+fn merge_same_generation(known: &mut EndpointState, update: EndpointState) -> MergeOutcome {
     let version_before = known.version_max();
-    let heartbeat = news.heartbeat > known.heartbeat;
-    known.heartbeat = known.heartbeat.max(news.heartbeat);
+    let heartbeat = update.heartbeat > known.heartbeat;
+    known.heartbeat = known.heartbeat.max(update.heartbeat);
     let mut changed = Vec::new();
-    for (name, fact) in news.states {
+    for (name, versioned) in update.states {
         let before = known.states.get(&name);
-        if before.is_some_and(|before| before.version >= fact.version) {
+        if before.is_some_and(|before| before.version >= versioned.version) {
             continue;
         }
-        if before.is_none_or(|before| before.value != fact.value) {
+        if before.is_none_or(|before| before.value != versioned.value) {
             changed.push(name);
         }
-        known.states.insert(name, fact);
+        known.states.insert(name, versioned);
     }
     assert!(known.version_max() >= version_before, "GA1");
     if heartbeat || !changed.is_empty() {
-        News::More { heartbeat, changed }
+        MergeOutcome::Updated { heartbeat, changed }
     } else {
-        News::Nothing
+        MergeOutcome::Nothing
     }
 }
 
-/// With each fact under the name that this build has for its number; a sender that spelled a
-/// known one as [`ApplicationState::Other`] would otherwise make two facts of one.
-fn normal(state: EndpointState) -> EndpointState {
+/// Normalizes each key to the variant that this build has for its code. Otherwise a known state sent as
+/// [`ApplicationState::Other`] would be stored twice.
+fn normalize(state: EndpointState) -> EndpointState {
     let mut states: BTreeMap<ApplicationState, VersionedValue> = BTreeMap::new();
-    for (name, fact) in state.states {
+    for (name, versioned) in state.states {
         let name = ApplicationState::from_code(name.code());
         if states
             .get(&name)
-            .is_none_or(|other| other.version < fact.version)
+            .is_none_or(|other| other.version < versioned.version)
         {
-            states.insert(name, fact);
+            states.insert(name, versioned);
         }
     }
     EndpointState { states, ..state }
@@ -109,7 +111,7 @@ mod tests {
 
     const HOST: HostId = HostId(Uuid::from_u128(1));
 
-    /// Reads `g5 h9 Rack=r1@3 Load=12@7`.
+    /// Parses a state such as `g5 h9 Rack=r1@3 Load=12@7`.
     fn state(text: &str) -> EndpointState {
         let mut state = EndpointState::new(Generation::NONE);
         for word in text.split_whitespace() {
@@ -118,8 +120,8 @@ mod tests {
             } else if let Some(version) = word.strip_prefix('h') {
                 state.heartbeat = HeartbeatVersion(version.parse().unwrap());
             } else {
-                let (name, fact) = word.split_once('=').unwrap();
-                let (value, version) = fact.split_once('@').unwrap();
+                let (name, versioned) = word.split_once('=').unwrap();
+                let (value, version) = versioned.split_once('@').unwrap();
                 let name = match name {
                     "Rack" => ApplicationState::Rack,
                     "Load" => ApplicationState::Load,
@@ -143,20 +145,20 @@ mod tests {
         }
     }
 
-    /// Merges `news` into `g5 h9 Rack=r1@3 Load=12@7`.
-    fn play(newer_than: u64, news: &str) -> (News, EndpointState) {
+    /// Merges `update` into `g5 h9 Rack=r1@3 Load=12@7`.
+    fn play(newer_than: u64, update: &str) -> (MergeOutcome, EndpointState) {
         let mut known = state("g5 h9 Rack=r1@3 Load=12@7");
-        let news = merge(&mut known, delta(newer_than, news));
-        (news, known)
+        let outcome = merge(&mut known, delta(newer_than, update));
+        (outcome, known)
     }
 
     #[test]
-    fn newer_facts_replace_older_ones() {
-        let (news, known) = play(9, "g5 h11 Load=13@10");
+    fn newer_values_replace_older_ones() {
+        let (outcome, known) = play(9, "g5 h11 Load=13@10");
         let changed = vec![ApplicationState::Load];
         assert_eq!(
-            news,
-            News::More {
+            outcome,
+            MergeOutcome::Updated {
                 heartbeat: true,
                 changed
             }
@@ -165,22 +167,22 @@ mod tests {
     }
 
     #[test]
-    fn late_news_changes_nothing() {
+    fn stale_delta_changes_nothing() {
         for late in ["g5 h8 Load=11@6", "g4 h99 Load=0@98", "g5 h9 Load=12@7"] {
             assert_eq!(
                 play(0, late),
-                (News::Nothing, state("g5 h9 Rack=r1@3 Load=12@7"))
+                (MergeOutcome::Nothing, state("g5 h9 Rack=r1@3 Load=12@7"))
             );
         }
     }
 
     #[test]
-    fn the_same_value_said_again_is_no_change() {
-        let (news, known) = play(9, "g5 h11 Load=12@10");
+    fn repeated_value_is_not_reported_as_changed() {
+        let (outcome, known) = play(9, "g5 h11 Load=12@10");
         let changed = vec![];
         assert_eq!(
-            news,
-            News::More {
+            outcome,
+            MergeOutcome::Updated {
                 heartbeat: true,
                 changed
             }
@@ -189,36 +191,36 @@ mod tests {
     }
 
     #[test]
-    fn a_new_life_replaces_everything() {
-        let (news, known) = play(0, "g6 h1 Rack=r2@1");
+    fn new_generation_replaces_all_state() {
+        let (outcome, known) = play(0, "g6 h1 Rack=r2@1");
         let changed = vec![ApplicationState::Rack];
-        assert_eq!(news, News::NewLife { changed });
+        assert_eq!(outcome, MergeOutcome::NewGeneration { changed });
         assert_eq!(known, state("g6 h1 Rack=r2@1"));
     }
 
     #[test]
-    fn news_that_would_leave_a_hole_is_refused() {
-        assert_eq!(play(10, "g5 h12").0, News::Nothing);
-        assert_eq!(play(1, "g6 h12").0, News::Nothing);
+    fn delta_leaving_version_gap_is_ignored() {
+        assert_eq!(play(10, "g5 h12").0, MergeOutcome::Nothing);
+        assert_eq!(play(1, "g6 h12").0, MergeOutcome::Nothing);
         assert_eq!(first(delta(1, "g6 h12")), None);
         assert!(first(delta(0, "g6 h12")).is_some());
     }
 
     #[test]
-    fn a_known_fact_spelled_by_its_number_is_the_same_fact() {
+    fn known_state_sent_by_code_is_normalized() {
         let number = ApplicationState::Load.code();
         let (_, known) = play(9, &format!("g5 h11 {number}=13@10"));
         assert_eq!(known, state("g5 h11 Rack=r1@3 Load=13@10"));
     }
 
     #[test]
-    fn an_unknown_fact_is_carried_on() {
+    fn unknown_application_state_is_forwarded() {
         let (_, known) = play(9, "g5 h11 999=x@10");
         let onward = delta_after(HOST, &known, HeartbeatVersion(9));
         assert_eq!(onward.state, state("g5 h11 999=x@10"), "GS2");
     }
 
-    /// A history of one node over two lives: each step a heartbeat or a fact.
+    /// Generates a history of one node over two generations. Each step is a heartbeat or a state change.
     fn history() -> impl Strategy<Value = Vec<EndpointState>> {
         let life = prop::collection::vec(prop::option::of((0u16..4, 0u8..3)), 1..12);
         (life.clone(), life).prop_map(|lives| {
@@ -230,13 +232,13 @@ mod tests {
                     match step {
                         None => state.heartbeat = version,
                         Some((name, value)) => {
-                            let fact = VersionedValue {
+                            let versioned = VersionedValue {
                                 value: value.to_string(),
                                 version,
                             };
                             state
                                 .states
-                                .insert(ApplicationState::from_code(name + 3), fact);
+                                .insert(ApplicationState::from_code(name + 3), versioned);
                         }
                     }
                     all.push(state.clone());
@@ -247,10 +249,9 @@ mod tests {
     }
 
     proptest! {
-        /// GA2 as a law: whatever deltas come in whatever order, what is known is a moment of the
-        /// history, complete.
+        /// GA2 as a property: for any deltas in any order, the known state is a complete snapshot from the history.
         #[test]
-        fn what_is_known_is_always_a_moment_of_what_was_said(
+        fn known_state_is_always_a_snapshot_from_history(
             history in history(),
             deliveries in prop::collection::vec((any::<prop::sample::Index>(), 0u64..14), 0..30),
         ) {

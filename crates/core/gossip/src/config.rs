@@ -1,26 +1,26 @@
-//! How one node gossips: its name, its pace, its patience.
+//! Gossip configuration: the node's identity, the gossip interval and the failure detection settings.
 //!
-//! Values only. Everything that is measured in intervals follows the interval, so that a test or
-//! a fast network can have detection in seconds by changing one number.
+//! Settings that are measured in intervals scale with the interval, so a test or a fast network can get failure
+//! detection within seconds by changing one value.
 
 use quorate_types::HostId;
 use std::time::Duration;
 
-/// How one node gossips. [`Config::new`] gives the defaults.
+/// The gossip settings of one node. [`Config::new`] returns the defaults.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Config {
-    /// Nodes of another cluster are not answered.
+    /// The cluster name. Nodes of another cluster get no reply.
     pub cluster: String,
     /// This node.
     pub me: HostId,
     /// How often [`Gossip::tick`](crate::Gossip::tick) is called.
     pub interval: Duration,
-    /// A peer whose suspicion exceeds this is down.
+    /// A peer whose phi exceeds this threshold is marked down.
     pub phi_threshold: f64,
-    /// When this node itself slept longer than this between two ticks, it convicts nobody for as
-    /// long: the silence may have been its own.
+    /// If more than this time passes between two ticks, the node marks no peer down for the same time afterwards,
+    /// because its own pause may have caused the silence.
     pub local_pause_max: Duration,
-    /// How long a forgotten node's news is ignored.
+    /// How long gossip about a removed node is ignored.
     pub quarantine: Duration,
 }
 
@@ -37,9 +37,8 @@ impl Config {
         }
     }
 
-    /// Another interval, and with it everything that is measured in intervals: all but the
-    /// quarantine. Detection takes about 2.3 · `phi_threshold` times the mean time between two
-    /// heartbeats heard of a peer, which is one to two intervals.
+    /// Sets the interval and scales `local_pause_max` with it; the quarantine is unchanged. Failure detection takes
+    /// about 2.3 · `phi_threshold` times the mean time between a peer's heartbeats, which is one to two intervals.
     #[must_use]
     pub fn with_interval(self, interval: Duration) -> Self {
         Self {

@@ -1,9 +1,8 @@
-//! How suspicious a silence is: the phi-accrual failure detector for one peer.
+//! The phi accrual failure detector for one peer.
 //!
-//! Heartbeats arrive at intervals around a mean. If they were exponentially distributed, a silence
-//! of `t` would happen by chance with probability `e^(−t/mean)`; phi is how many zeros that
-//! probability has after the decimal point: `log₁₀(e) · t / mean`. The detector keeps the
-//! intervals and computes phi; which phi is too much is the caller's.
+//! Heartbeats arrive at intervals around a mean. If they were exponentially distributed, a silence of `t` would
+//! happen by chance with probability `e^(−t/mean)`. Phi is the negative decimal logarithm of that probability:
+//! `log₁₀(e) · t / mean`. The detector stores the intervals and computes phi; the caller chooses the threshold.
 //!
 //! # Invariants
 //!
@@ -16,18 +15,18 @@ use quorate_types::Monotonic;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// How unlikely a silence is: phi 8 means once in 10⁸.
+/// The suspicion level of a peer. Phi 8 means that its silence would occur by chance once in 10⁸ times.
 #[derive(Debug, Clone, Copy, PartialEq, PartialOrd)]
 pub struct Phi(pub f64);
 
 impl Phi {
-    /// Whether it is too much.
+    /// Returns whether phi is above `threshold`.
     pub fn exceeds(self, threshold: f64) -> bool {
         self.0 > threshold
     }
 }
 
-/// One peer's heartbeats, as heard here (from it, or through others).
+/// The failure detector for one peer, fed by heartbeats received directly or through other nodes.
 #[derive(Debug, Clone)]
 pub struct FailureDetector {
     intervals_micros: VecDeque<u64>,
@@ -40,7 +39,7 @@ impl FailureDetector {
     /// How many intervals the mean is taken over (D1).
     pub const INTERVALS_MAX: usize = 1_000;
 
-    /// Starts with the first heartbeat of a life of the peer.
+    /// Creates a detector at the first heartbeat of a generation of the peer.
     pub fn new(first_heard: Monotonic, gossip_interval: Duration) -> Self {
         let interval_max = gossip_interval.saturating_mul(2);
         let mut detector = Self {
@@ -53,7 +52,7 @@ impl FailureDetector {
         detector
     }
 
-    /// Takes a newer heartbeat.
+    /// Records the arrival of a newer heartbeat.
     pub fn heard(&mut self, now: Monotonic) {
         let interval = now.since(self.last_heard);
         self.last_heard = self.last_heard.max(now);
@@ -124,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn phi_counts_the_zeros_of_the_chance() {
+    fn phi_is_negative_log_of_silence_probability() {
         let (detector, last) = steady(SECOND, SECOND);
         for (silence, phi) in [(0.0, 0.0), (10.0, 4.342_944_819), (20.0, 8.685_889_638)] {
             let now = last.after(Duration::from_secs_f64(silence));
@@ -162,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_silence_does_not_make_the_detector_patient() {
+    fn long_silence_is_excluded_from_mean_interval() {
         let mut detector = FailureDetector::new(at(0.0), SECOND);
         detector.heard(at(1.0));
         let before = detector.phi(at(2.0));

@@ -1,4 +1,4 @@
-//! What the gossip of a node tells its driver: things to do, and what it thinks of a peer.
+//! The outputs of the gossip state machine: effects for the caller to perform, and the liveness status of a peer.
 
 use crate::message::Message;
 use crate::state::ApplicationState;
@@ -8,64 +8,64 @@ use quorate_types::Endpoint;
 use quorate_types::HostId;
 use quorate_types::Monotonic;
 
-/// What the driver must do, in this order.
+/// An action or event for the caller, which must handle effects in order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Effect {
-    /// Send it; losing it is harmless.
+    /// Send a message. Losing it is harmless.
     Send {
-        /// Where to.
+        /// The destination.
         to: Endpoint,
-        /// What.
+        /// The message.
         message: Message,
     },
     /// The peer is up from now on.
     Up(HostId),
     /// The peer is down from now on.
     Down(HostId),
-    /// The peer has started anew: what was known of it is gone, connections to it are stale.
+    /// The peer has restarted: its previous state is discarded, and connections to it are stale.
     Restarted(HostId),
-    /// The peer says something else than before, or something for the first time; look it up
-    /// with [`Gossip::endpoint`](crate::Gossip::endpoint).
+    /// An application state of the peer is new or has changed. Read it with
+    /// [`Gossip::endpoint`](crate::Gossip::endpoint).
     StateChanged(HostId, ApplicationState),
     /// The peers know a newer run with this node's host id, such as a clone of its data directory. This is
     /// reported once for each generation. [`Effect::Outlived`] follows when that run falls silent.
     Impostor {
-        /// Who told.
+        /// The peer that reported it.
         from: Endpoint,
-        /// The other one's generation.
+        /// The generation of the other run.
         generation: Generation,
     },
-    /// This life goes on under a larger generation, which the next start must know of
+    /// This run continues under a higher generation, which must be stored for the next start
     /// ([`Gossip::outlive`](crate::Gossip::outlive)).
     Outlived(Generation),
-    /// A node of another cluster has called; it was not answered.
+    /// A node of another cluster sent a message, which was ignored.
     OtherCluster {
-        /// Who called.
+        /// The sender.
         from: Endpoint,
-        /// The name it gave.
+        /// The sender's cluster name.
         cluster: String,
     },
-    /// News with an impossible generation or version was thrown away: a clock or a memory is
-    /// broken. Said each time it comes.
+    /// Gossip with an impossible generation or version was discarded, which indicates a broken clock or memory
+    /// corruption. Reported on every occurrence.
     Implausible {
-        /// Who told.
+        /// The sender.
         from: Endpoint,
-        /// About whom.
+        /// The node that the gossip was about.
         host: HostId,
-        /// The generation it gave.
+        /// The reported generation.
         generation: Generation,
-        /// The largest version it gave.
+        /// The highest reported version.
         version_max: HeartbeatVersion,
     },
 }
 
-/// What this node thinks of a peer.
+/// The liveness of a peer as seen by this node.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Verdict {
     /// Whether requests may be sent to it.
     pub up: bool,
     /// The suspicion at the last tick or message.
     pub phi: f64,
-    /// Since when it is up, or down.
+    /// The time of the last change between up and down.
     pub since: Monotonic,
 }

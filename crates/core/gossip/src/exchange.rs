@@ -1,7 +1,7 @@
-//! Who lacks what: comparing a digest with what is known here.
+//! Compares a gossip digest with the local state to find which side lacks data.
 //!
-//! Leaves of the machine, without state. A digest says "of this life of the node I have everything
-//! up to that version"; the answer is to want the rest, to send the rest, or nothing.
+//! These are stateless helpers of the gossip state machine. A digest states the highest version known in one
+//! generation of a node. The response is to request the rest, to send the rest, or to do nothing.
 
 use crate::message::Delta;
 use crate::message::GossipDigest;
@@ -11,18 +11,18 @@ use crate::state::HeartbeatVersion;
 use quorate_types::HostId;
 use std::cmp::Ordering;
 
-/// What follows from a digest.
+/// The response to a digest.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Exchange {
-    /// The other one knows more: ask for it.
+    /// The peer has newer state: request it.
     Want(GossipDigest),
-    /// The other one knows less: tell it.
+    /// The peer has older state: send this delta.
     Send(Delta),
     /// Both know the same.
     Nothing,
 }
 
-/// How much `state` is.
+/// Returns the digest of `state`.
 pub(crate) fn digest_of(host: HostId, state: &EndpointState) -> GossipDigest {
     GossipDigest {
         host,
@@ -31,7 +31,7 @@ pub(crate) fn digest_of(host: HostId, state: &EndpointState) -> GossipDigest {
     }
 }
 
-/// Compares what another node knows of a host (`theirs`) with what is known here.
+/// Compares a peer's digest of a host (`theirs`) with the local state of that host.
 pub(crate) fn compare(known: Option<&EndpointState>, theirs: GossipDigest) -> Exchange {
     let host = theirs.host;
     let everything = GossipDigest {
@@ -53,7 +53,7 @@ pub(crate) fn compare(known: Option<&EndpointState>, theirs: GossipDigest) -> Ex
     }
 }
 
-/// What somebody wants to know of a host; nothing when this node knows no more.
+/// Returns the delta that a peer requested, or `None` if this node has nothing newer.
 pub(crate) fn wanted(known: &EndpointState, wanted: GossipDigest) -> Option<Delta> {
     match compare(Some(known), wanted) {
         Exchange::Send(delta) => Some(delta),
@@ -61,7 +61,7 @@ pub(crate) fn wanted(known: &EndpointState, wanted: GossipDigest) -> Option<Delt
     }
 }
 
-/// All that `state` says after `newer_than`.
+/// Returns the part of `state` with versions after `newer_than`.
 pub(crate) fn delta_after(
     host: HostId,
     state: &EndpointState,
@@ -70,14 +70,16 @@ pub(crate) fn delta_after(
     let newer = state
         .states
         .iter()
-        .filter(|(_, fact)| fact.version > newer_than);
+        .filter(|(_, versioned)| versioned.version > newer_than);
     Delta {
         host,
         newer_than,
         state: EndpointState {
             generation: state.generation,
             heartbeat: state.heartbeat,
-            states: newer.map(|(name, fact)| (*name, fact.clone())).collect(),
+            states: newer
+                .map(|(name, versioned)| (*name, versioned.clone()))
+                .collect(),
         },
     }
 }
@@ -91,16 +93,20 @@ mod tests {
 
     const HOST: HostId = HostId(Uuid::from_u128(1));
 
-    /// Generation 5, heartbeat 9, a rack said at 3 and a load said at 7.
+    /// Returns a state with generation 5, heartbeat 9, a rack at version 3 and a load at version 7.
     fn known() -> EndpointState {
-        let fact = |value: &str, version| VersionedValue {
+        let versioned = |value: &str, version| VersionedValue {
             value: value.to_owned(),
             version: HeartbeatVersion(version),
         };
         let mut state = EndpointState::new(Generation(5));
         state.heartbeat = HeartbeatVersion(9);
-        state.states.insert(ApplicationState::Rack, fact("r1", 3));
-        state.states.insert(ApplicationState::Load, fact("12", 7));
+        state
+            .states
+            .insert(ApplicationState::Rack, versioned("r1", 3));
+        state
+            .states
+            .insert(ApplicationState::Load, versioned("12", 7));
         state
     }
 
@@ -125,17 +131,17 @@ mod tests {
     }
 
     #[test]
-    fn a_newer_life_is_wanted_whole() {
+    fn newer_generation_is_requested_in_full() {
         assert_eq!(play(6, 1), "want 0>0");
     }
 
     #[test]
-    fn an_older_life_is_answered_whole() {
+    fn digest_of_older_generation_gets_full_state() {
         assert_eq!(play(4, 999), "send >0 Rack,Load");
     }
 
     #[test]
-    fn in_the_same_life_only_what_is_newer_travels() {
+    fn same_generation_exchanges_only_newer_versions() {
         assert_eq!(play(5, 10), "want 5>9");
         assert_eq!(play(5, 9), "nothing");
         assert_eq!(play(5, 8), "send >8 ");
@@ -144,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn a_host_never_heard_of_is_wanted_whole() {
+    fn unknown_host_is_requested_in_full() {
         assert_eq!(
             compare(None, digest(5, 9)),
             Exchange::Want(digest(0, 0)),
@@ -153,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wish_for_what_nobody_knows_here_is_not_granted() {
+    fn request_for_unknown_versions_gets_no_delta() {
         assert_eq!(wanted(&known(), digest(5, 9)), None);
         assert_eq!(wanted(&known(), digest(6, 0)), None);
         assert!(wanted(&known(), digest(0, 0)).is_some());

@@ -1,15 +1,17 @@
-//! Who is alive: heartbeats, what each node says of itself, and when silence means "down".
+//! Gossip and failure detection: spreads each node's heartbeat and application state, and decides which peers are
+//! up.
 //!
-//! Every node keeps what it knows of every node, and once an interval tells some other node which
-//! versions it has. The two exchange what the other lacks, so news reaches everybody in a number
-//! of rounds that grows with the logarithm of the cluster's size. A node whose heartbeat stops
-//! growing is suspected more and more; past a threshold it is *down* here, on this node alone.
+//! Every node stores the state of every node. Once per interval it sends the versions that it has to another node,
+//! and the two exchange the state that each lacks. An update reaches all nodes in a number of rounds logarithmic in
+//! the cluster size. When a peer's heartbeat stops advancing, its suspicion level rises; above a threshold this
+//! node marks it *down*. That decision is local.
 //!
-//! The crate decides nothing about ownership: tokens, schema and membership belong to the
-//! metadata log. It holds no socket, clock or thread: the driver calls [`Gossip::tick`] once an
-//! interval and [`Gossip::receive`] for each message, and carries out the [`Effect`]s.
+//! The crate decides nothing about ownership: tokens, schema and membership belong to the metadata log. It has no
+//! socket, clock or thread. The caller invokes [`Gossip::tick`] once per interval and [`Gossip::receive`] for each
+//! message, and carries out the [`Effect`]s.
 //!
-//! Start with [`Gossip`]; [`EndpointState`] is what travels, [`FailureDetector`] is the suspicion.
+//! Start with [`Gossip`]. [`EndpointState`] is the state that nodes exchange, and [`FailureDetector`] computes the
+//! suspicion level.
 
 mod apply;
 mod config;

@@ -1,34 +1,34 @@
-//! The gossip of one node: what it says, what it has heard, who it thinks is up.
+//! The gossip state machine of one node: its own state, the states of its peers, and their liveness.
 //!
-//! The machine holds no socket, clock or thread. The driver calls [`Gossip::tick`] once an interval
-//! and [`Gossip::receive`] for each message and carries out the [`Effect`]s, so the same code runs
-//! under tokio and in the simulator. What it decides about one peer:
+//! The machine has no socket, clock or thread. The caller invokes [`Gossip::tick`] once per interval and
+//! [`Gossip::receive`] for each message, and carries out the [`Effect`]s, so the same code runs under tokio and in
+//! the simulator. The liveness of a peer changes as follows:
 //!
 //! ```text
-//!   first news ──▶ Down ──newer heartbeat──▶ ask Echo ──EchoReply of that very life──▶ Up
+//!   discovered ──▶ Down ──newer heartbeat──▶ send Echo ──EchoReply, same generation──▶ Up
 //!                   ▲                                                                   │
 //!                   ├───────────── phi above the threshold, at a tick ──────────────────┤
-//!                   ├───────────── nobody listens where it did, asked twice ────────────┤
-//!                   ├───────────── it says Shutdown (until its next life) ──────────────┤
-//!                   └───────────── it starts a new life (then asked again) ─────────────┘
+//!                   ├───────────── connection lost, and a probe is refused ─────────────┤
+//!                   ├───────────── it announces Shutdown (until a restart) ─────────────┤
+//!                   └───────────── it restarts (then it is probed again) ───────────────┘
 //! ```
 //!
-//! Hearing *of* a peer through others is enough to stay up, but not to become up: between the
-//! two of us a cable may be cut.
+//! Heartbeats relayed by other nodes keep a peer up, but cannot mark it up, because the direct link to it may be
+//! broken.
 //!
 //! # Invariants
 //!
-//! * **G1** A peer becomes up only by answering an echo, in the life known here, while its silence
-//!   is not suspicious and it has not shut down.
+//! * **G1** A peer becomes up only by answering an echo with the generation known here, while its phi does not
+//!   exceed the threshold and it has not shut down.
 //! * **G2** `Up` and `Down` of a peer alternate, starting with `Up`.
-//! * **G3** What others say about this node is never believed; only this node changes its own state.
-//! * **G4** After a pause of this node itself nobody is convicted for a while.
-//! * **G5** A forgotten node's news is ignored until its quarantine ends, so that it does not come
-//!   back through somebody who has not forgotten it yet.
-//! * **G6** After its shutdown a node says nothing.
+//! * **G3** Gossip from others about this node is never applied; only this node changes its own state.
+//! * **G4** After a local pause, no peer is convicted for a while.
+//! * **G5** Gossip about a removed node is ignored until its quarantine ends, so that a peer that has not removed
+//!   it yet cannot reintroduce it.
+//! * **G6** After its shutdown a node sends nothing.
 
 use crate::apply;
-use crate::apply::News;
+use crate::apply::MergeOutcome;
 use crate::config::Config;
 use crate::detector::FailureDetector;
 use crate::effect::Effect;
@@ -53,20 +53,20 @@ use std::collections::BTreeMap;
 /// A rival that is silent for this many intervals is considered stopped.
 const RIVAL_SILENCE_INTERVALS: u32 = 10;
 
-/// The gossip of one node.
+/// The gossip state machine of one node.
 #[derive(Debug, Clone)]
 pub struct Gossip {
     config: Config,
     mine: EndpointState,
     peers: BTreeMap<HostId, Peer>,
-    /// Until when each forgotten node's news is ignored.
+    /// The end of the quarantine of each removed node.
     quarantined: BTreeMap<HostId, Monotonic>,
     now: Monotonic,
     last_tick: Option<Monotonic>,
-    /// Until when nobody is convicted.
-    lenient_until: Monotonic,
+    /// No peer is convicted before this time (G4).
+    grace_until: Monotonic,
     rival: Option<Rival>,
-    /// A life before this one with a larger generation.
+    /// The generation of an earlier run of this node, if it is higher than the current one.
     earlier: Option<Generation>,
     stopped: bool,
 }
@@ -86,16 +86,16 @@ struct Peer {
     detector: FailureDetector,
     up: bool,
     since: Monotonic,
-    /// A connection to it broke or was refused since its last heartbeat.
-    is_doubted: bool,
+    /// A connection to the peer has broken or been refused since its last heartbeat.
+    has_connection_failure: bool,
     /// A connection to the peer has failed, and it has not answered an echo request since. A heartbeat does not
     /// clear this, because another node may relay one that the peer sent before it exited.
-    owes_echo: bool,
+    awaits_echo_reply: bool,
 }
 
 impl Gossip {
-    /// Starts a life of this node: `generation` must be larger than that of every earlier one
-    /// ([`Generation::at_start`]), `my_states` is what it says of itself, among it
+    /// Starts gossip for a run of this node. `generation` must exceed that of every earlier run
+    /// ([`Generation::at_start`]). `my_states` are the initial application states, including
     /// [`ApplicationState::InternodeAddress`].
     pub fn new(
         config: Config,
@@ -109,7 +109,7 @@ impl Gossip {
             quarantined: BTreeMap::new(),
             now: Monotonic::default(),
             last_tick: None,
-            lenient_until: Monotonic::default(),
+            grace_until: Monotonic::default(),
             rival: None,
             earlier: None,
             stopped: false,
@@ -120,25 +120,25 @@ impl Gossip {
         gossip
     }
 
-    /// Tells of an earlier life whose generation was thought impossible when this one began. Either clock
-    /// may have been wrong. When a peer turns out to know that life, this one goes on as a later one.
+    /// Records the generation of an earlier run that seemed implausible when this run started. Either clock may
+    /// have been wrong. If a peer turns out to know that generation, this run continues under a later one.
     pub fn outlive(&mut self, earlier: Generation) {
         self.earlier = Some(earlier).filter(|earlier| *earlier > self.mine.generation);
     }
 
-    /// Says something new of this node. The same again is not news.
+    /// Sets an application state of this node. An unchanged value does not get a new version.
     pub fn set(&mut self, state: ApplicationState, value: String) {
         let state = ApplicationState::from_code(state.code());
         if self.mine.value(state) == Some(value.as_str()) {
             return;
         }
         let version = self.mine.version_max().next();
-        let fact = VersionedValue { value, version };
-        self.mine.states.insert(state, fact);
+        let versioned = VersionedValue { value, version };
+        self.mine.states.insert(state, versioned);
     }
 
-    /// One round: this node's heart beats, the silent are convicted, and an exchange is opened
-    /// with one to three others. To be called once an interval.
+    /// Runs one gossip round: advances the heartbeat, convicts silent peers, and starts an exchange with up to
+    /// three nodes. Call this once per interval.
     pub fn tick(
         &mut self,
         now: Monotonic,
@@ -155,8 +155,11 @@ impl Gossip {
         let mut effects = self.convict();
         effects.extend(self.succeed_silent_rival());
         // A process that is exiting may accept the first probe's connection and reset it.
-        let unconfirmed = self.peers.values().filter(|peer| peer.up && peer.owes_echo);
-        effects.extend(unconfirmed.filter_map(Peer::ask_echo));
+        let unconfirmed = self
+            .peers
+            .values()
+            .filter(|peer| peer.up && peer.awaits_echo_reply);
+        effects.extend(unconfirmed.filter_map(Peer::echo_request));
         let syn = Message::Syn {
             cluster: self.config.cluster.clone(),
             digests: self.digests(),
@@ -168,8 +171,8 @@ impl Gossip {
         effects
     }
 
-    /// Takes a message of a node that is reached at `from` (its internode address, not the port
-    /// its connection happens to come from): answers go there.
+    /// Handles a message. Replies go to `from`, which must be the sender's internode address rather than the source
+    /// port of its connection.
     pub fn receive(
         &mut self,
         now: Monotonic,
@@ -195,10 +198,10 @@ impl Gossip {
             }
             Message::Syn { digests, .. } => self.on_syn(digests, &mut inbox),
             Message::Ack { wanted, deltas } => {
-                self.on_news(deltas, &mut inbox);
+                self.on_deltas(deltas, &mut inbox);
                 self.on_wanted(&wanted, &mut inbox);
             }
-            Message::Ack2 { deltas } => self.on_news(deltas, &mut inbox),
+            Message::Ack2 { deltas } => self.on_deltas(deltas, &mut inbox),
             Message::Echo => inbox.answer(Message::EchoReply {
                 host: self.config.me,
                 generation: self.mine.generation,
@@ -206,14 +209,14 @@ impl Gossip {
             Message::EchoReply { host, generation } => {
                 self.on_echo_reply(host, generation, &mut inbox);
             }
-            Message::Shutdown { delta, .. } => self.on_news(vec![delta], &mut inbox),
+            Message::Shutdown { delta, .. } => self.on_deltas(vec![delta], &mut inbox),
         }
         inbox.effects
     }
 
-    /// A connection to whoever is reached at `at` broke, or was refused: a process that ends closes what it
-    /// had open, and nobody listens where it did. The peer is asked whether it is there, and down when that
-    /// connection is refused too, before any newer heartbeat. Silence alone takes longer to be sure of.
+    /// Reports that a connection to `at` broke or was refused, as happens when a process exits. The peer is sent an
+    /// echo request, and is marked down if that connection is refused too before a newer heartbeat arrives. This
+    /// detects a crash sooner than the failure detector can.
     pub fn doubt(&mut self, now: Monotonic, at: &Endpoint, is_refused: bool) -> Vec<Effect> {
         if self.stopped {
             return Vec::new(); // G6
@@ -224,19 +227,19 @@ impl Gossip {
             if !peer.up || peer.state.internode_address().as_ref() != Some(at) {
                 continue;
             }
-            peer.owes_echo = true;
-            if !peer.is_doubted {
-                peer.is_doubted = true;
-                effects.extend(peer.ask_echo());
+            peer.awaits_echo_reply = true;
+            if !peer.has_connection_failure {
+                peer.has_connection_failure = true;
+                effects.extend(peer.echo_request());
             } else if is_refused {
-                effects.extend(peer.take_down(*host, self.now));
+                effects.extend(peer.mark_down(*host, self.now));
             }
         }
         effects
     }
 
-    /// Drops a node that has left the ring; its news is ignored for [`Config::quarantine`]. No
-    /// [`Effect::Down`] follows: who forgets knows.
+    /// Removes a node that has left the ring, and ignores gossip about it for [`Config::quarantine`]. No
+    /// [`Effect::Down`] follows, because the caller already knows.
     pub fn forget(&mut self, host: HostId) {
         if host == self.config.me {
             return;
@@ -246,7 +249,7 @@ impl Gossip {
         self.quarantined.insert(host, until);
     }
 
-    /// Everybody else this node knows.
+    /// Returns all known nodes except this one.
     pub fn peers(&self) -> impl Iterator<Item = (HostId, &EndpointState, Verdict)> {
         self.peers.iter().map(|(host, peer)| {
             let verdict = Verdict {
@@ -258,7 +261,7 @@ impl Gossip {
         })
     }
 
-    /// What is known of a node, this one included.
+    /// Returns the known state of a node, which may be this one.
     pub fn endpoint(&self, host: HostId) -> Option<&EndpointState> {
         if host == self.config.me {
             return Some(&self.mine);
@@ -290,7 +293,8 @@ impl Gossip {
         })
     }
 
-    /// Tells every peer that is up that this node stops. Afterwards it says and hears nothing.
+    /// Announces this node's shutdown to every peer that is up. Afterwards the node sends nothing and ignores all
+    /// messages.
     pub fn shut_down(&mut self) -> Vec<Effect> {
         if self.stopped {
             return Vec::new();
@@ -308,10 +312,10 @@ impl Gossip {
     /// Moves to a generation after that of a rival that has stopped, so that the peers follow this run again.
     fn succeed_silent_rival(&mut self) -> Option<Effect> {
         let silence_max = self.config.interval * RIVAL_SILENCE_INTERVALS;
-        let (now, is_lenient) = (self.now, self.now < self.lenient_until);
+        let (now, is_in_grace) = (self.now, self.now < self.grace_until);
         let rival = self
             .rival
-            .take_if(|rival| !is_lenient && now.since(rival.heard) > silence_max)?;
+            .take_if(|rival| !is_in_grace && now.since(rival.heard) > silence_max)?;
         self.mine.generation = Generation(rival.generation.0.saturating_add(1));
         Some(Effect::Outlived(self.mine.generation))
     }
@@ -348,21 +352,21 @@ impl Gossip {
         }
     }
 
-    /// Peers whose silence has become too suspicious are down from now on.
+    /// Marks down the peers whose phi exceeds the threshold.
     fn convict(&mut self) -> Vec<Effect> {
         let pause_max = self.config.local_pause_max;
         let last = self.last_tick.replace(self.now);
         if last.is_some_and(|last| self.now.since(last) > pause_max) {
-            self.lenient_until = self.now.after(pause_max);
+            self.grace_until = self.now.after(pause_max);
         }
-        if self.now < self.lenient_until {
+        if self.now < self.grace_until {
             return Vec::new(); // G4
         }
         let mut effects = Vec::new();
         for (host, peer) in &mut self.peers {
             let phi = peer.detector.phi(self.now);
             if phi.exceeds(self.config.phi_threshold) {
-                effects.extend(peer.take_down(*host, self.now));
+                effects.extend(peer.mark_down(*host, self.now));
             }
         }
         effects
@@ -403,7 +407,7 @@ impl Gossip {
         }
     }
 
-    fn on_news(&mut self, deltas: Vec<Delta>, inbox: &mut Inbox<'_>) {
+    fn on_deltas(&mut self, deltas: Vec<Delta>, inbox: &mut Inbox<'_>) {
         for delta in deltas {
             let version_max = delta.state.version_max();
             let generation = delta.state.generation;
@@ -428,20 +432,20 @@ impl Gossip {
                 (true, changed)
             }
             Some(peer) => match apply::merge(&mut peer.state, delta) {
-                News::Nothing => return,
-                News::More { heartbeat, changed } => {
+                MergeOutcome::Nothing => return,
+                MergeOutcome::Updated { heartbeat, changed } => {
                     if heartbeat {
                         peer.detector.heard(self.now);
-                        peer.is_doubted = false;
+                        peer.has_connection_failure = false;
                     }
                     (heartbeat, changed)
                 }
-                News::NewLife { changed } => {
-                    inbox.effects.extend(peer.take_down(host, self.now));
+                MergeOutcome::NewGeneration { changed } => {
+                    inbox.effects.extend(peer.mark_down(host, self.now));
                     inbox.effects.push(Effect::Restarted(host));
-                    // The old life's rhythm says nothing about this one's.
+                    // The heartbeat intervals of the previous generation do not apply to this one.
                     peer.detector = FailureDetector::new(self.now, self.config.interval);
-                    peer.is_doubted = false;
+                    peer.has_connection_failure = false;
                     (true, changed)
                 }
             },
@@ -451,9 +455,9 @@ impl Gossip {
         inbox.effects.extend(changed);
         if let Some(peer) = self.peers.get_mut(&host) {
             if peer.state.is_shut_down() {
-                inbox.effects.extend(peer.take_down(host, self.now));
+                inbox.effects.extend(peer.mark_down(host, self.now));
             } else if heartbeat && !peer.up {
-                inbox.effects.extend(peer.ask_echo());
+                inbox.effects.extend(peer.echo_request());
             }
         }
     }
@@ -463,19 +467,19 @@ impl Gossip {
             return;
         };
         let phi = peer.detector.phi(self.now);
-        let right = peer.state.generation == generation
+        let is_valid = peer.state.generation == generation
             && !peer.state.is_shut_down()
             && !phi.exceeds(self.config.phi_threshold);
-        peer.owes_echo &= !right;
-        if right && !peer.up {
+        peer.awaits_echo_reply &= !is_valid;
+        if is_valid && !peer.up {
             peer.up = true; // G1
             peer.since = self.now;
             inbox.effects.push(Effect::Up(host));
         }
     }
 
-    /// Whether what was said about `host` must not be used: its numbers are impossible, or it is
-    /// quarantined (G5). Notices who runs under this node's name, too.
+    /// Returns whether gossip about `host` must be ignored, because its numbers are implausible or the host is
+    /// quarantined (G5). Also detects another run with this node's host ID.
     fn is_ignored(
         &mut self,
         host: HostId,
@@ -528,13 +532,13 @@ impl Peer {
             detector: FailureDetector::new(now, config.interval),
             up: false,
             since: now,
-            is_doubted: false,
-            owes_echo: false,
+            has_connection_failure: false,
+            awaits_echo_reply: false,
         }
     }
 
-    /// Down, if it is not (G2).
-    fn take_down(&mut self, host: HostId, now: Monotonic) -> Option<Effect> {
+    /// Marks the peer down, unless it already is (G2).
+    fn mark_down(&mut self, host: HostId, now: Monotonic) -> Option<Effect> {
         if !self.up {
             return None;
         }
@@ -543,14 +547,14 @@ impl Peer {
         Some(Effect::Down(host))
     }
 
-    fn ask_echo(&self) -> Option<Effect> {
+    fn echo_request(&self) -> Option<Effect> {
         let to = self.state.internode_address()?;
         let message = Message::Echo;
         Some(Effect::Send { to, message })
     }
 }
 
-/// One message being taken: who sent it, and what follows.
+/// The context of one incoming message: its sender, the wall time and the resulting effects.
 struct Inbox<'a> {
     from: &'a Endpoint,
     wall: WallSeconds,

@@ -1,4 +1,4 @@
-//! What nodes say to each other. Plain values: how they are written as bytes is the transport's.
+//! Gossip messages. These are plain values; the transport defines their encoding.
 //!
 //! ```text
 //!   a ── Syn: "this is how much I know of each" ─▶ b
@@ -6,35 +6,34 @@
 //!   a ── Ack2: "here is what you lack" ──────────▶ b
 //! ```
 //!
-//! An `Ack` or `Ack2` follows a `Syn` whose cluster name was checked, so they carry none.
-//! `Echo` asks "are you who I think lives there?" before a peer is called up. `Shutdown` is the
-//! only message that nobody asked for, so it names its cluster.
+//! An `Ack` or `Ack2` follows a `Syn` whose cluster name was checked, so they carry none. `Echo` verifies a peer's
+//! identity before it is marked up. `Shutdown` is unsolicited, so it names its cluster.
 
 use crate::state::EndpointState;
 use crate::state::Generation;
 use crate::state::HeartbeatVersion;
 use quorate_types::HostId;
 
-/// How much somebody knows of one node; in [`Message::Ack::wanted`]: what newer than it is wanted.
+/// The highest known version of one node's state. In [`Message::Ack::wanted`], a request for everything newer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct GossipDigest {
-    /// Of whom.
+    /// The node that the digest describes.
     pub host: HostId,
-    /// In which life; [`Generation::NONE`] for a node never heard of.
+    /// The node's generation, or [`Generation::NONE`] for an unknown node.
     pub generation: Generation,
     /// Everything up to here is known.
     pub version_max: HeartbeatVersion,
 }
 
-/// What one node said after a version.
+/// The changes to one node's state after a given version.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Delta {
-    /// Who said it.
+    /// The node whose state this is.
     pub host: HostId,
-    /// The facts in `state` are all those newer than this. Whoever has not everything up to here
-    /// would get a hole by taking it, and must ask again.
+    /// `state` holds all values newer than this version. A receiver that lacks earlier versions would be left with
+    /// a gap, and must request the state again.
     pub newer_than: HeartbeatVersion,
-    /// Its generation and heartbeat, and the newer facts.
+    /// The generation, the heartbeat and the newer application states.
     pub state: EndpointState,
 }
 
@@ -45,35 +44,35 @@ pub enum Message {
     Syn {
         /// The sender's cluster; another cluster's is not answered.
         cluster: String,
-        /// Of every node the sender knows, itself included.
+        /// A digest of every node that the sender knows, including itself.
         digests: Vec<GossipDigest>,
     },
     /// Answers a `Syn`.
     Ack {
-        /// What the sender of this message wants.
+        /// The state that the sender of this message requests.
         wanted: Vec<GossipDigest>,
-        /// What the other one lacks.
+        /// The state that the recipient lacks.
         deltas: Vec<Delta>,
     },
     /// Ends the exchange.
     Ack2 {
-        /// What the other one wanted.
+        /// The state that the `Ack` requested.
         deltas: Vec<Delta>,
     },
-    /// Asks whoever is reached to say who it is.
+    /// Asks the recipient to identify itself.
     Echo,
     /// Answers an `Echo`.
     EchoReply {
-        /// Who was reached.
+        /// The replying node.
         host: HostId,
-        /// In which life.
+        /// Its generation.
         generation: Generation,
     },
-    /// The sender stops on purpose, now.
+    /// The sender is shutting down.
     Shutdown {
         /// The sender's cluster.
         cluster: String,
-        /// All it says of itself, [`crate::ApplicationState::Shutdown`] among it.
+        /// The sender's full state, including [`crate::ApplicationState::Shutdown`].
         delta: Delta,
     },
 }

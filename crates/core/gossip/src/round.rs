@@ -1,19 +1,19 @@
-//! Whom to talk to in one round.
+//! Selects the gossip targets of one round.
 //!
-//! One up peer, always. Sometimes a down one, or nobody would notice that it is back. Sometimes a
-//! seed, or two halves of a cluster that lost sight of each other would never meet again.
+//! A round always contacts one live peer. It sometimes contacts a peer that is down, to notice its return, and
+//! sometimes a seed, so that the two sides of a healed partition find each other again.
 //!
-//! Decides from counts and random numbers alone; the machine knows the names.
+//! The selection depends only on counts and random numbers; the state machine supplies the addresses.
 
 use quorate_types::Endpoint;
 
 /// The addresses a round chooses from.
 pub(crate) struct Candidates {
-    /// Of peers that are up.
+    /// Peers that are up.
     pub(crate) up: Vec<Endpoint>,
-    /// Of peers that are not.
+    /// Peers that are down.
     pub(crate) down: Vec<Endpoint>,
-    /// Of the seeds but this node.
+    /// Seeds other than this node.
     pub(crate) seeds: Vec<Endpoint>,
 }
 
@@ -47,14 +47,14 @@ impl Candidates {
     }
 }
 
-/// Each alike; nothing of nothing.
+/// Picks an address uniformly at random, or `None` from an empty list.
 fn pick<'a>(from: &'a [Endpoint], random: &mut dyn FnMut() -> u64) -> Option<&'a Endpoint> {
     // The upper half of the product is evenly spread over 0..len.
     let index = (u128::from(random()) * from.len() as u128) >> 64;
     from.get(usize::try_from(index).ok()?)
 }
 
-/// True with this probability; always from 1 on.
+/// Returns true with the given probability, and always if it is 1 or more.
 fn happens(probability: f64, random: &mut dyn FnMut() -> u64) -> bool {
     const STEPS: f64 = (1u64 << 53) as f64;
     ((random() >> 11) as f64) / STEPS < probability
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn every_up_peer_gets_its_turn() {
+    fn every_live_peer_is_chosen() {
         let candidates = Candidates {
             up: addresses("up", 5),
             down: vec![],
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_to_talk_to_is_no_fault() {
+    fn no_candidates_yield_no_targets() {
         assert_eq!(play(0, 0, vec![]), (0, 0, 0));
     }
 }

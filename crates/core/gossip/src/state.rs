@@ -1,39 +1,39 @@
-//! What one node says of itself: a generation, a heartbeat and a few named facts.
+//! The state that a node gossips about itself: a generation, a heartbeat and a few application states.
 //!
-//! Plain values; nothing here decides who is alive or who is told.
+//! These are plain values; liveness and message routing are decided elsewhere.
 //!
 //! # Invariants
 //!
-//! * **GS1** Heartbeat and facts share one counter: of one generation, a larger version was said
-//!   later, whatever it is about.
-//! * **GS2** A number that this build does not know as a fact is kept and passed on.
+//! * **GS1** The heartbeat and the application states share one counter: within a generation, a higher version is
+//!   always the later update.
+//! * **GS2** An application state whose code this build does not know is stored and forwarded.
 
 use quorate_types::Endpoint;
 use quorate_types::Epoch;
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// Seconds since 1970 on the wall clock; only ever used to judge generations.
+/// Seconds since 1970 on the wall clock. Used only to create and validate generations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct WallSeconds(pub u64);
 
-/// Which life of a node this is: seconds since 1970 at its start, larger for each start.
+/// Identifies one run of a node: its start time in seconds since 1970, increasing with every start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Generation(pub u64);
 
 impl Generation {
-    /// Smaller than every node's generation; in a digest: "I know nothing of it".
+    /// Lower than every node's generation. In a digest, it means that the node is unknown.
     pub const NONE: Self = Self(0);
 
-    /// How far a generation may lie ahead of the clock before it is taken for garbage: a year.
+    /// The most that a plausible generation may be ahead of the clock: one year.
     pub const AHEAD_MAX_SECONDS: u64 = 365 * 86_400;
 
     /// How far apart the clocks of two nodes may be for [`Self::at_start`] to be right.
     const CLOCKS_APART_MAX_SECONDS: u64 = 3_600;
 
-    /// The generation of a start at `wall`, when the last one was `previous` (kept on disk).
-    /// Strictly larger than it even when the clock went back; but one that no peer can have taken for
-    /// plausible is passed over, or the peers would ignore this node until that time has come.
+    /// Returns the generation for a start at `wall`, given the `previous` one stored on disk. The result exceeds
+    /// `previous` even if the clock went back. A `previous` that no peer can have found plausible is disregarded,
+    /// because the peers would otherwise ignore this node until that time.
     #[must_use]
     pub fn at_start(wall: WallSeconds, previous: Option<Self>) -> Self {
         let peers_clock = WallSeconds(wall.0.saturating_add(Self::CLOCKS_APART_MAX_SECONDS));
@@ -42,7 +42,7 @@ impl Generation {
         Self(wall.0.max(least))
     }
 
-    /// Whether a node could have started in it by `wall`.
+    /// Returns whether the generation is at most a year ahead of `wall`.
     #[must_use]
     pub fn is_plausible(self, wall: WallSeconds) -> bool {
         self.0 <= wall.0.saturating_add(Self::AHEAD_MAX_SECONDS)
@@ -55,16 +55,16 @@ impl fmt::Display for Generation {
     }
 }
 
-/// A node's own counter: each heartbeat and each changed fact takes the next number (GS1).
+/// A node's version counter. Each heartbeat and each state change takes the next number (GS1).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct HeartbeatVersion(pub u64);
 
 impl HeartbeatVersion {
-    /// Before the first; in a digest or request: "I have nothing".
+    /// Lower than every version. In a digest or request, it means that nothing is known.
     pub const NONE: Self = Self(0);
 
-    /// Above this it is garbage: a thousand changes a second need 8,900 years to get there.
-    /// Without the bound one flipped bit would deafen the cluster to a node until its restart.
+    /// Higher versions are treated as corrupt: a thousand changes per second need 8,900 years to get here. Without
+    /// the bound, one flipped bit would make the cluster ignore a node's updates until it restarts.
     pub const PLAUSIBLE_MAX: Self = Self(1 << 48);
 
     /// The number that follows.
@@ -80,7 +80,7 @@ impl fmt::Display for HeartbeatVersion {
     }
 }
 
-/// A fact that a node gossips about itself.
+/// The key of a value that a node gossips about itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ApplicationState {
     /// Where other nodes reach it: `host:port`.
@@ -101,24 +101,24 @@ pub enum ApplicationState {
     Build,
     /// Whether it serves clients.
     Ready,
-    /// It finishes what it has begun and wants nothing new.
+    /// The node is finishing its current requests and accepts no new ones.
     Draining,
-    /// It has stopped on purpose: down at once, until its next generation.
+    /// The node has shut down cleanly. It counts as down at once, until its next generation.
     Shutdown,
-    /// How far it is with copying ranges that it gains; empty when it copies none.
+    /// The progress of streaming the ranges that the node gains; empty if it streams none.
     Copying,
-    /// Bytes that its disk has room for.
+    /// Free disk space in bytes.
     Free,
-    /// Nodes that it takes for down, or keeps writes for: host ids, with spaces between them.
+    /// The nodes that this node considers down or holds hints for: host IDs separated by spaces.
     Missed,
     /// The problems of its disk, data or clock: names separated by spaces.
     Conditions,
-    /// A fact of a newer build, carried on unread (GS2). Made by [`Self::from_code`] only.
+    /// A state of a newer build, forwarded without being interpreted (GS2). Created only by [`Self::from_code`].
     Other(u16),
 }
 
 impl ApplicationState {
-    /// Its number between nodes.
+    /// Returns the wire code.
     #[must_use]
     pub const fn code(self) -> u16 {
         match self {
@@ -141,7 +141,7 @@ impl ApplicationState {
         }
     }
 
-    /// The fact of this number; one that this build does not know is [`Self::Other`].
+    /// Returns the state with this wire code, or [`Self::Other`] if this build does not know the code.
     #[must_use]
     pub const fn from_code(code: u16) -> Self {
         match code {
@@ -165,28 +165,28 @@ impl ApplicationState {
     }
 }
 
-/// What a node said, and when by its own counter.
+/// The value of an application state, with the version at which it was set.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VersionedValue {
     /// The text.
     pub value: String,
-    /// Larger was said later.
+    /// A higher version is a later update.
     pub version: HeartbeatVersion,
 }
 
-/// One node's facts. Gossip carries liveness and load, never ownership.
+/// The gossiped state of one node. Gossip carries liveness and load, never ownership.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EndpointState {
-    /// Which life of the node it is.
+    /// The run of the node that this state belongs to.
     pub generation: Generation,
-    /// Grows once an interval as long as the node lives.
+    /// Advances once per interval while the node runs.
     pub heartbeat: HeartbeatVersion,
-    /// What it says of itself.
+    /// The node's application states.
     pub states: BTreeMap<ApplicationState, VersionedValue>,
 }
 
 impl EndpointState {
-    /// Nothing said yet in `generation`.
+    /// Creates an empty state for `generation`.
     #[must_use]
     pub const fn new(generation: Generation) -> Self {
         Self {
@@ -196,45 +196,47 @@ impl EndpointState {
         }
     }
 
-    /// The largest version in it: whoever has it has everything said before.
+    /// Returns the highest version. A node that has this version also has all earlier updates.
     #[must_use]
     pub fn version_max(&self) -> HeartbeatVersion {
-        let facts = self.states.values().map(|fact| fact.version);
-        facts.fold(self.heartbeat, HeartbeatVersion::max)
+        let versions = self.states.values().map(|versioned| versioned.version);
+        versions.fold(self.heartbeat, HeartbeatVersion::max)
     }
 
-    /// What it says about `state`.
+    /// Returns the value of `state`, if it is set.
     #[must_use]
     pub fn value(&self, state: ApplicationState) -> Option<&str> {
-        self.states.get(&state).map(|fact| fact.value.as_str())
+        self.states
+            .get(&state)
+            .map(|versioned| versioned.value.as_str())
     }
 
-    /// Where other nodes reach it, when it has said so legibly.
+    /// Returns the internode address, if it is set and valid.
     #[must_use]
     pub fn internode_address(&self) -> Option<Endpoint> {
         self.value(ApplicationState::InternodeAddress)?.parse().ok()
     }
 
-    /// Where drivers reach it, when it has said so legibly.
+    /// Returns the address for drivers, if it is set and valid.
     #[must_use]
     pub fn client_address(&self) -> Option<Endpoint> {
         self.value(ApplicationState::ClientAddress)?.parse().ok()
     }
 
-    /// The epoch it has applied, when it has said so legibly.
+    /// Returns the last applied epoch, if it is set and valid.
     #[must_use]
     pub fn epoch(&self) -> Option<Epoch> {
         let text = self.value(ApplicationState::Epoch)?;
         text.parse().ok().map(Epoch)
     }
 
-    /// Whether it wants nothing new. It still answers, so it is not down.
+    /// Returns whether the node is draining. A draining node still responds, so it is not down.
     #[must_use]
     pub fn is_draining(&self) -> bool {
         self.value(ApplicationState::Draining) == Some("true")
     }
 
-    /// Whether it has stopped on purpose.
+    /// Returns whether the node has shut down cleanly.
     #[must_use]
     pub fn is_shut_down(&self) -> bool {
         self.value(ApplicationState::Shutdown) == Some("true")
@@ -266,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn peers_hear_a_node_again_once_its_clock_was_set_right() {
+    fn implausible_previous_generation_is_disregarded() {
         let wall = WallSeconds(1_000_000);
         let year = Generation::AHEAD_MAX_SECONDS;
         let wrong = Generation::at_start(WallSeconds(wall.0 + 2 * year), None);
@@ -289,13 +291,13 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_code_survives_the_fact_it_names(code: u16) {
+        fn application_state_code_round_trips(code: u16) {
             prop_assert_eq!(ApplicationState::from_code(code).code(), code);
         }
     }
 
     #[test]
-    fn an_illegible_address_is_no_address() {
+    fn invalid_address_is_treated_as_absent() {
         let mut state = EndpointState::new(Generation(1));
         for (text, legible) in [("", false), ("a", false), ("a:7000", true)] {
             let value = VersionedValue {

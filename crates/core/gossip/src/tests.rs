@@ -1,4 +1,4 @@
-//! The machine as conversations, and a small cluster with a bad network.
+//! Gossip tests: scripted tests of one node, and a small cluster on a lossy network.
 
 mod cluster;
 mod conversation;

@@ -28,9 +28,9 @@ struct Cluster {
     sent_count: u64,
     random: Box<dyn FnMut() -> u64>,
     loss_percent: u64,
-    /// From, to: nothing gets through.
+    /// Broken links, as pairs of sender and recipient.
     cut: BTreeSet<(Endpoint, Endpoint)>,
-    /// Who went up or down, as seen by whom.
+    /// Liveness events, each with the node that observed it.
     events: Vec<(Endpoint, Effect)>,
 }
 
@@ -55,11 +55,11 @@ impl Cluster {
     /// Starts node `index` at the address of `at`.
     fn start(&mut self, index: u64, at: u64, generation: u64) {
         let config = Config::new("q", host(index)).with_interval(INTERVAL);
-        let facts = [
+        let app_states = [
             (ApplicationState::InternodeAddress, address(at).to_string()),
             (ApplicationState::Load, index.to_string()),
         ];
-        let gossip = Gossip::new(config, Generation(generation), facts);
+        let gossip = Gossip::new(config, Generation(generation), app_states);
         self.nodes.insert(address(at), gossip);
     }
 
@@ -163,7 +163,7 @@ fn a_killed_node_is_seen_down_by_all() {
 }
 
 #[test]
-fn a_node_that_says_goodbye_is_down_at_once() {
+fn clean_shutdown_marks_node_down_at_once() {
     let mut cluster = Cluster::new(10, 0, 1);
     cluster.rounds(100);
     let effects = cluster.nodes.get_mut(&address(7)).unwrap().shut_down();
@@ -198,7 +198,7 @@ fn a_node_restarted_elsewhere_is_taken_at_its_new_address() {
 }
 
 #[test]
-fn a_node_that_has_taken_another_s_address_is_not_mistaken_for_it() {
+fn node_at_reused_address_is_not_mistaken_for_previous_one() {
     let mut cluster = Cluster::new(10, 0, 5);
     cluster.rounds(100);
     cluster.nodes.remove(&address(7));
@@ -233,7 +233,7 @@ fn a_node_that_cannot_be_reached_does_not_become_up() {
 }
 
 #[test]
-fn two_halves_that_lost_each_other_meet_again() {
+fn cluster_reconnects_after_partition() {
     let mut cluster = Cluster::new(10, 5, 9);
     cluster.rounds(100);
     for left in 0..5 {
@@ -249,13 +249,13 @@ fn two_halves_that_lost_each_other_meet_again() {
 }
 
 #[test]
-fn a_forgotten_node_does_not_come_back_through_gossip() {
+fn removed_node_does_not_return_through_gossip() {
     let mut cluster = Cluster::new(10, 5, 4);
     cluster.rounds(100);
     cluster.nodes.remove(&address(7));
     let names: Vec<Endpoint> = cluster.nodes.keys().cloned().collect();
     for name in names {
-        // One after the other, while the rest still talk about it.
+        // The nodes remove it one by one, while the others still gossip about it.
         cluster.nodes.get_mut(&name).unwrap().forget(host(7));
         cluster.rounds(20);
     }
@@ -320,7 +320,7 @@ mod pairs {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(64))]
         #[test]
-        fn whoever_meets_whom_in_the_end_all_know_all(
+        fn gossip_converges_for_any_order_of_exchanges(
             meetings in prop::collection::vec((0usize..6, 0usize..6, 0u64..3), 0..30),
         ) {
             let mut cluster = Cluster::new(6, 0, 1);
@@ -331,7 +331,7 @@ mod pairs {
                     exchange(&mut nodes, from, to);
                 }
             }
-            // A ring of meetings, there and back, joins whatever the random ones left apart.
+            // A chain of exchanges in both directions connects any nodes that the random exchanges missed.
             for from in (0..5).chain((0..5).rev()) {
                 exchange(&mut nodes, from, from + 1);
             }

@@ -1,4 +1,4 @@
-//! One node, told things one after the other; what it does about each.
+//! Scripted tests of one node's gossip state machine.
 
 use crate::*;
 use quorate_types::Endpoint;
@@ -30,19 +30,19 @@ struct Node {
 
 impl Node {
     fn new() -> Self {
-        let facts = [
+        let app_states = [
             (ApplicationState::InternodeAddress, "a:7000".to_owned()),
             (ApplicationState::Rack, "r1".to_owned()),
         ];
         let config = Config::new("q", host('a'));
         Self {
-            gossip: Gossip::new(config, Generation(100), facts),
+            gossip: Gossip::new(config, Generation(100), app_states),
             now: Monotonic(0),
             out: Vec::new(),
         }
     }
 
-    fn told(&mut self, from: char, message: Message) {
+    fn deliver(&mut self, from: char, message: Message) {
         let effects = self.gossip.receive(self.now, WALL, &address(from), message);
         self.note(effects);
     }
@@ -53,12 +53,10 @@ impl Node {
         }
     }
 
-    /// One word of a script:
-    /// `b5.9` a delta of b, generation 5, heartbeat 9, with its address;
-    /// `b5.9:Load=3@8` the same with a fact; `b5.9>7` only what is newer than 7;
-    /// `echo:b5` the reply of b in generation 5; `+30` that many seconds pass, a tick at each;
-    /// `sleep30` they pass without a tick, then there is one; `forget:b`; `broken:b` and `refused:b` what
-    /// became of a connection to it.
+    /// Runs one word of a script: `b5.9` is a delta of b with generation 5, heartbeat 9 and its address;
+    /// `b5.9:Load=3@8` adds an application state; `b5.9>7` holds only versions after 7; `echo:b5` is b's echo reply
+    /// in generation 5; `+30` advances 30 seconds with a tick at each; `sleep30` advances them and then ticks once;
+    /// `forget:b` removes b; `broken:b` and `refused:b` report a connection failure.
     fn step(&mut self, word: &str) {
         if let Some(seconds) = word.strip_prefix('+') {
             for _ in 0..seconds.parse::<u64>().unwrap() {
@@ -72,7 +70,7 @@ impl Node {
                 host: host(who.chars().next().unwrap()),
                 generation: Generation(generation.parse().unwrap()),
             };
-            self.told(who.chars().next().unwrap(), message);
+            self.deliver(who.chars().next().unwrap(), message);
         } else if let Some(who) = word.strip_prefix("broken:") {
             self.doubt(who, false);
         } else if let Some(who) = word.strip_prefix("refused:") {
@@ -81,7 +79,7 @@ impl Node {
             self.gossip.forget(host(who.chars().next().unwrap()));
         } else {
             let deltas = vec![delta(word)];
-            self.told('z', Message::Ack2 { deltas });
+            self.deliver('z', Message::Ack2 { deltas });
         }
     }
 
@@ -91,7 +89,7 @@ impl Node {
         self.note(effects);
     }
 
-    /// Ticks, but talks to nobody: the seed list is empty and what is sent to peers is not noted.
+    /// Advances time and ticks once. The seed list is empty, and gossip sent to peers is not recorded.
     fn sleep(&mut self, seconds: u64) {
         self.now = self.now.after(Duration::from_secs(seconds));
         let effects = self.gossip.tick(self.now, WALL, &mut || 0, &[]);
@@ -107,8 +105,8 @@ fn delta(word: &str) -> Delta {
         Some((word, newer_than)) => (word, newer_than.parse().unwrap()),
         None => (word, 0),
     };
-    let (life, fact) = match word.split_once(':') {
-        Some((life, fact)) => (life, Some(fact)),
+    let (life, app_state) = match word.split_once(':') {
+        Some((life, app_state)) => (life, Some(app_state)),
         None => (word, None),
     };
     let who = life.chars().next().unwrap();
@@ -129,8 +127,8 @@ fn delta(word: &str) -> Delta {
             1,
         );
     }
-    if let Some(fact) = fact {
-        let (name, value) = fact.split_once('=').unwrap();
+    if let Some(app_state) = app_state {
+        let (name, value) = app_state.split_once('=').unwrap();
         let (value, version) = value.split_once('@').unwrap();
         let name = match name {
             "Address" => ApplicationState::InternodeAddress,
@@ -169,10 +167,10 @@ fn show_message(message: Message) -> String {
     };
     let deltas = |deltas: Vec<Delta>| {
         let one = |d: &Delta| {
-            let facts = d.state.states.len();
+            let app_states = d.state.states.len();
             let (host, state) = (name(d.host), &d.state);
             let life = format!("{host}{}.{}", state.generation, state.heartbeat);
-            format!("{life}+{facts}>{}", d.newer_than)
+            format!("{life}+{app_states}>{}", d.newer_than)
         };
         deltas.iter().map(one).collect::<Vec<_>>().join(",")
     };
@@ -186,7 +184,7 @@ fn show_message(message: Message) -> String {
     }
 }
 
-/// Plays a script to a fresh node `a` and gives what it did.
+/// Runs a script against a new node `a` and returns its effects.
 fn play(script: &str) -> String {
     let mut node = Node::new();
     for word in script.split_whitespace() {
@@ -195,7 +193,7 @@ fn play(script: &str) -> String {
     node.out.join(" ")
 }
 
-/// As [`play`], but gives only what follows from the last word.
+/// Like [`play`], but returns only the effects of the last word.
 fn last(script: &str) -> String {
     let mut node = Node::new();
     for word in script.split_whitespace() {
@@ -220,14 +218,14 @@ fn syn(digests: &str) -> Message {
     }
 }
 
-/// What node `a`, who knows `known`, answers to a Syn of b.
+/// Returns node `a`'s reply to a `Syn` from b, after it has run the script `known`.
 fn answer(known: &str, digests: &str) -> String {
     let mut node = Node::new();
     for word in known.split_whitespace() {
         node.step(word);
     }
     node.out.clear();
-    node.told('b', syn(digests));
+    node.deliver('b', syn(digests));
     node.out.join(" ")
 }
 
@@ -242,18 +240,18 @@ fn a_peer_is_up_only_once_it_has_answered() {
 }
 
 #[test]
-fn an_answer_of_another_life_or_of_a_stranger_raises_nobody() {
+fn echo_reply_with_wrong_generation_or_host_is_ignored() {
     assert_eq!(last("b5.9 echo:b4"), "", "G1");
     assert_eq!(last("b5.9 echo:c5"), "", "G1");
 }
 
 #[test]
-fn an_answer_after_a_suspicious_silence_raises_nobody() {
+fn echo_reply_above_phi_threshold_is_ignored() {
     assert_eq!(last("b5.9 +60 echo:b5"), "", "G1");
 }
 
 #[test]
-fn up_is_said_once() {
+fn up_is_reported_once() {
     assert_eq!(last("b5.9 echo:b5 echo:b5"), "", "G2");
     assert_eq!(last("b5.9 echo:b5 b5.10"), "", "and nothing is asked");
 }
@@ -266,7 +264,7 @@ fn a_silent_peer_goes_down_once() {
 }
 
 #[test]
-fn a_peer_that_nobody_listens_for_goes_down_at_once() {
+fn refused_probe_marks_peer_down_at_once() {
     assert_eq!(last("b5.9 echo:b5 broken:b"), "b<-Echo", "it is asked");
     assert_eq!(last("b5.9 echo:b5 broken:b refused:b"), "Down(b)");
     assert_eq!(last("b5.9 echo:b5 refused:b refused:b"), "Down(b)");
@@ -307,12 +305,12 @@ fn a_heartbeat_heard_through_another_keeps_a_peer_up() {
 }
 
 #[test]
-fn old_news_is_no_heartbeat() {
+fn stale_delta_is_not_a_heartbeat() {
     assert_eq!(last("b5.9 echo:b5 +30 b5.9 b5.8 b4.99 +7"), "Down(b)");
 }
 
 #[test]
-fn a_fact_alone_is_no_heartbeat() {
+fn state_change_alone_is_not_a_heartbeat() {
     assert_eq!(last("b5.9 echo:b5 +30 b5.9:Load=1@20 +7"), "Down(b)");
 }
 
@@ -333,7 +331,7 @@ fn a_restart_is_down_first_and_up_after_the_answer() {
 }
 
 #[test]
-fn a_new_life_s_rhythm_is_learned_anew() {
+fn new_generation_resets_failure_detector() {
     let beats: Vec<String> = (10..50).map(|beat| format!("+1 b5.{beat}")).collect();
     let steady = format!("b5.9 echo:b5 {}", beats.join(" "));
     assert_eq!(last(&format!("{steady} +20")), "Down(b)", "a beat a second");
@@ -342,7 +340,7 @@ fn a_new_life_s_rhythm_is_learned_anew() {
 }
 
 #[test]
-fn the_newest_life_s_address_counts() {
+fn address_of_newest_generation_is_used() {
     assert_eq!(
         last("b5.9 echo:b5 b6.1:Address=x:7000@2"),
         "Down(b) Restarted(b) b.InternodeAddress x<-Echo"
@@ -355,12 +353,12 @@ fn the_newest_life_s_address_counts() {
 }
 
 #[test]
-fn an_illegible_address_cannot_be_asked() {
+fn peer_with_invalid_address_is_not_probed() {
     assert_eq!(play("b5.9:Address=nowhere@2"), "b.InternodeAddress");
 }
 
 #[test]
-fn a_changed_fact_is_told_once() {
+fn state_change_is_reported_once() {
     let twice = "b5.9:Load=3@8 b5.9:Load=3@8 b5.10:Load=3@10 b5.11:Load=4@11";
     assert_eq!(
         play(twice),
@@ -369,7 +367,7 @@ fn a_changed_fact_is_told_once() {
 }
 
 #[test]
-fn a_shut_down_peer_is_down_at_once_and_stays_down_in_this_life() {
+fn shut_down_peer_stays_down_until_next_generation() {
     let down = "b5.9 echo:b5 b5.9:Shutdown=true@10";
     assert_eq!(last(down), "b.Shutdown Down(b)");
     assert_eq!(last(&format!("{down} b5.11")), "");
@@ -387,7 +385,7 @@ fn a_draining_peer_is_up() {
 }
 
 #[test]
-fn after_a_pause_of_its_own_a_node_convicts_nobody() {
+fn local_pause_suspends_conviction() {
     assert_eq!(last("b5.9 echo:b5 +1 sleep60"), "", "G4");
     assert_eq!(last("b5.9 echo:b5 +1 sleep60 +4"), "", "G4");
     assert_eq!(last("b5.9 echo:b5 +1 sleep60 +5"), "Down(b)");
@@ -399,7 +397,7 @@ fn after_a_pause_of_its_own_a_node_convicts_nobody() {
 }
 
 #[test]
-fn a_forgotten_node_s_news_is_ignored_until_its_quarantine_ends() {
+fn removed_node_is_ignored_until_quarantine_ends() {
     assert_eq!(last("b5.9 +1 forget:b b5.10"), "", "G5");
     assert_eq!(last("b5.9 +1 forget:b +59 b6.10"), "", "G5");
     assert_eq!(
@@ -409,7 +407,7 @@ fn a_forgotten_node_s_news_is_ignored_until_its_quarantine_ends() {
 }
 
 #[test]
-fn a_forgotten_node_is_not_asked_for() {
+fn removed_node_is_not_requested() {
     assert_eq!(
         answer("b5.9 +1 forget:b", "b5.10 a100.3"),
         "b<-Ack(;)",
@@ -418,7 +416,7 @@ fn a_forgotten_node_is_not_asked_for() {
 }
 
 #[test]
-fn news_of_the_far_future_is_thrown_away() {
+fn delta_with_implausible_generation_is_discarded() {
     let ahead = WALL.0 + 365 * 86_400;
     assert_eq!(play(&format!("b{}.1", ahead + 1)), "Implausible(b)");
     assert_eq!(play(&format!("b{ahead}.1")), "b.InternodeAddress b<-Echo");
@@ -426,7 +424,7 @@ fn news_of_the_far_future_is_thrown_away() {
 }
 
 #[test]
-fn a_digest_of_the_far_future_is_not_wanted() {
+fn digest_with_implausible_generation_is_not_requested() {
     let ahead = WALL.0 + 365 * 86_400 + 1;
     assert_eq!(
         answer("", &format!("b{ahead}.1 a100.2")),
@@ -435,7 +433,7 @@ fn a_digest_of_the_far_future_is_not_wanted() {
 }
 
 #[test]
-fn somebody_else_under_my_name_is_reported_once_and_not_believed() {
+fn duplicate_host_id_is_reported_once_and_not_applied() {
     assert_eq!(
         play("a101.1 a101.2 a102.1"),
         "Impostor(101) Impostor(102)",
@@ -463,7 +461,7 @@ fn a_superseded_node_takes_its_identity_back_when_the_rival_falls_silent() {
 }
 
 #[test]
-fn a_life_that_began_with_a_wrong_clock_goes_on_after_the_one_that_peers_know() {
+fn generation_advances_past_earlier_run_known_to_peers() {
     let mut node = Node::new();
     node.gossip.outlive(Generation(900));
     node.step("a900.50");
@@ -500,7 +498,7 @@ fn an_ack_is_answered_with_what_is_wanted_and_no_more() {
         unreachable!();
     };
     let deltas = vec![delta("b5.9")];
-    node.told(
+    node.deliver(
         'b',
         Message::Ack {
             wanted: digests,
@@ -518,10 +516,10 @@ fn another_cluster_is_not_answered() {
     let mut node = Node::new();
     let cluster = "other".to_owned();
     let digests = vec![];
-    node.told('b', Message::Syn { cluster, digests });
+    node.deliver('b', Message::Syn { cluster, digests });
     let cluster = "other".to_owned();
     let delta = delta("b5.9");
-    node.told('b', Message::Shutdown { cluster, delta });
+    node.deliver('b', Message::Shutdown { cluster, delta });
     assert_eq!(
         node.out.join(" "),
         "OtherCluster(other) OtherCluster(other)"
@@ -530,14 +528,14 @@ fn another_cluster_is_not_answered() {
 }
 
 #[test]
-fn an_echo_is_answered_with_name_and_life() {
+fn echo_reply_has_host_id_and_generation() {
     let mut node = Node::new();
-    node.told('b', Message::Echo);
+    node.deliver('b', Message::Echo);
     assert_eq!(node.out.join(" "), "b<-EchoReply(a100)");
 }
 
 #[test]
-fn a_stopping_node_tells_those_who_are_up_and_then_keeps_silent() {
+fn shutdown_notifies_live_peers_and_stops_gossip() {
     let mut node = Node::new();
     for word in "b5.9 echo:b5 c5.9".split_whitespace() {
         node.step(word);
@@ -549,14 +547,14 @@ fn a_stopping_node_tells_those_who_are_up_and_then_keeps_silent() {
     node.out.clear();
     assert!(!node.gossip.is_up(host('a')));
     assert_eq!(node.gossip.shut_down(), vec![], "G6");
-    node.told('b', Message::Echo);
-    node.told('b', syn("b5.9"));
+    node.deliver('b', Message::Echo);
+    node.deliver('b', syn("b5.9"));
     let tick = node.gossip.tick(node.now, WALL, &mut || 0, &[]);
     assert_eq!((node.out.len(), tick), (0, vec![]), "G6");
 }
 
 #[test]
-fn a_tick_opens_an_exchange_with_a_seed_when_nobody_is_known() {
+fn tick_contacts_seed_when_no_peer_is_known() {
     let mut node = Node::new();
     let seeds = [address('a'), address('s')];
     let effects = node.gossip.tick(node.now, WALL, &mut || 0, &seeds);
@@ -565,7 +563,7 @@ fn a_tick_opens_an_exchange_with_a_seed_when_nobody_is_known() {
 }
 
 #[test]
-fn the_same_fact_said_again_is_not_news() {
+fn setting_same_value_keeps_version() {
     let mut node = Node::new();
     let before = node.gossip.endpoint(host('a')).unwrap().version_max();
     node.gossip.set(ApplicationState::Rack, "r1".to_owned());
@@ -576,7 +574,7 @@ fn the_same_fact_said_again_is_not_news() {
 }
 
 #[test]
-fn a_verdict_says_since_when() {
+fn peer_status_reports_time_of_last_change() {
     let mut node = Node::new();
     for word in "+2 b5.9 +1 echo:b5 +10".split_whitespace() {
         node.step(word);
@@ -594,19 +592,23 @@ mod any_message {
 
     fn any_state() -> impl Strategy<Value = (HostId, EndpointState)> {
         let number = prop_oneof![0u64..4, 98u64..104, Just(1 << 48), Just(u64::MAX)];
-        let fact = (0u16..14, "[a-c:7]{0,3}|b:7000", number.clone());
-        let facts = prop::collection::vec(fact, 0..4);
+        let app_state = (0u16..14, "[a-c:7]{0,3}|b:7000", number.clone());
+        let app_states = prop::collection::vec(app_state, 0..4);
         let host = prop::char::range('a', 'd').prop_map(host);
-        (host, number.clone(), number, facts).prop_map(|(host, generation, heartbeat, facts)| {
-            let mut state = EndpointState::new(Generation(generation));
-            state.heartbeat = HeartbeatVersion(heartbeat);
-            for (code, value, version) in facts {
-                let version = HeartbeatVersion(version);
-                let fact = VersionedValue { value, version };
-                state.states.insert(ApplicationState::Other(code), fact);
-            }
-            (host, state)
-        })
+        (host, number.clone(), number, app_states).prop_map(
+            |(host, generation, heartbeat, app_states)| {
+                let mut state = EndpointState::new(Generation(generation));
+                state.heartbeat = HeartbeatVersion(heartbeat);
+                for (code, value, version) in app_states {
+                    let version = HeartbeatVersion(version);
+                    let app_state = VersionedValue { value, version };
+                    state
+                        .states
+                        .insert(ApplicationState::Other(code), app_state);
+                }
+                (host, state)
+            },
+        )
     }
 
     fn any_message() -> impl Strategy<Value = Message> {
@@ -651,7 +653,7 @@ mod any_message {
 
     proptest! {
         #[test]
-        fn no_message_panics_or_breaks_what_is_promised(
+        fn arbitrary_messages_preserve_invariants(
             steps in prop::collection::vec((any_message(), 0u64..40, 0u8..8), 1..40),
         ) {
             let mut node = Node::new();
