@@ -1,11 +1,11 @@
-//! Which tokens a joining node gets, so that every node owns about as much as its number of
-//! tokens says, both of primary ranges and of everything replicated three times.
+//! Token allocation for joining nodes, and rebalancing. The goal is that each node's ownership is proportional to
+//! its number of tokens, both for primary ranges and at replication factor 3.
 //!
-//! Only the nodes of its own datacenter count: each datacenter replicates for itself. The first
-//! one there is spaced evenly. Each next one first takes equal cuts from whoever owns most, then
-//! a local search moves the cuts until nothing gets better. The search counts its steps, has no
-//! clock, draws from a generator seeded by the names involved, and computes in integers: every
-//! node allocates the same tokens.
+//! Only nodes of the same datacenter count, because each datacenter replicates independently. The first node's
+//! tokens are evenly spaced. Each later node first splits equal shares off the nodes that own the most, and a local
+//! search then moves its tokens to reduce the imbalance. The result is the same on every node: the search is
+//! bounded by a step count rather than a clock, seeds its generator from the cluster and datacenter names, and uses
+//! integer arithmetic.
 
 use crate::Metadata;
 use crate::Node;
@@ -27,21 +27,21 @@ pub(crate) const NUM_TOKENS_MAX: u32 = 256;
 const SEARCH_ENTRIES_MAX: usize = 1_000_000;
 const SEARCH_STEPS_MAX: usize = 6_000;
 
-/// A place on the ring as an unsigned number: sorts like the tokens.
-fn place_of(token: Token) -> u64 {
+/// Returns a token's ring position as an unsigned number that sorts like the token.
+fn position_of(token: Token) -> u64 {
     u64::from_be_bytes(token.to_sorted_bytes())
 }
 
-fn token_at(place: u64) -> Token {
-    Token::from_sorted_bytes(place.to_be_bytes())
+fn token_at(position: u64) -> Token {
+    Token::from_sorted_bytes(position.to_be_bytes())
 }
 
-/// The tokens for `joining`, which is not among the nodes yet: as many as asked for (at least
-/// one, at most 256), none of them anybody's.
+/// Allocates tokens for `joining`, which must not be on the ring yet. Returns `num_tokens` unused tokens, with the
+/// count clamped to between 1 and 256.
 ///
 /// # Panics
 ///
-/// When the tokens' number is not the one asked for, which would be a bug.
+/// Panics if it allocates the wrong number of tokens, which would be a bug.
 pub fn allocate_tokens(metadata: &Metadata, joining: &Node, num_tokens: u32) -> BTreeSet<Token> {
     let num_tokens = usize::try_from(num_tokens.clamp(1, NUM_TOKENS_MAX)).unwrap_or(1);
     let locals: Vec<&Node> = metadata
@@ -53,9 +53,9 @@ pub fn allocate_tokens(metadata: &Metadata, joining: &Node, num_tokens: u32) -> 
         evenly_spaced(seed, num_tokens)
     } else {
         let mut balance = Balance::new(&locals, joining, num_tokens);
-        balance.cut_from_largest(num_tokens);
+        balance.split_largest_ranges(num_tokens);
         search(&mut balance, seed);
-        balance.places_of(locals.len())
+        balance.positions_of(locals.len())
     };
     let mut taken: BTreeSet<Token> = metadata
         .present_nodes()
@@ -64,7 +64,7 @@ pub fn allocate_tokens(metadata: &Metadata, joining: &Node, num_tokens: u32) -> 
     let mut tokens = BTreeSet::new();
     for place in places {
         let mut place = place;
-        // A neighbour place differs by nothing that anybody could measure.
+        // On a collision take the next position; the effect on ownership is negligible.
         while !taken.insert(token_at(place)) {
             place = place.wrapping_add(1);
         }
@@ -78,8 +78,8 @@ pub fn allocate_tokens(metadata: &Metadata, joining: &Node, num_tokens: u32) -> 
     tokens
 }
 
-/// Other tokens for nodes that stay, so that every node owns about as much as its number of tokens says. Cuts of the ring move as
-/// little as that takes; where all own enough, none does.
+/// Returns new tokens for existing nodes that make ownership proportional to each node's number of tokens. Tokens
+/// move as little as necessary, and not at all in a datacenter that is already balanced.
 pub fn rebalanced(metadata: &Metadata) -> BTreeMap<HostId, Place> {
     let mut places = BTreeMap::new();
     for datacenter in metadata.datacenters() {
@@ -98,13 +98,13 @@ pub fn rebalanced(metadata: &Metadata) -> BTreeMap<HostId, Place> {
             .map_or(0, |first| seed(metadata, first, members.len()));
         let before = balance.cost();
         balance.spread();
-        level(&mut balance, seed);
+        refine_balance(&mut balance, seed);
         if !balance.is_even() && balance.cost() > before / 2 {
             // Racks of different sizes cannot be even.
             continue;
         }
         for (member, node) in members.iter().enumerate() {
-            let tokens = balance.places_of(member).into_iter().map(token_at);
+            let tokens = balance.positions_of(member).into_iter().map(token_at);
             let place = Place {
                 rack: node.rack.clone(),
                 tokens: tokens.collect(),
@@ -128,7 +128,7 @@ fn seed(metadata: &Metadata, joining: &Node, local_count: usize) -> u64 {
     murmur3_h1(&bytes).cast_unsigned()
 }
 
-/// The ring in equal parts, turned by the seed.
+/// Returns evenly spaced positions, offset by the seed.
 fn evenly_spaced(seed: u64, num_tokens: usize) -> Vec<u64> {
     let count = u64::try_from(num_tokens).unwrap_or(1);
     let spacing = u64::MAX / count;
@@ -140,16 +140,16 @@ fn search_steps(balance: &Balance) -> usize {
     (SEARCH_ENTRIES_MAX / balance.entry_count()).min(SEARCH_STEPS_MAX)
 }
 
-/// A place near `before`: far moves find the right range, near ones then the right cut.
+/// Returns a random position near `before`. Long moves find the right range, and short moves refine the position.
 fn near(balance: &Balance, before: u64, random: &mut SplitMix) -> u64 {
     let reach = balance.mean_width() >> (random.next() % 8);
     let offset = random.next() % (2 * reach + 1);
     before.wrapping_add(offset).wrapping_sub(reach)
 }
 
-/// Moves an entry if that is better.
+/// Moves an entry, and undoes the move if it raises the cost.
 fn try_move(balance: &mut Balance, moved: usize, place: u64, cost: &mut i128) {
-    let before = balance.place(moved);
+    let before = balance.position(moved);
     let Some(moved) = balance.move_entry(moved, place) else {
         return;
     };
@@ -163,8 +163,8 @@ fn try_move(balance: &mut Balance, moved: usize, place: u64, cost: &mut i128) {
     }
 }
 
-/// Moves cuts of all a little until everybody owns enough, or the steps are used up.
-fn level(balance: &mut Balance, seed: u64) {
+/// Moves the tokens of all nodes in small steps until the ring is balanced or the step limit is reached.
+fn refine_balance(balance: &mut Balance, seed: u64) {
     let mut random = SplitMix(seed);
     let mut cost = balance.cost();
     for _ in 0..search_steps(balance) {
@@ -172,12 +172,12 @@ fn level(balance: &mut Balance, seed: u64) {
             return;
         }
         let moved = balance.random_entry(random.next());
-        let place = near(balance, balance.place(moved), &mut random);
+        let place = near(balance, balance.position(moved), &mut random);
         try_move(balance, moved, place, &mut cost);
     }
 }
 
-/// Moves one token of the joining node at a time, keeping what is better, until the steps are used up.
+/// Moves one token of the joining node at a time, keeping improvements, until the step limit is reached.
 fn search(balance: &mut Balance, seed: u64) {
     let steps = search_steps(balance);
     let mut random = SplitMix(seed);
@@ -187,7 +187,7 @@ fn search(balance: &mut Balance, seed: u64) {
         let place = if step % 2 == 0 && step < steps / 2 {
             random.next()
         } else {
-            near(balance, balance.place(moved), &mut random)
+            near(balance, balance.position(moved), &mut random)
         };
         try_move(balance, moved, place, &mut cost);
     }

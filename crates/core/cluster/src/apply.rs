@@ -1,4 +1,5 @@
-//! What each transformation does to the state: the fold that makes the metadata.
+//! Applies transformations to the metadata. The metadata is the fold of all log entries; each submodule implements
+//! one kind of change.
 //!
 //! ```text
 //!   state e ──apply(transformation)──▶ state e+1, change
@@ -8,10 +9,10 @@
 //!
 //! # Invariants
 //!
-//! * **A1** Apply depends on nothing but the state and the transformation, so every node that
-//!   applies the same entries has the same bytes.
-//! * **A2** Every change raises the epoch by one; a refusal or a no-op raises nothing.
-//! * **A3** What clients can make of schema and roles is bounded: every node keeps all of it in memory.
+//! * **A1** Apply depends only on the state and the transformation, so all nodes that apply the same entries have
+//!   the same bytes.
+//! * **A2** Every change raises the epoch by one; a refusal or a no-op leaves it unchanged.
+//! * **A3** The size of the schema and roles is bounded, because every node keeps them in memory.
 
 mod alter_table;
 mod create_table;
@@ -37,13 +38,13 @@ use crate::Transformation;
 use nodes::NodeUpdate;
 use std::sync::Arc;
 
-/// What one entry may ask for.
+/// The maximum encoded size of one log entry.
 const ENTRY_BYTES_MAX: usize = 1 << 20;
-/// What schema and roles may grow to, with all else.
+/// The encoded size of the whole state beyond which schema and roles may not grow.
 const STATE_BYTES_MAX: usize = 16 << 20;
 
 impl Metadata {
-    /// The state after `transformation` and what it changed, or why not.
+    /// Returns the state after `transformation` and a summary of the change, or the reason for refusing it.
     pub fn apply(&self, transformation: &Transformation) -> Result<(Self, Change), Refused> {
         if transformation.encode().len() > ENTRY_BYTES_MAX {
             return invalid(format!(
@@ -55,12 +56,12 @@ impl Metadata {
         let change = next.change(transformation)?;
         match change {
             Change::None => return Ok((self.clone(), Change::None)),
-            // Nodes may always come, and go. A report that ends no step moves nothing.
+            // Node changes are exempt from the size limit. A report that completes no step needs no rebuild.
             Change::Nodes if next.layout == self.layout && next.nodes == self.nodes => {
                 return Ok((next, change));
             }
             Change::Nodes => return Ok((next.rebuilt(), change)),
-            // What drivers know as the schema stays as it was.
+            // These changes leave the schema version that drivers see unchanged.
             Change::Roles
             | Change::TruncatePrepared(_)
             | Change::TruncateCancelled(_)
@@ -113,7 +114,7 @@ impl Metadata {
             NodeChange::Join { node, num_tokens } => self.join(node, *num_tokens, None),
             NodeChange::Replace { node, dead } => self.join(node, 1, Some(*dead)),
             NodeChange::Finalize { level } => self.finalize(*level),
-            NodeChange::Relieve { absent, by } => Ok(self.relieve(*absent, *by)),
+            NodeChange::Relieve { absent, by } => Ok(self.replace_metadata_replica(*absent, *by)),
             NodeChange::Update {
                 host_id,
                 internode,
@@ -219,7 +220,7 @@ fn invalid<T>(message: impl Into<String>) -> Result<T, Refused> {
     Err(Refused::Invalid(message.into()))
 }
 
-/// The first few tables by name, as a refusal on their account lists them; `None`: there are none.
+/// Lists the first few table names for an error message. Returns `None` if there are no tables.
 fn first_names<'a>(tables: impl Iterator<Item = &'a Arc<TableSchema>>) -> Option<String> {
     first_few(tables.map(|table| table.full_name()))
 }

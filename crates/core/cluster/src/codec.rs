@@ -1,13 +1,13 @@
-//! The bytes of the metadata state and of its transformations: what the metadata log stores,
-//! sends and snapshots. `docs/formats/metadata.md` draws them.
+//! The binary encoding of metadata snapshots and transformations, which the metadata log stores and sends.
+//! `docs/formats/metadata.md` specifies it.
 //!
-//! Equal values have equal bytes. What is derived (ring, placements, look-ups) is not written.
-//! Checksums are the business of whoever stores the bytes.
+//! Equal values have equal encodings. Derived data (ring, placements, lookup tables) is not written. The code that
+//! stores the bytes is responsible for checksums.
 //!
 //! # Invariants
 //!
-//! * **MC1** Decoding never panics and never reserves memory that the bytes do not back.
-//! * **MC2** What decodes satisfies the invariants of the state: ids unique, keys complete.
+//! * **MC1** Decoding never panics, and never allocates for a count that the input does not back.
+//! * **MC2** A decoded state satisfies the state's invariants: IDs are unique and keys are complete.
 
 mod indexes;
 mod legacy;
@@ -38,7 +38,7 @@ use wire::Coded;
 use wire::Reader;
 use wire::coded_struct;
 
-/// Versions that came before the first level. Each level has the next one.
+/// The number of encoding versions before the first format level. Each level uses the next version.
 const VERSIONS_BEFORE: u8 = 8;
 
 const fn version_of(level: Level) -> u8 {
@@ -54,13 +54,13 @@ impl Level {
     }
 }
 
-/// Bytes that are no metadata, or of another version.
+/// The bytes are not valid metadata, or have an unsupported version.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("corrupt metadata: {0}")]
 pub struct CorruptMetadata(pub String);
 
 impl Metadata {
-    /// The snapshot's bytes; equal states, equal bytes.
+    /// Encodes a snapshot. Equal states have equal encodings.
     pub fn encode(&self) -> Bytes {
         let mut out = vec![version_of(self.level)];
         self.epoch.0.write(&mut out);
@@ -127,7 +127,7 @@ impl Metadata {
 }
 
 impl Transformation {
-    /// The bytes of a log entry.
+    /// Encodes the transformation as a log entry.
     pub fn encode(&self) -> Bytes {
         let mut out = vec![version_of(self.level())];
         self.write(&mut out);
@@ -145,7 +145,7 @@ impl Transformation {
         Ok(transformation)
     }
 
-    /// The first level whose builds make of it what this one does.
+    /// Returns the lowest format level whose builds apply this transformation as this build does.
     fn level(&self) -> Level {
         match self {
             Self::Nodes(NodeChange::Initialize { first, .. }) => Level::of_build(&first.build),
@@ -174,7 +174,7 @@ fn corrupt<T>(message: impl Into<String>) -> Result<T, CorruptMetadata> {
     Err(CorruptMetadata(message.into()))
 }
 
-/// The level that the version says, and what follows it.
+/// Reads the version byte, and returns its format level and a reader for the rest.
 fn versioned(bytes: &[u8]) -> Result<(Level, Reader<'_>), CorruptMetadata> {
     let Some((version, rest)) = bytes.split_first() else {
         return corrupt("the data is empty");
@@ -191,15 +191,15 @@ fn versioned(bytes: &[u8]) -> Result<(Level, Reader<'_>), CorruptMetadata> {
     Ok((level, Reader::new(rest)))
 }
 
-/// What spans nodes and tables (**MC2**).
+/// Checks the invariants that span nodes and tables (**MC2**).
 fn check(metadata: &Metadata) -> Result<(), CorruptMetadata> {
     for host_id in &metadata.metadata_replicas {
         if !metadata.nodes.contains_key(host_id) {
             return corrupt(format!("metadata replica {host_id} is not a known node"));
         }
     }
-    // Whoever replaces a node has its tokens before that has gone.
-    for nodes in [&metadata.nodes, &metadata.nodes_to_come()] {
+    // A replacement node shares the tokens of the node that it replaces, so check each layout separately.
+    for nodes in [&metadata.nodes, &metadata.pending_nodes()] {
         let mut tokens = BTreeSet::new();
         let nodes = nodes.values().filter(|node| node.state.owns_ranges());
         for token in nodes.flat_map(|node| &node.tokens) {

@@ -1,4 +1,5 @@
-//! Schema as CQL text, in the form that cqlsh shows: running it again makes an equal schema.
+//! Renders schema objects as CQL statements, in the form that cqlsh shows. Running the statements recreates an
+//! equal schema.
 
 use crate::Column;
 use crate::ColumnKind;
@@ -49,8 +50,8 @@ pub fn create_type_cql(user_type: &UserType) -> String {
     )
 }
 
-/// The CREATE TABLE statement of a table. `with_internals`: its id too, and what was dropped, so that its files
-/// can be read again.
+/// Returns the CREATE TABLE statement of a table. `with_internals` adds its ID and dropped columns, which are
+/// needed to read its files again.
 pub fn create_table_cql(table: &TableSchema, with_internals: bool) -> String {
     let name = format!(
         "{}.{}",
@@ -61,7 +62,7 @@ pub fn create_table_cql(table: &TableSchema, with_internals: bool) -> String {
     let single_key = table.partition_key().len() == 1 && table.clustering().is_empty();
     let mut columns: Vec<&Column> = table.columns().iter().collect();
     columns.retain(|column| !dropped.contains_key(column.name.as_str()));
-    // Columns whose elements are written one by one come after the others of their kind.
+    // Multi-cell columns come after the other columns of their kind.
     columns.sort_by_key(|column| {
         let is_regular = matches!(column.kind, ColumnKind::Regular);
         let is_multi_cell = !column.is_primary_key() && column.cql_type.is_multi_cell();
@@ -144,7 +145,7 @@ pub fn create_view_cql(
     )
 }
 
-/// What follows WHERE in the definition of a view, in the names that the columns of its base have now.
+/// Returns the WHERE clause of a view, using the current column names of its base table.
 pub fn view_where_cql(view: &View, base: &TableSchema) -> String {
     let conditions = view.conditions.iter();
     let relations: Vec<String> = conditions.map(|one| relation(one, base)).collect();
@@ -177,7 +178,7 @@ fn relation(condition: &ViewCondition, base: &TableSchema) -> String {
     }
 }
 
-/// What was dropped, the last of each name.
+/// Returns the most recently dropped column of each name, or nothing unless `is_wanted`.
 fn dropped_columns(table: &TableSchema, is_wanted: bool) -> BTreeMap<&str, &DroppedColumn> {
     let dropped = table.dropped_columns.iter().filter(|_| is_wanted);
     dropped

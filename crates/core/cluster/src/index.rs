@@ -1,6 +1,8 @@
-//! Indexes as the schema has them: on what, under which class name, with which options; and what that means for replicas.
+//! Secondary index definitions (target, class and options), and their translation to the indexes that replicas
+//! maintain.
 //!
-//! There is one kind of index. Its class only says which options it takes, and which queries need no ALLOW FILTERING.
+//! There is one index implementation. The class only determines the accepted options, and which queries need no
+//! ALLOW FILTERING.
 
 use crate::Column;
 use crate::ColumnKind;
@@ -31,13 +33,13 @@ pub(crate) const STANDARD_ANALYZER: &str =
 pub struct IndexSchema {
     /// The epoch that created it.
     pub id: Epoch,
-    /// Its name, one of a kind in the keyspace.
+    /// The index name, unique within the keyspace.
     pub name: String,
-    /// The column, which can be neither dropped nor renamed meanwhile.
+    /// The indexed column, which cannot be dropped or renamed while the index exists.
     pub column: ColumnId,
-    /// What of it.
+    /// The indexed part of the column.
     pub target: IndexTarget,
-    /// USING, as written; `None`: Cassandra's first kind of index.
+    /// The USING class as written, or `None` for Cassandra's legacy secondary index.
     pub class: Option<String>,
     /// WITH OPTIONS, as written.
     pub options: BTreeMap<String, String>,
@@ -50,11 +52,11 @@ pub struct IndexDefinition {
     pub keyspace: String,
     /// The table.
     pub table: String,
-    /// `None`: one is made of those of table and column.
+    /// The index name, or `None` to derive one from the table and column names.
     pub name: Option<String>,
     /// The column.
     pub column: String,
-    /// What of it.
+    /// The indexed part of the column.
     pub target: IndexTarget,
     /// USING.
     pub class: Option<String>,
@@ -62,7 +64,7 @@ pub struct IndexDefinition {
     pub options: BTreeMap<String, String>,
 }
 
-/// What of a column is indexed.
+/// The part of a column that is indexed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub enum IndexTarget {
@@ -108,7 +110,7 @@ pub(crate) enum IndexClass {
 }
 
 impl IndexClass {
-    /// `None`: it is none of them.
+    /// Parses a class name. Returns `None` for an unknown class.
     pub(crate) fn of(class: Option<&str>) -> Option<Self> {
         let class = class.map(str::to_ascii_lowercase);
         match class.as_deref() {
@@ -125,38 +127,38 @@ impl IndexClass {
 }
 
 impl IndexSchema {
-    /// Whether one of its options is this, in whatever case.
-    fn says(&self, option: &str, value: &str) -> bool {
+    /// Returns whether `option` is set to `value`, ignoring case.
+    fn has_option(&self, option: &str, value: &str) -> bool {
         let written = self.options.get(option);
         written.is_some_and(|written| written.eq_ignore_ascii_case(value))
     }
 
-    /// What is done to texts before they are compared.
+    /// Returns the normalization applied to text before comparison.
     pub fn folding(&self) -> Folding {
         // As in Cassandra, the options of the non-tokenizing analyzer do not apply to the others.
         if self.names_tokenizing_analyzer() {
             return Folding::NONE;
         }
         Folding {
-            lowers: self.says("case_sensitive", "false")
-                || self.says("normalize_lowercase", "true")
-                || self.says("normalize_uppercase", "true"),
-            normalizes: self.says("normalize", "true"),
-            to_ascii: self.says("ascii", "true"),
+            lowers: self.has_option("case_sensitive", "false")
+                || self.has_option("normalize_lowercase", "true")
+                || self.has_option("normalize_uppercase", "true"),
+            normalizes: self.has_option("normalize", "true"),
+            to_ascii: self.has_option("ascii", "true"),
         }
     }
 
     pub(crate) fn names_tokenizing_analyzer(&self) -> bool {
-        self.says("analyzer_class", DELIMITER_ANALYZER)
-            || self.says("analyzer_class", STANDARD_ANALYZER)
+        self.has_option("analyzer_class", DELIMITER_ANALYZER)
+            || self.has_option("analyzer_class", STANDARD_ANALYZER)
     }
 
     /// Returns how the index splits text into tokens, if it does.
     pub fn analyzer(&self) -> Option<Analyzer> {
-        if !self.names_tokenizing_analyzer() || self.says("analyzed", "false") {
+        if !self.names_tokenizing_analyzer() || self.has_option("analyzed", "false") {
             return None;
         }
-        if self.says("analyzer_class", DELIMITER_ANALYZER) {
+        if self.has_option("analyzer_class", DELIMITER_ANALYZER) {
             let delimiter = self
                 .options
                 .get("delimiter")
@@ -165,24 +167,25 @@ impl IndexSchema {
         }
         let locale = self.options.get("tokenization_locale");
         Some(Analyzer::Standard {
-            lowercase: self.says("tokenization_normalize_lowercase", "true")
-                || self.says("tokenization_normalize_uppercase", "true"),
-            skip_stop_words: self.says("tokenization_skip_stop_words", "true"),
-            stem: self.says("tokenization_enable_stemming", "true"),
+            lowercase: self.has_option("tokenization_normalize_lowercase", "true")
+                || self.has_option("tokenization_normalize_uppercase", "true"),
+            skip_stop_words: self.has_option("tokenization_skip_stop_words", "true"),
+            stem: self.has_option("tokenization_enable_stemming", "true"),
             language: locale
                 .and_then(|locale| Language::of_locale(locale))
                 .unwrap_or_default(),
         })
     }
 
-    /// What makes vectors near; `None`: it is no index of vectors.
+    /// Returns the similarity function, or `None` if this is not a vector index.
     pub fn similarity(&self, table: &TableSchema) -> Option<Similarity> {
         let column = table.column_by_id(self.column)?;
-        let is_of_vectors = matches!(column.cql_type, CqlType::Vector(..)) && self.class.is_some();
-        is_of_vectors.then(|| {
-            if self.says("similarity_function", "euclidean") {
+        let is_vector_index =
+            matches!(column.cql_type, CqlType::Vector(..)) && self.class.is_some();
+        is_vector_index.then(|| {
+            if self.has_option("similarity_function", "euclidean") {
                 Similarity::Euclidean
-            } else if self.says("similarity_function", "dot_product") {
+            } else if self.has_option("similarity_function", "dot_product") {
                 Similarity::DotProduct
             } else {
                 Similarity::Cosine
@@ -200,7 +203,7 @@ impl IndexSchema {
         }
     }
 
-    /// What replicas hold for it.
+    /// Returns the index as replicas maintain it.
     pub fn held(&self, table: &TableSchema) -> Option<Index> {
         let column = table.column_by_id(self.column)?;
         let (part, cql_type) = match (self.target, &column.cql_type) {
@@ -227,7 +230,7 @@ impl IndexSchema {
     }
 
     /// Whether its terms are texts.
-    pub(crate) fn is_of_texts(&self, table: &TableSchema) -> bool {
+    pub(crate) fn has_text_terms(&self, table: &TableSchema) -> bool {
         self.held(table).is_some_and(|index| {
             let is_text = matches!(index.cql_type.scalar(), Some(Scalar::Text | Scalar::Ascii));
             is_text && index.part != IndexedPart::Entries

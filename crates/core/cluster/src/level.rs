@@ -1,7 +1,8 @@
-//! Levels: which formats a cluster writes, on disk and between its nodes.
+//! Format levels: the version of the disk and wire formats that a cluster writes.
 //!
-//! A build reads those of every level up to its own, and the legacy format. It writes those of the cluster's level, which rises by
-//! [`NodeChange::Finalize`](crate::NodeChange::Finalize) alone: until then the build before is the way back.
+//! A build reads the formats of every level up to its own, and the legacy format. It writes those of the cluster's
+//! level, which only [`NodeChange::Finalize`](crate::NodeChange::Finalize) raises. Until then, nodes can be
+//! downgraded to the previous build.
 //!
 //! | level | since | what is new |
 //! |---|---|---|
@@ -21,23 +22,23 @@ use crate::Refused;
 use std::fmt;
 
 /// Between the version and the level in the name of a build.
-const MARK: &str = "+level.";
+const LEVEL_SEPARATOR: &str = "+level.";
 
-/// The sum of all formats.
+/// A format level: one version number for all disk and wire formats.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Level(pub u8);
 
 impl Level {
-    /// Of builds that name none.
+    /// The level of builds whose name has no level.
     pub const FIRST: Self = Self(1);
-    /// Of this build.
+    /// The level of this build.
     pub const NEWEST: Self = Self(4);
 
-    /// From which on tables can have indexes.
+    /// The first level with secondary indexes.
     pub(crate) const INDEXES: Self = Self(3);
-    /// From which on there are functions and aggregates of users, and permissions on them.
+    /// The first level with user-defined functions and aggregates, and permissions on them.
     pub(crate) const ROUTINES: Self = Self(3);
-    /// From which on there can be materialized views.
+    /// The first level with materialized views.
     pub(crate) const VIEWS: Self = Self(3);
     /// The first level with tokenizing indexes.
     pub(crate) const ANALYZERS: Self = Self(4);
@@ -46,16 +47,16 @@ impl Level {
     /// The first level at which TRUNCATE has two phases.
     pub const PREPARED_TRUNCATE: Self = Self(4);
 
-    /// The name of a build of this level. Every build writes its name into the metadata when it starts, also those that know nothing
-    /// of levels: so it is known when a node has gone back.
+    /// Returns the name of a build with this level. Every build, including those that predate levels, writes its
+    /// name to the metadata when it starts, so a downgraded node can be detected.
     pub fn build(self, version: &str) -> String {
-        format!("{version}{MARK}{self}")
+        format!("{version}{LEVEL_SEPARATOR}{self}")
     }
 
     /// Reads [`Level::build`].
     pub fn of_build(build: &str) -> Self {
         let named = build
-            .split_once(MARK)
+            .split_once(LEVEL_SEPARATOR)
             .and_then(|(_, level)| level.parse().ok());
         named.map_or(Self::FIRST, Self).max(Self::FIRST)
     }
@@ -85,7 +86,7 @@ impl Metadata {
         Ok(Change::Nodes)
     }
 
-    /// **LV2**.
+    /// Rejects a build that is older than the cluster's format level (**LV2**).
     pub(crate) fn check_build(&self, build: &str) -> Result<(), Refused> {
         if Level::of_build(build) >= self.level {
             return Ok(());
@@ -126,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn the_level_rises_when_all_can_read_it_and_somebody_says_so() {
+    fn finalize_raises_level_once_all_nodes_support_it() {
         let new = Level::NEWEST.build("0.3.0");
         let old = cluster_of("c", vec![node(1, "dc1", "r1"), node(2, "dc1", "r1")]);
         let mixed = started(&old, 1, &new).unwrap();
@@ -165,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_newer_build_has_finalized_is_refused_with_the_way_out() {
+    fn newer_format_level_is_refused_with_upgrade_advice() {
         let newer = NodeChange::Finalize {
             level: Level(Level::NEWEST.0 + 1),
         };

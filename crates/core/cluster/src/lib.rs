@@ -1,20 +1,19 @@
 //! The cluster's metadata state: schema, ring, replication strategies, roles, transformations, epochs.
 //!
-//! Decides what the cluster looks like after each entry of the metadata log: which nodes exist,
-//! which tokens they own, which keyspaces and tables there are, who replicates a token, and which
-//! role may do what. The
-//! state is a fold: [`Metadata::apply`] takes one [`Transformation`] and gives the next immutable
-//! [`Metadata`], or says why not ([`Refused`]). The same transformations give the same bytes on
-//! every node. Knows nothing of how entries are agreed on, stored or sent, of rows, or of who is
-//! up: there is no clock, randomness or liveness here.
+//! This crate defines the cluster after each entry of the metadata log: its nodes and their tokens, its keyspaces
+//! and tables, the replicas of each token, and the permissions of each role. The state is a fold:
+//! [`Metadata::apply`] takes one [`Transformation`] and returns the next immutable [`Metadata`], or the reason for
+//! refusing it ([`Refused`]). The same transformations produce the same bytes on every node. Consensus, storage,
+//! transport, rows and liveness are handled elsewhere; the crate uses no clock or randomness.
 //!
 //! Start with [`Metadata`], then [`Transformation`], then [`TableSchema`] and [`ReplicaSet`].
 
 mod allocation;
 mod apply;
-mod authorize;
+mod authorization;
 mod codec;
 mod describe;
+mod error;
 mod index;
 mod legacy;
 mod level;
@@ -23,9 +22,7 @@ mod movement;
 mod node;
 mod options;
 mod placement;
-mod proofs;
 mod purge;
-mod refused;
 mod replication;
 mod ring;
 mod role;
@@ -38,10 +35,11 @@ mod transformation;
 mod user_types;
 mod view;
 mod warnings;
+mod watermarks;
 
 pub use allocation::allocate_tokens;
 pub use allocation::rebalanced;
-pub use authorize::Denied;
+pub use authorization::Denied;
 pub use codec::CorruptMetadata;
 pub use describe::create_index_cql;
 pub use describe::create_keyspace_cql;
@@ -50,6 +48,7 @@ pub use describe::create_type_cql;
 pub use describe::create_view_cql;
 pub use describe::quoted_text;
 pub use describe::view_where_cql;
+pub use error::Refused;
 pub use index::IndexDefinition;
 pub use index::IndexSchema;
 pub use index::IndexTarget;
@@ -72,9 +71,6 @@ pub use options::SpeculativeRetry;
 pub use options::SpeculativeRetryPolicy;
 pub use options::TableOptions;
 pub use placement::Topology;
-pub use proofs::Proof;
-pub use proofs::Proofs;
-pub use refused::Refused;
 pub use replication::ReplicationStrategy;
 pub use ring::NextReplicas;
 pub use ring::Replica;
@@ -120,3 +116,5 @@ pub use view::ViewChange;
 pub use view::ViewCondition;
 pub use view::ViewDefinition;
 pub use view::ViewTest;
+pub use watermarks::Proof;
+pub use watermarks::Proofs;

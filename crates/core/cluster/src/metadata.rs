@@ -2,10 +2,10 @@
 //!
 //! # Invariants
 //!
-//! * **MD1** What is derived (ring, placements, tables by id) always matches the nodes and
-//!   keyspaces: whoever changes those calls [`Metadata::rebuilt`].
+//! * **MD1** Derived data (ring, placements, tables by ID) always matches the nodes and keyspaces: code that
+//!   changes those calls [`Metadata::rebuilt`].
 //! * **MD2** A request looks up tables and replicas without allocating.
-//! * **MD3** Columns and fields are made of their keyspace's user types as those are now.
+//! * **MD3** Columns and fields use the current definitions of their keyspace's user types.
 
 use crate::Keyspace;
 use crate::LayoutEpochs;
@@ -39,9 +39,9 @@ use uuid::Uuid;
 /// The cluster's state after an epoch: immutable, shared as `Arc<Metadata>` by requests.
 #[derive(Debug, Clone)]
 pub struct Metadata {
-    /// The index of the entry that led here.
+    /// The index of the last applied log entry.
     pub epoch: Epoch,
-    /// The epoch of the last change of schema; what drivers' schema version is derived from.
+    /// The epoch of the last schema change, from which the schema version for drivers is derived.
     pub schema_epoch: Epoch,
     /// Which cluster this is the state of; [`ClusterId::NONE`] before the first entry.
     pub cluster_id: ClusterId,
@@ -53,15 +53,15 @@ pub struct Metadata {
     pub keyspaces: BTreeMap<String, Arc<Keyspace>>,
     /// The nodes that decide the next entry of the metadata log.
     pub metadata_replicas: BTreeSet<HostId>,
-    /// Who may log in and what they may do.
+    /// The roles and their permissions, by name.
     pub roles: BTreeMap<String, Arc<Role>>,
-    /// The change of who replicates what that is under way.
+    /// The range movement in progress.
     pub movement: Option<Movement>,
-    /// Nodes that come in with the next one.
+    /// The nodes that will join with the next movement.
     pub waiting: BTreeMap<HostId, Waiting>,
-    /// Since when requests are planned for the right replicas.
+    /// The epochs of the last placement changes, used to detect stale request plans.
     pub layout: LayoutEpochs,
-    /// Which formats its nodes write.
+    /// The format level that the nodes write.
     pub level: Level,
     /// The users' functions and aggregates.
     pub routines: Routines,
@@ -70,25 +70,25 @@ pub struct Metadata {
     derived: Arc<Derived>,
 }
 
-/// What follows from nodes and keyspaces (**MD1**).
+/// Lookup structures derived from the nodes and keyspaces (**MD1**).
 #[derive(Debug, Default)]
 struct Derived {
     ring: TokenRing,
-    /// Who is on the ring, and where each stands.
+    /// The nodes on the ring, with their datacenters and racks.
     members: Vec<Arc<Replica>>,
     placements: BTreeMap<ReplicationStrategy, Arc<Placement>>,
-    /// Keyspaces whose rows are on one node each.
+    /// Keyspaces in which each row has at most one replica.
     single: BTreeSet<String>,
-    moving: Option<Moving>,
+    moving: Option<MovementPlacements>,
     tables: BTreeMap<TableId, Arc<TableSchema>>,
-    /// By their base.
+    /// Materialized views by base table.
     views: BTreeMap<TableId, Vec<Arc<TableSchema>>>,
 }
 
-/// Who replicates what while ranges move.
+/// The current and pending replicas during a range movement.
 #[derive(Debug)]
-struct Moving {
-    /// The tokens of both rings: within a range between them nothing changes.
+struct MovementPlacements {
+    /// The tokens of the current and pending rings. Replicas are constant between two adjacent tokens.
     bounds: TokenRing,
     /// By keyspace.
     placements: BTreeMap<String, Arc<Placement>>,
@@ -105,14 +105,14 @@ pub enum Missing {
     Table(String),
 }
 
-/// The ring of those that own ranges.
+/// Returns the ring of the nodes that own ranges.
 fn ring_of(nodes: &BTreeMap<HostId, Node>) -> TokenRing {
     let nodes = nodes.values().filter(|node| node.state.owns_ranges());
     let entries = nodes.flat_map(|node| node.tokens.iter().map(|token| (*token, node.host_id)));
     TokenRing::new(entries.collect())
 }
 
-/// Two states are equal when what they were made from is; the rest follows.
+/// Compares all fields except the derived data, which follows from the others.
 impl PartialEq for Metadata {
     fn eq(&self, other: &Self) -> bool {
         self.epoch == other.epoch
@@ -154,7 +154,7 @@ impl Metadata {
         }
     }
 
-    /// The same state with everything derived made anew (**MD1**).
+    /// Returns the state with its derived data recomputed (**MD1**).
     #[must_use]
     pub(crate) fn rebuilt(mut self) -> Self {
         let ring = ring_of(&self.nodes);
@@ -208,8 +208,8 @@ impl Metadata {
         movement: &Movement,
         ring: &TokenRing,
         placements: &BTreeMap<ReplicationStrategy, Arc<Placement>>,
-    ) -> Moving {
-        let next_nodes = self.nodes_to_come();
+    ) -> MovementPlacements {
+        let next_nodes = self.pending_nodes();
         let next_ring = ring_of(&next_nodes);
         let next_members = RingMembers::new(&next_nodes, &next_ring);
         let tokens = ring.entries().iter().chain(next_ring.entries());
@@ -231,7 +231,7 @@ impl Metadata {
                 });
             Some((keyspace.name.clone(), Arc::clone(placement)))
         };
-        Moving {
+        MovementPlacements {
             placements: self.keyspaces.values().filter_map(of_keyspace).collect(),
             bounds,
         }
@@ -242,8 +242,8 @@ impl Metadata {
         &self.derived.ring
     }
 
-    /// Who replicates `token` in `keyspace`. A binary search and two counters when the keyspace
-    /// is of this state; computed on the spot for another one.
+    /// Returns the replicas of `token` in `keyspace`. For a keyspace of this state, this costs a binary search and
+    /// up to two reference count updates; otherwise the replicas may have to be computed.
     pub fn replicas(&self, keyspace: &Keyspace, token: Token) -> ReplicaSet {
         if let Some(moving) = &self.derived.moving
             && let Some(placement) = moving.placements.get(&keyspace.name)
@@ -261,19 +261,19 @@ impl Metadata {
         }
     }
 
-    /// Who replicates `token` in the keyspace of a table; `None`: the table is gone.
+    /// Returns the replicas of `token` for a table, or `None` if the table does not exist.
     pub fn replicas_in(&self, table: TableId, token: Token) -> Option<ReplicaSet> {
         let keyspace = &self.table_by_id(table)?.keyspace;
         let keyspace = self.keyspaces.get(keyspace)?;
         Some(self.replicas(keyspace, token))
     }
 
-    /// Whether each row of the keyspace is on one node at most; not for one that is not of this state.
+    /// Returns whether each row of the keyspace has at most one replica. False for an unknown keyspace.
     pub(crate) fn has_single_replicas(&self, keyspace: &str) -> bool {
         self.derived.single.contains(keyspace)
     }
 
-    /// Who would replicate `token` under `strategy`; walks the ring.
+    /// Computes the replicas of `token` under `strategy` by walking the ring.
     pub fn replicas_by_strategy(&self, strategy: &ReplicationStrategy, token: Token) -> ReplicaSet {
         let ring = &self.derived.ring;
         RingMembers::new(&self.nodes, ring).replica_set(strategy, ring.index_of(token))
@@ -332,14 +332,14 @@ impl Metadata {
         self.derived.views.get(&base).map_or(&[], Vec::as_slice)
     }
 
-    /// The epoch of the last TRUNCATE of any table that is there.
+    /// Returns the epoch of the last TRUNCATE of any existing table.
     pub fn truncated(&self) -> Epoch {
         let tables = self.derived.tables.values();
         let last = tables.map(|table| table.truncated).max();
         last.unwrap_or(Epoch::NONE)
     }
 
-    /// Whether a request of a table that was planned under `epoch` is void by now.
+    /// Returns whether the table was truncated after `epoch`, which invalidates requests planned at that epoch.
     pub fn is_outdated(&self, table: TableId, epoch: Epoch) -> bool {
         let table = (epoch < self.epoch).then(|| self.table_by_id(table));
         table.flatten().is_some_and(|table| epoch < table.truncated)
@@ -350,7 +350,7 @@ impl Metadata {
         self.derived.tables.len()
     }
 
-    /// The nodes that own ranges or are on their way in or out: all but those that left.
+    /// Returns all nodes that have not left, including those that are joining or leaving.
     pub fn present_nodes(&self) -> impl Iterator<Item = &Node> {
         self.nodes
             .values()
@@ -364,8 +364,8 @@ impl Metadata {
             .collect()
     }
 
-    /// The share of the ring, 0 to 1, of each node that owns some: of the primary ranges, or of
-    /// everything it replicates of `keyspace`.
+    /// Returns each owning node's share of the ring, from 0 to 1: of the primary ranges or, given a `keyspace`, of
+    /// all ranges that the node replicates.
     pub fn ownership(&self, keyspace: Option<&Keyspace>) -> BTreeMap<HostId, f64> {
         let mut shares: BTreeMap<HostId, f64> = self
             .nodes
@@ -394,11 +394,11 @@ impl Metadata {
         shares
     }
 
-    /// What drivers compare to see whether nodes agree on the schema: equal on every node that
-    /// has seen the same last schema change, different after the next.
+    /// Returns the schema version that drivers compare to check for schema agreement. It is equal on all nodes that
+    /// have applied the same last schema change, and changes with the next one.
     pub fn schema_version(&self) -> Uuid {
         if self.schema_epoch == Epoch::NONE {
-            // What drivers know as "no schema yet".
+            // The version that drivers know as the empty schema.
             return Uuid::from_u128(0x59ad_b24e_f3cd_3e02_97f0_5b39_5827_453f);
         }
         let hashed = |half: u8| {

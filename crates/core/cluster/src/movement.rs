@@ -1,23 +1,24 @@
-//! A change of who replicates what: one at a time, in steps that the metadata log decides.
+//! Range movements: changes of replica placement. One runs at a time, in steps recorded in the metadata log.
+//! `Copying` streams ranges to the pending replicas, and `Settling` is a post-streaming repair.
 //!
 //! ```text
-//!   begins ──▶ Copying ──every node that gains ranges has copied them──▶ Settling ──all that moves was compared──▶ in effect
-//!                 └─────────────────────────aborted────────────────────────┴─────────────────────────────────────▶ as it was
+//!   start ──▶ Copying ──all gained ranges streamed──▶ Settling ──moving ranges repaired──▶ completed
+//!               └────────────────aborted────────────────┴────────────────────────────────▶ unchanged
 //! ```
 //!
 //! | step | a read satisfies its level over the replicas | a write |
 //! |---|---|---|
-//! | Copying | in effect | in effect, and to come |
-//! | Settling | in effect, and to come | in effect, and to come |
+//! | Copying | current | current and pending |
+//! | Settling | current and pending | current and pending |
 //!
-//! The layout to come is the ring without the nodes that leave, with those that join and with other places for some, and the
-//! strategies that keyspaces get.
+//! The pending layout is the ring without the leaving nodes, with the joining nodes and any new racks or tokens,
+//! together with the keyspaces' new replication strategies.
 //!
 //! # Invariants
 //!
-//! * **MV1** Until the last step is over, every acknowledged write satisfies its level over the replicas in effect: a movement can be
-//!   aborted at any moment.
-//! * **MV2** Whoever knows that a step has begun serves no request whose plan knew nothing of it.
+//! * **MV1** Until the last step is over, every acknowledged write satisfies its level over the current replicas,
+//!   so a movement can be aborted at any moment.
+//! * **MV2** A node that knows that a step has begun serves no request that was planned before that step.
 
 use crate::Keyspace;
 use crate::Metadata;
@@ -36,32 +37,32 @@ use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// A movement under way.
+/// A range movement in progress.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Movement {
-    /// The epoch of the entry that began it: no other movement has it.
+    /// The epoch of the entry that started the movement, which identifies it.
     pub id: Epoch,
-    /// How far it is.
+    /// The current step.
     pub step: MovementStep,
-    /// The keyspaces whose replication changes, with the one to come.
+    /// The pending strategy of each keyspace whose replication changes.
     pub replication: BTreeMap<String, ReplicationStrategy>,
-    /// The nodes that stay and get other racks or tokens, with those.
+    /// The pending rack and tokens of each existing node that moves.
     pub places: BTreeMap<HostId, Place>,
-    /// Nodes that will never come back: what they alone had is lost.
+    /// Nodes that will never return. Data that only they had is lost.
     pub dead: BTreeSet<HostId>,
-    /// The nodes that have something to do in this step and have not reported that it is done.
+    /// The nodes that have work in this step and have not reported its completion.
     pub waits_for: BTreeSet<HostId>,
-    /// Nothing is copied or compared until an operator has it go on.
+    /// Whether streaming and repair are suspended until an operator resumes them.
     pub is_paused: bool,
 }
 
 /// A step of a movement.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum MovementStep {
-    /// Nodes that gain ranges copy them.
+    /// Streaming: nodes copy the ranges that they gain.
     #[default]
     Copying,
-    /// All replicas of the ranges that move, in effect and to come, are compared.
+    /// Post-streaming repair of the moving ranges, across their current and pending replicas.
     Settling,
 }
 
@@ -75,7 +76,7 @@ impl MovementStep {
     }
 }
 
-/// Where a node stands in its datacenter, and what it owns.
+/// A node's position in its datacenter: its rack and tokens.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Place {
     /// Its rack.
@@ -84,7 +85,7 @@ pub struct Place {
     pub tokens: BTreeSet<Token>,
 }
 
-/// A node that waits for the next movement.
+/// A node that is waiting to join with the next movement.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Waiting {
     /// How many tokens it gets, unless it brings some.
@@ -93,30 +94,30 @@ pub struct Waiting {
     pub replaces: Option<HostId>,
 }
 
-/// Since when the plans of requests name the right replicas.
+/// The epochs of the last placement changes. A request planned earlier may name the wrong replicas.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct LayoutEpochs {
-    /// The last time that it changed who is asked.
+    /// The last change to the replicas that requests contact.
     pub changed: Epoch,
-    /// When the last movement began: earlier plans of writes leave out replicas to come.
+    /// The start of the last movement. Writes planned earlier omit its pending replicas.
     pub writes: Epoch,
-    /// When its ranges were settled: earlier plans of reads leave them out.
+    /// The start of the last post-streaming repair. Reads planned earlier omit the pending replicas.
     pub reads: Epoch,
-    /// The last movement that was taken back.
+    /// The ID of the last aborted movement.
     pub aborted: Epoch,
 }
 
-/// What a request does to the rows of a node.
+/// The kind of access that a request makes to a replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Access {
-    /// It reads them, or repairs what a read found.
+    /// A read, or a read repair.
     Read,
-    /// It writes.
+    /// A write.
     Write,
 }
 
 impl ReplicaSet {
-    /// Whether a request of this kind asks `host`.
+    /// Returns whether a request of this kind is sent to `host`.
     pub fn asks(&self, host: HostId, access: Access) -> bool {
         let is_settling = self.next.as_ref().is_some_and(|next| next.is_settling);
         match access {
@@ -125,13 +126,13 @@ impl ReplicaSet {
         }
     }
 
-    /// The replicas to come that have nothing yet.
+    /// Returns the pending replicas that are not current replicas.
     pub fn gaining(&self) -> impl Iterator<Item = &Arc<Replica>> {
         let next = self.next.iter().flat_map(|next| next.replicas.iter());
         next.filter(|replica| !self.is_natural(replica.host_id))
     }
 
-    /// The replicas that will not be.
+    /// Returns the current replicas that are not pending replicas.
     pub fn losing(&self) -> impl Iterator<Item = &Arc<Replica>> {
         let stays = |next: &NextReplicas, host| next.replicas.iter().any(|one| one.host_id == host);
         let next = self.next.iter();
@@ -141,7 +142,7 @@ impl ReplicaSet {
         })
     }
 
-    /// The replica that sees to it that all are compared.
+    /// Returns the replica that coordinates the post-streaming repair.
     pub fn settler(&self) -> Option<HostId> {
         let first = self.gaining().next();
         let next = self.next.as_ref()?;
@@ -150,8 +151,8 @@ impl ReplicaSet {
 }
 
 impl Metadata {
-    /// Whether `host` must refuse what was planned under `epoch` for the rows of a table, since something has changed that
-    /// makes the plan void (**MV2**).
+    /// Returns whether `host` must reject a request for a table because its plan, made at `epoch`, is stale
+    /// (**MV2**).
     pub fn is_void(
         &self,
         host: HostId,
@@ -185,7 +186,7 @@ impl Metadata {
         is_old || !keyspace.is_some_and(|keyspace| self.asks(host, access, keyspace, range()))
     }
 
-    /// Whether requests for any token of the range ask `host`.
+    /// Returns whether requests for every token of the range are sent to `host`.
     fn asks(&self, host: HostId, access: Access, keyspace: &Keyspace, range: TokenRange) -> bool {
         if range == TokenRange::only(range.end()) {
             return self.replicas(keyspace, range.end()).asks(host, access);
@@ -195,8 +196,8 @@ impl Metadata {
         pieces.all(|(_, replicas)| replicas.asks(host, access))
     }
 
-    /// The nodes as they will be when the movement under way has ended.
-    pub(crate) fn nodes_to_come(&self) -> BTreeMap<HostId, Node> {
+    /// Returns the nodes as they will be when the current movement completes.
+    pub(crate) fn pending_nodes(&self) -> BTreeMap<HostId, Node> {
         let mut nodes = self.nodes.clone();
         for node in nodes.values_mut() {
             match node.state {
@@ -220,13 +221,13 @@ impl Metadata {
         nodes
     }
 
-    /// Whether the node stands there, or will when the movement under way has ended.
+    /// Returns whether the node is in this datacenter and rack, or will be when the current movement completes.
     pub fn stands_in(&self, host_id: HostId, datacenter: &str, rack: &str) -> bool {
         let place = |movement: &Movement| Some(movement.places.get(&host_id)?.rack == rack);
-        let will_stand = self.movement.as_ref().and_then(place);
+        let will_be_in_rack = self.movement.as_ref().and_then(place);
         let node = self.nodes.get(&host_id);
         node.is_some_and(|node| {
-            node.datacenter == datacenter && (node.rack == rack || will_stand == Some(true))
+            node.datacenter == datacenter && (node.rack == rack || will_be_in_rack == Some(true))
         })
     }
 
@@ -237,8 +238,8 @@ impl Metadata {
         ranges
     }
 
-    /// Who has something to do in the present step: for ranges that hold tables.
-    pub(crate) fn movers(&self) -> BTreeSet<HostId> {
+    /// Returns the nodes that have work in the current step, counting only keyspaces that have tables.
+    pub(crate) fn participants(&self) -> BTreeSet<HostId> {
         let Some(movement) = &self.movement else {
             return BTreeSet::new();
         };
@@ -246,10 +247,10 @@ impl Metadata {
         let ranges = keyspaces
             .filter(|keyspace| !keyspace.tables.is_empty())
             .flat_map(|keyspace| self.moving_ranges(keyspace));
-        let movers = ranges.flat_map(|(_, replicas)| match movement.step {
+        let participants = ranges.flat_map(|(_, replicas)| match movement.step {
             MovementStep::Copying => replicas.gaining().map(|one| one.host_id).collect(),
             MovementStep::Settling => Vec::from_iter(replicas.settler()),
         });
-        movers.collect()
+        participants.collect()
     }
 }

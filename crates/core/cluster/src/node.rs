@@ -1,5 +1,5 @@
-//! A node as the metadata log knows it: identity, addresses, place, tokens. Whether it is up is
-//! gossip's business.
+//! A node as recorded in the metadata log: its identity, addresses, location and tokens. Liveness is tracked by
+//! gossip.
 
 use quorate_types::Endpoint;
 use quorate_types::HostId;
@@ -10,7 +10,7 @@ use std::fmt;
 /// One node of the cluster. The host id is its identity; the addresses are attributes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Node {
-    /// Its identity, for life.
+    /// The node's permanent identity.
     pub host_id: HostId,
     /// Where other nodes reach it.
     pub internode: Endpoint,
@@ -22,7 +22,7 @@ pub struct Node {
     pub datacenter: String,
     /// Its rack within the datacenter.
     pub rack: String,
-    /// Where it stands in its life.
+    /// The node's membership state.
     pub state: NodeState,
     /// The ends of the ranges it owns. In a node that is about to join, empty means "allocate".
     pub tokens: BTreeSet<Token>,
@@ -30,7 +30,7 @@ pub struct Node {
     pub build: String,
 }
 
-/// Where a node stands in its life.
+/// The membership state of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum NodeState {
     /// Receives writes for its ranges but serves no reads yet.

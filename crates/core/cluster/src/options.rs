@@ -1,7 +1,7 @@
-//! The options of a table: their defaults, how their text is read, which values are allowed.
+//! Table options: their defaults, parsing and validation.
 //!
-//! Options that other databases' drivers send but that mean nothing here are kept and shown
-//! (`memtable`, `crc_check_chance`, …). What each option does is decided by those who read it.
+//! Options that Cassandra clients send but that have no effect here are stored and shown (`memtable`,
+//! `crc_check_chance`, …). The effect of each option is implemented by the code that reads it.
 
 mod maps;
 mod property;
@@ -19,17 +19,17 @@ pub(crate) const DEFAULT_TIME_TO_LIVE_SECS_MAX: i32 = 630_720_000;
 /// The smallest false positive chance that a Bloom filter can be sized for.
 const BLOOM_FILTER_FP_CHANCE_MIN: f64 = 6.71e-5;
 
-/// Whether a read repairs the replicas that it found behind before it answers.
+/// Whether a read repairs stale replicas before it answers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ReadRepair {
-    /// It does: quorum reads never go back in time.
+    /// Repair before answering, which makes quorum reads monotonic.
     Blocking,
-    /// It does not.
+    /// Do not repair.
     None,
 }
 
 impl ReadRepair {
-    /// As the option says it.
+    /// Returns the option's value as text.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Blocking => "BLOCKING",
@@ -38,7 +38,7 @@ impl ReadRepair {
     }
 }
 
-/// Everything after WITH that a table keeps.
+/// The options of a table, set by its WITH clause.
 #[derive(Debug, Clone, PartialEq)]
 pub struct TableOptions {
     /// When a write contacts a spare replica.
@@ -51,7 +51,7 @@ pub struct TableOptions {
     pub caching: BTreeMap<String, String>,
     /// Change data capture; always false so far.
     pub cdc: bool,
-    /// For people.
+    /// A free-form description.
     pub comment: String,
     /// `class` (full name) and its options.
     pub compaction: BTreeMap<String, String>,
@@ -108,12 +108,12 @@ impl Default for TableOptions {
 }
 
 impl TableOptions {
-    /// For how many seconds a deletion is kept at least.
+    /// Returns the minimum time for which tombstones are kept, in seconds.
     pub fn gc_grace_secs(&self) -> u32 {
         u32::try_from(self.gc_grace_seconds).unwrap_or(0)
     }
 
-    /// These options with `properties` set, or why not.
+    /// Returns these options with `properties` applied, or the reason that they are invalid.
     pub fn with(&self, properties: &BTreeMap<String, Property>) -> Result<Self, Refused> {
         let mut options = self.clone();
         for (name, property) in properties {

@@ -1,5 +1,5 @@
-//! Which nodes replicate each range of the ring, computed once per strategy and ring so that a
-//! request only looks it up.
+//! Replica placement: the replicas of each range of the ring. It is computed once per strategy and ring, so a
+//! request only needs a lookup.
 //!
 //! # Invariants
 //!
@@ -43,7 +43,7 @@ impl Placement {
         }
     }
 
-    /// While ranges move: the sets by both layouts, each with its ring and strategy, at each of `bounds`.
+    /// Builds the placement during a range movement: the current and pending replicas at each token of `bounds`.
     pub(crate) fn moving(
         bounds: &TokenRing,
         (now_ring, now, strategy): (&TokenRing, &Self, &ReplicationStrategy),
@@ -60,7 +60,7 @@ impl Placement {
         let sets = bounds.entries().iter().map(|(token, _)| {
             let natural = at((now_ring, now), *token);
             let replicas = at((next_ring, next), *token);
-            // Those whose racks alone change stay.
+            // Compare host IDs only, because a change of rack alone moves no data.
             let hosts = |replicas: &[Arc<Replica>]| -> BTreeSet<HostId> {
                 replicas.iter().map(|replica| replica.host_id).collect()
             };
@@ -80,7 +80,7 @@ impl Placement {
         }
     }
 
-    /// On how many nodes a token is at most: fewer than the factors say when nodes are few.
+    /// Returns the largest number of replicas of any token. With few nodes this is below the replication factor.
     pub(crate) fn replica_count_max(&self) -> usize {
         self.replica_count_max
     }
@@ -91,7 +91,7 @@ impl Placement {
     }
 }
 
-/// Every node of the ring as requests carry it.
+/// The nodes of the ring, as `Replica` values, and their topology.
 pub(crate) struct RingMembers {
     pub(crate) replicas: Vec<Arc<Replica>>,
     topology: Topology,
@@ -139,7 +139,7 @@ impl RingMembers {
     }
 
     /// Whether both strategies give every range of the ring the same replicas.
-    pub(crate) fn places_alike(
+    pub(crate) fn has_same_placement(
         &self,
         one: &ReplicationStrategy,
         other: &ReplicationStrategy,
@@ -149,7 +149,7 @@ impl RingMembers {
             .all(|index| topology.replicas(one, index) == topology.replicas(other, index))
     }
 
-    /// Who replicates the range that ends at the ring token with this index.
+    /// Returns the replicas of the range that ends at the ring token with this index.
     pub(crate) fn replica_set(&self, strategy: &ReplicationStrategy, index: usize) -> ReplicaSet {
         self.set_of(&self.topology.replicas(strategy, index))
     }
@@ -164,7 +164,7 @@ impl RingMembers {
     }
 }
 
-/// The ring with its nodes numbered, for walking. Nodes and drivers find replicas with it.
+/// The ring with its nodes numbered, for the replica walk. Both nodes and client drivers use it.
 pub struct Topology {
     members: Vec<Member>,
     datacenters: Vec<Datacenter>,
@@ -185,8 +185,8 @@ struct Datacenter {
 }
 
 impl Topology {
-    /// Of the nodes that own tokens, each with its datacenter and rack, numbered as they come; `owners`
-    /// has the number of the one that owns each token, in the ring's order.
+    /// Builds the topology. `places` gives the datacenter and rack of each token owner, and numbers the nodes in
+    /// that order. `owners` gives the number of each token's owner, in ring order.
     pub fn new<'n>(
         places: impl IntoIterator<Item = (&'n str, &'n str)>,
         owners: Vec<usize>,
@@ -254,10 +254,10 @@ impl Topology {
     }
 
     fn network_topology(&self, factors: &BTreeMap<String, u32>, index: usize) -> Vec<usize> {
-        let mut wanted: Vec<Wanted> = self
+        let mut wanted: Vec<DatacenterQuota> = self
             .datacenters
             .iter()
-            .map(|datacenter| Wanted::new(datacenter, factors))
+            .map(|datacenter| DatacenterQuota::new(datacenter, factors))
             .collect();
         let mut left_total: usize = wanted.iter().map(|wanted| wanted.left).sum();
         let mut chosen = Vec::with_capacity(left_total);
@@ -293,13 +293,13 @@ impl Topology {
     }
 }
 
-/// What a datacenter still needs during a walk.
-struct Wanted {
+/// The replicas that a datacenter still needs during a walk, and the rack repeats that it still allows.
+struct DatacenterQuota {
     left: usize,
     repeats: usize,
 }
 
-impl Wanted {
+impl DatacenterQuota {
     fn new(datacenter: &Datacenter, factors: &BTreeMap<String, u32>) -> Self {
         let factor = factors.get(&datacenter.name).copied().unwrap_or(0);
         let factor = usize::try_from(factor).unwrap_or(usize::MAX);

@@ -1,5 +1,6 @@
-//! Which deletions may be forgotten by their age alone: where there is no other replica that may have missed them, and no range
-//! moves. Elsewhere it takes a [proof](crate::Proofs). An expired cell hides older values just as a deletion does.
+//! Decides when tombstones may be purged by age alone: if no other replica can have missed them and no range is
+//! moving. Otherwise purging needs a [repair watermark](crate::Proofs). Expired cells are treated alike, because
+//! they shadow older values as tombstones do.
 
 use crate::Metadata;
 use crate::TableSchema;
@@ -7,17 +8,17 @@ use crate::is_system_keyspace;
 use quorate_types::NowInSeconds;
 
 impl Metadata {
-    fn forgets_by_age(&self, table: &TableSchema) -> bool {
-        // Of a keyspace that was dropped nothing is known.
+    fn can_purge_by_age(&self, table: &TableSchema) -> bool {
+        // A dropped keyspace does not count as having single replicas.
         self.movement.is_none() && self.has_single_replicas(&table.keyspace)
             || is_system_keyspace(&table.keyspace)
     }
 
-    /// The second before which a table's tombstones and expired cells may go, at `now`: reads leave
-    /// them out, sweeps take them off the disk. `None`: that takes a proof.
+    /// Returns the second before which a table's tombstones and expired cells may be purged at `now`: reads omit
+    /// them, and tombstone GC removes them from disk. Returns `None` if purging needs a repair watermark.
     pub fn purge_by_age(&self, table: &TableSchema, now: NowInSeconds) -> Option<u32> {
         let second = now.0.saturating_sub(table.options.gc_grace_secs());
-        self.forgets_by_age(table).then_some(second)
+        self.can_purge_by_age(table).then_some(second)
     }
 }
 
@@ -28,8 +29,7 @@ mod tests {
     use crate::batches_table;
     use crate::testing;
 
-    /// The second in a cluster of nodes at these places, with this replication and a gc_grace of
-    /// 100 s, at second 1,000.
+    /// Returns the purge cutoff at second 1,000, for these nodes, this replication and a `gc_grace_seconds` of 100.
     fn purge_by_age(places: &[(&str, &str)], replication: &[(&str, &str)]) -> Option<u32> {
         let mut definition = testing::definition("t", "a int", "a", "");
         definition.options = testing::properties(&[("gc_grace_seconds", "100")]);
@@ -47,7 +47,7 @@ mod tests {
     const BY_DATACENTER: (&str, &str) = ("class", "NetworkTopologyStrategy");
 
     #[test]
-    fn a_deletion_is_forgotten_by_its_age_only_where_there_is_no_other_replica() {
+    fn purge_by_age_requires_single_replica() {
         let three = [("dc1", "r1"), ("dc1", "r2"), ("dc1", "r3")];
         let factor = |factor| purge_by_age(&three, &[SIMPLE, ("replication_factor", factor)]);
         assert_eq!(
@@ -71,14 +71,14 @@ mod tests {
     }
 
     #[test]
-    fn what_a_node_keeps_for_itself_has_one_replica() {
+    fn local_system_tables_are_purged_by_age() {
         let metadata = testing::cluster("purge", &[("dc1", "r1"), ("dc1", "r2")]);
         let now = NowInSeconds(1_000);
         assert_eq!(metadata.purge_by_age(&batches_table(), now), Some(1_000));
     }
 
     #[test]
-    fn of_a_dropped_keyspace_nothing_is_forgotten() {
+    fn dropped_keyspace_is_not_purged_by_age() {
         let before = testing::with_tables();
         let table = testing::table(&before, "t");
         let drop = crate::Transformation::Schema(SchemaChange::DropKeyspace {

@@ -1,21 +1,20 @@
-//! Where replicas go: the strategies, and how their options are read. The walk round the ring that
-//! picks replicas is in `placement`.
+//! Replication strategies and the parsing of their options. The ring walk that picks replicas is in `placement`.
 
 use crate::Refused;
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 
-/// Where replicas of a keyspace's partitions go.
+/// The replication strategy of a keyspace.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ReplicationStrategy {
     /// The next `factor` distinct nodes, whatever their rack or datacenter.
     Simple {
-        /// How many.
+        /// The replication factor.
         factor: u32,
     },
     /// Per datacenter this many, on distinct racks where possible.
     NetworkTopology {
-        /// By datacenter; none is zero.
+        /// The replication factor of each datacenter. No factor is zero.
         factors: BTreeMap<String, u32>,
     },
     /// Every node for itself (system keyspaces); has no replica set.
@@ -24,11 +23,11 @@ pub enum ReplicationStrategy {
 
 const PACKAGE: &str = "org.apache.cassandra.locator.";
 const REPLICATION_FACTOR: &str = "replication_factor";
-/// What a datacenter gets when `NetworkTopologyStrategy` names none.
+/// The replication factor of each datacenter when `NetworkTopologyStrategy` specifies none.
 const DEFAULT_KEYSPACE_FACTOR: u32 = 1;
 
 impl ReplicationStrategy {
-    /// The class without its package, as DESCRIBE says it.
+    /// Returns the class name without its package, as DESCRIBE shows it.
     pub const fn class_name(&self) -> &'static str {
         match self {
             Self::Simple { .. } => "SimpleStrategy",
@@ -81,8 +80,8 @@ impl ReplicationStrategy {
         }
     }
 
-    /// Reads a replication map as written in CREATE or ALTER KEYSPACE. `datacenters` are those
-    /// of the cluster; `previous` is what an ALTER replaces.
+    /// Parses a replication map of CREATE or ALTER KEYSPACE. `datacenters` are those of the cluster; `previous` is
+    /// the strategy that an ALTER replaces.
     pub fn parse(
         keyspace: &str,
         written: &BTreeMap<String, String>,
@@ -139,8 +138,8 @@ fn parse_simple(
     }
 }
 
-/// `replication_factor` stands for every datacenter that is not named; an ALTER keeps what the
-/// keyspace has where it has something. Without any factor every datacenter gets the default.
+/// Parses the options of `NetworkTopologyStrategy`. `replication_factor` applies to every datacenter that is not
+/// named, except that an ALTER keeps existing factors. Without any factor, every datacenter gets the default.
 fn parse_network_topology(
     keyspace: &str,
     mut options: BTreeMap<String, String>,

@@ -1,4 +1,4 @@
-//! The ring: who owns which token, and the replica sets that requests carry.
+//! The token ring, and the replica sets that requests carry.
 
 use crate::ReplicationStrategy;
 use quorate_types::Endpoint;
@@ -7,41 +7,41 @@ use quorate_types::Token;
 use quorate_types::TokenRange;
 use std::sync::Arc;
 
-/// A node in its role for a token.
+/// A node as a replica of a token.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Replica {
-    /// Who.
+    /// The node's ID.
     pub host_id: HostId,
     /// Its datacenter.
     pub datacenter: Arc<str>,
     /// Its rack.
     pub rack: Arc<str>,
-    /// Where peers reach it, as the metadata says.
+    /// The node's internode address, as recorded in the metadata.
     pub address: Endpoint,
 }
 
-/// The replicas of a token, in ring order. A clone costs a counter, two while the token moves.
+/// The replicas of a token, in ring order. A clone updates one reference count, or two during a range movement.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReplicaSet {
-    /// By the layout in effect; the first is the primary.
+    /// The current replicas; the first is the primary.
     pub natural: Arc<[Arc<Replica>]>,
-    /// By the layout to come, while the token moves.
+    /// The pending replicas, while the token is moving.
     pub next: Option<Arc<NextReplicas>>,
 }
 
-/// The replicas of a token that moves, as they will be: requests must satisfy their level over these too.
+/// The pending replicas of a moving token. Requests must satisfy their consistency level over these too.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NextReplicas {
-    /// How many a level asks for.
+    /// The pending strategy, which determines the number of replicas that a level requires.
     pub strategy: ReplicationStrategy,
-    /// Who.
+    /// The replicas after the movement.
     pub replicas: Arc<[Arc<Replica>]>,
-    /// Whether reads ask them; writes always do.
+    /// Whether reads contact the pending replicas; writes always do.
     pub is_settling: bool,
 }
 
 impl ReplicaSet {
-    /// A set of these, which stays as it is.
+    /// Creates a set with no pending replicas.
     pub fn new(natural: Vec<Replica>) -> Self {
         Self {
             natural: natural.into_iter().map(Arc::new).collect(),
@@ -49,24 +49,24 @@ impl ReplicaSet {
         }
     }
 
-    /// Nobody.
+    /// Returns a set with no replicas.
     pub fn empty() -> Self {
         Self::new(Vec::new())
     }
 
-    /// Those in effect, then those to come.
+    /// Returns the current replicas, followed by the additional pending ones.
     pub fn all(&self) -> impl Iterator<Item = &Arc<Replica>> {
         self.natural.iter().chain(self.gaining())
     }
 
-    /// Whether `host_id` is a replica in effect.
+    /// Returns whether `host_id` is a current replica.
     pub fn is_natural(&self, host_id: HostId) -> bool {
         self.natural
             .iter()
             .any(|replica| replica.host_id == host_id)
     }
 
-    /// Whether `host_id` is a replica, in effect or to come.
+    /// Returns whether `host_id` is a current or pending replica.
     pub fn contains(&self, host_id: HostId) -> bool {
         self.all().any(|replica| replica.host_id == host_id)
     }
@@ -79,7 +79,7 @@ pub struct TokenRing {
 }
 
 impl TokenRing {
-    /// Sorts and keeps; of two equal tokens the first host id wins (`apply` lets none in).
+    /// Creates a sorted ring. For a duplicate token, which `apply` never admits, the lowest host ID wins.
     pub fn new(mut entries: Vec<(Token, HostId)>) -> Self {
         entries.sort_unstable();
         entries.dedup_by_key(|(token, _)| *token);
@@ -93,12 +93,12 @@ impl TokenRing {
         &self.entries
     }
 
-    /// How many tokens.
+    /// Returns the number of tokens.
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// Whether nobody owns anything yet.
+    /// Returns whether the ring has no tokens.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
@@ -114,7 +114,7 @@ impl TokenRing {
         }
     }
 
-    /// The owner of `token`: the primary whatever the strategy.
+    /// Returns the primary owner of `token`, which does not depend on the strategy.
     pub fn owner(&self, token: Token) -> Option<HostId> {
         self.entries
             .get(self.index_of(token))

@@ -1,5 +1,5 @@
-//! Roles, what they may do and on what. Pure data; who may do a thing is decided in `authorize`,
-//! how roles change in `apply`.
+//! Roles, resources and password hashes. These are plain data: `authorization` checks permissions, and `apply`
+//! changes roles.
 
 use crate::RoutineName;
 use quorate_types::Epoch;
@@ -9,18 +9,17 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
-/// Work factors of password hashes that are taken: above the last, checking one password would
-/// take seconds.
+/// The highest bcrypt work factor accepted. Above it, checking one password would take seconds.
 const HASH_COST_MAX: u8 = 14;
 /// Characters of a bcrypt hash: prefix, cost, salt and digest.
 const HASH_CHARS: usize = 60;
 
-/// Somebody who may log in, or a set of permissions to be granted to others.
+/// A user that may log in, or a set of permissions to be granted to other roles.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Role {
     /// Its name.
     pub name: String,
-    /// The epoch that made it: a role of the same name that is made after a DROP is another one.
+    /// The epoch at which the role was created. It distinguishes the role from a dropped one of the same name.
     pub created: Epoch,
     /// Whether a client may log in as it.
     pub can_login: bool,
@@ -28,13 +27,13 @@ pub struct Role {
     pub is_superuser: bool,
     /// The roles granted to it, whose permissions it has too.
     pub member_of: BTreeSet<String>,
-    /// Its password's hash; without one nobody logs in by password.
+    /// The password hash. Without one, password login is impossible.
     pub salted_hash: Option<SaltedHash>,
-    /// What was granted to it itself; no set is empty.
+    /// The permissions granted directly to the role. No set is empty.
     pub permissions: BTreeMap<Resource, BTreeSet<Permission>>,
 }
 
-/// As whom a client has logged in: the role that had this name then, and no later one.
+/// The identity of a logged-in client. It does not match a later role of the same name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Login {
     /// The role's name.
@@ -43,13 +42,13 @@ pub struct Login {
     pub created: Epoch,
 }
 
-/// The bcrypt hash of a password. It does not show itself in logs.
+/// The bcrypt hash of a password. Its `Debug` output hides the hash.
 #[derive(Clone, PartialEq, Eq)]
 pub struct SaltedHash(String);
 
 impl SaltedHash {
-    /// Takes a text of bcrypt's form: `$2a$10$`, 22 characters of salt, 31 of digest. `None` for
-    /// any other text, and for work factors that would make logging in a burden.
+    /// Parses a bcrypt hash: `$2a$10$`, 22 characters of salt and 31 of digest. Returns `None` for any other text,
+    /// and for a work factor that would make logins too expensive.
     pub fn new(text: impl Into<String>) -> Option<Self> {
         let text = text.into();
         let rest = ["$2a$", "$2b$", "$2x$", "$2y$"]
@@ -65,7 +64,7 @@ impl SaltedHash {
         is_hash.then_some(Self(text))
     }
 
-    /// The text, for comparing a password with it and for those who may read it.
+    /// Returns the hash, for verifying a password or for showing it to an authorized role.
     pub fn expose(&self) -> &str {
         &self.0
     }
@@ -77,7 +76,8 @@ impl fmt::Debug for SaltedHash {
     }
 }
 
-/// What a permission is about. Each but the three roots has a parent, whose permissions hold for it.
+/// An object on which permissions are granted. Resources form a hierarchy with three roots, and a parent's
+/// permissions apply to its children.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Resource {
     /// Every keyspace of users; the system's are not among them.
@@ -114,12 +114,12 @@ impl Resource {
         }
     }
 
-    /// What it is part of.
+    /// Returns the parent resource, or `None` for a root.
     #[must_use]
     pub fn parent(&self) -> Option<Self> {
         match self {
             Self::AllKeyspaces | Self::AllRoles | Self::AllFunctions => None,
-            // System keyspaces are outside ALL KEYSPACES: nobody is given them by accident.
+            // System keyspaces are outside ALL KEYSPACES, so that they are never granted by accident.
             Self::Keyspace(name) if crate::is_system_keyspace(name) => None,
             Self::Keyspace(_) => Some(Self::AllKeyspaces),
             Self::AllTables(keyspace) => Some(Self::Keyspace(keyspace.clone())),
@@ -149,7 +149,7 @@ impl Resource {
         )
     }
 
-    /// The permissions that mean something for it.
+    /// Returns the permissions that apply to this kind of resource.
     pub const fn applicable(&self) -> &'static [Permission] {
         use Permission::Alter;
         use Permission::Authorize;
@@ -180,7 +180,7 @@ impl Resource {
         }
     }
 
-    /// How `system_auth` and drivers' tools write it: `data/ks/t`, `roles/r`.
+    /// Returns the resource name as `system_auth` and driver tools write it: `data/ks/t`, `roles/r`.
     pub fn path(&self) -> String {
         match self {
             Self::AllKeyspaces => "data".to_owned(),

@@ -1,5 +1,5 @@
-//! Routines: the functions and aggregates that users make. Pure data; what may be made is decided in `apply`, and
-//! nothing here looks into a module.
+//! Routines: user-defined functions and aggregates. These are plain data; `apply` validates them, and nothing here
+//! inspects a WebAssembly module.
 
 use crate::Metadata;
 use crate::UserTypes;
@@ -16,14 +16,14 @@ use std::sync::Arc;
 /// The routines of all keyspaces.
 pub type Routines = BTreeMap<RoutineName, Arc<Routine>>;
 
-/// What tells one routine from all others.
+/// The unique name of a routine: its keyspace, name and argument types.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RoutineName {
     /// Its keyspace.
     pub keyspace: String,
     /// Its name.
     pub name: String,
-    /// The types of its arguments, in CQL: that stays the same when a user type gets other fields.
+    /// The argument types as CQL text, which does not change when a user type's fields do.
     pub argument_types: Vec<String>,
 }
 
@@ -34,40 +34,40 @@ pub struct Routine {
     pub keyspace: String,
     /// Its name.
     pub name: String,
-    /// What it takes; none of them is frozen.
+    /// The argument types; none of them is frozen.
     pub arguments: Vec<CqlType>,
-    /// What it gives. That of an aggregate is settled when it is made, by its functions.
+    /// The return type. For an aggregate, it is derived from its functions at creation.
     pub returns: CqlType,
-    /// How it comes to that.
+    /// The implementation.
     pub body: RoutineBody,
 }
 
-/// How a routine comes to its result.
+/// The implementation of a routine.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RoutineBody {
-    /// By running a module.
+    /// A function, which runs a WebAssembly module.
     Function {
         /// One for each argument.
         argument_names: Vec<String>,
-        /// Otherwise a null argument gives null.
+        /// Whether the function runs for null arguments. If not, a null argument yields null.
         called_on_null_input: bool,
         /// WebAssembly in base64, as it was written.
         module: Arc<str>,
     },
-    /// By folding rows with functions of its keyspace.
+    /// An aggregate, which folds rows with functions of its keyspace.
     Aggregate {
-        /// From the state and the arguments to the next state.
+        /// The function that maps the state and the arguments to the next state.
         state_function: String,
         /// The type of the state.
         state_type: CqlType,
-        /// From the last state to the result; without one, that state is it.
+        /// The function that maps the last state to the result. Without one, that state is the result.
         final_function: Option<String>,
         /// The first state.
         initial_state: Option<Bytes>,
     },
 }
 
-/// Which of the two a routine is.
+/// The kind of a routine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RoutineKind {
     /// One value for each row.
@@ -95,7 +95,7 @@ impl RoutineKind {
 }
 
 impl RoutineName {
-    /// Of the routine that takes these types, frozen or not.
+    /// Returns the name of the routine that takes these types, frozen or not.
     pub fn new<'a>(
         keyspace: &str,
         name: &str,
@@ -123,10 +123,10 @@ impl fmt::Display for RoutineName {
 }
 
 impl Routine {
-    /// The largest state of an aggregate, its first one too.
+    /// The maximum size of an aggregate's state, including its initial state.
     pub const STATE_BYTES_MAX: usize = 64 << 10;
 
-    /// Of a function's module, or an aggregate's first state.
+    /// Returns the size of a function's module, or of an aggregate's initial state.
     pub fn body_bytes(&self) -> usize {
         match &self.body {
             RoutineBody::Function { module, .. } => module.len(),
@@ -139,7 +139,7 @@ impl Routine {
     /// The one language that functions are written in.
     pub const LANGUAGE: &'static str = "wasm";
 
-    /// What tells it from all others.
+    /// Returns the routine's unique name.
     pub fn full_name(&self) -> RoutineName {
         RoutineName::new(&self.keyspace, &self.name, &self.arguments)
     }
@@ -171,7 +171,7 @@ impl Routine {
         )
     }
 
-    /// What an aggregate calls: its state function, then its final one if it has one.
+    /// Returns the functions that an aggregate calls: its state function, then its final function if it has one.
     pub fn called(&self) -> Vec<RoutineName> {
         let RoutineBody::Aggregate {
             state_function,
@@ -189,26 +189,26 @@ impl Routine {
         called
     }
 
-    /// What it takes and what it gives.
+    /// Returns the argument types, followed by the return type.
     pub(crate) fn types(&self) -> impl Iterator<Item = &CqlType> {
         self.arguments.iter().chain([&self.returns])
     }
 
-    /// The same, made of the user types that there are now. An error is the name of one that there is not.
-    pub(crate) fn renewed(&self, types: &UserTypes) -> Result<Self, String> {
-        let mut renewed = self.clone();
-        let state = match &mut renewed.body {
+    /// Returns a copy resolved against the current user types. The error is the name of a missing type.
+    pub(crate) fn with_resolved_types(&self, types: &UserTypes) -> Result<Self, String> {
+        let mut resolved = self.clone();
+        let state = match &mut resolved.body {
             RoutineBody::Function { .. } => None,
             RoutineBody::Aggregate { state_type, .. } => Some(state_type),
         };
-        let all = renewed.arguments.iter_mut();
-        for cql_type in all.chain([&mut renewed.returns]).chain(state) {
+        let all = resolved.arguments.iter_mut();
+        for cql_type in all.chain([&mut resolved.returns]).chain(state) {
             *cql_type = resolve(types, cql_type)?;
         }
-        Ok(renewed)
+        Ok(resolved)
     }
 
-    /// The statement that makes it again.
+    /// Returns the CREATE statement that recreates the routine.
     pub fn create_cql(&self) -> String {
         let keyspace = quoted_name(&self.keyspace);
         match &self.body {

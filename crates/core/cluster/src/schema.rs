@@ -1,7 +1,7 @@
 //! Keyspaces, tables and columns as immutable values with fast look-ups.
 //!
-//! A [`TableSchema`] is made from a validated definition and never changed: an ALTER makes a new
-//! one. What a definition may contain is decided in `apply`, not here.
+//! A [`TableSchema`] is built from a validated definition and never changed: an ALTER builds a new one. Definitions
+//! are validated in `apply`.
 //!
 //! # Invariants
 //!
@@ -50,7 +50,7 @@ pub fn is_replicated_system_keyspace(name: &str) -> bool {
 pub struct Keyspace {
     /// Its name.
     pub name: String,
-    /// Where replicas of its partitions go.
+    /// The replication strategy.
     pub replication: ReplicationStrategy,
     /// Stored and shown; Quorate's writes are always durable.
     pub durable_writes: bool,
@@ -60,7 +60,7 @@ pub struct Keyspace {
     pub tables: BTreeMap<String, Arc<TableSchema>>,
 }
 
-/// What a column is for.
+/// The role of a column in its table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ColumnKind {
     /// The component of the partition key with this index.
@@ -79,7 +79,7 @@ pub enum ColumnKind {
 }
 
 impl ColumnKind {
-    /// As `system_schema.columns.kind` says it.
+    /// Returns the value of `system_schema.columns.kind`.
     pub const fn name(self) -> &'static str {
         match self {
             Self::PartitionKey(_) => "partition_key",
@@ -89,7 +89,7 @@ impl ColumnKind {
         }
     }
 
-    /// As `system_schema.columns.position` says it: the index in the key, or -1.
+    /// Returns the value of `system_schema.columns.position`: the index in the key, or -1.
     pub fn position(self) -> i32 {
         match self {
             Self::PartitionKey(index) | Self::Clustering { index, .. } => {
@@ -99,7 +99,7 @@ impl ColumnKind {
         }
     }
 
-    /// As `system_schema.columns.clustering_order` says it.
+    /// Returns the value of `system_schema.columns.clustering_order`.
     pub const fn clustering_order(self) -> &'static str {
         match self {
             Self::Clustering { descending, .. } => {
@@ -130,15 +130,15 @@ impl ColumnKind {
 /// A column of a table.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Column {
-    /// How cells name it; unique for the life of the table (**S2**).
+    /// The ID by which cells refer to the column; never reused within the table (**S2**).
     pub id: ColumnId,
     /// Its name.
     pub name: String,
     /// The type of its values.
     pub cql_type: CqlType,
-    /// What it is for.
+    /// The column's role in the table.
     pub kind: ColumnKind,
-    /// How those see it who may not see it as it is.
+    /// The mask applied for roles without the UNMASK permission.
     pub mask: Option<Mask>,
 }
 
@@ -147,12 +147,12 @@ pub struct Column {
 pub struct Mask {
     /// Its name, without a keyspace.
     pub function: String,
-    /// What it takes beside the column.
+    /// The function's arguments after the column.
     pub arguments: Vec<Option<Bytes>>,
 }
 
 impl Mask {
-    /// The arguments with their types, of the mask of a column of this type.
+    /// Returns the arguments with their types, for a mask on a column of type `masked`.
     pub fn typed_arguments(&self, masked: &CqlType) -> Vec<(CqlType, Option<&Bytes>)> {
         let types = match self.function.as_str() {
             "mask_replace" => vec![masked.clone()],
@@ -214,7 +214,7 @@ pub struct TableSchema {
     pub name: String,
     /// The epoch of its last change.
     pub epoch: Epoch,
-    /// The epoch of its last TRUNCATE: what was planned before is void. [`Epoch::NONE`]: there was none.
+    /// The epoch of the last TRUNCATE, or [`Epoch::NONE`]. Requests planned before it are stale.
     pub truncated: Epoch,
     /// Everything after WITH.
     pub options: TableOptions,
@@ -222,11 +222,11 @@ pub struct TableSchema {
     pub dropped_columns: Vec<DroppedColumn>,
     /// The id that the next new column gets.
     pub next_column_id: ColumnId,
-    /// Whether it was made WITH COMPACT STORAGE: rows live by their values alone.
+    /// Whether the table was created WITH COMPACT STORAGE, in which a row exists only while it has values.
     pub is_compact: bool,
     /// In the order they were created.
     pub indexes: Vec<IndexSchema>,
-    /// Of a materialized view: it holds pointers to the rows of another table.
+    /// The view definition, if this is a materialized view. Its rows are view entries that refer to base rows.
     pub view: Option<Arc<View>>,
     columns: Vec<Column>,
     partition_key_count: usize,
@@ -291,7 +291,7 @@ impl TableSchema {
         }
     }
 
-    /// What [`Self::new`] takes beside the columns, to make a changed table.
+    /// Returns the input of [`Self::new`] other than the columns, for building a changed table.
     pub(crate) fn head(&self) -> TableHead {
         TableHead {
             id: self.id,
@@ -342,7 +342,7 @@ impl TableSchema {
         self.columns.get(self.position(name)?)
     }
 
-    /// Where the column with this name stands among [`Self::columns`].
+    /// Returns the index of the named column in [`Self::columns`].
     pub fn position(&self, name: &str) -> Option<usize> {
         let found = self.positions_by_name.binary_search_by(|position| {
             self.columns
@@ -380,12 +380,12 @@ impl TableSchema {
         self.partition_key_count > 1
     }
 
-    /// Whether a row of a compact table may leave clustering columns at the end open.
+    /// Returns whether rows may omit trailing clustering columns, as in some compact tables.
     pub const fn has_open_clustering(&self) -> bool {
         self.is_compact && self.clustering_count > 1
     }
 
-    /// As `system_schema.tables.flags` says it.
+    /// Returns the value of `system_schema.tables.flags`.
     pub fn flags(&self) -> Vec<&'static str> {
         let flags = [
             ("compound", !self.is_compact || self.clustering_count > 1),
@@ -396,7 +396,7 @@ impl TableSchema {
         set.map(|(flag, _)| flag).collect()
     }
 
-    /// `keyspace.name`, as messages say it.
+    /// Returns `keyspace.name`, for messages.
     pub fn full_name(&self) -> String {
         format!("{}.{}", self.keyspace, self.name)
     }

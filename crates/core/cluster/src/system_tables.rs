@@ -1,4 +1,4 @@
-//! The tables that every node keeps for itself: in the engine, but not in the metadata.
+//! Node-local system tables, which exist in the storage engine but not in the metadata.
 
 use crate::ColumnDefinition;
 use crate::Property;
@@ -20,7 +20,7 @@ pub const fn batches_table_id() -> TableId {
     TableId(Uuid::from_u128(0x919a_4bc5_7a33_3573_b03e_13fc_3f68_b465))
 }
 
-/// Logged batches that this node keeps until their coordinators have finished them.
+/// Returns the batch log table, which holds logged batches until their coordinators have finished them.
 pub fn batches_table() -> Arc<TableSchema> {
     let column = |name: &str| ColumnDefinition {
         name: name.to_owned(),
@@ -36,7 +36,7 @@ pub fn batches_table() -> Arc<TableSchema> {
         partition_key: vec!["id".to_owned()],
         clustering: Vec::new(),
         clustering_order: Vec::new(),
-        // Nobody else has these rows: a deletion may go as soon as it is made.
+        // These rows are not replicated, so their tombstones may be purged at once.
         is_compact: false,
         options: BTreeMap::from([("gc_grace_seconds".to_owned(), Property::bare(0))]),
     };
@@ -44,7 +44,7 @@ pub fn batches_table() -> Arc<TableSchema> {
     Arc::new(table.expect("a fixed definition that a test builds"))
 }
 
-/// All tables of this kind.
+/// Returns all node-local system tables.
 pub fn system_tables() -> Vec<Arc<TableSchema>> {
     vec![batches_table()]
 }

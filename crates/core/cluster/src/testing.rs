@@ -97,7 +97,7 @@ pub(crate) fn applied(
     metadata.apply(transformation).map(|(metadata, _)| metadata)
 }
 
-/// What a transformation changes, without the state.
+/// Returns the change that a transformation makes, without the new state.
 pub(crate) fn change(
     metadata: &Metadata,
     transformation: &Transformation,
@@ -228,7 +228,7 @@ pub(crate) fn with_tables() -> Metadata {
     metadata
 }
 
-/// A hash of no password that anybody knows.
+/// Returns a well-formed hash that matches no known password.
 pub(crate) fn salted_hash() -> SaltedHash {
     SaltedHash::new(format!("$2a$10${}", "x".repeat(53))).unwrap()
 }

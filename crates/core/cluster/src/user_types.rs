@@ -1,6 +1,6 @@
-//! The user types of a keyspace, and what a type that names some of them means.
+//! The user-defined types of a keyspace, and the resolution of references to them.
 //!
-//! A column's type holds all that it is made of, so that nobody who reads a value has to look anything up.
+//! A column's type embeds the definitions of its user types, so reading a value needs no lookup.
 
 use crate::Keyspace;
 use crate::TableSchema;
@@ -13,11 +13,10 @@ use std::sync::Arc;
 /// User types by name.
 pub type UserTypes = BTreeMap<String, Arc<UserType>>;
 
-/// Types are less deep; only bytes that were damaged go round in circles.
+/// The recursion limit for resolving types. Valid types are less deep; only corrupt data has cycles.
 const DEPTH_MAX: usize = 64;
 
-/// The type with the user types that there are now, whatever it was made of. An error is the name of one that
-/// there is not.
+/// Replaces each user type in `cql_type` with its current definition. The error is the name of a missing type.
 pub(crate) fn resolve(types: &UserTypes, cql_type: &CqlType) -> Result<CqlType, String> {
     cql_type.replace_user_types(&mut |named| match types.get(&named.name) {
         Some(found) => Ok(CqlType::UserType(Arc::clone(found))),
@@ -26,7 +25,7 @@ pub(crate) fn resolve(types: &UserTypes, cql_type: &CqlType) -> Result<CqlType, 
 }
 
 impl Keyspace {
-    /// Its user types, each after those that it is made of, so that they can be made again one by one.
+    /// Returns the user types in dependency order, so that they can be recreated one by one.
     pub fn types_in_order(&self) -> Vec<Arc<UserType>> {
         let mut ordered = Vec::with_capacity(self.types.len());
         for user_type in self.types.values() {
@@ -35,14 +34,14 @@ impl Keyspace {
         ordered
     }
 
-    /// Makes anew whatever holds a user type that is another now (**MD3**): other types, and tables, which are
-    /// then of this epoch.
-    pub(crate) fn renew(&mut self, epoch: Option<Epoch>) -> Result<(), String> {
-        let mut renewed = UserTypes::new();
+    /// Resolves all types and tables against the current user types (**MD3**). Tables that change get `epoch`, if
+    /// it is given.
+    pub(crate) fn resolve_user_types(&mut self, epoch: Option<Epoch>) -> Result<(), String> {
+        let mut resolved = UserTypes::new();
         for name in self.types.keys() {
-            renew_type(&self.types, name, &mut renewed, DEPTH_MAX).ok_or(name)?;
+            resolve_user_type(&self.types, name, &mut resolved, DEPTH_MAX).ok_or(name)?;
         }
-        self.types = renewed;
+        self.types = resolved;
         for table in self.tables.values_mut() {
             let mut columns = table.columns().to_vec();
             for column in &mut columns {
@@ -58,27 +57,27 @@ impl Keyspace {
     }
 }
 
-/// A type whose fields are made of the types that there are now; none when one is missing.
-fn renew_type(
+/// Resolves the fields of the named type recursively. Returns `None` if a type is missing or nested too deeply.
+fn resolve_user_type(
     old: &UserTypes,
     name: &str,
-    renewed: &mut UserTypes,
+    resolved: &mut UserTypes,
     depth_left: usize,
 ) -> Option<Arc<UserType>> {
-    if let Some(done) = renewed.get(name) {
+    if let Some(done) = resolved.get(name) {
         return Some(Arc::clone(done));
     }
     let depth_left = depth_left.checked_sub(1)?;
     let mut user_type = UserType::clone(old.get(name)?);
     for (_, field) in &mut user_type.fields {
         let made = field.replace_user_types(&mut |inner| {
-            let inner = renew_type(old, &inner.name, renewed, depth_left);
+            let inner = resolve_user_type(old, &inner.name, resolved, depth_left);
             inner.map(CqlType::UserType).ok_or(())
         });
         *field = made.ok()?;
     }
     let user_type = Arc::new(user_type);
-    renewed.insert(name.to_owned(), Arc::clone(&user_type));
+    resolved.insert(name.to_owned(), Arc::clone(&user_type));
     Some(user_type)
 }
 

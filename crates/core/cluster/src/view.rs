@@ -1,12 +1,15 @@
-//! Materialized views as the metadata knows them: tables that hold pointers to the rows of another one.
+//! Materialized view definitions. A view is a table of view entries, each of which refers to a row of the base
+//! table.
 //!
-//! A view is a [`TableSchema`] with a [`View`]: it is stored, moved, compared and swept as any table. What its pointers are is
-//! decided in `quorate_query::view`, who writes and follows them in the node.
+//! A view is a [`TableSchema`] with a [`View`], and is stored, streamed, repaired and purged like any table.
+//! `quorate_query::view` defines the entries; the node writes them and follows them to base rows.
 //!
 //! # Invariants
 //!
-//! * **VW1** A view's base is a table of its keyspace, and no view. Each column of the view is the base's column of that id.
-//! * **VW2** No replica takes a client's write of the base that was planned before the view was made: it has no pointers.
+//! * **VW1** A view's base is a table of the same keyspace, and not a view. Each column of the view is the base
+//!   table's column with the same ID.
+//! * **VW2** No replica accepts a client's write to the base table that was planned before the view was created,
+//!   because that write has no view entries.
 
 use crate::Metadata;
 use crate::Property;
@@ -21,20 +24,20 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// What makes a table a view.
+/// The definition that makes a table a materialized view.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct View {
     /// The table whose rows it shows.
     pub base: TableId,
     /// That table's name: its permissions are the view's.
     pub base_name: String,
-    /// The epoch that made it: what is planned from then on writes pointers.
+    /// The epoch at which the view was created. Writes planned from then on include view entries.
     pub created: Epoch,
     /// `SELECT *`: columns that the base gets, the view gets too.
     pub has_all_columns: bool,
     /// Its WHERE, in the order written.
     pub conditions: Vec<ViewCondition>,
-    /// The rows that the base had before have their pointers up to this token.
+    /// The progress of the view build: existing base rows up to this token have their view entries.
     pub built_through: Option<Token>,
 }
 
@@ -43,13 +46,13 @@ pub struct View {
 pub struct ViewCondition {
     /// One column, or clustering columns that follow one another.
     pub columns: Vec<ColumnId>,
-    /// How they are compared.
+    /// The comparison operator.
     pub test: ViewTest,
-    /// With what: each has a value for each column.
+    /// The operands. Each tuple has one value per column.
     pub tuples: Vec<Vec<Bytes>>,
 }
 
-/// How the columns of a [`ViewCondition`] are compared.
+/// The comparison operator of a [`ViewCondition`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ViewTest {
     /// `IS NOT NULL`
@@ -77,7 +80,7 @@ pub struct ViewDefinition {
     pub id: TableId,
     /// Its name, in the keyspace of its base.
     pub name: String,
-    /// The table that it was planned for: not another one that got its name meanwhile.
+    /// The ID of the base table that the statement was planned for, which excludes a newer table of the same name.
     pub base: TableId,
     /// The names of the selected columns; `None`: `*`.
     pub selected: Option<Vec<String>>,
@@ -93,12 +96,12 @@ pub struct ViewDefinition {
     pub options: BTreeMap<String, Property>,
 }
 
-/// What becomes of materialized views.
+/// A change to a materialized view.
 #[derive(Debug, Clone, PartialEq)]
 pub enum ViewChange {
     /// CREATE MATERIALIZED VIEW.
     Create {
-        /// What was written.
+        /// The view definition as written.
         definition: ViewDefinition,
         /// Whether an existing one is no error.
         if_not_exists: bool,
@@ -123,19 +126,19 @@ pub enum ViewChange {
         /// Whether a missing one is no error.
         if_exists: bool,
     },
-    /// Whoever builds a view has come so far.
+    /// Reports the progress of a view build.
     Built {
-        /// Which view.
+        /// The view's ID.
         view: TableId,
         /// [`View::created`]: another view may have got its id since.
         created: Epoch,
-        /// Rows of the base up to this token have their pointers.
+        /// Base rows up to this token have their view entries.
         through: Token,
     },
 }
 
 impl View {
-    /// The tokens of the base whose rows may still lack pointers; `None`: it is built.
+    /// Returns the token range whose base rows may still lack view entries, or `None` if the view is built.
     pub fn unbuilt(&self) -> Option<TokenRange> {
         let start = self.built_through.map_or(i64::MIN, Token::value);
         TokenRange::new(start, Token::MAX)
@@ -143,7 +146,7 @@ impl View {
 }
 
 impl ViewTest {
-    /// Whether it holds of a value that compares so with each of those that were written.
+    /// Evaluates the test, given the ordering of a value relative to each operand.
     pub fn holds(self, mut orders: impl Iterator<Item = Ordering>) -> bool {
         match self {
             Self::NotNull => true,
@@ -156,7 +159,7 @@ impl ViewTest {
         }
     }
 
-    /// As CQL says it.
+    /// Returns the operator as CQL text.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::NotNull => "IS NOT NULL",
@@ -172,7 +175,8 @@ impl ViewTest {
 }
 
 impl Metadata {
-    /// The views of a table that were made after `epoch`: a write that was planned then has no pointers for them (**VW2**).
+    /// Returns the views of a table that were created after `epoch`. A write planned at that epoch has no entries
+    /// for them (**VW2**).
     pub fn views_since(
         &self,
         base: TableId,
@@ -183,7 +187,7 @@ impl Metadata {
         views.filter(move |table| table.view.as_ref().is_some_and(is_later))
     }
 
-    /// Every view there is, with what makes it one.
+    /// Returns every materialized view with its definition.
     pub fn views(&self) -> impl Iterator<Item = (&Arc<TableSchema>, &View)> {
         let keyspaces = self.keyspaces.values();
         let tables = keyspaces.flat_map(|keyspace| keyspace.tables.values());

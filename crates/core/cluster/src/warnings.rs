@@ -1,11 +1,12 @@
-//! What a client is warned of although its change was made.
+//! Client warnings for schema changes that succeeded.
 
 use crate::Change;
 use crate::Metadata;
 use crate::ReplicationStrategy;
 
 impl Metadata {
-    /// The warnings about a change that led to this state: replicas that have no node to be kept on.
+    /// Returns the warnings for a change that led to this state: a replication factor above the number of nodes, or
+    /// a replication change that is still streaming.
     pub fn warnings(&self, change: &Change) -> Vec<String> {
         let (Change::KeyspaceCreated(name) | Change::KeyspaceAltered(name)) = change else {
             return Vec::new();
@@ -13,10 +14,10 @@ impl Metadata {
         let Ok(keyspace) = self.keyspace(name) else {
             return Vec::new();
         };
-        let coming = self.movement.as_ref();
-        let coming = coming.and_then(|movement| movement.replication.get(name));
-        let mut warnings = self.too_few_nodes(name, coming.unwrap_or(&keyspace.replication));
-        if coming.is_some() {
+        let pending = self.movement.as_ref();
+        let pending = pending.and_then(|movement| movement.replication.get(name));
+        let mut warnings = self.too_few_nodes(name, pending.unwrap_or(&keyspace.replication));
+        if pending.is_some() {
             warnings.push(format!(
                 "The data of keyspace {name} is being streamed to its new replicas; the new \
                  replication settings take effect when that finishes (see `quorate admin \

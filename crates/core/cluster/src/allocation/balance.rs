@@ -1,23 +1,23 @@
-//! How evenly a datacenter's ring is owned, as one number to make small.
+//! A cost function that measures how unevenly a datacenter's ring is owned, and the operations that reduce it.
 
-use super::place_of;
+use super::position_of;
 use crate::Node;
 use std::collections::BTreeMap;
 
-/// The replication that balance is judged by, beside the primary ranges.
-const JUDGED_FACTOR: usize = 3;
+/// The replication factor at which balance is evaluated, in addition to the primary ranges.
+const REFERENCE_FACTOR: usize = 3;
 /// Relative deviations are counted in millionths.
 const MILLION: i64 = 1_000_000;
-/// How often the whole ring is gone through to even it out.
+/// The maximum number of passes of `spread` over the ring.
 const SPREAD_ROUNDS: usize = 300;
-/// How many entries may be looked at for that: a second at most.
+/// The maximum number of entries that `spread` visits, which takes at most a second.
 const SPREAD_ENTRIES_MAX: usize = 10_000_000;
-/// The deviation up to which nobody's ranges are moved for the sake of balance.
-const EVEN: i64 = MILLION / 20;
+/// The largest deviation at which a ring counts as balanced, so that no range is moved.
+const BALANCED_DEVIATION_MAX: i64 = MILLION / 20;
 
 /// A datacenter's ring with the joining node's tokens in it.
 pub(super) struct Balance {
-    /// Place and owner, sorted by place; no two share a place.
+    /// Positions and their owners, sorted by position. Positions are unique.
     entries: Vec<(u64, usize)>,
     members: Vec<Member>,
     rack_count: usize,
@@ -26,7 +26,7 @@ pub(super) struct Balance {
 /// A node; the last one is the joining one.
 struct Member {
     rack: usize,
-    /// What it should own of the primary ranges, and of what is replicated.
+    /// The node's target ownership of primary ranges; `replicated_target` includes replicas.
     primary_target: i64,
     replicated_target: i64,
 }
@@ -58,9 +58,9 @@ impl Balance {
                     .filter(|(other, _)| other == rack)
                     .map(|(_, weight)| weight)
                     .sum();
-                let factor = i64::try_from(JUDGED_FACTOR.min(weights.len())).unwrap_or(1);
+                let factor = i64::try_from(REFERENCE_FACTOR.min(weights.len())).unwrap_or(1);
                 // With as many racks as replicas each rack holds everything once.
-                let replicated = if rack_count == JUDGED_FACTOR {
+                let replicated = if rack_count == REFERENCE_FACTOR {
                     WHOLE * weight / in_rack
                 } else {
                     (WHOLE * weight * factor / total).min(WHOLE)
@@ -78,7 +78,7 @@ impl Balance {
             .flat_map(|(member, node)| {
                 node.tokens
                     .iter()
-                    .map(move |token| (place_of(*token), member))
+                    .map(move |token| (position_of(*token), member))
             })
             .collect();
         entries.sort_unstable();
@@ -89,13 +89,13 @@ impl Balance {
         }
     }
 
-    /// The ring of these, none of whom joins; `None`: there is nobody.
+    /// Returns the ring of existing members, with no joining node, or `None` if `members` is empty.
     pub(super) fn of_all(members: &[&Node]) -> Option<Self> {
         let (last, others) = members.split_last()?;
         let mut balance = Self::new(others, last, last.tokens.len());
         let joining = balance.joining();
         let tokens = last.tokens.iter();
-        let entries = tokens.map(|token| (place_of(*token), joining));
+        let entries = tokens.map(|token| (position_of(*token), joining));
         balance.entries.extend(entries);
         balance.entries.sort_unstable();
         Some(balance)
@@ -113,11 +113,11 @@ impl Balance {
         u64::MAX / u64::try_from(self.entries.len()).unwrap_or(1)
     }
 
-    pub(super) fn places_of(&self, member: usize) -> Vec<u64> {
+    pub(super) fn positions_of(&self, member: usize) -> Vec<u64> {
         self.entries
             .iter()
             .filter(|(_, owner)| *owner == member)
-            .map(|(place, _)| *place)
+            .map(|(position, _)| *position)
             .collect()
     }
 
@@ -141,36 +141,36 @@ impl Balance {
         own.get(chosen.unwrap_or(0)).copied().unwrap_or(0)
     }
 
-    pub(super) fn place(&self, index: usize) -> u64 {
-        self.entries.get(index).map_or(0, |(place, _)| *place)
+    pub(super) fn position(&self, index: usize) -> u64 {
+        self.entries.get(index).map_or(0, |(position, _)| *position)
     }
 
-    /// Moves an entry and returns its new index; `None` when somebody is there already.
-    pub(super) fn move_entry(&mut self, index: usize, place: u64) -> Option<usize> {
-        let at = self.entries.partition_point(|(other, _)| *other < place);
+    /// Moves an entry and returns its new index, or `None` if the position is taken.
+    pub(super) fn move_entry(&mut self, index: usize, position: u64) -> Option<usize> {
+        let at = self.entries.partition_point(|(other, _)| *other < position);
         if self
             .entries
             .get(at)
-            .is_some_and(|(other, _)| *other == place)
+            .is_some_and(|(other, _)| *other == position)
         {
             return None;
         }
         let (_, member) = self.entries.remove(index);
         let at = if index < at { at - 1 } else { at };
-        self.entries.insert(at, (place, member));
+        self.entries.insert(at, (position, member));
         Some(at)
     }
 
     /// The width of the range that ends at this entry. A ring of one entry is all its own.
     fn width(&self, index: usize) -> u64 {
         let before = index.checked_sub(1).unwrap_or(self.entries.len() - 1);
-        let width = self.place(index).wrapping_sub(self.place(before));
+        let width = self.position(index).wrapping_sub(self.position(before));
         if width == 0 { u64::MAX } else { width }
     }
 
-    /// Gives the joining node its tokens: each takes an equal part of its share, from the widest
-    /// range of whoever owns most over its target.
-    pub(super) fn cut_from_largest(&mut self, num_tokens: usize) {
+    /// Adds the joining node's tokens. Each takes an equal part of the node's share from the widest range of the
+    /// member that most exceeds its target.
+    pub(super) fn split_largest_ranges(&mut self, num_tokens: usize) {
         let joining = self.joining();
         let share = self
             .members
@@ -183,18 +183,18 @@ impl Balance {
             let index = self.widest_of_richest();
             let width = self.width(index);
             let cut = cut.clamp(1, (width / 8).saturating_mul(7).max(1));
-            let place = self.place(index).wrapping_sub(width).wrapping_add(cut);
+            let position = self.position(index).wrapping_sub(width).wrapping_add(cut);
             left = left.saturating_sub(u128::from(cut));
-            let at = self.entries.partition_point(|(other, _)| *other < place);
-            self.entries.insert(at, (place, joining));
+            let at = self.entries.partition_point(|(other, _)| *other < position);
+            self.entries.insert(at, (position, joining));
         }
-        // Ranges too narrow to cut give equal places; spread those out.
+        // Ranges too narrow to split produce equal positions; separate them.
         for index in 1..self.entries.len() {
-            let before = self.place(index - 1);
-            if let Some((place, _)) = self.entries.get_mut(index)
-                && *place <= before
+            let before = self.position(index - 1);
+            if let Some((position, _)) = self.entries.get_mut(index)
+                && *position <= before
             {
-                *place = before.saturating_add(1);
+                *position = before.saturating_add(1);
             }
         }
     }
@@ -227,8 +227,8 @@ impl Balance {
         i64::try_from(self.width(index) >> 32).unwrap_or(WHOLE)
     }
 
-    /// Moves each cut of the ring a little towards whoever owns less, of the primary ranges and of what is replicated, round after
-    /// round. Takes time in proportion to the ring alone.
+    /// Repeatedly shifts each token in favour of the neighbour that owns less, counting both primary and replicated
+    /// ranges. Takes time proportional to the size of the ring.
     pub(super) fn spread(&mut self) {
         let count = self.entries.len();
         let mut tokens = vec![0_i64; self.members.len()];
@@ -245,30 +245,30 @@ impl Balance {
                 let next = (index + 1) % count;
                 let owner = |index: usize| self.entries.get(index).map_or(0, |entry| entry.1);
                 let (one, other) = (owner(index), owner(next));
-                // With a cut that moves, one replica of what lies beside it goes, and another one comes.
+                // Moving a token transfers the adjacent range from one replica to another.
                 let (here, there) = (self.replicas(index), self.replicas(next));
-                let goes = here
+                let losing = here
                     .into_iter()
                     .flatten()
                     .find(|one| !there.contains(&Some(*one)));
-                let comes = there
+                let gaining = there
                     .into_iter()
                     .flatten()
                     .find(|one| !here.contains(&Some(*one)));
                 let per_token =
                     |excess: &[i64], member| of(excess, member) / of(&tokens, member).max(1);
                 let mut units = (per_token(&primary, one) - per_token(&primary, other)) / 4;
-                if let (Some(goes), Some(comes)) = (goes, comes) {
-                    units += (per_token(&replicated, goes) - per_token(&replicated, comes)) / 4;
+                if let (Some(losing), Some(gaining)) = (losing, gaining) {
+                    units += (per_token(&replicated, losing) - per_token(&replicated, gaining)) / 4;
                 }
                 // Each keeps three quarters of its range, so that the order stays.
                 let width = self.width(if units > 0 { index } else { next });
                 let by = (units.unsigned_abs() << 32).min(width / 4);
-                let place = self.place(index);
+                let position = self.position(index);
                 let moved = if units > 0 {
-                    place.checked_sub(by)
+                    position.checked_sub(by)
                 } else {
-                    place.checked_add(by)
+                    position.checked_add(by)
                 };
                 let (Some(moved), Some(entry)) = (moved, self.entries.get_mut(index)) else {
                     continue;
@@ -277,15 +277,15 @@ impl Balance {
                 let by = i64::try_from(by >> 32).unwrap_or(0) * units.signum();
                 add(&mut primary, one, -by);
                 add(&mut primary, other, by);
-                if let (Some(goes), Some(comes)) = (goes, comes) {
-                    add(&mut replicated, goes, -by);
-                    add(&mut replicated, comes, by);
+                if let (Some(losing), Some(gaining)) = (losing, gaining) {
+                    add(&mut replicated, losing, -by);
+                    add(&mut replicated, gaining, by);
                 }
             }
         }
     }
 
-    /// What each member owns beyond its target: of the primary ranges, and of what is replicated.
+    /// Returns each member's ownership above its target: for primary ranges, and including replicas.
     fn excess(&self) -> (Vec<i64>, Vec<i64>) {
         let members = self.members.iter();
         let mut primary: Vec<i64> = members.clone().map(|one| -one.primary_target).collect();
@@ -300,10 +300,10 @@ impl Balance {
         (primary, replicated)
     }
 
-    /// Whether nobody owns much more or less than they should.
+    /// Returns whether every member's ownership is close to its target.
     pub(super) fn is_even(&self) -> bool {
         let mut deviations = self.deviations();
-        deviations.all(|deviation| deviation.abs() <= EVEN)
+        deviations.all(|deviation| deviation.abs() <= BALANCED_DEVIATION_MAX)
     }
 
     /// Grows with the squares of the members' relative deviations, and most with the largest.
@@ -318,7 +318,7 @@ impl Balance {
         sum + largest * i128::try_from(self.members.len()).unwrap_or(1)
     }
 
-    /// Each member's: of the primary ranges, and of what is replicated.
+    /// Returns two deviations per member: for primary ranges, and including replicas.
     fn deviations(&self) -> impl Iterator<Item = i64> {
         let (primary, replicated) = self.excess();
         let owned = self.members.iter().zip(primary).zip(replicated);
@@ -331,10 +331,10 @@ impl Balance {
     }
 
     /// The walk of `placement`, for three replicas in one datacenter, without allocating.
-    fn replicas(&self, index: usize) -> [Option<usize>; JUDGED_FACTOR] {
-        let mut chosen = [None; JUDGED_FACTOR];
-        let wanted = JUDGED_FACTOR.min(self.members.len());
-        let mut repeats = JUDGED_FACTOR.saturating_sub(self.rack_count);
+    fn replicas(&self, index: usize) -> [Option<usize>; REFERENCE_FACTOR] {
+        let mut chosen = [None; REFERENCE_FACTOR];
+        let wanted = REFERENCE_FACTOR.min(self.members.len());
+        let mut repeats = REFERENCE_FACTOR.saturating_sub(self.rack_count);
         let mut count = 0;
         let (before, after) = self.entries.split_at(index);
         for (_, member) in after.iter().chain(before) {

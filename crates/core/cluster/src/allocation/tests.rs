@@ -85,7 +85,7 @@ fn each_datacenter_is_balanced_for_itself() {
 }
 
 #[test]
-fn what_others_left_behind_is_shared_out_again() {
+fn rebalancing_evens_ownership_after_nodes_leave() {
     let mut metadata = testing::cluster("gone", &[("dc1", "r1"); 8]);
     assert_eq!(rebalanced(&metadata).len(), 0, "it is even enough");
     for number in [2, 5, 7] {
@@ -110,7 +110,7 @@ fn what_others_left_behind_is_shared_out_again() {
         let after = worst(&even.ownership(keyspace));
         assert!(after < 0.06, "{after}");
     }
-    // Cuts moved, and nobody got a new part of the ring.
+    // Tokens moved, but no node got an entirely new part of the ring.
     let pairs = metadata.ring().entries().iter().zip(even.ring().entries());
     let same = pairs.filter(|(old, new)| old.1 == new.1).count();
     assert!(same * 3 > even.ring().len(), "{same}");
@@ -174,7 +174,7 @@ fn the_first_node_is_spaced_evenly_and_clusters_differ() {
 }
 
 #[test]
-fn every_number_of_tokens_is_had_exactly_and_none_belongs_to_two_nodes() {
+fn allocation_returns_exact_count_of_unused_tokens() {
     for num_tokens in [1, 2, 3, 255, 256] {
         let mut metadata = Metadata::empty("counts");
         for number in 1..=4 {
@@ -200,16 +200,16 @@ fn every_number_of_tokens_is_had_exactly_and_none_belongs_to_two_nodes() {
     }
 }
 
-/// On a large ring the search has few steps, so the cuts must do most of the work.
+/// On a large ring the search has few steps, so the initial splits must do most of the work.
 #[test]
-fn the_cuts_alone_keep_primary_ownership_within_a_tenth() {
+fn initial_splits_keep_primary_ownership_within_a_tenth() {
     let mut metadata = testing::cluster("cuts", &[("dc1", "r1")]);
     for number in 2..=12 {
         let joining = testing::node(number, "dc1", "r1");
         let locals: Vec<&Node> = metadata.nodes.values().collect();
         let mut balance = Balance::new(&locals, &joining, 16);
-        balance.cut_from_largest(16);
-        let tokens = balance.places_of(locals.len()).into_iter().map(token_at);
+        balance.split_largest_ranges(16);
+        let tokens = balance.positions_of(locals.len()).into_iter().map(token_at);
         let node = Node {
             tokens: tokens.collect(),
             ..joining

@@ -1,5 +1,5 @@
-//! ALTER TABLE: columns added, dropped, renamed; options set. A column that is added again after it was
-//! dropped gets a new id (**S2**), so that no old cell comes back to life.
+//! ALTER TABLE: adds, drops and renames columns, and sets options. A column that is added again after it was
+//! dropped gets a new ID (**S2**), so that its old cells do not reappear.
 
 use super::indexes::check_unindexed;
 use super::invalid;
@@ -42,7 +42,7 @@ impl Metadata {
             );
         }
         let old = Arc::clone(old);
-        let mut altering = Altering {
+        let mut editor = TableEditor {
             head: old.head(),
             columns: old
                 .columns()
@@ -60,21 +60,24 @@ impl Metadata {
             TableChange::AddColumns {
                 columns,
                 if_not_exists,
-            } => altering.add(&within.typed(columns, self.level)?, *if_not_exists)?,
+            } => editor.add(
+                &within.resolve_columns(columns, self.level)?,
+                *if_not_exists,
+            )?,
             TableChange::DropColumns {
                 names,
                 if_exists,
                 at_micros,
-            } => altering.drop(names, *if_exists, *at_micros)?,
+            } => editor.drop(names, *if_exists, *at_micros)?,
             TableChange::RenameColumns { renames, if_exists } => {
-                altering.rename(renames, *if_exists)?;
+                editor.rename(renames, *if_exists)?;
             }
-            TableChange::SetOptions(properties) => altering.set_options(properties)?,
+            TableChange::SetOptions(properties) => editor.set_options(properties)?,
             TableChange::MaskColumn {
                 name,
                 mask,
                 if_exists,
-            } => match altering.columns.get_mut(name) {
+            } => match editor.columns.get_mut(name) {
                 Some(column) => column.mask.clone_from(mask),
                 None if *if_exists => {}
                 None => {
@@ -84,7 +87,7 @@ impl Metadata {
                 }
             },
         }
-        let mut altered = TableSchema::new(altering.head, altering.columns.into_values().collect());
+        let mut altered = TableSchema::new(editor.head, editor.columns.into_values().collect());
         if altered == *old {
             return Ok(Change::None);
         }
@@ -100,17 +103,17 @@ impl Metadata {
     }
 }
 
-/// A table on its way to the next version.
-struct Altering<'a> {
+/// The working copy of a table during an ALTER TABLE.
+struct TableEditor<'a> {
     head: TableHead,
     /// By name.
     columns: BTreeMap<String, Column>,
-    /// The last that had the name, before this change.
+    /// The most recently dropped column of each name, before this change.
     dropped: BTreeMap<&'a str, &'a DroppedColumn>,
     old: &'a TableSchema,
 }
 
-impl Altering<'_> {
+impl TableEditor<'_> {
     fn add(&mut self, added: &[ColumnDefinition], if_not_exists: bool) -> Result<(), Refused> {
         if self.old.is_compact {
             return invalid("Cannot add new column to a COMPACT STORAGE table");

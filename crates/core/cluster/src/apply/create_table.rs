@@ -1,4 +1,4 @@
-//! CREATE TABLE: which definitions make a table, and which table they make.
+//! CREATE TABLE: validates a table definition and builds its schema.
 
 use super::invalid;
 use super::is_plain_name;
@@ -26,7 +26,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use uuid::Uuid;
 
-/// Each table costs every node memory and an open file, and each change of the schema some time for each.
+/// The maximum number of tables. Each costs every node memory and an open file, and slows every schema change.
 const TABLES_MAX: usize = 1_000;
 /// A table's name is at most this long.
 const TABLE_NAME_CHARS_MAX: usize = 222;
@@ -48,7 +48,7 @@ impl Metadata {
                 table: Some(definition.name.clone()),
             });
         }
-        self.check_room_for_table()?;
+        self.check_table_limit()?;
         self.add_table(definition)
     }
 
@@ -56,7 +56,7 @@ impl Metadata {
     pub(super) fn add_table(&mut self, definition: &TableDefinition) -> Result<Change, Refused> {
         let keyspace = self.keyspace_of(definition)?;
         let definition = TableDefinition {
-            columns: keyspace.typed(&definition.columns, self.level)?,
+            columns: keyspace.resolve_columns(&definition.columns, self.level)?,
             ..definition.clone()
         };
         let table = TableSchema::from_definition(&definition, self.epoch)?;
@@ -77,7 +77,7 @@ impl Metadata {
         }
     }
 
-    pub(super) fn check_room_for_table(&self) -> Result<(), Refused> {
+    pub(super) fn check_table_limit(&self) -> Result<(), Refused> {
         if self.table_count() >= TABLES_MAX {
             return invalid(format!(
                 "Cannot create the table: the cluster has reached the limit of {TABLES_MAX} tables"
@@ -86,7 +86,7 @@ impl Metadata {
         Ok(())
     }
 
-    /// Two tables of one id would share their rows.
+    /// Rejects an ID that is in use, because two tables with one ID would share their rows.
     pub(super) fn check_id_is_free(&self, id: TableId) -> Result<(), Refused> {
         let own = system_tables();
         let mut others = own.iter().chain(self.table_by_id(id));
@@ -112,7 +112,7 @@ impl Metadata {
 }
 
 impl TableSchema {
-    /// The table that a CREATE TABLE makes, or why it makes none. Column ids follow the order of
+    /// Builds the schema for a CREATE TABLE, or returns the reason for refusing it. Column IDs follow the order of
     /// `SELECT *`.
     pub fn from_definition(definition: &TableDefinition, epoch: Epoch) -> Result<Self, Refused> {
         check_name(definition)?;
@@ -279,11 +279,11 @@ fn clustering_directions(definition: &TableDefinition) -> Result<BTreeMap<&str, 
             .map(|(name, _)| name.as_str())
     };
     let known: BTreeSet<&str> = clustering.iter().copied().collect();
-    let strangers: Vec<&str> = ordered().filter(|name| !known.contains(name)).collect();
-    if !strangers.is_empty() {
+    let unknown: Vec<&str> = ordered().filter(|name| !known.contains(name)).collect();
+    if !unknown.is_empty() {
         return invalid(format!(
             "Only clustering key columns can be defined in CLUSTERING ORDER directive: [{}] are not clustering columns",
-            strangers.join(", ")
+            unknown.join(", ")
         ));
     }
     for (name, expected) in ordered().zip(&clustering) {
@@ -328,7 +328,7 @@ fn without_id(column: &ColumnDefinition, kind: ColumnKind) -> Column {
     }
 }
 
-/// What a compact table can hold: one value for each row, or several when there is one row in a partition.
+/// Checks the rules of COMPACT STORAGE: one value column per row, or several if a partition has only one row.
 fn check_compact(definition: &TableDefinition, columns: &[Column]) -> Result<(), Refused> {
     let others = columns.iter().filter(|column| !column.is_primary_key());
     let others: Vec<&Column> = others.collect();

@@ -1,4 +1,4 @@
-//! CREATE INDEX and DROP INDEX. What Cassandra refuses is refused in its words.
+//! CREATE INDEX and DROP INDEX. Statements that Cassandra rejects get Cassandra's error messages.
 
 use super::invalid;
 use super::is_plain_name;
@@ -23,16 +23,16 @@ use quorate_value::CqlType;
 use quorate_value::Scalar;
 use std::sync::Arc;
 
-/// Of one table: each costs every write something.
+/// The maximum number of indexes on one table. Each adds to the cost of every write.
 const INDEXES_MAX: usize = 64;
 const NAME_BYTES_MAX: usize = 222;
 
-const TRUTHS: &[&str] = &["true", "false"];
+const BOOLEANS: &[&str] = &["true", "false"];
 const NON_TOKENIZING: &str = "org.apache.cassandra.index.sasi.analyzer.NonTokenizingAnalyzer";
 
-/// What an option is for.
+/// The kind of index that an option applies to.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Of {
+enum OptionScope {
     Anything,
     Texts,
     /// An index with a tokenizing analyzer.
@@ -40,43 +40,79 @@ enum Of {
     Vectors,
 }
 
-/// The options of each class, and their values where it matters. Those that tune Cassandra's structures are kept and do nothing.
-const OPTIONS: [(IndexClass, &str, Of, &[&str]); 22] = {
+/// The options of each class, and their values where it matters. Those that tune Cassandra's structures are
+/// stored but have no effect.
+const OPTIONS: [(IndexClass, &str, OptionScope, &[&str]); 22] = {
     use IndexClass::{Sai, Sasi};
     let similarities: &[&str] = &["cosine", "euclidean", "dot_product"];
     [
-        (Sai, "case_sensitive", Of::Texts, TRUTHS),
-        (Sai, "normalize", Of::Texts, TRUTHS),
-        (Sai, "ascii", Of::Texts, TRUTHS),
-        (Sai, "similarity_function", Of::Vectors, similarities),
-        (Sai, "maximum_node_connections", Of::Vectors, &[]),
-        (Sai, "construction_beam_width", Of::Vectors, &[]),
-        (Sai, "optimize_for", Of::Vectors, &["latency", "recall"]),
-        (Sai, "source_model", Of::Vectors, &[]),
+        (Sai, "case_sensitive", OptionScope::Texts, BOOLEANS),
+        (Sai, "normalize", OptionScope::Texts, BOOLEANS),
+        (Sai, "ascii", OptionScope::Texts, BOOLEANS),
+        (
+            Sai,
+            "similarity_function",
+            OptionScope::Vectors,
+            similarities,
+        ),
+        (Sai, "maximum_node_connections", OptionScope::Vectors, &[]),
+        (Sai, "construction_beam_width", OptionScope::Vectors, &[]),
+        (
+            Sai,
+            "optimize_for",
+            OptionScope::Vectors,
+            &["latency", "recall"],
+        ),
+        (Sai, "source_model", OptionScope::Vectors, &[]),
         (
             Sasi,
             "mode",
-            Of::Anything,
+            OptionScope::Anything,
             &["prefix", "contains", "sparse"],
         ),
-        (Sasi, "is_literal", Of::Anything, TRUTHS),
-        (Sasi, "max_compaction_flush_memory_in_mb", Of::Anything, &[]),
-        (Sasi, "analyzed", Of::Anything, TRUTHS),
+        (Sasi, "is_literal", OptionScope::Anything, BOOLEANS),
+        (
+            Sasi,
+            "max_compaction_flush_memory_in_mb",
+            OptionScope::Anything,
+            &[],
+        ),
+        (Sasi, "analyzed", OptionScope::Anything, BOOLEANS),
         (
             Sasi,
             "analyzer_class",
-            Of::Texts,
+            OptionScope::Texts,
             &[NON_TOKENIZING, DELIMITER_ANALYZER, STANDARD_ANALYZER],
         ),
-        (Sasi, "delimiter", Of::Tokens, &[]),
-        (Sasi, "tokenization_enable_stemming", Of::Tokens, TRUTHS),
-        (Sasi, "tokenization_locale", Of::Tokens, &[]),
-        (Sasi, "tokenization_normalize_lowercase", Of::Tokens, TRUTHS),
-        (Sasi, "tokenization_normalize_uppercase", Of::Tokens, TRUTHS),
-        (Sasi, "tokenization_skip_stop_words", Of::Tokens, TRUTHS),
-        (Sasi, "case_sensitive", Of::Texts, TRUTHS),
-        (Sasi, "normalize_lowercase", Of::Texts, TRUTHS),
-        (Sasi, "normalize_uppercase", Of::Texts, TRUTHS),
+        (Sasi, "delimiter", OptionScope::Tokens, &[]),
+        (
+            Sasi,
+            "tokenization_enable_stemming",
+            OptionScope::Tokens,
+            BOOLEANS,
+        ),
+        (Sasi, "tokenization_locale", OptionScope::Tokens, &[]),
+        (
+            Sasi,
+            "tokenization_normalize_lowercase",
+            OptionScope::Tokens,
+            BOOLEANS,
+        ),
+        (
+            Sasi,
+            "tokenization_normalize_uppercase",
+            OptionScope::Tokens,
+            BOOLEANS,
+        ),
+        (
+            Sasi,
+            "tokenization_skip_stop_words",
+            OptionScope::Tokens,
+            BOOLEANS,
+        ),
+        (Sasi, "case_sensitive", OptionScope::Texts, BOOLEANS),
+        (Sasi, "normalize_lowercase", OptionScope::Texts, BOOLEANS),
+        (Sasi, "normalize_uppercase", OptionScope::Texts, BOOLEANS),
     ]
 };
 
@@ -105,15 +141,15 @@ impl Metadata {
             None => free_name(keyspace, definition),
         };
         let index = self.index_of(definition, name, table)?;
-        let is_like = |other: &&IndexSchema| {
+        let is_duplicate = |other: &&IndexSchema| {
             let class = |index: &IndexSchema| IndexClass::of(index.class.as_deref());
-            // Texts are compared in one way, and vectors too.
+            // A column can have only one way of comparing text or vectors.
             (other.column, other.target) == (index.column, index.target)
                 && (class(other) == class(&index)
                     || other.folding() != index.folding()
                     || other.analyzer() != index.analyzer())
         };
-        match table.indexes.iter().find(is_like) {
+        match table.indexes.iter().find(is_duplicate) {
             Some(_) if if_not_exists => return Ok(Change::None),
             Some(other) => {
                 return invalid(format!(
@@ -180,7 +216,7 @@ impl Metadata {
         Ok(index)
     }
 
-    /// `table`: the one that had the index when the statement was planned, and whose permission it has.
+    /// Drops an index. `table` is the table that had the index when the statement was planned and authorized.
     pub(super) fn drop_index(
         &mut self,
         (keyspace, table): (&str, Option<&str>),
@@ -216,7 +252,7 @@ impl Metadata {
     }
 }
 
-/// Refuses to do something to a column that indexes depend on.
+/// Rejects a change to a column that indexes depend on.
 pub(super) fn check_unindexed(
     table: &TableSchema,
     column: &Column,
@@ -274,7 +310,7 @@ fn check_column(table: &TableSchema, column: &Column) -> Result<(), Refused> {
     ))
 }
 
-/// What is indexed, when it can be.
+/// Validates the index target against the column's type, and returns the effective target.
 fn target_of(column: &Column, written: IndexTarget) -> Result<IndexTarget, Refused> {
     let name = &column.name;
     let is_collection = matches!(
@@ -330,14 +366,17 @@ fn check_options(
             ));
         }
         let needs = match of {
-            Of::Texts if !index.is_of_texts(table) => "text values",
-            // Keys name rows by their bytes.
-            Of::Texts if column.is_primary_key() => "columns outside of the primary key",
-            Of::Vectors if index.similarity(table).is_none() => "vectors",
-            Of::Tokens if !index.names_tokenizing_analyzer() => {
+            OptionScope::Texts if !index.has_text_terms(table) => "text values",
+            // Key columns identify rows by their exact bytes.
+            OptionScope::Texts if column.is_primary_key() => "columns outside of the primary key",
+            OptionScope::Vectors if index.similarity(table).is_none() => "vectors",
+            OptionScope::Tokens if !index.names_tokenizing_analyzer() => {
                 "DelimiterAnalyzer and StandardAnalyzer"
             }
-            Of::Anything | Of::Texts | Of::Tokens | Of::Vectors => continue,
+            OptionScope::Anything
+            | OptionScope::Texts
+            | OptionScope::Tokens
+            | OptionScope::Vectors => continue,
         };
         return invalid(format!(
             "The index option '{option}' applies only to {needs}"

@@ -20,7 +20,7 @@ const KEYSPACE_NAME_CHARS_MAX: usize = 48;
 /// The system keyspaces that have no data.
 const VIRTUAL_KEYSPACES: [&str; 2] = ["system_views", "system_virtual_schema"];
 
-/// Refuses what would change a system keyspace.
+/// Rejects changes to a system keyspace.
 pub(super) fn check_modifiable(keyspace: &str) -> Result<(), Refused> {
     if VIRTUAL_KEYSPACES.contains(&keyspace) {
         return invalid(format!(
@@ -112,21 +112,21 @@ impl Metadata {
         let movement = self.movement.as_ref();
         let is_changing = movement.is_some_and(|movement| movement.replication.contains_key(name));
         if replication.is_some() && is_changing {
-            // Also back to what is still in effect: that is taking the movement back.
-            self.check_nothing_moves()?;
+            // This includes a change back to the current strategy, which must be done by aborting the movement.
+            self.check_no_movement()?;
         }
         if altered == **old {
             return Ok(Change::None);
         }
         let mut replication = BTreeMap::new();
         if altered.replication != old.replication {
-            self.check_nothing_moves()?;
+            self.check_no_movement()?;
             let members = RingMembers::new(&self.nodes, self.ring());
-            let stays = members.places_alike(&old.replication, &altered.replication);
+            let stays = members.has_same_placement(&old.replication, &altered.replication);
             if !stays && !old.tables.is_empty() {
-                // It is in effect when the rows are where it says.
-                let coming = std::mem::replace(&mut altered.replication, old.replication.clone());
-                replication.insert(name.to_owned(), coming);
+                // The new strategy takes effect when the data has been streamed to its replicas.
+                let pending = std::mem::replace(&mut altered.replication, old.replication.clone());
+                replication.insert(name.to_owned(), pending);
             }
         }
         self.keyspaces.insert(name.to_owned(), Arc::new(altered));
@@ -145,7 +145,7 @@ impl Metadata {
             return missing_keyspace(name, if_exists);
         };
         if let Some(movement) = &mut self.movement {
-            // One that is made anew with this name has a replication of its own.
+            // A new keyspace with this name must not inherit the pending strategy.
             movement.replication.remove(name);
         }
         let tables = dropped
@@ -154,7 +154,7 @@ impl Metadata {
             .map(|table| (table.name.clone(), table.id))
             .collect();
         self.routines.retain(|routine, _| routine.keyspace != name);
-        self.forget_grants(|resource| resource.keyspace() == Some(name));
+        self.remove_grants(|resource| resource.keyspace() == Some(name));
         Ok(Change::KeyspaceDropped {
             name: name.to_owned(),
             tables,
@@ -190,7 +190,7 @@ impl Metadata {
             None => missing_table(keyspace, table, if_exists),
             Some(dropped) => {
                 let gone = Resource::table(keyspace, table);
-                self.forget_grants(|resource| *resource == gone);
+                self.remove_grants(|resource| *resource == gone);
                 Ok(Change::TableDropped {
                     keyspace: keyspace.to_owned(),
                     name: table.to_owned(),
@@ -209,7 +209,7 @@ fn missing_keyspace(name: &str, if_exists: bool) -> Result<Change, Refused> {
     }
 }
 
-/// A table that an ALTER or DROP names does not exist.
+/// Returns the result of an ALTER or DROP of a table that does not exist.
 pub(super) fn missing_table(
     keyspace: &str,
     table: &str,

@@ -1,4 +1,4 @@
-//! Which nodes decide the next entry of the metadata log.
+//! Selects the metadata replicas: the Paxos acceptors for the next entry of the metadata log.
 //!
 //! Three nodes, five from seven nodes on, fewer while there are fewer; spread over datacenters
 //! and racks. Nodes are added one join at a time, and at most one is exchanged per join, for a
@@ -17,11 +17,14 @@ use std::collections::BTreeSet;
 impl Metadata {
     /// Brings the metadata replicas in line with the nodes.
     pub(super) fn choose_metadata_replicas(&mut self) {
-        let deciders = self.nodes.values().filter(|node| self.can_decide(node));
-        let deciders: BTreeSet<HostId> = deciders.map(|node| node.host_id).collect();
+        let eligible = self
+            .nodes
+            .values()
+            .filter(|node| self.can_be_metadata_replica(node));
+        let eligible: BTreeSet<HostId> = eligible.map(|node| node.host_id).collect();
         self.metadata_replicas
-            .retain(|host_id| deciders.contains(host_id));
-        let wanted = match deciders.len() {
+            .retain(|host_id| eligible.contains(host_id));
+        let wanted = match eligible.len() {
             count @ ..3 => count,
             3..7 => 3,
             7.. => 5,
@@ -39,8 +42,9 @@ impl Metadata {
         }
     }
 
-    /// The state in which others decide in the place of nodes that are lost for good, though those were too many to be relieved. Its
-    /// epoch is far ahead: nobody takes what the lost ones may have decided for what comes after it.
+    /// Returns the state after a forced recovery, which replaces permanently lost metadata replicas when too many
+    /// are lost for an ordinary replacement. `epoch` must be far ahead, so that entries that the lost nodes may
+    /// have decided cannot be mistaken for later ones.
     #[must_use]
     pub fn recovered(&self, lost: &BTreeSet<HostId>, epoch: Epoch) -> Self {
         let mut next = self.clone();
@@ -51,7 +55,8 @@ impl Metadata {
         next.rebuilt()
     }
 
-    /// Who should decide in the place of `absent`: of those that are up and stay, who keeps them spread best.
+    /// Returns the best replacement for the metadata replica `absent`: the live, normal node that spreads the
+    /// replicas most evenly.
     pub fn substitute(&self, absent: HostId, is_up: impl Fn(HostId) -> bool) -> Option<HostId> {
         let mut without = self.clone();
         without.metadata_replicas.remove(&absent);
@@ -93,9 +98,13 @@ impl Metadata {
         Some((old.host_id, new.host_id))
     }
 
-    /// One that was relieved meanwhile, or a node that cannot decide, changes nothing.
-    pub(super) fn relieve(&mut self, absent: HostId, by: HostId) -> Change {
-        let by = self.nodes.get(&by).filter(|node| self.can_decide(node));
+    /// Replaces the metadata replica `absent` with `by`. Does nothing if `absent` was already replaced or `by` is
+    /// not eligible.
+    pub(super) fn replace_metadata_replica(&mut self, absent: HostId, by: HostId) -> Change {
+        let by = self
+            .nodes
+            .get(&by)
+            .filter(|node| self.can_be_metadata_replica(node));
         let by = by.map(|node| node.host_id);
         let Some(by) = by.filter(|by| !self.metadata_replicas.contains(by)) else {
             return Change::None;
@@ -107,8 +116,9 @@ impl Metadata {
         Change::Nodes
     }
 
-    /// Whoever leaves decides until it has left: those that stay may be too few.
-    fn can_decide(&self, node: &Node) -> bool {
+    /// Returns whether a node can be a metadata replica. A leaving node can until it has left, because the
+    /// remaining nodes may be too few.
+    fn can_be_metadata_replica(&self, node: &Node) -> bool {
         let dead = self.movement.as_ref().map(|movement| &movement.dead);
         match node.state {
             NodeState::Normal => true,
@@ -122,7 +132,7 @@ impl Metadata {
         let spread = self.spread();
         self.nodes
             .values()
-            .filter(|node| self.can_decide(node))
+            .filter(|node| self.can_be_metadata_replica(node))
             .filter(|node| !self.metadata_replicas.contains(&node.host_id))
             .filter(|node| !lost.contains(&node.host_id))
             .min_by_key(|node| {
@@ -145,11 +155,11 @@ impl Metadata {
             .filter(|node| spread.in_rack(node) > 1)
             .max_by_key(|node| (spread.in_rack(node), node.host_id))
             .map(|node| node.host_id);
-        let (Some(leaving), Some(coming)) = (crowded, self.best_in_empty_rack(&spread)) else {
+        let (Some(leaving), Some(joining)) = (crowded, self.best_in_empty_rack(&spread)) else {
             return;
         };
         self.metadata_replicas.remove(&leaving);
-        self.metadata_replicas.insert(coming);
+        self.metadata_replicas.insert(joining);
     }
 
     fn best_in_empty_rack(&self, spread: &Spread<'_>) -> Option<HostId> {
@@ -177,7 +187,7 @@ impl Metadata {
     }
 }
 
-/// How many metadata replicas each place has.
+/// The number of metadata replicas in each datacenter and rack.
 #[derive(Default)]
 struct Spread<'a> {
     datacenters: BTreeMap<&'a str, usize>,
@@ -224,12 +234,12 @@ mod tests {
             .find(|node| node.datacenter == "dc3");
         let absent = absent.unwrap().host_id;
         let substitute = metadata.substitute(absent, |_| true).unwrap();
-        metadata.relieve(absent, substitute);
+        metadata.replace_metadata_replica(absent, substitute);
         assert_eq!(datacenters(&metadata).len(), 2);
         assert_eq!(metadata.better_spread(|host| host != absent), None);
 
         let (old, new) = metadata.better_spread(|_| true).unwrap();
-        metadata.relieve(old, new);
+        metadata.replace_metadata_replica(old, new);
         assert_eq!(datacenters(&metadata).len(), 3);
         assert_eq!(metadata.better_spread(|_| true), None);
     }

@@ -1,4 +1,4 @@
-//! Movements: how they begin, go on and end.
+//! Applies the log entries that start, advance, pause and abort range movements.
 
 use super::first_names;
 use crate::Change;
@@ -47,26 +47,27 @@ impl Metadata {
         }
     }
 
-    /// The nodes that wait come in, but for those that are late, and these go.
+    /// Starts a movement in which the waiting nodes join, except those in `late`, and the nodes in `leaving` leave.
     pub(super) fn start(
         &mut self,
         leaving: &BTreeSet<HostId>,
         mut dead: BTreeSet<HostId>,
         late: &BTreeSet<HostId>,
     ) -> Result<Change, Refused> {
-        self.check_nothing_moves()?;
+        self.check_no_movement()?;
         let mut leaving = leaving.clone();
-        // Who waits for ranges has none to hand over.
-        let given_up = leaving.extract_if(.., |host_id| self.waiting.remove(host_id).is_some());
-        let given_up: Vec<HostId> = given_up.collect();
-        for host_id in &given_up {
+        // A node that is still waiting to join has no ranges to hand over.
+        let cancelled_joins =
+            leaving.extract_if(.., |host_id| self.waiting.remove(host_id).is_some());
+        let cancelled_joins: Vec<HostId> = cancelled_joins.collect();
+        for host_id in &cancelled_joins {
             if let Some(node) = self.nodes.get_mut(host_id) {
                 node.state = NodeState::Left;
             }
             dead.remove(host_id);
         }
-        if leaving.is_empty() && !given_up.is_empty() {
-            // Nobody else has anything to do with it.
+        if leaving.is_empty() && !cancelled_joins.is_empty() {
+            // No other node is affected, so no movement is needed.
             return Ok(Change::Nodes);
         }
         for host_id in &leaving {
@@ -80,7 +81,7 @@ impl Metadata {
             }
         }
         if !leaving.is_subset(&dead) {
-            self.check_enough_stay(late)?;
+            self.check_enough_nodes_remain(late)?;
         }
         if let Some(host_id) = dead.difference(&leaving).next() {
             return refused(format!(
@@ -91,10 +92,10 @@ impl Metadata {
         if !nodes.any(|node| node.state == NodeState::Normal) {
             return refused("cannot remove the last node of the cluster");
         }
-        let is_there = |host_id: &HostId, _: &mut _| !late.contains(host_id);
-        let waiting: BTreeMap<_, _> = self.waiting.extract_if(.., is_there).collect();
+        let is_available = |host_id: &HostId, _: &mut _| !late.contains(host_id);
+        let waiting: BTreeMap<_, _> = self.waiting.extract_if(.., is_available).collect();
         if waiting.is_empty() && leaving.is_empty() {
-            return Ok(if given_up.is_empty() {
+            return Ok(if cancelled_joins.is_empty() {
                 Change::None
             } else {
                 Change::Nodes
@@ -106,7 +107,7 @@ impl Metadata {
             };
             let mut tokens = node.tokens.clone();
             let replaced = wanted.replaces.and_then(|dead| self.nodes.get_mut(&dead));
-            // It may have been taken out meanwhile.
+            // The replaced node may have been removed in the meantime.
             if let Some(replaced) = replaced.filter(|replaced| replaced.state.owns_ranges()) {
                 replaced.state = NodeState::Leaving;
                 tokens.clone_from(&replaced.tokens);
@@ -125,7 +126,7 @@ impl Metadata {
         Ok(Change::Nodes)
     }
 
-    /// Refuses a change of who replicates what that was planned before the last one.
+    /// Rejects a topology change that was planned before replica placement last changed.
     pub fn check_planned(&self, planned: Epoch) -> Result<(), Refused> {
         let changed = self.layout.changed;
         if planned < changed {
@@ -136,13 +137,13 @@ impl Metadata {
         Ok(())
     }
 
-    /// Nodes that stay get other places.
+    /// Starts a movement that gives existing nodes new racks or tokens.
     fn place(
         &mut self,
         places: &BTreeMap<HostId, Place>,
         planned: Epoch,
     ) -> Result<Change, Refused> {
-        self.check_nothing_moves()?;
+        self.check_no_movement()?;
         self.check_planned(planned)?;
         let mut places = places.clone();
         for (host_id, place) in &places {
@@ -182,7 +183,7 @@ impl Metadata {
         Ok(Change::Nodes)
     }
 
-    /// Begins a movement to the layout that the states of the nodes and `wanted` say.
+    /// Starts a movement to the layout defined by the node states and `wanted`.
     pub(super) fn move_ranges(&mut self, wanted: Movement) -> Result<(), Refused> {
         self.movement = Some(Movement {
             id: self.epoch,
@@ -190,7 +191,7 @@ impl Metadata {
         });
         self.layout.changed = self.epoch;
         self.layout.writes = self.epoch;
-        // The dead decide nothing any more.
+        // Dead nodes stop being metadata replicas.
         self.choose_metadata_replicas();
         *self = self.clone().rebuilt();
         let with_tables = |keyspace: &&Arc<Keyspace>| !keyspace.tables.is_empty();
@@ -207,20 +208,20 @@ impl Metadata {
                 ));
             }
         }
-        self.find_movers();
+        self.assign_participants();
         Ok(())
     }
 
-    /// Finds out who has something to do in the present step, and goes on when nobody has.
-    fn find_movers(&mut self) {
-        let movers = self.movers();
+    /// Computes the nodes that have work in the current step, and advances if there are none.
+    fn assign_participants(&mut self) {
+        let participants = self.participants();
         if let Some(movement) = &mut self.movement {
-            movement.waits_for = movers;
+            movement.waits_for = participants;
         }
-        self.go_on();
+        self.advance_if_step_done();
     }
 
-    fn go_on(&mut self) {
+    fn advance_if_step_done(&mut self) {
         let Some(movement) = &mut self.movement else {
             return;
         };
@@ -233,14 +234,14 @@ impl Metadata {
                 movement.step = MovementStep::Settling;
                 self.layout.reads = self.epoch;
                 *self = self.clone().rebuilt();
-                self.find_movers();
+                self.assign_participants();
             }
             MovementStep::Settling => self.finish(),
         }
     }
 
     fn finish(&mut self) {
-        self.nodes = self.nodes_to_come();
+        self.nodes = self.pending_nodes();
         let Some(movement) = self.movement.take() else {
             return;
         };
@@ -255,14 +256,14 @@ impl Metadata {
         self.choose_metadata_replicas();
     }
 
-    /// A report of another movement or step, or a repeated one, says nothing.
+    /// Records that `host` has finished a step. Ignores duplicates and reports for another movement or step.
     fn report(&mut self, id: Epoch, step: MovementStep, host: HostId) -> Change {
         let movement = self.movement.as_mut();
         let movement = movement.filter(|movement| (movement.id, movement.step) == (id, step));
         if !movement.is_some_and(|movement| movement.waits_for.remove(&host)) {
             return Change::None;
         }
-        self.go_on();
+        self.advance_if_step_done();
         Change::Nodes
     }
 
@@ -277,7 +278,7 @@ impl Metadata {
         }
     }
 
-    /// Everything is as it was (**MV1**); nodes that were to join are out.
+    /// Restores the previous layout (**MV1**). Nodes that were joining are marked as left.
     fn abort(&mut self, id: Epoch) -> Change {
         if self
             .movement
@@ -302,7 +303,7 @@ impl Metadata {
         Change::Nodes
     }
 
-    pub(super) fn check_nothing_moves(&self) -> Result<(), Refused> {
+    pub(super) fn check_no_movement(&self) -> Result<(), Refused> {
         match &self.movement {
             None => Ok(()),
             Some(movement) => refused(format!(
@@ -313,10 +314,10 @@ impl Metadata {
         }
     }
 
-    /// As many nodes must stay as keyspaces want replicas.
-    fn check_enough_stay(&self, late: &BTreeSet<HostId>) -> Result<(), Refused> {
+    /// Checks that enough nodes remain for the replication factor of every keyspace that has tables.
+    fn check_enough_nodes_remain(&self, late: &BTreeSet<HostId>) -> Result<(), Refused> {
         let stays = |node: &&Node| match self.waiting.get(&node.host_id) {
-            // Who takes the place of another one is no more than that one was.
+            // A replacement node does not add to the node count.
             Some(waiting) => waiting.replaces.is_none() && !late.contains(&node.host_id),
             None => node.state == NodeState::Normal,
         };

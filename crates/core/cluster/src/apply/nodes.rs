@@ -1,4 +1,4 @@
-//! Nodes coming in and changing their attributes.
+//! Applies the log entries that create the cluster, add nodes and update node attributes.
 
 use crate::Change;
 use crate::Level;
@@ -15,7 +15,7 @@ use quorate_types::Epoch;
 use quorate_types::HostId;
 use std::collections::BTreeSet;
 
-/// What a restarted node says of itself.
+/// The attributes that a node reports after a restart.
 pub(super) struct NodeUpdate<'a> {
     pub(super) internode: &'a Endpoint,
     pub(super) client: &'a Endpoint,
@@ -69,7 +69,7 @@ impl Metadata {
         Ok(Change::Nodes)
     }
 
-    /// A node comes in: at once when there are no tables, else with the next movement.
+    /// Adds a node. It joins at once if there are no tables, and otherwise with the next movement.
     pub(super) fn join(
         &mut self,
         node: &Node,
@@ -118,7 +118,8 @@ impl Metadata {
         Ok(Change::Nodes)
     }
 
-    /// Its place, down to the rack, and its tokens go to the new one. Gives how many it has.
+    /// Checks that `node` can take over the tokens of `dead`, which requires the same datacenter and rack. Returns
+    /// the number of tokens.
     fn check_can_be_replaced(&self, dead: HostId, node: &Node) -> Result<u32, Refused> {
         let Some(known) = self.nodes.get(&dead) else {
             return refused(format!("node {dead} is not in this cluster"));
@@ -145,22 +146,22 @@ impl Metadata {
         update: &NodeUpdate<'_>,
     ) -> Result<Change, Refused> {
         self.check_build(update.build)?;
-        let is_there = self.stands_in(host_id, update.datacenter, update.rack);
+        let is_in_rack = self.stands_in(host_id, update.datacenter, update.rack);
         let Some(node) = self.nodes.get_mut(&host_id) else {
             return refused(format!("node {host_id} is not in this cluster"));
         };
         if node.state == NodeState::Left {
             return refused(format!("node {host_id} left this cluster"));
         }
-        if !is_there {
+        if !is_in_rack {
             return refused(format!(
                 "node {host_id} belongs to datacenter '{}', rack '{}'; it cannot become datacenter '{}', rack '{}', because its data would be in the wrong place",
                 node.datacenter, node.rack, update.datacenter, update.rack
             ));
         }
         let before = node.clone();
-        // Two nodes may claim one address for a while: where addresses are dealt out anew, one
-        // of them restarts first. The host id, not the address, says who answers.
+        // Two nodes may claim one address for a while: when addresses are reassigned, one of the nodes restarts
+        // first. The host ID, not the address, identifies the node that responds.
         node.internode.clone_from(update.internode);
         node.client.clone_from(update.client);
         node.native.clone_from(update.native);
@@ -188,7 +189,7 @@ impl Metadata {
         })
     }
 
-    /// A node whose disk was lost comes back as a stranger at a known address.
+    /// Rejects a new host ID at a member's address, as happens when a node restarts after losing its disk.
     fn check_address_is_free(&self, node: &Node) -> Result<(), Refused> {
         match self
             .present_nodes()

@@ -2,9 +2,9 @@
 //!
 //! # Invariants
 //!
-//! * **RL1** No role is a member of itself, directly or not.
-//! * **RL2** What is granted exists: dropping a role, routine, table or keyspace takes every grant of it and
-//!   on it along.
+//! * **RL1** No role is a member of itself, directly or indirectly.
+//! * **RL2** Grants refer only to existing objects: dropping a role, routine, table or keyspace removes every grant
+//!   of it and on it.
 
 use super::invalid;
 use crate::Change;
@@ -21,7 +21,7 @@ use quorate_types::Permission;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// What ALTER ROLE changes; `None` leaves it.
+/// The attributes that ALTER ROLE sets; `None` leaves an attribute unchanged.
 struct RoleUpdate<'a> {
     can_login: Option<bool>,
     is_superuser: Option<bool>,
@@ -148,7 +148,7 @@ impl Metadata {
                 Arc::make_mut(role).member_of.remove(name);
             }
         }
-        self.forget_grants(|resource| matches!(resource, Resource::Role(role) if role == name));
+        self.remove_grants(|resource| matches!(resource, Resource::Role(role) if role == name));
         Ok(Change::Roles)
     }
 
@@ -187,7 +187,7 @@ impl Metadata {
         permissions: &BTreeSet<Permission>,
     ) -> Result<Change, Refused> {
         self.check_applicable(role, resource, permissions)?;
-        check_open(resource, permissions)?;
+        check_system_grant(resource, permissions)?;
         Ok(self.grant_unchecked(role, resource, permissions.iter().copied()))
     }
 
@@ -235,7 +235,7 @@ impl Metadata {
         Ok(Change::Roles)
     }
 
-    /// Applies what `author` asked for. Who creates a thing gets every permission on it.
+    /// Applies a transformation on behalf of `author`, who gets every permission on an object that it creates.
     pub(super) fn apply_authored(
         &mut self,
         author: &str,
@@ -261,7 +261,7 @@ impl Metadata {
                 Resource::Keyspace(name.clone())
             }
             (Change::RoutineCreated(_, name), _) => Resource::Function(name.clone()),
-            // It may have been made since the author was allowed to create it.
+            // The routine may have been created after the author was authorized to create it.
             (Change::RoutineReplaced(_, name), _) => {
                 let replaced = Resource::Function(name.clone());
                 return match self.authorize(author, Permission::Alter, &replaced) {
@@ -302,13 +302,13 @@ impl Metadata {
         self.grant_unchecked(role, resource, resource.applicable().iter().copied());
     }
 
-    /// Takes back what was granted on resources that have gone (**RL2**).
-    pub(super) fn forget_grants(&mut self, has_gone: impl Fn(&Resource) -> bool) {
+    /// Removes the grants on dropped resources (**RL2**).
+    pub(super) fn remove_grants(&mut self, is_dropped: impl Fn(&Resource) -> bool) {
         for role in self.roles.values_mut() {
-            if role.permissions.keys().any(&has_gone) {
+            if role.permissions.keys().any(&is_dropped) {
                 Arc::make_mut(role)
                     .permissions
-                    .retain(|resource, _| !has_gone(resource));
+                    .retain(|resource, _| !is_dropped(resource));
             }
         }
     }
@@ -334,10 +334,10 @@ impl Metadata {
             return invalid(format!("Resource {resource} doesn't exist"));
         }
         let applicable = resource.applicable();
-        if let Some(stranger) = permissions.iter().find(|one| !applicable.contains(one)) {
+        if let Some(unsupported) = permissions.iter().find(|one| !applicable.contains(one)) {
             return invalid(format!(
                 "{resource} does not support the permission {}",
-                stranger.name()
+                unsupported.name()
             ));
         }
         Ok(())
@@ -360,8 +360,11 @@ impl Metadata {
     }
 }
 
-/// The system's keyspaces are to be read at most, `system_auth` not even that.
-fn check_open(resource: &Resource, permissions: &BTreeSet<Permission>) -> Result<(), Refused> {
+/// Checks a grant on a system keyspace: only SELECT is allowed, and nothing at all on `system_auth`.
+fn check_system_grant(
+    resource: &Resource,
+    permissions: &BTreeSet<Permission>,
+) -> Result<(), Refused> {
     let Some(keyspace) = resource.keyspace().filter(|name| is_system_keyspace(name)) else {
         return Ok(());
     };

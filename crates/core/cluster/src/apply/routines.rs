@@ -2,9 +2,9 @@
 //!
 //! # Invariants
 //!
-//! * **RT1** The functions that an aggregate names exist and suit it: none is dropped before it, and whatever
-//!   replaces one takes and gives the same.
-//! * **RT2** Routines are made of their keyspace's user types as those are now.
+//! * **RT1** The functions that an aggregate uses exist and match it: none is dropped before the aggregate, and a
+//!   replacement has the same argument and return types.
+//! * **RT2** Routines use the current definitions of their keyspace's user types.
 
 use super::invalid;
 use super::is_plain_name;
@@ -23,11 +23,11 @@ use quorate_value::CqlType;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Of a name with the types of the arguments: events and system tables carry it.
+/// The maximum size of a name with its argument types, which events and system tables carry.
 const SIGNATURE_BYTES_MAX: usize = 4 << 10;
-/// Routines of one name: each call is compared with all of them.
+/// The maximum number of routines with one name. Each call is matched against all of them.
 const OVERLOADS_MAX: usize = 32;
-/// Of all modules together, as they are written.
+/// The maximum total size of all modules, as written in their statements.
 const MODULES_BYTES_MAX: usize = 8 << 20;
 
 impl Metadata {
@@ -42,10 +42,10 @@ impl Metadata {
         let Some(keyspace) = self.keyspaces.get(&written.keyspace) else {
             return invalid(format!("Keyspace '{}' doesn't exist", written.keyspace));
         };
-        let renewed = written.renewed(&keyspace.types);
-        let mut routine = renewed.map_err(|name| unknown(&name))?;
+        let resolved = written.with_resolved_types(&keyspace.types);
+        let mut routine = resolved.map_err(|name| unknown(&name))?;
         check_declaration(&routine, self.level)?;
-        routine.returns = self.returned_by(&routine)?;
+        routine.returns = self.return_type_of(&routine)?;
         let (name, kind) = (routine.full_name(), routine.kind());
         let (title, short) = (kind.title(), &routine.name);
         let change = match self.routines.get(&name) {
@@ -104,7 +104,7 @@ impl Metadata {
             ));
         }
         self.routines.remove(name);
-        self.forget_grants(|resource| matches!(resource, Resource::Function(of) if of == name));
+        self.remove_grants(|resource| matches!(resource, Resource::Function(of) if of == name));
         Ok(Change::RoutineDropped(kind, name.clone()))
     }
 
@@ -120,8 +120,8 @@ impl Metadata {
         ))
     }
 
-    /// What a routine gives, if the functions that it calls suit it (**RT1**).
-    pub(crate) fn returned_by(&self, routine: &Routine) -> Result<CqlType, Refused> {
+    /// Returns a routine's return type, after checking that an aggregate's functions match it (**RT1**).
+    pub(crate) fn return_type_of(&self, routine: &Routine) -> Result<CqlType, Refused> {
         let RoutineBody::Aggregate {
             state_type,
             initial_state,
@@ -166,20 +166,22 @@ impl Metadata {
         Ok(returns.clone())
     }
 
-    /// **RT2**. An error is the name of a keyspace or type that there is not.
-    pub(crate) fn renew_routines(&mut self) -> Result<(), String> {
+    /// Resolves all routines against the current user types (**RT2**). The error is the name of a missing keyspace
+    /// or type.
+    pub(crate) fn resolve_routine_types(&mut self) -> Result<(), String> {
         for routine in self.routines.values_mut() {
             let keyspace = self.keyspaces.get(&routine.keyspace);
-            let renewed = routine.renewed(&keyspace.ok_or(&routine.keyspace)?.types)?;
-            if renewed != **routine {
-                *routine = Arc::new(renewed);
+            let resolved =
+                routine.with_resolved_types(&keyspace.ok_or(&routine.keyspace)?.types)?;
+            if resolved != **routine {
+                *routine = Arc::new(resolved);
             }
         }
         Ok(())
     }
 }
 
-/// The first few by name, as a refusal on their account lists them; `None`: there are none.
+/// Lists the first few routine names for an error message. Returns `None` if there are no routines.
 pub(super) fn first_routines<'a>(
     routines: impl Iterator<Item = &'a Arc<Routine>>,
 ) -> Option<String> {
@@ -211,7 +213,7 @@ fn check_declaration(routine: &Routine, level: Level) -> Result<(), Refused> {
     Ok(())
 }
 
-/// **RT1**.
+/// Checks that a replacement keeps the null handling and the return type (**RT1**).
 fn check_replacement(old: &Routine, new: &Routine) -> Result<(), Refused> {
     let name = &new.name;
     if old.takes_null() != new.takes_null() {

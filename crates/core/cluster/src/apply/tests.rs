@@ -1,4 +1,4 @@
-//! Transformations as conversations: what they change, and every refusal with its words.
+//! Tests of transformations: their effects, and the message of every refusal.
 
 mod movements;
 mod nodes;
@@ -10,7 +10,7 @@ use crate::testing;
 use crate::testing::applied;
 use crate::testing::change;
 
-/// The refusal's code and words.
+/// Returns the error code and message of a refused transformation.
 fn refusal(metadata: &Metadata, transformation: &Transformation) -> String {
     let refused = metadata
         .apply(transformation)
@@ -101,7 +101,7 @@ fn keyspaces_are_created_altered_and_dropped() {
 }
 
 #[test]
-fn keyspaces_are_refused_with_cassandras_words() {
+fn invalid_keyspaces_fail_with_cassandra_messages() {
     let metadata = testing::with_tables();
     let check = |transformation: &Transformation, expected: &str| {
         assert_eq!(refusal(&metadata, transformation), expected);

@@ -1,7 +1,7 @@
-//! CREATE, ALTER and DROP TYPE, and what the types in other statements mean.
+//! CREATE, ALTER and DROP TYPE, and the resolution of user types in other statements.
 //!
-//! A column's type holds all that it is made of, so that nobody who reads a value has to look anything up.
-//! When a user type changes, the types, tables and routines that use it, however deeply, are therefore made anew.
+//! A column's type embeds the definitions of its user types, so reading a value needs no lookup. When a user type
+//! changes, every type, table and routine that uses it, at any depth, is therefore rebuilt.
 
 use super::first_names;
 use super::invalid;
@@ -97,8 +97,8 @@ impl Metadata {
                         "Cannot add new field {field} of type {added} to user type {keyspace}.{name} as it would create a circular reference"
                     ));
                 }
-                // Equal keys would get other bytes, and lie on other nodes.
-                if let Some(tables) = first_names(found.users(name, true)) {
+                // Equal keys would serialize differently and so map to different nodes.
+                if let Some(tables) = first_names(found.dependents(name, true)) {
                     return invalid(format!(
                         "Cannot add new field {field} of type {added} to user type {keyspace}.{name} as the type is being used in partition key by the following tables: {tables}"
                     ));
@@ -134,12 +134,15 @@ impl Metadata {
             return Ok(Change::None);
         }
         found.types.insert(name.to_owned(), Arc::new(altered));
-        found.renew(Some(epoch)).map_err(|name| unknown(&name))?;
+        found
+            .resolve_user_types(Some(epoch))
+            .map_err(|name| unknown(&name))?;
         found
             .types
             .values()
             .try_for_each(|of| check_size(level, of))?;
-        self.renew_routines().map_err(|name| unknown(&name))?;
+        self.resolve_routine_types()
+            .map_err(|name| unknown(&name))?;
         Ok(Change::TypeAltered {
             keyspace: keyspace.to_owned(),
             name: name.to_owned(),
@@ -162,26 +165,26 @@ impl Metadata {
         let Some(found) = found else {
             return missing(if_exists, format!("Type '{keyspace}.{name}' doesn't exist"));
         };
-        let in_use = |by: &str, users: &str| {
+        let in_use = |by: &str, dependents: &str| {
             invalid(format!(
-                "Cannot drop user type '{keyspace}.{name}' as it is still used by {by} {users}"
+                "Cannot drop user type '{keyspace}.{name}' as it is still used by {by} {dependents}"
             ))
         };
         if let Some(routines) = routines {
             return in_use("functions", &routines);
         }
         let types = found.types.values().filter(|other| other.name != name);
-        let users: Vec<&str> = types
+        let dependents: Vec<&str> = types
             .filter(|other| {
                 let mut fields = other.fields.iter();
                 fields.any(|(_, of)| of.any(&|of| is_named(of, name)))
             })
             .map(|other| other.name.as_str())
             .collect();
-        if !users.is_empty() {
-            return in_use("user types", &users.join(", "));
+        if !dependents.is_empty() {
+            return in_use("user types", &dependents.join(", "));
         }
-        if let Some(tables) = first_names(found.users(name, false)) {
+        if let Some(tables) = first_names(found.dependents(name, false)) {
             return in_use("tables", &tables);
         }
         found.types.remove(name);
@@ -191,7 +194,7 @@ impl Metadata {
         })
     }
 
-    /// A keyspace that must be there.
+    /// Returns a keyspace for modification, or an error if it does not exist.
     fn keyspace_to_change(&mut self, name: &str) -> Result<&mut Keyspace, Refused> {
         match self.keyspaces.get_mut(name) {
             Some(keyspace) => Ok(Arc::make_mut(keyspace)),
@@ -201,8 +204,13 @@ impl Metadata {
 }
 
 impl Keyspace {
-    /// The tables that have a column made of a type; or only those whose partition key is.
-    fn users(&self, name: &str, in_partition_key: bool) -> impl Iterator<Item = &Arc<TableSchema>> {
+    /// Returns the tables that use the named type in any column or, with `in_partition_key`, in their partition
+    /// key.
+    fn dependents(
+        &self,
+        name: &str,
+        in_partition_key: bool,
+    ) -> impl Iterator<Item = &Arc<TableSchema>> {
         self.tables.values().filter(move |table| {
             let columns = if in_partition_key {
                 table.partition_key()
@@ -214,8 +222,8 @@ impl Keyspace {
         })
     }
 
-    /// Columns as they were declared, made of the user types that there are now.
-    pub(super) fn typed(
+    /// Resolves the types of declared columns against the current user types.
+    pub(super) fn resolve_columns(
         &self,
         declared: &[ColumnDefinition],
         level: Level,
@@ -241,7 +249,7 @@ impl Keyspace {
     }
 }
 
-/// What a field may be.
+/// Validates and resolves the type of a user type's field.
 fn field_type(types: &UserTypes, cql_type: &CqlType) -> Result<CqlType, Refused> {
     if cql_type.any(&|of| *of == Scalar::Counter) {
         return invalid("A user type cannot contain counters");
@@ -283,12 +291,12 @@ fn is_named(cql_type: &CqlType, name: &str) -> bool {
     matches!(cql_type, CqlType::UserType(user_type) if user_type.name == name)
 }
 
-/// A type that nobody has made.
+/// Returns the error for an unknown user type.
 pub(super) fn unknown(name: &str) -> Refused {
     Refused::Invalid(format!("Unknown type {name}"))
 }
 
-/// A type that an ALTER or DROP names does not exist.
+/// Returns the result of an ALTER or DROP of a type that does not exist.
 fn missing(if_exists: bool, message: String) -> Result<Change, Refused> {
     if if_exists {
         Ok(Change::None)

@@ -1,4 +1,4 @@
-//! CREATE, ALTER and DROP MATERIALIZED VIEW, and what views ask of changes of their base.
+//! CREATE, ALTER and DROP MATERIALIZED VIEW, and the restrictions that views put on changes to their base table.
 
 use super::invalid;
 use crate::Change;
@@ -27,9 +27,9 @@ use std::sync::Arc;
 /// Each view adds a mutation to the writes of its base.
 const VIEWS_MAX: usize = 32;
 
-/// Why neither a view nor its base may have a gc_grace of nothing.
+/// The explanation for rejecting a `gc_grace_seconds` of zero on a view or its base table.
 const GRACE_IS_NEEDED: &str = "since this value is used to TTL undelivered updates. Setting gc_grace_seconds too low might cause undelivered updates to expire before being replayed.";
-/// Why a view has no time to live of its own.
+/// The explanation for rejecting a default TTL on a view.
 const EXPIRES_WITH_BASE: &str = "Data in a materialized view always expire at the same time than the corresponding data in the parent table.";
 
 impl Metadata {
@@ -67,7 +67,7 @@ impl Metadata {
                 view,
                 created,
                 through,
-            } => Ok(self.note_built(*view, *created, *through)),
+            } => Ok(self.record_build_progress(*view, *created, *through)),
         }
     }
 
@@ -111,7 +111,7 @@ impl Metadata {
             ));
         }
         check_grace(&table, "a materialized view")?;
-        self.check_room_for_table()?;
+        self.check_table_limit()?;
         self.check_id_is_free(table.id)?;
         let mut head = table.head();
         head.next_column_id = base.next_column_id;
@@ -182,8 +182,8 @@ impl Metadata {
         })
     }
 
-    /// Two nodes may build side by side: whoever has come further counts.
-    fn note_built(&mut self, id: TableId, created: Epoch, through: Token) -> Change {
+    /// Records the progress of a view build. Two nodes may build concurrently, so the furthest progress wins.
+    fn record_build_progress(&mut self, id: TableId, created: Epoch, through: Token) -> Change {
         let Some(mut table) = self.table_by_id(id).map(|table| TableSchema::clone(table)) else {
             return Change::None;
         };
@@ -197,7 +197,7 @@ impl Metadata {
         Change::ViewBuilt
     }
 
-    /// Refuses the DROP TABLE of a view, and of the base of some.
+    /// Rejects DROP TABLE of a view, or of a table that has views.
     pub(super) fn check_no_views(&self, table: &TableSchema) -> Result<(), Refused> {
         if table.view.is_some() {
             return invalid(
@@ -215,7 +215,7 @@ impl Metadata {
         ))
     }
 
-    /// Has the views of a table follow what ALTER TABLE made of it (**VW1**), or says why they cannot.
+    /// Propagates an ALTER TABLE to the table's views (**VW1**), or rejects it if the views cannot follow.
     pub(super) fn alter_views_of(
         &mut self,
         base: &TableSchema,
@@ -280,7 +280,7 @@ fn key_of(definition: &ViewDefinition) -> impl Iterator<Item = &String> {
     partition_key.chain(&definition.clustering)
 }
 
-/// By name.
+/// Returns the base columns that the view selects, by name.
 fn selected_columns<'t>(
     definition: &ViewDefinition,
     base: &'t TableSchema,
@@ -306,7 +306,8 @@ fn selected_columns<'t>(
     Ok(by_name.collect())
 }
 
-/// A row of the base is one row of the view, and one cell says which: all of the base's key, and one more column at most.
+/// Checks that the view's key has all of the base table's key columns and at most one other. Each base row then
+/// maps to one view row, determined by a single cell.
 fn check_key(
     definition: &ViewDefinition,
     base: &TableSchema,
@@ -362,7 +363,8 @@ fn check_key(
     Ok(())
 }
 
-/// Only what a row keeps for life may decide whether the view has it: a blind write knows nothing else.
+/// Checks that the WHERE clause restricts every key column of the view, and filters by value only on the base
+/// table's key. Those values never change, and are all that a write without a read knows.
 fn check_conditions(definition: &ViewDefinition, base: &TableSchema) -> Result<(), Refused> {
     let (mut restricted, mut illegal) = (BTreeSet::new(), BTreeSet::new());
     for condition in &definition.conditions {

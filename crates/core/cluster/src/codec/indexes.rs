@@ -1,4 +1,4 @@
-//! The bytes of indexes: those of all tables stand together, behind what earlier levels have.
+//! The encoding of indexes. The indexes of all tables form one section, after the data of earlier format levels.
 
 use super::CorruptMetadata;
 use super::corrupt;
@@ -27,7 +27,7 @@ pub(super) fn write(metadata: &Metadata, out: &mut Vec<u8>) {
     all.write(out);
 }
 
-/// Gives the tables their indexes.
+/// Reads the index section and attaches the indexes to their tables.
 pub(super) fn read(
     metadata: &mut Metadata,
     reader: &mut Reader<'_>,

@@ -1,4 +1,4 @@
-//! The bytes of roles and permissions.
+//! The encoding of roles and permissions.
 
 use super::CorruptMetadata;
 use super::corrupt;
@@ -124,7 +124,7 @@ impl Coded for Resource {
     }
 }
 
-/// What spans roles: members exist and no role is its own member; no grant is empty.
+/// Checks the invariants that span roles: granted roles exist, no role is its own member, and no grant is empty.
 pub(super) fn check(metadata: &Metadata) -> Result<(), CorruptMetadata> {
     let mut checked: BTreeSet<&str> = BTreeSet::new();
     for role in metadata.roles.values() {
@@ -142,7 +142,7 @@ pub(super) fn check(metadata: &Metadata) -> Result<(), CorruptMetadata> {
             return corrupt(format!("role {} has an empty grant", role.name));
         }
     }
-    // Roles whose memberships are all checked, again and again: what is left has a circle.
+    // Repeatedly mark the roles whose granted roles are all marked. Any that remain depend on a cycle.
     while checked.len() < metadata.roles.len() {
         let before = checked.len();
         for role in metadata.roles.values() {

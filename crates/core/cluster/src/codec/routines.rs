@@ -1,4 +1,4 @@
-//! The bytes of functions and aggregates.
+//! The encoding of functions and aggregates.
 
 use super::CorruptMetadata;
 use super::corrupt;
@@ -27,19 +27,19 @@ coded_struct!(Routine {
     body,
 });
 
-/// The routines of a snapshot whose keyspaces have been read.
+/// Reads the routines of a snapshot whose keyspaces have already been read.
 pub(super) fn read_into(
     metadata: &mut Metadata,
     reader: &mut Reader<'_>,
 ) -> Result<(), CorruptMetadata> {
     metadata.routines = read_keyed(reader, |routine: &Arc<Routine>| routine.full_name())?;
-    if let Err(name) = metadata.renew_routines() {
+    if let Err(name) = metadata.resolve_routine_types() {
         return corrupt(format!(
             "a function or aggregate refers to unknown type {name}"
         ));
     }
     for (name, routine) in &metadata.routines {
-        if metadata.returned_by(routine).as_ref() != Ok(&routine.returns) {
+        if metadata.return_type_of(routine).as_ref() != Ok(&routine.returns) {
             return corrupt(format!("aggregate {name} does not match its functions"));
         }
     }

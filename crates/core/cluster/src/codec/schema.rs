@@ -1,4 +1,4 @@
-//! The bytes of keyspaces and tables.
+//! The encoding of keyspaces and tables.
 
 use super::CorruptMetadata;
 use super::corrupt;
@@ -44,8 +44,8 @@ impl Coded for Arc<Keyspace> {
             types: read_keyed(reader, |user_type: &Arc<UserType>| user_type.name.clone())?,
             tables: read_keyed(reader, |table: &Arc<TableSchema>| table.name.clone())?,
         };
-        // Only now it is known what the types are made of that are named.
-        match keyspace.renew(None) {
+        // References to user types can be resolved only now that all types have been read.
+        match keyspace.resolve_user_types(None) {
             Ok(()) => Ok(Self::new(keyspace)),
             Err(name) => corrupt(format!("unknown user type {name}")),
         }
@@ -121,7 +121,7 @@ impl Coded for Arc<TableSchema> {
     }
 }
 
-/// Ids are unique and given out, names are unique, keys are complete and in order.
+/// Checks that column IDs are unique and allocated, names are unique, and keys are complete and in order.
 pub(super) fn check_columns(head: &TableHead, columns: &[Column]) -> Result<(), CorruptMetadata> {
     let mut ids = BTreeSet::new();
     let dropped = head.dropped_columns.iter().map(|column| column.id);

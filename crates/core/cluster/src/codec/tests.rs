@@ -46,7 +46,7 @@ fn documented(name: &str) -> Vec<u8> {
 }
 
 #[test]
-fn the_documented_entry_is_what_is_written() {
+fn entry_encoding_matches_documented_example() {
     let transformation = Transformation::Schema(SchemaChange::AlterTable {
         keyspace: "k".to_owned(),
         table: "t".to_owned(),
@@ -72,7 +72,7 @@ fn small() -> Metadata {
 }
 
 #[test]
-fn the_documented_snapshot_is_what_is_written() {
+fn snapshot_encoding_matches_documented_example() {
     let bytes = documented("snapshot");
     assert_eq!(small().encode(), bytes);
     assert_eq!(Metadata::decode(&bytes), Ok(small()));
@@ -134,7 +134,7 @@ fn a_snapshot_reads_back_with_everything_derived() {
 }
 
 #[test]
-fn cut_bytes_are_refused_at_every_length() {
+fn truncated_snapshots_are_refused_at_every_length() {
     for bytes in [rich().encode(), testing::with_tables().encode()] {
         for length in 0..bytes.len() {
             assert!(Metadata::decode(&bytes[..length]).is_err(), "{length}");
@@ -160,7 +160,7 @@ fn another_version_is_refused_by_number() {
     );
 }
 
-/// The words that refuse a state whose parts contradict one another.
+/// Returns the decoding error for a state that `break_it` has made inconsistent.
 fn contradiction(break_it: impl FnOnce(&mut Metadata)) -> String {
     let mut metadata = rich();
     break_it(&mut metadata);
@@ -169,12 +169,12 @@ fn contradiction(break_it: impl FnOnce(&mut Metadata)) -> String {
 
 #[test]
 fn contradicting_states_are_refused() {
-    let stranger = HostId(Uuid::from_u128(77));
+    let unknown_host = HostId(Uuid::from_u128(77));
     assert_eq!(
         contradiction(|metadata| {
-            metadata.metadata_replicas.insert(stranger);
+            metadata.metadata_replicas.insert(unknown_host);
         }),
-        format!("metadata replica {stranger} is not a known node"),
+        format!("metadata replica {unknown_host} is not a known node"),
         "MC2"
     );
     let doubled = contradiction(|metadata| {
@@ -523,7 +523,7 @@ fn authored() -> impl Strategy<Value = Transformation> {
 }
 
 #[test]
-fn an_author_has_no_author() {
+fn nested_authored_entry_is_refused() {
     let drop = Transformation::Role(RoleChange::Drop {
         name: String::new(),
         if_exists: false,
@@ -554,7 +554,7 @@ proptest! {
         }
     }
 
-    /// Whatever nodes and tables a state has, its bytes give it back.
+    /// Any state round-trips, regardless of its nodes and tables.
     #[test]
     fn every_state_reads_back(
         nodes in vec(nodes(), 0..5),
@@ -607,7 +607,7 @@ proptest! {
     }
 
     #[test]
-    fn damaged_bytes_never_panic_and_what_they_decode_to_is_canonical(
+    fn corrupt_bytes_never_panic_and_decode_canonically(
         at in any::<proptest::sample::Index>(),
         byte in any::<u8>(),
         wild in vec(any::<u8>(), 0..64),
@@ -627,7 +627,7 @@ proptest! {
 }
 
 #[test]
-fn a_count_that_the_bytes_do_not_back_is_refused_at_once() {
+fn count_exceeding_input_is_refused_at_once() {
     let mut bytes = vec![version_of(Level::FIRST)];
     bytes.extend([0; 32]);
     bytes.extend([0, 0, 0, 0]);

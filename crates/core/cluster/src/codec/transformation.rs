@@ -1,4 +1,4 @@
-//! The bytes of transformations.
+//! The encoding of transformations.
 
 use super::CorruptMetadata;
 use super::corrupt;
@@ -116,7 +116,7 @@ coded_enum!(TypeChange, "type change" {
     2 => RenameFields { renames, if_exists },
 });
 
-/// What an author asked for. One level only: bytes cannot make the reader recurse for ever.
+/// The transformation inside `Authored`. Only one level is allowed, so that input cannot cause unbounded recursion.
 impl Coded for Box<Transformation> {
     fn write(&self, out: &mut Vec<u8>) {
         Transformation::write(self, out);

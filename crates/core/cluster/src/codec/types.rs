@@ -1,4 +1,4 @@
-//! The bytes of types: a code, as the native protocol has them, and what the type is made of.
+//! The encoding of CQL types: the native protocol's type code, followed by the component types.
 
 use super::CorruptMetadata;
 use super::corrupt;
@@ -18,7 +18,7 @@ const TUPLE: u16 = 0x31;
 const VECTOR: u16 = 0x40;
 const FROZEN: u16 = 0x41;
 
-/// How deep types may be: a statement's nest less.
+/// The maximum nesting depth of a decoded type. Statements are limited to a lower depth.
 const DEPTH_MAX: usize = 128;
 
 impl Coded for CqlType {
@@ -54,7 +54,7 @@ impl Coded for CqlType {
                 FROZEN.write(out);
                 of.write(out);
             }
-            // By name: what it is made of stands with its keyspace.
+            // Only the name is written; the definition is stored with the keyspace.
             Self::UserType(user_type) => {
                 USER_TYPE.write(out);
                 user_type.keyspace.write(out);
@@ -68,7 +68,7 @@ impl Coded for CqlType {
     }
 }
 
-/// In full, as a keyspace has it.
+/// The full definition of a user type, as stored with its keyspace.
 impl Coded for Arc<UserType> {
     fn write(&self, out: &mut Vec<u8>) {
         self.keyspace.write(out);

@@ -1,4 +1,4 @@
-//! The bytes of what makes tables views.
+//! The encoding of materialized view definitions.
 
 use super::CorruptMetadata;
 use super::corrupt;
@@ -15,7 +15,7 @@ use quorate_types::TableId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// By their codes, from 1.
+/// The view tests in the order of their codes, starting at 1.
 const TESTS: [ViewTest; 8] = [
     ViewTest::NotNull,
     ViewTest::Equal,
@@ -27,7 +27,7 @@ const TESTS: [ViewTest; 8] = [
     ViewTest::GreaterOrEqual,
 ];
 
-/// The section of a snapshot.
+/// Writes the view section of a snapshot.
 pub(super) fn write(metadata: &Metadata, out: &mut Vec<u8>) {
     let views = metadata.views();
     let views = views.map(|(table, view)| (table.id, view.clone()));
@@ -64,7 +64,7 @@ pub(super) fn read(
     }
 }
 
-/// **VW1**.
+/// Returns whether `table` is a valid view of `base` (**VW1**).
 fn is_view_of(table: &TableSchema, view: &View, base: &TableSchema) -> bool {
     let mut columns = table.columns().iter();
     base.id == view.base

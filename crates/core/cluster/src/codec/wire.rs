@@ -1,5 +1,5 @@
-//! How numbers, texts, lists and maps are written. Numbers are big endian; texts, lists, sets and
-//! maps carry a 32-bit count; an optional value carries a byte that says whether it is there.
+//! The encoding of primitive values and collections. Numbers are big endian. Strings, lists, sets and maps have a
+//! 32-bit count. An optional value has a presence byte.
 
 use super::CorruptMetadata;
 use super::corrupt;
@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 use uuid::Uuid;
 
-/// A value with bytes.
+/// A value with a binary encoding.
 pub(super) trait Coded: Sized {
     /// Appends the bytes.
     fn write(&self, out: &mut Vec<u8>);
@@ -24,7 +24,7 @@ pub(super) trait Coded: Sized {
     fn read(reader: &mut Reader<'_>) -> Result<Self, CorruptMetadata>;
 }
 
-/// Bytes that are read from front to back.
+/// A cursor over encoded bytes.
 pub(super) struct Reader<'a> {
     rest: &'a [u8],
 }
@@ -45,7 +45,7 @@ impl<'a> Reader<'a> {
         Ok(taken)
     }
 
-    /// The next byte, which stays to be read.
+    /// Returns the next byte without consuming it.
     pub(super) fn peek(&self) -> Option<u8> {
         self.rest.first().copied()
     }
@@ -81,7 +81,7 @@ macro_rules! coded_number {
 
 coded_number!(u8, u16, u32, u64, i32, i64);
 
-/// A struct as its fields, one after another in the order given.
+/// Encodes a struct as its fields, in the order given.
 macro_rules! coded_struct {
     ($name:ident { $($field:ident),* $(,)? }) => {
         impl $crate::codec::wire::Coded for $name {
@@ -102,7 +102,7 @@ macro_rules! coded_struct {
 
 pub(super) use coded_struct;
 
-/// A newtype as what it wraps.
+/// Encodes a newtype as the value that it wraps.
 macro_rules! coded_newtype {
     ($($name:ident),*) => {$(
         impl Coded for $name {
@@ -268,7 +268,7 @@ impl<K: Coded + Ord + Clone, V: Coded> Coded for BTreeMap<K, V> {
     }
 }
 
-/// The count, then each.
+/// Writes the count, followed by each value.
 pub(super) fn write_all<'a, T: Coded + 'a>(
     values: impl IntoIterator<Item = &'a T, IntoIter: ExactSizeIterator>,
     out: &mut Vec<u8>,

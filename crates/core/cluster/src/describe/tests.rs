@@ -119,7 +119,7 @@ fn names_and_texts_are_quoted_when_they_must_be() {
 }
 
 #[test]
-fn what_is_shown_of_options_reads_back_as_the_same_options() {
+fn described_options_parse_to_same_options() {
     let mut written = testing::properties(&[
         ("comment", "it's {odd}"),
         ("speculative_retry", "min(99.9p, 12.345ms)"),

@@ -66,7 +66,7 @@ proptest! {
 }
 
 #[test]
-fn missing_names_are_told_apart() {
+fn missing_keyspace_and_missing_table_have_distinct_errors() {
     let metadata = testing::with_tables();
     let missing = |keyspace, table| metadata.table(keyspace, table).unwrap_err().to_string();
     assert_eq!(missing("nope", "t"), "keyspace nope does not exist");

@@ -90,7 +90,7 @@ const COMPACTION_COMMON: [&str; 8] = [
     "unchecked_tombstone_compaction",
 ];
 
-/// The classes, and what each understands beyond [`COMPACTION_COMMON`].
+/// The compaction classes, with the sub-options that each accepts beyond [`COMPACTION_COMMON`].
 const COMPACTION_CLASSES: [(&str, &[&str]); 4] = [
     (
         "SizeTieredCompactionStrategy",
@@ -231,7 +231,7 @@ const COMPRESSION_CLASSES: [&str; 5] = [
     "ZstdCompressor",
 ];
 
-/// What a compressor may be given beside `class`.
+/// The sub-options that a compressor accepts besides `class`.
 const COMPRESSION_OPTIONS: [&str; 6] = [
     "chunk_length_in_kb",
     "compression_level",

@@ -1,4 +1,4 @@
-//! A property as it is written after WITH, and how its text becomes a number or a truth value.
+//! A property of a WITH clause as written, and its conversion to numbers and booleans.
 
 use crate::Refused;
 use quorate_value::text::Hex;
@@ -12,7 +12,7 @@ pub enum Property {
     Text {
         /// Its text.
         text: String,
-        /// Whether it stood in quotes; only DESCRIBE cares.
+        /// Whether the constant was quoted. Only DESCRIBE uses this.
         quoted: bool,
     },
     /// A map literal of constants.
@@ -64,7 +64,7 @@ impl Property {
         }
     }
 
-    /// A truth value.
+    /// Parses the property as a boolean.
     pub fn boolean(&self, name: &str) -> Result<bool, Refused> {
         let text = self.text(name)?;
         match text.to_ascii_lowercase().as_str() {

@@ -1,10 +1,9 @@
-//! When a spare replica is contacted: the policy behind `speculative_retry` and
-//! `additional_write_policy`.
+//! The speculative retry policy of the `speculative_retry` and `additional_write_policy` options.
 
 use crate::Refused;
 use std::time::Duration;
 
-/// When a spare replica is contacted.
+/// The delay after which a request is also sent to a spare replica.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum SpeculativeRetryPolicy {
     /// Never.
@@ -62,7 +61,7 @@ impl SpeculativeRetry {
         Self { policy, text }
     }
 
-    /// What to do.
+    /// Returns the policy.
     pub const fn policy(&self) -> SpeculativeRetryPolicy {
         self.policy
     }

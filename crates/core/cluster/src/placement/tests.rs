@@ -1,4 +1,4 @@
-//! The walk round the ring: the reference's example, and a naive walk to compare with.
+//! Tests of replica placement against a reference example and a naive ring walk.
 
 use crate::Keyspace;
 use crate::Metadata;
@@ -85,7 +85,7 @@ fn datacenters_that_are_unknown_or_have_no_factor_replicate_nothing() {
     );
 }
 
-/// The reference's words as plain code: no numbering, no cache.
+/// A direct implementation of the placement rules, without numbering or caching.
 fn naive(metadata: &Metadata, strategy: &ReplicationStrategy, token: i64) -> Vec<HostId> {
     let mut ring: Vec<(i64, &Node)> = metadata
         .nodes

@@ -24,7 +24,7 @@ const NETWORK: (&str, &str) = ("class", "NetworkTopologyStrategy");
 const SIMPLE: (&str, &str) = ("class", "SimpleStrategy");
 
 #[test]
-fn maps_are_refused_with_cassandras_words() {
+fn invalid_replication_maps_fail_with_cassandra_messages() {
     for (written, expected) in [
         (&[("dc1", "3")][..], "Missing replication strategy class"),
         (
@@ -101,7 +101,7 @@ fn a_factor_for_all_expands_to_every_datacenter() {
 }
 
 #[test]
-fn an_alter_keeps_what_a_factor_for_all_would_change() {
+fn alter_with_replication_factor_keeps_existing_datacenter_factors() {
     let previous = network(&[("dc1", 2)]);
     assert_eq!(
         parse(&[NETWORK, ("replication_factor", "3")], Some(&previous)),

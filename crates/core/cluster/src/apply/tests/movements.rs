@@ -1,4 +1,4 @@
-//! Movements from their begin to their end.
+//! Tests of range movements from start to finish.
 
 use super::refusal;
 use crate::Access;
@@ -42,7 +42,7 @@ fn join(number: u32) -> Transformation {
     })
 }
 
-/// So many nodes, and a table of so many replicas.
+/// Returns a cluster of `nodes` nodes with one table at replication factor `factor`.
 fn cluster(nodes: usize, factor: &str) -> Metadata {
     let places = vec![("dc1", "r1"); nodes];
     let replication = [("class", "SimpleStrategy"), ("replication_factor", factor)];
@@ -65,7 +65,7 @@ fn report(metadata: &Metadata, host: HostId) -> Transformation {
     })
 }
 
-/// The state when everybody has reported the present step.
+/// Returns the state after all nodes have reported the current step.
 fn stepped(metadata: &Metadata) -> Metadata {
     let waits_for = &metadata.movement.as_ref().unwrap().waits_for;
     waits_for
@@ -87,7 +87,7 @@ fn hosts(metadata: &Metadata) -> BTreeSet<HostId> {
 }
 
 #[test]
-fn a_node_that_stays_gets_another_place_when_its_rows_are_there() {
+fn token_move_takes_effect_after_streaming() {
     let before = cluster(4, "2");
     let place = |number, tokens: &[i64], rack: &str| {
         let tokens = tokens.iter().map(|token| Token::new(*token));
@@ -122,9 +122,9 @@ fn a_node_that_stays_gets_another_place_when_its_rows_are_there() {
     assert_eq!(aborted.nodes, before.nodes);
 }
 
-/// Whoever reads the state anew finds the same replicas.
+/// A decoded copy of the state must have the same replicas.
 #[test]
-fn with_a_rack_alone_replicas_change() {
+fn rack_change_alone_changes_replicas() {
     let places = [("dc1", "r1"), ("dc1", "r2"), ("dc1", "r3"), ("dc1", "r3")];
     let mut before = testing::cluster("racks", &places);
     let replication = [("class", "NetworkTopologyStrategy"), ("dc1", "3")];
@@ -154,12 +154,12 @@ fn with_a_rack_alone_replicas_change() {
 }
 
 #[test]
-fn a_node_has_its_ranges_when_they_were_copied_and_compared() {
+fn joining_node_owns_ranges_after_streaming_and_repair() {
     let before = cluster(3, "3");
     let waiting = applied(&before, &join(4)).unwrap();
     assert_eq!(waiting.nodes[&host(4)].state, NodeState::Joining);
     assert_eq!(waiting.ring(), before.ring());
-    // Two that come together move the rows once.
+    // Two nodes that join together share one movement.
     let waiting = applied(&waiting, &join(5)).unwrap();
     let copying = applied(&waiting, &start(&[])).unwrap();
     let movement = copying.movement.as_ref().unwrap();
@@ -190,7 +190,7 @@ fn a_node_has_its_ranges_when_they_were_copied_and_compared() {
 }
 
 #[test]
-fn old_plans_are_void_when_replicas_were_added_to_them() {
+fn old_plans_are_stale_after_replicas_are_added() {
     let before = cluster(3, "2");
     let copying = applied(&applied(&before, &join(4)).unwrap(), &start(&[])).unwrap();
     let settling = stepped(&copying);
@@ -289,7 +289,7 @@ fn a_node_leaves_when_others_have_its_rows() {
 }
 
 #[test]
-fn who_replaces_a_dead_node_has_its_tokens_and_nothing_else_moves() {
+fn replacement_takes_dead_nodes_tokens_and_nothing_else_moves() {
     let before = cluster(4, "2");
     let replace = |dead, rack| {
         Transformation::Nodes(NodeChange::Replace {
@@ -312,7 +312,7 @@ fn who_replaces_a_dead_node_has_its_tokens_and_nothing_else_moves() {
 }
 
 #[test]
-fn replication_changes_when_the_rows_are_where_it_says() {
+fn replication_change_takes_effect_after_streaming() {
     let before = cluster(5, "1");
     let alter = |factor| {
         let replication = [("class", "SimpleStrategy"), ("replication_factor", factor)];
@@ -336,7 +336,7 @@ fn replication_changes_when_the_rows_are_where_it_says() {
     let after = stepped(&settling);
     assert_eq!((replication(&settling), replication(&after)), (1, 3));
     assert_eq!(after.schema_epoch, after.epoch, "drivers are told");
-    // Nobody gains anything.
+    // No node gains a range.
     let fewer = applied(&after, &alter("2")).unwrap();
     assert_eq!(step(&fewer), Some(MovementStep::Settling));
     assert_eq!(replication(&stepped(&fewer)), 2);
@@ -359,7 +359,7 @@ fn rows_never_lose_their_last_replica() {
 }
 
 #[test]
-fn who_is_late_waits_for_the_next_movement() {
+fn unavailable_joining_node_waits_for_next_movement() {
     let before = cluster(3, "3");
     let waiting = applied(&applied(&before, &join(4)).unwrap(), &join(5)).unwrap();
     let start = Transformation::Movement(MovementChange::Start {
@@ -374,7 +374,7 @@ fn who_is_late_waits_for_the_next_movement() {
 }
 
 #[test]
-fn whoever_was_to_replace_a_node_that_was_removed_meanwhile_joins_as_any_other() {
+fn replacement_of_removed_node_joins_normally() {
     let before = cluster(4, "2");
     let replace = NodeChange::Replace {
         node: testing::node(5, "dc1", "r1"),
@@ -396,7 +396,7 @@ fn whoever_was_to_replace_a_node_that_was_removed_meanwhile_joins_as_any_other()
 }
 
 #[test]
-fn a_movement_waits_and_goes_on_when_it_is_told_to() {
+fn movement_can_be_paused_and_resumed() {
     let pause = |metadata: &Metadata, is_paused| {
         let movement = metadata.movement.as_ref().map(|movement| movement.id);
         let movement = movement.unwrap_or(Epoch(99));
@@ -424,7 +424,7 @@ fn a_movement_waits_and_goes_on_when_it_is_told_to() {
 }
 
 #[test]
-fn a_node_that_does_not_come_in_lets_no_other_leave() {
+fn unavailable_joining_node_does_not_count_as_remaining() {
     let waiting = applied(&cluster(3, "3"), &join(4)).unwrap();
     applied(&waiting, &start(&[2])).unwrap();
     let without = Transformation::Movement(MovementChange::Start {
@@ -436,7 +436,7 @@ fn a_node_that_does_not_come_in_lets_no_other_leave() {
 }
 
 #[test]
-fn who_decides_for_an_absent_node_stands_in_its_rack() {
+fn substitute_metadata_replica_comes_from_same_rack() {
     let places = ["r1", "r2", "r3", "r1", "r2", "r3"].map(|rack| ("dc1", rack));
     let metadata = testing::cluster("racks", &places);
     assert_eq!(metadata.substitute(host(3), |_| true), Some(host(6)));

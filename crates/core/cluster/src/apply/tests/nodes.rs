@@ -1,4 +1,4 @@
-//! Nodes coming in, changing addresses, and being chosen for the metadata log.
+//! Tests of joins, address changes and the selection of metadata replicas.
 
 use super::refusal;
 use crate::Change;
@@ -148,7 +148,7 @@ fn a_node_that_left_does_not_come_back() {
 }
 
 #[test]
-fn a_node_changes_its_addresses_and_keeps_its_place() {
+fn address_change_keeps_datacenter_and_rack() {
     let metadata = testing::with_tables();
     let mut moved = metadata.nodes[&host(1)].clone();
     assert_eq!(change(&metadata, &update(&moved)), Ok(Change::None));
@@ -187,7 +187,7 @@ fn a_node_may_bring_its_own_tokens() {
     assert_eq!(tokens, [Token::new(-5), Token::new(5)]);
 }
 
-/// The numbers of the metadata replicas as nodes come in at these racks.
+/// Returns the metadata replicas' node numbers after each join, for nodes in these racks.
 fn metadata_replicas(racks: &[&str]) -> Vec<Vec<u128>> {
     let mut chosen = Vec::new();
     for count in 1..=racks.len() {
@@ -225,7 +225,7 @@ fn metadata_replicas_spread_over_racks_one_exchange_at_a_time() {
 }
 
 #[test]
-fn another_node_decides_in_the_place_of_one_that_is_down() {
+fn down_metadata_replica_is_replaced() {
     let before = testing::cluster("relief", &[("dc1", "r1"); 4]);
     let replicas = &before.metadata_replicas;
     let absent = *replicas.first().unwrap();

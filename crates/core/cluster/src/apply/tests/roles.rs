@@ -46,7 +46,7 @@ fn the_first_superuser_is_made_once() {
 }
 
 #[test]
-fn roles_exist_once() {
+fn duplicate_role_is_refused() {
     let metadata = roles(&["ann"]);
     let again = create_role("ann", false);
     assert_eq!(refusal(&metadata, &again), "0x2200 ann already exists");
@@ -108,7 +108,7 @@ fn no_role_is_a_member_of_itself() {
 }
 
 #[test]
-fn grants_add_up_and_are_taken_back() {
+fn grants_accumulate_and_can_be_revoked() {
     let both = [Permission::Select, Permission::Modify];
     let metadata = applied(&roles(&["ann"]), &grant("ann", table(), &both)).unwrap();
     let again = grant("ann", table(), &both[..1]);
@@ -125,7 +125,7 @@ fn grants_add_up_and_are_taken_back() {
 }
 
 #[test]
-fn grants_that_mean_nothing_are_refused() {
+fn inapplicable_grants_are_refused() {
     const LIMITED: &str = "0x2100 Granting permissions on system keyspaces is strictly limited, this operation is not permitted";
     let metadata = roles(&["ann"]);
     let create = [Permission::Create];
@@ -160,7 +160,7 @@ fn grants_that_mean_nothing_are_refused() {
 }
 
 #[test]
-fn what_is_dropped_takes_its_grants_along() {
+fn dropping_an_object_removes_its_grants() {
     let select = [Permission::Select];
     let mut metadata = roles(&["ann", "bob"]);
     for transformation in [
@@ -194,7 +194,7 @@ fn what_is_dropped_takes_its_grants_along() {
 }
 
 #[test]
-fn who_creates_a_thing_may_do_everything_with_it() {
+fn creator_gets_all_permissions_on_object() {
     let authored = |asked| Transformation::Authored {
         author: "ann".to_owned(),
         asked: Box::new(asked),
@@ -216,7 +216,7 @@ fn who_creates_a_thing_may_do_everything_with_it() {
 }
 
 #[test]
-fn a_hash_does_not_show_itself() {
+fn password_hash_is_hidden_in_debug_output() {
     let shown = format!("{:?}", create_role("ann", true));
     assert!(
         shown.contains("SaltedHash") && !shown.contains("$2a$"),

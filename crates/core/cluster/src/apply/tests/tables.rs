@@ -90,7 +90,7 @@ fn clustering_order_may_name_a_prefix() {
 }
 
 #[test]
-fn definitions_are_refused_with_cassandras_words() {
+fn invalid_definitions_fail_with_cassandra_messages() {
     let metadata = testing::with_tables();
     let check = |definition: TableDefinition, expected: &str| {
         assert_eq!(refusal(&metadata, &create_table(definition)), expected);
@@ -211,7 +211,7 @@ fn table_names_are_plain_and_not_too_long() {
 }
 
 #[test]
-fn clustering_orders_are_refused_with_cassandras_words() {
+fn invalid_clustering_orders_fail_with_cassandra_messages() {
     let metadata = testing::with_tables();
     for (order, expected) in [
         (
@@ -239,7 +239,7 @@ fn clustering_orders_are_refused_with_cassandras_words() {
 }
 
 #[test]
-fn the_id_may_be_written_and_if_not_exists_is_quiet() {
+fn explicit_table_id_is_used_and_if_not_exists_is_a_no_op() {
     let metadata = testing::with_tables();
     let id = "5a1c395e-b41f-11e5-9f22-ba0be0483c18";
     let mut written = definition("x", "a int", "a", "");
@@ -327,7 +327,7 @@ fn options_are_set_and_others_kept() {
 }
 
 #[test]
-fn alterations_are_refused_with_cassandras_words() {
+fn invalid_alterations_fail_with_cassandra_messages() {
     let metadata = altered(&[drop_columns(&["v", "s"])]);
     let check = |table: &str, change: TableChange, expected: &str| {
         assert_eq!(refusal(&metadata, &alter_table(table, change)), expected);
@@ -485,7 +485,7 @@ fn if_exists_and_if_not_exists_skip_what_they_name() {
 }
 
 #[test]
-fn a_truncation_makes_earlier_plans_void_and_no_statement() {
+fn truncate_invalidates_earlier_plans_but_not_statements() {
     let before = testing::with_tables();
     let table = testing::table(&before, "t");
     let truncate = Transformation::Schema(SchemaChange::Truncate { table: table.id });
@@ -511,7 +511,7 @@ fn a_truncation_makes_earlier_plans_void_and_no_statement() {
 }
 
 #[test]
-fn a_table_is_dropped_and_made_anew_with_another_id() {
+fn recreated_table_gets_new_id() {
     let metadata = testing::with_tables();
     let id = testing::table(&metadata, "t").id;
     let drop = Transformation::Schema(SchemaChange::DropTable {
@@ -536,7 +536,7 @@ fn a_table_is_dropped_and_made_anew_with_another_id() {
 }
 
 #[test]
-fn a_table_runs_out_of_column_ids_with_words() {
+fn exhausting_column_ids_is_an_error() {
     let mut metadata = testing::with_tables();
     let mut table = TableSchema::clone(&testing::table(&metadata, "t"));
     table.next_column_id = ColumnId(u16::MAX);
@@ -572,7 +572,7 @@ fn commented(number: usize, comment: usize) -> Transformation {
 }
 
 #[test]
-fn what_the_schema_may_take_is_bounded() {
+fn schema_size_is_limited() {
     let mut metadata = testing::with_tables();
     assert!(refusal(&metadata, &commented(0, 2 << 20)).contains("1048576 bytes of schema"));
     for number in 0..16 {
@@ -583,7 +583,7 @@ fn what_the_schema_may_take_is_bounded() {
 }
 
 #[test]
-fn there_are_only_so_many_tables() {
+fn table_count_is_limited() {
     let mut metadata = testing::with_tables();
     while metadata.table_count() < 1_000 {
         let next = commented(metadata.table_count(), 0);

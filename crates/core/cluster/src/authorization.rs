@@ -1,10 +1,10 @@
-//! The authorizer: whether a role may do a thing, by what was granted to it, to the roles it is a
-//! member of, on the resource or on what that is part of.
+//! Authorization: checks a role's permission on a resource. Grants count if they are to the role or a role that it
+//! is a member of, and on the resource or one of its parents.
 //!
 //! # Invariants
 //!
-//! * **Z1** A role that does not exist, or may not log in, may do nothing.
-//! * **Z2** What was granted on all keyspaces says nothing about those of the system.
+//! * **Z1** A role that does not exist, or may not log in, has no permissions.
+//! * **Z2** Grants on all keyspaces do not cover the system keyspaces.
 //! * **Z3** Only superusers read `system_auth`.
 
 use crate::Login;
@@ -14,26 +14,26 @@ use crate::Role;
 use quorate_types::Permission;
 use std::collections::BTreeSet;
 
-/// A role may not do what it asked for (CQL 0x2100).
+/// An authorization failure (CQL 0x2100).
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Denied {
-    /// The role has gone, or lost its right to log in.
+    /// The role was dropped, or may no longer log in.
     #[error("You have not logged in")]
     NotLoggedIn,
-    /// It was not granted.
+    /// The role lacks the permission.
     #[error("User {role} has no {} permission on {resource} or any of its parents", permission.name())]
     Permission {
-        /// Who asked.
+        /// The requesting role.
         role: String,
-        /// What for.
+        /// The required permission.
         permission: Permission,
-        /// On what.
+        /// The resource.
         resource: Resource,
     },
 }
 
 impl Metadata {
-    /// Whether `role` may do what `permission` names to `resource`.
+    /// Checks that `role` has `permission` on `resource`.
     pub fn authorize(
         &self,
         role: &str,
@@ -60,7 +60,7 @@ impl Metadata {
         })
     }
 
-    /// What a client gets that has proved to be this role, if the role may log in.
+    /// Returns the login for a client that has authenticated as `role`, or `None` if the role may not log in.
     pub fn login(&self, role: &str) -> Option<Login> {
         let role = self.roles.get(role).filter(|role| role.can_login)?;
         Some(Login {
@@ -93,10 +93,10 @@ impl Metadata {
     /// The role and all that it is a member of, directly or not; none when it does not exist.
     pub fn roles_of(&self, role: &str) -> Vec<&Role> {
         let mut found: Vec<&Role> = Vec::new();
-        let mut met = BTreeSet::new();
+        let mut visited = BTreeSet::new();
         let mut next = vec![role];
         while let Some(name) = next.pop() {
-            if let Some(role) = self.roles.get(name).filter(|_| met.insert(name)) {
+            if let Some(role) = self.roles.get(name).filter(|_| visited.insert(name)) {
                 found.push(role);
                 next.extend(role.member_of.iter().map(String::as_str));
             }
@@ -118,7 +118,7 @@ fn grants(role: &Role, permission: Permission, resource: &Resource) -> bool {
     false
 }
 
-/// The tables without which no driver finds its way.
+/// Returns whether this is a read of a system table that drivers need in order to connect.
 fn is_readable_by_all(permission: Permission, resource: &Resource) -> bool {
     let Resource::Table { keyspace, name } = resource else {
         return false;

@@ -1,4 +1,4 @@
-//! Who may do what, as conversations.
+//! Tests of authorization.
 
 use super::*;
 use crate::RoleChange;
@@ -36,7 +36,7 @@ fn may(metadata: &Metadata, role: &str, permission: Permission, resource: &Resou
 }
 
 #[test]
-fn what_is_not_granted_is_denied_by_name() {
+fn denial_names_missing_permission_and_resource() {
     let denied = start()
         .authorize("ann", Permission::Select, &Resource::table("k", "t"))
         .unwrap_err();
@@ -47,7 +47,7 @@ fn what_is_not_granted_is_denied_by_name() {
 }
 
 #[test]
-fn a_permission_holds_for_what_lies_below_and_for_members() {
+fn permission_covers_child_resources_and_member_roles() {
     let table = Resource::table("k", "t");
     let others = [
         Resource::table("k", "t"),
@@ -73,7 +73,7 @@ fn a_permission_holds_for_what_lies_below_and_for_members() {
 }
 
 #[test]
-fn all_keyspaces_are_those_of_users() {
+fn all_keyspaces_excludes_system_keyspaces() {
     let every = Resource::AllKeyspaces;
     let all = every.applicable();
     let metadata = after(start(), &[grant("ann", every.clone(), all)]);
@@ -95,11 +95,11 @@ fn all_keyspaces_are_those_of_users() {
 }
 
 #[test]
-fn only_superusers_read_what_is_secret() {
+fn only_superusers_read_system_auth() {
     let roles = Resource::table("system_auth", "roles");
     assert!(!may(&start(), "ann", Permission::Select, &roles), "Z3");
     assert!(may(&start(), "root", Permission::Select, &roles));
-    // Nobody can be granted it; if somebody were, it would not help.
+    // The permission cannot be granted, and has no effect even if it is present.
     let mut granted = start();
     let ann = Arc::make_mut(granted.roles.get_mut("ann").unwrap());
     let select = BTreeSet::from([Permission::Select]);
@@ -111,7 +111,7 @@ fn only_superusers_read_what_is_secret() {
 }
 
 #[test]
-fn who_has_gone_or_may_not_log_in_may_do_nothing() {
+fn dropped_or_nologin_role_has_no_permissions() {
     let local = Resource::table("system", "local");
     assert!(may(&start(), "ann", Permission::Select, &local));
     let gone = after(start(), &[testing::drop_role("ann")]);

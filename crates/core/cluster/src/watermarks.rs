@@ -1,15 +1,17 @@
-//! What a node knows of which deletions may be forgotten where rows have several replicas.
+//! Repair watermarks, which determine when tombstones of replicated data may be purged.
 //!
-//! A replica that missed a deletion still has what was deleted: were the deletion forgotten by the others, a read of them all would
-//! bring it back. So all replicas of a range are compared, each gets what it lacks, and then they are told a [`Proof`]: whatever was
-//! deleted gc_grace before the comparison began may go. Reads leave it out and sweeps take it off the disk, by the same second.
+//! A replica that missed a deletion still has the deleted data. If the other replicas purged the tombstone, a read
+//! would resurrect that data. All replicas of a range are therefore repaired first, and then receive a watermark
+//! ([`Proof`]): tombstones written at least `gc_grace_seconds` before the repair began may be purged. Reads omit
+//! such tombstones, and tombstone GC (the scan that purges dead data) removes them from disk, both using the same
+//! cutoff.
 //!
 //! # Invariants
 //!
-//! * **PF1** A proof comes into force some time after it came. Reads that began earlier may still have seen rows where the deletion
-//!   was missing: they are over by then, and what they repair is refused.
-//! * **PF2** A proof speaks of all replicas of its range, and of none that it gets later: who gains a range knows no proof of it until
-//!   it was compared with the others.
+//! * **PF1** A watermark takes effect some time after it is received. Reads that began earlier may have seen rows
+//!   on a replica that lacked the tombstone; by then they have finished, and their read repairs are rejected.
+//! * **PF2** A watermark covers the replicas that its range had, and none added later: a node that gains a range
+//!   has no watermark for it until it has been repaired with the other replicas.
 
 use quorate_types::NowInSeconds;
 use quorate_types::TableId;
@@ -19,83 +21,83 @@ use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// That all replicas of a range had whatever any of them had.
+/// A repair watermark: the record that a full repair synchronized all replicas of a range.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, PartialOrd, Ord)]
 pub struct Proof {
-    /// Deletions made before this second may be forgotten.
+    /// Tombstones written before this second may be purged.
     pub purge_before_secs: u32,
-    /// When it came, by the clock of whoever keeps it.
+    /// The time at which the watermark was received, by the clock of the node that stores it.
     pub came: NowInSeconds,
 }
 
-/// The proofs of one range.
+/// The effective and pending watermarks of one range.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-struct Known {
-    in_force: Proof,
-    /// Not in force yet (**PF1**); nothing: the default.
-    coming: Proof,
+struct RangeWatermarks {
+    effective: Proof,
+    /// A watermark that is not in effect yet (**PF1**), or the default value if there is none.
+    pending: Proof,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Piece {
     range: TokenRange,
-    known: Known,
+    watermarks: RangeWatermarks,
 }
 
-/// The proofs that a node knows, by table and range. A clone is cheap.
+/// A node's repair watermarks, by table and range. Cloning is cheap.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Proofs {
-    /// After how many seconds one comes into force.
+    /// The delay in seconds before a received watermark takes effect.
     delay_secs: u32,
-    /// In order, not overlapping; what lies between has none.
+    /// Sorted, disjoint ranges. Tokens between them have no watermark.
     tables: BTreeMap<TableId, Arc<[Piece]>>,
 }
 
-/// Bytes of a piece as it is kept: its bounds, and two proofs.
+/// The encoded size of a piece: its bounds and two watermarks.
 const PIECE_BYTES: usize = 2 * 8 + 4 * 4;
 
-impl Known {
+impl RangeWatermarks {
     fn at(&self, now: NowInSeconds, delay_secs: u32) -> Proof {
-        let is_coming = self.coming == Proof::default();
-        if !is_coming && self.coming.is_older_than(delay_secs, now) {
-            self.coming
+        let has_no_pending = self.pending == Proof::default();
+        if !has_no_pending && self.pending.is_older_than(delay_secs, now) {
+            self.pending
         } else {
-            self.in_force
+            self.effective
         }
     }
 
     const fn newest(&self) -> Proof {
-        if self.coming.purge_before_secs > self.in_force.purge_before_secs {
-            self.coming
+        if self.pending.purge_before_secs > self.effective.purge_before_secs {
+            self.pending
         } else {
-            self.in_force
+            self.effective
         }
     }
 
     fn with(&self, proof: Proof, now: NowInSeconds, delay_secs: u32) -> Self {
-        let mut in_force = self.at(now, delay_secs);
+        let mut effective = self.at(now, delay_secs);
         // The clock may have been set back.
-        in_force.came = in_force.came.min(now);
-        let is_waiting = self.coming != Proof::default()
-            && self.coming.came <= now
-            && !self.coming.is_older_than(delay_secs, now);
-        let waiting = Some(self.coming).filter(|_| is_waiting);
-        // After a longer gc_grace the second may be an earlier one: what is forgotten stays so.
+        effective.came = effective.came.min(now);
+        let is_waiting = self.pending != Proof::default()
+            && self.pending.came <= now
+            && !self.pending.is_older_than(delay_secs, now);
+        let waiting = Some(self.pending).filter(|_| is_waiting);
+        // Raising `gc_grace_seconds` can produce an earlier cutoff, but a purge cannot be undone.
         let merged = Proof {
-            purge_before_secs: proof.purge_before_secs.max(in_force.purge_before_secs),
-            came: proof.came.max(in_force.came),
+            purge_before_secs: proof.purge_before_secs.max(effective.purge_before_secs),
+            came: proof.came.max(effective.came),
         };
         if merged.is_older_than(delay_secs, now) {
-            let later = |coming: &Proof| coming.purge_before_secs > merged.purge_before_secs;
+            let later = |pending: &Proof| pending.purge_before_secs > merged.purge_before_secs;
             Self {
-                in_force: merged,
-                coming: waiting.filter(later).unwrap_or_default(),
+                effective: merged,
+                pending: waiting.filter(later).unwrap_or_default(),
             }
         } else {
-            // One that waits comes into force first: else one after the other could keep all from it.
+            // Keep the pending watermark. If each new one replaced it, none might ever take effect.
             Self {
-                in_force,
-                coming: waiting.unwrap_or(merged),
+                effective,
+                pending: waiting.unwrap_or(merged),
             }
         }
     }
@@ -108,7 +110,7 @@ impl Proof {
 }
 
 impl Proofs {
-    /// None; each that comes will be in force after so many seconds.
+    /// Creates an empty set in which watermarks take effect `delay_secs` after they are received.
     pub const fn none(delay_secs: u32) -> Self {
         Self {
             delay_secs,
@@ -116,36 +118,44 @@ impl Proofs {
         }
     }
 
-    /// The second before which deletions may be forgotten everywhere in the range; 0: nowhere.
+    /// Returns the second before which tombstones may be purged throughout the range, or 0 if there is none.
     pub fn purge_before(&self, table: TableId, range: TokenRange, now: NowInSeconds) -> u32 {
-        let weakest = self.weakest(table, range, |known| known.at(now, self.delay_secs));
-        weakest.purge_before_secs
+        let lowest = self.lowest(table, range, |watermarks| {
+            watermarks.at(now, self.delay_secs)
+        });
+        lowest.purge_before_secs
     }
 
-    /// The newest proof that covers the whole range, in force or not.
+    /// Returns the newest watermark that covers the whole range, whether or not it is in effect.
     pub fn newest(&self, table: TableId, range: TokenRange) -> Proof {
-        self.weakest(table, range, Known::newest)
+        self.lowest(table, range, RangeWatermarks::newest)
     }
 
-    fn weakest(&self, table: TableId, range: TokenRange, of: impl Fn(&Known) -> Proof) -> Proof {
+    fn lowest(
+        &self,
+        table: TableId,
+        range: TokenRange,
+        of: impl Fn(&RangeWatermarks) -> Proof,
+    ) -> Proof {
         let pieces = self.tables.get(&table).map_or(&[][..], |pieces| pieces);
         let first = pieces.partition_point(|piece| piece.range.end().value() <= range.start());
-        let (mut covered, mut weakest) = (range.start(), None);
+        let (mut covered, mut lowest) = (range.start(), None);
         for piece in pieces.iter().skip(first) {
             if piece.range.start() > covered {
                 break;
             }
-            let proof = of(&piece.known);
-            weakest = Some(weakest.map_or(proof, |weakest: Proof| weakest.min(proof)));
+            let proof = of(&piece.watermarks);
+            lowest = Some(lowest.map_or(proof, |lowest: Proof| lowest.min(proof)));
             covered = piece.range.end().value();
             if covered >= range.end().value() {
-                return weakest.unwrap_or_default();
+                return lowest.unwrap_or_default();
             }
         }
         Proof::default()
     }
 
-    /// Whether what a read found at `read_at` may hold rows of this token whose deletion is forgotten, or soon is (**PF1**).
+    /// Returns whether a read made at `read_at` may hold rows of this token whose tombstones are purged or soon
+    /// will be (**PF1**).
     pub fn is_overtaken(
         &self,
         table: TableId,
@@ -153,32 +163,39 @@ impl Proofs {
         read_at: NowInSeconds,
         now: NowInSeconds,
     ) -> bool {
-        // What is being written when a proof comes into force was let in a while before.
-        let proof = self.weakest(table, TokenRange::only(token), |known| {
-            known.at(now, self.delay_secs / 2)
+        // Use half the delay: a write in progress when a watermark takes effect was admitted some time earlier.
+        let proof = self.lowest(table, TokenRange::only(token), |watermarks| {
+            watermarks.at(now, self.delay_secs / 2)
         });
         proof != Proof::default() && proof.came <= now && read_at <= proof.came
     }
 
-    /// Takes note of a proof.
+    /// Records a watermark for a range.
     pub fn note(&mut self, table: TableId, range: TokenRange, proof: Proof, now: NowInSeconds) {
         let delay_secs = self.delay_secs;
-        self.change(table, range, |known| known.with(proof, now, delay_secs));
+        self.change(table, range, |watermarks| {
+            watermarks.with(proof, now, delay_secs)
+        });
     }
 
-    /// Forgets all that was known of these ranges.
+    /// Removes the watermarks of these ranges.
     pub fn forget(&mut self, table: TableId, ranges: &[TokenRange]) {
         for range in ranges {
-            self.change(table, *range, |_| Known::default());
+            self.change(table, *range, |_| RangeWatermarks::default());
         }
     }
 
-    /// Forgets tables that are gone.
-    pub fn retain(&mut self, is_there: impl Fn(TableId) -> bool) {
-        self.tables.retain(|table, _| is_there(*table));
+    /// Removes the watermarks of the tables for which `exists` is false.
+    pub fn retain(&mut self, exists: impl Fn(TableId) -> bool) {
+        self.tables.retain(|table, _| exists(*table));
     }
 
-    fn change(&mut self, table: TableId, range: TokenRange, change: impl Fn(&Known) -> Known) {
+    fn change(
+        &mut self,
+        table: TableId,
+        range: TokenRange,
+        change: impl Fn(&RangeWatermarks) -> RangeWatermarks,
+    ) {
         let old = self.tables.remove(&table).unwrap_or_default();
         let ranges = old.iter().map(|piece| piece.range).chain([range]);
         let bounds: BTreeSet<i64> = ranges
@@ -195,18 +212,23 @@ impl Proofs {
                 .is_some()
             {}
             let before = rest.peek().filter(|piece| piece.range.start() <= *start);
-            let before = before.map(|piece| piece.known).unwrap_or_default();
-            let known = if range.intersection(part).is_some() {
+            let before = before.map(|piece| piece.watermarks).unwrap_or_default();
+            let watermarks = if range.intersection(part).is_some() {
                 change(&before)
             } else {
                 before
             };
             match pieces.last_mut() {
-                _ if known == Known::default() => {}
-                Some(last) if last.known == known && last.range.end().value() == *start => {
+                _ if watermarks == RangeWatermarks::default() => {}
+                Some(last)
+                    if last.watermarks == watermarks && last.range.end().value() == *start =>
+                {
                     last.range = TokenRange::new(last.range.start(), part.end()).unwrap_or(part);
                 }
-                _ => pieces.push(Piece { range: part, known }),
+                _ => pieces.push(Piece {
+                    range: part,
+                    watermarks,
+                }),
             }
         }
         if !pieces.is_empty() {
@@ -214,16 +236,16 @@ impl Proofs {
         }
     }
 
-    /// For [`Self::decode`]: the id of each table, how many pieces it has, and these; all big endian.
+    /// Encodes the watermarks for [`Self::decode`]: each table's ID, piece count and pieces, all big endian.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         for (table, pieces) in &self.tables {
             out.extend_from_slice(table.0.as_bytes());
             out.extend_from_slice(&(pieces.len() as u64).to_be_bytes());
-            for Piece { range, known } in pieces.iter() {
+            for Piece { range, watermarks } in pieces.iter() {
                 out.extend_from_slice(&range.start().to_be_bytes());
                 out.extend_from_slice(&range.end().value().to_be_bytes());
-                for proof in [known.in_force, known.coming] {
+                for proof in [watermarks.effective, watermarks.pending] {
                     out.extend_from_slice(&proof.purge_before_secs.to_be_bytes());
                     out.extend_from_slice(&proof.came.0.to_be_bytes());
                 }
@@ -232,7 +254,7 @@ impl Proofs {
         out
     }
 
-    /// Reads what [`Self::encode`] wrote; `None`: something else did.
+    /// Decodes the result of [`Self::encode`]. Returns `None` for invalid input.
     pub fn decode(delay_secs: u32, mut bytes: &[u8]) -> Option<Self> {
         let mut proofs = Self::none(delay_secs);
         while !bytes.is_empty() {
@@ -267,11 +289,11 @@ impl Piece {
                 came: NowInSeconds(second(at + 1)?),
             })
         };
-        let known = Known {
-            in_force: proof(0)?,
-            coming: proof(2)?,
+        let watermarks = RangeWatermarks {
+            effective: proof(0)?,
+            pending: proof(2)?,
         };
-        Some(Self { range, known })
+        Some(Self { range, watermarks })
     }
 }
 
@@ -296,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn a_proof_comes_into_force_after_a_while_and_never_gives_way_to_an_older_one() {
+    fn watermark_takes_effect_after_delay_and_never_decreases() {
         let mut proofs = Proofs::none(DELAY);
         let at = |proofs: &Proofs, now| proofs.purge_before(TABLE, range(3, 4), NowInSeconds(now));
         proofs.note(TABLE, range(0, 10), proof(50, 100), NowInSeconds(100));
@@ -307,13 +329,13 @@ mod tests {
         proofs.note(TABLE, range(0, 10), proof(70, 131), NowInSeconds(131));
         proofs.note(TABLE, range(0, 10), proof(80, 140), NowInSeconds(140));
         assert_eq!([at(&proofs, 140), at(&proofs, 141)], [50, 70]);
-        // Another has had it for long.
+        // Another node received this watermark long ago.
         proofs.note(TABLE, range(0, 10), proof(75, 90), NowInSeconds(160));
         assert_eq!(at(&proofs, 160), 75);
     }
 
     #[test]
-    fn a_clock_that_was_set_back_keeps_nobody_from_new_proofs_and_repairs() {
+    fn clock_set_back_does_not_block_watermarks_or_read_repair() {
         let mut proofs = Proofs::none(DELAY);
         let at = |proofs: &Proofs, now| proofs.purge_before(TABLE, range(3, 4), NowInSeconds(now));
         proofs.note(TABLE, range(0, 10), proof(50, 9_000), NowInSeconds(9_000));
@@ -325,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_read_before_a_proof_came_is_refused_before_that_is_in_force() {
+    fn read_before_watermark_is_rejected_before_it_takes_effect() {
         let mut proofs = Proofs::none(DELAY);
         proofs.note(TABLE, range(0, 10), proof(50, 100), NowInSeconds(100));
         let is_overtaken = |token, read_at, now| {
@@ -339,9 +361,9 @@ mod tests {
     }
 
     proptest! {
-        /// As one second for each token would have it.
+        /// Compares against a model that stores one cutoff per token.
         #[test]
-        fn ranges_are_cut_and_joined(
+        fn watermark_ranges_split_and_merge_like_per_token_model(
             notes in prop::collection::vec((-8_i64..8, 1_i64..8, 0_u32..9), 0..12),
             asked in (-9_i64..9, 1_i64..6),
         ) {
@@ -357,20 +379,20 @@ mod tests {
                 } else {
                     proofs.note(TABLE, noted, proof(second, 1), now);
                     tokens.for_each(|token| {
-                        let known = expected.entry(token).or_default();
-                        *known = second.max(*known);
+                        let watermarks = expected.entry(token).or_default();
+                        *watermarks = second.max(*watermarks);
                     });
                 }
             }
             let of = |token| expected.get(&token).copied().unwrap_or(0);
-            let weakest = (asked.0 + 1..=asked.0 + asked.1).map(of).min().unwrap();
+            let lowest = (asked.0 + 1..=asked.0 + asked.1).map(of).min().unwrap();
             let asked = range(asked.0, asked.0 + asked.1);
-            prop_assert_eq!(proofs.purge_before(TABLE, asked, now), weakest);
+            prop_assert_eq!(proofs.purge_before(TABLE, asked, now), lowest);
             prop_assert_eq!(Proofs::decode(DELAY, &proofs.encode()), Some(proofs));
         }
 
         #[test]
-        fn whatever_bytes_there_are_is_no_panic(bytes: Vec<u8>) {
+        fn decoding_arbitrary_bytes_never_panics(bytes: Vec<u8>) {
             drop(Proofs::decode(DELAY, &bytes));
         }
     }

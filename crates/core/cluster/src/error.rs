@@ -1,6 +1,6 @@
-//! Why a transformation was refused. Every variant leaves the metadata as it was.
+//! The error returned for a refused transformation. A refusal leaves the metadata unchanged.
 
-/// Why a transformation was refused; the state is unchanged. Maps one to one to CQL error codes.
+/// The reason that a transformation was refused. Each variant maps to a CQL error code.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Refused {
     /// The keyspace, or the table in it, exists (CQL 0x2400).
@@ -11,7 +11,7 @@ pub enum Refused {
         /// The table; `None` when the keyspace itself exists.
         table: Option<String>,
     },
-    /// The request makes no sense in this state (CQL 0x2200).
+    /// The request is invalid in this state (CQL 0x2200).
     #[error("{0}")]
     Invalid(String),
     /// An option has a value that is not allowed (CQL 0x2300).
@@ -20,13 +20,13 @@ pub enum Refused {
     /// No property has this name (CQL 0x2000).
     #[error("Unknown property '{0}'")]
     SyntaxUnknownProperty(String),
-    /// A property's text is not of its kind (CQL 0x2000).
+    /// A property's value has the wrong type (CQL 0x2000).
     #[error("{0}")]
     Syntax(String),
-    /// System keyspaces belong to the system (CQL 0x2100).
+    /// The change is not permitted, for example on a system keyspace (CQL 0x2100).
     #[error("{0}")]
     Unauthorized(String),
-    /// A node's identity, address or place contradicts what the cluster knows.
+    /// A node or topology change conflicts with the cluster's metadata.
     #[error("{0}")]
     Node(String),
 }
