@@ -1,8 +1,8 @@
-//! Everything the driver does, against a running cluster: `cluster_tour [CONTACT_POINT]`.
+//! Demonstrates the driver against a running cluster: `cluster_tour [CONTACT_POINT]`.
 //!
-//! Makes a keyspace, prepares, writes, reads page by page, runs a batch, asks for a receipt. With
-//! `QUORATE_TOUR_SECS=30` it then writes and reads at QUORUM for that long, and says how many
-//! requests failed: restart nodes meanwhile.
+//! Creates a keyspace, prepares a statement, writes, reads page by page, runs a batch and requests a
+//! receipt. With `QUORATE_TOUR_SECS=30` it then writes and reads at QUORUM for that long and prints how
+//! many requests failed. Restart nodes during that time to observe failover.
 
 use futures_util::TryStreamExt;
 use quorate_client::Batch;
@@ -76,8 +76,7 @@ fn defaults() -> RequestOptions {
     RequestOptions::default()
 }
 
-/// Writes and reads in 32 tasks; gives how many requests were done, and each error with how often
-/// it came.
+/// Writes and reads from 32 tasks. Returns the number of requests and a count for each error.
 async fn load(
     client: &Client,
     time: Duration,

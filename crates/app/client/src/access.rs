@@ -1,4 +1,4 @@
-//! As whom a client comes, and how its connections are encrypted.
+//! Client credentials and TLS configuration.
 
 use crate::ClientError;
 use crate::error::of_status;
@@ -14,18 +14,18 @@ use tonic::transport::Endpoint;
 use tonic::transport::Error;
 use tonic::transport::Identity;
 
-/// What nodes list clients as.
+/// The user agent under which nodes list this client.
 const USER_AGENT: &str = concat!("quorate-client/", env!("CARGO_PKG_VERSION"));
 
-/// As whom a client comes, and how its connections are encrypted. By default: as nobody, and not.
+/// The credentials and TLS configuration of a client. The default has no credentials and no TLS.
 #[derive(Debug, Clone, Default)]
 pub struct Access {
-    /// Marked as sensitive: neither it nor the password in it is ever shown.
+    /// The `authorization` header. It is marked as sensitive, so `Debug` never prints the password.
     authorization: Option<AsciiMetadataValue>,
     tls: Option<Tls>,
 }
 
-/// Whom a client believes, and what it shows of itself.
+/// TLS configuration: the trusted certificate authorities and an optional client certificate.
 ///
 /// ```no_run
 /// # fn read() -> std::io::Result<()> {
@@ -44,8 +44,8 @@ pub struct Tls {
 }
 
 impl Tls {
-    /// Believes nodes whose certificates one of these authorities (PEM) vouches for, if they name the
-    /// host that is connected to.
+    /// Trusts node certificates that are signed by one of these certificate authorities (PEM) and that
+    /// match the host being connected to.
     pub fn new(authority: impl AsRef<[u8]>) -> Self {
         let authority = Certificate::from_pem(authority);
         Self {
@@ -54,8 +54,8 @@ impl Tls {
         }
     }
 
-    /// Shows a certificate (PEM, followed by those between it and the authority's) to nodes that want
-    /// one, and proves with its key that it is its own.
+    /// Sets the client certificate and its private key for mutual TLS. `certificate` is PEM, followed
+    /// by any intermediate certificates.
     #[must_use]
     pub fn identity(self, certificate: impl AsRef<[u8]>, key: impl AsRef<[u8]>) -> Self {
         let identity = Identity::from_pem(certificate, key);
@@ -67,11 +67,11 @@ impl Tls {
 }
 
 impl Access {
-    /// Logs in as a role.
+    /// Sets the role and password to log in with.
     ///
     /// # Errors
-    /// [`ClientError::InvalidArgument`]: the name has a colon, which ends names in what is sent
-    /// (RFC 7617).
+    /// [`ClientError::InvalidArgument`] if the role name contains a colon, which is the separator in
+    /// HTTP Basic authentication (RFC 7617).
     pub fn credentials(mut self, role: &str, password: &str) -> Result<Self, ClientError> {
         let sendable = || {
             let encoded = STANDARD.encode(format!("{role}:{password}"));
@@ -88,15 +88,15 @@ impl Access {
         Ok(self)
     }
 
-    /// Encrypts connections.
+    /// Enables TLS.
     #[must_use]
     pub fn tls(mut self, tls: Tls) -> Self {
         self.tls = Some(tls);
         self
     }
 
-    /// What went wrong with a connection, and what may be behind it: a node that misses a certificate
-    /// ends the connection after the handshake, and its reason does not always arrive.
+    /// Adds a likely cause to a connection error. A node that requires a client certificate closes the
+    /// connection after the handshake, and its TLS alert does not always arrive.
     pub(crate) fn explain(&self, failure: String) -> String {
         let is_cut = ["closed", "broken pipe", "reset", "canceled", "is gone"]
             .iter()
@@ -109,13 +109,13 @@ impl Access {
         }
     }
 
-    /// Why a call had no answer, in words.
+    /// Returns a readable description of a failed call.
     #[doc(hidden)]
     pub fn reason_of(&self, status: &Status) -> String {
         self.explain(of_status(status))
     }
 
-    /// Where to connect to, `host:port`.
+    /// Returns the gRPC endpoint for `address` (`host:port`), with TLS if it is configured.
     #[doc(hidden)]
     pub fn endpoint(&self, address: &str) -> Result<Endpoint, Error> {
         let scheme = if self.tls.is_some() { "https" } else { "http" };
@@ -144,7 +144,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_password_is_never_shown() {
+    fn debug_output_hides_password() {
         let access = Access::default().credentials("ann", "open sesame").unwrap();
         let mut request = Request::new(());
         request = access.clone().call(request).unwrap();

@@ -1,4 +1,4 @@
-//! Several modifications that travel, and happen, together.
+//! Batches: several modifications sent as one request.
 
 use crate::PreparedStatement;
 use crate::RequestOptions;
@@ -6,9 +6,9 @@ use crate::Value;
 use crate::Values;
 use quorate_proto::v1::batch_request::Kind;
 
-/// INSERTs, UPDATEs and DELETEs as one request.
+/// A batch of INSERT, UPDATE and DELETE statements, sent as one request.
 ///
-/// A logged batch happens wholly, if it happens, even when nodes fail half way; an unlogged one
+/// A logged batch is applied completely or not at all, even if nodes fail partway. An unlogged batch
 /// only saves round trips.
 ///
 /// ```no_run
@@ -42,7 +42,7 @@ pub(crate) enum Statement {
 }
 
 impl Batch {
-    /// All or nothing.
+    /// Creates an empty logged (atomic) batch.
     pub fn logged() -> Self {
         Self {
             kind: Kind::Logged,
@@ -51,7 +51,7 @@ impl Batch {
         }
     }
 
-    /// Each for itself.
+    /// Creates an empty unlogged batch, which may be applied in part.
     pub fn unlogged() -> Self {
         Self {
             kind: Kind::Unlogged,
@@ -59,7 +59,7 @@ impl Batch {
         }
     }
 
-    /// Only of statements that add to counters.
+    /// Creates an empty counter batch, which may contain only counter updates.
     pub fn counter() -> Self {
         Self {
             kind: Kind::Counter,
@@ -67,7 +67,7 @@ impl Batch {
         }
     }
 
-    /// Adds a statement as text; its values go by position.
+    /// Adds an unprepared statement. Its values must be positional.
     #[must_use]
     pub fn statement(mut self, cql: impl Into<String>, values: impl Into<Values>) -> Self {
         self.entries.push(Entry {
@@ -84,7 +84,7 @@ impl Batch {
         self
     }
 
-    /// Adds a prepared statement, in a loop.
+    /// Adds a prepared statement in place, which is convenient in a loop.
     pub fn push_prepared(&mut self, statement: &PreparedStatement, values: impl Into<Values>) {
         self.entries.push(Entry {
             statement: Statement::Prepared(statement.clone()),
@@ -92,24 +92,25 @@ impl Batch {
         });
     }
 
-    /// Sets how it is carried out.
+    /// Sets the request options.
     #[must_use]
     pub fn options(mut self, options: RequestOptions) -> Self {
         self.options = options;
         self
     }
 
-    /// How many statements it has.
+    /// Returns the number of statements.
     pub const fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// Whether it has none.
+    /// Returns whether the batch has no statements.
     pub const fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
-    /// Whether running it twice does no harm, as far as the statements tell.
+    /// Returns whether the batch is safe to retry. Unless the options decide this, every statement must
+    /// be prepared and idempotent.
     pub(crate) fn is_idempotent(&self) -> bool {
         self.options.idempotent.unwrap_or_else(|| {
             self.entries.iter().all(|entry| match &entry.statement {
@@ -121,7 +122,7 @@ impl Batch {
 }
 
 impl Entry {
-    /// The values by position: a batch has no names on the wire.
+    /// Returns the values in marker order, because the batch message has no field for names.
     pub(crate) fn positional(&self) -> Result<Vec<Value>, String> {
         match (&self.values, &self.statement) {
             (Values::Positional(values), _) => Ok(values.clone()),

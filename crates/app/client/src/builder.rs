@@ -1,4 +1,4 @@
-//! How a client is set up, and its first contact.
+//! `ClientBuilder`: configures a client and makes the first connection to the cluster.
 
 use crate::Access;
 use crate::Client;
@@ -12,16 +12,16 @@ use quorate_types::Endpoint;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The port of the gRPC service.
+/// The default port of the gRPC service.
 const PORT: u16 = 9160;
 
 impl Client {
-    /// Sets up a client.
+    /// Returns a builder with the default settings.
     pub fn builder() -> ClientBuilder {
         ClientBuilder::default()
     }
 
-    /// A client with the default settings, by one node of the cluster.
+    /// Connects to the cluster through one contact point, with the default settings.
     ///
     /// # Errors
     /// As [`ClientBuilder::build`].
@@ -33,7 +33,7 @@ impl Client {
     }
 }
 
-/// Sets up a [`Client`].
+/// Configures and connects a [`Client`].
 ///
 /// ```no_run
 /// # async fn run() -> Result<(), quorate_client::ClientError> {
@@ -58,109 +58,111 @@ pub struct ClientBuilder {
 }
 
 impl ClientBuilder {
-    /// Nodes to begin with, `host` or `host:port` (9160); one that answers is enough.
+    /// Sets the nodes to contact first, as `host` or `host:port` (default port 9160). One reachable
+    /// node is enough.
     #[must_use]
     pub fn contact_points<P: Into<String>>(mut self, points: impl IntoIterator<Item = P>) -> Self {
         self.settings.contact_points = points.into_iter().map(Into::into).collect();
         self
     }
 
-    /// Logs in as a role.
+    /// Sets the role and password to log in with.
     ///
     /// # Errors
-    /// [`ClientError::InvalidArgument`]: the name has a colon.
+    /// [`ClientError::InvalidArgument`] if the role name contains a colon.
     pub fn credentials(mut self, role: &str, password: &str) -> Result<Self, ClientError> {
         self.settings.access = self.settings.access.credentials(role, password)?;
         Ok(self)
     }
 
-    /// Encrypts connections.
+    /// Enables TLS.
     #[must_use]
     pub fn tls(mut self, tls: Tls) -> Self {
         self.settings.access = self.settings.access.tls(tls);
         self
     }
 
-    /// Both at once, as [`Access`] has it.
+    /// Sets both credentials and TLS from an [`Access`].
     #[must_use]
     pub fn access(mut self, access: Access) -> Self {
         self.settings.access = access;
         self
     }
 
-    /// The level of requests that name none. Not set: the nodes' default.
+    /// Sets the default consistency level. If unset, the server's default applies.
     #[must_use]
     pub const fn consistency(mut self, level: ConsistencyLevel) -> Self {
         self.settings.consistency = Some(level);
         self
     }
 
-    /// The serial level of requests that name none.
+    /// Sets the default serial consistency level.
     #[must_use]
     pub const fn serial_consistency(mut self, level: ConsistencyLevel) -> Self {
         self.settings.serial_consistency = Some(level);
         self
     }
 
-    /// Rows of a page, of requests that say nothing else. Not set: the nodes' default.
+    /// Sets the default number of rows per page. If unset, the server's default applies.
     #[must_use]
     pub const fn page_size(mut self, rows: u32) -> Self {
         self.settings.page_size = Some(rows);
         self
     }
 
-    /// The keyspace of names without one, until [`Client::use_keyspace`].
+    /// Sets the keyspace for unqualified names. [`Client::use_keyspace`] changes it later.
     #[must_use]
     pub fn keyspace(mut self, keyspace: impl Into<String>) -> Self {
         self.settings.keyspace = Some(keyspace.into());
         self
     }
 
-    /// The datacenter whose nodes are asked, the others only when none of its nodes can be, and then
-    /// not with levels that speak of the local datacenter. Not set: that of the first node that
-    /// answers is preferred, no more.
+    /// Sets the local datacenter. Requests go to another datacenter only if no local node is usable,
+    /// and never at a datacenter-local consistency level. If unset, the datacenter of the first node
+    /// that responds is preferred, but any request may fail over to another.
     #[must_use]
     pub fn datacenter(mut self, datacenter: impl Into<String>) -> Self {
         self.settings.datacenter = Some(datacenter.into());
         self
     }
 
-    /// How long a request may take, repetitions included (12 s).
+    /// Sets the timeout of a request, including its retries. The default is 12 s.
     #[must_use]
     pub const fn request_timeout(mut self, timeout: Duration) -> Self {
         self.settings.request_timeout = timeout;
         self
     }
 
-    /// How long connecting to one node may take (2 s).
+    /// Sets the timeout for connecting to one node. The default is 2 s.
     #[must_use]
     pub const fn connect_timeout(mut self, timeout: Duration) -> Self {
         self.settings.connect_timeout = timeout;
         self
     }
 
-    /// Requests that one node may owe an answer at once (1,024); more wait in the driver.
+    /// Sets the maximum number of in-flight requests per node. Further requests wait in the driver. The
+    /// default is 1,024.
     #[must_use]
     pub fn in_flight_max(mut self, requests: usize) -> Self {
         self.settings.in_flight_max = requests.clamp(1, 1 << 20);
         self
     }
 
-    /// Whether the driver gives each write its timestamp (it does). Without, the nodes' clocks do,
-    /// and a repeated write may have two.
+    /// Sets whether the driver assigns write timestamps, which is the default. Otherwise the
+    /// coordinator assigns them, and a retried write may be applied with two different timestamps.
     #[must_use]
     pub const fn client_timestamps(mut self, enabled: bool) -> Self {
         self.settings.client_timestamps = enabled;
         self
     }
 
-    /// Contacts the cluster.
+    /// Connects to the cluster.
     ///
     /// # Errors
-    /// [`ClientError::InvalidArgument`] for settings that can't be, [`ClientError::NoHostAvailable`]
-    /// when no contact point answers, [`ClientError::Request`] with
-    /// [`Authentication`](crate::RequestError::Authentication) when the first that answers does not
-    /// let the client in.
+    /// [`ClientError::InvalidArgument`] for invalid settings, [`ClientError::NoHostAvailable`] if no
+    /// contact point responds, and [`ClientError::Request`] with
+    /// [`Authentication`](crate::RequestError::Authentication) if the first node that responds rejects
+    /// the login.
     pub async fn build(mut self) -> Result<Client, ClientError> {
         let points = self.settings.contact_points.iter();
         let points = points.map(|point| address(point)).collect::<Result<_, _>>();
@@ -188,7 +190,7 @@ impl ClientBuilder {
     }
 }
 
-/// A name that no node has would route nothing, anywhere.
+/// Rejects a local datacenter that contains no node, because local requests could not be routed.
 fn check_datacenter(settings: &Settings, view: &crate::ClusterView) -> Result<(), ClientError> {
     let Some(wanted) = &settings.datacenter else {
         return Ok(());
@@ -205,7 +207,7 @@ fn check_datacenter(settings: &Settings, view: &crate::ClusterView) -> Result<()
     )))
 }
 
-/// `host:port` of a contact point.
+/// Normalizes a contact point to `host:port`.
 fn address(point: &str) -> Result<String, ClientError> {
     let bare_host = || {
         let host = point.trim_start_matches('[').trim_end_matches(']');
@@ -229,7 +231,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_contact_point_has_the_services_port_unless_it_names_one() {
+    fn contact_point_uses_default_port_if_omitted() {
         for (point, expected) in [
             ("127.0.0.1", "127.0.0.1:9160"),
             ("node-1.example:9999", "node-1.example:9999"),

@@ -1,4 +1,5 @@
-//! The client: makes requests of what programs ask, carries them out, and keeps the view.
+//! `Client`, the driver's entry point. Its methods turn statements into protocol requests and pass them
+//! to the `executor` module, which routes and retries them.
 
 use crate::Batch;
 use crate::ClientError;
@@ -12,13 +13,13 @@ use crate::Row;
 use crate::Values;
 use crate::batch::Statement;
 use crate::convert;
+use crate::executor::Inner;
+use crate::executor::Job;
 use crate::pages::pages_from;
 use crate::pages::rows_of;
 use crate::proto;
 use crate::query::is_select;
 use crate::routing::Routing;
-use crate::run::Inner;
-use crate::run::Job;
 use crate::settings::Settings;
 use crate::watch;
 use crate::watch::Subscription;
@@ -33,10 +34,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// How long a schema change waits for this client's own view to have it.
+/// Maximum wait for this client's cluster view to include a schema change that it made.
 const VIEW_WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// A client of a cluster. Clones are cheap and share everything: connections, view and keyspace.
+/// A client of one cluster. Clones are cheap, and share the connections, the cluster view and the
+/// current keyspace.
 ///
 /// ```no_run
 /// # async fn run() -> Result<(), quorate_client::ClientError> {
@@ -61,13 +63,14 @@ impl Client {
         view: ClusterView,
     ) -> Self {
         let inner = Arc::new(Inner::new(settings, &view));
-        inner.adopt(view);
-        let following = watch::follow(Arc::downgrade(&inner), subscription);
-        let _ = inner.follower.set(tokio::spawn(following));
+        inner.install_view(view);
+        let watch_future = watch::follow(Arc::downgrade(&inner), subscription);
+        let _ = inner.watch_task.set(tokio::spawn(watch_future));
         Self { inner }
     }
 
-    /// Runs a statement with the client's options. Of a SELECT that is the first page.
+    /// Executes a statement with the client's default options. For a SELECT, returns only the first
+    /// page.
     ///
     /// # Errors
     /// [`ClientError`].
@@ -79,7 +82,7 @@ impl Client {
         self.query(Query::new(cql).bind(values)).await
     }
 
-    /// Runs a statement with options of its own.
+    /// Executes a statement with its own options.
     ///
     /// # Errors
     /// [`ClientError`].
@@ -103,13 +106,13 @@ impl Client {
             coordinator: options.coordinator,
             request: Request::Execute(request),
             partition: None,
-            wants_home: false,
+            prefers_leader: false,
             prepared: Vec::new(),
         })
         .await
     }
 
-    /// Has a statement planned once, to run it many times.
+    /// Prepares a statement, so that the server plans it once for many executions.
     ///
     /// # Errors
     /// [`ClientError`].
@@ -122,7 +125,7 @@ impl Client {
         let job = Job {
             request: Request::Prepare(request),
             partition: None,
-            wants_home: false,
+            prefers_leader: false,
             level: None,
             idempotent: true,
             prepared: Vec::new(),
@@ -133,11 +136,11 @@ impl Client {
             Response::Prepare(response) => {
                 Ok(convert::prepared(cql.to_owned(), keyspace, response)?)
             }
-            Response::Execute(_) | Response::Error(_) => Err(wrong_answer()),
+            Response::Execute(_) | Response::Error(_) => Err(unexpected_response()),
         }
     }
 
-    /// Runs a prepared statement, on a replica of its partition if that is bound.
+    /// Executes a prepared statement. If the partition key is bound, the request goes to a replica.
     ///
     /// # Errors
     /// [`ClientError`].
@@ -161,14 +164,15 @@ impl Client {
             coordinator: options.coordinator,
             request: Request::Execute(request),
             partition,
-            wants_home: statement.is_conditional()
+            prefers_leader: statement.is_conditional()
                 || options.consistency.is_some_and(ConsistencyLevel::is_serial),
             prepared: vec![statement],
         })
         .await
     }
 
-    /// Runs a batch, on a replica of its first prepared statement's partition.
+    /// Executes a batch, preferably on a replica of the first prepared statement whose partition key is
+    /// bound.
     ///
     /// # Errors
     /// [`ClientError`].
@@ -207,14 +211,14 @@ impl Client {
             coordinator: options.coordinator,
             request: Request::Batch(request),
             partition,
-            wants_home: prepared.iter().any(|statement| statement.is_conditional()),
+            prefers_leader: prepared.iter().any(|statement| statement.is_conditional()),
             prepared,
         })
         .await
     }
 
-    /// Runs a SELECT and gives its rows one by one; pages are fetched as they are needed, each
-    /// within the request's timeout, from whichever node can be asked.
+    /// Executes a SELECT and returns a stream of its rows. Pages are fetched on demand. Each page is a
+    /// separate request with its own timeout, and may go to a different node.
     ///
     /// ```no_run
     /// # async fn run(client: quorate_client::Client) -> Result<(), quorate_client::ClientError> {
@@ -237,7 +241,7 @@ impl Client {
         rows_of(self.pages(query))
     }
 
-    /// As [`Self::rows`], page by page.
+    /// Like [`Self::rows`], but yields whole pages.
     pub fn pages(
         &self,
         query: Query,
@@ -251,7 +255,7 @@ impl Client {
         })
     }
 
-    /// As [`Self::rows`], of a prepared statement.
+    /// Like [`Self::rows`], for a prepared statement.
     pub fn rows_prepared(
         &self,
         statement: &PreparedStatement,
@@ -268,17 +272,17 @@ impl Client {
         }))
     }
 
-    /// The cluster as it is now.
+    /// Returns the current view of the cluster.
     pub fn cluster(&self) -> Arc<ClusterView> {
         Arc::clone(&self.inner.routing.load().view)
     }
 
-    /// The cluster as it changes.
+    /// Returns a receiver that is notified of each new view of the cluster.
     pub fn cluster_changes(&self) -> tokio::sync::watch::Receiver<Arc<ClusterView>> {
         self.inner.views.subscribe()
     }
 
-    /// Makes `name` the keyspace of names without one, for this client and its clones.
+    /// Sets the keyspace for unqualified names, for this client and its clones.
     ///
     /// # Errors
     /// [`ClientError::Request`] when there is no such keyspace.
@@ -288,7 +292,7 @@ impl Client {
         Ok(())
     }
 
-    /// The keyspace of names without one.
+    /// Returns the keyspace for unqualified names.
     pub fn keyspace(&self) -> Option<String> {
         self.inner
             .keyspace
@@ -297,11 +301,11 @@ impl Client {
             .map(|name| String::clone(name))
     }
 
-    /// Refuses requests from now on and lets the connections go; those in flight still end.
+    /// Closes the client. New requests fail; requests in flight run to completion.
     pub fn close(&self) {
         self.inner.closed.store(true, Ordering::Release);
-        if let Some(follower) = self.inner.follower.get() {
-            follower.abort();
+        if let Some(watch_task) = self.inner.watch_task.get() {
+            watch_task.abort();
         }
         let view = self.cluster();
         let nodes = Vec::new();
@@ -324,10 +328,10 @@ impl Client {
         let code = |level: Option<ConsistencyLevel>| {
             level.map_or(0, |level| proto::Consistency::from(level).into())
         };
-        // Fixed before the first try, so that a repetition writes the same.
+        // The timestamp is chosen before the first attempt, so that retries write the same cells.
         let stamped = writes && settings.client_timestamps;
         let own_clock = || stamped.then(|| self.inner.clock.next());
-        let operation = options.operation.as_ref().map(Operation::ask);
+        let operation = options.operation.as_ref().map(Operation::mark_sent);
         proto::Options {
             consistency: code(options.consistency.or(settings.consistency)),
             serial_consistency: code(options.serial_consistency.or(settings.serial_consistency)),
@@ -340,14 +344,14 @@ impl Client {
             operation: operation
                 .map(|(id, _)| Bytes::copy_from_slice(id.as_bytes()))
                 .unwrap_or_default(),
-            operation_repeated: operation.is_some_and(|(_, was_asked)| was_asked),
+            operation_repeated: operation.is_some_and(|(_, was_sent)| was_sent),
             typed_values: false,
         }
     }
 
     async fn run_execute(&self, job: Job<'_>) -> Result<QueryResult, ClientError> {
         let Response::Execute(response) = self.inner.run(job).await? else {
-            return Err(wrong_answer());
+            return Err(unexpected_response());
         };
         let result = convert::query_result(response)?;
         if let Some(keyspace) = &result.keyspace_changed {
@@ -359,7 +363,7 @@ impl Client {
         Ok(result)
     }
 
-    /// So that the view has what this client changed. Not having it in time does no harm.
+    /// Waits until the cluster view includes this client's schema change. A timeout is harmless.
     async fn wait_for_epoch(&self, epoch: u64) {
         let mut views = self.inner.views.subscribe();
         let arrived = views.wait_for(|view| view.epoch >= epoch);
@@ -367,7 +371,7 @@ impl Client {
     }
 }
 
-fn wrong_answer() -> ClientError {
+fn unexpected_response() -> ClientError {
     let message = "the node sent a response of an unexpected type".to_owned();
     RequestError::Protocol(message).into()
 }

@@ -1,23 +1,22 @@
-//! The timestamps that this driver gives to writes.
+//! Generates client-side write timestamps.
 //!
 //! # Invariants
 //!
-//! * **DT1** No two timestamps of one client are equal, and each is larger than those before it,
-//!   whatever the machine's clock does.
+//! * **DT1** The timestamps of one client increase strictly, even if the system clock goes back.
 
 use std::sync::atomic::AtomicI64;
 use std::sync::atomic::Ordering;
 use std::time::SystemTime;
 use std::time::UNIX_EPOCH;
 
-/// Gives microseconds since 1970, each once.
+/// A generator of strictly increasing timestamps, in microseconds since 1970.
 #[derive(Debug, Default)]
 pub(crate) struct Clock {
     last: AtomicI64,
 }
 
 impl Clock {
-    /// The next timestamp.
+    /// Returns the next timestamp.
     pub(crate) fn next(&self) -> i64 {
         let since = SystemTime::now().duration_since(UNIX_EPOCH);
         let now = since.map_or(0, |since| since.as_micros() as i64);
@@ -45,7 +44,7 @@ mod tests {
     }
 
     #[test]
-    fn no_two_threads_get_the_same() {
+    fn timestamps_are_unique_across_threads() {
         let clock = Clock::default();
         let mut all: Vec<i64> = std::thread::scope(|scope| {
             let threads = [(); 4]

@@ -1,5 +1,5 @@
-//! The cluster as the driver knows it: nodes, keyspaces, tables. A new view comes with every change
-//! that a node tells of.
+//! The driver's view of the cluster: nodes, keyspaces, tables and replica placement. Each snapshot that
+//! a node sends produces a new immutable `ClusterView`.
 
 use crate::convert::UserTypes;
 use crate::convert::cql_type;
@@ -37,9 +37,9 @@ pub struct ClusterView {
     pub epoch: u64,
     /// The cluster's name.
     pub cluster_name: String,
-    /// The build of the node that tells.
+    /// The build of the node that sent this view.
     pub build: String,
-    /// The node that tells.
+    /// The host ID of the node that sent this view.
     pub host_id: Option<HostId>,
     /// Every node.
     pub nodes: Vec<NodeView>,
@@ -51,69 +51,69 @@ pub struct ClusterView {
 /// A node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeView {
-    /// Who it is.
+    /// The node's host ID.
     pub host_id: HostId,
-    /// Where clients reach it, `host:port`.
+    /// The address for clients, as `host:port`.
     pub address: String,
-    /// Where other nodes reach it.
+    /// The address for other nodes.
     pub internode_address: String,
-    /// Its datacenter.
+    /// The node's datacenter.
     pub datacenter: String,
-    /// Its rack.
+    /// The node's rack.
     pub rack: String,
-    /// Its tokens.
+    /// The node's tokens.
     pub tokens: Vec<Token>,
-    /// Whether it is thought alive.
+    /// Whether the node is considered alive.
     pub up: bool,
     /// Joining, Normal, Leaving or Left.
     pub state: String,
-    /// What it runs.
+    /// The build that the node runs.
     pub build: String,
 }
 
 /// A keyspace.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyspaceView {
-    /// Its name.
+    /// The keyspace name.
     pub name: String,
     /// The replication as CQL's map: `class` and its options.
     pub replication: BTreeMap<String, String>,
-    /// Its tables, by name.
+    /// The tables, by name.
     pub tables: BTreeMap<String, TableView>,
-    /// Its user types, by name as CQL writes it.
+    /// The user-defined types, by name as written in CQL.
     pub user_types: BTreeMap<String, Arc<UserType>>,
 }
 
 /// A table.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TableView {
-    /// Its name.
+    /// The table name.
     pub name: String,
-    /// Its id.
+    /// The table ID.
     pub id: Uuid,
-    /// Its columns, keys first.
+    /// The columns, primary key first.
     pub columns: Vec<ColumnView>,
 }
 
 /// A column of a table.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ColumnView {
-    /// Its name.
+    /// The column name.
     pub name: String,
-    /// The name of its type.
+    /// The name of the column's type.
     pub type_name: String,
-    /// Its type; `None` if this driver does not know it.
+    /// The column's type, or `None` if this driver does not support it.
     pub cql_type: Option<CqlType>,
-    /// Its part in the table.
+    /// The column's role in the table.
     pub kind: ColumnKind,
 }
 
-/// A column's part in its table.
+/// The role of a column in its table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ColumnKind {
-    /// Says which partition.
+    /// Part of the partition key.
     PartitionKey,
-    /// Says where in the partition.
+    /// Part of the clustering key.
     Clustering,
     /// One value per partition.
     Static,
@@ -122,36 +122,36 @@ pub enum ColumnKind {
 }
 
 impl ClusterView {
-    /// A table, if there is one of that name.
+    /// Returns the table with this name, if it exists.
     pub fn table(&self, keyspace: &str, table: &str) -> Option<&TableView> {
         self.keyspaces.get(keyspace)?.tables.get(table)
     }
 
-    /// A node, by its id.
+    /// Returns the node with this host ID, if it exists.
     pub fn node(&self, host_id: HostId) -> Option<&NodeView> {
         self.nodes.iter().find(|node| node.host_id == host_id)
     }
 
-    /// The replicas of a token, in the ring's order; none for keyspaces that are not there.
+    /// Returns the replicas of a token in ring order. An unknown keyspace has none.
     pub fn replicas(&self, keyspace: &str, token: Token) -> impl Iterator<Item = &NodeView> {
         self.replica_indexes(keyspace, token)
             .iter()
             .filter_map(|index| self.nodes.get(*index))
     }
 
-    /// As [`Self::replicas`], as positions in [`Self::nodes`].
+    /// Like [`Self::replicas`], but returns indexes into [`Self::nodes`].
     pub(crate) fn replica_indexes(&self, keyspace: &str, token: Token) -> &[usize] {
         self.placements.replicas(keyspace, token)
     }
 
-    /// The view that a node's snapshot describes. `address` is where that node was reached, for
-    /// clusters that do not know their first node yet.
+    /// Builds a view from a node's snapshot. `address` is where that node was reached; it is used if
+    /// the snapshot does not list the node yet.
     pub(crate) fn from_proto(snapshot: proto::ClusterSnapshot, address: &str) -> Self {
-        let teller = host_id(&snapshot.host_id);
+        let source_node = host_id(&snapshot.host_id);
         let mut nodes: Vec<NodeView> = snapshot.nodes.into_iter().map(node).collect();
-        if !nodes.iter().any(|node| node.host_id == teller) {
+        if !nodes.iter().any(|node| node.host_id == source_node) {
             nodes.push(NodeView {
-                host_id: teller,
+                host_id: source_node,
                 address: address.to_owned(),
                 internode_address: String::new(),
                 datacenter: String::new(),
@@ -171,7 +171,7 @@ impl ClusterView {
             epoch: snapshot.epoch,
             cluster_name: snapshot.cluster_name,
             build: snapshot.build,
-            host_id: Some(teller),
+            host_id: Some(source_node),
             placements: Placements::new(&nodes, &keyspaces),
             nodes,
             keyspaces,
@@ -223,13 +223,14 @@ fn column(column: cluster_snapshot::TableColumn, user_types: &UserTypes) -> Colu
     }
 }
 
-/// The replicas of every range of the ring, of every keyspace. A wrong answer costs a hop, never
-/// correctness: any node coordinates any request.
+/// The replicas of every token range, for every keyspace. Stale placement costs an extra hop but is
+/// never incorrect, because any node can coordinate any request.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Placements {
     /// The ring's tokens, sorted.
     tokens: Vec<Token>,
-    /// By keyspace: for each token, positions of nodes. Keyspaces with equal replication share one.
+    /// For each keyspace and token, the indexes of the replicas. Keyspaces with the same replication
+    /// share one table.
     by_keyspace: BTreeMap<String, Arc<[Box<[usize]>]>>,
 }
 
@@ -277,8 +278,7 @@ impl Placements {
         }
     }
 
-    /// The replicas of a token: those of the first ring token that is not smaller, or of the first
-    /// of all.
+    /// Returns the replicas of the first ring token at or after `token`, wrapping around at the end.
     fn replicas(&self, keyspace: &str, token: Token) -> &[usize] {
         let Some(sets) = self.by_keyspace.get(keyspace) else {
             return &[];
@@ -290,12 +290,12 @@ impl Placements {
     }
 }
 
-/// Nodes that join do not serve reads yet, nodes that left no more.
+/// Returns whether a node serves reads for its tokens. Joining and departed nodes do not.
 fn owns_tokens(node: &NodeView) -> bool {
     !matches!(node.state.as_str(), "Joining" | "Left") && !node.tokens.is_empty()
 }
 
-/// `None` for strategies without replicas, and those this driver does not know.
+/// Parses a keyspace's replication. Returns `None` for a local or unknown strategy.
 fn strategy(keyspace: &KeyspaceView) -> Option<ReplicationStrategy> {
     let datacenters: BTreeSet<String> = keyspace.replication.keys().cloned().collect();
     ReplicationStrategy::parse(&keyspace.name, &keyspace.replication, &datacenters, None).ok()
@@ -305,7 +305,7 @@ fn strategy(keyspace: &KeyspaceView) -> Option<ReplicationStrategy> {
 mod tests {
     use super::*;
 
-    /// A to C, at tokens 0, 10 and 20, each in its rack.
+    /// Returns nodes A to C at tokens 0, 10 and 20, each in its own rack.
     fn nodes() -> Vec<NodeView> {
         let node = |index: u8| NodeView {
             host_id: HostId(Uuid::from_u128(index.into())),

@@ -1,4 +1,4 @@
-//! The driver's words to proto messages, and answers back.
+//! Conversions between the driver's types and protobuf messages.
 
 use crate::ColumnSpec;
 use crate::Decision;
@@ -83,10 +83,10 @@ pub(crate) fn execute_request(
     }
 }
 
-/// User types by their names as they are written.
+/// User-defined types, by name as written in CQL.
 pub(crate) type UserTypes = BTreeMap<String, Arc<UserType>>;
 
-/// What an answer says of user types, each after those that it is made of.
+/// Resolves the user-defined types of a response. Each must be listed after the types of its fields.
 pub(crate) fn user_types(described: Vec<proto::UserType>) -> UserTypes {
     let mut known = UserTypes::new();
     for of in described {
@@ -94,7 +94,7 @@ pub(crate) fn user_types(described: Vec<proto::UserType>) -> UserTypes {
             let cql_type = cql_type(&field.r#type, &known)?;
             Some((field.name, cql_type))
         });
-        // One with a field of a type that is not known here is not known either.
+        // A type with a field of an unknown type is itself unknown.
         if let Some(fields) = fields.collect() {
             let user_type = UserType {
                 keyspace: of.keyspace,
@@ -107,7 +107,7 @@ pub(crate) fn user_types(described: Vec<proto::UserType>) -> UserTypes {
     known
 }
 
-/// The type with this name; `None`: this driver does not know it.
+/// Parses a type name. Returns `None` if this driver does not support the type.
 pub(crate) fn cql_type(name: &str, user_types: &UserTypes) -> Option<CqlType> {
     CqlType::from_name_with(name, &|name| user_types.get(name).map(Arc::clone))
 }
@@ -242,7 +242,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_kind_of_value_comes_back() {
+    fn values_round_trip_through_protobuf() {
         let every = [
             Value::Null,
             Value::Unset,
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn a_type_this_driver_does_not_know_is_named() {
+    fn unsupported_column_type_is_named_in_error() {
         let rows = proto::Rows {
             columns: vec![proto::Column {
                 name: "tags".to_owned(),

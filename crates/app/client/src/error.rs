@@ -1,8 +1,8 @@
-//! Why a request did not succeed.
+//! The driver's error type, and formatting of transport errors.
 
 use quorate_types::RequestError;
 
-/// A request that did not succeed.
+/// The error of a failed request.
 ///
 /// ```
 /// use quorate_client::{ClientError, RequestError};
@@ -19,30 +19,30 @@ use quorate_types::RequestError;
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ClientError {
-    /// The server refused it or failed, with the numbers. Each variant says what it left behind.
+    /// The server rejected the request or failed to execute it. Each variant documents whether the
+    /// request may have been applied.
     #[error(transparent)]
     Request(#[from] RequestError),
-    /// The connection broke after the request was sent: it may have happened, or not. Only of
-    /// statements that are not idempotent; others are repeated.
+    /// The connection broke after the request was sent, so the outcome is unknown. Returned only for
+    /// statements that are not idempotent; the others are retried.
     #[error("the connection to {address} broke: {message}")]
     Transport {
-        /// The node that was asked.
+        /// The address of the coordinator.
         address: String,
-        /// What broke.
+        /// The cause of the failure.
         message: String,
     },
-    /// No node could be asked. An idempotent statement may have happened, should a connection have
-    /// broken meanwhile; any other has not.
-    #[error("no host available{}", shown(tried))]
+    /// No node was reachable. An idempotent statement may have been applied if a connection broke
+    /// during an attempt; any other statement was not applied.
+    #[error("no host available{}", format_attempts(tried))]
     NoHostAvailable {
-        /// Each node's address, and what was wrong.
+        /// The address and error of each node that was tried.
         tried: Vec<(String, String)>,
     },
-    /// No answer in time. The request may have happened, or happen yet.
+    /// The request timed out in the driver. It may have been applied, or may still be.
     #[error("the request timed out in the driver")]
     Timeout,
-    /// The program gave something that can't be right. Nothing was sent, or the value that was asked
-    /// for is not there.
+    /// An argument is invalid and nothing was sent, or a result does not contain the requested value.
     #[error("{0}")]
     InvalidArgument(String),
     /// The client was closed. Nothing was sent.
@@ -51,7 +51,7 @@ pub enum ClientError {
 }
 
 impl ClientError {
-    /// The error's name as the shell shows it.
+    /// Returns the error's name as the shell prints it.
     pub const fn name(&self) -> &'static str {
         match self {
             Self::Request(error) => error.name(),
@@ -64,7 +64,7 @@ impl ClientError {
     }
 }
 
-fn shown(tried: &[(String, String)]) -> String {
+fn format_attempts(tried: &[(String, String)]) -> String {
     let each: Vec<String> = tried
         .iter()
         .map(|(address, error)| format!("{address} ({error})"))
@@ -76,7 +76,7 @@ fn shown(tried: &[(String, String)]) -> String {
     }
 }
 
-/// An error with what caused it, and what caused that; in words if it is one of TLS.
+/// Formats an error with its chain of causes. A TLS failure gets a readable description instead.
 pub(crate) fn with_causes(error: &(dyn std::error::Error + 'static)) -> String {
     if let Some(refusal) = quorate_tls::refusal_of(error) {
         return refusal;
@@ -85,7 +85,7 @@ pub(crate) fn with_causes(error: &(dyn std::error::Error + 'static)) -> String {
     let mut cause = error.source();
     while let Some(error) = cause {
         let next = error.to_string();
-        // Wrappers repeat what they wrap.
+        // Skip a cause whose text the wrapping error already includes.
         if !text.contains(&next) {
             text = format!("{text}: {next}");
         }
@@ -94,7 +94,7 @@ pub(crate) fn with_causes(error: &(dyn std::error::Error + 'static)) -> String {
     text
 }
 
-/// A broken stream in words, without gRPC's frame round them.
+/// Formats the cause of a broken stream, without the gRPC status around it.
 pub(crate) fn of_status(status: &tonic::Status) -> String {
     match std::error::Error::source(status) {
         Some(cause) => with_causes(cause),
@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_list_of_hosts_says_what_was_wrong_with_each() {
+    fn no_host_available_lists_each_error() {
         let error = ClientError::NoHostAvailable {
             tried: vec![("127.0.0.1:9160".to_owned(), "connection refused".to_owned())],
         };

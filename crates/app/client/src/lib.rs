@@ -65,7 +65,7 @@
 //! lightweight transaction or a counter update safe to retry, attach an idempotency key with
 //! [`Operation`].
 
-// To read the implementation, start with `client.rs`, then `run.rs`, `routing.rs`, `retry.rs` and
+// To read the implementation, start with `client.rs`, then `executor.rs`, `routing.rs`, `retry.rs` and
 // `session.rs`.
 
 mod access;
@@ -76,6 +76,7 @@ mod clock;
 mod cluster;
 mod convert;
 mod error;
+mod executor;
 mod node;
 mod operation;
 mod pages;
@@ -85,7 +86,6 @@ mod receipt;
 mod result;
 mod retry;
 mod routing;
-mod run;
 mod session;
 mod settings;
 mod value;
@@ -124,7 +124,7 @@ pub use value::FromValue;
 pub use value::Value;
 pub use values::Values;
 
-// Not part of the driver's promise: programs use the types of the crate's root.
+// Not part of the driver's stable API. Applications use the types at the crate root.
 #[doc(hidden)]
 pub use quorate_proto::v1 as proto;
 

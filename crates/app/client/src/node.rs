@@ -1,12 +1,12 @@
-//! One node as the driver reaches it: connects at first use, and again after a break.
+//! The connection to one node. It is opened on first use and reopened after it breaks.
 //!
 //! ```text
 //!   untried ──first call──▶ connected ──break──▶ unreachable ──in the background──▶ connected
 //!      └───────refused──────────────────────────────▲
 //! ```
 //!
-//! Requests never wait for a node that is unreachable while another can be asked: the routing puts
-//! it last, and a task of its own tries to reach it, ever more slowly.
+//! Requests never wait for an unreachable node while another node is usable. Routing puts the node
+//! last, and a background task reconnects with exponential backoff.
 
 use crate::proto;
 use crate::session::Failure;
@@ -33,9 +33,10 @@ pub(crate) struct Node {
     address: String,
     settings: Arc<Settings>,
     session: ArcSwapOption<Session>,
-    /// Held by who connects, so that only one does.
+    /// Held while connecting, so that only one task connects at a time.
     connecting: Mutex<()>,
-    /// Whether the last try failed or the connection broke; a task is trying then.
+    /// Set when a connection attempt fails or the connection breaks. While it is set, a background task
+    /// reconnects.
     unreachable: AtomicBool,
 }
 
@@ -59,16 +60,16 @@ impl Node {
         &self.address
     }
 
-    /// Whether it could not be reached when last tried.
+    /// Returns whether the last connection attempt failed or the connection broke.
     pub(crate) fn is_unreachable(&self) -> bool {
         self.unreachable.load(Ordering::Relaxed)
     }
 
-    /// Sends a request and waits for the answer; connects first if need be.
+    /// Sends a request and waits for the response, connecting first if necessary.
     pub(crate) async fn call(self: &Arc<Self>, request: &Request) -> Result<Response, Failure> {
         if let Some(session) = self.open_session() {
             match session.call(request.clone()).await {
-                // The connection broke unnoticed: the node itself may be there.
+                // The connection had broken unnoticed. The node may still be up, so reconnect.
                 Err(Failure::NotSent(_)) => {}
                 outcome => return outcome,
             }
@@ -81,9 +82,9 @@ impl Node {
         self.session.load_full().filter(|session| session.is_open())
     }
 
-    /// The open session, or a new one.
+    /// Returns the open session, or opens a new one.
     async fn connected(self: &Arc<Self>) -> Result<Arc<Session>, String> {
-        let _turn = self.connecting.lock().await;
+        let _guard = self.connecting.lock().await;
         if let Some(session) = self.open_session() {
             return Ok(session);
         }
@@ -114,7 +115,8 @@ impl Node {
         }
     }
 
-    /// Marks it unreachable and sees to it that a task tries until it is not, or is forgotten.
+    /// Marks the node as unreachable and starts a task that reconnects until it succeeds or the node is
+    /// dropped.
     fn reconnect_in_background(self: &Arc<Self>) {
         if !self.unreachable.swap(true, Ordering::Relaxed) {
             tokio::spawn(reconnect(Arc::downgrade(self)));
@@ -130,8 +132,8 @@ async fn reconnect(node: Weak<Node>) {
         let Some(node) = node.upgrade() else {
             return;
         };
-        // A request may have been quicker. Its session may have broken again since: then another
-        // task tries, since the mark had been taken away.
+        // A request may have reconnected first. If that session has broken since, it started another
+        // reconnection task, because the flag had been cleared.
         if !node.is_unreachable() || node.connected().await.is_ok() {
             return;
         }

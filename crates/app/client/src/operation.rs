@@ -1,16 +1,16 @@
-//! Names for what must happen once.
+//! Idempotency keys for counter updates and lightweight transactions (LWTs).
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering;
 use uuid::Uuid;
 
-/// The name of an increment that is counted once, or of a conditional statement that is applied once, however often it is
-/// asked for.
+/// An idempotency key. A counter update or lightweight transaction that carries one is applied at most
+/// once, however often it is sent.
 ///
-/// Without one, a request whose answer is lost may have happened or not, and asking again may make it happen twice. With one
-/// the driver asks again by itself until it knows, within the request's timeout; after that the program can
-/// go on with the same name, for at most five minutes.
+/// Without a key, a lost response leaves the outcome unknown, and a retry may apply the request twice.
+/// With a key, the driver retries until it knows the outcome or the request times out. After that, the
+/// application can retry with the same key for at most five minutes.
 ///
 /// ```no_run
 /// # async fn run(client: quorate_client::Client) -> Result<(), quorate_client::ClientError> {
@@ -28,16 +28,16 @@ use uuid::Uuid;
 /// # }
 /// ```
 #[derive(Debug, Clone)]
-pub struct Operation(Arc<Named>);
+pub struct Operation(Arc<OperationState>);
 
 #[derive(Debug)]
-struct Named {
+struct OperationState {
     id: Uuid,
-    is_asked: AtomicBool,
+    is_sent: AtomicBool,
 }
 
 impl Operation {
-    /// A new name; clones are the same one.
+    /// Creates a new key. Clones are the same key.
     #[expect(
         clippy::new_without_default,
         reason = "each is another one, a default would be the same"
@@ -46,18 +46,18 @@ impl Operation {
         let random = Uuid::new_v4();
         let mut node = random.as_bytes().last_chunk::<6>().copied();
         if let Some([first, ..]) = &mut node {
-            // That of no network card.
+            // Set the multicast bit, so that the node ID cannot be a real MAC address.
             *first |= 1;
         }
-        Self(Arc::new(Named {
+        Self(Arc::new(OperationState {
             id: Uuid::now_v1(&node.unwrap_or_default()),
-            is_asked: AtomicBool::new(false),
+            is_sent: AtomicBool::new(false),
         }))
     }
 
-    /// The name, and whether it was asked for before. From now on it was.
-    pub(crate) fn ask(&self) -> (Uuid, bool) {
-        (self.0.id, self.0.is_asked.swap(true, Ordering::AcqRel))
+    /// Marks the key as sent. Returns its ID and whether it had been sent before.
+    pub(crate) fn mark_sent(&self) -> (Uuid, bool) {
+        (self.0.id, self.0.is_sent.swap(true, Ordering::AcqRel))
     }
 }
 

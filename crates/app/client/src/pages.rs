@@ -1,4 +1,4 @@
-//! Pages as streams: each is fetched when it is needed, with the state that the one before gave.
+//! Streams of result pages. Each page is fetched on demand, with the paging state of the previous one.
 
 use crate::ClientError;
 use crate::QueryResult;
@@ -8,7 +8,7 @@ use futures_util::Stream;
 use futures_util::TryStreamExt;
 use futures_util::stream;
 
-/// The rows of pages, one by one.
+/// Flattens a stream of pages into a stream of rows.
 pub(crate) fn rows_of(
     pages: impl Stream<Item = Result<QueryResult, ClientError>> + Send,
 ) -> impl Stream<Item = Result<Row, ClientError>> + Send {
@@ -17,13 +17,14 @@ pub(crate) fn rows_of(
         .try_flatten()
 }
 
-/// Where a stream of pages is.
+/// The position of a page stream.
 enum Next {
     Page(Option<Bytes>),
     End,
 }
 
-/// All pages from `first` on, the first of all if that is `None`.
+/// Returns a stream of pages that starts at the paging state `first`, or at the beginning if it is
+/// `None`.
 pub(crate) fn pages_from<F>(
     first: Option<Bytes>,
     fetch: impl Fn(Option<Bytes>) -> F + Send,

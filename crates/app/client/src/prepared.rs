@@ -1,4 +1,4 @@
-//! Statements that the server has planned, and the token of what is bound to them.
+//! Prepared statements, and the computation of a routing token from their bound values.
 
 use crate::ColumnSpec;
 use crate::Values;
@@ -7,8 +7,8 @@ use quorate_types::Token;
 use quorate_value::partition_key;
 use std::sync::Arc;
 
-/// A statement that is planned once and run many times. Cheap to clone; valid for every node and
-/// after restarts: a node that does not know it is told again, unseen.
+/// A statement that is planned once and executed many times. It is cheap to clone, and stays valid on
+/// every node and across restarts: the driver prepares it again on a node that does not know it.
 #[derive(Debug, Clone)]
 pub struct PreparedStatement {
     pub(crate) inner: Arc<Prepared>,
@@ -18,11 +18,11 @@ pub struct PreparedStatement {
 pub(crate) struct Prepared {
     pub(crate) id: Bytes,
     pub(crate) cql: String,
-    /// What names without a keyspace meant when it was prepared.
+    /// The keyspace for unqualified names at the time of preparation.
     pub(crate) keyspace: String,
     pub(crate) markers: Vec<ColumnSpec>,
     pub(crate) result_columns: Vec<ColumnSpec>,
-    /// Positions of the markers that make the partition key; empty when not all of it is bound.
+    /// Positions of the markers that form the partition key. Empty unless markers cover the whole key.
     pub(crate) key_markers: Vec<usize>,
     pub(crate) idempotent: bool,
     pub(crate) reads: bool,
@@ -30,42 +30,43 @@ pub(crate) struct Prepared {
 }
 
 impl PreparedStatement {
-    /// The id, the same on every node.
+    /// Returns the statement ID, which is the same on every node.
     pub fn id(&self) -> &[u8] {
         &self.inner.id
     }
 
-    /// The text that was prepared.
+    /// Returns the CQL text.
     pub fn cql(&self) -> &str {
         &self.inner.cql
     }
 
-    /// The values it wants.
+    /// Returns the bind markers.
     pub fn markers(&self) -> &[ColumnSpec] {
         &self.inner.markers
     }
 
-    /// The columns it gives.
+    /// Returns the columns of the result.
     pub fn result_columns(&self) -> &[ColumnSpec] {
         &self.inner.result_columns
     }
 
-    /// Whether running it twice does no harm.
+    /// Returns whether the statement is safe to execute twice.
     pub fn is_idempotent(&self) -> bool {
         self.inner.idempotent
     }
 
-    /// Whether it is a SELECT.
+    /// Returns whether the statement is a SELECT.
     pub fn reads(&self) -> bool {
         self.inner.reads
     }
 
-    /// Whether it has conditions.
+    /// Returns whether the statement is a lightweight transaction.
     pub fn is_conditional(&self) -> bool {
         self.inner.conditional
     }
 
-    /// The keyspace of the table it is about; `None` for statements about none.
+    /// Returns the keyspace of the statement's table, or `None` if no marker or result column belongs
+    /// to a table.
     pub fn keyspace(&self) -> Option<&str> {
         let columns = self.inner.markers.iter().chain(&self.inner.result_columns);
         columns
@@ -73,8 +74,8 @@ impl PreparedStatement {
             .find(|keyspace| !keyspace.is_empty())
     }
 
-    /// The token of the partition that `values` name; `None` when they name none, or are wrong:
-    /// then the server says so.
+    /// Returns the token of the partition that `values` select. Returns `None` if the partition key is
+    /// incomplete or invalid; the server reports the error on execution.
     pub fn token(&self, values: &Values) -> Option<Token> {
         if self.inner.key_markers.is_empty() {
             return None;

@@ -1,4 +1,4 @@
-//! One statement as a program asks it, and how it is to be carried out.
+//! Unprepared statements (`Query`) and per-request options (`RequestOptions`).
 
 use crate::Operation;
 use crate::Values;
@@ -7,7 +7,7 @@ use quorate_types::ConsistencyLevel;
 use quorate_types::HostId;
 use std::time::Duration;
 
-/// How one request is carried out. What is left out, the client's builder says, then the node.
+/// The options of one request. An unset option takes the client's default, or else the server's.
 ///
 /// ```
 /// use quorate_client::{ConsistencyLevel, RequestOptions};
@@ -21,28 +21,29 @@ use std::time::Duration;
 /// ```
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RequestOptions {
-    /// How many replicas must answer.
+    /// The consistency level.
     pub consistency: Option<ConsistencyLevel>,
-    /// The level of a condition's Paxos.
+    /// The consistency level of the Paxos phase of a lightweight transaction.
     pub serial_consistency: Option<ConsistencyLevel>,
-    /// Rows of a page.
+    /// The number of rows per page.
     pub page_size: Option<u32>,
-    /// Where the page before ended ([`QueryResult::paging_state`](crate::QueryResult)).
+    /// The paging state of the previous page ([`QueryResult::paging_state`](crate::QueryResult)).
     pub paging_state: Option<Bytes>,
-    /// The keyspace of names without one.
+    /// The keyspace for unqualified names.
     pub keyspace: Option<String>,
-    /// The write timestamp in microseconds, for statements that name none.
+    /// The write timestamp in microseconds, for statements without `USING TIMESTAMP`.
     pub timestamp: Option<i64>,
-    /// Whether the answer shall carry a [`Receipt`](crate::Receipt).
+    /// Whether the response should include a [`Receipt`](crate::Receipt).
     pub receipt: bool,
-    /// Whether running it twice does no harm; `None`: SELECTs, and prepared statements that the
-    /// server says are.
+    /// Whether the request is safe to retry. By default, this holds for SELECTs and for prepared
+    /// statements that the server reports as idempotent.
     pub idempotent: Option<bool>,
-    /// The node that carries it out; no other is asked. `None`: whichever suits the request best.
+    /// The only node that may coordinate the request. By default, the driver chooses.
     pub coordinator: Option<HostId>,
-    /// How long to wait, repetitions included.
+    /// The timeout, including retries.
     pub timeout: Option<Duration>,
-    /// Has an increment of counters, or a conditional statement, happen once, however often it is asked for.
+    /// An idempotency key, with which a counter update or lightweight transaction is applied at most
+    /// once.
     pub operation: Option<Operation>,
 }
 
@@ -64,7 +65,7 @@ pub struct Query {
 }
 
 impl Query {
-    /// Without values, with the client's options.
+    /// Creates a query without values and with the client's default options.
     pub fn new(cql: impl Into<String>) -> Self {
         Self {
             cql: cql.into(),
@@ -80,7 +81,7 @@ impl Query {
         self
     }
 
-    /// Sets how it is carried out.
+    /// Sets the request options.
     #[must_use]
     pub fn options(mut self, options: RequestOptions) -> Self {
         self.options = options;
@@ -100,8 +101,8 @@ impl From<String> for Query {
     }
 }
 
-/// Whether a statement's text begins with SELECT, after blanks and comments. Only such text is
-/// known to be harmless without asking the server.
+/// Returns whether a statement begins with SELECT, ignoring whitespace and comments. No other statement
+/// is known to be idempotent without preparing it.
 pub(crate) fn is_select(cql: &str) -> bool {
     let mut rest = cql.trim_start();
     loop {

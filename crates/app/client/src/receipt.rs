@@ -1,4 +1,4 @@
-//! What a request was and what it delivered, as the server tells it.
+//! Receipts: the server's report of how a request was executed and which guarantee it provides.
 
 use quorate_types::ConsistencyLevel;
 use quorate_types::HostId;
@@ -21,44 +21,45 @@ use std::fmt;
 /// ```
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Receipt {
-    /// The metadata's epoch that the request was planned by.
+    /// The metadata epoch at which the request was planned.
     pub epoch: u64,
-    /// The level that was asked for; `None` if the server named none.
+    /// The requested consistency level, or `None` if the server did not report one.
     pub consistency: Option<ConsistencyLevel>,
-    /// How many replicas the partition has.
+    /// The number of replicas of the partition.
     pub replication_factor: u32,
-    /// How many answers were waited for.
+    /// The number of responses that the coordinator waited for.
     pub block_for: u32,
-    /// How many came.
+    /// The number of responses received.
     pub answered: u32,
     /// The replicas, in the order in which they were chosen.
     pub replicas: Vec<ReplicaReceipt>,
-    /// What comparing the answers gave; empty for writes.
+    /// The result of the digest comparison; empty for writes.
     pub digests: String,
     /// The write timestamp in microseconds; `None` for reads.
     pub timestamp: Option<i64>,
-    /// In one sentence, what the client may rely on.
+    /// The guarantee that the client may rely on, in one sentence.
     pub guarantee: String,
     /// The steps that were done, each with the time since the request's start.
     pub steps: Vec<StepReceipt>,
-    /// How many reads (token ranges, pages) this sums up; the replicas are those of the first.
+    /// The number of reads (token ranges or pages) that this receipt covers. `replicas` describes the
+    /// first.
     pub reads: u32,
-    /// How a conditional request or a serial read was decided.
+    /// The Paxos details of a lightweight transaction or serial read.
     pub decision: Option<Decision>,
 }
 
-/// How a conditional request or a serial read was decided.
+/// The Paxos details of a lightweight transaction or serial read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Decision {
-    /// SERIAL or LOCAL_SERIAL; `None` if the server named none.
+    /// SERIAL or LOCAL_SERIAL, or `None` if the server did not report a level.
     pub serial_consistency: Option<ConsistencyLevel>,
-    /// The ballot under which it was decided: its time in microseconds.
+    /// The timestamp of the deciding ballot, in microseconds.
     pub micros: u64,
-    /// Who proposed it.
+    /// The node that proposed the ballot.
     pub proposer: HostId,
     /// Round trips between the replicas.
     pub round_trips: u32,
-    /// How often other requests were in the way.
+    /// The number of conflicts with competing requests.
     pub contentions: u32,
 }
 
@@ -77,15 +78,15 @@ impl fmt::Display for Decision {
 /// One replica's part in a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReplicaReceipt {
-    /// Who it is.
+    /// The replica's host ID.
     pub host_id: HostId,
-    /// Where it was reached.
+    /// The replica's address.
     pub address: String,
-    /// Its datacenter.
+    /// The replica's datacenter.
     pub datacenter: String,
-    /// Whether it was asked.
+    /// Whether the coordinator contacted the replica.
     pub asked: bool,
-    /// Whether it was thought alive.
+    /// Whether the replica was considered alive.
     pub alive: bool,
     /// `acknowledged`, `data`, `digest`, `hinted`, `failed: …`; empty when it was not asked.
     pub answer: String,
@@ -96,13 +97,13 @@ pub struct ReplicaReceipt {
 /// One step of a request (W1 to W8, R1 to R8, C1 to C8).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StepReceipt {
-    /// Its name.
+    /// The step's name.
     pub name: String,
     /// Microseconds from the request's start to its end.
     pub micros: u64,
 }
 
-/// A readable block of lines, without a line break at its end.
+/// Formats the receipt as several lines, without a trailing newline.
 impl fmt::Display for Receipt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let level = self.consistency.map_or("default", ConsistencyLevel::name);
@@ -167,7 +168,7 @@ impl Receipt {
     }
 }
 
-/// Microseconds in the unit that reads best.
+/// Displays microseconds as µs, ms or s, depending on their magnitude.
 struct Micros(u64);
 
 impl fmt::Display for Micros {
@@ -191,7 +192,7 @@ mod tests {
     use uuid::Uuid;
 
     #[test]
-    fn a_receipt_reads_as_a_block() {
+    fn receipt_displays_as_aligned_lines() {
         let replica = |n: u8, asked, answer: &str, micros| ReplicaReceipt {
             host_id: HostId(Uuid::from_u128(n.into())),
             address: format!("127.0.0.{n}:7000"),

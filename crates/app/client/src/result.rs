@@ -1,4 +1,4 @@
-//! What an execution gave: rows with their columns, or what has changed.
+//! Query results: rows, column metadata and schema changes.
 
 use crate::ClientError;
 use crate::FromValue;
@@ -21,55 +21,56 @@ pub struct ColumnSpec {
     pub cql_type: CqlType,
 }
 
-/// A change of the schema that a statement made.
+/// A schema change made by a statement.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SchemaChange {
     /// CREATED, UPDATED or DROPPED.
     pub change: String,
     /// The keyspace.
     pub keyspace: String,
-    /// The table, if it is one that changed.
+    /// The table, if a table changed.
     pub table: Option<String>,
-    /// The user type, if it is one that changed.
+    /// The user-defined type, if a type changed.
     pub user_type: Option<String>,
-    /// The function with the types of its arguments, if it is one that changed.
+    /// The function and its argument types, if a function changed.
     pub function: Option<String>,
-    /// The same of an aggregate.
+    /// The aggregate and its argument types, if an aggregate changed.
     pub aggregate: Option<String>,
-    /// The epoch that has the change.
+    /// The metadata epoch that includes the change.
     pub epoch: u64,
 }
 
-/// The answer to one request: for a SELECT, one page of rows.
+/// The result of one request. For a SELECT, this is one page of rows.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct QueryResult {
-    /// The columns of the rows; none unless the statement gives rows.
+    /// The result columns; empty unless the statement returns rows.
     pub columns: Vec<ColumnSpec>,
     /// The rows of this page.
     pub rows: Vec<Row>,
-    /// Set when more rows may follow: give it back in the options for the next page, which may be empty.
+    /// Set if more rows may follow. Pass it in the request options to fetch the next page, which may be
+    /// empty.
     pub paging_state: Option<Bytes>,
-    /// What the server wants known besides.
+    /// Warnings from the server.
     pub warnings: Vec<String>,
-    /// What was asked of whom, when the options wanted it.
+    /// The receipt, if the request options asked for one.
     pub receipt: Option<Receipt>,
-    /// After USE: the keyspace that is now meant.
+    /// The new current keyspace, after USE.
     pub keyspace_changed: Option<String>,
-    /// After CREATE, ALTER and DROP.
+    /// The schema change, after CREATE, ALTER or DROP.
     pub schema_change: Option<SchemaChange>,
 }
 
 impl QueryResult {
-    /// The first row, if there is one.
+    /// Returns the first row, if there is one.
     pub fn first(&self) -> Option<&Row> {
         self.rows.first()
     }
 
-    /// Whether a conditional statement was applied. If not, the rows show what there was instead, without which its
-    /// conditions would have held.
+    /// Returns whether a lightweight transaction was applied. If it was not, the rows contain the
+    /// current values that failed the conditions.
     ///
     /// # Errors
-    /// [`ClientError::InvalidArgument`] for the result of anything else.
+    /// [`ClientError::InvalidArgument`] if the statement was not a lightweight transaction.
     pub fn was_applied(&self) -> Result<bool, ClientError> {
         let row = self.rows.first();
         let no_condition = || {
@@ -80,7 +81,7 @@ impl QueryResult {
         row.ok_or_else(no_condition)?.get("[applied]")
     }
 
-    /// The first column of the first row: what `SELECT count(*)` gives.
+    /// Returns the first column of the first row, for example the result of `SELECT count(*)`.
     ///
     /// # Errors
     /// [`ClientError::InvalidArgument`] when there is no row, or its value is of another type.
@@ -108,33 +109,33 @@ pub struct Row {
 }
 
 impl Row {
-    /// A row of these columns; values that lack are null.
+    /// Creates a row with these columns. Missing values are null.
     pub fn new(columns: Arc<[ColumnSpec]>, mut values: Vec<Value>) -> Self {
         values.resize(columns.len(), Value::Null);
         Self { columns, values }
     }
 
-    /// The values, in the columns' order.
+    /// Returns the values in column order.
     pub fn values(&self) -> &[Value] {
         &self.values
     }
 
-    /// The columns.
+    /// Returns the columns.
     pub fn columns(&self) -> &[ColumnSpec] {
         &self.columns
     }
 
-    /// How many values it has.
+    /// Returns the number of values.
     pub const fn len(&self) -> usize {
         self.values.len()
     }
 
-    /// Whether it has none.
+    /// Returns whether the row has no values.
     pub const fn is_empty(&self) -> bool {
         self.values.is_empty()
     }
 
-    /// The value of a column, by position or name, as a Rust type.
+    /// Returns the value of a column, selected by position or name, as a Rust type.
     ///
     /// # Errors
     /// [`ClientError::InvalidArgument`] when there is no such column, or its value is null or of
@@ -146,7 +147,7 @@ impl Row {
         })
     }
 
-    /// The value as the shell prints it; `None` for null.
+    /// Returns a value as the shell prints it, or `None` for null.
     ///
     /// # Errors
     /// [`ClientError::InvalidArgument`] when there is no such column.
@@ -155,7 +156,7 @@ impl Row {
         Ok(value.to_text(&spec.cql_type))
     }
 
-    /// The value in CQL's wire encoding; `None` for null.
+    /// Returns a value in CQL's wire encoding, or `None` for null.
     ///
     /// # Errors
     /// [`ClientError::InvalidArgument`] when there is no such column.
@@ -163,7 +164,7 @@ impl Row {
         let (spec, value) = self.find(column)?;
         match (value.to_wire(&spec.cql_type), value) {
             (Ok(wire), _) => Ok(wire),
-            // Damage travels as it is.
+            // Bytes that are invalid for the type are returned unchanged.
             (Err(_), Value::Wire(bytes)) => Ok(Some(bytes.clone())),
             (Err(error), _) => Err(ClientError::InvalidArgument(error.to_string())),
         }
@@ -179,11 +180,11 @@ impl Row {
     }
 }
 
-/// What names a column of a row: its position or its name.
+/// Selects a column of a row by position or by name.
 pub trait ColumnIndex: Copy {
-    /// Where it is.
+    /// Returns the column's position, if the column exists.
     fn position(self, columns: &[ColumnSpec]) -> Option<usize>;
-    /// As errors show it.
+    /// Formats the index for error messages.
     fn shown(self) -> String;
 }
 

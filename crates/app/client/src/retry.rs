@@ -1,27 +1,28 @@
-//! Decides what follows a refusal: nothing, the same node again, or the next one.
+//! The retry policy. After a server error, it decides whether to fail, retry on the same node or try
+//! the next node.
 //!
 //! # Invariants
 //!
-//! * **RY1** What may have happened is repeated only if it is idempotent.
-//! * **RY2** Each kind of refusal is repeated once, but those of nodes that only say "not me", which
-//!   are bounded by the number of nodes.
+//! * **RY1** A request that may have been applied is retried only if it is idempotent.
+//! * **RY2** Each kind of error is retried once. The exceptions are `Overloaded` and `Bootstrapping`,
+//!   whose retries are bounded by the number of nodes.
 
 use quorate_types::FailureReason;
 use quorate_types::RequestError;
 use quorate_types::WriteType;
 
-/// What to do after a refusal.
+/// The action to take after a server error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Decision {
-    /// The refusal is the answer.
+    /// Return the error to the caller.
     Fail,
-    /// Ask the same node again.
+    /// Retry on the same node.
     SameNode,
-    /// Ask the next node.
+    /// Try the next node.
     NextNode,
 }
 
-/// What was repeated already, for one request.
+/// The kinds of error for which one request has already been retried.
 #[derive(Debug, Default)]
 pub(crate) struct Retries {
     unavailable: bool,
@@ -30,15 +31,15 @@ pub(crate) struct Retries {
 }
 
 impl Retries {
-    /// Decides; each call counts.
+    /// Returns the action for `error`, and records the retry if there is one.
     pub(crate) fn decide(&mut self, error: &RequestError, idempotent: bool) -> Decision {
         match error {
-            // Nothing was done: another node may be luckier.
+            // Nothing was applied, and another node may be able to serve the request.
             RequestError::Overloaded(_) | RequestError::Bootstrapping(_) => Decision::NextNode,
-            // Nothing was done: another node may know more replicas to be alive.
+            // Nothing was applied, and another node may see more live replicas.
             RequestError::Unavailable { .. } => once(&mut self.unavailable, Decision::NextNode),
-            // Enough replicas answered, but the one that was asked for the data did not: the
-            // coordinator has noticed by now and asks another.
+            // Enough replicas responded, but not the one that was asked for the data. By now the
+            // coordinator has noticed, and will choose another.
             RequestError::ReadTimeout {
                 received,
                 block_for,
@@ -124,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn unavailable_is_asked_of_one_other_node() {
+    fn unavailable_is_retried_once_on_next_node() {
         let error = RequestError::Unavailable {
             level: LEVEL,
             required: 2,
@@ -138,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn a_read_is_repeated_only_when_just_the_data_lacks() {
+    fn read_timeout_is_retried_only_if_just_data_is_missing() {
         let again = [Decision::SameNode, Decision::Fail];
         let fail = [Decision::Fail; 2];
         assert_eq!(decisions(&read_timeout(2, false), true), again);
@@ -147,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn of_write_timeouts_only_that_of_the_batch_log_is_repeated() {
+    fn write_timeout_is_retried_only_for_batch_log() {
         let again = [Decision::SameNode, Decision::Fail];
         assert_eq!(decisions(&write_timeout(WriteType::BatchLog), false), again);
         for write_type in [WriteType::Simple, WriteType::Batch, WriteType::Counter] {
@@ -157,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_cannot_serve_is_passed_over_however_often() {
+    fn overloaded_and_bootstrapping_always_try_next_node() {
         for error in [
             RequestError::Overloaded("too much".to_owned()),
             RequestError::Bootstrapping("not yet".to_owned()),
@@ -167,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_is_repeated_only_if_replicas_went_down_and_it_does_no_harm() {
+    fn failure_is_retried_only_if_idempotent_and_replicas_went_down() {
         let failure = |reasons: &[FailureReason]| RequestError::WriteFailure {
             level: LEVEL,
             received: 1,

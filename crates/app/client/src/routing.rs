@@ -1,11 +1,11 @@
-//! Decides which nodes a request is offered to, in which order.
+//! The load balancing policy. It produces a query plan: the nodes to try for a request, in order.
 //!
 //! # Invariants
 //!
-//! * **RU1** A plan names each node once.
-//! * **RU2** Nodes that can be asked come before those that probably can't; among each, the local
-//!   datacenter first; among each, replicas first.
-//! * **RU3** Equals take turns; replicas are none where the first decides.
+//! * **RU1** A plan contains each node at most once.
+//! * **RU2** Nodes are ordered by availability, then local datacenter first, then replicas first.
+//! * **RU3** Nodes of equal rank rotate round-robin. Replicas of an LWT keep their ring order, because
+//!   the first one is the LWT leader.
 
 use crate::ClusterView;
 use crate::node::Node;
@@ -14,7 +14,7 @@ use quorate_types::Token;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The cluster with the driver's connections to it.
+/// A cluster view together with the driver's connections to its nodes.
 #[derive(Debug, Default)]
 pub(crate) struct Routing {
     pub(crate) view: Arc<ClusterView>,
@@ -22,25 +22,25 @@ pub(crate) struct Routing {
     pub(crate) nodes: Vec<Arc<Node>>,
 }
 
-/// What a request wants of its nodes.
+/// The properties of a request that determine its query plan.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Wish<'a> {
-    /// The keyspace and token of the partition, when it is one.
+pub(crate) struct RoutingHint<'a> {
+    /// The keyspace and token, if the request addresses a single partition.
     pub(crate) partition: Option<(&'a str, Token)>,
-    /// Whether its replicas are asked in the ring's order: the first decides.
-    pub(crate) wants_home: bool,
+    /// Whether to try replicas in ring order, so that the request reaches the LWT leader.
+    pub(crate) prefers_leader: bool,
     /// The datacenter to prefer.
     pub(crate) datacenter: Option<&'a str>,
-    /// Whether no other datacenter will do: a LOCAL level would mean something else there.
+    /// Whether to exclude other datacenters, where a LOCAL consistency level would mean other replicas.
     pub(crate) stays_local: bool,
-    /// The only node that will do.
+    /// The only node that may coordinate the request.
     pub(crate) coordinator: Option<HostId>,
-    /// Counts requests.
-    pub(crate) turn: usize,
+    /// A request counter for round-robin rotation.
+    pub(crate) rotation: usize,
 }
 
 impl Routing {
-    /// The routing by a new view: nodes that are still at their address keep their connection.
+    /// Builds the routing for a new view. A node whose address is unchanged keeps its connection.
     pub(crate) fn new(
         view: Arc<ClusterView>,
         previous: &Self,
@@ -64,55 +64,59 @@ impl Routing {
         }
     }
 
-    /// Whom to ask, best first.
-    pub(crate) fn plan(&self, wish: Wish<'_>) -> Vec<Arc<Node>> {
+    /// Returns the nodes to try, best first.
+    pub(crate) fn plan(&self, hint: RoutingHint<'_>) -> Vec<Arc<Node>> {
         let reachable = |index: usize| {
             let node = self.nodes.get(index);
             node.is_some_and(|node| !node.is_unreachable())
         };
-        order(&self.view, reachable, wish)
+        order(&self.view, reachable, hint)
             .into_iter()
             .filter_map(|index| self.nodes.get(index).cloned())
             .collect()
     }
 }
 
-/// What decides a node's place; smaller is earlier.
+/// The sort key of a node in a query plan. Smaller ranks come first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Rank {
-    is_doubtful: bool,
+    is_unavailable: bool,
     is_remote: bool,
     is_no_replica: bool,
-    /// Among the replicas, if that matters.
-    place: Option<usize>,
+    /// The position among the replicas, if ring order matters.
+    replica_position: Option<usize>,
 }
 
-fn order(view: &ClusterView, reachable: impl Fn(usize) -> bool, wish: Wish<'_>) -> Vec<usize> {
-    let replicas = wish.partition.map_or(&[][..], |(keyspace, token)| {
+fn order(
+    view: &ClusterView,
+    reachable: impl Fn(usize) -> bool,
+    hint: RoutingHint<'_>,
+) -> Vec<usize> {
+    let replicas = hint.partition.map_or(&[][..], |(keyspace, token)| {
         view.replica_indexes(keyspace, token)
     });
     let mut ranked: Vec<(Rank, usize)> = Vec::with_capacity(view.nodes.len());
     for (index, node) in view.nodes.iter().enumerate() {
-        let is_remote = wish
+        let is_remote = hint
             .datacenter
             .is_some_and(|datacenter| node.datacenter != datacenter);
-        let is_wanted = wish.coordinator.is_none_or(|host| node.host_id == host);
-        if !is_wanted || is_remote && wish.stays_local || node.state == "Left" {
+        let is_wanted = hint.coordinator.is_none_or(|host| node.host_id == host);
+        if !is_wanted || is_remote && hint.stays_local || node.state == "Left" {
             continue;
         }
-        let place = replicas.iter().position(|replica| *replica == index);
+        let replica_position = replicas.iter().position(|replica| *replica == index);
         let rank = Rank {
-            is_doubtful: !node.up || node.state == "Joining" || !reachable(index),
+            is_unavailable: !node.up || node.state == "Joining" || !reachable(index),
             is_remote,
-            is_no_replica: place.is_none(),
-            place: place.filter(|_| wish.wants_home),
+            is_no_replica: replica_position.is_none(),
+            replica_position: replica_position.filter(|_| hint.prefers_leader),
         };
         ranked.push((rank, index));
     }
     ranked.sort_unstable();
     for equals in ranked.chunk_by_mut(|a, b| a.0 == b.0) {
-        let turn = wish.turn % equals.len();
-        equals.rotate_left(turn);
+        let rotation = hint.rotation % equals.len();
+        equals.rotate_left(rotation);
     }
     ranked.into_iter().map(|(_, index)| index).collect()
 }
@@ -125,7 +129,7 @@ mod tests {
     use crate::cluster::Placements;
     use uuid::Uuid;
 
-    /// Nodes 0 to 2 in `near`, 3 and 4 in `far`, at tokens 0, 10, … 40, one replica each way.
+    /// Returns nodes 0 to 2 in `near` and 3 and 4 in `far`, at tokens 0, 10, … 40, with three replicas.
     fn view() -> ClusterView {
         let nodes: Vec<NodeView> = (0..5_usize)
             .map(|index| NodeView {
@@ -158,43 +162,43 @@ mod tests {
         }
     }
 
-    fn near(turn: usize) -> Wish<'static> {
-        Wish {
+    fn near(rotation: usize) -> RoutingHint<'static> {
+        RoutingHint {
             datacenter: Some("near"),
-            turn,
-            ..Wish::default()
+            rotation,
+            ..RoutingHint::default()
         }
     }
 
-    fn at(token: i64, turn: usize) -> Wish<'static> {
-        Wish {
+    fn at(token: i64, rotation: usize) -> RoutingHint<'static> {
+        RoutingHint {
             partition: Some(("shop", Token::new(token))),
-            ..near(turn)
+            ..near(rotation)
         }
     }
 
     #[test]
-    fn without_a_token_local_nodes_take_turns_and_remote_ones_follow() {
+    fn plan_without_token_rotates_local_nodes_before_remote() {
         assert_eq!(order(&view(), |_| true, near(0)), [0, 1, 2, 3, 4]);
         assert_eq!(order(&view(), |_| true, near(1)), [1, 2, 0, 4, 3]);
         assert_eq!(order(&view(), |_| true, near(2)), [2, 0, 1, 3, 4]);
     }
 
     #[test]
-    fn with_a_token_local_replicas_come_first_and_take_turns() {
+    fn plan_with_token_rotates_local_replicas_first() {
         assert_eq!(order(&view(), |_| true, at(5, 0)), [1, 2, 0, 3, 4]);
         assert_eq!(order(&view(), |_| true, at(5, 1)), [2, 1, 0, 3, 4]);
         assert_eq!(order(&view(), |_| true, at(25, 0)), [0, 1, 2, 3, 4]);
     }
 
     #[test]
-    fn what_the_first_replica_decides_is_always_offered_to_it() {
-        for turn in 0..3 {
-            let wish = Wish {
-                wants_home: true,
-                ..at(5, turn)
+    fn lwt_plan_keeps_replicas_in_ring_order() {
+        for rotation in 0..3 {
+            let hint = RoutingHint {
+                prefers_leader: true,
+                ..at(5, rotation)
             };
-            assert_eq!(order(&view(), |_| true, wish)[..2], [1, 2]);
+            assert_eq!(order(&view(), |_| true, hint)[..2], [1, 2]);
         }
     }
 
@@ -207,25 +211,25 @@ mod tests {
     }
 
     #[test]
-    fn a_request_that_stays_local_is_never_offered_to_another_datacenter() {
-        let wish = Wish {
+    fn local_plan_excludes_other_datacenters() {
+        let hint = RoutingHint {
             stays_local: true,
             ..at(25, 0)
         };
-        assert_eq!(order(&view(), |_| true, wish), [0, 1, 2]);
+        assert_eq!(order(&view(), |_| true, hint), [0, 1, 2]);
     }
 
     #[test]
-    fn a_request_for_one_node_goes_to_no_other() {
-        let wish = Wish {
+    fn pinned_coordinator_is_the_only_node_in_plan() {
+        let hint = RoutingHint {
             coordinator: Some(HostId(Uuid::from_u128(3))),
             ..at(25, 0)
         };
-        assert_eq!(order(&view(), |_| false, wish), [3]);
+        assert_eq!(order(&view(), |_| false, hint), [3]);
     }
 
     #[test]
-    fn a_node_that_joins_is_asked_last_and_one_that_left_never() {
+    fn plan_puts_joining_node_last_and_omits_left_node() {
         let mut view = view();
         view.nodes[0].state = "Joining".to_owned();
         view.nodes[1].state = "Left".to_owned();

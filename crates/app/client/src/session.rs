@@ -1,14 +1,13 @@
-//! One connection to one node, with one `Session` stream that carries many requests at once.
+//! One connection to one node. A single `Session` stream multiplexes all requests.
 //!
-//! Requests wait in a queue until the stream takes them; then they have an id and wait for their
-//! answer. What is still in the queue when the connection breaks was not sent; what had an id may
-//! have been.
+//! A request waits in a queue until the stream takes it. It then gets an ID and waits for its response.
+//! If the connection breaks, queued requests were not sent, and requests with an ID may have been.
 //!
 //! # Invariants
 //!
-//! * **SN1** A call ends exactly once: with its answer, or with why there is none.
-//! * **SN2** After the connection broke no call is left waiting.
-//! * **SN3** At most `in_flight_max` requests are queued or unanswered.
+//! * **SN1** A call completes exactly once, with a response or a failure.
+//! * **SN2** No call is left waiting after the connection breaks.
+//! * **SN3** At most `in_flight_max` requests are queued or in flight.
 
 use crate::Access;
 use crate::error::of_status;
@@ -39,19 +38,19 @@ use tonic::Streaming;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 
-/// Largest message sent or taken, as on the server.
+/// The maximum size of a sent or received message, the same as on the server.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 64 << 20;
-/// A connection without traffic is tried this often, and given up when it is silent as long again.
+/// The interval between keep-alive pings, and the timeout for each ping.
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
 
-/// Why a call has no answer.
+/// The reason that a call failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Failure {
-    /// The node never saw it.
+    /// The request did not reach the node.
     NotSent(String),
-    /// The node may have seen it.
+    /// The request may have reached the node.
     Lost(String),
-    /// The node refused it.
+    /// The node returned an error.
     Refused(RequestError),
 }
 
@@ -66,32 +65,32 @@ pub(crate) struct Session {
 #[derive(Debug)]
 struct Queued {
     request: Request,
-    waiting: Waiting,
+    pending: PendingCall,
 }
 
 #[derive(Debug)]
-struct Waiting {
+struct PendingCall {
     reply: oneshot::Sender<Result<Response, String>>,
     _slot: OwnedSemaphorePermit,
 }
 
-/// The requests that were sent and are not answered.
+/// The requests that were sent and await a response.
 #[derive(Debug, Default)]
-struct Unanswered {
+struct InFlight {
     last_id: u64,
-    waiting: HashMap<u64, Waiting>,
-    /// Set for good when the connection broke.
+    pending: HashMap<u64, PendingCall>,
+    /// Set permanently when the connection breaks.
     closed: bool,
 }
 
-type Shared = Arc<Mutex<Unanswered>>;
+type Shared = Arc<Mutex<InFlight>>;
 
-fn lock(shared: &Shared) -> MutexGuard<'_, Unanswered> {
-    // Nothing that holds it panics between two changes.
+fn lock(shared: &Shared) -> MutexGuard<'_, InFlight> {
+    // No holder of the lock can panic in the middle of an update.
     shared.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// A connection to an address; `Err` says why there is none.
+/// Opens a gRPC channel to `address`, or returns a description of the failure.
 pub(crate) async fn connect(address: &str, settings: &Settings) -> Result<Channel, String> {
     let endpoint = settings
         .access
@@ -112,10 +111,10 @@ pub(crate) async fn connect(address: &str, settings: &Settings) -> Result<Channe
     }
 }
 
-/// The service behind a connection.
+/// The gRPC client for one connection.
 pub(crate) type Service = QuorateClient<InterceptedService<Channel, Access>>;
 
-/// The service behind a connection, for requests as the settings say.
+/// Creates a gRPC client that sends the configured credentials with each call.
 pub(crate) fn service(channel: Channel, settings: &Settings) -> Service {
     QuorateClient::with_interceptor(channel, settings.access.clone())
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
@@ -138,8 +137,8 @@ impl Session {
         };
         let mut service = service(channel, settings);
         let opening = tokio::time::timeout(settings.connect_timeout, service.session(outgoing));
-        let answers = match opening.await {
-            Ok(Ok(answers)) => answers.into_inner(),
+        let responses = match opening.await {
+            Ok(Ok(responses)) => responses.into_inner(),
             Ok(Err(status)) => return Err(of_status(&status)),
             Err(_) => return Err("timed out while opening a session".to_owned()),
         };
@@ -150,15 +149,15 @@ impl Session {
             broken: Arc::clone(&broken),
         };
         tokio::spawn(async move {
-            let message = deliver(answers, &shared).await;
+            let message = deliver(responses, &shared).await;
             broken.store(true, Ordering::Release);
-            lose_all(&shared, &message);
+            fail_all(&shared, &message);
             on_break();
         });
         Ok(session)
     }
 
-    /// Whether it can take requests.
+    /// Returns whether the session accepts requests.
     pub(crate) fn is_open(&self) -> bool {
         !self.broken.load(Ordering::Acquire) && !self.queue.is_closed()
     }
@@ -171,9 +170,9 @@ impl Session {
             .await
             .map_err(|_| Failure::NotSent("the session is closed".to_owned()))?;
         let (reply, answer) = oneshot::channel();
-        let waiting = Waiting { reply, _slot: slot };
+        let pending = PendingCall { reply, _slot: slot };
         self.queue
-            .send(Queued { request, waiting })
+            .send(Queued { request, pending })
             .map_err(|_| Failure::NotSent("the connection broke".to_owned()))?;
         match answer.await {
             Ok(Ok(Response::Error(detail))) => Err(Failure::Refused(detail.into())),
@@ -185,7 +184,7 @@ impl Session {
     }
 }
 
-/// What the stream sends: queued requests, each with a new id.
+/// The outgoing request stream. It takes requests from the queue and assigns each a new ID.
 struct Outgoing {
     queued: mpsc::UnboundedReceiver<Queued>,
     shared: Shared,
@@ -196,23 +195,23 @@ impl Stream for Outgoing {
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         loop {
-            let Some(Queued { request, waiting }) =
+            let Some(Queued { request, pending }) =
                 std::task::ready!(self.queued.poll_recv(context))
             else {
                 return Poll::Ready(None);
             };
-            if waiting.reply.is_closed() {
-                // Its caller has gone: not worth sending.
+            if pending.reply.is_closed() {
+                // The caller has cancelled the request, so skip it.
                 continue;
             }
-            let mut unanswered = lock(&self.shared);
-            if unanswered.closed {
+            let mut in_flight = lock(&self.shared);
+            if in_flight.closed {
                 // The rest of the queue is dropped with this stream, unsent.
                 return Poll::Ready(None);
             }
-            unanswered.last_id += 1;
-            let id = unanswered.last_id;
-            unanswered.waiting.insert(id, waiting);
+            in_flight.last_id += 1;
+            let id = in_flight.last_id;
+            in_flight.pending.insert(id, pending);
             return Poll::Ready(Some(proto::SessionRequest {
                 id,
                 request: Some(request),
@@ -221,15 +220,15 @@ impl Stream for Outgoing {
     }
 }
 
-/// Hands answers to those who wait, until the stream ends; says how it ended.
-async fn deliver(mut answers: Streaming<proto::SessionResponse>, shared: &Shared) -> String {
+/// Dispatches responses to their callers until the stream ends. Returns the reason that it ended.
+async fn deliver(mut responses: Streaming<proto::SessionResponse>, shared: &Shared) -> String {
     loop {
-        match answers.message().await {
+        match responses.message().await {
             Ok(Some(answer)) => {
-                let waiting = lock(shared).waiting.remove(&answer.id);
-                if let Some((waiting, response)) = waiting.zip(answer.response) {
-                    // An error only means that the caller has gone.
-                    let _ = waiting.reply.send(Ok(response));
+                let pending = lock(shared).pending.remove(&answer.id);
+                if let Some((pending, response)) = pending.zip(answer.response) {
+                    // Sending fails only if the caller has cancelled the request.
+                    let _ = pending.reply.send(Ok(response));
                 }
             }
             Ok(None) => return "the node closed the session".to_owned(),
@@ -238,13 +237,13 @@ async fn deliver(mut answers: Streaming<proto::SessionResponse>, shared: &Shared
     }
 }
 
-fn lose_all(shared: &Shared, message: &str) {
-    let waiting = {
-        let mut unanswered = lock(shared);
-        unanswered.closed = true;
-        std::mem::take(&mut unanswered.waiting)
+fn fail_all(shared: &Shared, message: &str) {
+    let pending = {
+        let mut in_flight = lock(shared);
+        in_flight.closed = true;
+        std::mem::take(&mut in_flight.pending)
     };
-    for waiting in waiting.into_values() {
-        let _ = waiting.reply.send(Err(message.to_owned()));
+    for pending in pending.into_values() {
+        let _ = pending.reply.send(Err(message.to_owned()));
     }
 }

@@ -1,10 +1,10 @@
-//! What a client is set up with.
+//! Client settings and their defaults.
 
 use crate::Access;
 use quorate_types::ConsistencyLevel;
 use std::time::Duration;
 
-/// What a client is set up with.
+/// The settings collected by `ClientBuilder`.
 #[derive(Debug, Clone)]
 pub(crate) struct Settings {
     pub(crate) contact_points: Vec<String>,

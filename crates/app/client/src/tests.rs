@@ -1,4 +1,4 @@
-//! The driver against servers that answer as each test says.
+//! Tests of the driver against scripted mock servers.
 
 use crate::Batch;
 use crate::Client;
@@ -159,7 +159,7 @@ async fn rows_are_read_page_after_page() {
 }
 
 #[tokio::test]
-async fn a_bound_partition_is_asked_of_its_replica() {
+async fn bound_partition_key_routes_to_replica() {
     let cluster = MockCluster::start(4, |_, request| answer(request));
     let client = client(&cluster).await;
     let statement = insert(&client).await;
@@ -179,7 +179,7 @@ async fn a_bound_partition_is_asked_of_its_replica() {
 }
 
 #[tokio::test]
-async fn statements_without_a_partition_go_round() {
+async fn statements_without_partition_key_use_round_robin() {
     let cluster = MockCluster::start(3, |_, request| answer(request));
     let client = client(&cluster).await;
     for _ in 0..9 {
@@ -192,7 +192,7 @@ async fn statements_without_a_partition_go_round() {
 }
 
 #[tokio::test]
-async fn a_node_that_forgot_a_statement_is_told_again() {
+async fn unprepared_statement_is_prepared_again() {
     let known = Mutex::new(BTreeSet::new());
     let cluster = MockCluster::start(3, move |node, request| {
         let mut known = known.lock().unwrap();
@@ -225,7 +225,7 @@ async fn a_node_that_forgot_a_statement_is_told_again() {
 }
 
 #[tokio::test]
-async fn a_statement_that_stays_unknown_is_an_error_and_no_loop() {
+async fn repeated_unprepared_error_fails_without_looping() {
     let cluster = MockCluster::start(1, |_, request| match request {
         Request::Prepare(_) => prepared(),
         Request::Execute(_) | Request::Batch(_) => {
@@ -242,7 +242,8 @@ async fn a_statement_that_stays_unknown_is_an_error_and_no_loop() {
     assert_eq!(cluster.executed_on().len(), 2);
 }
 
-/// What comes of one execution when every node gives this refusal, and how many were asked.
+/// Executes one request that every node rejects with `error`. Returns the resulting error and the
+/// number of nodes tried.
 async fn refused(error: RequestError, idempotent: bool) -> (ClientError, usize) {
     let cluster = MockCluster::start(3, move |_, _| Action::Refuse(error.clone()));
     let options = RequestOptions {
@@ -261,7 +262,7 @@ async fn refused(error: RequestError, idempotent: bool) -> (ClientError, usize) 
 }
 
 #[tokio::test]
-async fn refusals_are_offered_to_other_nodes_only_as_the_policy_says() {
+async fn server_errors_fail_over_according_to_retry_policy() {
     let overloaded = RequestError::Overloaded("too much".to_owned());
     let timeout = RequestError::WriteTimeout {
         level: ConsistencyLevel::Quorum,
@@ -284,7 +285,7 @@ async fn refusals_are_offered_to_other_nodes_only_as_the_policy_says() {
 }
 
 #[tokio::test]
-async fn a_node_that_boots_is_passed_over() {
+async fn bootstrapping_node_is_skipped() {
     let cluster = MockCluster::start(3, |node, _| match node {
         2 => void(),
         _ => Action::Refuse(RequestError::Bootstrapping("not yet".to_owned())),
@@ -316,7 +317,7 @@ async fn a_request_ends_at_its_timeout() {
 }
 
 #[tokio::test]
-async fn what_has_a_name_is_asked_for_until_it_is_known() {
+async fn request_with_idempotency_key_retries_until_outcome_is_known() {
     let asked = Arc::new(Mutex::new(Vec::new()));
     let cluster = MockCluster::start(2, {
         let asked = Arc::clone(&asked);
@@ -343,7 +344,7 @@ async fn what_has_a_name_is_asked_for_until_it_is_known() {
     let client = client(&cluster).await;
     let options = RequestOptions {
         operation: Some(Operation::new()),
-        // Even so each attempt is told from the first.
+        // Retries must be marked even if the caller declares the request idempotent.
         idempotent: Some(true),
         ..RequestOptions::default()
     };
@@ -361,9 +362,9 @@ async fn what_has_a_name_is_asked_for_until_it_is_known() {
     );
 }
 
-/// The table may be gone by the time of the second attempt: the first may have happened.
+/// The table may be dropped before the second attempt, although the first attempt was applied.
 #[tokio::test]
-async fn a_repetition_that_is_refused_says_nothing_of_the_first_attempt() {
+async fn rejected_retry_returns_error_of_first_attempt() {
     let first = AtomicBool::new(true);
     let broken = RequestError::Server("it broke".to_owned());
     let cluster = MockCluster::start(1, {
@@ -386,8 +387,8 @@ async fn a_repetition_that_is_refused_says_nothing_of_the_first_attempt() {
     assert_eq!(outcome, Err(ClientError::Request(broken)));
 }
 
-/// Kills the node that has a hanging request; says what came of it.
-async fn killed_while_asked(idempotent: bool) -> (Result<(), ClientError>, usize) {
+/// Kills the coordinator of a hanging request. Returns the outcome and the number of attempts.
+async fn kill_coordinator_mid_request(idempotent: bool) -> (Result<(), ClientError>, usize) {
     let first = AtomicBool::new(true);
     let mut cluster = MockCluster::start(3, move |_, _| {
         if first.swap(false, Ordering::Relaxed) {
@@ -414,9 +415,9 @@ async fn killed_while_asked(idempotent: bool) -> (Result<(), ClientError>, usize
 }
 
 #[tokio::test]
-async fn a_request_that_was_sent_is_repeated_only_if_it_may_happen_twice() {
-    assert_eq!(killed_while_asked(true).await, (Ok(()), 2));
-    let (outcome, asked) = killed_while_asked(false).await;
+async fn sent_request_is_retried_only_if_idempotent() {
+    assert_eq!(kill_coordinator_mid_request(true).await, (Ok(()), 2));
+    let (outcome, asked) = kill_coordinator_mid_request(false).await;
     assert!(
         matches!(outcome, Err(ClientError::Transport { .. })),
         "{outcome:?}"
@@ -425,18 +426,18 @@ async fn a_request_that_was_sent_is_repeated_only_if_it_may_happen_twice() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_cannot_be_reached_is_passed_over_by_every_statement() {
+async fn unreachable_node_is_skipped_until_reconnected() {
     let _clock = hold_clock();
     let mut cluster = MockCluster::start(3, |_, request| answer(request));
     let client = client(&cluster).await;
-    // Never connected to, so nothing can have been sent.
+    // The client has not connected to this node, so no request can have been sent to it.
     cluster.kill(1);
     for _ in 0..9 {
         client.execute("INSERT", ()).await.unwrap();
     }
     assert!(!cluster.executed_on().contains(&1));
     cluster.restart(1);
-    // Found again without a request having to wait for it, after the longest reconnection backoff.
+    // The background task reconnects within the maximum backoff, without delaying a request.
     advance(Duration::from_secs(2)).await;
     let start = Instant::now();
     while !cluster.executed_on().contains(&1) {
@@ -446,7 +447,7 @@ async fn a_node_that_cannot_be_reached_is_passed_over_by_every_statement() {
 }
 
 #[tokio::test]
-async fn without_any_node_the_error_names_each() {
+async fn no_host_available_names_every_node() {
     let mut cluster = MockCluster::start(2, |_, request| answer(request));
     let addresses = [cluster.address(0), cluster.address(1)];
     let client = client(&cluster).await;
@@ -463,13 +464,13 @@ async fn without_any_node_the_error_names_each() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn news_comes_from_another_node_when_the_first_is_gone() {
+async fn cluster_subscription_fails_over_to_another_node() {
     let _clock = hold_clock();
     let mut cluster = MockCluster::start(2, |_, request| answer(request));
     let client = client(&cluster).await;
     cluster.kill(0);
     let mut changes = client.cluster_changes();
-    // The second one shows that it goes on telling.
+    // The second change shows that the new subscription stays active.
     for epoch in 2..4 {
         cluster.change(|snapshot| snapshot.nodes[0].up = false);
         let seen = changes.wait_for(|view| view.epoch == epoch && !view.nodes[0].up);
@@ -550,7 +551,7 @@ async fn no_idempotent_statement_fails_in_a_rolling_restart() {
 }
 
 #[tokio::test]
-async fn a_repeated_write_carries_the_timestamp_of_its_first_try() {
+async fn retried_write_keeps_its_timestamp() {
     let cluster = MockCluster::start(2, |node, _| match node {
         0 => Action::Refuse(RequestError::Overloaded("too much".to_owned())),
         _ => void(),
@@ -573,7 +574,7 @@ async fn a_repeated_write_carries_the_timestamp_of_its_first_try() {
 }
 
 #[tokio::test]
-async fn options_are_the_requests_own_then_the_clients() {
+async fn request_options_override_client_defaults() {
     let cluster = MockCluster::start(1, |_, request| answer(request));
     let client = builder(&cluster)
         .consistency(ConsistencyLevel::Quorum)
@@ -617,7 +618,7 @@ async fn options_are_the_requests_own_then_the_clients() {
 }
 
 #[tokio::test]
-async fn after_use_names_mean_the_new_keyspace() {
+async fn use_keyspace_applies_to_all_clones() {
     let used = Statement::Cql("USE \"Shop\"".to_owned());
     let cluster = MockCluster::start(1, move |_, request| match request {
         Request::Execute(request) if request.statement.as_ref() == Some(&used) => {
@@ -635,7 +636,7 @@ async fn after_use_names_mean_the_new_keyspace() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn many_requests_share_a_connection_and_only_so_many_are_in_flight() {
+async fn multiplexed_requests_respect_in_flight_limit() {
     let cluster = MockCluster::start(1, |_, request| {
         let Request::Execute(request) = request else {
             panic!("only executions");
@@ -676,7 +677,7 @@ async fn many_requests_share_a_connection_and_only_so_many_are_in_flight() {
 }
 
 #[tokio::test]
-async fn a_request_too_large_to_send_is_refused_alone() {
+async fn oversized_request_fails_without_breaking_session() {
     let cluster = MockCluster::start(1, |_, request| answer(request));
     let client = client(&cluster).await;
     let outcome = client.execute("INSERT", (vec![0_u8; 64 << 20],)).await;
@@ -686,7 +687,7 @@ async fn a_request_too_large_to_send_is_refused_alone() {
 }
 
 #[tokio::test]
-async fn a_datacenter_that_no_node_is_in_is_refused() {
+async fn unknown_local_datacenter_is_rejected() {
     let cluster = MockCluster::start(1, |_, request| answer(request));
     let builder = builder(&cluster);
     let error = builder.datacenter("dc9").build().await.unwrap_err();
@@ -699,7 +700,7 @@ async fn a_datacenter_that_no_node_is_in_is_refused() {
 }
 
 #[tokio::test]
-async fn a_closed_client_refuses() {
+async fn closed_client_rejects_requests() {
     let cluster = MockCluster::start(1, |_, request| answer(request));
     let client = client(&cluster).await;
     client.execute("INSERT", ()).await.unwrap();
@@ -708,7 +709,7 @@ async fn a_closed_client_refuses() {
 }
 
 #[tokio::test]
-async fn a_receipt_comes_as_it_was_sent() {
+async fn receipt_is_decoded_from_response() {
     let cluster = MockCluster::start(1, |_, _| {
         Action::Answer(Response::Execute(proto::ExecuteResponse {
             receipt: Some(proto::Receipt {

@@ -1,8 +1,8 @@
-//! Values as they travel: what Rust types become, and what rows give back.
+//! `Value` and its conversions from and to Rust types.
 //!
-//! A [`Value`] is looser than a column's type, as in the proto: an integer can be bound to any
-//! numeric marker, text to a marker of any type. [`Value::to_wire`] makes it strict, which routing
-//! needs (a token is the hash of exact bytes).
+//! A [`Value`] is typed more loosely than a column, as in the protocol: an integer can be bound to any
+//! numeric marker, and text to a marker of any type. [`Value::to_wire`] produces the exact encoding,
+//! which routing needs because a token is a hash of those bytes.
 
 mod composite;
 
@@ -16,7 +16,7 @@ use quorate_value::text::parse_text;
 use std::net::IpAddr;
 use uuid::Uuid;
 
-/// A CQL value on its way.
+/// A CQL value in a request or a result.
 ///
 /// ```
 /// use quorate_client::Value;
@@ -42,20 +42,21 @@ pub enum Value {
     Text(String),
     /// Every other type without parts, in CQL's wire encoding; in requests, that of any type.
     Wire(Bytes),
-    /// What a list, set, map, vector, tuple or user type is made of; a map's keys and values in turn.
+    /// The elements of a list, set, map, vector, tuple or user-defined type. A map alternates keys and
+    /// values.
     Parts(Vec<Self>),
 }
 
 impl Value {
-    /// Whether it is null.
+    /// Returns whether the value is null.
     pub const fn is_null(&self) -> bool {
         matches!(self, Self::Null)
     }
 
-    /// The wire bytes as a value of `cql_type`; `None` for null and unset.
+    /// Encodes the value as `cql_type`. Returns `None` for null and unset.
     ///
     /// # Errors
-    /// It is no value of that type.
+    /// The value is not valid for that type.
     pub fn to_wire(&self, cql_type: &CqlType) -> Result<Option<Bytes>, InvalidValue> {
         let bytes = match self {
             Self::Null | Self::Unset => return Ok(None),
@@ -88,11 +89,11 @@ impl Value {
         Ok(Some(bytes))
     }
 
-    /// The value as the shell prints it; `None` for null and unset.
+    /// Returns the value as the shell prints it, or `None` for null and unset.
     pub fn to_text(&self, cql_type: &CqlType) -> Option<String> {
         match self.to_wire(cql_type) {
             Ok(bytes) => Some(format_text(cql_type, &bytes?)),
-            // Damage that the server sent as it is.
+            // The server sent bytes that are invalid for the type. Print them as a blob.
             Err(_) => match self {
                 Self::Wire(bytes) => Some(format_text(&Scalar::Blob.into(), bytes)),
                 other => Some(format!("{other:?}")),
@@ -134,7 +135,7 @@ macro_rules! from_integers {
         }
     )*};
 }
-// Not u8: a vector of them is a blob.
+// `u8` is omitted, because `Vec<u8>` converts to a blob.
 from_integers!(i8, i16, i32, i64, u16, u32);
 
 impl From<bool> for Value {
@@ -222,14 +223,14 @@ impl<T: Into<Self>> From<Option<T>> for Value {
 ///
 /// Null is refused unless the type is an [`Option`] or [`Value`] itself.
 pub trait FromValue: Sized {
-    /// Reads it; the error says what was expected.
+    /// Converts a value of `cql_type`. The error message names the expected type.
     ///
     /// # Errors
     /// The value is null, or of another type.
     fn from_value(value: &Value, cql_type: &CqlType) -> Result<Self, String>;
 }
 
-fn wanted<T>(what: &str, value: &Value, cql_type: &CqlType) -> Result<T, String> {
+fn type_error<T>(what: &str, value: &Value, cql_type: &CqlType) -> Result<T, String> {
     Err(match value {
         Value::Null | Value::Unset => format!("expected {what}, got null"),
         _ => format!("expected {what}, got a value of type {cql_type}"),
@@ -256,7 +257,7 @@ macro_rules! integers_from_value {
         impl FromValue for $to {
             fn from_value(value: &Value, cql_type: &CqlType) -> Result<Self, String> {
                 let Value::Integer(number) = value else {
-                    return wanted("an integer", value, cql_type);
+                    return type_error("an integer", value, cql_type);
                 };
                 Self::try_from(*number)
                     .map_err(|_| format!("{number} is out of range for {}", stringify!($to)))
@@ -270,7 +271,7 @@ impl FromValue for f64 {
     fn from_value(value: &Value, cql_type: &CqlType) -> Result<Self, String> {
         match value {
             Value::Floating(number) => Ok(*number),
-            _ => wanted("a floating point number", value, cql_type),
+            _ => type_error("a floating point number", value, cql_type),
         }
     }
 }
@@ -285,7 +286,7 @@ impl FromValue for bool {
     fn from_value(value: &Value, cql_type: &CqlType) -> Result<Self, String> {
         match value {
             Value::Boolean(value) => Ok(*value),
-            _ => wanted("a boolean", value, cql_type),
+            _ => type_error("a boolean", value, cql_type),
         }
     }
 }
@@ -294,7 +295,7 @@ impl FromValue for String {
     fn from_value(value: &Value, cql_type: &CqlType) -> Result<Self, String> {
         match value {
             Value::Text(text) => Ok(text.clone()),
-            _ => wanted("text", value, cql_type),
+            _ => type_error("text", value, cql_type),
         }
     }
 }
@@ -303,7 +304,7 @@ impl FromValue for Bytes {
     fn from_value(value: &Value, cql_type: &CqlType) -> Result<Self, String> {
         match value {
             Value::Wire(bytes) => Ok(bytes.clone()),
-            _ => wanted("bytes", value, cql_type),
+            _ => type_error("bytes", value, cql_type),
         }
     }
 }
@@ -318,9 +319,9 @@ impl FromValue for Uuid {
     fn from_value(value: &Value, cql_type: &CqlType) -> Result<Self, String> {
         match (value, cql_type.scalar()) {
             (Value::Wire(bytes), Some(Scalar::Uuid | Scalar::Timeuuid)) => {
-                Self::from_slice(bytes).or_else(|_| wanted("a uuid", value, cql_type))
+                Self::from_slice(bytes).or_else(|_| type_error("a uuid", value, cql_type))
             }
-            _ => wanted("a uuid", value, cql_type),
+            _ => type_error("a uuid", value, cql_type),
         }
     }
 }
@@ -329,17 +330,17 @@ impl FromValue for IpAddr {
     fn from_value(value: &Value, cql_type: &CqlType) -> Result<Self, String> {
         match quorate_value::Value::from_value(value, cql_type)? {
             quorate_value::Value::Inet(address) => Ok(address),
-            _ => wanted("an IP address", value, cql_type),
+            _ => type_error("an IP address", value, cql_type),
         }
     }
 }
 
-/// The exact value of the column's type, a scalar.
+/// Decodes a scalar as exactly the column's type.
 impl FromValue for quorate_value::Value {
     fn from_value(value: &Value, cql_type: &CqlType) -> Result<Self, String> {
         let wire = value.to_wire(cql_type).map_err(|error| error.to_string())?;
         let (Some(wire), Some(scalar)) = (wire, cql_type.scalar()) else {
-            return wanted("a scalar value", value, cql_type);
+            return type_error("a scalar value", value, cql_type);
         };
         Self::decode(scalar, &wire)
             .map_err(|error| error.to_string())?
@@ -400,7 +401,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn uuids_and_addresses_come_back(uuid: u128, octets: [u8; 16], short: [u8; 4]) {
+        fn uuids_and_addresses_round_trip(uuid: u128, octets: [u8; 16], short: [u8; 4]) {
             let uuid = Uuid::from_u128(uuid);
             prop_assert_eq!(Uuid::from_value(&uuid.into(), &Scalar::Uuid.into()), Ok(uuid));
             for address in [IpAddr::from(octets), IpAddr::from(short)] {

@@ -1,10 +1,10 @@
-//! The values of one execution: by position or by name.
+//! Bind values, positional or named.
 
 use crate::Value;
 
-/// What a statement's markers are bound to.
+/// The values for a statement's bind markers.
 ///
-/// Tuples, arrays and vectors go by position, [`Values::named`] by name:
+/// Tuples, arrays and vectors bind by position, and [`Values::named`] binds by name:
 ///
 /// ```
 /// use quorate_client::Values;
@@ -17,19 +17,19 @@ use crate::Value;
 /// ```
 #[derive(Debug, Clone, PartialEq)]
 pub enum Values {
-    /// One for each marker, in order.
+    /// One value for each marker, in order.
     Positional(Vec<Value>),
-    /// One for each marker's name.
+    /// One value for each marker name.
     Named(Vec<(String, Value)>),
 }
 
 impl Values {
-    /// By position.
+    /// Creates positional values.
     pub fn positional<V: Into<Value>>(values: impl IntoIterator<Item = V>) -> Self {
         Self::Positional(values.into_iter().map(Into::into).collect())
     }
 
-    /// By name.
+    /// Creates named values.
     pub fn named<N: Into<String>, V: Into<Value>>(
         values: impl IntoIterator<Item = (N, V)>,
     ) -> Self {
@@ -39,7 +39,7 @@ impl Values {
         Self::Named(pairs.collect())
     }
 
-    /// How many there are.
+    /// Returns the number of values.
     pub const fn len(&self) -> usize {
         match self {
             Self::Positional(values) => values.len(),
@@ -47,12 +47,12 @@ impl Values {
         }
     }
 
-    /// Whether there is none.
+    /// Returns whether there are no values.
     pub const fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// The value of the marker at `position`, called `name`.
+    /// Returns the value for the marker with this position and name.
     pub(crate) fn of_marker(&self, position: usize, name: &str) -> Option<&Value> {
         match self {
             Self::Positional(values) => values.get(position),

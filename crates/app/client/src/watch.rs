@@ -1,8 +1,9 @@
-//! Follows the cluster's changes through one node, and through another when that one is gone.
+//! Keeps the cluster view up to date through a subscription to one node, and fails over to another node
+//! when the subscription breaks.
 
 use crate::ClusterView;
+use crate::executor::Inner;
 use crate::proto;
-use crate::run::Inner;
 use crate::session::Failure;
 use crate::session::connect;
 use crate::session::service;
@@ -16,7 +17,7 @@ use tonic::Streaming;
 const BACKOFF_MIN: Duration = Duration::from_millis(100);
 const BACKOFF_MAX: Duration = Duration::from_secs(2);
 
-/// Changes as one node tells them.
+/// A stream of cluster snapshots from one node.
 #[derive(Debug)]
 pub(crate) struct Subscription {
     address: String,
@@ -24,7 +25,7 @@ pub(crate) struct Subscription {
 }
 
 impl Subscription {
-    /// Asks the node at `address`; gives what it knows now.
+    /// Subscribes to the node at `address`, and also returns its current view.
     pub(crate) async fn open(
         address: &str,
         settings: &Settings,
@@ -60,28 +61,28 @@ impl Subscription {
     }
 }
 
-/// Runs until the client is gone.
+/// Installs each new view until the client is dropped.
 pub(crate) async fn follow(client: Weak<Inner>, mut subscription: Subscription) {
     loop {
         while let Ok(view) = subscription.next().await {
             let Some(client) = client.upgrade() else {
                 return;
             };
-            client.adopt(view);
+            client.install_view(view);
         }
         tracing::debug!(
             address = subscription.address,
             "lost the subscription to cluster events; trying another node"
         );
-        match another(&client).await {
+        match resubscribe(&client).await {
             Some(found) => subscription = found,
             None => return,
         }
     }
 }
 
-/// Asks one node after another until one answers; `None` when the client is gone.
-async fn another(client: &Weak<Inner>) -> Option<Subscription> {
+/// Tries each known address until a subscription succeeds. Returns `None` if the client was dropped.
+async fn resubscribe(client: &Weak<Inner>) -> Option<Subscription> {
     let mut backoff = BACKOFF_MIN;
     loop {
         let (addresses, settings) = {
@@ -90,7 +91,7 @@ async fn another(client: &Weak<Inner>) -> Option<Subscription> {
         };
         for address in addresses {
             if let Ok((subscription, view)) = Subscription::open(&address, &settings).await {
-                client.upgrade()?.adopt(view);
+                client.upgrade()?.install_view(view);
                 return Some(subscription);
             }
         }

@@ -1,16 +1,16 @@
-//! A lock whose owner may die or be slow: it expires. Each owner has a larger token than those before, and what the lock
-//! protects refuses smaller ones.
+//! An expiring lock with fencing tokens, which stays safe if its owner crashes or stalls. Each owner
+//! gets a larger token than the previous ones, and the protected resource rejects smaller tokens.
 
-use crate::decide;
+use crate::execute_lwt;
 use crate::read;
 use quorate_client::Client;
 use quorate_client::ClientError;
 use std::time::Duration;
 
-/// Seconds after which a lock is free again. They are counted from the beginning of the second in which it was taken.
+/// The lock's TTL, counted from the start of the second in which the lock was acquired.
 const EXPIRES_SECS: i32 = 5;
 
-/// Takes the lock if it is free; gives the token.
+/// Acquires the lock and returns its fencing token, or `None` if the lock is held.
 async fn take(client: &Client, owner: &str) -> Result<Option<i64>, ClientError> {
     let row = read(
         client,
@@ -29,20 +29,20 @@ async fn take(client: &Client, owner: &str) -> Result<Option<i64>, ClientError> 
         "null".to_owned()
     };
     let next = token + 1;
-    // The token stays when the owner expires.
+    // The token has no TTL, so it survives when the owner expires.
     let batch = format!(
         "BEGIN BATCH \
          UPDATE locks SET fence = {next} WHERE name = 'file' IF owner = null AND fence = {known}; \
          UPDATE locks USING TTL {EXPIRES_SECS} SET owner = '{owner}' WHERE name = 'file'; \
          APPLY BATCH"
     );
-    Ok(decide(client, &batch, ()).await?.then_some(next))
+    Ok(execute_lwt(client, &batch, ()).await?.then_some(next))
 }
 
-/// Writes what the lock protects, unless somebody has written it under a larger token.
+/// Writes the protected resource, unless it was already written with a larger token.
 async fn write(client: &Client, text: &str, token: i64) -> Result<bool, ClientError> {
     let cql = "UPDATE files SET text = ?, fence = ? WHERE name = 'file' IF fence <= ?";
-    decide(client, cql, (text, token, token)).await
+    execute_lwt(client, cql, (text, token, token)).await
 }
 
 pub(crate) async fn run(client: &Client) -> Result<String, ClientError> {
@@ -56,7 +56,7 @@ pub(crate) async fn run(client: &Client) -> Result<String, ClientError> {
     }
     let slow = take(client, "slow").await?.expect("the lock is free");
     assert_eq!(take(client, "quick").await?, None, "it is taken");
-    // Its owner sleeps for too long.
+    // The owner stalls until the lock expires.
     let quick = loop {
         tokio::time::sleep(Duration::from_millis(100)).await;
         if let Some(token) = take(client, "quick").await? {

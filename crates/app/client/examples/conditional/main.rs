@@ -1,10 +1,11 @@
-//! What conditional statements are for, against a running cluster: `conditional [CONTACT_POINT]`.
+//! Examples of lightweight transactions (LWTs) against a running cluster: `conditional
+//! [CONTACT_POINT]`.
 //!
-//! * `names.rs`: a name that only one can have.
-//! * `seats.rs`: seats that are reserved together or not at all.
-//! * `lock.rs`: a lock that expires, with tokens that keep out whoever had it before.
-//! * `leader.rs`: a leader, and another one when it falls silent.
-//! * `payment.rs`: a payment that is made once, however often it is sent.
+//! * `names.rs`: unique user names.
+//! * `seats.rs`: atomic reservation of several seats.
+//! * `lock.rs`: an expiring lock with fencing tokens.
+//! * `leader.rs`: leader election with a lease.
+//! * `payment.rs`: a payment that is applied once, however often it is sent.
 
 mod leader;
 mod lock;
@@ -47,9 +48,9 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     Ok(())
 }
 
-/// Runs a conditional statement, and tells whether it was applied. It has a name, so that the driver can ask again when an
-/// answer is lost: it happens once, or not at all.
-async fn decide(
+/// Runs an LWT and returns whether it was applied. The idempotency key lets the driver retry after a
+/// lost response without applying the statement twice.
+async fn execute_lwt(
     client: &Client,
     cql: &str,
     values: impl Into<Values>,
@@ -62,7 +63,7 @@ async fn decide(
     client.query(query).await?.was_applied()
 }
 
-/// The row as it was decided last.
+/// Reads one row at SERIAL, which sees the result of the latest LWT.
 async fn read(
     client: &Client,
     cql: &str,

@@ -1,6 +1,6 @@
-//! Ten people want the same name; one gets it.
+//! Unique user names: ten clients claim the same name, and exactly one succeeds.
 
-use crate::decide;
+use crate::execute_lwt;
 use futures_util::future::try_join_all;
 use quorate_client::Client;
 use quorate_client::ClientError;
@@ -13,7 +13,7 @@ pub(crate) async fn run(client: &Client) -> Result<String, ClientError> {
     client
         .execute("DELETE FROM users WHERE name = 'ada'", ())
         .await?;
-    let asked = (0..10_i32).map(|person| decide(client, TAKE, ("ada", person)));
+    let asked = (0..10_i32).map(|person| execute_lwt(client, TAKE, ("ada", person)));
     let answers = try_join_all(asked).await?;
     let winners = answers.iter().filter(|has_it| **has_it).count();
     assert_eq!(winners, 1, "a name belongs to one");

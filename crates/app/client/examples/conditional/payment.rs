@@ -1,12 +1,12 @@
-//! A payment is sent again and again, for its answers are lost; the money moves once.
+//! Idempotent payments: a payment that is resent after a lost response is charged only once.
 
-use crate::decide;
+use crate::execute_lwt;
 use crate::read;
 use futures_util::future::try_join_all;
 use quorate_client::Client;
 use quorate_client::ClientError;
 
-/// Pays, unless this payment has been made; tells what is left.
+/// Makes the payment unless it was already made, and returns the remaining balance.
 async fn pay(client: &Client, payment: &str, amount: i64) -> Result<i64, ClientError> {
     loop {
         let cql = "SELECT balance FROM accounts WHERE customer = 1 LIMIT 1";
@@ -19,10 +19,10 @@ async fn pay(client: &Client, payment: &str, amount: i64) -> Result<i64, ClientE
              INSERT INTO accounts (customer, payment, amount) VALUES (1, '{payment}', {amount}) IF NOT EXISTS; \
              APPLY BATCH"
         );
-        if decide(client, &batch, ()).await? {
+        if execute_lwt(client, &batch, ()).await? {
             return Ok(left);
         }
-        // Another payment came between, or this one was made already.
+        // Either a concurrent payment changed the balance, or this payment was already made.
         let cql = "SELECT balance, amount FROM accounts WHERE customer = 1 AND payment = ?";
         if let Some(row) = read(client, cql, (payment,)).await? {
             return row.get("balance");
@@ -38,7 +38,7 @@ pub(crate) async fn run(client: &Client) -> Result<String, ClientError> {
         .execute("DELETE FROM accounts WHERE customer = 1", ())
         .await?;
     let open = "UPDATE accounts SET balance = 100 WHERE customer = 1 IF balance = null";
-    assert!(decide(client, open, ()).await?);
+    assert!(execute_lwt(client, open, ()).await?);
     let sent = ["tea", "tea", "cake", "tea", "cake"];
     try_join_all(sent.map(|payment| pay(client, payment, 10))).await?;
     let left = pay(client, "tea", 10).await?;

@@ -1,6 +1,6 @@
 //! Couples reserve two seats side by side. Both statements of a batch are applied, or none.
 
-use crate::decide;
+use crate::execute_lwt;
 use futures_util::future::try_join_all;
 use quorate_client::Client;
 use quorate_client::ClientError;
@@ -15,7 +15,7 @@ async fn reserve(client: &Client, couple: i32) -> Result<bool, ClientError> {
             )
         };
         let batch = format!("BEGIN BATCH {} {} APPLY BATCH", take(seat), take(seat + 1));
-        if decide(client, &batch, ()).await? {
+        if execute_lwt(client, &batch, ()).await? {
             return Ok(true);
         }
     }

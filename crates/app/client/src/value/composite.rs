@@ -1,10 +1,11 @@
-//! Collections, tuples and user types as Rust's own: [`Vec`], sets, maps and tuples, both ways.
+//! Converts collections, tuples and user-defined types from and to [`Vec`], sets, maps and tuples.
 //!
-//! An empty collection that is not frozen is the same as null in CQL, so null is read as an empty one.
+//! CQL does not distinguish an empty non-frozen collection from null, so null is read as an empty
+//! collection.
 
 use super::FromValue;
 use super::Value;
-use super::wanted;
+use super::type_error;
 use quorate_value::CqlType;
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;
@@ -52,7 +53,7 @@ impl<K: Into<Self>, V: Into<Self>> From<BTreeMap<K, V>> for Value {
     }
 }
 
-/// The parts of a value with their types; none of null.
+/// Returns the elements of a composite value with their types. Null has no elements.
 fn parts<'v>(value: &'v Value, cql_type: &'v CqlType) -> Option<Vec<(&'v Value, &'v CqlType)>> {
     match value {
         Value::Null | Value::Unset => Some(Vec::new()),
@@ -75,7 +76,7 @@ fn elements<T: FromValue, C: FromIterator<T>>(
         CqlType::List(_) | CqlType::Set(_) | CqlType::Vector(..)
     );
     let Some(parts) = parts(value, cql_type).filter(|_| has_elements) else {
-        return wanted("a list, set or vector", value, cql_type);
+        return type_error("a list, set or vector", value, cql_type);
     };
     let elements = parts.into_iter();
     elements.map(|(part, of)| T::from_value(part, of)).collect()
@@ -87,7 +88,7 @@ fn entries<K: FromValue, V: FromValue, C: FromIterator<(K, V)>>(
 ) -> Result<C, String> {
     let parts = parts(value, cql_type);
     let (Some(parts), CqlType::Map(..)) = (parts, cql_type.unfrozen()) else {
-        return wanted("a map", value, cql_type);
+        return type_error("a map", value, cql_type);
     };
     let entries = parts.chunks_exact(2).filter_map(|entry| match entry {
         [(key, key_type), (value, value_type)] => Some(
@@ -131,7 +132,7 @@ impl<K: FromValue + Ord, V: FromValue> FromValue for BTreeMap<K, V> {
     }
 }
 
-/// The fields of a tuple or user type, which has no more than `count`.
+/// Returns the fields of a tuple or user-defined type, which must have at most `count` fields.
 fn fields<'v>(
     value: &'v Value,
     cql_type: &'v CqlType,
@@ -145,11 +146,11 @@ fn fields<'v>(
         Some(parts) if is_one && !value.is_null() && cql_type.part_type(count).is_none() => {
             Ok(parts)
         }
-        _ => wanted(&format!("a tuple of {count} elements"), value, cql_type),
+        _ => type_error(&format!("a tuple of {count} elements"), value, cql_type),
     }
 }
 
-/// A field; those that are missing at the end are null.
+/// Converts one field. Missing trailing fields are null.
 fn field<T: FromValue>(
     fields: &[(&Value, &CqlType)],
     index: usize,
@@ -191,8 +192,8 @@ mod tests {
     use super::*;
     use quorate_value::Scalar;
 
-    /// The value as it comes back: what the server would make of the same bytes.
-    fn there_and_back<T>(thing: T, cql_type: &CqlType)
+    /// Asserts that a Rust value is valid for `cql_type` and survives a round trip through `Value`.
+    fn assert_round_trip<T>(thing: T, cql_type: &CqlType)
     where
         T: Into<Value> + FromValue + Clone + PartialEq + std::fmt::Debug,
     {
@@ -202,22 +203,22 @@ mod tests {
     }
 
     #[test]
-    fn collections_and_tuples_are_rusts_own() {
+    fn collections_and_tuples_round_trip() {
         let text = || CqlType::from(Scalar::Text);
         let int = || CqlType::from(Scalar::Int);
-        there_and_back(vec![3, 1, 2], &CqlType::list(int()));
-        there_and_back(vec![0.5_f32, -1.0], &CqlType::vector(Scalar::Float, 2));
-        there_and_back(
+        assert_round_trip(vec![3, 1, 2], &CqlType::list(int()));
+        assert_round_trip(vec![0.5_f32, -1.0], &CqlType::vector(Scalar::Float, 2));
+        assert_round_trip(
             BTreeSet::from(["a".to_owned(), "b".to_owned()]),
             &CqlType::set(text()).frozen(),
         );
-        there_and_back(
+        assert_round_trip(
             HashMap::from([("a".to_owned(), vec![1]), ("b".to_owned(), vec![])]),
             &CqlType::map(text(), CqlType::list(int()).frozen()),
         );
         let tuple = CqlType::tuple([int(), text()]);
-        there_and_back((7, Some("x".to_owned())), &tuple);
-        there_and_back((7, None::<String>), &tuple);
+        assert_round_trip((7, Some("x".to_owned())), &tuple);
+        assert_round_trip((7, None::<String>), &tuple);
         assert_eq!(
             <(i32, Option<String>)>::from_value(&Value::from((7,)), &tuple),
             Ok((7, None))
@@ -236,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn another_type_is_refused() {
+    fn mismatched_composite_type_is_rejected() {
         let map = CqlType::map(Scalar::Int, Scalar::Int);
         let value = Value::from(BTreeMap::from([(1, 2)]));
         assert_eq!(

@@ -1,10 +1,15 @@
-//! Carries requests out: offers each to one node after another, within its time.
+//! Executes requests: tries the nodes of the query plan in order, within the request's timeout.
+//!
+//! `Inner::run` applies the size limit and the timeout. `resolve` retries a request with an idempotency
+//! key until its outcome is known. `try_nodes` walks the query plan, and `attempt` applies the retry
+//! policy on one node.
 //!
 //! # Invariants
 //!
-//! * **RN1** A request is sent again only if it has not happened, or may happen twice.
-//! * **RN2** All tries of a request send the same values and the same timestamp.
-//! * **RN3** What may have been counted is sent again only under its name, and as a repetition.
+//! * **RN1** A request is resent only if it was not applied or is safe to apply twice.
+//! * **RN2** All attempts of a request send the same values and the same timestamp.
+//! * **RN3** A counter update or LWT that may have been applied is resent only with its idempotency
+//!   key, and is marked as a retry.
 
 use crate::ClientError;
 use crate::ClusterView;
@@ -15,7 +20,7 @@ use crate::proto;
 use crate::retry::Decision;
 use crate::retry::Retries;
 use crate::routing::Routing;
-use crate::routing::Wish;
+use crate::routing::RoutingHint;
 use crate::session::Failure;
 use crate::settings::Settings;
 use arc_swap::ArcSwap;
@@ -38,7 +43,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::task::JoinHandle;
 
-/// What all clones of a client share.
+/// The state shared by all clones of a client.
 #[derive(Debug)]
 pub(crate) struct Inner {
     pub(crate) settings: Arc<Settings>,
@@ -48,33 +53,33 @@ pub(crate) struct Inner {
     pub(crate) datacenter: String,
     pub(crate) keyspace: ArcSwapOption<String>,
     pub(crate) clock: Clock,
-    pub(crate) turn: AtomicUsize,
+    pub(crate) rotation: AtomicUsize,
     pub(crate) closed: AtomicBool,
-    pub(crate) follower: OnceLock<JoinHandle<()>>,
+    pub(crate) watch_task: OnceLock<JoinHandle<()>>,
 }
 
-/// One request with what decides its way.
+/// A request together with its routing and retry parameters.
 pub(crate) struct Job<'a> {
     pub(crate) request: Request,
     pub(crate) partition: Option<(&'a str, Token)>,
-    /// Whether the partition's first replica decides it.
-    pub(crate) wants_home: bool,
+    /// Whether the request should go to the partition's first replica, the LWT leader.
+    pub(crate) prefers_leader: bool,
     pub(crate) level: Option<ConsistencyLevel>,
     pub(crate) idempotent: bool,
-    /// What to prepare again on a node that does not know it.
+    /// The statements to prepare again if a node returns `Unprepared`.
     pub(crate) prepared: Vec<&'a PreparedStatement>,
     pub(crate) timeout: Duration,
-    /// The only node to ask.
+    /// The only node that may coordinate the request.
     pub(crate) coordinator: Option<HostId>,
 }
 
 impl Inner {
     pub(crate) fn new(settings: Arc<Settings>, view: &ClusterView) -> Self {
-        let teller = view.host_id.and_then(|host_id| view.node(host_id));
+        let source_node = view.host_id.and_then(|host_id| view.node(host_id));
         let datacenter = settings
             .datacenter
             .clone()
-            .or_else(|| teller.map(|node| node.datacenter.clone()));
+            .or_else(|| source_node.map(|node| node.datacenter.clone()));
         let keyspace = settings.keyspace.clone().map(Arc::new);
         Self {
             settings,
@@ -83,13 +88,13 @@ impl Inner {
             datacenter: datacenter.unwrap_or_default(),
             keyspace: ArcSwapOption::new(keyspace),
             clock: Clock::default(),
-            turn: AtomicUsize::new(0),
+            rotation: AtomicUsize::new(0),
             closed: AtomicBool::new(false),
-            follower: OnceLock::new(),
+            watch_task: OnceLock::new(),
         }
     }
 
-    /// Sends a request to the node that suits it best, and to others where that may be.
+    /// Sends a request to the best node, and fails over to others if the retry policy allows it.
     pub(crate) async fn run(&self, job: Job<'_>) -> Result<Response, ClientError> {
         if self.closed.load(Ordering::Acquire) {
             return Err(ClientError::Closed);
@@ -99,45 +104,45 @@ impl Inner {
             Request::Prepare(request) => request.encoded_len(),
             Request::Batch(request) => request.encoded_len(),
         };
-        // The id and the frame round it need a few more. A larger message would break the stream
-        // for all.
+        // Allow for the request ID and the enclosing message. An oversized message would break the
+        // stream for all requests that share it.
         if bytes + 32 > REQUEST_BYTES_MAX {
             return Err(ClientError::InvalidArgument(format!(
                 "the request is {bytes} bytes, which exceeds the limit of {REQUEST_BYTES_MAX} bytes"
             )));
         }
-        tokio::time::timeout(job.timeout, self.settle(job))
+        tokio::time::timeout(job.timeout, self.resolve(job))
             .await
             .unwrap_or(Err(ClientError::Timeout))
     }
 
-    /// Offers a job; if it has a name, until it is known what came of it.
-    async fn settle(&self, mut job: Job<'_>) -> Result<Response, ClientError> {
-        // RN3: whatever the program says, each attempt has to be told from the others.
-        job.idempotent &= named(&mut job.request).is_none();
-        let mut open = None;
+    /// Executes a job. A job with an idempotency key is retried until its outcome is known.
+    async fn resolve(&self, mut job: Job<'_>) -> Result<Response, ClientError> {
+        // RN3: ignore the caller's idempotency flag, because every retry must be marked as one.
+        job.idempotent &= keyed_options(&mut job.request).is_none();
+        let mut unresolved = None;
         loop {
-            let outcome = self.offer(&job).await;
-            let (Err(error), Some(options)) = (&outcome, named(&mut job.request)) else {
+            let outcome = self.try_nodes(&job).await;
+            let (Err(error), Some(options)) = (&outcome, keyed_options(&mut job.request)) else {
                 return outcome;
             };
-            if !leaves_open(error, options.operation_repeated) {
-                // Whoever refuses a repetition says nothing of the attempts before it.
+            if !is_outcome_unknown(error, options.operation_repeated) {
+                // A rejected retry does not reveal the outcome of earlier attempts.
                 let is_known = matches!(
                     error,
                     ClientError::Request(RequestError::ConditionalTimeout { .. })
                 );
-                return open.filter(|_| !is_known).map_or(outcome, Err);
+                return unresolved.filter(|_| !is_known).map_or(outcome, Err);
             }
             options.operation_repeated = true;
-            open = open.or(outcome.err());
-            tokio::time::sleep(PAUSE).await;
+            unresolved = unresolved.or(outcome.err());
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 
-    /// Offers a job to one node after another.
-    async fn offer(&self, job: &Job<'_>) -> Result<Response, ClientError> {
-        let plan = self.routing.load().plan(self.wish(job));
+    /// Tries the nodes of the query plan in order.
+    async fn try_nodes(&self, job: &Job<'_>) -> Result<Response, ClientError> {
+        let plan = self.routing.load().plan(self.hint(job));
         let mut retries = Retries::default();
         let (mut tried, mut refusal) = (Vec::new(), None);
         for node in plan {
@@ -159,8 +164,8 @@ impl Inner {
         Err(refusal.map_or(ClientError::NoHostAvailable { tried }, ClientError::Request))
     }
 
-    /// Takes a new view, unless it is older than what is known of the same cluster.
-    pub(crate) fn adopt(&self, view: ClusterView) {
+    /// Installs a new view, unless it is older than the current view of the same cluster.
+    pub(crate) fn install_view(&self, view: ClusterView) {
         let current = self.routing.load_full();
         let is_known = view
             .host_id
@@ -176,7 +181,7 @@ impl Inner {
         self.views.send_replace(view);
     }
 
-    /// Where to ask for news: nodes that are up, the other nodes, the contact points.
+    /// Returns the addresses to try for a subscription: live nodes, other nodes, then contact points.
     pub(crate) fn addresses(&self) -> Vec<String> {
         let view = Arc::clone(&self.routing.load().view);
         let (up, down): (Vec<_>, Vec<_>) = view.nodes.iter().partition(|node| node.up);
@@ -194,23 +199,23 @@ impl Inner {
         Arc::clone(&self.settings)
     }
 
-    fn wish<'a>(&'a self, job: &Job<'a>) -> Wish<'a> {
+    fn hint<'a>(&'a self, job: &Job<'a>) -> RoutingHint<'a> {
         let level = job.level.or(self.settings.consistency);
-        // The nodes' own default is a local level.
+        // The server's default consistency level is datacenter-local.
         let is_local = level.is_none_or(ConsistencyLevel::is_datacenter_local);
-        Wish {
+        RoutingHint {
             partition: job.partition,
-            wants_home: job.wants_home,
+            prefers_leader: job.prefers_leader,
             datacenter: Some(&self.datacenter),
             stays_local: is_local && self.settings.datacenter.is_some(),
             coordinator: job.coordinator,
-            turn: self.turn.fetch_add(1, Ordering::Relaxed),
+            rotation: self.rotation.fetch_add(1, Ordering::Relaxed),
         }
     }
 }
 
-/// The options of a request that has a name.
-fn named(request: &mut Request) -> Option<&mut proto::Options> {
+/// Returns the options of a request if it has an idempotency key.
+fn keyed_options(request: &mut Request) -> Option<&mut proto::Options> {
     let options = match request {
         Request::Execute(request) => request.options.as_mut(),
         Request::Batch(request) => request.options.as_mut(),
@@ -219,11 +224,11 @@ fn named(request: &mut Request) -> Option<&mut proto::Options> {
     options.filter(|options| !options.operation.is_empty())
 }
 
-/// Between two attempts at an operation.
-const PAUSE: Duration = Duration::from_millis(100);
+/// The delay between attempts of a request with an idempotency key.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// Whether an operation may have happened, or may yet.
-const fn leaves_open(error: &ClientError, is_repeated: bool) -> bool {
+/// Returns whether the operation may have been applied, or may still be.
+const fn is_outcome_unknown(error: &ClientError, is_repeated: bool) -> bool {
     match error {
         ClientError::Transport { .. }
         | ClientError::Request(
@@ -235,7 +240,7 @@ const fn leaves_open(error: &ClientError, is_repeated: bool) -> bool {
             }
             | RequestError::Server(_),
         ) => true,
-        // Nothing was done this time.
+        // This attempt had no effect, but an earlier one may have.
         ClientError::NoHostAvailable { .. }
         | ClientError::Request(
             RequestError::Unavailable { .. }
@@ -249,16 +254,17 @@ const fn leaves_open(error: &ClientError, is_repeated: bool) -> bool {
     }
 }
 
-/// Asks one node, again where the retry policy says so; teaches it statements it does not know.
+/// Sends a job to one node, retrying there as the retry policy allows. Prepares the job's statements
+/// again if the node does not know them.
 async fn attempt(
     node: &Arc<Node>,
     job: &Job<'_>,
     retries: &mut Retries,
 ) -> Result<Response, (Failure, Decision)> {
     let mut has_prepared = job.prepared.is_empty();
-    let mut renamed = None;
+    let mut updated = None;
     loop {
-        let request = renamed.as_ref().unwrap_or(&job.request);
+        let request = updated.as_ref().unwrap_or(&job.request);
         let error = match node.call(request).await {
             Ok(response) => return Ok(response),
             Err(Failure::Refused(error)) => error,
@@ -266,7 +272,7 @@ async fn attempt(
         };
         if matches!(error, RequestError::Unprepared(_)) && !has_prepared {
             has_prepared = true;
-            renamed = prepare_again(node, job, retries).await?;
+            updated = prepare_again(node, job, retries).await?;
             continue;
         }
         match retries.decide(&error, job.idempotent) {
@@ -276,14 +282,14 @@ async fn attempt(
     }
 }
 
-/// Prepares the job's statements on a node. An id may come out different if that node reckons it
-/// differently: then the request is to be sent with the new one.
+/// Prepares the job's statements on a node. If the node computes a different ID for a statement,
+/// returns a copy of the request with the new ID.
 async fn prepare_again(
     node: &Arc<Node>,
     job: &Job<'_>,
     retries: &mut Retries,
 ) -> Result<Option<Request>, (Failure, Decision)> {
-    let mut renamed = None;
+    let mut updated = None;
     for statement in &job.prepared {
         let prepare = proto::PrepareRequest {
             cql: statement.inner.cql.clone(),
@@ -296,20 +302,20 @@ async fn prepare_again(
                 let decision = retries.decide(&error, true);
                 return Err((Failure::Refused(error), decision));
             }
-            // The statement itself was refused, so it has not happened.
+            // The execution itself was rejected as unprepared, so it was not applied.
             Err(Failure::NotSent(message) | Failure::Lost(message)) => {
                 return Err((Failure::NotSent(message), Decision::NextNode));
             }
         };
         if id != statement.inner.id {
-            let request = renamed.get_or_insert_with(|| job.request.clone());
-            rename(request, &statement.inner.id, &id);
+            let request = updated.get_or_insert_with(|| job.request.clone());
+            replace_statement_id(request, &statement.inner.id, &id);
         }
     }
-    Ok(renamed)
+    Ok(updated)
 }
 
-fn rename(request: &mut Request, old: &Bytes, new: &Bytes) {
+fn replace_statement_id(request: &mut Request, old: &Bytes, new: &Bytes) {
     use proto::batch_request::statement::Statement as EntryKind;
     match request {
         Request::Execute(execute) => {
@@ -334,8 +340,8 @@ fn rename(request: &mut Request, old: &Bytes, new: &Bytes) {
 
 impl Drop for Inner {
     fn drop(&mut self) {
-        if let Some(follower) = self.follower.get() {
-            follower.abort();
+        if let Some(watch_task) = self.watch_task.get() {
+            watch_task.abort();
         }
     }
 }
