@@ -1,17 +1,18 @@
-//! Aligned columns, and numbers in the units that read best.
+//! Text formatting: aligned tables, byte sizes, percentages and ages.
 
 use std::fmt;
 
-/// Which side of its column a cell stands at.
+/// The alignment of a column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Side {
+pub(crate) enum Alignment {
     Left,
     Right,
 }
 
-/// Rows under a head, each column as wide as its widest cell; no blanks at the lines' ends.
+/// Formats rows under a header. Each column is as wide as its widest cell, and lines have no trailing
+/// spaces.
 pub(crate) fn columns<const N: usize>(
-    head: [(&str, Side); N],
+    head: [(&str, Alignment); N],
     rows: impl IntoIterator<Item = [String; N]>,
 ) -> String {
     let mut lines = vec![head.map(|(title, _)| title.to_owned())];
@@ -27,8 +28,8 @@ pub(crate) fn columns<const N: usize>(
         let cells = line.iter().zip(widths).zip(head);
         let cells: Vec<String> = cells
             .map(|((cell, width), (_, side))| match side {
-                Side::Left => format!("{cell:<width$}"),
-                Side::Right => format!("{cell:>width$}"),
+                Alignment::Left => format!("{cell:<width$}"),
+                Alignment::Right => format!("{cell:>width$}"),
             })
             .collect();
         out.push_str(cells.join("  ").trim_end());
@@ -45,7 +46,7 @@ impl fmt::Display for Size {
         let mut amount = self.0 as f64;
         let mut units = ["KiB", "MiB", "GiB", "TiB", "PiB"].into_iter();
         let mut unit = "bytes";
-        // What would be rounded to 1024.0 is the next unit's 1.0.
+        // A value that would round to 1024.0 is shown as 1.0 of the next unit.
         while amount >= 1023.95
             && let Some(next) = units.next()
         {
@@ -60,16 +61,16 @@ impl fmt::Display for Size {
     }
 }
 
-/// A share of the whole, as `33.3%`.
-pub(crate) struct Share(pub(crate) f64);
+/// Displays a fraction as a percentage, such as `33.3%`.
+pub(crate) struct Percent(pub(crate) f64);
 
-impl fmt::Display for Share {
+impl fmt::Display for Percent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:.1}%", self.0 * 100.0)
     }
 }
 
-/// How long ago something was, in its largest unit.
+/// Displays an age in its largest unit, such as `2 h ago`.
 pub(crate) struct Age {
     pub(crate) secs: u64,
 }
@@ -92,9 +93,9 @@ mod tests {
     #[test]
     fn columns_are_as_wide_as_their_widest_cell() {
         let head = [
-            ("name", Side::Left),
-            ("n", Side::Right),
-            ("last", Side::Left),
+            ("name", Alignment::Left),
+            ("n", Alignment::Right),
+            ("last", Alignment::Left),
         ];
         let rows = [["a", "7", "x"], ["longer name", "1000", ""]];
         assert_eq!(
@@ -108,7 +109,7 @@ longer name  1000
     }
 
     #[test]
-    fn sizes_and_ages_have_the_unit_that_reads_best() {
+    fn sizes_and_ages_use_largest_unit() {
         for (bytes, expected) in [
             (0, "0 bytes"),
             (1_023, "1023 bytes"),
@@ -119,7 +120,7 @@ longer name  1000
         ] {
             assert_eq!(Size(bytes).to_string(), expected);
         }
-        assert_eq!(Share(1.0 / 3.0).to_string(), "33.3%");
+        assert_eq!(Percent(1.0 / 3.0).to_string(), "33.3%");
         for (secs, expected) in [
             (59, "59 s ago"),
             (60, "1 min ago"),

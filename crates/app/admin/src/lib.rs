@@ -1,7 +1,8 @@
-//! The operator's verbs: asks one node and prints what it answers, for people or for programs.
+//! The `quorate admin` commands. Each sends a request to one node and prints the response as text or
+//! JSON.
 //!
-//! Decides how answers look. Knows no cluster of its own: every number is the asked node's. Start
-//! with [`run`]; `report.rs` has a type for each answer.
+//! This crate only formats results; all figures come from the connected node. Start with [`run`].
+//! `rpc.rs` sends the requests, `report.rs` defines the results, and `text.rs` formats them.
 //!
 //! # JSON
 //!
@@ -32,14 +33,14 @@
 //!
 //! # Exit codes
 //!
-//! 0 when the node answered, 2 when it refused (the reason goes to the standard error). That it
-//! could not be reached is the error of [`run`].
+//! 0 if the command succeeded, and 2 if the node rejected it (the reason goes to standard error). If
+//! the node is unreachable, [`run`] returns an error.
 
-mod ask;
 mod layout;
 mod nodetool;
 mod report;
 mod restart;
+mod rpc;
 mod text;
 
 #[cfg(test)]
@@ -57,7 +58,7 @@ use std::io::Write;
 use std::process::ExitCode;
 use uuid::Uuid;
 
-/// What the node refuses ends with this code.
+/// The exit code when the node rejects a command.
 const REFUSED: u8 = 2;
 
 /// Which node to ask, what, and how to print it.
@@ -239,12 +240,12 @@ pub enum LayoutChange {
     },
 }
 
-/// So many replicas in a datacenter.
+/// The replication factor for one datacenter.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Factor {
-    /// Its name.
+    /// The datacenter name.
     pub datacenter: String,
-    /// How many.
+    /// The number of replicas.
     pub replicas: u32,
 }
 
@@ -264,7 +265,7 @@ impl std::str::FromStr for Factor {
 }
 
 impl std::fmt::Display for LayoutChange {
-    /// As it is written after `apply`.
+    /// Formats the change as the arguments of `apply`.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Join { .. } => f.write_str("join"),
@@ -320,13 +321,13 @@ impl std::str::FromStr for Tables {
     }
 }
 
-/// Asks and prints.
+/// Runs an admin command and prints its result.
 ///
 /// # Errors
-/// The node cannot be reached, or the answer cannot be printed.
+/// The node is unreachable, or the result cannot be printed.
 pub async fn run(args: AdminArgs) -> anyhow::Result<ExitCode> {
     let access = args.access.access()?;
-    let mut service = ask::connect(&args.host, access.clone())
+    let mut service = rpc::connect(&args.host, access.clone())
         .await
         .with_context(|| format!("cannot reach {}", args.host))?;
     let answer = match args.verb {
@@ -343,12 +344,12 @@ pub async fn run(args: AdminArgs) -> anyhow::Result<ExitCode> {
                 node: Some(ref name),
             },
             ..
-        } => ask::ask_named(&mut service, &access, name, &args.verb).await,
-        _ => ask::ask(&mut service, &args.host, &args.verb).await,
+        } => rpc::execute_on_node(&mut service, &access, name, &args.verb).await,
+        _ => rpc::execute(&mut service, &args.host, &args.verb).await,
     };
     let report = match answer {
         Ok(report) => report,
-        Err(status) if ask::is_refusal(&status) => {
+        Err(status) if rpc::is_refusal(&status) => {
             let mut stderr = std::io::stderr().lock();
             writeln!(stderr, "{}", status.message())?;
             return Ok(ExitCode::from(REFUSED));
@@ -366,7 +367,7 @@ pub async fn run(args: AdminArgs) -> anyhow::Result<ExitCode> {
         Output::Json => serde_json::to_string(&report)?,
     };
     match writeln!(std::io::stdout().lock(), "{}", printed.trim_end()) {
-        // Whoever reads had enough.
+        // The reader, such as `head`, closed the pipe early.
         Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => {}
         outcome => outcome?,
     }

@@ -6,7 +6,7 @@ use clap::error::ContextKind;
 use clap::error::ContextValue;
 use clap::error::ErrorKind;
 
-/// Command names separated by spaces, and what to do instead.
+/// Pairs of space-separated nodetool command names and the advice to print for them.
 const EQUIVALENTS: &[(&str, &str)] = &[
     (
         "assassinate",

@@ -1,5 +1,5 @@
-//! The answers as they are printed: serialized as they stand, they are the JSON that the crate's
-//! documentation promises. Lists are sorted, so that two answers can be compared.
+//! The results of admin commands. Their serialized form is the JSON that the crate documentation
+//! specifies. Lists are sorted, so that two results can be compared.
 
 use crate::LayoutChange;
 use bytes::Bytes;
@@ -8,7 +8,7 @@ use serde::Serialize;
 use std::collections::BTreeMap;
 use uuid::Uuid;
 
-/// One verb's answer.
+/// The result of one admin command.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[serde(untagged)]
 pub(crate) enum Report {
@@ -63,15 +63,15 @@ pub(crate) enum Report {
         failed: u64,
         partitions: u64,
     },
-    Equality {
-        tables: Vec<Equality>,
+    RepairStatus {
+        tables: Vec<RepairStatus>,
     },
     Plan {
         epoch: u64,
         ranges: u64,
         moving: u64,
         nodes: Vec<NodePlan>,
-        /// How to begin it.
+        /// Instructions for applying the plan.
         #[serde(skip)]
         next: String,
     },
@@ -84,7 +84,7 @@ pub(crate) enum Report {
     },
 }
 
-/// About how many bytes a node would get, and no longer need.
+/// The estimated bytes that a node would gain and lose, and its free disk space.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(crate) struct NodePlan {
     pub(crate) address: Option<String>,
@@ -93,9 +93,9 @@ pub(crate) struct NodePlan {
     pub(crate) free: Option<u64>,
 }
 
-/// Since when the replicas of a table's ranges are known to be equal.
+/// The repair status of a table: the age of its oldest repair watermark, and any obstacles to repair.
 #[derive(Debug, Clone, PartialEq, Serialize)]
-pub(crate) struct Equality {
+pub(crate) struct RepairStatus {
     pub(crate) keyspace: String,
     pub(crate) table: String,
     pub(crate) ranges: u64,
@@ -117,12 +117,12 @@ pub(crate) struct Movement {
     pub(crate) state: String,
     pub(crate) is_paused: bool,
     pub(crate) progress: Vec<CopyProgress>,
-    /// What is said when nothing moves any more.
+    /// The message to print once the movement has finished.
     #[serde(skip)]
     pub(crate) end: Option<String>,
 }
 
-/// How far a node is with copying, or with comparing.
+/// One node's progress in streaming or post-streaming repair.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(crate) struct CopyProgress {
     pub(crate) address: String,
@@ -211,7 +211,7 @@ pub(crate) struct Table {
     pub(crate) indexes: Vec<Index>,
 }
 
-/// An index on the asked node.
+/// The state of an index on the connected node.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub(crate) struct Index {
     pub(crate) name: String,
@@ -252,8 +252,8 @@ impl Report {
         }
     }
 
-    /// Says so when nothing moves any more.
-    pub(crate) fn with_end(mut self, end: String) -> Self {
+    /// Sets the message to print once the movement has finished.
+    pub(crate) fn with_final_message(mut self, end: String) -> Self {
         if let Self::Movement(movement) = &mut self {
             movement.end = Some(end);
         }
@@ -282,8 +282,8 @@ impl Report {
         }
     }
 
-    pub(crate) fn equality(answer: proto::RepairStatusResponse) -> Self {
-        let tables = answer.tables.into_iter().map(|table| Equality {
+    pub(crate) fn repair_status(answer: proto::RepairStatusResponse) -> Self {
+        let tables = answer.tables.into_iter().map(|table| RepairStatus {
             keyspace: table.keyspace,
             table: table.table,
             ranges: table.ranges,
@@ -291,7 +291,7 @@ impl Report {
             oldest_secs: table.oldest_secs,
             why: table.why,
         });
-        Self::Equality {
+        Self::RepairStatus {
             tables: tables.collect(),
         }
     }
@@ -405,7 +405,7 @@ impl Report {
         Self::Gossip { endpoints }
     }
 
-    /// In the ring's order, which says something: not sorted.
+    /// Keeps the replicas in ring order, which is significant, instead of sorting them.
     pub(crate) fn endpoints(answer: proto::GetEndpointsResponse) -> Self {
         let ids = answer.host_ids.iter().map(uuid);
         let endpoints = answer.addresses.into_iter().zip(ids);

@@ -1,11 +1,11 @@
-//! The verbs against a server that answers as each test says, and the command line.
+//! Tests of argument parsing, and of the admin commands against a fake server.
 
 use crate::AdminArgs;
 use crate::Output;
 use crate::Tables;
 use crate::Verb;
-use crate::ask;
 use crate::report::Report;
+use crate::rpc;
 use crate::text;
 use bytes::Bytes;
 use clap::Parser;
@@ -31,7 +31,7 @@ pub(crate) fn parse(line: &str) -> Result<AdminArgs, clap::Error> {
 }
 
 #[test]
-fn verbs_are_named_as_nodetools() {
+fn command_names_match_nodetool() {
     let verb = |line| parse(line).unwrap().verb;
     assert_eq!(verb("status"), Verb::Status { keyspace: None });
     assert_eq!(verb("ring"), Verb::Ring);
@@ -62,7 +62,7 @@ fn verbs_are_named_as_nodetools() {
 }
 
 #[test]
-fn options_stand_before_or_after_the_verb() {
+fn global_options_parse_before_or_after_command() {
     for line in [
         "--host 10.0.0.1 --output json status shop",
         "status shop --host 10.0.0.1 --output json",
@@ -286,11 +286,11 @@ impl Admin for Node {
                 ranges_total: 48,
             })
         };
-        let mut told = vec![after(0), after(1)];
+        let mut responses = vec![after(0), after(1)];
         if request.get_ref().keyspace != "stopped" {
-            told.push(after(48));
+            responses.push(after(48));
         }
-        Ok(Response::new(tokio_stream::iter(told)))
+        Ok(Response::new(tokio_stream::iter(responses)))
     }
 
     async fn repair_status(
@@ -328,7 +328,7 @@ impl Admin for Node {
                 assert_eq!(wanted.factors["dc1"], 3);
                 assert_eq!(request.epoch, Some(7));
             }
-            // Somebody takes it back.
+            // Simulates a movement that gets aborted.
             _ => return Ok(movement(8, "Normal")),
         }
         Ok(movement(9, "Leaving"))
@@ -413,12 +413,12 @@ async fn serve() -> String {
     address
 }
 
-/// The JSON of a verb.
+/// Runs a command line and returns its JSON output.
 async fn json(address: &str, line: &str) -> String {
-    let mut service = ask::connect(address, quorate_client::Access::default())
+    let mut service = rpc::connect(address, quorate_client::Access::default())
         .await
         .unwrap();
-    let report = ask::ask(&mut service, address, &parse(line).unwrap().verb).await;
+    let report = rpc::execute(&mut service, address, &parse(line).unwrap().verb).await;
     serde_json::to_string(&report.unwrap()).unwrap()
 }
 
@@ -518,10 +518,10 @@ async fn the_json_of_each_verb_is_as_documented() {
 #[tokio::test]
 async fn finalize_reports_whether_an_upgrade_was_in_progress() {
     let address = serve().await;
-    let mut service = ask::connect(&address, quorate_client::Access::default())
+    let mut service = rpc::connect(&address, quorate_client::Access::default())
         .await
         .unwrap();
-    let report = ask::ask(&mut service, &address, &Verb::Finalize).await;
+    let report = rpc::execute(&mut service, &address, &Verb::Finalize).await;
     assert_eq!(
         text::of(&report.unwrap()),
         "No upgrade was in progress: the cluster is already at format level 2"
@@ -541,8 +541,8 @@ async fn a_refusal_has_its_own_exit_code() {
     let shown = |code: ExitCode| format!("{code:?}");
     let stopped = code("repair stopped").await.unwrap();
     assert_eq!(shown(stopped), shown(ExitCode::from(2)));
-    let taken_back = code("apply rebalance").await.unwrap();
-    assert_eq!(shown(taken_back), shown(ExitCode::from(2)));
+    let aborted = code("apply rebalance").await.unwrap();
+    assert_eq!(shown(aborted), shown(ExitCode::from(2)));
     let refused = code("status none").await.unwrap();
     assert_eq!(shown(refused), shown(ExitCode::from(2)));
     let answered = code("status").await.unwrap();
@@ -550,7 +550,7 @@ async fn a_refusal_has_its_own_exit_code() {
 }
 
 #[tokio::test]
-async fn a_node_that_is_not_there_is_an_error_that_names_it() {
+async fn unreachable_node_error_names_address() {
     // Bound but not listening: connections are refused, and no other test gets the port.
     let socket = tokio::net::TcpSocket::new_v4().unwrap();
     socket.bind(([127, 0, 0, 1], 0).into()).unwrap();

@@ -1,16 +1,16 @@
-//! The answers for people, as nodetool's users know them.
+//! Formats command results as text, in the style of nodetool.
 
 use crate::layout::Age;
-use crate::layout::Share;
-use crate::layout::Side;
+use crate::layout::Alignment;
+use crate::layout::Percent;
 use crate::layout::Size;
 use crate::layout::columns;
 use crate::report::Cluster;
-use crate::report::Equality;
 use crate::report::GossipEndpoint;
 use crate::report::HintTarget;
 use crate::report::Movement;
 use crate::report::Node;
+use crate::report::RepairStatus;
 use crate::report::Report;
 use crate::report::RingToken;
 use crate::report::Table;
@@ -18,7 +18,7 @@ use std::fmt::Write;
 use std::time::SystemTime;
 use std::time::UNIX_EPOCH;
 
-/// The lines to print.
+/// Returns the text to print for a report.
 pub(crate) fn of(report: &Report) -> String {
     match report {
         Report::Status {
@@ -39,7 +39,7 @@ pub(crate) fn of(report: &Report) -> String {
         Report::Cluster(cluster) => describe(cluster),
         Report::Gossip { endpoints } => gossip(endpoints),
         Report::Endpoints { token, endpoints } => {
-            let head = [("Address", Side::Left), ("Host ID", Side::Left)];
+            let head = [("Address", Alignment::Left), ("Host ID", Alignment::Left)];
             let rows = endpoints
                 .iter()
                 .map(|endpoint| [endpoint.address.clone(), endpoint.host_id.to_string()]);
@@ -69,7 +69,7 @@ pub(crate) fn of(report: &Report) -> String {
             failed,
             partitions,
         } => {
-            let mut said = format!(
+            let mut output = format!(
                 "Repaired {} ({ranges} ranges): {partitions} {} out of sync",
                 counted(*tables, "table"),
                 if *partitions == 1 {
@@ -80,19 +80,19 @@ pub(crate) fn of(report: &Report) -> String {
             );
             if *incomplete > 0 {
                 let _ = write!(
-                    said,
+                    output,
                     "\n{incomplete} ranges had a replica that was down; repair again when it is up"
                 );
             }
             if *failed > 0 {
                 let _ = write!(
-                    said,
+                    output,
                     "\n{failed} ranges could not be repaired; see the node's log for the cause"
                 );
             }
-            said
+            output
         }
-        Report::Equality { tables } => equality(tables),
+        Report::RepairStatus { tables } => repair_status(tables),
         Report::Plan {
             epoch,
             ranges,
@@ -101,10 +101,10 @@ pub(crate) fn of(report: &Report) -> String {
             next,
         } => {
             let head = [
-                ("Address", Side::Left),
-                ("Gains (est.)", Side::Right),
-                ("Loses (est.)", Side::Right),
-                ("Free space", Side::Right),
+                ("Address", Alignment::Left),
+                ("Gains (est.)", Alignment::Right),
+                ("Loses (est.)", Alignment::Right),
+                ("Free space", Alignment::Right),
             ];
             let rows = nodes.iter().map(|node| {
                 let address = node.address.as_deref().unwrap_or("(new node)");
@@ -125,7 +125,7 @@ pub(crate) fn of(report: &Report) -> String {
             "Removed {}; any data that had no other replica is lost",
             counted(u32::try_from(removed.len()).unwrap_or(u32::MAX), "node")
         ),
-        Report::Movement(movement) => moved(movement) + &progress(movement),
+        Report::Movement(movement) => movement_summary(movement) + &progress(movement),
         Report::Hints { targets } => hints(targets, now_millis()),
     }
 }
@@ -138,8 +138,9 @@ fn finalized(level: u32, is_raised: bool) -> String {
     }
 }
 
-fn equality(tables: &[Equality]) -> String {
-    let head = ["Table", "Ranges", "Last full repair", "Blocked by"].map(|name| (name, Side::Left));
+fn repair_status(tables: &[RepairStatus]) -> String {
+    let head =
+        ["Table", "Ranges", "Last full repair", "Blocked by"].map(|name| (name, Alignment::Left));
     let rows = tables.iter().map(|known| {
         let since = known.oldest_secs.map(|secs| {
             let secs = u64::from(secs);
@@ -160,7 +161,7 @@ fn equality(tables: &[Equality]) -> String {
     columns(head, rows)
 }
 
-pub(crate) fn moved(movement: &Movement) -> String {
+pub(crate) fn movement_summary(movement: &Movement) -> String {
     let list = |name: &str, list: &[String]| match list {
         [] => String::new(),
         some => format!("\n{name}: {}", some.join(", ")),
@@ -196,7 +197,7 @@ pub(crate) fn moved(movement: &Movement) -> String {
     )
 }
 
-/// How far nodes are with the step, a line for each.
+/// Formats each node's progress in the current step, one line per node.
 pub(crate) fn progress(movement: &Movement) -> String {
     let done = match movement.step.as_deref() {
         Some("settling") => "repaired",
@@ -230,7 +231,7 @@ fn now_millis() -> u64 {
     since.map_or(0, |since| since.as_millis() as u64)
 }
 
-/// `UN`: the first letter says Up or Down, the second the state; `X` for nodes that left.
+/// Returns a status code such as `UN`: Up or Down, then the state, with `X` for nodes that have left.
 fn letters(up: bool, state: &str) -> String {
     let state = match state {
         "Normal" => 'N',
@@ -259,14 +260,14 @@ fn status(nodes: &[Node], is_effective: bool) -> String {
         "Owns"
     };
     let head = [
-        ("--", Side::Left),
-        ("Address", Side::Left),
-        ("Client address", Side::Left),
-        ("Load", Side::Right),
-        ("Tokens", Side::Right),
-        (owns, Side::Right),
-        ("Host ID", Side::Left),
-        ("Rack", Side::Left),
+        ("--", Alignment::Left),
+        ("Address", Alignment::Left),
+        ("Client address", Alignment::Left),
+        ("Load", Alignment::Right),
+        ("Tokens", Alignment::Right),
+        (owns, Alignment::Right),
+        ("Host ID", Alignment::Left),
+        ("Rack", Alignment::Left),
     ];
     let mut out = String::new();
     for members in nodes.chunk_by(|a, b| a.datacenter == b.datacenter) {
@@ -285,7 +286,7 @@ fn status(nodes: &[Node], is_effective: bool) -> String {
                 node.client_address.clone(),
                 Size(node.load_bytes).to_string(),
                 node.tokens.to_string(),
-                Share(node.owns).to_string(),
+                Percent(node.owns).to_string(),
                 node.host_id.to_string(),
                 node.rack.clone(),
             ]
@@ -322,7 +323,7 @@ fn explain(condition: &str) -> &str {
     }
 }
 
-/// A cluster that is being upgraded, or was only half.
+/// Returns a note if nodes run different builds, as they do during an incomplete upgrade.
 fn mixed_builds(nodes: &[Node]) -> String {
     let mut builds: Vec<&str> = nodes.iter().map(|node| node.build.as_str()).collect();
     builds.retain(|build| !build.is_empty());
@@ -336,13 +337,13 @@ fn mixed_builds(nodes: &[Node]) -> String {
 
 fn ring(tokens: &[RingToken]) -> String {
     let head = [
-        ("Address", Side::Left),
-        ("Datacenter", Side::Left),
-        ("Rack", Side::Left),
-        ("Status", Side::Left),
-        ("State", Side::Left),
-        ("Owns", Side::Right),
-        ("Token", Side::Right),
+        ("Address", Alignment::Left),
+        ("Datacenter", Alignment::Left),
+        ("Rack", Alignment::Left),
+        ("Status", Alignment::Left),
+        ("State", Alignment::Left),
+        ("Owns", Alignment::Right),
+        ("Token", Alignment::Right),
     ];
     let rows = tokens.iter().map(|token| {
         [
@@ -351,7 +352,7 @@ fn ring(tokens: &[RingToken]) -> String {
             token.rack.clone(),
             up_or_down(token.up),
             token.state.clone(),
-            Share(token.owns).to_string(),
+            Percent(token.owns).to_string(),
             token.token.clone(),
         ]
     });
@@ -412,17 +413,17 @@ fn gossip_value(name: &str, value: &str) -> String {
 
 fn stats(tables: &[Table]) -> String {
     let head = [
-        ("Keyspace", Side::Left),
-        ("Table", Side::Left),
-        ("Partitions (estimate)", Side::Right),
-        ("Rows (estimate)", Side::Right),
-        ("On disk", Side::Right),
-        ("Memtables", Side::Right),
-        ("Files", Side::Right),
-        ("Reads", Side::Right),
-        ("Writes", Side::Right),
-        ("Tombstone GC runs", Side::Right),
-        ("Entries purged", Side::Right),
+        ("Keyspace", Alignment::Left),
+        ("Table", Alignment::Left),
+        ("Partitions (estimate)", Alignment::Right),
+        ("Rows (estimate)", Alignment::Right),
+        ("On disk", Alignment::Right),
+        ("Memtables", Alignment::Right),
+        ("Files", Alignment::Right),
+        ("Reads", Alignment::Right),
+        ("Writes", Alignment::Right),
+        ("Tombstone GC runs", Alignment::Right),
+        ("Entries purged", Alignment::Right),
     ];
     let rows = tables.iter().map(|table| {
         [
@@ -448,10 +449,10 @@ fn stats(tables: &[Table]) -> String {
 
 fn indexes(tables: &[Table]) -> String {
     let head = [
-        ("Index", Side::Left),
-        ("On", Side::Left),
-        ("State", Side::Left),
-        ("Entries written", Side::Right),
+        ("Index", Alignment::Left),
+        ("On", Alignment::Left),
+        ("State", Alignment::Left),
+        ("Entries written", Alignment::Right),
     ];
     let rows = tables.iter().flat_map(|table| {
         table.indexes.iter().map(move |index| {
@@ -479,13 +480,13 @@ fn hints(targets: &[HintTarget], now_millis: u64) -> String {
         return "This node has no pending hints".to_owned();
     }
     let head = [
-        ("Host ID", Side::Left),
-        ("Address", Side::Left),
-        ("Status", Side::Left),
-        ("Hints", Side::Right),
-        ("Files", Side::Right),
-        ("Size", Side::Right),
-        ("Oldest", Side::Left),
+        ("Host ID", Alignment::Left),
+        ("Address", Alignment::Left),
+        ("Status", Alignment::Left),
+        ("Hints", Alignment::Right),
+        ("Files", Alignment::Right),
+        ("Size", Alignment::Right),
+        ("Oldest", Alignment::Left),
     ];
     let rows = targets.iter().map(|target| {
         let age = target.oldest_millis.map(|oldest| Age {
@@ -602,7 +603,7 @@ Host ID                               Address         Status  Hints  Files     S
     }
 
     #[test]
-    fn one_is_singular() {
+    fn count_of_one_uses_singular_noun() {
         assert_eq!(of(&Report::Flushed { tables: 1 }), "Flushed 1 table");
         assert_eq!(of(&Report::Flushed { tables: 0 }), "Flushed 0 tables");
     }

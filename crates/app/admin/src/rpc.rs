@@ -1,4 +1,5 @@
-//! Sends a verb to a node and takes its answer.
+//! Runs admin commands as RPCs to one node and converts the responses to a `Report`. Long operations,
+//! such as repair and range movements, print their progress to standard error.
 
 use crate::LayoutChange;
 use crate::MovementAction;
@@ -22,15 +23,15 @@ use uuid::Uuid;
 
 const PORT: u16 = 9160;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// A node that is silent this long while it works (a compaction may take hours) is given up.
+/// The keep-alive interval and timeout. RPCs have no deadline, because a compaction may take hours.
 const KEEP_ALIVE: Duration = Duration::from_secs(20);
 
-/// Between two looks how far a movement is.
-const LOOK_INTERVAL: Duration = Duration::from_millis(500);
-/// Between two lines that say how far something is.
-const NEWS_INTERVAL: Duration = Duration::from_secs(5);
+/// The interval between polls of a range movement.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The interval between progress lines.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The service of one node, asked with an access.
+/// The admin gRPC client for one node, which sends credentials with each call.
 pub(crate) type Service = AdminClient<InterceptedService<Channel, Access>>;
 
 /// Connects to `HOST` or `HOST:PORT`.
@@ -57,7 +58,7 @@ pub(crate) async fn connect(host: &str, access: Access) -> anyhow::Result<Servic
     Ok(AdminClient::with_interceptor(channel, access).max_decoding_message_size(64 << 20))
 }
 
-/// Whether the node itself said no, rather than the connection.
+/// Returns whether the error came from the node rather than from the transport.
 pub(crate) fn is_refusal(status: &Status) -> bool {
     let is_broken = matches!(
         status.code(),
@@ -66,27 +67,27 @@ pub(crate) fn is_refusal(status: &Status) -> bool {
     !is_broken || std::error::Error::source(status).is_none() && !status.message().is_empty()
 }
 
-/// Waits until a movement is over, and as long as the asked node is one of these states.
-async fn until_over(
+/// Polls until the movement has finished and the connected node is in none of `states`.
+async fn wait_for_movement(
     service: &mut Service,
     begun: proto::MovementResponse,
     states: &[&str],
 ) -> Result<proto::MovementResponse, Status> {
     let id = begun.id;
     let mut now = begun;
-    let (mut said, mut at) = (String::new(), Instant::now());
+    let (mut last_printed, mut at) = (String::new(), Instant::now());
     while id != 0 && now.id == id || states.contains(&now.state.as_str()) {
         if let Report::Movement(movement) = Report::movement(now.clone()) {
-            let news = text::moved(&movement);
-            let is_old = at.elapsed() >= NEWS_INTERVAL && !movement.progress.is_empty();
-            if news != said || is_old {
+            let summary = text::movement_summary(&movement);
+            let is_old = at.elapsed() >= PROGRESS_INTERVAL && !movement.progress.is_empty();
+            if summary != last_printed || is_old {
                 let progress = text::progress(&movement);
-                // It only tells how far it is.
-                let _ = writeln!(std::io::stderr(), "{news}{progress}");
-                (said, at) = (news, Instant::now());
+                // Progress output is best effort.
+                let _ = writeln!(std::io::stderr(), "{summary}{progress}");
+                (last_printed, at) = (summary, Instant::now());
             }
         }
-        tokio::time::sleep(LOOK_INTERVAL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         let known = service.movement(proto::MovementRequest {}).await?;
         now = known.into_inner();
     }
@@ -123,7 +124,7 @@ fn wire(change: &LayoutChange) -> proto::LayoutChange {
     }
 }
 
-/// Begins a change of who replicates what, and waits for its end.
+/// Starts a topology or replication change and waits until it completes.
 async fn apply(
     service: &mut Service,
     change: LayoutChange,
@@ -135,12 +136,12 @@ async fn apply(
     };
     let begun = service.apply(request).await?.into_inner();
     let id = begun.id;
-    // A node that leaves owes the others something after that.
+    // A decommissioned node must still deliver its hints and batches after the movement.
     let leaves: &[&str] = match change {
         LayoutChange::Leave { .. } => &["Leaving", "Left"],
         _ => &[],
     };
-    let now = until_over(service, begun, leaves).await?;
+    let now = wait_for_movement(service, begun, leaves).await?;
     if id != 0 && now.aborted == id {
         return Err(Status::aborted(
             "the range movement was aborted, and replica placement is unchanged. Unless an operator aborted it, check the nodes' logs for the node that was down",
@@ -154,17 +155,17 @@ async fn apply(
         }
         _ => "Done: all data has been moved to its new replicas".to_owned(),
     };
-    Ok(Report::movement(now).with_end(done))
+    Ok(Report::movement(now).with_final_message(done))
 }
 
-/// Has replicas compared, and tells now and then how far that is.
+/// Runs an anti-entropy repair and prints its progress periodically.
 async fn repair(service: &mut Service, request: proto::RepairRequest) -> Result<Report, Status> {
-    let mut told = service.repair(request).await?.into_inner();
-    let (mut last, mut said) = (proto::RepairResponse::default(), Instant::now());
-    while let Some(now) = told.message().await? {
-        if said.elapsed() >= NEWS_INTERVAL {
-            said = Instant::now();
-            // It only tells how far it is.
+    let mut responses = service.repair(request).await?.into_inner();
+    let (mut last, mut last_printed) = (proto::RepairResponse::default(), Instant::now());
+    while let Some(now) = responses.message().await? {
+        if last_printed.elapsed() >= PROGRESS_INTERVAL {
+            last_printed = Instant::now();
+            // Progress output is best effort.
             let _ = writeln!(
                 std::io::stderr(),
                 "{} of {} ranges repaired",
@@ -182,7 +183,8 @@ async fn repair(service: &mut Service, request: proto::RepairRequest) -> Result<
     Ok(Report::repaired(&last))
 }
 
-/// A node finalizes to the level of its own build: one that is not upgraded yet finds nothing to do, and says that it is done.
+/// Finalizes an upgrade. A node finalizes to the format level of its own build, so a node that is not
+/// yet upgraded would report success without doing anything. That case is returned as an error.
 async fn finalize(service: &mut Service) -> Result<Report, Status> {
     let is_older = |level| {
         Status::failed_precondition(format!(
@@ -211,8 +213,8 @@ async fn finalize(service: &mut Service) -> Result<Report, Status> {
     })
 }
 
-/// Asks the node of a name, which the one of `service` knows.
-pub(crate) async fn ask_named(
+/// Looks up the node called `name` through `service`, and runs the command on that node.
+pub(crate) async fn execute_on_node(
     service: &mut Service,
     access: &Access,
     name: &str,
@@ -220,7 +222,7 @@ pub(crate) async fn ask_named(
 ) -> Result<Report, Status> {
     let known = service.status(proto::StatusRequest::default()).await?;
     let mut nodes = known.into_inner().nodes;
-    nodes.retain(|node| node.state != "Left" && is_called(&node.address, name));
+    nodes.retain(|node| node.state != "Left" && matches_node_name(&node.address, name));
     let [node] = &nodes[..] else {
         return Err(Status::not_found(format!(
             "{} nodes match '{name}', expected exactly one; use an address from `quorate admin status`",
@@ -230,11 +232,11 @@ pub(crate) async fn ask_named(
     let host = &node.client_address;
     let unreached = |error| Status::unavailable(format!("cannot reach {host}: {error}"));
     let mut service = connect(host, access.clone()).await.map_err(unreached)?;
-    ask(&mut service, host, verb).await
+    execute(&mut service, host, verb).await
 }
 
-/// Whether `name` is an address, its host, or the first labels of a host that is a name.
-fn is_called(address: &str, name: &str) -> bool {
+/// Returns whether `name` is the address, its host, or the leading labels of its DNS name.
+fn matches_node_name(address: &str, name: &str) -> bool {
     let is_name = address.parse::<SocketAddr>().is_err();
     let rest = address.strip_prefix(name);
     rest.is_some_and(|rest| {
@@ -242,8 +244,12 @@ fn is_called(address: &str, name: &str) -> bool {
     })
 }
 
-/// Asks.
-pub(crate) async fn ask(service: &mut Service, host: &str, verb: &Verb) -> Result<Report, Status> {
+/// Runs a command on the connected node.
+pub(crate) async fn execute(
+    service: &mut Service,
+    host: &str,
+    verb: &Verb,
+) -> Result<Report, Status> {
     Ok(match verb.clone() {
         Verb::Status { keyspace } => {
             let request = proto::StatusRequest {
@@ -305,7 +311,7 @@ pub(crate) async fn ask(service: &mut Service, host: &str, verb: &Verb) -> Resul
             let Tables { keyspace, table } = tables.unwrap_or_default();
             let request = proto::RepairRequest { keyspace, table };
             if why {
-                Report::equality(service.repair_status(request).await?.into_inner())
+                Report::repair_status(service.repair_status(request).await?.into_inner())
             } else {
                 repair(service, request).await?
             }
@@ -340,9 +346,9 @@ pub(crate) async fn ask(service: &mut Service, host: &str, verb: &Verb) -> Resul
             action: Some(MovementAction::Abort),
         } => {
             let request = proto::AbortMovementRequest {};
-            let taken_back = service.abort_movement(request).await?.into_inner();
+            let aborted = service.abort_movement(request).await?.into_inner();
             let done = "Aborted the range movement: replica placement is unchanged".to_owned();
-            Report::movement(taken_back).with_end(done)
+            Report::movement(aborted).with_final_message(done)
         }
         Verb::ListPendingHints => {
             let request = proto::ListPendingHintsRequest {};
@@ -353,13 +359,19 @@ pub(crate) async fn ask(service: &mut Service, host: &str, verb: &Verb) -> Resul
 
 #[cfg(test)]
 mod tests {
-    use super::is_called;
+    use super::matches_node_name;
 
     #[test]
-    fn a_node_is_called_by_whole_labels_only() {
-        assert!(is_called("quorate-1.quorate.db.svc:7000", "quorate-1"));
-        assert!(!is_called("quorate-10.quorate.db.svc:7000", "quorate-1"));
-        assert!(is_called("10.0.0.1:7000", "10.0.0.1"));
-        assert!(!is_called("10.0.0.1:7000", "10.0.0"));
+    fn node_name_matches_whole_labels_only() {
+        assert!(matches_node_name(
+            "quorate-1.quorate.db.svc:7000",
+            "quorate-1"
+        ));
+        assert!(!matches_node_name(
+            "quorate-10.quorate.db.svc:7000",
+            "quorate-1"
+        ));
+        assert!(matches_node_name("10.0.0.1:7000", "10.0.0.1"));
+        assert!(!matches_node_name("10.0.0.1:7000", "10.0.0"));
     }
 }
