@@ -1,5 +1,5 @@
-//! How the command-line programs log in and encrypt: the same arguments for the shell and the
-//! operator's verbs, and what becomes of them. Contacts nobody; start with [`AccessArgs`].
+//! Login and TLS arguments shared by the shell and the admin commands. [`AccessArgs`] turns them into
+//! the driver's configuration. This crate opens no connections.
 
 use anyhow::Context;
 use anyhow::bail;
@@ -61,7 +61,7 @@ pub struct AccessArgs {
     pub tls_key: Option<PathBuf>,
 }
 
-/// A text that does not show itself.
+/// A string that is redacted in `Debug` output.
 #[derive(Clone)]
 pub struct Secret(String);
 
@@ -78,10 +78,11 @@ impl From<String> for Secret {
 }
 
 impl AccessArgs {
-    /// Reads the files; asks for the password if there is a name and a terminal, but no password.
+    /// Builds the credentials and TLS configuration. Reads the PEM files, and prompts for the password
+    /// if a role was given without one and standard input is a terminal.
     ///
     /// # Errors
-    /// A file cannot be read, arguments do not go together, or there is no password.
+    /// A file cannot be read, the arguments conflict, or the password is missing.
     pub fn access(&self) -> anyhow::Result<Access> {
         let mut access = Access::default();
         if let Some(tls) = self.tls()? {
@@ -104,27 +105,30 @@ impl AccessArgs {
     }
 
     fn tls(&self) -> anyhow::Result<Option<Tls>> {
-        let shown = match (&self.tls_certificate, &self.tls_key) {
+        let identity_pem = match (&self.tls_certificate, &self.tls_key) {
             (Some(certificate), Some(key)) => Some((read(certificate)?, read(key)?)),
             (None, None) => None,
             _ => bail!("--tls-certificate and --tls-key must be given together"),
         };
         let Some(authority) = &self.tls_authority else {
-            ensure!(shown.is_none(), "--tls-certificate requires --tls-ca");
+            ensure!(
+                identity_pem.is_none(),
+                "--tls-certificate requires --tls-ca"
+            );
             return Ok(None);
         };
         let tls = Tls::new(read(authority)?);
-        Ok(Some(match shown {
+        Ok(Some(match identity_pem {
             Some((certificate, key)) => tls.identity(certificate, key),
             None => tls,
         }))
     }
 }
 
-/// Asks for a role's password on the terminal.
+/// Prompts for a role's password on the terminal.
 ///
 /// # Errors
-/// There is none, or it cannot be read.
+/// Standard input is not a terminal, or the password cannot be read.
 pub fn ask_password(name: &str) -> anyhow::Result<String> {
     ensure!(std::io::stdin().is_terminal(), "{name} needs a password");
     rpassword::prompt_password(format!("Password for {name}: "))
@@ -167,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_go_together_is_refused() {
+    fn conflicting_arguments_are_rejected() {
         let refused = |args: &[&str]| parse(args).unwrap().access().unwrap_err().to_string();
         assert!(refused(&["-p", "open sesame"]).contains("--username"));
         assert!(refused(&["--tls-key", "k.pem"]).contains("--tls-certificate"));
