@@ -1,5 +1,5 @@
-//! A cluster of gRPC servers that answer as a test says, for the tests of clients. Each node has a runtime of
-//! its own, so that it can be killed at once, connections and all.
+//! A mock cluster of scripted gRPC servers for testing clients. Each node has its own runtime, so that
+//! a test can kill the node and all its connections at once.
 //!
 //! Also provides [`hold_clock`] and [`ReservedPort`] for any test that uses real sockets.
 
@@ -39,7 +39,7 @@ use tonic::Status;
 use tonic::Streaming;
 use uuid::Uuid;
 
-/// What a node does with a request.
+/// A node's scripted reaction to a request.
 #[derive(Debug, Clone)]
 pub enum Action {
     /// Answer at once.
@@ -54,12 +54,12 @@ pub enum Action {
 
 type Script = dyn Fn(usize, &Request) -> Action + Send + Sync;
 
-/// What all nodes share.
+/// The state shared by all nodes.
 struct Shared {
     snapshots: watch::Sender<proto::ClusterSnapshot>,
     script: Box<Script>,
     seen: Mutex<Vec<(usize, Request)>>,
-    /// Requests that are not answered, now and at most.
+    /// The current and the peak number of in-flight requests.
     in_flight: Mutex<(usize, usize)>,
     /// Notified after each request has been recorded.
     received: watch::Sender<()>,
@@ -67,7 +67,7 @@ struct Shared {
     holds_answers: watch::Sender<bool>,
 }
 
-/// Its nodes; they end with it.
+/// A cluster of mock nodes, which stop when it is dropped.
 pub struct MockCluster {
     nodes: Vec<MockNode>,
     shared: Arc<Shared>,
@@ -86,12 +86,12 @@ impl Drop for MockNode {
     }
 }
 
-/// An answer without a result.
+/// Returns an action that responds with a void result.
 pub fn void() -> Action {
     execute(proto::execute_response::Result::Void(proto::Void {}))
 }
 
-/// An answer with a result.
+/// Returns an action that responds with `result`.
 pub fn execute(result: proto::execute_response::Result) -> Action {
     Action::Answer(Response::Execute(proto::ExecuteResponse {
         result: Some(result),
@@ -100,8 +100,8 @@ pub fn execute(result: proto::execute_response::Result) -> Action {
 }
 
 impl MockCluster {
-    /// `count` nodes in `dc1` with one token each, evenly apart, and the keyspace `shop` with one
-    /// replica and the table `carts (k int PRIMARY KEY, item text, v int)`.
+    /// Starts `count` nodes in `dc1`, with one evenly spaced token each. The schema has the keyspace
+    /// `shop`, with one replica, and the table `carts (k int PRIMARY KEY, item text, v int)`.
     pub fn start(
         count: usize,
         script: impl Fn(usize, &Request) -> Action + Send + Sync + 'static,
@@ -151,19 +151,20 @@ impl MockCluster {
         node.runtime = Some(runtime);
     }
 
-    /// Ends a node and its connections.
+    /// Stops a node and closes its connections.
     pub fn kill(&mut self, index: usize) {
         let runtime = self.nodes[index].runtime.take().unwrap();
-        // Waits until its address is free again, which the thread of another runtime may not do itself.
+        // Dropping the runtime blocks until the port is free. Async code may not block, so use a
+        // thread.
         std::thread::spawn(move || drop(runtime)).join().unwrap();
     }
 
-    /// Where a node listens.
+    /// Returns a node's listen address.
     pub fn address(&self, index: usize) -> String {
         self.nodes[index].port.address().to_string()
     }
 
-    /// Changes what all nodes tell of the cluster.
+    /// Modifies the cluster snapshot that all nodes publish, and increments its epoch.
     pub fn change(&self, change: impl FnOnce(&mut proto::ClusterSnapshot)) {
         self.shared.snapshots.send_modify(|snapshot| {
             snapshot.epoch += 1;
@@ -188,17 +189,17 @@ impl MockCluster {
         assert!(outcome.is_ok(), "timed out waiting until {what}");
     }
 
-    /// Every request so far, with the node that got it.
+    /// Returns all requests so far, each with the node that received it.
     pub fn seen(&self) -> Vec<(usize, Request)> {
         self.shared.seen.lock().unwrap().clone()
     }
 
-    /// How many requests waited for their answer at once, at most.
+    /// Returns the peak number of in-flight requests.
     pub fn in_flight_max(&self) -> usize {
         self.shared.in_flight.lock().unwrap().1
     }
 
-    /// The nodes that got executions, in order.
+    /// Returns the node that received each execute request, in order.
     pub fn executed_on(&self) -> Vec<usize> {
         self.executions()
             .into_iter()
@@ -206,7 +207,7 @@ impl MockCluster {
             .collect()
     }
 
-    /// The executions so far, each with its node.
+    /// Returns all execute requests so far, each with the node that received it.
     pub fn executions(&self) -> Vec<(usize, proto::ExecuteRequest)> {
         let seen = self.seen().into_iter();
         seen.filter_map(|(node, request)| match request {
@@ -217,7 +218,7 @@ impl MockCluster {
     }
 }
 
-/// The id of a node.
+/// Returns the host ID of a node.
 pub fn node_id(index: usize) -> Bytes {
     Bytes::copy_from_slice(Uuid::from_u128(index as u128 + 1).as_bytes())
 }
@@ -317,8 +318,8 @@ impl Quorate for MockService {
         let (index, shared) = (self.index, Arc::clone(&self.shared));
         let mut requests = request.into_inner();
         tokio::spawn(async move {
-            while let Some(Ok(asked)) = requests.next().await {
-                let request = asked.request.expect("the driver asks something");
+            while let Some(Ok(message)) = requests.next().await {
+                let request = message.request.expect("the driver asks something");
                 shared.seen.lock().unwrap().push((index, request.clone()));
                 {
                     let (now, most) = &mut *shared.in_flight.lock().unwrap();
@@ -335,7 +336,7 @@ impl Quorate for MockService {
                     let mut holds_answers = shared.holds_answers.subscribe();
                     holds_answers.wait_for(|holds| !holds).await.unwrap();
                     shared.in_flight.lock().unwrap().0 -= 1;
-                    let (id, response) = (asked.id, Some(response));
+                    let (id, response) = (message.id, Some(response));
                     let _ = answers
                         .send(Ok(proto::SessionResponse { id, response }))
                         .await;
@@ -349,13 +350,13 @@ impl Quorate for MockService {
         &self,
         _request: tonic::Request<proto::WatchRequest>,
     ) -> Result<tonic::Response<Self::WatchStream>, Status> {
-        let (told, outgoing) = mpsc::channel(1);
+        let (snapshot_tx, outgoing) = mpsc::channel(1);
         let (index, mut snapshots) = (self.index, self.shared.snapshots.subscribe());
         tokio::spawn(async move {
             loop {
                 let mut snapshot = snapshots.borrow_and_update().clone();
                 snapshot.host_id = node_id(index);
-                let gone = told.send(Ok(snapshot)).await.is_err();
+                let gone = snapshot_tx.send(Ok(snapshot)).await.is_err();
                 if gone || snapshots.changed().await.is_err() {
                     return;
                 }
@@ -376,7 +377,7 @@ async fn response(action: Action, answers: &Answers) -> Option<Response> {
         }
         Action::Refuse(error) => Some(Response::Error(proto::Error::from(&error))),
         Action::Hang => {
-            // Keeps the stream open, as a node that is stuck does.
+            // Keep the stream open, like a stalled node.
             answers.closed().await;
             None
         }
