@@ -1,5 +1,5 @@
-//! The shell as a program of its own, which builds without the server and its C++:
-//! `cargo run -p quorate-shell --example shell -- --host 127.0.0.1:9160`.
+//! The shell as a standalone program, which builds without the server and its C++ dependencies: `cargo
+//! run -p quorate-shell --example shell -- --host 127.0.0.1:9160`.
 
 use clap::Parser;
 use quorate_shell::ShellArgs;

@@ -1,4 +1,4 @@
-//! What the shell is started with, and what follows from it. Contacts nobody.
+//! The shell's command-line arguments.
 
 use crate::format::OutputFormat;
 use clap::Args;
@@ -70,7 +70,7 @@ pub struct ShellArgs {
 }
 
 impl ShellArgs {
-    /// Whom to contact: the positional host, if there is one, else `--host`.
+    /// Returns the contact points: the positional host if there is one, otherwise `--host`.
     pub(crate) fn contact_points(&self) -> Vec<String> {
         match (&self.positional_host, self.positional_port) {
             (Some(host), Some(port)) => vec![with_port(host, port)],
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn the_host_comes_by_position_or_by_name() {
+    fn host_is_accepted_positionally_or_as_option() {
         let points = |args: &[&str]| parse(args).unwrap().contact_points();
         assert_eq!(points(&["--host", "a,b:7"]), ["a", "b:7"]);
         assert_eq!(points(&["node-1"]), ["node-1"]);
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_settings_are_refused() {
+    fn invalid_arguments_are_rejected() {
         for wrong in [
             ["--consistency", "MOST"],
             ["--request-timeout", "-1"],

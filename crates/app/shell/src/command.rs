@@ -1,4 +1,4 @@
-//! Reads the shell's own commands. Decides nothing about what they do.
+//! Parses shell commands such as CONSISTENCY and SOURCE. The `commands` module executes them.
 
 use crate::copy::CopyCommand;
 use crate::format::OutputFormat;
@@ -6,7 +6,7 @@ use crate::words::words;
 use quorate_client::ConsistencyLevel;
 use std::path::PathBuf;
 
-/// Words that begin a command of the shell, for completion as well.
+/// The keywords that begin a shell command. Completion also uses this list.
 pub(crate) const COMMAND_WORDS: [&str; 21] = [
     "CAPTURE",
     "CLEAR",
@@ -31,34 +31,34 @@ pub(crate) const COMMAND_WORDS: [&str; 21] = [
     "?",
 ];
 
-/// Whether a line that begins with this word is for the shell.
+/// Returns whether a line that begins with `word` is a shell command rather than CQL.
 pub(crate) fn is_command_word(word: &str) -> bool {
     COMMAND_WORDS
         .iter()
         .any(|command| command.eq_ignore_ascii_case(word))
 }
 
-/// A command of the shell.
+/// A parsed shell command.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Command {
     Capture(Capture),
     Clear,
-    /// CONSISTENCY: `None` asks.
+    /// CONSISTENCY. `None` shows the current level.
     Consistency(Option<ConsistencyLevel>),
-    /// SERIAL CONSISTENCY: `None` asks.
+    /// SERIAL CONSISTENCY. `None` shows the current level.
     SerialConsistency(Option<ConsistencyLevel>),
     Copy(Box<CopyCommand>),
-    /// DESCRIBE: the server's, as it was written.
+    /// DESCRIBE, with its full text, which the server parses.
     Describe(String),
     Exit,
     Expand(Switch),
-    /// FORMAT: `None` asks.
+    /// FORMAT. `None` shows the current format.
     Format(Option<OutputFormat>),
     /// HELP, with topics.
     Help(Vec<String>),
-    /// HISTORY: how many entries.
+    /// HISTORY, with the number of entries to show.
     History(usize),
-    /// LOGIN: without a password, it is asked for.
+    /// LOGIN. The shell prompts for the password if it is omitted.
     Login {
         role: String,
         password: Option<String>,
@@ -70,36 +70,36 @@ pub(crate) enum Command {
     Tracing(Switch),
 }
 
-/// What to do with something that is on or off.
+/// The argument of an ON/OFF command. `Status` shows the current setting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Switch {
-    Ask,
+    Status,
     On,
     Off,
 }
 
-/// What to do with results.
+/// The argument of CAPTURE.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Capture {
-    Ask,
+    Status,
     Off,
     Into(PathBuf),
 }
 
-/// What to do with paging.
+/// The argument of PAGING.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Paging {
     Switch(Switch),
-    /// On, with this many rows a page.
+    /// Turns paging on, with this page size.
     Rows(u32),
 }
 
-/// What to show.
+/// The argument of SHOW.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Show {
     Version,
     Host,
-    /// The last trace, or that of a session.
+    /// The last trace, or the trace with this session ID.
     Session(Option<String>),
     /// The replicas of a token.
     Replicas {
@@ -108,7 +108,7 @@ pub(crate) enum Show {
     },
 }
 
-/// Reads a command; the error says what was expected.
+/// Parses a shell command. The error message describes the expected syntax.
 pub(crate) fn parse_command(text: &str) -> Result<Command, String> {
     let words = words(text);
     let (first, rest) = words.split_first().ok_or("expected a command")?;
@@ -135,7 +135,7 @@ pub(crate) fn parse_command(text: &str) -> Result<Command, String> {
         ("DESC" | "DESCRIBE", _) => Command::Describe(text.trim().to_owned()),
         ("SOURCE", [file]) => Command::Source(PathBuf::from(file)),
         ("SOURCE", _) => return Err("expected SOURCE 'file'".to_owned()),
-        ("CAPTURE", []) => Command::Capture(Capture::Ask),
+        ("CAPTURE", []) => Command::Capture(Capture::Status),
         ("CAPTURE", [word]) if is(word, "OFF") => Command::Capture(Capture::Off),
         ("CAPTURE", [file]) => Command::Capture(Capture::Into(home(file))),
         ("SHOW", args) => Command::Show(show(args)?),
@@ -183,7 +183,7 @@ fn serial_consistency(level: &str) -> Result<ConsistencyLevel, String> {
 
 fn switch(command: &str, args: &[&str]) -> Result<Switch, String> {
     match args {
-        [] => Ok(Switch::Ask),
+        [] => Ok(Switch::Status),
         [word] if is(word, "ON") => Ok(Switch::On),
         [word] if is(word, "OFF") => Ok(Switch::Off),
         _ => Err(format!("expected {command} ON or {command} OFF")),
@@ -232,7 +232,7 @@ fn show(args: &[&str]) -> Result<Show, String> {
     }
 }
 
-/// `~/` is the home directory, as in cqlsh.
+/// Expands a leading `~/` to the home directory, as cqlsh does.
 fn home(file: &str) -> PathBuf {
     match (file.strip_prefix("~/"), std::env::var_os("HOME")) {
         (Some(rest), Some(home)) => PathBuf::from(home).join(rest),
@@ -245,7 +245,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn commands_are_read_whatever_their_case() {
+    fn commands_parse_case_insensitively() {
         let cases = [
             ("consistency", Command::Consistency(None)),
             (
@@ -257,7 +257,7 @@ mod tests {
                 Command::SerialConsistency(Some(ConsistencyLevel::LocalSerial)),
             ),
             ("tracing on", Command::Tracing(Switch::On)),
-            ("EXPAND", Command::Expand(Switch::Ask)),
+            ("EXPAND", Command::Expand(Switch::Status)),
             ("receipt OFF", Command::Receipt(Switch::Off)),
             ("PAGING 20", Command::Paging(Paging::Rows(20))),
             ("PAGING off", Command::Paging(Paging::Switch(Switch::Off))),
@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_command_says_what_was_expected() {
+    fn invalid_command_error_shows_expected_syntax() {
         let cases = [
             (
                 "SERIAL CONSISTENCY QUORUM",

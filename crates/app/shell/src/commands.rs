@@ -1,4 +1,4 @@
-//! Carries out the shell's own commands, COPY apart.
+//! Executes shell commands. COPY has its own module.
 
 use crate::command::Capture;
 use crate::command::Command;
@@ -13,14 +13,14 @@ use quorate_client::ConsistencyLevel;
 use quorate_client::Token;
 use std::path::Path;
 
-/// The version of CQL that is understood.
+/// The supported CQL version.
 const CQL_VERSION: &str = "3.4.7";
 
-/// Rows of a page after PAGING ON without a number.
+/// The page size after PAGING ON.
 const PAGE_ROWS: u32 = 100;
 
 impl Session {
-    /// Carries out a command.
+    /// Executes a shell command.
     pub(crate) async fn run_command(&mut self, command: Command) -> Result<Flow, ShellError> {
         match command {
             Command::Exit => return Ok(Flow::Exit),
@@ -42,7 +42,7 @@ impl Session {
             }
             Command::Receipt(switch) => {
                 let is_on = match switch {
-                    Switch::Ask => self.settings.receipt,
+                    Switch::Status => self.settings.receipt,
                     Switch::On => true,
                     Switch::Off => false,
                 };
@@ -94,10 +94,10 @@ impl Session {
         is_on: bool,
     ) -> Result<bool, ShellError> {
         let text = match (switch, is_on) {
-            (Switch::Ask, true) => {
+            (Switch::Status, true) => {
                 format!("{what} is currently enabled. Use {command} OFF to disable")
             }
-            (Switch::Ask, false) => {
+            (Switch::Status, false) => {
                 format!("{what} is currently disabled. Use {command} ON to enable.")
             }
             (Switch::On, true) => {
@@ -109,7 +109,7 @@ impl Session {
         };
         self.output.message(&text)?;
         Ok(match switch {
-            Switch::Ask => is_on,
+            Switch::Status => is_on,
             Switch::On => true,
             Switch::Off => false,
         })
@@ -169,10 +169,10 @@ impl Session {
 
     fn capture(&mut self, target: Capture) -> Result<(), ShellError> {
         let text = match (target, self.output.captures().map(Path::to_owned)) {
-            (Capture::Ask, Some(path)) => {
+            (Capture::Status, Some(path)) => {
                 format!("Currently capturing query output to '{}'.", path.display())
             }
-            (Capture::Ask, None) => "Currently not capturing query output.".to_owned(),
+            (Capture::Status, None) => "Currently not capturing query output.".to_owned(),
             (Capture::Off, _) => {
                 self.output.capture(None)?;
                 return Ok(());
@@ -198,7 +198,7 @@ impl Session {
 
     fn clear(&mut self) -> Result<(), ShellError> {
         if self.output.terminal().is_some() {
-            // Home, then clear what is shown and what was scrolled away.
+            // Move the cursor home, then clear the screen and the scrollback.
             write!(self.output.results(), "\u{1b}[H\u{1b}[2J\u{1b}[3J")?;
         }
         Ok(())
@@ -253,7 +253,7 @@ impl Session {
     }
 }
 
-/// What runs here and there.
+/// Returns the version banner of the shell and of the server with this build.
 pub(crate) fn version(build: &str) -> String {
     let ours = env!("CARGO_PKG_VERSION");
     let theirs = if build.is_empty() { "unknown" } else { build };

@@ -1,4 +1,7 @@
-//! What may follow at the cursor: keywords, and names of the live schema.
+//! Tab completion of keywords, shell commands and names from the current schema.
+//!
+//! `Cursor` tokenizes the statement being typed, and `Finder` collects candidates from the preceding
+//! tokens. There is no full CQL parser here.
 
 use crate::command::COMMAND_WORDS;
 use crate::copy::Direction;
@@ -22,8 +25,8 @@ const STATEMENTS: [&str; 15] = [
     "SELECT", "SETTLE", "TRUNCATE", "UPDATE", "USE",
 ];
 
-/// Words inside statements about rows. Of all that CQL has, few make sense there.
-const OF_ROWS: [&str; 32] = [
+/// The keywords offered inside SELECT, INSERT, UPDATE and DELETE, a small subset of all keywords.
+const DML_KEYWORDS: [&str; 32] = [
     "ALLOW",
     "AND",
     "AS",
@@ -58,7 +61,7 @@ const OF_ROWS: [&str; 32] = [
     "WRITETIME",
 ];
 
-/// What DESCRIBE can be about.
+/// The keywords that may follow DESCRIBE.
 const DESCRIBE: [&str; 11] = [
     "AGGREGATES",
     "CLUSTER",
@@ -73,8 +76,8 @@ const DESCRIBE: [&str; 11] = [
     "TYPES",
 ];
 
-/// Words after which, where nothing is typed yet, few others follow.
-const FOLLOWERS: [(&str, &[&str]); 15] = [
+/// Keywords that have few possible successors. These are offered even before a prefix is typed.
+const NEXT_KEYWORDS: [(&str, &[&str]); 15] = [
     ("ALTER", &["KEYSPACE", "ROLE", "TABLE", "TYPE"]),
     ("APPLY", &["BATCH"]),
     ("BEGIN", &["BATCH", "COUNTER", "UNLOGGED"]),
@@ -97,18 +100,18 @@ const AFTER_TABLE: [&str; 9] = [
     "ALLOW", "GROUP", "LIMIT", "ORDER", "PER", "SET", "USING", "VALUES", "WHERE",
 ];
 
-/// What may stand at the cursor.
+/// The completions at the cursor.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Completion {
-    /// Where what they replace begins.
+    /// The byte offset at which the replaced text begins.
     pub(crate) start: usize,
-    /// Words and names. One that ends with a dot goes on, the others are followed by a blank.
+    /// Keywords and names. The editor appends a space to each, unless it ends with a dot.
     pub(crate) candidates: Vec<String>,
-    /// Whether it is a file that is being named.
+    /// Whether the cursor is in a file name.
     pub(crate) is_file: bool,
 }
 
-/// Finds what may stand at the cursor.
+/// Returns the completions at byte offset `position` of `line`.
 pub(crate) fn complete(
     line: &str,
     position: usize,
@@ -144,13 +147,13 @@ pub(crate) fn complete(
     }
 }
 
-/// The unit with the cursor, cut at it.
+/// The tokens of the statement or command that contains the cursor.
 struct Cursor<'l> {
     /// Words and symbols before the one that is being typed.
     before: Vec<&'l str>,
-    /// All of the unit, also what follows the cursor.
+    /// All tokens, including those after the cursor.
     all: Vec<&'l str>,
-    /// What is typed of the word at the cursor.
+    /// The typed part of the word at the cursor.
     prefix: &'l str,
     start: usize,
     is_in_string: bool,
@@ -209,7 +212,7 @@ impl<'l> Cursor<'l> {
             .is_some_and(|first| first.eq_ignore_ascii_case(word))
     }
 
-    /// The word before the cursor, in upper case.
+    /// Returns the previous word in upper case.
     fn last(&self) -> String {
         self.before
             .last()
@@ -223,7 +226,7 @@ impl<'l> Cursor<'l> {
             .any(|piece| piece.eq_ignore_ascii_case(word))
     }
 
-    /// Whether keywords are typed in lower case.
+    /// Returns whether the user types keywords in lower case.
     fn is_lower(&self) -> bool {
         let typed = if self.prefix.is_empty() {
             self.before.first().copied().unwrap_or_default()
@@ -233,8 +236,8 @@ impl<'l> Cursor<'l> {
         typed.bytes().any(|byte| byte.is_ascii_lowercase())
     }
 
-    /// The table that the statement is about: the last one named before the cursor, else the first
-    /// one after it.
+    /// Returns the statement's table: the last one named before the cursor, or else the first one after
+    /// it.
     fn table(&self) -> Option<(Option<String>, String)> {
         let names_table = |word: &&str| {
             ["FROM", "INTO", "UPDATE", "COPY"]
@@ -248,13 +251,16 @@ impl<'l> Cursor<'l> {
             .or_else(|| self.all.iter().position(names_table))?;
         let first = self.all.get(position + 1)?;
         match (self.all.get(position + 2), self.all.get(position + 3)) {
-            (Some(&"."), Some(table)) => Some((Some(folded(first)), folded(table))),
-            _ => Some((None, folded(first))),
+            (Some(&"."), Some(table)) => Some((
+                Some(normalize_identifier(first)),
+                normalize_identifier(table),
+            )),
+            _ => Some((None, normalize_identifier(first))),
         }
     }
 }
 
-/// Where the unit begins that the end of the text is in.
+/// Returns the start offset of the statement or command in which `text` ends.
 fn unit_start(text: &str) -> usize {
     let Some(last) = units(text).into_iter().next_back() else {
         return 0;
@@ -271,8 +277,8 @@ fn unit_start(text: &str) -> usize {
     }
 }
 
-/// A name as it is stored.
-fn folded(name: &str) -> String {
+/// Normalizes an identifier: unquotes it if it is quoted, and converts it to lower case otherwise.
+fn normalize_identifier(name: &str) -> String {
     match name.strip_prefix('"') {
         Some(quoted) => quoted.trim_end_matches('"').replace("\"\"", "\""),
         None => name.to_lowercase(),
@@ -379,24 +385,27 @@ impl Finder<'_> {
             _ => {}
         }
         if !self.cursor.prefix.is_empty() {
-            let is_of_rows = ["SELECT", "INSERT", "UPDATE", "DELETE"];
-            if is_of_rows.iter().any(|word| self.cursor.first_is(word)) {
-                self.words(OF_ROWS);
+            let dml_verbs = ["SELECT", "INSERT", "UPDATE", "DELETE"];
+            if dml_verbs.iter().any(|word| self.cursor.first_is(word)) {
+                self.words(DML_KEYWORDS);
             } else {
                 self.words(KEYWORDS);
             }
             self.words(["TRUE", "FALSE"]);
-        } else if let Some((_, followers)) = FOLLOWERS.iter().find(|(word, _)| *word == last) {
+        } else if let Some((_, followers)) = NEXT_KEYWORDS.iter().find(|(word, _)| *word == last) {
             self.words(followers.iter().copied());
         } else if self.cursor.table().is_some() && self.candidates.is_empty() {
             self.words(AFTER_TABLE);
         }
     }
 
-    /// After `keyspace.` come its tables.
+    /// Offers the tables or types of the keyspace before the dot.
     fn after_dot(&mut self) {
         let mut words = self.cursor.before.iter().rev();
-        let keyspace = words.nth(1).map(|word| folded(word)).unwrap_or_default();
+        let keyspace = words
+            .nth(1)
+            .map(|word| normalize_identifier(word))
+            .unwrap_or_default();
         let view = self.view;
         if let Some(keyspace) = view.keyspaces.get(&keyspace) {
             if self.cursor.has("TYPE") {
@@ -416,20 +425,20 @@ impl Finder<'_> {
         }
     }
 
-    /// User types of the keyspace in use, and keyspaces for the others.
+    /// Offers the user-defined types of the current keyspace, and `keyspace.` prefixes.
     fn types(&mut self) {
         let in_use = self.keyspace.and_then(|name| self.view.keyspaces.get(name));
         let types = in_use
             .into_iter()
             .flat_map(|keyspace| keyspace.user_types.keys());
-        // By the names that CQL writes.
+        // These names are already quoted for CQL.
         self.candidates.extend(types.cloned());
         for keyspace in self.view.keyspaces.keys() {
             self.name(keyspace, ".");
         }
     }
 
-    /// Tables of the keyspace in use, and keyspaces for the others.
+    /// Offers the tables of the current keyspace, and `keyspace.` prefixes.
     fn tables(&mut self) {
         let in_use = self.keyspace.and_then(|name| self.view.keyspaces.get(name));
         for table in in_use
@@ -518,7 +527,7 @@ mod tests {
         view
     }
 
-    /// Candidates at the `|` of a line, with `shop` in use.
+    /// Returns the candidates at the `|` in `line`, with `shop` as the current keyspace.
     fn at(line: &str) -> Vec<String> {
         let position = line.find('|').unwrap();
         let line = line.replacen('|', "", 1);
@@ -526,7 +535,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_begins_with_a_statement_or_a_command() {
+    fn line_start_completes_statements_and_commands() {
         assert_eq!(at("SE|"), ["SELECT", "SERIAL", "SETTLE"]);
         assert_eq!(at("sel|"), ["select"]);
         assert_eq!(at("SELECT 1; de|"), ["delete", "desc", "describe"]);
@@ -534,7 +543,7 @@ mod tests {
     }
 
     #[test]
-    fn tables_follow_the_words_that_want_them() {
+    fn table_names_complete_after_table_keywords() {
         assert_eq!(
             at("SELECT * FROM |"),
             ["carts", "shop.", "store.", "wishes"]
@@ -548,7 +557,7 @@ mod tests {
     }
 
     #[test]
-    fn columns_are_those_of_the_table_even_if_it_follows() {
+    fn columns_complete_even_if_table_follows_cursor() {
         assert_eq!(at("SELECT | FROM carts"), ["\"Item\"", "count", "user"]);
         assert_eq!(at("SELECT us| FROM store.carts"), ["user", "using"]);
         assert_eq!(
@@ -565,14 +574,14 @@ mod tests {
     }
 
     #[test]
-    fn of_words_only_those_that_make_sense_are_offered() {
+    fn keyword_completion_depends_on_statement_kind() {
         assert_eq!(at("SELECT * FR|"), ["FROM"]);
         assert_eq!(at("create table t (a fr|"), ["from", "frozen"]);
         assert_eq!(at("SELECT *\n fr|"), ["from"]);
     }
 
     #[test]
-    fn commands_offer_what_they_take() {
+    fn command_arguments_are_completed() {
         assert_eq!(
             at("CONSISTENCY LOCAL_|"),
             ["LOCAL_ONE", "LOCAL_QUORUM", "LOCAL_SERIAL"]

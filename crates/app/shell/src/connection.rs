@@ -1,4 +1,4 @@
-//! The way to the cluster: made when it is first needed, shared with completion.
+//! The connection to the cluster. It is opened on first use, and shared with tab completion.
 
 use crate::args::ShellArgs;
 use arc_swap::ArcSwapOption;
@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Mutex;
 
-/// The connection, or what it will be made with.
+/// A lazily opened connection and its settings.
 pub(crate) struct Connection {
     contact_points: Vec<String>,
     keyspace: Option<String>,
@@ -19,15 +19,15 @@ pub(crate) struct Connection {
     request_timeout: Duration,
     /// Held while connecting.
     access: Mutex<Access>,
-    /// As whom.
+    /// The role to log in as.
     role: ArcSwapOption<String>,
     connected: ArcSwapOption<Connected>,
 }
 
-/// A client, and whom it is to ask.
+/// A connected client and the coordinator that it must use.
 struct Connected {
     client: Client,
-    /// The node that was named; `None` when several were.
+    /// The contact point's node, or `None` if several contact points were given.
     node: Option<HostId>,
 }
 
@@ -44,7 +44,7 @@ impl Connection {
         }
     }
 
-    /// The client, connected if it was not.
+    /// Returns the client, connecting first if necessary.
     pub(crate) async fn client(&self) -> Result<Client, ClientError> {
         if let Some(client) = self.current() {
             return Ok(client);
@@ -56,7 +56,7 @@ impl Connection {
         }
     }
 
-    /// Connects anew as another role. When that fails all is as it was.
+    /// Reconnects as another role. On failure, the existing connection and role stay in use.
     pub(crate) async fn log_in(&self, role: &str, password: &str) -> Result<(), ClientError> {
         let mut access = self.access.lock().await;
         let other = access.clone().credentials(role, password)?;
@@ -66,37 +66,37 @@ impl Connection {
         Ok(())
     }
 
-    /// The client, if there is one already.
+    /// Returns the client if it is already connected.
     pub(crate) fn current(&self) -> Option<Client> {
         let connected = self.connected.load();
         connected.as_ref().map(|connected| connected.client.clone())
     }
 
-    /// As whom statements are run; `None` if nobody has to log in.
+    /// Returns the current role, or `None` if the shell has not logged in.
     pub(crate) fn role(&self) -> Option<Arc<String>> {
         self.role.load_full()
     }
 
-    /// The node that statements are for: the one that was named, if it is one.
+    /// Returns the node that coordinates all statements, if exactly one contact point was given.
     pub(crate) fn node(&self) -> Option<HostId> {
         self.connected.load().as_ref()?.node
     }
 
-    /// Where the node is that answers, as far as one can say.
+    /// Returns the address of the connected node, or an empty string if it is unknown.
     pub(crate) fn address(&self) -> String {
         let view = self.view().unwrap_or_default();
-        // Of several nodes, the one that tells of the cluster.
+        // With several contact points, use the node that supplies the cluster view.
         let node = self.node().or(view.host_id);
         let node = node.and_then(|host_id| view.node(host_id));
         node.map_or_else(String::new, |node| node.address.clone())
     }
 
-    /// The cluster as it is known now.
+    /// Returns the current cluster view, if connected.
     pub(crate) fn view(&self) -> Option<Arc<ClusterView>> {
         self.current().map(|client| client.cluster())
     }
 
-    /// The keyspace of names without one.
+    /// Returns the keyspace for unqualified names.
     pub(crate) fn keyspace(&self) -> Option<String> {
         match self.current() {
             Some(client) => client.keyspace(),

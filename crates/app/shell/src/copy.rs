@@ -35,12 +35,12 @@ mod values;
 mod tests;
 
 pub(crate) use command::CopyCommand;
-pub(crate) use command::is_whole;
+pub(crate) use command::is_complete_command;
 pub(crate) use decode::decode;
 pub(crate) use decode::needs_decoding;
 pub(crate) use options::Direction;
 pub(crate) use options::option_names;
-pub(crate) use source::pass_over_data_of;
+pub(crate) use source::discard_inline_data;
 
 use crate::errors::ShellError;
 use crate::session::Session;

@@ -1,4 +1,4 @@
-//! DESCRIBE's rows as text: statements to run again, names in columns, the cluster's facts.
+//! Formats the result of DESCRIBE: CREATE statements, lists of names, or cluster information.
 
 use crate::format::width;
 use quorate_client::Row;
@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use std::io;
 use std::io::Write;
 
-/// Columns of text where the screen says nothing.
+/// The output width if the terminal's width is unknown.
 const COLUMNS: usize = 80;
 
-/// Writes the answer to a DESCRIBE. Which one it was shows in the columns.
+/// Writes the result of a DESCRIBE. The result's columns identify the kind of DESCRIBE.
 pub(crate) fn write_description(
     out: &mut dyn Write,
     rows: &[Row],
@@ -57,7 +57,7 @@ fn text(row: &Row, column: &str) -> String {
     row.text(column).ok().flatten().unwrap_or_default()
 }
 
-/// Names side by side, down the columns first.
+/// Writes names in columns, filling each column from top to bottom.
 fn write_names(out: &mut dyn Write, names: &[String], columns: usize) -> io::Result<()> {
     let widest = names.iter().map(|name| width(name)).max().unwrap_or(0) + 2;
     let per_line = (columns / widest).clamp(1, names.len().max(1));
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn elements_are_statements_to_run_again() {
+    fn describe_prints_create_statements() {
         assert_eq!(
             describe(
                 &["keyspace_name", "type", "name", "create_statement"],
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn names_stand_in_columns() {
+    fn describe_lists_names_in_columns() {
         let columns = ["keyspace_name", "type", "name"];
         let keyspaces: Vec<[&str; 3]> = ["alpha", "beta", "gamma"]
             .map(|name| [name, "keyspace", name])
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn the_cluster_has_its_three_facts() {
+    fn describe_cluster_prints_name_partitioner_and_snitch() {
         assert_eq!(
             describe(
                 &["cluster", "partitioner", "snitch"],

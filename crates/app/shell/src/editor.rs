@@ -1,4 +1,4 @@
-//! What the line editor asks of the shell: colours, and what may follow.
+//! Syntax highlighting and tab completion for the line editor.
 
 use crate::complete::complete;
 use crate::connection::Connection;
@@ -17,13 +17,13 @@ use rustyline::validate::Validator;
 use std::borrow::Cow;
 use std::sync::Arc;
 
-/// Answers the line editor.
+/// The shell's implementation of rustyline's callbacks.
 pub(crate) struct ShellHelper {
     connection: Arc<Connection>,
     files: FilenameCompleter,
     color: bool,
-    /// The lines before this one of the same statement.
-    pub(crate) open: String,
+    /// The earlier lines of the statement being entered.
+    pub(crate) pending: String,
 }
 
 impl ShellHelper {
@@ -32,7 +32,7 @@ impl ShellHelper {
             connection,
             files: FilenameCompleter::new(),
             color,
-            open: String::new(),
+            pending: String::new(),
         }
     }
 }
@@ -54,8 +54,8 @@ impl Completer for ShellHelper {
     ) -> rustyline::Result<(usize, Vec<Pair>)> {
         let view = self.connection.view().unwrap_or_default();
         let keyspace = self.connection.keyspace();
-        let before = self.open.len();
-        let text = format!("{}{line}", self.open);
+        let before = self.pending.len();
+        let text = format!("{}{line}", self.pending);
         let completion = complete(&text, before + position, &view, keyspace.as_deref());
         if completion.is_file {
             return self.files.complete_path(line, position);

@@ -1,26 +1,26 @@
-//! Why something the user asked for did not happen, in the words that cqlsh uses.
+//! The shell's error type, and formatting of errors in the style of cqlsh.
 
 use quorate_client::ClientError;
 use quorate_client::FailureReason;
 use quorate_client::RequestError;
 use std::io;
 
-/// The exit code after a statement that failed.
+/// The exit code after a failed statement.
 const EXIT_FAILED: u8 = 2;
 
-/// Why a statement or command did not succeed.
+/// The error of a statement or shell command.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ShellError {
-    /// No node could be contacted. Nothing was done.
+    /// No node could be contacted, so nothing was executed.
     #[error("Connection error: {}", describe(.0))]
     Connection(ClientError),
-    /// The cluster refused a request, or did not answer.
+    /// The cluster rejected a request or did not respond.
     #[error("{}", describe(.0))]
     Request(#[from] ClientError),
-    /// A command of the shell cannot be carried out.
+    /// A shell command is invalid or failed.
     #[error("{0}")]
     Command(String),
-    /// A script stopped at an error that was printed already; this is its exit code.
+    /// A script stopped at an error that has already been printed. The value is the exit code.
     #[error("stopped")]
     Reported(u8),
     /// The shell's own output cannot be written.
@@ -33,7 +33,7 @@ impl ShellError {
         Self::Command(message.into())
     }
 
-    /// Whether nothing after it can succeed either.
+    /// Returns whether the error ends a script even with `--continue-on-error`.
     pub(crate) const fn is_fatal(&self) -> bool {
         match self {
             Self::Connection(_) | Self::Output(_) => true,
@@ -42,10 +42,10 @@ impl ShellError {
         }
     }
 
-    /// What a program that started the shell learns.
+    /// Returns the process exit code for this error.
     pub(crate) fn exit_code(&self) -> u8 {
         match self {
-            // Whoever read the output has seen enough.
+            // The reader, such as `head`, closed the pipe early.
             Self::Output(error) if error.kind() == io::ErrorKind::BrokenPipe => 0,
             Self::Connection(_) | Self::Output(_) => 1,
             Self::Request(_) | Self::Command(_) => EXIT_FAILED,
@@ -54,7 +54,7 @@ impl ShellError {
     }
 }
 
-/// An error as cqlsh prints it: its name, then what the driver says of it.
+/// Formats an error as cqlsh does: its name, then its details.
 pub(crate) fn describe(error: &ClientError) -> String {
     let text = match error {
         ClientError::Request(error) => request_error(error),
@@ -69,7 +69,7 @@ pub(crate) fn describe(error: &ClientError) -> String {
 
 fn request_error(error: &RequestError) -> String {
     match error {
-        // These the Python driver gives without a frame.
+        // The Python driver prints these messages without the "Error from server" prefix.
         RequestError::Syntax(message)
         | RequestError::Config(message)
         | RequestError::Server(message)
@@ -107,7 +107,7 @@ fn request_error(error: &RequestError) -> String {
     }
 }
 
-/// What kind of error it is, in a few words.
+/// Returns a short description of the error's kind.
 const fn summary(error: &RequestError) -> &'static str {
     match error {
         RequestError::Server(_) => "Server error",
@@ -135,7 +135,7 @@ const fn summary(error: &RequestError) -> &'static str {
     }
 }
 
-/// The numbers, as a Python dictionary's inside.
+/// Formats the error's fields as the contents of a Python dictionary.
 fn info(error: &RequestError) -> Option<String> {
     Some(match error {
         RequestError::Unavailable {
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals_read_as_in_cqlsh() {
+    fn server_errors_are_formatted_as_in_cqlsh() {
         check(
             RequestError::Invalid("unconfigured table t".to_owned()),
             r#"InvalidRequest: Error from server: code=2200 [Invalid query] message="unconfigured table t""#,
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn failures_carry_their_numbers() {
+    fn consistency_errors_include_replica_counts() {
         check(
             RequestError::Unavailable {
                 level: ConsistencyLevel::Quorum,
@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_cannot_get_better_is_fatal() {
+    fn only_connection_and_output_errors_are_fatal() {
         let refused = ClientError::NoHostAvailable {
             tried: vec![("a:1".to_owned(), "refused".to_owned())],
         };

@@ -1,4 +1,4 @@
-//! Runs CQL statements: asks page after page, prints rows, warnings, traces and receipts.
+//! Executes CQL statements, fetches their pages, and prints rows, warnings, traces and receipts.
 
 use crate::describe::write_description;
 use crate::errors::ShellError;
@@ -19,11 +19,12 @@ use quorate_cql::tokenize;
 use std::io::Write;
 use std::mem;
 
-/// The first column of a conditional update's answer.
+/// The first result column of a lightweight transaction (LWT).
 const APPLIED: &str = "[applied]";
 
 impl Session {
-    /// Runs a statement and prints what it gave.
+    /// Executes a statement and prints its result. A bare SETTLE uses the ticket of the last LWT with
+    /// an unknown outcome.
     pub(crate) async fn run_statement(&mut self, cql: &str) -> Result<(), ShellError> {
         if is_only(cql, "SETTLE") {
             let last = self.last_unknown.clone();
@@ -35,21 +36,21 @@ impl Session {
             self.output.message(&format!(
                 "Checking whether this statement was applied: {unknown}\n"
             ))?;
-            return self.run_settled(&format!("SETTLE {ticket}")).await;
+            return self.run_and_track_ticket(&format!("SETTLE {ticket}")).await;
         }
-        self.run_settled(cql).await
+        self.run_and_track_ticket(cql).await
     }
 
-    /// Runs a statement that says all; notes how to find out what became of it.
-    async fn run_settled(&mut self, cql: &str) -> Result<(), ShellError> {
-        let outcome = self.run_whole(cql).await;
+    /// Executes a statement. If its outcome is unknown, saves the ticket for a later SETTLE.
+    async fn run_and_track_ticket(&mut self, cql: &str) -> Result<(), ShellError> {
+        let outcome = self.execute_and_print(cql).await;
         if let Err(ShellError::Request(ClientError::Request(RequestError::ConditionalUnknown {
             ticket,
             ..
         }))) = &outcome
         {
             let known = self.last_unknown.take();
-            // Who asks again asks for the same.
+            // If a SETTLE fails with the same ticket, keep the text of the original LWT.
             let known = known.filter(|(known, _)| known == ticket);
             let unknown = known.map_or_else(|| cql.to_owned(), |(_, unknown)| unknown);
             self.last_unknown = Some((ticket.clone(), unknown));
@@ -57,9 +58,9 @@ impl Session {
         outcome
     }
 
-    async fn run_whole(&mut self, cql: &str) -> Result<(), ShellError> {
+    async fn execute_and_print(&mut self, cql: &str) -> Result<(), ShellError> {
         let client = self.client().await?;
-        let explains = explains_consistency(cql) && !self.format().is_for_programs();
+        let explains = explains_consistency(cql) && !self.format().is_machine_readable();
         let mut options = self.request_options();
         options.receipt |= explains;
         let query = Query::new(cql).options(options.clone());
@@ -76,9 +77,9 @@ impl Session {
         self.print_receipts(receipts)
     }
 
-    /// Runs DESCRIBE and prints it as cqlsh does, or as rows where programs read.
+    /// Executes DESCRIBE and prints it as cqlsh does, or as rows in a machine-readable format.
     pub(crate) async fn run_describe(&mut self, cql: &str) -> Result<(), ShellError> {
-        if self.format().is_for_programs() {
+        if self.format().is_machine_readable() {
             return self.run_statement(cql).await;
         }
         let client = self.client().await?;
@@ -111,8 +112,8 @@ impl Session {
         mut result: QueryResult,
         receipts: &mut Vec<Receipt>,
     ) -> Result<(), ShellError> {
-        let asks = self.settings.paging && !self.format().is_for_programs();
-        let terminal = self.output.terminal().filter(|_| asks);
+        let pauses = self.settings.paging && !self.format().is_machine_readable();
+        let terminal = self.output.terminal().filter(|_| pauses);
         let screen = self.output.screen(terminal.is_some());
         let mut printer = printer(self.format(), screen);
         let is_count = result
@@ -150,7 +151,8 @@ impl Session {
         Ok(self.output.message(&text)?)
     }
 
-    /// The rows as a block of lines: some are longer than a column should be.
+    /// Prints the result of EXPLAIN CONSISTENCY as labelled lines, because some values are too long for
+    /// a table.
     fn print_explanation(
         &mut self,
         result: &QueryResult,
@@ -186,13 +188,13 @@ impl Session {
         }
         self.last_receipts = receipts;
         let text = String::from_utf8_lossy(&text).into_owned();
-        if self.output.is_for_programs {
+        if self.output.is_machine_readable {
             return Ok(self.output.note(&text)?);
         }
         Ok(self.output.results().write_all(text.as_bytes())?)
     }
 
-    /// Prints the receipts of the last statement again, as its trace.
+    /// Prints the most recent receipts again, as a trace.
     pub(crate) fn print_last_trace(&mut self) -> Result<(), ShellError> {
         let receipts = mem::take(&mut self.last_receipts);
         if receipts.is_empty() {
@@ -208,14 +210,14 @@ impl Session {
         Ok(())
     }
 
-    /// Sets how rows are shown.
+    /// Sets the output format.
     pub(crate) fn set_format(&mut self, format: OutputFormat) {
         self.settings.format = format;
-        self.output.is_for_programs = format.is_for_programs();
+        self.output.is_machine_readable = format.is_machine_readable();
     }
 }
 
-/// Whether a statement asks for its receipt and nothing else.
+/// Returns whether the statement begins with EXPLAIN CONSISTENCY.
 fn explains_consistency(cql: &str) -> bool {
     let mut words = words_of(cql);
     let mut next_is = |keyword: &str| {
@@ -226,7 +228,7 @@ fn explains_consistency(cql: &str) -> bool {
     next_is("EXPLAIN") && next_is("CONSISTENCY")
 }
 
-/// Whether a statement is this word alone.
+/// Returns whether the statement consists only of `keyword`.
 fn is_only(cql: &str, keyword: &str) -> bool {
     let mut words = words_of(cql).filter(|word| *word != ";");
     let is_first = words
@@ -246,7 +248,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_explanation_is_known_by_its_first_two_words() {
+    fn explain_consistency_is_detected_by_first_two_words() {
         assert!(explains_consistency(
             "explain /* why */ CONSISTENCY select 1"
         ));

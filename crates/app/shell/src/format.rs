@@ -1,5 +1,5 @@
-//! How rows are shown: as tables, one value a line, JSON or CSV. Writes to what it is given;
-//! knows neither the terminal nor the cluster.
+//! Formats rows as a table, expanded rows, JSON or CSV. Each format is a `Printer`, which writes to any
+//! `Write` and accesses neither the terminal nor the cluster.
 
 mod csv;
 mod expanded;
@@ -50,8 +50,8 @@ impl OutputFormat {
         }
     }
 
-    /// Whether programs read it: then nothing but rows is written.
-    pub(crate) const fn is_for_programs(self) -> bool {
+    /// Returns whether the format is machine-readable. If so, standard output contains only rows.
+    pub(crate) const fn is_machine_readable(self) -> bool {
         matches!(self, Self::Json | Self::Csv)
     }
 }
@@ -70,14 +70,14 @@ impl FromStr for OutputFormat {
     }
 }
 
-/// What the reader's screen offers.
+/// The properties of the output device.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Screen {
-    /// Whether it shows colours.
+    /// Whether to use colours.
     pub(crate) color: bool,
-    /// Its columns; `None` when lines may have any length.
+    /// The width in columns, or `None` if lines may have any length.
     pub(crate) columns: Option<usize>,
-    /// Whether each page of rows is looked at alone, so that it needs its own header.
+    /// Whether output pauses after each page, so that each page needs its own header.
     pub(crate) is_paged: bool,
     /// Whether the output goes to a terminal, which must not receive control characters from data.
     pub(crate) is_terminal: bool,
@@ -85,16 +85,15 @@ pub(crate) struct Screen {
 
 /// Writes the pages of one result.
 pub(crate) trait Printer: Send {
-    /// Writes a page; the first one even if it has no rows.
+    /// Writes a page. The first page is written even if it has no rows.
     fn page(&mut self, out: &mut dyn Write, columns: &[ColumnSpec], rows: &[Row])
     -> io::Result<()>;
 
-    /// Writes what follows the last page. `rows` is how many there were, unless that is no count of
-    /// anything (conditional updates).
+    /// Writes the footer. `rows` is the total row count, or `None` if no count applies, as for an LWT.
     fn end(&mut self, out: &mut dyn Write, rows: Option<u64>) -> io::Result<()>;
 }
 
-/// The printer of one result.
+/// Creates a printer for one result.
 pub(crate) fn printer(format: OutputFormat, screen: Screen) -> Box<dyn Printer> {
     match format {
         OutputFormat::Table => Box::new(table::Table::new(screen)),
@@ -104,7 +103,7 @@ pub(crate) fn printer(format: OutputFormat, screen: Screen) -> Box<dyn Printer> 
     }
 }
 
-/// What kind of value a cell shows.
+/// The kind of value in a cell, which determines its colour.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
     Null,
@@ -113,17 +112,17 @@ pub(crate) enum Kind {
     Other,
 }
 
-/// A value as it is shown.
+/// A value formatted for display.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Cell {
     pub(crate) text: String,
     pub(crate) kind: Kind,
-    /// Whether it stands at the right of its column, as numbers do.
+    /// Whether the cell is right-aligned, as numbers are.
     pub(crate) is_right: bool,
 }
 
 impl Cell {
-    /// A value of a type, on one line whatever it contains.
+    /// Formats a value on one line, escaping control characters.
     pub(crate) fn new(value: &Value, cql_type: &CqlType) -> Self {
         let kind = kind_of(cql_type);
         let is_right = kind == Kind::Number;

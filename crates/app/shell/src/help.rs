@@ -1,8 +1,8 @@
-//! HELP: what can be typed, with its form in a line or two.
+//! The HELP command: a syntax summary of each shell command and CQL statement.
 
 use crate::format::width;
 
-/// Topics with what they show: the shell's commands first, then CQL's statements.
+/// The topics and their texts. Shell commands come first, then CQL.
 const TOPICS: [(&str, &str); 48] = [
     (
         "CAPTURE",
@@ -240,15 +240,15 @@ const TOPICS: [(&str, &str); 48] = [
     ),
 ];
 
-/// How many of the topics are commands of the shell.
+/// The number of leading topics that are shell commands.
 const COMMANDS: usize = 18;
 
-/// The names of all topics.
+/// Returns the names of all topics.
 pub(crate) fn topics() -> impl Iterator<Item = &'static str> {
     TOPICS.iter().map(|(name, _)| *name)
 }
 
-/// The help for topics, or the list of them.
+/// Returns the help for the given topics, or the list of topics if none is given.
 pub(crate) fn help(wanted: &[String]) -> Result<String, String> {
     if wanted.is_empty() {
         let (commands, cql) = TOPICS.split_at(COMMANDS);
@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn the_list_tells_commands_from_statements() {
+    fn help_lists_commands_separately_from_cql() {
         let list = help(&[]).unwrap();
         let (commands, cql) = list.split_once("CQL\n===").unwrap();
         assert!(commands.contains("TRACING") && !commands.contains("ALTER_KEYSPACE"));

@@ -1,4 +1,4 @@
-//! A session with a person: the prompt, lines with history and completion, interrupts.
+//! The interactive loop: the prompt, line editing with history and completion, and Ctrl-C handling.
 
 use crate::command::Command;
 use crate::command::parse_command;
@@ -29,11 +29,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinHandle;
 
-/// How long the first prompt waits for the cluster. Who must be waited for longer is waited for
-/// behind the prompt.
+/// How long the first prompt waits for the connection. A slower connection completes in the background.
 const GREETING_WAIT_MAX: Duration = Duration::from_millis(30);
 
-/// Lines that the history keeps.
+/// The maximum number of history entries.
 const HISTORY_LINES_MAX: usize = 10_000;
 
 type LineEditor = Editor<ShellHelper, DefaultHistory>;
@@ -54,15 +53,15 @@ pub(crate) async fn run(mut session: Session) -> anyhow::Result<ExitCode> {
     editor.set_helper(Some(helper));
     let history = history_path();
     if let Some(path) = &history {
-        // There is none the first time.
+        // The history file does not exist on the first run.
         let _ = editor.load_history(path);
     }
-    // The lines of a statement that is not whole yet.
-    let mut open = String::new();
+    // The lines of an incomplete statement.
+    let mut pending = String::new();
     loop {
-        let prompt = prompt(&session.connection, !open.is_empty());
+        let prompt = prompt(&session.connection, !pending.is_empty());
         if let Some(helper) = editor.helper_mut() {
-            helper.open.clone_from(&open);
+            helper.pending.clone_from(&pending);
         }
         let line;
         (editor, line) = tokio::task::spawn_blocking(move || {
@@ -72,21 +71,21 @@ pub(crate) async fn run(mut session: Session) -> anyhow::Result<ExitCode> {
         })
         .await?;
         match line {
-            Ok(line) => open.push_str(&line),
+            Ok(line) => pending.push_str(&line),
             Err(ReadlineError::Interrupted) => {
-                open.clear();
+                pending.clear();
                 continue;
             }
             Err(ReadlineError::Eof) => break,
             Err(error) => return Err(error).context("cannot read from the terminal"),
         }
-        if !is_complete(&open) {
-            open.push('\n');
+        if !is_complete(&pending) {
+            pending.push('\n');
             continue;
         }
-        let line = std::mem::take(&mut open);
-        if may_be_remembered(&line) && editor.add_history_entry(line.as_str()).unwrap_or(false) {
-            remember(&mut editor, history.as_ref());
+        let line = std::mem::take(&mut pending);
+        if is_safe_for_history(&line) && editor.add_history_entry(line.as_str()).unwrap_or(false) {
+            save_history(&mut editor, history.as_ref());
         }
         match run_line(&mut session, &line, &editor).await {
             Ok(Flow::Continue) => {}
@@ -98,14 +97,15 @@ pub(crate) async fn run(mut session: Session) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Runs what a line says; an error is printed and ends the line, but not the session.
+/// Runs the statements and commands of one input. An error is printed and skips the rest of the input,
+/// but does not end the session.
 async fn run_line(
     session: &mut Session,
     line: &str,
     editor: &LineEditor,
 ) -> Result<Flow, ShellError> {
     for unit in units(line) {
-        if let Some(count) = asks_history(line, &unit) {
+        if let Some(count) = history_count(line, &unit) {
             write_history(session, editor.history(), count)?;
             continue;
         }
@@ -127,8 +127,8 @@ async fn run_line(
     Ok(Flow::Continue)
 }
 
-/// Begins to connect, and says with whom if that is known at once. A cluster that refuses at once
-/// ends the shell, as a wrong host should.
+/// Starts connecting, and prints the cluster's name if the connection succeeds quickly. An immediate
+/// failure, such as a wrong host, ends the shell.
 async fn greet(session: &mut Session) -> Result<(), ShellError> {
     let connection = Arc::clone(&session.connection);
     let mut connecting: JoinHandle<_> =
@@ -150,8 +150,8 @@ async fn greet(session: &mut Session) -> Result<(), ShellError> {
     Ok(session.output.message("Use HELP for help.")?)
 }
 
-/// `goes_on`: whether a statement is open that the line goes on with.
-fn prompt(connection: &Connection, goes_on: bool) -> String {
+/// Returns the prompt, or the continuation prompt if a statement is incomplete.
+fn prompt(connection: &Connection, is_continuation: bool) -> String {
     let role = connection.role();
     let who = role.as_ref().map_or("quorate", |role| role.as_str());
     let prompt = match (connection.keyspace(), connection.view()) {
@@ -161,14 +161,15 @@ fn prompt(connection: &Connection, goes_on: bool) -> String {
         }
         (None, _) => format!("{who}> "),
     };
-    if goes_on {
+    if is_continuation {
         return format!("{:>columns$}", "... ", columns = width(&prompt));
     }
     prompt
 }
 
-/// Whether a line may go into the history, which is a file: not one that names a password.
-fn may_be_remembered(line: &str) -> bool {
+/// Returns whether a line may be saved in the history file. Lines that may contain a password are
+/// excluded.
+fn is_safe_for_history(line: &str) -> bool {
     let names_one = tokenize(line).iter().any(|token| {
         let word = line.get(token.range.clone()).unwrap_or_default();
         word.eq_ignore_ascii_case("password")
@@ -181,8 +182,8 @@ fn may_be_remembered(line: &str) -> bool {
     !names_one && !logs_in && !line.trim().is_empty()
 }
 
-/// How many entries a HISTORY command wants.
-fn asks_history(line: &str, unit: &Unit) -> Option<usize> {
+/// Returns the number of requested entries if the unit is a HISTORY command.
+fn history_count(line: &str, unit: &Unit) -> Option<usize> {
     if unit.kind != UnitKind::Command {
         return None;
     }
@@ -207,8 +208,8 @@ fn write_history(
     Ok(out.flush()?)
 }
 
-/// Keeps the new entries for later sessions. A history that can't be kept is no reason to stop.
-fn remember(editor: &mut LineEditor, path: Option<&PathBuf>) {
+/// Appends new entries to the history file. Errors are ignored, because history is optional.
+fn save_history(editor: &mut LineEditor, path: Option<&PathBuf>) {
     let Some(path) = path else {
         return;
     };
@@ -218,7 +219,7 @@ fn remember(editor: &mut LineEditor, path: Option<&PathBuf>) {
     let _ = editor.append_history(path);
 }
 
-/// `$QUORATE_HISTORY`, else in the folder for state of the XDG rules.
+/// Returns `$QUORATE_HISTORY`, or else a path in the XDG state directory.
 fn history_path() -> Option<PathBuf> {
     let filled = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty());
     if let Some(path) = filled("QUORATE_HISTORY") {
@@ -232,7 +233,7 @@ fn history_path() -> Option<PathBuf> {
 
 #[cfg(test)]
 mod tests {
-    use super::may_be_remembered;
+    use super::is_safe_for_history;
 
     #[test]
     fn passwords_stay_out_of_the_history() {
@@ -243,9 +244,9 @@ mod tests {
             "SELECT 1; ALTER ROLE ann WITH HASHED PASSWORD = '$2a$10$x'",
             "  ",
         ] {
-            assert!(!may_be_remembered(line), "{line}");
+            assert!(!is_safe_for_history(line), "{line}");
         }
-        assert!(may_be_remembered("SELECT password_hint FROM users;"));
-        assert!(may_be_remembered("SELECT login FROM users;"));
+        assert!(is_safe_for_history("SELECT password_hint FROM users;"));
+        assert!(is_safe_for_history("SELECT login FROM users;"));
     }
 }

@@ -1,7 +1,7 @@
-//! The CQL shell: statements and cqlsh's commands, typed, from a file or a pipe.
+//! The CQL shell. It runs CQL statements and cqlsh's commands from a terminal, a file or a pipe.
 //!
-//! It contacts the cluster when the first statement needs it, so that its prompt is there at once,
-//! and knows CQL only as far as to tell statements apart: what they mean, the server decides.
+//! The shell connects lazily, so the prompt appears at once. It parses CQL only to find statement
+//! boundaries; the server interprets the statements.
 //!
 //! ```text
 //!   interactive (lines, history, completion) ─┐
@@ -9,7 +9,7 @@
 //!                                                                        └─▶ format ─▶ output
 //! ```
 //!
-//! Exit codes: 0 all went well, 1 no node could be contacted or the shell itself failed, 2 a
+//! Exit codes: 0 on success, 1 if no node could be contacted or the shell itself failed, and 2 if a
 //! statement failed.
 
 mod args;
@@ -51,8 +51,8 @@ use std::process::ExitCode;
 /// Runs the shell until its input ends.
 ///
 /// # Errors
-/// The terminal can't be used. What statements and commands do wrong is printed, and shows in the
-/// exit code.
+/// The terminal cannot be used, or the login or TLS arguments are invalid. Errors of statements and
+/// commands are printed and reflected in the exit code instead.
 pub async fn run(args: ShellArgs) -> anyhow::Result<ExitCode> {
     let output = Output::standard(!args.no_color);
     let has_script = args.execute.is_some() || args.file.is_some();
@@ -79,7 +79,7 @@ pub async fn run(args: ShellArgs) -> anyhow::Result<ExitCode> {
         Err(error) => {
             let is_printed = matches!(error, ShellError::Reported(_));
             if !is_printed && error.exit_code() != 0 {
-                // Whether it can be printed changes nothing any more.
+                // The exit code is the same even if the error cannot be printed.
                 let _ = session.output.error(&error.to_string());
             }
             error.exit_code()

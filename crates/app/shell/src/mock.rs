@@ -1,4 +1,4 @@
-//! One node that answers as a test says, in this process, and a session whose output can be read.
+//! Test fixtures: a scripted in-process node, and a session whose output is captured.
 
 use crate::ShellArgs;
 use crate::output::Output;
@@ -16,7 +16,7 @@ use std::io::Write;
 use std::sync::Arc;
 use std::sync::Mutex;
 
-/// The node that answers.
+/// A mock cluster of one node.
 pub(crate) struct MockNode(MockCluster);
 
 impl MockNode {
@@ -28,7 +28,7 @@ impl MockNode {
         }))
     }
 
-    /// A session with it that runs a script.
+    /// Creates a non-interactive session for this node.
     pub(crate) fn session(&self, args: &[&str]) -> (Session, Sink) {
         session(&self.0.address(0), args)
     }
@@ -40,7 +40,7 @@ struct Cli {
     shell: ShellArgs,
 }
 
-/// A session with an address.
+/// Creates a non-interactive session for `address`.
 pub(crate) fn session(address: &str, args: &[&str]) -> (Session, Sink) {
     let args = ["shell", "--host", address]
         .into_iter()
@@ -55,12 +55,12 @@ pub(crate) fn session(address: &str, args: &[&str]) -> (Session, Sink) {
     (Session::new(&args, Access::default(), output, false), sink)
 }
 
-/// What a session has written; errors with `! ` in front.
+/// The captured output of a session. Writes to standard error are prefixed with `! `.
 #[derive(Clone, Default)]
 pub(crate) struct Sink(Arc<Mutex<Vec<u8>>>);
 
 impl Sink {
-    /// All of it so far, once.
+    /// Returns and clears the output so far.
     pub(crate) fn take(&self) -> String {
         String::from_utf8(std::mem::take(&mut self.0.lock().unwrap())).unwrap()
     }
@@ -130,7 +130,7 @@ pub(crate) fn void() -> Response {
     Response::Execute(proto::ExecuteResponse::default())
 }
 
-/// Rows of `shop.carts`; a state means that more follow.
+/// Returns a page of `shop.carts`. A non-empty paging state means that more pages follow.
 pub(crate) fn rows(rows: Vec<Vec<proto::Value>>, paging_state: &str) -> proto::ExecuteResponse {
     let rows = rows.into_iter().map(|values| proto::Row { values });
     proto::ExecuteResponse {

@@ -1,6 +1,6 @@
-//! Where results, messages and errors go: the terminal or a pipe, and CAPTURE's file.
+//! Directs results, messages and errors to standard output, standard error or the CAPTURE file.
 //!
-//! Results are buffered; whoever waits for something (a statement, a key) flushes first.
+//! Results are buffered, so callers must flush before they wait for a statement or for input.
 
 use crate::format::Screen;
 use crate::format::Style;
@@ -24,8 +24,8 @@ pub(crate) struct Output {
     terminal: Option<Arc<Terminal>>,
     color: bool,
     error_color: bool,
-    /// Whether programs read the results: then messages go to the errors.
-    pub(crate) is_for_programs: bool,
+    /// Whether the format is machine-readable. If so, messages go to standard error.
+    pub(crate) is_machine_readable: bool,
 }
 
 /// CAPTURE's file.
@@ -35,7 +35,7 @@ struct Capture {
 }
 
 impl Output {
-    /// Standard output and standard error.
+    /// Creates an output for standard output and standard error.
     pub(crate) fn standard(color: bool) -> Self {
         let is_terminal = io::stdout().is_terminal();
         let color = color && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
@@ -46,11 +46,11 @@ impl Output {
             terminal: is_terminal.then(|| Arc::new(Terminal::default())),
             color: color && is_terminal,
             error_color: color && io::stderr().is_terminal(),
-            is_for_programs: false,
+            is_machine_readable: false,
         }
     }
 
-    /// Into these writers, without colours.
+    /// Creates an output for these writers, without colours.
     #[cfg(test)]
     pub(crate) fn into_writers(
         results: Box<dyn Write + Send>,
@@ -63,11 +63,11 @@ impl Output {
             terminal: None,
             color: false,
             error_color: false,
-            is_for_programs: false,
+            is_machine_readable: false,
         }
     }
 
-    /// Where rows go.
+    /// Returns the writer for results: the CAPTURE file or standard output.
     pub(crate) fn results(&mut self) -> &mut dyn Write {
         match &mut self.capture {
             Some(capture) => &mut capture.file,
@@ -75,28 +75,28 @@ impl Output {
         }
     }
 
-    /// Where COPY TO STDOUT writes, whatever is captured.
+    /// Returns standard output even during CAPTURE, for COPY TO STDOUT.
     pub(crate) fn stdout(&mut self) -> &mut dyn Write {
         &mut *self.results
     }
 
-    /// Says something about what happened.
+    /// Prints a status message, to standard error if the format is machine-readable.
     pub(crate) fn message(&mut self, text: &str) -> io::Result<()> {
         let text = escape_controls(text);
-        if self.is_for_programs {
+        if self.is_machine_readable {
             return self.note(&text);
         }
         writeln!(self.results, "{text}")?;
         self.results.flush()
     }
 
-    /// Says something that is never part of the results.
+    /// Prints a note to standard error.
     pub(crate) fn note(&mut self, text: &str) -> io::Result<()> {
         self.flush()?;
         writeln!(self.errors, "{text}")
     }
 
-    /// Says what went wrong.
+    /// Prints an error to standard error.
     pub(crate) fn error(&mut self, text: &str) -> io::Result<()> {
         self.flush()?;
         let text = Style::Error.paint(&escape_controls(text), self.error_color);
@@ -110,7 +110,7 @@ impl Output {
         self.results.flush()
     }
 
-    /// What rows are formatted for.
+    /// Returns the properties of the device that receives the results.
     pub(crate) fn screen(&self, is_paged: bool) -> Screen {
         if self.capture.is_some() {
             return Screen::default();
@@ -132,7 +132,7 @@ impl Output {
         self.color
     }
 
-    /// The terminal that shows the results, unless they are captured.
+    /// Returns the terminal that shows the results, unless they are captured.
     pub(crate) fn terminal(&self) -> Option<Arc<Terminal>> {
         self.terminal.clone().filter(|_| self.capture.is_none())
     }
@@ -141,7 +141,7 @@ impl Output {
         self.capture.as_ref().map(|capture| capture.path.as_path())
     }
 
-    /// Sends results to the end of a file, or back to where they went before.
+    /// Starts appending results to a file, or stops capturing if `path` is `None`.
     pub(crate) fn capture(&mut self, path: Option<&Path>) -> io::Result<()> {
         self.flush()?;
         self.capture = match path {

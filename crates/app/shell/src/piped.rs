@@ -1,5 +1,5 @@
-//! A script on standard input: statements run as soon as they are whole, and what COPY FROM STDIN
-//! reads follows its line, as in the files that other shells of this kind take.
+//! Runs a script from standard input. Each statement runs as soon as it is complete. The data of COPY
+//! FROM STDIN follows the command, as in other database shells.
 
 use crate::copy::needs_decoding;
 use crate::errors::ShellError;
@@ -13,10 +13,10 @@ use crate::session::Session;
 use std::io;
 use std::io::BufRead;
 
-/// What errors of statements that came by --execute or a pipe are headed with.
+/// The file name in error messages for statements from `--execute` or a pipe.
 pub(crate) const STDIN_NAME: &str = "<stdin>";
 
-/// Runs standard input.
+/// Runs the script on standard input.
 pub(crate) async fn run(session: &mut Session) -> Result<Flow, ShellError> {
     session.is_piped = true;
     let is_encoded =
@@ -53,28 +53,28 @@ fn next_line() -> io::Result<Option<Vec<u8>>> {
     Ok((count > 0).then_some(line))
 }
 
-/// Part of a script that can be run.
+/// A part of a script that is ready to run.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct Text {
     text: String,
-    /// Lines before it.
+    /// The number of preceding lines.
     line: usize,
 }
 
-/// The lines that have not been run.
+/// Buffers lines until they form complete statements.
 #[derive(Debug, Default)]
 struct Script {
     pending: Text,
-    /// Whether `pending` can be run unless the next line goes on with it.
+    /// Whether `pending` is complete, unless the next line continues it.
     is_ready: bool,
     lines: usize,
 }
 
 impl Script {
-    /// Takes a line; what can be run now comes back.
+    /// Adds a line and returns the parts that are now ready to run.
     fn add(&mut self, line: &str) -> Vec<Text> {
         let mut ready = Vec::new();
-        if self.is_ready && !goes_on(line) {
+        if self.is_ready && !is_continuation(line) {
             ready.push(self.take());
         }
         let is_first = self.pending.text.is_empty();
@@ -87,11 +87,11 @@ impl Script {
         {
             self.pending.text = normalize(std::mem::take(&mut self.pending.text));
         }
-        // Without a semicolon only commands end, which take one line, or few.
+        // Only shell commands end without a semicolon, and they are short. Skip the check otherwise.
         if is_first || self.is_ready || line.contains(';') || starts_command(&self.pending.text) {
             self.is_ready = is_complete(&self.pending.text);
         }
-        if self.is_ready && !may_go_on(&self.pending.text) {
+        if self.is_ready && !may_continue(&self.pending.text) {
             ready.push(self.take());
         }
         ready
@@ -117,15 +117,15 @@ fn starts_command(text: &str) -> bool {
     word.is_some_and(crate::command::is_command_word)
 }
 
-/// Whether a line begins with what only a COPY before it can want.
-fn goes_on(line: &str) -> bool {
+/// Returns whether a line begins with WITH or AND, and so continues a preceding COPY.
+fn is_continuation(line: &str) -> bool {
     let word = line.split_whitespace().next();
     word.is_some_and(|word| word.eq_ignore_ascii_case("WITH") || word.eq_ignore_ascii_case("AND"))
 }
 
-/// Whether the text ends with a COPY whose options may follow in the next line. Not if it reads
-/// standard input: what follows is its data.
-fn may_go_on(text: &str) -> bool {
+/// Returns whether the text ends with a COPY whose options may follow on the next line. This is false
+/// for COPY FROM STDIN, where the next line is data.
+fn may_continue(text: &str) -> bool {
     let last = units(text).into_iter().next_back();
     let Some(body) = last.and_then(|last| {
         let after = text.get(last.range.end..).unwrap_or_default();
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn a_statement_runs_when_its_semicolon_has_come() {
+    fn piped_statement_runs_at_its_semicolon() {
         assert_eq!(
             run(&["SELECT 1\n", "FROM t;\n", "HELP\n", "\n", "SELECT 2"]),
             [

@@ -1,12 +1,11 @@
-//! Cuts what is typed, or a script, into statements and commands of the shell.
+//! Splits input into units: CQL statements and shell commands.
 //!
-//! A CQL statement ends with a semicolon, a command of the shell with the line or a semicolon.
-//! COPY, which is long, goes on while it is not whole, and while the next line begins with
-//! WITH or AND.
+//! A CQL statement ends at a semicolon. A shell command ends at a semicolon or at the end of the line.
+//! COPY continues while it is incomplete, and while the next line begins with WITH or AND.
 //!
 //! # Invariants
 //!
-//! * **U1** Units are in order and do not overlap; what is between them is blank or a comment.
+//! * **U1** Units are in order and do not overlap. The text between them is blank or a comment.
 //! * **U2** Only the last unit can be incomplete.
 
 mod text;
@@ -28,17 +27,17 @@ use std::ops::Range;
 /// One statement or command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Unit {
-    /// Its bytes, without the semicolon.
+    /// The byte range, without the semicolon.
     pub(crate) range: Range<usize>,
-    /// Just after what ends it.
+    /// The offset just after the terminator.
     pub(crate) end: usize,
-    /// What it is.
+    /// Whether this is a statement or a command.
     pub(crate) kind: UnitKind,
-    /// Whether nothing more belongs to it.
+    /// Whether the unit needs no more input.
     pub(crate) is_complete: bool,
 }
 
-/// What a unit is.
+/// The kind of a unit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum UnitKind {
     /// A statement for the server.
@@ -47,7 +46,7 @@ pub(crate) enum UnitKind {
     Command,
 }
 
-/// The units of a text.
+/// Splits text into units.
 pub(crate) fn units(text: &str) -> Vec<Unit> {
     let tokens: Vec<Token> = tokenize(text)
         .into_iter()
@@ -89,7 +88,7 @@ pub(crate) fn units(text: &str) -> Vec<Unit> {
     units
 }
 
-/// Whether a line editor can hand the text over: every unit in it is whole.
+/// Returns whether every unit in the text is complete, so that it can be run.
 pub(crate) fn is_complete(text: &str) -> bool {
     units(text).last().is_none_or(|last| last.is_complete)
 }
@@ -109,7 +108,7 @@ pub(crate) fn incomplete_statement(rest: &str) -> String {
     format!("{MESSAGE}: {opening} is never closed")
 }
 
-/// The line, counted from 1, of a byte of the text.
+/// Returns the line number, starting at 1, of a byte offset.
 pub(crate) fn line_of(text: &str, position: usize) -> usize {
     let before = text.as_bytes().get(..position).unwrap_or_default();
     before.split(|byte| *byte == b'\n').count()
@@ -119,8 +118,8 @@ fn slice<'t>(text: &'t str, token: &Token) -> &'t str {
     text.get(token.range.clone()).unwrap_or_default()
 }
 
-/// Adds the statements from `start` on, up to the next command. All at once, so that a long script
-/// is not read again for each of its statements.
+/// Appends all statements from `start` up to the next command. One pass finds them all, so that a long
+/// script is not rescanned for each statement.
 fn statements(text: &str, start: usize, units: &mut Vec<Unit>) {
     let rest = text.get(start..).unwrap_or_default();
     for statement in split_statements(rest) {
@@ -144,7 +143,7 @@ fn statements(text: &str, start: usize, units: &mut Vec<Unit>) {
     }
 }
 
-/// The command whose first token has this index.
+/// Returns the command that begins at token index `first`.
 fn command(text: &str, tokens: &[Token], first: usize) -> Unit {
     let rest = tokens.get(first..).unwrap_or_default();
     let start = rest.first().map_or(text.len(), |token| token.range.start);
@@ -160,11 +159,11 @@ fn command(text: &str, tokens: &[Token], first: usize) -> Unit {
         let gap = text.get(range.end..token.range.start).unwrap_or_default();
         if range.end > start && gap.contains('\n') {
             let so_far = text.get(range.clone()).unwrap_or_default();
-            let goes_on = is_copy
-                && (!copy::is_whole(so_far)
+            let is_continuation = is_copy
+                && (!copy::is_complete_command(so_far)
                     || word.eq_ignore_ascii_case("WITH")
                     || word.eq_ignore_ascii_case("AND"));
-            if !goes_on {
+            if !is_continuation {
                 let end = range.end;
                 return whole(range, end);
             }
@@ -180,7 +179,7 @@ fn command(text: &str, tokens: &[Token], first: usize) -> Unit {
         range,
         end: text.len(),
         kind: UnitKind::Command,
-        is_complete: !open && (!is_copy || copy::is_whole(so_far)),
+        is_complete: !open && (!is_copy || copy::is_complete_command(so_far)),
     }
 }
 
@@ -198,7 +197,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    /// Units as `S:text`, `C:text`; with `…` when more is to come.
+    /// Formats units as `S:text` or `C:text`, followed by `…` if they are incomplete.
     fn cut(text: &str) -> Vec<String> {
         units(text)
             .into_iter()
@@ -241,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn blank_text_comments_and_lonely_semicolons_are_no_units() {
+    fn blanks_comments_and_stray_semicolons_yield_no_units() {
         assert_eq!(cut(" ;; -- SELECT 1;\n /* ; */ ;\n"), Vec::<String>::new());
         assert_eq!(
             cut("-- one\nHELP -- two\n;SELECT 1 -- three\n;"),
@@ -250,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn describe_is_the_servers_and_needs_no_semicolon() {
+    fn describe_needs_no_semicolon() {
         assert_eq!(
             cut("DESC TABLES\nDESCRIBE ks.t;"),
             ["C:DESC TABLES", "C:DESCRIBE ks.t"]
@@ -258,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn copy_goes_on_until_it_is_whole() {
+    fn copy_continues_across_lines_until_complete() {
         assert_eq!(
             cut("COPY ks.t (a, b)\n FROM 'x;y'\n WITH HEADER = TRUE\n AND NULL = 'NA'\nSELECT 1;"),
             [
@@ -286,7 +285,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn units_are_in_order_whatever_the_text(
+        fn units_are_ordered_for_any_input(
             text in r#"(COPY t |FROM 'f'|SELECT 1|HELP|BEGIN BATCH|[a-z;'"\n ]|--|/\*|\*/|\$\$){0,12}"#
         ) {
             let units = units(&text);

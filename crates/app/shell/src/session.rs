@@ -1,4 +1,4 @@
-//! One session: its settings, and which statement or command is run how.
+//! The shell session. It holds the settings and dispatches each statement or command.
 //!
 //! ```text
 //!   text ──script::units──▶ Unit ──┬─ Statement ──▶ execute ──▶ Printer ──▶ Output
@@ -8,7 +8,7 @@
 use crate::args::ShellArgs;
 use crate::command::parse_command;
 use crate::connection::Connection;
-use crate::copy::pass_over_data_of;
+use crate::copy::discard_inline_data;
 use crate::errors::ShellError;
 use crate::format::OutputFormat;
 use crate::output::Output;
@@ -28,27 +28,27 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Files that SOURCE each other deeper than this do it in a circle.
+/// The maximum nesting depth of SOURCE, which stops files that include each other.
 const SOURCE_DEPTH_MAX: usize = 16;
 
-/// Rows of a page that a person looks at.
+/// The default page size in an interactive session.
 const PAGE_ROWS: u32 = 100;
 
-/// What goes on after a statement or command.
+/// Whether the session continues after a statement or command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Flow {
     Continue,
     Exit,
 }
 
-/// What the commands set.
+/// The settings that shell commands change.
 #[derive(Debug, Clone)]
 #[expect(
     clippy::struct_excessive_bools,
     reason = "each is the switch of one command"
 )]
 pub(crate) struct Settings {
-    /// `None`: the nodes' default.
+    /// `None` selects the server's default.
     pub(crate) consistency: Option<ConsistencyLevel>,
     pub(crate) serial_consistency: Option<ConsistencyLevel>,
     pub(crate) tracing: bool,
@@ -56,22 +56,22 @@ pub(crate) struct Settings {
     pub(crate) expand: bool,
     /// Whether to stop after each page.
     pub(crate) paging: bool,
-    /// `None`: the nodes' default.
+    /// `None` selects the server's default.
     pub(crate) page_rows: Option<u32>,
     pub(crate) format: OutputFormat,
     pub(crate) request_timeout: Duration,
 }
 
-/// A session.
+/// The state of a shell session: its connection, output and settings.
 pub(crate) struct Session {
     pub(crate) connection: Arc<Connection>,
     pub(crate) output: Output,
     pub(crate) settings: Settings,
-    /// Of the last statement that had any, for SHOW SESSION.
+    /// The receipts of the last statement that had any, for SHOW SESSION.
     pub(crate) last_receipts: Vec<Receipt>,
     /// The ticket of the last statement whose outcome was unknown, and the statement, for SETTLE.
     pub(crate) last_unknown: Option<(String, String)>,
-    /// Whether its script comes from standard input.
+    /// Whether the script comes from standard input.
     pub(crate) is_piped: bool,
     continue_on_error: bool,
     has_failed: bool,
@@ -79,7 +79,7 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    /// `is_interactive`: a person types the statements, and looks at page after page.
+    /// Creates a session. An interactive session starts with paging enabled.
     pub(crate) fn new(
         args: &ShellArgs,
         access: Access,
@@ -107,16 +107,16 @@ impl Session {
             has_failed: false,
             source_depth: 0,
         };
-        session.output.is_for_programs = args.format.is_for_programs();
+        session.output.is_machine_readable = args.format.is_machine_readable();
         session
     }
 
-    /// Whether a statement of a script has failed so far.
+    /// Returns whether any statement of a script has failed.
     pub(crate) const fn has_failed(&self) -> bool {
         self.has_failed
     }
 
-    /// How rows are shown now.
+    /// Returns the effective output format, taking EXPAND into account.
     pub(crate) const fn format(&self) -> OutputFormat {
         match self.settings.format {
             OutputFormat::Table if self.settings.expand => OutputFormat::Expanded,
@@ -124,13 +124,14 @@ impl Session {
         }
     }
 
-    /// The client. Borrows nothing while it connects, for the output cannot be shared.
+    /// Returns the client, connecting if necessary. The future does not borrow the session, because the
+    /// output is not `Sync`.
     pub(crate) fn client(&self) -> impl Future<Output = Result<Client, ShellError>> + Send + use<> {
         let connection = Arc::clone(&self.connection);
         async move { connection.client().await.map_err(ShellError::Connection) }
     }
 
-    /// What every request of this session is sent with.
+    /// Returns the request options for the session's current settings.
     pub(crate) fn request_options(&self) -> RequestOptions {
         RequestOptions {
             consistency: self.settings.consistency,
@@ -155,7 +156,7 @@ impl Session {
             UnitKind::Command => {
                 let command = parse_command(body).map_err(|why| {
                     if self.is_piped {
-                        pass_over_data_of(body);
+                        discard_inline_data(body);
                     }
                     ShellError::Command(why)
                 })?;
@@ -166,16 +167,16 @@ impl Session {
         Ok(flow)
     }
 
-    /// Runs the units of a script. An error is printed with its line and ends it, unless the
-    /// session goes on after errors.
+    /// Runs a script. An error is printed with its line number and ends the script, unless
+    /// `--continue-on-error` is set.
     ///
     /// # Errors
-    /// [`ShellError::Reported`] of what was printed, [`ShellError::Output`] when nothing can be.
+    /// [`ShellError::Reported`] after an error was printed, or [`ShellError::Output`] if output fails.
     pub(crate) async fn run_script(&mut self, text: &str, name: &str) -> Result<Flow, ShellError> {
         self.run_part(text, name, 0).await
     }
 
-    /// As [`Self::run_script`], of a part of a script that has so many lines before it.
+    /// Like [`Self::run_script`], for a part of a script that follows `lines_before` lines.
     pub(crate) async fn run_part(
         &mut self,
         text: &str,
@@ -192,7 +193,7 @@ impl Session {
             match &error {
                 ShellError::Reported(_) => {}
                 ShellError::Connection(_) => self.output.error(&error.to_string())?,
-                // There may be nowhere left to print it.
+                // The output has failed, so the error may not be printable.
                 ShellError::Output(_) => return Err(error),
                 ShellError::Request(_) | ShellError::Command(_) => {
                     let line = lines_before + line_of(text, unit.range.start);
@@ -206,7 +207,7 @@ impl Session {
         Ok(Flow::Continue)
     }
 
-    /// Runs a file. Boxed, for files can name files.
+    /// Runs a script file. The future is boxed because SOURCE makes this function recursive.
     pub(crate) fn run_file<'s>(
         &'s mut self,
         path: &'s Path,

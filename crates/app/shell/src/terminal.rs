@@ -1,18 +1,18 @@
-//! The terminal's width, and the question whether to show more.
+//! The terminal's width and the `---MORE---` paging prompt.
 
 use rustyline::DefaultEditor;
 use rustyline::error::ReadlineError;
 use std::sync::Mutex;
 use std::sync::PoisonError;
 
-/// The terminal behind standard output. Nothing is set up before it is first asked.
+/// The terminal attached to standard output. It is initialized on first use.
 #[derive(Default)]
 pub(crate) struct Terminal {
     editor: Mutex<Option<DefaultEditor>>,
 }
 
 impl Terminal {
-    /// Its columns.
+    /// Returns the width in columns.
     pub(crate) fn columns(&self) -> Option<usize> {
         self.with_editor(DefaultEditor::dimensions)
             .flatten()
@@ -20,14 +20,14 @@ impl Terminal {
             .filter(|columns| *columns > 0)
     }
 
-    /// Asks whether to go on; blocks until a line is entered. No is `q`, the end of input and an
-    /// interrupt.
+    /// Shows the paging prompt and blocks until a line is entered. Returns false for `q`, end of input
+    /// or an interrupt.
     pub(crate) fn wants_more(&self) -> bool {
         let answer = self.with_editor(|editor| editor.readline("---MORE---"));
         match answer {
             Some(Ok(line)) => !line.trim().to_ascii_lowercase().starts_with('q'),
             Some(Err(ReadlineError::Interrupted | ReadlineError::Eof)) => false,
-            // Nobody can be asked.
+            // The prompt is unavailable, so continue.
             Some(Err(_)) | None => true,
         }
     }

@@ -1,4 +1,4 @@
-//! Whole sessions with a node that answers as the test says: scripts, pages, errors, COPY.
+//! Tests of whole sessions against a scripted node: scripts, paging, errors and COPY.
 
 use crate::errors::ShellError;
 use crate::mock::MockNode;
@@ -34,7 +34,7 @@ fn invalid(message: &str) -> RequestError {
     RequestError::Invalid(message.to_owned())
 }
 
-/// Answers texts: `two` in two pages, `explain …` with a receipt, `bad` with an error.
+/// Responds by statement text: two pages for `SELECT two`, a receipt for EXPLAIN, an error for `bad`.
 fn answer_text(request: &Request) -> Result<Response, RequestError> {
     let Request::Execute(execute) = request else {
         return Err(invalid("only text"));
@@ -110,7 +110,7 @@ async fn all_pages_of_a_script_are_one_table() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_script_stops_at_its_first_error_unless_told_to_go_on() {
+async fn script_stops_at_first_error_without_continue_on_error() {
     let node = MockNode::start(answer_text);
     let script = "CONSISTENCY QUORUM\n\nbad;\nCONSISTENCY ALL\nfew;";
     let (mut session, sink) = node.session(&[]);
@@ -125,15 +125,15 @@ async fn a_script_stops_at_its_first_error_unless_told_to_go_on() {
     let (mut session, sink) = node.session(&["--continue-on-error"]);
     run(&mut session, script).await.unwrap();
     assert!(session.has_failed());
-    let said = sink.take();
-    assert!(said.contains("Consistency level set to ALL."), "{said}");
+    let output = sink.take();
+    assert!(output.contains("Consistency level set to ALL."), "{output}");
     assert!(
-        said.contains(
+        output.contains(
             "<stdin>:5:Unavailable: Error from server: code=1000 [Unavailable exception] \
              message=\"Cannot achieve consistency level QUORUM\" \
              info={'required_replicas': 2, 'alive_replicas': 1, 'consistency': 'QUORUM'}"
         ),
-        "{said}"
+        "{output}"
     );
 }
 
@@ -144,15 +144,18 @@ async fn the_last_unknown_outcome_can_be_settled() {
     run(&mut session, "settle;\nlost;\nany;\nSettle;")
         .await
         .unwrap();
-    let said = sink.take();
-    assert!(said.contains("no LWT in this session"), "{said}");
-    assert!(said.contains("SETTLE 0xabcd"), "{said}");
-    assert!(said.contains("this statement was applied: lost"), "{said}");
-    assert!(said.contains("settled"), "{said}");
+    let output = sink.take();
+    assert!(output.contains("no LWT in this session"), "{output}");
+    assert!(output.contains("SETTLE 0xabcd"), "{output}");
+    assert!(
+        output.contains("this statement was applied: lost"),
+        "{output}"
+    );
+    assert!(output.contains("settled"), "{output}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_commands_set_goes_with_the_next_statements() {
+async fn shell_settings_apply_to_later_statements() {
     let node = MockNode::start(answer_text);
     let (mut session, sink) = node.session(&["--consistency", "ONE"]);
     run(&mut session, "any;").await.unwrap();
@@ -163,21 +166,24 @@ async fn what_commands_set_goes_with_the_next_statements() {
     )
     .await
     .unwrap();
-    let said = sink.take();
-    assert!(said.contains("Warnings :\nconsistency 6"), "{said}");
-    assert!(said.contains("guarantee    what was promised"), "{said}");
-    assert!(said.contains("Quorate 9.9"), "{said}");
+    let output = sink.take();
+    assert!(output.contains("Warnings :\nconsistency 6"), "{output}");
+    assert!(
+        output.contains("guarantee    what was promised"),
+        "{output}"
+    );
+    assert!(output.contains("Quorate 9.9"), "{output}");
     run(&mut session, "RECEIPT OFF\nEXPLAIN CONSISTENCY any;")
         .await
         .unwrap();
-    let said = sink.take();
-    assert_eq!(said, "Receipts are off.\n\nguarantee    all of it\n\n");
+    let output = sink.take();
+    assert_eq!(output, "Receipts are off.\n\nguarantee    all of it\n\n");
     run(&mut session, "TRACING ON\nany;").await.unwrap();
     assert!(sink.take().contains("Request trace"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn files_run_files_but_not_in_a_circle() {
+async fn source_runs_files_and_rejects_recursion() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("a.cql");
     std::fs::write(&path, "any;\nEXIT\nbad;").unwrap();
@@ -188,9 +194,9 @@ async fn files_run_files_but_not_in_a_circle() {
     std::fs::write(&path, format!("SOURCE '{}'", path.display())).unwrap();
     let (mut session, sink) = node.session(&[]);
     assert!(run(&mut session, &script).await.is_err());
-    let said = sink.take();
-    assert!(said.contains("include each other"), "{said}");
-    assert_eq!(said.lines().count(), 1, "said once: {said}");
+    let output = sink.take();
+    assert!(output.contains("include each other"), "{output}");
+    assert_eq!(output.lines().count(), 1, "said once: {output}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -204,20 +210,20 @@ async fn captured_results_are_in_the_file_and_nowhere_else() {
         path.display()
     );
     run(&mut session, &script).await.unwrap();
-    let said = sink.take();
+    let output = sink.take();
     assert!(
-        said.starts_with("Now capturing") && !said.contains("tea"),
-        "{said}"
+        output.starts_with("Now capturing") && !output.contains("tea"),
+        "{output}"
     );
     assert!(
-        said.ends_with("Currently not capturing query output.\n"),
-        "{said}"
+        output.ends_with("Currently not capturing query output.\n"),
+        "{output}"
     );
     assert!(std::fs::read_to_string(&path).unwrap().contains("(2 rows)"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_a_node_the_shell_says_so_and_its_code_is_one() {
+async fn connection_failure_is_reported_with_exit_code_one() {
     let port = quorate_mock::ReservedPort::any();
     let address = port.address().to_string();
     let (mut session, sink) = session(&address, &[]);
@@ -225,16 +231,16 @@ async fn without_a_node_the_shell_says_so_and_its_code_is_one() {
         .await
         .unwrap_err();
     assert_eq!(error.exit_code(), 1);
-    let said = sink.take();
+    let output = sink.take();
     assert!(
-        said.contains("! Connection error: NoHostAvailable"),
-        "{said}"
+        output.contains("! Connection error: NoHostAvailable"),
+        "{output}"
     );
-    assert_eq!(said.matches("NoHostAvailable").count(), 1, "{said}");
+    assert_eq!(output.matches("NoHostAvailable").count(), 1, "{output}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_open_statement_at_the_end_of_a_file_is_not_run() {
+async fn incomplete_final_statement_is_not_run() {
     let node = MockNode::start(|_| panic!("nothing is to be asked"));
     let (mut session, sink) = node.session(&[]);
     assert!(
@@ -248,7 +254,7 @@ async fn an_open_statement_at_the_end_of_a_file_is_not_run() {
     );
 }
 
-/// A cell of a row: its write timestamp, and the values.
+/// The write timestamp and values of each row, by key.
 type Written = BTreeMap<i64, (i64, Vec<Option<Kind>>)>;
 
 /// A table that COPY writes to: the latest row of each key.
@@ -259,11 +265,12 @@ struct Table {
 }
 
 impl Table {
-    /// Answers what COPY FROM asks. `judge` sees each write: how many were before, and its keys.
+    /// Handles a request of COPY FROM. `check` may reject a write, given the number of earlier writes
+    /// and the write's keys.
     fn answer(
         &self,
         request: &Request,
-        judge: impl Fn(usize, &[i64]) -> Result<(), RequestError>,
+        check: impl Fn(usize, &[i64]) -> Result<(), RequestError>,
     ) -> Result<Response, RequestError> {
         use proto::batch_request::statement::Statement as Entry;
         let writes: Vec<Vec<proto::Value>> = match request {
@@ -288,7 +295,7 @@ impl Table {
             requests.push(keys.len());
             requests.len() - 1
         };
-        judge(before, &keys)?;
+        check(before, &keys)?;
         for values in writes {
             let (timestamp, cells) = values.split_last().unwrap();
             let (key, timestamp) = (number(&cells[0]), number(timestamp));
@@ -304,10 +311,10 @@ impl Table {
 
     fn start(
         &self,
-        judge: impl Fn(usize, &[i64]) -> Result<(), RequestError> + Send + Sync + 'static,
+        check: impl Fn(usize, &[i64]) -> Result<(), RequestError> + Send + Sync + 'static,
     ) -> MockNode {
         let table = self.clone();
-        MockNode::start(move |request| table.answer(request, &judge))
+        MockNode::start(move |request| table.answer(request, &check))
     }
 
     fn values(&self, key: i64) -> Vec<Option<Kind>> {
@@ -341,7 +348,7 @@ fn ordered(id: &[u8], values: &[proto::Value]) -> Vec<proto::Value> {
         .collect()
 }
 
-/// Statements are their own ids.
+/// Prepares a statement, using its text as its ID.
 fn prepared(cql: &str) -> proto::PrepareResponse {
     let reads = cql.starts_with("SELECT");
     let (mut markers, mut key) = (Vec::new(), Vec::new());
@@ -379,12 +386,12 @@ fn rejects(folder: &Path) -> String {
     std::fs::read_to_string(folder.join("rejects.err")).unwrap_or_default()
 }
 
-fn has_mark(folder: &Path) -> bool {
+fn has_checkpoint(folder: &Path) -> bool {
     folder.join("import_shop_carts.resume").exists()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_load_writes_every_row_though_requests_fail_in_between() {
+async fn copy_from_retries_transient_failures() {
     let folder = tempfile::tempdir().unwrap();
     let table = Table::default();
     let failures = Mutex::new(BTreeMap::new());
@@ -414,21 +421,21 @@ async fn a_load_writes_every_row_though_requests_fail_in_between() {
     run(&mut session, &copy(folder.path(), &data, ""))
         .await
         .unwrap();
-    let said = sink.take();
+    let output = sink.take();
     assert!(
-        said.contains("Starting copy of shop.carts with columns [item, k, v]."),
-        "{said}"
+        output.contains("Starting copy of shop.carts with columns [item, k, v]."),
+        "{output}"
     );
     assert!(
-        said.contains("2000 rows imported from 1 files in "),
-        "{said}"
+        output.contains("2000 rows imported from 1 files in "),
+        "{output}"
     );
-    assert!(said.contains(" seconds (0 skipped)."), "{said}");
-    assert!(said.contains("requests were retried."), "{said}");
+    assert!(output.contains(" seconds (0 skipped)."), "{output}");
+    assert!(output.contains("requests were retried."), "{output}");
     assert_eq!(table.rows.lock().unwrap().len(), 200);
     let last = Some(Kind::Text("tea 1999".to_owned()));
     assert_eq!(table.values(199)[1], last);
-    assert!(!has_mark(folder.path()) && rejects(folder.path()).is_empty());
+    assert!(!has_checkpoint(folder.path()) && rejects(folder.path()).is_empty());
     assert!(
         table.requests.lock().unwrap().iter().any(|rows| *rows > 1),
         "batches"
@@ -436,7 +443,7 @@ async fn a_load_writes_every_row_though_requests_fail_in_between() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rows_before_one_without_an_end_are_written() {
+async fn copy_from_writes_rows_before_unclosed_quote() {
     let folder = tempfile::tempdir().unwrap();
     let table = Table::default();
     let node = table.start(|_, _| Ok(()));
@@ -444,16 +451,16 @@ async fn rows_before_one_without_an_end_are_written() {
     let data = format!("k,item,v\n1,tea,2\n2,\"{}", "x".repeat(70 << 20));
     let refused = run(&mut session, &copy(folder.path(), &data, "")).await;
     assert!(refused.is_err());
-    let said = sink.take();
+    let output = sink.take();
     assert!(
-        said.contains("A closing quote may be missing") && said.contains("line 3"),
-        "{said}"
+        output.contains("A closing quote may be missing") && output.contains("line 3"),
+        "{output}"
     );
     assert_eq!(table.rows.lock().unwrap().len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_rows_with_one_key_the_last_wins_and_empty_fields_are_null() {
+async fn copy_from_keeps_last_duplicate_and_reads_empty_fields_as_null() {
     let folder = tempfile::tempdir().unwrap();
     let table = Table::default();
     let node = table.start(|_, _| Ok(()));
@@ -473,7 +480,7 @@ async fn of_rows_with_one_key_the_last_wins_and_empty_fields_are_null() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rows_that_fail_are_put_aside_with_their_reason() {
+async fn copy_from_saves_failed_rows_to_error_file() {
     let folder = tempfile::tempdir().unwrap();
     let table = Table::default();
     let node = table.start(|_, keys| {
@@ -488,10 +495,13 @@ async fn rows_that_fail_are_put_aside_with_their_reason() {
         .await
         .unwrap_err();
     assert_eq!(error.exit_code(), 2);
-    let said = sink.take();
-    assert!(said.contains("2 rows imported from 1 files"), "{said}");
-    assert!(said.contains("Failed to import 4 rows"), "{said}");
-    assert!(said.contains("line 3, column v: invalid input"), "{said}");
+    let output = sink.take();
+    assert!(output.contains("2 rows imported from 1 files"), "{output}");
+    assert!(output.contains("Failed to import 4 rows"), "{output}");
+    assert!(
+        output.contains("line 3, column v: invalid input"),
+        "{output}"
+    );
     let rejects = rejects(folder.path());
     assert!(rejects.starts_with("k,item,v\n# line "), "{rejects}");
     for expected in [
@@ -504,13 +514,13 @@ async fn rows_that_fail_are_put_aside_with_their_reason() {
     }
     assert_eq!(table.values(16)[2], Some(Kind::Integer(6)));
     assert!(
-        !has_mark(folder.path()),
+        !has_checkpoint(folder.path()),
         "what failed is put aside, so the load is done"
     );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_load_that_stopped_goes_on_after_what_was_settled() {
+async fn copy_from_resumes_after_checkpoint() {
     let folder = tempfile::tempdir().unwrap();
     let data: Vec<String> = (0..4_000).map(|key| format!("{key},tea,{key}\n")).collect();
     let data = format!("k,item,v\n{}", data.concat());
@@ -525,24 +535,24 @@ async fn a_load_that_stopped_goes_on_after_what_was_settled() {
     let (mut session, sink) = node.session(&[]);
     let script = copy(folder.path(), &data, "AND MAXINSERTERRORS = 10");
     assert!(run(&mut session, &script).await.is_err());
-    let said = sink.take();
+    let output = sink.take();
     assert!(
-        said.contains("Exceeded maximum number of insert errors 10"),
-        "{said}"
+        output.contains("Exceeded maximum number of insert errors 10"),
+        "{output}"
     );
-    assert!(has_mark(folder.path()));
+    assert!(has_checkpoint(folder.path()));
 
     let second = Table::default();
     let node = second.start(|_, _| Ok(()));
     let (mut session, sink) = node.session(&[]);
     let script = copy(folder.path(), &data, "AND RESUME = TRUE");
     run(&mut session, &script).await.unwrap();
-    let said = sink.take();
-    let (_, resumed) = said.split_once("Resuming after ").unwrap();
+    let output = sink.take();
+    let (_, resumed) = output.split_once("Resuming after ").unwrap();
     let resumed: i64 = resumed.split(' ').next().unwrap().parse().unwrap();
-    assert!(resumed >= 2_500, "{said}");
-    assert!(said.contains(&format!("({resumed} skipped)")), "{said}");
-    assert!(!has_mark(folder.path()));
+    assert!(resumed >= 2_500, "{output}");
+    assert!(output.contains(&format!("({resumed} skipped)")), "{output}");
+    assert!(!has_checkpoint(folder.path()));
     let rejected = rejects(folder.path());
     let (first, second) = (first.rows.lock().unwrap(), second.rows.lock().unwrap());
     assert_eq!(
@@ -559,7 +569,7 @@ async fn a_load_that_stopped_goes_on_after_what_was_settled() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn skipped_rows_and_a_limit_are_heeded() {
+async fn copy_from_honors_skiprows_and_maxrows() {
     let folder = tempfile::tempdir().unwrap();
     let table = Table::default();
     let node = table.start(|_, _| Ok(()));
@@ -574,7 +584,7 @@ async fn skipped_rows_and_a_limit_are_heeded() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_export_reads_every_range_and_page_once() {
+async fn copy_to_reads_every_range_and_page_once() {
     // A row for each range, in two pages.
     let seen: Arc<Mutex<Vec<(i64, i64)>>> = Arc::default();
     let asked = Arc::clone(&seen);
@@ -609,8 +619,11 @@ async fn an_export_reads_every_range_and_page_once() {
         path.display()
     );
     run(&mut session, &script).await.unwrap();
-    let said = sink.take();
-    assert!(said.contains("64 rows exported to 1 files in "), "{said}");
+    let output = sink.take();
+    assert!(
+        output.contains("64 rows exported to 1 files in "),
+        "{output}"
+    );
     let text = std::fs::read_to_string(&path).unwrap();
     let mut lines: Vec<&str> = text.lines().collect();
     assert_eq!(lines.remove(0), "k,item,v");

@@ -1,4 +1,4 @@
-//! A receipt as a trace: what happened when, like cqlsh's table of a tracing session.
+//! Formats a receipt as a timeline, like the trace table of cqlsh.
 
 use crate::format::OutputFormat;
 use crate::format::Screen;
@@ -20,7 +20,7 @@ struct Event {
     micros: Option<u64>,
 }
 
-/// Writes the steps and the replicas' answers in the order of their time.
+/// Writes the coordinator's steps and the replicas' responses in time order.
 pub(crate) fn write_trace(
     out: &mut dyn Write,
     receipt: &Receipt,
@@ -69,7 +69,7 @@ fn events(receipt: &Receipt) -> Vec<Event> {
         micros: (replica.micros > 0).then_some(replica.micros),
     });
     let mut events: Vec<Event> = steps.chain(replicas).collect();
-    // What has no time comes last.
+    // Events without a time come last.
     events.sort_by_key(|event| event.micros.unwrap_or(u64::MAX));
     events
 }
@@ -91,7 +91,7 @@ mod tests {
     use uuid::Uuid;
 
     #[test]
-    fn events_stand_in_the_order_of_their_time() {
+    fn trace_events_are_sorted_by_time() {
         let replica = |address: &str, answer: &str, micros| ReplicaReceipt {
             host_id: HostId(Uuid::nil()),
             address: address.to_owned(),

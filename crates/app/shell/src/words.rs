@@ -1,4 +1,4 @@
-//! The words of the shell's own commands, as the tokens of CQL make them.
+//! Splits a shell command into words, using the CQL tokenizer.
 
 use quorate_cql::TokenKind;
 use quorate_cql::tokenize;
@@ -6,14 +6,14 @@ use quorate_cql::tokenize;
 /// A word of a command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Word {
-    /// Its text, without quotes; unquoted as it was written.
+    /// The text without quotes, in its original case.
     pub(crate) text: String,
-    /// Whether it was in quotes, and which.
+    /// The quote character, if the word was quoted.
     pub(crate) quote: Option<char>,
 }
 
-/// The words of a command. Symbols next to each other and to words, as in a path or a negative
-/// number, make one; parentheses, commas and `=` stand alone.
+/// Splits a command into words. Adjacent tokens, as in a path or a negative number, form one word.
+/// Parentheses, commas and `=` are always separate words.
 pub(crate) fn words(text: &str) -> Vec<Word> {
     let mut words: Vec<Word> = Vec::new();
     let mut end = None;
@@ -44,7 +44,7 @@ pub(crate) fn words(text: &str) -> Vec<Word> {
     words
 }
 
-/// The content of a quoted token.
+/// Returns the content of a quoted token.
 pub(crate) fn unquoted(piece: &str, quote: char) -> String {
     let inner = piece.strip_prefix(quote).unwrap_or(piece);
     let inner = inner.strip_suffix(quote).unwrap_or(inner);

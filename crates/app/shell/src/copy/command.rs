@@ -34,7 +34,7 @@ impl CopyCommand {
 }
 
 /// Returns whether a COPY command needs no more input. An invalid command counts as complete.
-pub(crate) fn is_whole(text: &str) -> bool {
+pub(crate) fn is_complete_command(text: &str) -> bool {
     // The lines after COPY FROM STDIN are data.
     !matches!(parse(text), Err(ParseError::Incomplete(_))) || reads_stdin(text)
 }
@@ -279,7 +279,7 @@ mod tests {
             "COPY t TO 'x' WITH NULL =",
             "COPY t TO 'x' WITH NULL = '' AND",
         ] {
-            assert!(!is_whole(open), "{open}");
+            assert!(!is_complete_command(open), "{open}");
         }
         for whole in [
             "COPY t FROM STDIN",
@@ -287,7 +287,7 @@ mod tests {
             "COPY t FORM 'x'",
             "COPY t TO 'x' WITH A = 1",
         ] {
-            assert!(is_whole(whole), "{whole}");
+            assert!(is_complete_command(whole), "{whole}");
         }
     }
 

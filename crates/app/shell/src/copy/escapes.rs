@@ -52,7 +52,7 @@ impl Escapes {
 pub(super) struct Detection {
     pub(super) escapes: Escapes,
     /// A warning, if another style is plausible and would give other values.
-    pub(super) doubt: Option<&'static str>,
+    pub(super) warning: Option<&'static str>,
 }
 
 /// The same input, parsed in each style.
@@ -104,7 +104,7 @@ impl Trials {
         let mut fields = self.everywhere.records.iter().flat_map(Record::fields);
         let has_second_level = fields.any(|(field, _)| field.contains(&BACKSLASH));
 
-        let (escapes, doubt) = if is_cqlsh && plain_backslash {
+        let (escapes, warning) = if is_cqlsh && plain_backslash {
             (Escapes::Cqlsh, has_second_level.then_some(READ_AS_CQLSH))
         } else if is_cqlsh {
             // Earlier releases removed one level of escapes from such a file.
@@ -126,7 +126,7 @@ impl Trials {
         } else {
             (Escapes::Everywhere(BACKSLASH), None)
         };
-        Detection { escapes, doubt }
+        Detection { escapes, warning }
     }
 
     fn has_quote(&self, field: &[u8]) -> bool {

@@ -184,8 +184,8 @@ impl Records {
         let detection = trials.choose(Some(self.width), self.has_doubled_quote);
         syntax.escapes = detection.escapes;
         self.warning = detection
-            .doubt
-            .map(|doubt| format!("line {}: {doubt}", self.line));
+            .warning
+            .map(|warning| format!("line {}: {warning}", self.line));
         Ok(())
     }
 }

@@ -9,10 +9,10 @@ use std::time::Duration;
 use std::time::Instant;
 
 /// The interval between progress lines if there is no terminal.
-const LINES_EVERY: Duration = Duration::from_secs(5);
+const LINE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The interval between updates of the bar.
-const DRAWN_EVERY: Duration = Duration::from_millis(200);
+const REDRAW_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Shows progress on standard error.
 pub(super) struct Progress {
@@ -42,9 +42,9 @@ impl Progress {
             bar: is_terminal.then(|| bar(total)),
             started,
             every: every.unwrap_or(if is_terminal {
-                DRAWN_EVERY
+                REDRAW_INTERVAL
             } else {
-                LINES_EVERY
+                LINE_INTERVAL
             }),
             last: started,
             last_rows: 0,

@@ -127,7 +127,7 @@ impl Reader {
     pub(super) fn run(mut self, events: &Events) -> Result<(), String> {
         let mut groups = Groups::default();
         let mut clock = Clock::default();
-        let mut pace = Pace::new(self.options.ingest_rate);
+        let mut rate_limiter = RateLimiter::new(self.options.ingest_rate);
         let mut result = Ok(());
         let mut ready = Vec::new();
         for index in 0..self.wanted.end {
@@ -157,7 +157,7 @@ impl Reader {
             if !ready.drain(..).all(|event| events.send(event)) {
                 return Ok(());
             }
-            pace.wait();
+            rate_limiter.wait();
         }
         // The rows before a fatal error are written too (CS1).
         for rows in groups.take(self.options.batch_rows_min) {
@@ -279,13 +279,13 @@ impl Clock {
 }
 
 /// Limits the reader to INGESTRATE rows per second.
-struct Pace {
+struct RateLimiter {
     started: Instant,
     rows: u64,
     rate: Option<u64>,
 }
 
-impl Pace {
+impl RateLimiter {
     fn new(rate: Option<u64>) -> Self {
         Self {
             started: Instant::now(),

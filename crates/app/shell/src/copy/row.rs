@@ -117,7 +117,7 @@ impl Converter {
                 self.warned.push((index, warning));
                 self.warnings.push(format!(
                     "{}: {} {warning}",
-                    place(record, column),
+                    location(record, column),
                     excerpt(text)
                 ));
             }
@@ -151,7 +151,7 @@ impl Converter {
             let Some(column) = self.columns.get(index) else {
                 continue;
             };
-            let located = |problem: &str| format!("{}: {problem}", place(record, column));
+            let located = |problem: &str| format!("{}: {problem}", location(record, column));
             let text = std::str::from_utf8(content).map_err(|_| located(INVALID_ENCODING))?;
             let mut warning = None;
             let value = self
@@ -239,6 +239,6 @@ impl Converter {
 const INVALID_ENCODING: &str = "the text is not valid in the expected encoding, which is UTF-8 by \
     default. Specify the encoding of the file, for example ENCODING = 'cp1252'.";
 
-fn place(record: &Record, column: &Column) -> String {
+fn location(record: &Record, column: &Column) -> String {
     format!("line {}, column {}", record.line, column.name)
 }

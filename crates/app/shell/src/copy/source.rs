@@ -21,7 +21,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering;
 
 /// Discards the data after an invalid COPY FROM STDIN, so that it is not run as statements.
-pub(crate) fn pass_over_data_of(text: &str) {
+pub(crate) fn discard_inline_data(text: &str) {
     if reads_stdin(text) {
         drop(DataLines::new(StdinLines {
             is_script: true,

@@ -60,13 +60,13 @@ impl Session {
             },
         );
         let key = partition_key(client, keyspace, &command.table);
-        let is_whole = options.begin_token.is_none() && options.end_token.is_none();
+        let is_full_ring = options.begin_token.is_none() && options.end_token.is_none();
         let (cql, ranges) = match key {
             Some(key) => (
                 format!("SELECT {names} FROM {table} WHERE token({key}) > ? AND token({key}) <= ?"),
                 ranges(&options),
             ),
-            None if is_whole => (format!("SELECT {names} FROM {table}"), Vec::new()),
+            None if is_full_ring => (format!("SELECT {names} FROM {table}"), Vec::new()),
             None => {
                 return Err(ShellError::command(format!(
                     "BEGINTOKEN and ENDTOKEN cannot be used, because the partition key of {table} is unknown"

@@ -1,4 +1,4 @@
-//! A line for each value, for rows that are wider than the screen.
+//! The expanded format: one line per value, for rows that are wider than the screen.
 
 use super::Cell;
 use super::Printer;
@@ -14,7 +14,7 @@ use quorate_client::Row;
 use std::io;
 use std::io::Write;
 
-/// Prints rows one value a line.
+/// Prints rows with one value per line.
 pub(super) struct Expanded {
     screen: Screen,
     rows: u64,
@@ -33,12 +33,12 @@ impl Expanded {
         cell: &Cell,
     ) -> io::Result<()> {
         let left = names + 4;
-        let room = self
+        let available = self
             .screen
             .columns
             .map(|screen| screen.saturating_sub(left));
-        let lines = match room {
-            Some(room) if room >= 20 => fit(&cell.text, room),
+        let lines = match available {
+            Some(available) if available >= 20 => fit(&cell.text, available),
             _ => vec![cell.text.as_str()],
         };
         for (index, line) in lines.into_iter().enumerate() {

@@ -1,4 +1,4 @@
-//! One JSON object a line for each row, as other programs read them.
+//! The JSON Lines format: one object per row.
 
 use super::Printer;
 use quorate_client::ColumnSpec;
@@ -59,7 +59,7 @@ fn json(value: &Value, cql_type: &CqlType) -> String {
     match value.to_wire(cql_type) {
         Ok(Some(wire)) => format_json(cql_type, &wire),
         Ok(None) => "null".to_owned(),
-        // Damage that came as it is.
+        // The server sent bytes that are invalid for the type. Print them as a string.
         Err(_) => serde_json::Value::from(value.to_text(cql_type)).to_string(),
     }
 }

@@ -1,8 +1,8 @@
-//! Colours, as escape sequences of terminals.
+//! Terminal colours as ANSI escape sequences.
 
 use crate::format::Kind;
 
-/// What a piece of text is, for its colour.
+/// The role of a piece of text, which determines its colour.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Style {
     Header,
@@ -36,7 +36,7 @@ impl Style {
         }
     }
 
-    /// The text in this style, if colours are shown.
+    /// Returns the text in this style, or unchanged if `color` is false.
     pub(crate) fn paint(self, text: &str, color: bool) -> String {
         match self.code() {
             Some(code) if color && !text.is_empty() => format!("\u{1b}[{code}m{text}\u{1b}[0m"),

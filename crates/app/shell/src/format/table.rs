@@ -1,9 +1,8 @@
-//! Columns side by side, as cqlsh shows them.
+//! The table format, as in cqlsh.
 //!
-//! Numbers stand right, everything else left. Where the screen is too narrow the widest columns
-//! give way first and their values go on in further lines; where even that would leave columns of
-//! a few letters, values are shown one a line instead. Values are cut only when they would take
-//! more than [`LINES_MAX`] lines.
+//! Numbers are right-aligned and other values left-aligned. If the screen is too narrow, the widest
+//! columns shrink first and their values wrap. If the columns would become too narrow, the expanded
+//! format is used instead. A value is truncated only if it needs more than [`LINES_MAX`] lines.
 
 use super::Cell;
 use super::Kind;
@@ -20,19 +19,19 @@ use quorate_client::Row;
 use std::io;
 use std::io::Write;
 
-/// No column is made narrower than this to fit.
+/// The minimum width to which a column shrinks.
 const COLUMNS_MIN: usize = 10;
 
-/// Lines that one value may take when it does not fit its column.
+/// The maximum number of lines of a wrapped value.
 const LINES_MAX: usize = 8;
 
 /// Prints tables.
 pub(super) struct Table {
     screen: Screen,
-    /// Of the columns, by the pages so far.
+    /// The column widths, based on the pages so far.
     widths: Vec<usize>,
     has_header: bool,
-    /// Takes over where a table cannot fit.
+    /// The fallback printer, set once the table does not fit.
     expanded: Option<Expanded>,
 }
 
@@ -114,9 +113,9 @@ fn lines_of(text: &str, columns: usize) -> Vec<String> {
     lines
 }
 
-/// Makes the widths fit; false when that takes more than the columns can give.
+/// Shrinks the widths to fit the screen. Returns false if the minimum widths do not fit.
 fn shrink(widths: &mut [usize], screen: usize) -> bool {
-    // A blank on each side of a value, and a rule between two.
+    // Each column needs a space on both sides and a separator.
     let frame = 3 * widths.len();
     let least: usize = widths.iter().map(|w| (*w).min(COLUMNS_MIN)).sum();
     if least + frame > screen {

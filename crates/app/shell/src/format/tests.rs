@@ -1,4 +1,4 @@
-//! Goldens of every format.
+//! Golden tests of every output format.
 
 use super::*;
 use std::sync::Arc;
@@ -79,7 +79,7 @@ fn a_table_without_rows_still_shows_its_columns() {
 }
 
 #[test]
-fn values_that_do_not_fit_go_on_in_the_next_line() {
+fn long_values_wrap_in_narrow_table() {
     assert_eq!(
         print(OutputFormat::Table, screen(32)),
         r#"
@@ -95,7 +95,7 @@ fn values_that_do_not_fit_go_on_in_the_next_line() {
 }
 
 #[test]
-fn what_cannot_be_a_table_is_shown_value_by_value() {
+fn too_wide_table_falls_back_to_expanded_format() {
     let columns: Vec<ColumnSpec> = (0..9)
         .map(|index| column(&format!("quite_a_long_name_{index}"), Scalar::Int))
         .collect();
@@ -144,7 +144,7 @@ fn expanded_rows_are_numbered_through_all_pages() {
 }
 
 #[test]
-fn json_is_an_object_a_line_and_nothing_else() {
+fn json_prints_only_one_object_per_row() {
     assert_eq!(
         print(OutputFormat::Json, Screen::default()),
         "{\"user\": \"ada, \\\"countess\\\"\", \"count\": 12, \"price\": 0.5}\n\
@@ -153,7 +153,7 @@ fn json_is_an_object_a_line_and_nothing_else() {
 }
 
 #[test]
-fn csv_quotes_what_it_must() {
+fn csv_quotes_fields_with_special_characters() {
     assert_eq!(
         print(OutputFormat::Csv, Screen::default()),
         "user,count,price\n\"ada, \"\"countess\"\"\",12,0.5\n\"bob\nb\",7,\n"
@@ -203,7 +203,7 @@ fn null_is_dim_where_there_are_colours() {
 }
 
 #[test]
-fn pages_share_a_header_unless_each_is_looked_at_alone() {
+fn table_header_repeats_only_when_paging() {
     let (columns, rows) = result();
     for (is_paged, headers) in [(false, 1), (true, 2)] {
         let screen = Screen {

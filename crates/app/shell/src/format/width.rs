@@ -1,11 +1,11 @@
-//! How many columns of a terminal a text takes.
+//! Measures, wraps and escapes text for a terminal.
 //!
-//! A short list of ranges stands for Unicode's tables: combining marks take none, East Asian wide
-//! characters and emoji two. Where it errs, a table's rule is off by one; nothing is lost.
+//! A short list of ranges approximates the Unicode width tables: combining marks have width 0, and East
+//! Asian wide characters and emoji have width 2. A wrong width only misaligns a table.
 
 use std::fmt::Write as _;
 
-/// Columns of one character.
+/// Returns the display width of a character.
 const fn width_of(character: char) -> usize {
     match character as u32 {
         0x0300..=0x036F
@@ -40,7 +40,7 @@ const fn width_of(character: char) -> usize {
     }
 }
 
-/// Columns of a text without control characters.
+/// Returns the display width of text that has no control characters.
 pub(crate) fn width(text: &str) -> usize {
     if text.is_ascii() {
         text.len()
@@ -49,7 +49,7 @@ pub(crate) fn width(text: &str) -> usize {
     }
 }
 
-/// The text with control characters written as escapes, so that it stays on its line.
+/// Escapes control characters, so that the text stays on one line.
 pub(crate) fn printable(text: String) -> String {
     if !text.chars().any(char::is_control) {
         return text;
@@ -84,8 +84,8 @@ pub(crate) fn escape_controls(text: &str) -> String {
     out
 }
 
-/// The text cut into lines of at most `columns` (at least one character a line), at blanks where
-/// that wastes little.
+/// Wraps text to a width of `columns`, with at least one character per line. Breaks at a space unless
+/// that would waste most of the line.
 pub(crate) fn fit(text: &str, columns: usize) -> Vec<&str> {
     let mut lines = Vec::new();
     let mut rest = text;
