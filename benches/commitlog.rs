@@ -1,5 +1,5 @@
-//! The commit log: appends of 300 bytes in each mode, with 1 to 256 writers that each wait for
-//! their acknowledgement before the next one.
+//! Benchmarks the commit log: appends of 300 bytes in each sync mode, from 1 to 256 writers that each
+//! wait for an acknowledgement before the next append.
 
 use anyhow::Context;
 use bytes::Bytes;
@@ -30,7 +30,7 @@ use tokio::sync::oneshot;
 
 const WRITERS: [usize; 5] = [1, 4, 16, 64, 256];
 const TIME: Duration = Duration::from_secs(1);
-/// Of this many bytes is each record.
+/// The size of each record.
 const RECORD_BYTES: usize = 300;
 
 fn main() -> anyhow::Result<()> {
@@ -86,13 +86,13 @@ async fn append(mode: SyncMode, writers: usize) -> anyhow::Result<Figures> {
     config.sync_mode = mode;
     let (log, _) = CommitLog::open(config).context("the log cannot be opened")?;
     let batches = Arc::new(AtomicU64::new(0));
-    let sink = Answering {
+    let sink = AckSink {
         batches: Arc::clone(&batches),
         segment: 0,
     };
     let writer = spawn_writer(log, sink, WriterConfig::default());
     let payload = Random::new(2).bytes(RECORD_BYTES);
-    // The first segments are being prepared: that is not what is measured.
+    // Warm up, so that preparing the first segments is not measured.
     drive(&writer, &payload, writers, TIME / 4).await?;
 
     let batches_before = batches.load(Relaxed);
@@ -117,9 +117,9 @@ async fn append(mode: SyncMode, writers: usize) -> anyhow::Result<Figures> {
     })
 }
 
-/// Keeps `writers` appends unanswered until the time is up; gives how many were answered.
+/// Keeps `writers` appends in flight for `time`, and returns the number that completed.
 async fn drive(
-    writer: &LogWriter<Answering>,
+    writer: &LogWriter<AckSink>,
     payload: &Bytes,
     writers: usize,
     time: Duration,
@@ -157,14 +157,14 @@ struct Record {
     done: oneshot::Sender<bool>,
 }
 
-/// Answers everything and keeps nothing.
-struct Answering {
+/// A sink that acknowledges every record and stores nothing.
+struct AckSink {
     batches: Arc<AtomicU64>,
-    /// Where the log was last.
+    /// The last segment seen.
     segment: u64,
 }
 
-impl Sink for Answering {
+impl Sink for AckSink {
     type Item = Record;
 
     fn payload<'a>(&self, item: &'a Record) -> Option<&'a [u8]> {
@@ -181,10 +181,10 @@ impl Sink for Answering {
     ) -> Applied {
         self.batches.fetch_add(1, Relaxed);
         for item in items {
-            // Nobody waits any more: nothing to tell.
+            // Sending fails only if the writer no longer waits.
             let _ = item.done.send(outcome.is_ok());
         }
-        // Segments that are full are given back to be written again, as after a flush.
+        // Release full segments for reuse, as a flush would.
         if log.end().segment != self.segment {
             self.segment = log.end().segment;
             let discarded = log.discard_before(log.end());

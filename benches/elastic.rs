@@ -1,5 +1,5 @@
-//! What it takes to move rows to another node, and to keep replicas equal: `join`, `clients` and `repair`, with rows of 300 bytes
-//! that do not compress. `QUORATE_MOVED_MB` says how much a node that joins gets.
+//! Benchmarks bootstrap and repair, with incompressible rows of 300 bytes. The sections are `join`,
+//! `clients` and `repair`. `QUORATE_MOVED_MB` sets the amount of data streamed to the joining node.
 
 use anyhow::anyhow;
 use bytes::Bytes;
@@ -19,11 +19,11 @@ use tokio::runtime::Runtime;
 
 const ROW_BYTES: usize = 300;
 const JOINED_MB: usize = 1_000;
-/// What there is while clients work, and what is repaired.
+/// The data size for the `clients` and `repair` sections.
 const SMALL_MB: usize = 200;
 const IN_FLIGHT: usize = 128;
 const JOIN_MAX: Duration = Duration::from_mins(30);
-/// In which time all replicas are compared, where it is measured what that costs without writes.
+/// The repair interval in the idle repair measurement, and the unit of the other waiting times.
 const ROUND: Duration = Duration::from_secs(10);
 const INSERT: &str = "INSERT INTO elastic.kv (k, v) VALUES (?, ?)";
 const SELECT: &str = "SELECT v FROM elastic.kv WHERE k = ?";
@@ -61,7 +61,7 @@ fn row(number: u64, random: &mut Random) -> Vec<WireValue> {
     vec![key(number), WireValue::Bytes(random.bytes(ROW_BYTES - 8))]
 }
 
-/// Nodes each of which holds so much, in files, and has nothing left to do.
+/// Starts nodes that each hold `megabytes` of flushed data, and waits until they are idle.
 fn loaded(
     runtime: &Runtime,
     count: u8,
@@ -101,7 +101,7 @@ fn cpu_within(cluster: &Cluster, time: Duration) -> anyhow::Result<Duration> {
     Ok(cluster.cpu()?.saturating_sub(before))
 }
 
-/// Starts one more node: after which time it had copied its rows, and after which it served.
+/// Adds a node. Returns the time until it finished streaming and the time until it served requests.
 fn grow(cluster: &mut Cluster) -> anyhow::Result<(Duration, Duration)> {
     let (begun, new) = (Instant::now(), cluster.add()?);
     let log = cluster.folder().join(format!("node{new}/log"));
@@ -115,7 +115,7 @@ fn grow(cluster: &mut Cluster) -> anyhow::Result<(Duration, Duration)> {
     Ok((until("\"settling\"")?, until("serving")?))
 }
 
-/// A second node gets all that the first one has.
+/// Measures the bootstrap of a second node, which receives all data of the first.
 fn join(runtime: &Runtime, note: &mut impl FnMut(&str, String)) -> anyhow::Result<()> {
     let wanted = std::env::var("QUORATE_MOVED_MB");
     let megabytes = wanted.map_or(Ok(JOINED_MB), |wanted| wanted.parse())?;
@@ -130,7 +130,7 @@ fn join(runtime: &Runtime, note: &mut impl FnMut(&str, String)) -> anyhow::Resul
     Ok(())
 }
 
-/// A fourth node joins three that get half of the requests that they could answer.
+/// Measures the bootstrap of a fourth node while the cluster serves requests at half its capacity.
 fn clients(runtime: &Runtime, note: &mut impl FnMut(&str, String)) -> anyhow::Result<()> {
     let mut cluster = loaded(runtime, 3, SMALL_MB, Duration::ZERO)?;
     let mut connection = Connection::open(&cluster.native_address(1), ConsistencyLevel::Quorum)?;
@@ -171,13 +171,13 @@ fn clients(runtime: &Runtime, note: &mut impl FnMut(&str, String)) -> anyhow::Re
     Ok(())
 }
 
-/// Bytes that went over all loopback addresses.
+/// Returns the bytes sent over the loopback interface.
 fn bytes_sent() -> anyhow::Result<u64> {
     let text = std::fs::read_to_string("/sys/class/net/lo/statistics/tx_bytes")?;
     Ok(text.trim().parse()?)
 }
 
-/// Three replicas are compared: as they are, and when one has lost all rows.
+/// Measures repair of three replicas: when they are in sync, and after one has lost all rows.
 fn repair(runtime: &Runtime, note: &mut impl FnMut(&str, String)) -> anyhow::Result<()> {
     let mut cluster = loaded(runtime, 3, SMALL_MB, Duration::ZERO)?;
     let before = cluster.cpu()?;
@@ -190,7 +190,7 @@ fn repair(runtime: &Runtime, note: &mut impl FnMut(&str, String)) -> anyhow::Res
     );
     for (by, who) in [(3, "by itself"), (1, "by another replica")] {
         cluster.stop(Stop::Clean)?;
-        // The files of a node that never had the table.
+        // Use the files of a node that never had the table.
         let mut empty = Cluster::start(1, &["stop_delay_ms=0"])?;
         runtime.block_on(empty.settled())?;
         empty.stop(Stop::Clean)?;
@@ -218,11 +218,11 @@ fn repair(runtime: &Runtime, note: &mut impl FnMut(&str, String)) -> anyhow::Res
     Ok(())
 }
 
-/// What rounds of repair add to what nodes do anyway, when nothing is written.
+/// Measures the CPU time that periodic repair adds to a cluster without writes.
 fn idle_repair(runtime: &Runtime, note: &mut impl FnMut(&str, String)) -> anyhow::Result<()> {
     let quiet = loaded(runtime, 3, SMALL_MB / 10, Duration::ZERO)?;
     let repaired = loaded(runtime, 3, SMALL_MB / 10, ROUND)?;
-    // Until a proof of all that was written is in force.
+    // Wait until the repair watermark covers all writes.
     thread::sleep(8 * ROUND);
     let before = quiet.cpu()?;
     let with = cpu_within(&repaired, 3 * ROUND)?;

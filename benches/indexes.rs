@@ -1,4 +1,5 @@
-//! What indexes cost, and how well vectors are found: real processes, asked through the native protocol.
+//! Benchmarks the cost of indexes and the recall of vector search, on real processes through the native
+//! protocol.
 //!
 //! | section | what |
 //! |---|---|
@@ -10,8 +11,8 @@
 //! | `large` | only when named: of `QUORATE_BENCH_VECTORS` vectors of 768 dimensions, or else a million |
 //! | `counting` | only when named: `COUNT(*)` of `QUORATE_BENCH_ROWS` rows, or else ten million, at ONE and at QUORUM |
 //!
-//! CPU time is counted until the servers are quiet again, and over all rounds: an index leaves work for later, which
-//! medians would hide. Where Cassandra cannot run, Quorate is measured alone.
+//! CPU time is counted until the servers are idle again, and is summed over all rounds, because an
+//! index defers work that medians would hide. If Cassandra cannot run, only Quorate is measured.
 
 use anyhow::Context;
 use anyhow::bail;
@@ -45,34 +46,34 @@ use std::time::Duration;
 use std::time::Instant;
 use tokio::runtime::Runtime;
 
-/// How long each kind of request is measured in each round, unless `QUORATE_BENCH_SECONDS` says otherwise.
+/// The measurement time for each kind of request in each round. `QUORATE_BENCH_SECONDS` overrides it.
 const SECONDS: u64 = 2;
 const ROUNDS: usize = 3;
-/// How long each kind of request runs before it is measured; Cassandra compiles what it runs.
+/// The warm-up time for each kind of request. Cassandra gets longer, for its JIT compiler.
 const WARM_UP: Duration = Duration::from_millis(500);
 const WARM_UP_CASSANDRA: Duration = Duration::from_secs(5);
-/// Servers are quiet when they work for a tenth of this time at most.
+/// Servers count as idle if they use the CPU for at most a tenth of this interval.
 const QUIET: Duration = Duration::from_millis(200);
-const QUIET_WITHIN: Duration = Duration::from_secs(20);
-/// How long a build may take,
-const BUILT_WITHIN: Duration = Duration::from_hours(1);
-/// and how long it may take after that until queries are accepted.
-const ACCEPTED_WITHIN: Duration = Duration::from_secs(30);
+const QUIET_TIMEOUT: Duration = Duration::from_secs(20);
+/// The timeout for an index build.
+const BUILD_TIMEOUT: Duration = Duration::from_hours(1);
+/// The timeout for a built index to accept queries.
+const QUERYABLE_TIMEOUT: Duration = Duration::from_secs(30);
 const WRITES_IN_FLIGHT: usize = 128;
 
 /// With key and indexed column, a row has 300 bytes.
 const VALUE_BYTES: usize = 284;
-/// Rows that are searched,
+/// The number of rows that are searched.
 const ROWS: u64 = 100_000;
-/// and how many of them have the same value in the indexed column.
+/// The number of rows that share each indexed value.
 const MATCHES: u64 = 100;
-/// Rows that an index is built of.
+/// The number of rows in the index build benchmark.
 const ROWS_BUILT: u64 = 500_000;
 
 const BEST: usize = 10;
-/// Searches whose answers are compared with the exact ones.
+/// The number of searches whose results are compared with the exact ones.
 const SEARCHES: usize = 100;
-/// Cosines that differ by less are equal but for rounding.
+/// Cosine similarities that differ by less than this count as equal.
 const ROUNDING: f32 = 1e-6;
 
 fn main() -> anyhow::Result<()> {
@@ -208,7 +209,7 @@ fn writes(servers: &[Server], time: Duration) -> anyhow::Result<()> {
         "A write of 300 bytes, one node: CPU µs",
         &["rows", "server", "no index", "one index", "more"],
     );
-    // Each write to an old row leaves a stale entry.
+    // Each write to an existing row leaves a stale index entry.
     let kinds = [("new", u64::MAX), ("old", ROWS)];
     for (kind, keys) in kinds {
         let mut loads = Vec::new();
@@ -280,12 +281,12 @@ fn nearest(count: usize, dimensions: usize, time: Duration) -> anyhow::Result<()
 
     let text = format!("SELECT k FROM bench.vectors ORDER BY indexed ANN OF ? LIMIT {BEST}");
     let any = space.vector(&point(&mut random));
-    let select = accepted(&mut connection, &text, &any, BEST)?;
+    let select = prepare_when_queryable(&mut connection, &text, &any, BEST)?;
     let mut hits = 0;
     for _ in 0..SEARCHES {
         let wanted = point(&mut random);
-        let found = ask(&mut connection, select.execute(vec![space.vector(&wanted)]))?;
-        hits += among_the_best(&found, &wanted, &points)?;
+        let found = fetch_rows(&mut connection, select.execute(vec![space.vector(&wanted)]))?;
+        hits += count_true_neighbours(&found, &wanted, &points)?;
     }
     let next = move || select.execute(vec![space.vector(&point(&mut random))]);
     let mut loads = [Load::new(&server, connection, 1, next)?];
@@ -313,7 +314,7 @@ fn nearest(count: usize, dimensions: usize, time: Duration) -> anyhow::Result<()
     Ok(())
 }
 
-/// Makes a table; gives how a [`row`] is written to it.
+/// Creates a table and returns the prepared INSERT for a [`row`].
 fn create_table(
     connection: &mut Connection,
     table: &str,
@@ -322,7 +323,7 @@ fn create_table(
     connection.query(&format!(
         "CREATE TABLE bench.{table} (k bigint PRIMARY KEY, indexed bigint, v blob)"
     ))?;
-    // First: with each change of a table Cassandra forgets what was prepared for it.
+    // Create the index first, because Cassandra drops a table's prepared statements when it changes.
     if is_indexed {
         create_index(connection, table)?;
     }
@@ -342,7 +343,7 @@ fn row(key: u64, group: u64, random: &mut Random) -> Vec<WireValue> {
     vec![number(key), number(group), value]
 }
 
-/// Writes so many rows, in groups of [`MATCHES`].
+/// Writes `rows` rows, in groups of [`MATCHES`].
 fn fill(connection: &mut Connection, insert: &Statement, rows: u64) -> anyhow::Result<()> {
     let (mut key, mut random) = (0, Random::new(0));
     connection.drive(WRITES_IN_FLIGHT, up_to(usize::try_from(rows)?), || {
@@ -354,11 +355,11 @@ fn fill(connection: &mut Connection, insert: &Statement, rows: u64) -> anyhow::R
 
 fn select_matches(connection: &mut Connection, table: &str) -> anyhow::Result<Statement> {
     let text = format!("SELECT k, v FROM bench.{table} WHERE indexed = ?");
-    accepted(connection, &text, &number(0), usize::try_from(MATCHES)?)
+    prepare_when_queryable(connection, &text, &number(0), usize::try_from(MATCHES)?)
 }
 
-/// Prepares a query as soon as its index may be used, and sees that it finds so many rows for this value.
-fn accepted(
+/// Prepares a query once its index is queryable, and checks that it returns `rows` rows for `value`.
+fn prepare_when_queryable(
     connection: &mut Connection,
     text: &str,
     value: &WireValue,
@@ -367,10 +368,10 @@ fn accepted(
     let begun = Instant::now();
     loop {
         let tried = connection.prepare(text).and_then(|select| {
-            let found = ask(connection, select.execute(vec![value.clone()]))?;
+            let found = fetch_rows(connection, select.execute(vec![value.clone()]))?;
             Ok((select, found.len()))
         });
-        if tried.is_ok() || begun.elapsed() > ACCEPTED_WITHIN {
+        if tried.is_ok() || begun.elapsed() > QUERYABLE_TIMEOUT {
             let (select, found) = tried?;
             ensure!(found == rows, "{found} rows instead of {rows}: {text}");
             return Ok(select);
@@ -379,8 +380,11 @@ fn accepted(
     }
 }
 
-/// The rows of an answer.
-fn ask(connection: &mut Connection, request: Request) -> anyhow::Result<Vec<Vec<Option<Bytes>>>> {
+/// Sends a request and returns the rows of its response.
+fn fetch_rows(
+    connection: &mut Connection,
+    request: Request,
+) -> anyhow::Result<Vec<Vec<Option<Bytes>>>> {
     connection.send(request)?;
     match connection.answer()? {
         Response::Rows(rows) => Ok(rows.rows),
@@ -388,7 +392,7 @@ fn ask(connection: &mut Connection, request: Request) -> anyhow::Result<Vec<Vec<
     }
 }
 
-/// Whoever is asked: a node or several, each with a replica of the keyspace `bench`.
+/// A server under test: one or more nodes, each with a replica of the keyspace `bench`.
 struct Server {
     name: &'static str,
     address: String,
@@ -435,20 +439,20 @@ impl Server {
         self.processes.iter().copied().map(cpu::of_process).sum()
     }
 
-    /// CPU time when what earlier requests left to do is done, or has been waited for long enough.
+    /// Waits until background work has finished or the wait times out, and returns the CPU time.
     fn cpu_when_quiet(&self) -> anyhow::Result<Duration> {
         let begun = Instant::now();
         loop {
             let before = self.cpu()?;
             thread::sleep(QUIET);
             let after = self.cpu()?;
-            if after <= before + QUIET / 10 || begun.elapsed() > QUIET_WITHIN {
+            if after <= before + QUIET / 10 || begun.elapsed() > QUIET_TIMEOUT {
                 return Ok(after);
             }
         }
     }
 
-    /// Builds the only index of a single node of Quorate; gives the time that took, and the CPU time.
+    /// Builds the only index of a single Quorate node. Returns the elapsed time and the CPU time.
     fn build(&self, table: &str) -> anyhow::Result<(Duration, Duration)> {
         let mut connection = self.connect(ConsistencyLevel::One)?;
         let state =
@@ -456,22 +460,23 @@ impl Server {
         let built = [[1, 0].map(|truth| Some(Bytes::from(vec![truth])))];
         let (before, begun) = (self.cpu_when_quiet()?, Instant::now());
         create_index(&mut connection, table)?;
-        let mut is_built = || anyhow::Ok(ask(&mut connection, state.execute(Vec::new()))? == built);
-        while begun.elapsed() < BUILT_WITHIN {
+        let mut is_built =
+            || anyhow::Ok(fetch_rows(&mut connection, state.execute(Vec::new()))? == built);
+        while begun.elapsed() < BUILD_TIMEOUT {
             if is_built()? {
                 let (elapsed, after) = (begun.elapsed(), self.cpu_when_quiet()?);
-                // An index of vectors may have begun again, with new centres.
+                // A vector index may have started a rebuild with new centroids.
                 if is_built()? {
                     return Ok((elapsed, after.saturating_sub(before)));
                 }
             }
             thread::sleep(Duration::from_millis(50));
         }
-        bail!("the index of {table} is not built within {BUILT_WITHIN:?}")
+        bail!("the index of {table} is not built within {BUILD_TIMEOUT:?}")
     }
 }
 
-/// Requests of one kind to one server, and what they have cost so far.
+/// Requests of one kind to one server, with their accumulated cost.
 struct Load<'a> {
     server: &'a Server,
     connection: Connection,
@@ -498,7 +503,8 @@ impl<'a> Load<'a> {
         })
     }
 
-    /// Asks for so long, and waits until the server is quiet; gives the latencies and the CPU time.
+    /// Sends requests for `time` and waits until the server is idle. Returns the latencies and CPU
+    /// time.
     fn run(&mut self, time: Duration) -> anyhow::Result<(Histogram<u64>, Duration)> {
         let before = self.server.cpu()?;
         let seen = self
@@ -509,19 +515,19 @@ impl<'a> Load<'a> {
         Ok((seen.latencies, cpu))
     }
 
-    /// CPU µs for each request.
+    /// Returns the CPU microseconds per request.
     fn micros(&self) -> f64 {
         micros(self.cpu, self.latencies.len())
     }
 
-    /// CPU time for each request, p50 and p99, as a table shows them.
+    /// Formats the CPU time per request and the p50 and p99 latency, in milliseconds.
     fn milliseconds(&self) -> [String; 3] {
         let at = |quantile| self.latencies.value_at_quantile(quantile) as f64;
         [self.micros(), at(0.5), at(0.99)].map(|micros| format!("{:.2}", micros / 1e3))
     }
 }
 
-/// Measures them in turn, so that the machine's moods hit all alike.
+/// Measures the loads in alternating rounds, so that noise affects them all alike.
 fn alternate(loads: &mut [Load], time: Duration) -> anyhow::Result<()> {
     for load in &mut *loads {
         load.run(load.server.warm_up)?;
@@ -536,8 +542,9 @@ fn alternate(loads: &mut [Load], time: Duration) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// How many of the rows, each the number of a point, are among the [`BEST`] for `wanted`.
-fn among_the_best(
+/// Counts the rows, each an index into `points`, that are among the [`BEST`] exact matches for
+/// `wanted`.
+fn count_true_neighbours(
     rows: &[Vec<Option<Bytes>>],
     wanted: &[f32],
     points: &[Vec<f32>],

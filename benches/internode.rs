@@ -1,6 +1,6 @@
-//! Round trips between two nodes' ends, in one process: the batched stream of `quorate-internode`
-//! against one unary gRPC call per request. Each carries a mutation of 300 bytes and is answered
-//! at once; the CPU time is that of both ends.
+//! Compares internode round trips in one process: the batched stream of `quorate-internode` against one
+//! unary gRPC call per request. Each request carries a mutation of 300 bytes and is acknowledged at
+//! once. The CPU time covers both ends.
 
 use anyhow::Context;
 use bytes::Bytes;
@@ -78,7 +78,7 @@ async fn compare() -> anyhow::Result<()> {
     let stream = stream_call(mutation.clone()).await?;
     let unary = unary_call(mutation).await?;
     for in_flight in IN_FLIGHT {
-        // Connections are made and buffers grown by the first ones.
+        // Warm up, to open connections and grow buffers.
         drive(&unary, in_flight, TIME / 5).await?;
         let (unary_count, unary_cpu) = drive(&unary, in_flight, TIME).await?;
         drive(&stream, in_flight, TIME / 5).await?;
@@ -100,8 +100,7 @@ async fn compare() -> anyhow::Result<()> {
 
 type Call = Box<dyn Fn() -> BoxFuture<'static, anyhow::Result<()>>>;
 
-/// Keeps `in_flight` calls unanswered until the time is up; how many were answered, and the CPU
-/// time of the process.
+/// Keeps `in_flight` calls running for `time`. Returns the number completed and the process's CPU time.
 async fn drive(call: &Call, in_flight: usize, time: Duration) -> anyhow::Result<(u64, Duration)> {
     let before = cpu::of_this_process()?;
     let ends = Instant::now() + time;
@@ -194,7 +193,8 @@ async fn unary_call(mutation: Bytes) -> anyhow::Result<Call> {
     let address = format!("http://{}", listener.local_addr()?);
     let connections = TcpListenerStream::new(listener).inspect(|connection| {
         if let Ok(connection) = connection {
-            // As on the stream's side; without, every call would wait for a timer.
+            // Disable Nagle's algorithm, as the stream does. Otherwise every call would wait for a
+            // timer.
             let _ = connection.set_nodelay(true);
         }
     });

@@ -95,7 +95,7 @@ impl Bench {
     }
 }
 
-/// CPU time of `count` operations, and nanoseconds of each.
+/// Returns the CPU time of `count` operations, and the nanoseconds per operation.
 fn nanos<T>(operation: &mut impl FnMut() -> T, count: u64) -> anyhow::Result<(Duration, f64)> {
     let before = cpu::of_this_thread()?;
     for _ in 0..count {
@@ -232,7 +232,7 @@ fn messages(bench: &mut Bench) -> anyhow::Result<()> {
     })
 }
 
-/// From text to plan, and from plan to bytes and back to rows.
+/// Measures preparing statements, binding values and building result rows.
 fn statements(bench: &mut Bench) -> anyhow::Result<()> {
     const INSERT: &str = "INSERT INTO bench.flights (day, number, origin, carrier, delay, distance, tail, cancelled, \
                           airtime, note) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)";
@@ -313,7 +313,7 @@ fn statements(bench: &mut Bench) -> anyhow::Result<()> {
     })
 }
 
-/// A cluster of one node with the table `bench.flights`.
+/// Returns the metadata of a one-node cluster with the table `bench.flights`.
 fn flights() -> anyhow::Result<Metadata> {
     const TABLE: &str = "CREATE TABLE bench.flights (day int, number int, origin text, carrier text, delay int, \
                          distance double, tail text, cancelled boolean, airtime bigint, note text, \
@@ -365,7 +365,8 @@ fn in_context<R>(values: &[BoundValue], call: impl FnOnce(&mut Context<'_>) -> R
     })
 }
 
-/// All that a coordinator counts of a request to one of 16 tables, with the one look at the clock that is for that alone.
+/// Measures all metrics that a coordinator records for a request to one of 16 tables, including the one
+/// clock read that only metrics need.
 fn metrics(bench: &mut Bench) -> anyhow::Result<()> {
     let (metrics, begun, mut number) = (Metrics::default(), Instant::now(), 0);
     let mut answered = |operation| {

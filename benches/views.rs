@@ -1,5 +1,6 @@
-//! What a materialized view costs beside what clients do without one: a logged batch that writes each row to two tables. Three
-//! nodes, three replicas, QUORUM, values of 250 bytes. `QUORATE_VIEW_ROWS` says how many rows each measurement writes.
+//! Compares a materialized view with the manual alternative: a logged batch that writes each row to two
+//! tables. It uses three nodes, three replicas, QUORUM and values of 250 bytes. `QUORATE_VIEW_ROWS`
+//! sets the number of rows that each measurement writes.
 
 use bytes::Bytes;
 use quorate_benches::Run;
@@ -21,8 +22,9 @@ const ROWS: u64 = 100_000;
 /// Rows of each partition of the view, and of the second table.
 const GROUP_ROWS: u64 = 100;
 const IN_FLIGHT: usize = 64;
-/// What nodes do after they have answered is part of the cost: late replicas, forgetting batches, deleting pointers.
-const AFTERMATH: Duration = Duration::from_millis(500);
+/// The wait for background work that is part of the cost: slower replicas, batch log removal and
+/// deletion of stale view entries.
+const DRAIN_TIME: Duration = Duration::from_millis(500);
 
 const SCHEMA: [&str; 6] = [
     "CREATE KEYSPACE bench WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}",
@@ -31,18 +33,18 @@ const SCHEMA: [&str; 6] = [
     "CREATE TABLE bench.base (k bigint PRIMARY KEY, g bigint, v blob)",
     "CREATE MATERIALIZED VIEW bench.by_g AS SELECT * FROM bench.base \
      WHERE g IS NOT NULL AND k IS NOT NULL PRIMARY KEY (g, k)",
-    // It waits for the build.
+    // This read waits until the view is built.
     "SELECT k FROM bench.by_g WHERE g = 0",
 ];
 const BATCH: &str = "BEGIN BATCH INSERT INTO bench.first (k, g, v) VALUES (?, ?, ?); \
     INSERT INTO bench.second (k, g, v) VALUES (?, ?, ?); APPLY BATCH";
 const INSERT: &str = "INSERT INTO bench.base (k, g, v) VALUES (?, ?, ?)";
 
-/// What some requests took.
+/// The cost of a series of requests.
 #[derive(Debug, Clone, Copy)]
 struct Cost {
     count: u64,
-    /// Of all nodes together.
+    /// The total of all nodes.
     cpu: Duration,
     elapsed: Duration,
 }
@@ -67,7 +69,7 @@ impl Bench {
             next += 1;
             statement.execute(values(next - 1))
         })?;
-        thread::sleep(AFTERMATH);
+        thread::sleep(DRAIN_TIME);
         Ok(Cost {
             count,
             cpu: self.cluster.cpu()?.saturating_sub(before),
@@ -127,11 +129,13 @@ fn main() -> anyhow::Result<()> {
     let of_view = bench.measure(&whole("by_g"), often, group)?;
     note("read of 100 rows", of_second, of_view);
 
-    // The batch leaves the old row in the second table: whoever deletes it reads first, and has a batch of three.
+    // The batch leaves the old row in the second table. Deleting it would need a read first and a third
+    // statement in the batch.
     let batch = bench.measure(BATCH, all, |key| twice(row(key, groups)))?;
     let mut moved = bench.measure(INSERT, all, |key| row(key, groups))?;
     note("write that changes the view's key", batch, moved);
-    // One reader at a time, so that cleaners keep up; twice, for what they have passed over.
+    // Use one reader, so that the cleanup of stale entries keeps up. Read twice, to catch skipped
+    // entries.
     let cleaning = bench.measure(&whole("by_g"), (2 * groups, 1), group)?;
     moved.cpu += cleaning.cpu;
     moved.elapsed += cleaning.elapsed;

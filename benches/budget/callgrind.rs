@@ -1,4 +1,4 @@
-//! Valgrind's callgrind around the nodes: how many instructions they ran and how often they asked for memory.
+//! Runs nodes under Valgrind's callgrind to count their instructions and allocations.
 
 use anyhow::Context;
 use anyhow::ensure;
@@ -10,19 +10,21 @@ use std::path::Path;
 use std::path::PathBuf;
 use std::process::Command;
 
-/// What was counted, in all nodes.
+/// The totals of all nodes.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Counted {
+pub(crate) struct Counts {
     pub(crate) instructions: u64,
     pub(crate) allocations: u64,
 }
 
-/// What a node is started with: nothing is counted until that is asked for. `folder` gets the profiles.
+/// Returns the command prefix that starts a node under callgrind, with instrumentation off. Profiles
+/// are written to `folder`.
 pub(crate) fn launcher(folder: &Path) -> Vec<String> {
     let profile = folder.join("node.%p").display().to_string();
     vec![
         "env".to_owned(),
-        // The allocator sweeps its caches every 10 ms. Here that is every few requests, and more often the slower the machine is.
+        // Suppress jemalloc's thread cache GC. It runs every 10 ms, which under callgrind is every few
+        // requests, so its share would depend on the machine's speed.
         "MALLOC_CONF=tcache_gc_incr_bytes:1073741824".to_owned(),
         "valgrind".to_owned(),
         "--tool=callgrind".to_owned(),
@@ -32,7 +34,7 @@ pub(crate) fn launcher(folder: &Path) -> Vec<String> {
     ]
 }
 
-/// Counts what these processes do until [`Counting::end`].
+/// An active measurement of these processes, which lasts until [`Counting::end`].
 pub(crate) struct Counting<'a> {
     folder: &'a Path,
     processes: Vec<u32>,
@@ -41,19 +43,20 @@ pub(crate) struct Counting<'a> {
 impl<'a> Counting<'a> {
     pub(crate) fn begin(folder: &'a Path, processes: Vec<u32>) -> anyhow::Result<Self> {
         for process in &processes {
-            tell(*process, "instrumentation on")?;
+            send_command(*process, "instrumentation on")?;
         }
         Ok(Self { folder, processes })
     }
 
-    /// `name` is what the profiles are kept as, for `callgrind_annotate`.
-    pub(crate) fn end(self, name: &str) -> anyhow::Result<Counted> {
+    /// Stops counting and returns the totals. The profiles are saved under `name` for
+    /// `callgrind_annotate`.
+    pub(crate) fn end(self, name: &str) -> anyhow::Result<Counts> {
         for process in &self.processes {
-            tell(*process, "instrumentation off")?;
+            send_command(*process, "instrumentation off")?;
         }
-        let mut sum = Counted::default();
+        let mut sum = Counts::default();
         for (number, process) in self.processes.iter().enumerate() {
-            tell(*process, &format!("dump {name}"))?;
+            send_command(*process, &format!("dump {name}"))?;
             let dumped = newest(self.folder, *process)?;
             let kept = self.folder.join(format!("{name}.{}", number + 1));
             std::fs::rename(&dumped, &kept)?;
@@ -65,15 +68,15 @@ impl<'a> Counting<'a> {
     }
 }
 
-fn tell(process: u32, command: &str) -> anyhow::Result<()> {
-    let told = Command::new("vgdb")
+fn send_command(process: u32, command: &str) -> anyhow::Result<()> {
+    let output = Command::new("vgdb")
         .args([&format!("--pid={process}"), "-c", command])
         .output()
         .context("vgdb, a part of valgrind, cannot be started")?;
     ensure!(
-        told.status.success(),
+        output.status.success(),
         "{command}: {}",
-        String::from_utf8_lossy(&told.stderr)
+        String::from_utf8_lossy(&output.stderr)
     );
     Ok(())
 }
@@ -92,15 +95,15 @@ fn newest(folder: &Path, process: u32) -> anyhow::Result<PathBuf> {
     Ok(newest.context("callgrind wrote no profile")?.1)
 }
 
-/// Reads a profile: its sum, and the calls of whatever hands out memory.
-fn read(path: &Path) -> anyhow::Result<Counted> {
-    let mut counted = Counted::default();
+/// Reads a profile's instruction total and its number of calls to allocation functions.
+fn read(path: &Path) -> anyhow::Result<Counts> {
+    let mut counted = Counts::default();
     let mut allocators = HashSet::new();
     let mut calls_allocator = false;
     for line in BufReader::new(File::open(path)?).lines() {
         let line = line?;
         if let Some(callee) = line.strip_prefix("cfn=").or(line.strip_prefix("fn=")) {
-            // `(id) name` at first, `(id)` from then on.
+            // The first mention of a function is `(id) name`; later ones are only `(id)`.
             let (id, name) = callee.split_once(' ').unwrap_or((callee, ""));
             if allocates(name) {
                 allocators.insert(id.to_owned());

@@ -1,8 +1,9 @@
-//! What a request costs a cluster of three in instructions, allocations and context switches, and whether that is
-//! more than it may: the budget is in this file, what was measured last in `docs/performance.md`. Unlike times, these
-//! figures hardly change when the machine is busy.
+//! Checks the cost of a request to a three-node cluster against a budget of instructions, allocations
+//! and context switches. Unlike timings, these counts barely change when the machine is busy. The
+//! budgets are in this file, and the latest measurements are in `docs/performance.md`.
 //!
-//! Run it with `make budget`: it needs valgrind. Its profiles stay in `budget/` of the build folder.
+//! Run it with `make budget`, which requires Valgrind. The profiles are kept in `budget/` in the build
+//! directory.
 
 mod callgrind;
 
@@ -26,14 +27,15 @@ use std::path::PathBuf;
 use std::time::Duration;
 use std::time::Instant;
 
-/// What a request at QUORUM may cost all three nodes together.
+/// The allowed cost of one request at QUORUM, summed over all three nodes.
 struct Budget {
     request: &'static str,
-    /// 32 in flight.
+    /// Instructions, measured with 32 requests in flight.
     instructions: f64,
-    /// 32 in flight.
+    /// Allocations, measured with 32 requests in flight.
     allocations: f64,
-    /// 1,500 requests per second. Neighbours add to them, so there is some room.
+    /// Context switches, measured at 1,500 requests per second. Other processes add to them, so this
+    /// budget has some slack.
     switches: f64,
 }
 
@@ -58,32 +60,32 @@ const BUDGETS: [Budget; KINDS] = [
         switches: 7.0,
     },
 ];
-/// So much more is no change.
+/// The factor by which a measurement may exceed its budget.
 const TOLERANCE: f64 = 1.02;
 
 const ROWS: u64 = 1_000;
 const VALUE_BYTES: usize = 100;
 const IN_FLIGHT: usize = 32;
-/// Requests of which instructions are counted in each round.
+/// The number of requests measured under callgrind in each round.
 const COUNTED: usize = 4_000;
-/// What a node does by itself is measured for so long, and subtracted.
+/// The duration of the idle measurement, whose rate is subtracted as background work.
 const IDLE: Duration = Duration::from_secs(5);
 const PER_SECOND: f64 = 1_500.0;
 const PACED: Duration = Duration::from_secs(4);
-/// Each node has one thread for requests, however many cores this machine has.
+/// Node settings. Each node has one worker thread, regardless of the number of cores.
 const SETTINGS: [&str; 5] = [
     "worker_threads=1",
-    // Under callgrind, code that runs for the first time can take seconds. And a hundredth of these is how long promises are
-    // waited for, before a third replica is asked.
+    // Under callgrind, code that runs for the first time can take seconds. Also, a Paxos round waits a
+    // hundredth of these timeouts for promises before it contacts a third replica.
     "write_timeout_ms=60000",
     "read_timeout_ms=60000",
-    // Who decides about how many partitions is then nearly the same in each run: a conditional write costs more where that is
-    // another node.
+    // Many tokens keep each node's share of LWT leadership nearly the same in every run. An LWT costs
+    // more if its leader is not the coordinator.
     "num_tokens=256",
-    // There may be little memory for files.
+    // The data is on a memory file system, which may be small.
     "commit_log_segment_bytes=4194304",
 ];
-/// Of so many rounds the quietest one counts: neighbours only add to it.
+/// The number of rounds. The minimum counts, because interference only adds cost.
 const ROUNDS: u32 = 3;
 
 fn main() -> anyhow::Result<()> {
@@ -138,20 +140,20 @@ fn main() -> anyhow::Result<()> {
 /// The requests: prepared writes and reads of rows of 100 bytes.
 struct Requests {
     connection: Connection,
-    /// As [`BUDGETS`] has them.
+    /// The statements, in the order of [`BUDGETS`].
     statements: [Named; KINDS],
     random: Random,
 }
 
 impl Requests {
-    /// Makes the table and its rows.
+    /// Creates and fills the table.
     fn prepare(cluster: &Cluster) -> anyhow::Result<Self> {
         let address = cluster.native_address(1);
         let mut connection = Connection::open(&address, ConsistencyLevel::Quorum)?;
         connection.query(
             "CREATE KEYSPACE budget WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}",
         )?;
-        // How often a read asks a third replica would depend on the machine's speed.
+        // With the default, the rate of speculative reads would depend on the machine's speed.
         connection.query(
             "CREATE TABLE budget.kv (k bigint PRIMARY KEY, v blob) WITH speculative_retry = '1000ms'",
         )?;
@@ -182,7 +184,7 @@ impl Requests {
         Ok(())
     }
 
-    /// Gives how many requests there were.
+    /// Sends requests at a fixed rate and returns their number.
     fn pace(&mut self, (name, statement): &Named) -> anyhow::Result<u64> {
         let random = &mut self.random;
         let next = || statement.execute(values(name, random.below(ROWS)));
@@ -197,7 +199,7 @@ impl Requests {
     }
 }
 
-/// A statement, and what it is called in [`BUDGETS`].
+/// A statement with its name in [`BUDGETS`].
 type Named = (&'static str, Statement);
 
 fn values(request: &str, key: u64) -> Vec<WireValue> {
@@ -210,18 +212,19 @@ fn values(request: &str, key: u64) -> Vec<WireValue> {
     }
 }
 
-/// Three nodes with their data in memory, where there is such a place: how long syncs take says how many writes share one,
-/// and who has to wait for them.
+/// Starts three nodes, with their data in `/dev/shm` if it exists. Otherwise the disk's fsync latency
+/// would affect the size of group commits and the number of waits.
 fn start() -> anyhow::Result<Cluster> {
     let (memory, temporary) = (Path::new("/dev/shm"), std::env::temp_dir());
     let parent = if memory.is_dir() { memory } else { &temporary };
     Cluster::start_with(&[], parent, 3, &SETTINGS)
 }
 
-/// Instructions and allocations of one request of each kind.
+/// Measures the instructions and allocations per request of each kind.
 fn count(runtime: &tokio::runtime::Runtime) -> anyhow::Result<[[f64; 2]; KINDS]> {
     let folder = profiles()?;
-    // They join at full speed: under callgrind, with so many tokens, rounds of the metadata log time out.
+    // Form the cluster without callgrind. With this many tokens, metadata log rounds would time out
+    // under it.
     let mut cluster = start()?;
     runtime.block_on(cluster.settled())?;
     cluster.stop(Stop::Kill)?;
@@ -260,7 +263,7 @@ fn count_in(folder: &Path, cluster: &Cluster) -> anyhow::Result<[[f64; 2]; KINDS
     Ok(least)
 }
 
-/// Where profiles are kept: beside this program, in the build folder.
+/// Creates an empty directory for profiles in the build directory.
 fn profiles() -> anyhow::Result<PathBuf> {
     let program = std::env::current_exe()?;
     let build = program.ancestors().nth(3).context("no build folder")?;
@@ -272,7 +275,7 @@ fn profiles() -> anyhow::Result<PathBuf> {
     Ok(folder)
 }
 
-/// Context switches and CPU time, in microseconds, of one request of each kind.
+/// Measures the context switches and CPU microseconds per request of each kind.
 fn pace(runtime: &tokio::runtime::Runtime) -> anyhow::Result<[[f64; 2]; KINDS]> {
     let cluster = start()?;
     runtime.block_on(cluster.settled())?;

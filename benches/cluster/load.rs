@@ -1,5 +1,5 @@
-//! What the nodes are asked: prepared writes and reads of `bench.kv`, each of a fixed number of
-//! askers waiting for its answer before it asks again.
+//! The closed-loop workload: prepared writes and reads of `bench.kv`. Each of a fixed number of workers
+//! waits for its response before it sends the next request.
 
 use anyhow::Context;
 use anyhow::ensure;
@@ -25,15 +25,15 @@ use tokio::task::JoinSet;
 const VALUES_BYTES: usize = 1 << 20;
 const FILLERS: usize = 128;
 
-/// What is asked.
+/// The kind of request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
     Write,
     Read,
-    /// A write whose condition holds.
+    /// An LWT whose condition holds.
     Conditional,
-    /// One whose condition does not.
-    Refusal,
+    /// An LWT whose condition does not hold.
+    FailedCondition,
     SerialRead,
 }
 
@@ -43,31 +43,31 @@ impl Kind {
             Self::Write => "write",
             Self::Read => "read",
             Self::Conditional => "conditional write",
-            Self::Refusal => "refused write",
+            Self::FailedCondition => "refused write",
             Self::SerialRead => "serial read",
         }
     }
 }
 
-/// What was seen.
+/// The result of a measurement.
 #[derive(Debug)]
-pub(crate) struct Driven {
+pub(crate) struct Measurement {
     pub(crate) operations: u64,
     pub(crate) elapsed: Duration,
     pub(crate) server_cpu: Duration,
     pub(crate) client_cpu: Duration,
-    /// Microseconds.
+    /// Latencies in microseconds.
     pub(crate) latencies: Histogram<u64>,
 }
 
 /// CPU times and the clock at the beginning of a measurement.
-pub(crate) struct Begun {
+pub(crate) struct Stopwatch {
     at: Instant,
     server: Duration,
     client: Duration,
 }
 
-impl Begun {
+impl Stopwatch {
     pub(crate) fn now(cluster: &Cluster) -> anyhow::Result<Self> {
         Ok(Self {
             at: Instant::now(),
@@ -80,8 +80,8 @@ impl Begun {
         self,
         cluster: &Cluster,
         latencies: Histogram<u64>,
-    ) -> anyhow::Result<Driven> {
-        Ok(Driven {
+    ) -> anyhow::Result<Measurement> {
+        Ok(Measurement {
             operations: latencies.len(),
             elapsed: self.at.elapsed(),
             server_cpu: cluster.cpu()?.saturating_sub(self.server),
@@ -99,12 +99,12 @@ pub(crate) struct Load {
     replace: PreparedStatement,
     insert_once: PreparedStatement,
     values: Bytes,
-    /// Requests are about the first so many rows.
+    /// Requests use the keys below this number.
     pub(crate) rows: u64,
 }
 
 impl Load {
-    /// Makes the table with as many replicas as there are nodes.
+    /// Creates the keyspace and table, and prepares the statements.
     pub(crate) async fn prepare(client: &Client, replicas: u8, rows: u64) -> anyhow::Result<Self> {
         let keyspace = format!(
             "CREATE KEYSPACE bench WITH replication = \
@@ -152,7 +152,7 @@ impl Load {
         Ok(())
     }
 
-    /// Lets `in_flight` askers ask until the time is up.
+    /// Runs `in_flight` workers for `time`.
     pub(crate) async fn drive(
         &self,
         cluster: &Cluster,
@@ -161,23 +161,23 @@ impl Load {
         level: ConsistencyLevel,
         in_flight: usize,
         time: Duration,
-    ) -> anyhow::Result<Driven> {
-        let begun = Begun::now(cluster)?;
+    ) -> anyhow::Result<Measurement> {
+        let begun = Stopwatch::now(cluster)?;
         let ends = begun.at + time;
-        let mut askers = JoinSet::new();
+        let mut workers = JoinSet::new();
         for number in 0..in_flight {
             let (load, client) = (self.clone(), client.clone());
             let random = Random::new(100 + number as u64);
-            askers.spawn(async move { load.ask(&client, kind, level, random, ends).await });
+            workers.spawn(async move { load.run_worker(&client, kind, level, random, ends).await });
         }
         let mut latencies = histogram()?;
-        while let Some(asked) = askers.join_next().await {
+        while let Some(asked) = workers.join_next().await {
             latencies.add(asked??)?;
         }
         begun.end(cluster, latencies)
     }
 
-    async fn ask(
+    async fn run_worker(
         &self,
         client: &Client,
         kind: Kind,
@@ -199,7 +199,7 @@ impl Load {
                     let done = client.execute_prepared(&self.replace, values, at(level));
                     ensure!(done.await?.was_applied()?, "row {number} was not replaced");
                 }
-                Kind::Refusal => {
+                Kind::FailedCondition => {
                     let values = (i64::try_from(number)?, self.value(random.number())?);
                     let done = client.execute_prepared(&self.insert_once, values, at(level));
                     ensure!(!done.await?.was_applied()?, "row {number} was not there");
@@ -256,7 +256,7 @@ pub(crate) fn at(level: ConsistencyLevel) -> RequestOptions {
 }
 
 pub(crate) fn histogram() -> anyhow::Result<Histogram<u64>> {
-    // Up to a minute, three digits.
+    // The range is one minute, with three significant digits.
     Histogram::new_with_bounds(1, 60_000_000, 3).context("the histogram's bounds")
 }
 
@@ -266,10 +266,10 @@ pub(crate) async fn load_flights(
     client: &Client,
     flights: Flights,
     in_flight: usize,
-) -> anyhow::Result<Driven> {
+) -> anyhow::Result<Measurement> {
     client.execute(flights::TABLE, ()).await?;
     let insert = &client.prepare(flights::INSERT).await?;
-    let begun = Begun::now(cluster)?;
+    let begun = Stopwatch::now(cluster)?;
     let mut latencies = histogram()?;
     let mut waiting = FuturesUnordered::new();
     for flight in flights {

@@ -1,16 +1,15 @@
-//! Real nodes on one machine, asked through the Rust driver's sessions: CPU time of the nodes for
-//! each write and read, latencies as the client sees them, memory, start-up time.
+//! Benchmarks real nodes on one machine through the Rust driver: server CPU time per write and read,
+//! client-side latency, memory and startup time.
 //!
-//! The primary figure is the nodes' own CPU time (`utime + stime` of their processes): client and
-//! nodes share the machine's cores, so that operations per second of wall time say as much about
-//! the client.
+//! The primary figure is the nodes' CPU time (`utime + stime` of their processes). The client shares
+//! the machine's cores with the nodes, so throughput depends as much on the client as on them.
 
 mod load;
 mod model;
 
-use load::Driven;
 use load::Kind;
 use load::Load;
+use load::Measurement;
 use quorate_benches::Run;
 use quorate_benches::Table;
 use quorate_benches::flights::Flights;
@@ -25,15 +24,15 @@ use quorate_client::ConsistencyLevel;
 use std::time::Duration;
 use std::time::Instant;
 
-/// Rows that reads choose from and writes write to.
+/// The number of rows that are read and written.
 const ROWS: u64 = 50_000;
 const IN_FLIGHT: [usize; 3] = [1, 16, 128];
 const WARM_UP: Duration = Duration::from_millis(400);
-/// How long each kind of request is measured, unless `QUORATE_BENCH_SECONDS` says otherwise.
+/// The measurement time for each kind of request. `QUORATE_BENCH_SECONDS` overrides it.
 const SECONDS: u64 = 2;
 const IDLE: Duration = Duration::from_secs(3);
 
-/// A cluster and what it is asked.
+/// A cluster configuration and the loads to measure on it.
 struct Section {
     name: &'static str,
     nodes: u8,
@@ -135,17 +134,29 @@ impl Figures {
         }
     }
 
-    fn request(&mut self, name: &str, section: &Section, in_flight: usize, driven: &Driven) {
-        let quantile = |share| driven.latencies.value_at_quantile(share) as f64 / 1e3;
+    fn request(
+        &mut self,
+        name: &str,
+        section: &Section,
+        in_flight: usize,
+        measurement: &Measurement,
+    ) {
+        let quantile = |share| measurement.latencies.value_at_quantile(share) as f64 / 1e3;
         self.requests.row([
             name.to_owned(),
             section.nodes.to_string(),
             section.sync.to_owned(),
             in_flight.to_string(),
-            format!("{:.1}", micros(driven.server_cpu, driven.operations)),
-            per_second(driven.operations, driven.server_cpu),
-            format!("{:.1}", micros(driven.client_cpu, driven.operations)),
-            per_second(driven.operations, driven.elapsed),
+            format!(
+                "{:.1}",
+                micros(measurement.server_cpu, measurement.operations)
+            ),
+            per_second(measurement.operations, measurement.server_cpu),
+            format!(
+                "{:.1}",
+                micros(measurement.client_cpu, measurement.operations)
+            ),
+            per_second(measurement.operations, measurement.elapsed),
             format!("{:.2}", quantile(0.5)),
             format!("{:.2}", quantile(0.99)),
         ]);
@@ -181,7 +192,7 @@ impl Figures {
     }
 }
 
-/// One node: started on nothing, after a clean stop, after `kill -9`.
+/// Measures one node's startup: on an empty directory, after a clean stop, and after `kill -9`.
 async fn start_up(figures: &mut Figures) -> anyhow::Result<()> {
     let begun = Instant::now();
     let mut cluster = Cluster::start(1, &[])?;
@@ -206,7 +217,7 @@ async fn start_up(figures: &mut Figures) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Reads and writes at each level, with so many in flight.
+/// Measures reads and writes at each of the section's consistency and concurrency levels.
 async fn requests(
     figures: &mut Figures,
     run: &Run,
@@ -219,14 +230,14 @@ async fn requests(
     if section.sync == "group" {
         figures.memory(&cluster, "idle, empty").await?;
     }
-    let asked = ask(figures, run, section, &cluster, &client, time).await;
-    if asked.is_err() {
+    let result = measure_requests(figures, run, section, &cluster, &client, time).await;
+    if result.is_err() {
         cluster.print_logs();
     }
-    asked
+    result
 }
 
-async fn ask(
+async fn measure_requests(
     figures: &mut Figures,
     run: &Run,
     section: &Section,
@@ -236,7 +247,7 @@ async fn ask(
 ) -> anyhow::Result<()> {
     let load = Load::prepare(client, section.nodes, ROWS).await?;
     load.fill(client, ConsistencyLevel::All).await?;
-    // Reads find their rows in files, as most rows of a real cluster lie.
+    // Flush, so that reads go to files, as most reads in a real cluster do.
     cluster.flush()?;
     for kind in [Kind::Read, Kind::Write] {
         for &level in section.levels {
@@ -247,17 +258,17 @@ async fn ask(
                 }
                 load.drive(cluster, client, kind, level, in_flight, WARM_UP)
                     .await?;
-                let driven = load
+                let measurement = load
                     .drive(cluster, client, kind, level, in_flight, time)
                     .await?;
-                figures.request(&request, section, in_flight, &driven);
+                figures.request(&request, section, in_flight, &measurement);
             }
         }
     }
     Ok(())
 }
 
-/// Conditional writes and serial reads beside plain ones: of many partitions, then all of one.
+/// Compares LWTs and serial reads with plain requests, first on many partitions and then on one.
 async fn conditional(figures: &mut Figures, run: &Run, time: Duration) -> anyhow::Result<()> {
     let level = ConsistencyLevel::Quorum;
     let [_, three, _] = &SECTIONS;
@@ -269,7 +280,7 @@ async fn conditional(figures: &mut Figures, run: &Run, time: Duration) -> anyhow
     let kinds = [
         Kind::Read,
         Kind::SerialRead,
-        Kind::Refusal,
+        Kind::FailedCondition,
         Kind::Write,
         Kind::Conditional,
     ];
@@ -294,7 +305,7 @@ async fn conditional(figures: &mut Figures, run: &Run, time: Duration) -> anyhow
     Ok(())
 }
 
-/// Sets against columns, counters against plain numbers, and a count of many rows.
+/// Compares sets with columns and counters with plain numbers, and times a count of many rows.
 async fn data_model(figures: &mut Figures, time: Duration) -> anyhow::Result<()> {
     const ROUNDS: u32 = 3;
     let [one, ..] = &SECTIONS;
@@ -302,7 +313,8 @@ async fn data_model(figures: &mut Figures, time: Duration) -> anyhow::Result<()>
     let client = cluster.settled().await?;
     model::prepare(&client).await?;
     for _ in 0..ROUNDS {
-        let done = |name: &str, driven: &Driven| figures.request(name, one, 16, driven);
+        let done =
+            |name: &str, measurement: &Measurement| figures.request(name, one, 16, measurement);
         model::drive(&cluster, &client, time, done).await?;
     }
     let took = model::count(&client).await?;
@@ -310,7 +322,7 @@ async fn data_model(figures: &mut Figures, time: Duration) -> anyhow::Result<()>
     Ok(())
 }
 
-/// The flights at QUORUM, and what the nodes hold afterwards.
+/// Loads the flights data set at QUORUM, and measures the nodes' memory afterwards.
 async fn flights(figures: &mut Figures) -> anyhow::Result<()> {
     let cluster = Cluster::start(3, &[])?;
     let client = cluster.settled().await?;
@@ -319,9 +331,9 @@ async fn flights(figures: &mut Figures) -> anyhow::Result<()> {
     if loaded.is_err() {
         cluster.print_logs();
     }
-    let driven = loaded?;
+    let measurement = loaded?;
     let [_, three, _] = &SECTIONS;
-    figures.request("load of the flights, QUORUM", three, 128, &driven);
-    let when = format!("after the load of {} flights", driven.operations);
+    figures.request("load of the flights, QUORUM", three, 128, &measurement);
+    let when = format!("after the load of {} flights", measurement.operations);
     figures.memory(&cluster, &when).await
 }

@@ -1,7 +1,7 @@
-//! What sets, counters and counting cost, against plain rows in the same run.
+//! Measures the cost of sets, counters and `count(*)`, compared with plain rows in the same run.
 
-use crate::load::Begun;
-use crate::load::Driven;
+use crate::load::Measurement;
+use crate::load::Stopwatch;
 use crate::load::at;
 use crate::load::histogram;
 use anyhow::Context;
@@ -24,7 +24,7 @@ const TABLES: [&str; 5] = [
     "CREATE TABLE model.plain (k int PRIMARY KEY, n bigint)",
 ];
 
-/// Requests with their values: so many numbers, of which the key is the first or the last.
+/// Each request's name, CQL, number of bind values, and whether the key is the first value or the last.
 const REQUESTS: [(&str, &str, usize, bool); 6] = [
     (
         "write 10 columns",
@@ -66,7 +66,7 @@ const REQUESTS: [(&str, &str, usize, bool); 6] = [
 
 const ROWS: u64 = 20_000;
 const IN_FLIGHT: u64 = 16;
-/// Rows that are counted.
+/// The number of rows for `count(*)`.
 const COUNTED: i64 = 1_000_000;
 
 pub(crate) async fn prepare(client: &Client) -> anyhow::Result<()> {
@@ -76,27 +76,27 @@ pub(crate) async fn prepare(client: &Client) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Each request in turn, several times over, so that none has the better moment.
+/// Measures each request once. The caller repeats this, so that noise affects all requests alike.
 pub(crate) async fn drive(
     cluster: &Cluster,
     client: &Client,
     time: Duration,
-    mut done: impl FnMut(&str, &Driven),
+    mut done: impl FnMut(&str, &Measurement),
 ) -> anyhow::Result<()> {
     for (name, cql, count, key_first) in REQUESTS {
         let statement = client.prepare(cql).await?;
-        let begun = Begun::now(cluster)?;
+        let begun = Stopwatch::now(cluster)?;
         let ends = Instant::now() + time;
-        let mut askers = JoinSet::new();
+        let mut workers = JoinSet::new();
         for number in 0..IN_FLIGHT {
             let (client, statement) = (client.clone(), statement.clone());
             let random = Random::new(number);
-            askers.spawn(async move {
-                ask(&client, &statement, (count, key_first), random, ends).await
+            workers.spawn(async move {
+                run_worker(&client, &statement, (count, key_first), random, ends).await
             });
         }
         let mut latencies = histogram()?;
-        while let Some(asked) = askers.join_next().await {
+        while let Some(asked) = workers.join_next().await {
             latencies.add(asked??)?;
         }
         done(name, &begun.end(cluster, latencies)?);
@@ -104,7 +104,7 @@ pub(crate) async fn drive(
     Ok(())
 }
 
-async fn ask(
+async fn run_worker(
     client: &Client,
     statement: &PreparedStatement,
     (count, key_first): (usize, bool),
@@ -128,7 +128,7 @@ async fn ask(
     Ok(latencies)
 }
 
-/// A million rows, and how long counting them takes.
+/// Writes a million rows and returns the time that counting them takes.
 pub(crate) async fn count(client: &Client) -> anyhow::Result<Duration> {
     let table = "CREATE TABLE model.many (k int, c int, v int, PRIMARY KEY (k, c))";
     client.execute(table, ()).await?;

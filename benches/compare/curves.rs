@@ -1,9 +1,9 @@
-//! How costs grow: with rows, tables and connections, beside Cassandra; with nodes and threads, of Quorate alone, for
-//! each node of Cassandra would take gigabytes.
+//! Scaling benchmarks. Rows, tables and connections are compared with Cassandra. Nodes and threads are
+//! measured for Quorate only, because each Cassandra node would need gigabytes of memory.
 
 use crate::Server;
+use crate::charts;
 use crate::joined;
-use crate::pictures;
 use anyhow::Context;
 use quorate_benches::Table;
 use quorate_benches::cpu;
@@ -26,19 +26,19 @@ use std::time::Duration;
 use std::time::Instant;
 use tokio::runtime::Runtime;
 
-/// The most rows, unless `QUORATE_BENCH_ROWS` says otherwise: more of them take their time.
+/// The maximum number of rows, chosen to keep the run short. `QUORATE_BENCH_ROWS` overrides it.
 const ROWS_MAX: u64 = 1_000_000;
 const TABLES: [usize; 4] = [1, 100, 1_000, 5_000];
-/// So long a server has to make its tables.
-const TABLES_WITHIN: Duration = Duration::from_mins(1);
+/// The time that a server gets to create its tables.
+const CREATE_TABLES_TIMEOUT: Duration = Duration::from_mins(1);
 const CONNECTIONS: [usize; 4] = [1, 100, 1_000, 9_000];
 const NODES: [u8; 4] = [1, 3, 5, 9];
-/// Rows of tables that are not about rows.
-const FEW: u64 = 10_000;
+/// The number of rows in benchmarks that do not vary it.
+const BASE_ROWS: u64 = 10_000;
 const IN_FLIGHT: usize = 128;
 const VALUE_BYTES: usize = 100;
 
-/// Statements of a table that is asked at random.
+/// The prepared statements for random point reads and writes of one table.
 struct Points {
     write: Statement,
     read: Statement,
@@ -79,7 +79,7 @@ impl Points {
     }
 }
 
-/// CPU µs for each request, and p99 in milliseconds.
+/// Returns the CPU microseconds per request and the p99 latency in milliseconds.
 fn cost(
     cpu: impl Fn() -> anyhow::Result<Duration>,
     run: impl FnOnce() -> anyhow::Result<Seen>,
@@ -115,7 +115,7 @@ pub(crate) fn rows(servers: &mut [Server], time: Duration, folder: &Path) -> any
         let mut points = Points::new(connection, "compare.rows")?;
         let (mut filled, mut line) = (0, Vec::new());
         while filled < most {
-            let rows = (filled * 10).clamp(FEW, most);
+            let rows = (filled * 10).clamp(BASE_ROWS, most);
             let of_process = || cpu::of_process(process);
             let (write, _) = cost(of_process, || points.fill(connection, filled, rows))?;
             let reads = || connection.drive(IN_FLIGHT, until(time), || points.read(rows));
@@ -136,7 +136,7 @@ pub(crate) fn rows(servers: &mut [Server], time: Duration, folder: &Path) -> any
     }
     table.print();
     let title = format!("CPU µs for a read, ten times as many rows at each step: 10,000 to {most}");
-    pictures::lines(folder, "rows", &title, &names, &lines)
+    charts::lines(folder, "rows", &title, &names, &lines)
 }
 
 pub(crate) fn tables(servers: &mut [Server], time: Duration) -> anyhow::Result<()> {
@@ -156,7 +156,7 @@ pub(crate) fn tables(servers: &mut [Server], time: Duration) -> anyhow::Result<(
         let (mut all, begun) = (Vec::new(), Instant::now());
         for count in TABLES {
             let (had, since) = (all.len(), Instant::now());
-            while all.len() < count && begun.elapsed() < TABLES_WITHIN {
+            while all.len() < count && begun.elapsed() < CREATE_TABLES_TIMEOUT {
                 all.push(Points::new(connection, &format!("compare.t{}", all.len()))?);
             }
             let made = all.len() - had;
@@ -167,7 +167,7 @@ pub(crate) fn tables(servers: &mut [Server], time: Duration) -> anyhow::Result<(
             let mut random = Random::new(8);
             let next = || {
                 let place = random.below(all.len() as u64) as usize;
-                let key = random.below(FEW);
+                let key = random.below(BASE_ROWS);
                 let table = all.get_mut(place);
                 table.map_or(Request::Options, |table| table.write(key))
             };
@@ -208,7 +208,7 @@ pub(crate) fn connections(servers: &mut [Server], time: Duration) -> anyhow::Res
     );
     for server in servers {
         let mut points = Points::new(&mut server.connection, "compare.asked")?;
-        points.fill(&mut server.connection, 0, FEW)?;
+        points.fill(&mut server.connection, 0, BASE_ROWS)?;
         let mut all = Vec::new();
         for count in CONNECTIONS {
             while all.len() < count {
@@ -220,7 +220,7 @@ pub(crate) fn connections(servers: &mut [Server], time: Duration) -> anyhow::Res
                 let asked = next..count.min(next + IN_FLIGHT);
                 let asked = all.get_mut(asked).context("no connections")?;
                 for connection in &mut *asked {
-                    connection.send(points.read(FEW))?;
+                    connection.send(points.read(BASE_ROWS))?;
                 }
                 for connection in &mut *asked {
                     connection.answer()?;
@@ -242,7 +242,7 @@ pub(crate) fn connections(servers: &mut [Server], time: Duration) -> anyhow::Res
     Ok(())
 }
 
-/// Writes and reads of a cluster of so many nodes.
+/// Measures writes and reads on clusters of increasing size.
 pub(crate) fn nodes(runtime: &Runtime, time: Duration) -> anyhow::Result<()> {
     let mut table = Table::new(
         "More and more nodes, at most three replicas, QUORUM, 128 in flight: CPU of all nodes",
@@ -261,9 +261,9 @@ pub(crate) fn nodes(runtime: &Runtime, time: Duration) -> anyhow::Result<()> {
         let mut connection =
             Connection::open(&cluster.native_address(1), ConsistencyLevel::Quorum)?;
         let mut points = filled(&mut connection, count.min(3))?;
-        let writes = || points.fill(&mut connection, FEW, 5 * FEW);
+        let writes = || points.fill(&mut connection, BASE_ROWS, 5 * BASE_ROWS);
         let (write, slow_write) = cost(|| cluster.cpu(), writes)?;
-        let reads = || connection.drive(IN_FLIGHT, until(time), || points.read(5 * FEW));
+        let reads = || connection.drive(IN_FLIGHT, until(time), || points.read(5 * BASE_ROWS));
         let (read, slow_read) = cost(|| cluster.cpu(), reads)?;
         table.row([
             count.to_string(),
@@ -283,11 +283,11 @@ fn filled(connection: &mut Connection, replicas: u8) -> anyhow::Result<Points> {
         "CREATE KEYSPACE curve WITH replication = {{'class': 'SimpleStrategy', 'replication_factor': {replicas}}}"
     ))?;
     let mut points = Points::new(connection, "curve.points")?;
-    points.fill(connection, 0, FEW)?;
+    points.fill(connection, 0, BASE_ROWS)?;
     Ok(points)
 }
 
-/// One node with more and more threads, which the client shares the machine with.
+/// Measures one node with an increasing number of worker threads. The client shares the same cores.
 pub(crate) fn threads(runtime: &Runtime, time: Duration) -> anyhow::Result<()> {
     let mut table = Table::new(
         "More and more threads for requests, one node, four connections with 32 reads in flight each",
@@ -306,7 +306,7 @@ pub(crate) fn threads(runtime: &Runtime, time: Duration) -> anyhow::Result<()> {
                 scope.spawn(|| {
                     let mut connection = Connection::open(&address, ConsistencyLevel::One)?;
                     let mut points = Points::of(&mut connection, "curve.points")?;
-                    let reads = connection.drive(32, until(time), || points.read(FEW))?;
+                    let reads = connection.drive(32, until(time), || points.read(BASE_ROWS))?;
                     anyhow::Ok(reads.latencies.len())
                 })
             });

@@ -1,16 +1,17 @@
-//! The same requests to one node of Quorate and one of Apache Cassandra, on this machine: in alternating rounds, of which the
-//! medians are told. Where Cassandra cannot run, Quorate is measured alone.
+//! Sends the same requests to one Quorate node and one Apache Cassandra node on this machine, in
+//! alternating rounds, and reports the medians. If Cassandra cannot run, only Quorate is measured.
 //!
-//! Both have their defaults, except that Cassandra's heap is smaller than its scripts would make it here.
-//! Quorate's default syncs the log before it acknowledges a write; Cassandra's does so every ten seconds.
+//! Both use their defaults, except that Cassandra's heap is smaller than its scripts would choose. By
+//! default, Quorate syncs its commit log before it acknowledges a write; Cassandra syncs every ten
+//! seconds.
 
+mod charts;
 mod curves;
-mod pictures;
 mod slow_disk;
 mod workloads;
 
 use anyhow::Context;
-use pictures::Bar;
+use charts::Bar;
 use quorate_benches::Run;
 use quorate_benches::Table;
 use quorate_benches::cassandra::Cassandra;
@@ -31,33 +32,34 @@ use tokio::runtime::Runtime;
 use workloads::Client;
 use workloads::WORKLOADS;
 
-/// How long each kind of request is measured in each round, unless `QUORATE_BENCH_SECONDS` says otherwise.
+/// The measurement time for each kind of request in each round. `QUORATE_BENCH_SECONDS` overrides it.
 const SECONDS: u64 = 4;
 const ROUNDS: usize = 3;
-/// How long each kind of request runs before any is measured: Cassandra compiles what it runs.
+/// The warm-up time for each kind of request, which Cassandra's JIT compiler needs.
 const WARM_UP: Duration = Duration::from_secs(5);
-/// Small reads per second beside large writes.
+/// The rate of small reads, per second, during concurrent writes.
 const SMALL_READS: f64 = 1_000.0;
-/// How often p99 is taken while queues are worked off: each for as many times the time of other requests,
-const STRETCHES: u32 = 10;
-/// so that all together take ten minutes.
-const QUEUE_TIMES: u32 = 15;
-/// What a sync takes longer on a slow disk, ms.
+/// The number of intervals in the queue benchmark. The p99 latency is reported for each.
+const INTERVALS: u32 = 10;
+/// The length of a queue interval as a multiple of the measurement time. By default, all intervals
+/// together take ten minutes.
+const QUEUE_INTERVAL_FACTOR: u32 = 15;
+/// The delays that the slow disk adds to each sync, in milliseconds.
 const SLOW: [u64; 4] = [0, 1, 5, 20];
 
-/// Whoever is asked.
+/// A server under test.
 struct Server {
     name: &'static str,
     address: String,
     process: u32,
-    /// Disk that it takes for the same rows, MiB.
+    /// The disk usage in MiB after the initial load.
     disk: String,
     started_after: Duration,
     connection: Connection,
     client: Client,
 }
 
-/// CPU µs for each request, requests per second, and p50, p99, p99.9 in milliseconds.
+/// CPU microseconds per request, requests per second, and p50, p99 and p99.9 latency in milliseconds.
 type Figures = [f64; 5];
 
 fn main() -> anyhow::Result<()> {
@@ -84,29 +86,29 @@ fn main() -> anyhow::Result<()> {
 
 fn side_by_side(both: Both, run: &Run, time: Duration) -> anyhow::Result<()> {
     let Both { mut servers, .. } = both;
-    let pictures = pictures::folder()?;
+    let charts = charts::folder()?;
     for workload in WORKLOADS.iter().filter(|workload| workload.is_wanted(run)) {
         for server in &mut servers {
             server.measure(workload, WARM_UP)?;
         }
     }
     if run.wants("requests") {
-        requests(&mut servers, run, time, &pictures)?;
+        requests(&mut servers, run, time, &charts)?;
     }
     if run.wants("beside") {
         beside(&mut servers, time)?;
     }
     if run.wants("overload") {
-        overload(&mut servers, time, &pictures)?;
+        overload(&mut servers, time, &charts)?;
     }
     if run.wants("queue") {
-        queue(&mut servers, time * QUEUE_TIMES, &pictures)?;
+        queue(&mut servers, time * QUEUE_INTERVAL_FACTOR, &charts)?;
     }
     if run.wants("connections") {
         curves::connections(&mut servers, time)?;
     }
     if run.wants("rows") {
-        curves::rows(&mut servers, time, &pictures)?;
+        curves::rows(&mut servers, time, &charts)?;
     }
     if run.wants("tables") {
         curves::tables(&mut servers, time)?;
@@ -114,7 +116,7 @@ fn side_by_side(both: Both, run: &Run, time: Duration) -> anyhow::Result<()> {
     processes(&servers)
 }
 
-/// One node of each, with the same rows.
+/// One Quorate node and one Cassandra node, with the same rows.
 struct Both {
     servers: Vec<Server>,
     _ours: Cluster,
@@ -122,7 +124,7 @@ struct Both {
 }
 
 impl Both {
-    /// Starts them, by this program if there is one.
+    /// Starts both servers, under `launcher` if it is not empty.
     fn start(runtime: &Runtime, launcher: &[String]) -> anyhow::Result<Self> {
         let begun = Instant::now();
         let ours = Cluster::start_with(launcher, &std::env::temp_dir(), 1, &[])?;
@@ -201,7 +203,7 @@ impl Server {
     }
 }
 
-/// The median of each figure.
+/// Returns the median of each figure.
 fn medians(rounds: &[Figures]) -> Figures {
     std::array::from_fn(|place| {
         let mut column: Vec<f64> = rounds
@@ -217,7 +219,7 @@ fn requests(
     servers: &mut [Server],
     run: &Run,
     time: Duration,
-    pictures: &Path,
+    charts: &Path,
 ) -> anyhow::Result<()> {
     let mut table = Table::new(
         "Requests to one node, at ONE: medians of alternating rounds",
@@ -268,15 +270,15 @@ fn requests(
     }
     table.print();
     let names: Vec<&str> = servers.iter().map(|server| server.name).collect();
-    pictures::bars(
-        pictures,
+    charts::bars(
+        charts,
         "cpu",
         "CPU time of the server for each request, µs",
         &names,
         &costs,
     )?;
-    pictures::bars(
-        pictures,
+    charts::bars(
+        charts,
         "p99",
         "99 of 100 answers came within, ms",
         &names,
@@ -284,8 +286,8 @@ fn requests(
     )
 }
 
-/// Both at once, since they have little to do.
-fn queue(servers: &mut [Server], stretch: Duration, pictures: &Path) -> anyhow::Result<()> {
+/// Runs the queue workload on both servers at once, since its load is light.
+fn queue(servers: &mut [Server], interval: Duration, charts: &Path) -> anyhow::Result<()> {
     let mut table = Table::new(
         "Queues: write a row, read the oldest, delete it. p99 of the read in ms, one stretch after another",
         &["server", "first", "median", "last", "slowest"],
@@ -295,7 +297,7 @@ fn queue(servers: &mut [Server], stretch: Duration, pictures: &Path) -> anyhow::
         let work = |server: &mut Server| {
             let queue = server
                 .client
-                .queue(&mut server.connection, STRETCHES, stretch);
+                .queue(&mut server.connection, INTERVALS, interval);
             anyhow::Ok((server.name, queue?))
         };
         let working = servers
@@ -308,23 +310,23 @@ fn queue(servers: &mut [Server], stretch: Duration, pictures: &Path) -> anyhow::
     for (name, slowest) in all {
         let mut sorted = slowest.clone();
         sorted.sort_by(f64::total_cmp);
-        let told = [
+        let cells = [
             slowest.first(),
             sorted.get(sorted.len() / 2),
             slowest.last(),
             sorted.last(),
         ];
-        let told = told.map(|value| format!("{:.2}", value.copied().unwrap_or_default()));
-        table.row(std::iter::once(name.to_owned()).chain(told));
+        let cells = cells.map(|value| format!("{:.2}", value.copied().unwrap_or_default()));
+        table.row(std::iter::once(name.to_owned()).chain(cells));
         lines.push(slowest);
         names.push(name);
     }
     table.print();
     let title = "Oldest row of a queue, p99 in ms, while more and more are deleted";
-    pictures::lines(pictures, "queue", title, &names, &lines)
+    charts::lines(charts, "queue", title, &names, &lines)
 }
 
-/// Small reads at a steady pace, alone and beside writes of 1 MiB.
+/// Measures small reads at a fixed rate, with and without concurrent writes of 1 MiB.
 fn beside(servers: &mut [Server], time: Duration) -> anyhow::Result<()> {
     let mut table = Table::new(
         "1,000 small reads per second, p99 in ms",
@@ -353,7 +355,7 @@ fn beside(servers: &mut [Server], time: Duration) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Reads while the disk is slow: do those wait that need nothing of it?
+/// Measures whether slow syncs delay reads that need no disk access.
 fn on_a_slow_disk(both: Both, disk: &SlowDisk, time: Duration) -> anyhow::Result<()> {
     let mut table = Table::new(
         "1,000 small reads and 1,000 small writes per second on a slow disk, p99 in ms",
@@ -363,7 +365,7 @@ fn on_a_slow_disk(both: Both, disk: &SlowDisk, time: Duration) -> anyhow::Result
     for slower in SLOW.map(Duration::from_millis) {
         disk.slow_by(slower)?;
         for server in &mut servers {
-            // One for each of two cores.
+            // Two writers, one for each of two cores.
             let write = |mut connection: Connection, mut writer: Client, time| {
                 let written = connection.storm(SMALL_READS / 2.0, time, || writer.write(300));
                 Ok(written?.latencies.value_at_quantile(0.99) as f64 / 1e3)
@@ -381,7 +383,7 @@ fn on_a_slow_disk(both: Both, disk: &SlowDisk, time: Duration) -> anyhow::Result
     Ok(())
 }
 
-/// What a client came to.
+/// Joins a client thread and returns its result.
 pub(crate) fn joined<T>(
     thread: thread::ScopedJoinHandle<'_, anyhow::Result<T>>,
 ) -> anyhow::Result<T> {
@@ -390,8 +392,8 @@ pub(crate) fn joined<T>(
 }
 
 impl Server {
-    /// p99 of small reads while so many others write on connections of their own, and the slowest p99 of those, in
-    /// milliseconds.
+    /// Measures small reads while `writers` clients write on their own connections. Returns the reads'
+    /// p99 latency and the highest p99 of the writers, in milliseconds.
     fn reads_beside(
         &mut self,
         writers: u64,
@@ -416,7 +418,7 @@ impl Server {
         })
     }
 
-    /// p99 of reads that come at a steady pace, in milliseconds from when they were due.
+    /// Returns the p99 latency of reads at a fixed rate, in milliseconds from their scheduled time.
     fn paced_reads(&mut self, time: Duration) -> anyhow::Result<f64> {
         let client = &mut self.client;
         let seen = self.connection.storm(SMALL_READS, time, || client.read())?;
@@ -424,8 +426,8 @@ impl Server {
     }
 }
 
-/// More writes than the server can take, whether it answers or not.
-fn overload(servers: &mut [Server], time: Duration, pictures: &Path) -> anyhow::Result<()> {
+/// Sends open-loop writes at one, two and four times the server's capacity.
+fn overload(servers: &mut [Server], time: Duration, charts: &Path) -> anyhow::Result<()> {
     let mut table = Table::new(
         "Writes at a fixed rate: what came within 100 ms",
         &[
@@ -474,7 +476,7 @@ fn overload(servers: &mut [Server], time: Duration, pictures: &Path) -> anyhow::
     }
     table.print();
     let title = "Writes answered within 100 ms, percent of the capacity";
-    pictures::bars(pictures, "overload", title, &["in time"], &bars)
+    charts::bars(charts, "overload", title, &["in time"], &bars)
 }
 
 fn processes(servers: &[Server]) -> anyhow::Result<()> {

@@ -1,4 +1,4 @@
-//! A disk whose syncs take as long as one wants, for whoever is started with it.
+//! Simulates a slow disk with a preloaded library that delays each sync.
 
 use anyhow::Context;
 use anyhow::ensure;
@@ -11,7 +11,7 @@ const SOURCE: &str = include_str!("slow_disk.c");
 pub(crate) struct SlowDisk(TempDir);
 
 impl SlowDisk {
-    /// As fast as the disk is, for now.
+    /// Compiles the library. There is no delay until `slow_by` is called.
     pub(crate) fn new() -> anyhow::Result<Self> {
         let folder = tempfile::tempdir()?;
         let source = folder.path().join("slow_disk.c");
@@ -27,7 +27,7 @@ impl SlowDisk {
         Ok(Self(folder))
     }
 
-    /// What servers have to be started with.
+    /// Returns the command prefix that starts a server with the library.
     pub(crate) fn launcher(&self) -> Vec<String> {
         let folder = self.0.path().display();
         vec![
@@ -37,7 +37,7 @@ impl SlowDisk {
         ]
     }
 
-    /// From now on each sync takes so much longer.
+    /// Sets the delay that is added to each sync.
     pub(crate) fn slow_by(&self, time: Duration) -> anyhow::Result<()> {
         let path = self.0.path().join("milliseconds");
         Ok(std::fs::write(path, time.as_millis().to_string())?)

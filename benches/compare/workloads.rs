@@ -1,4 +1,4 @@
-//! What is asked of both servers: tables, statements, and how requests follow one another.
+//! The workloads sent to both servers: tables, statements and request sequences.
 
 use quorate_benches::Run;
 use quorate_benches::native::Connection;
@@ -12,11 +12,11 @@ use quorate_frame::Request;
 use std::time::Duration;
 use std::time::Instant;
 
-/// Rows of 300 bytes that are read and written one by one.
+/// The number of 300-byte rows for point reads and writes.
 const POINTS: u64 = 50_000;
-/// Partitions of the time series,
+/// The number of time series partitions.
 const SERIES: u64 = 5;
-/// and rows in each.
+/// The number of rows in each time series partition.
 const SERIES_ROWS: u64 = 100_000;
 const KEYSPACE: &str = "CREATE KEYSPACE compare WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}";
 const TABLES: [&str; 5] = [
@@ -55,11 +55,11 @@ pub(crate) const WORKLOADS: [Workload; 20] = [
         client.newest.execute(vec![number(partition)])
     }),
     Workload::new("series: 100 in the middle", 16, |client| {
-        let (partition, from) = client.somewhere();
+        let (partition, from) = client.random_position();
         client.slice.execute(vec![number(partition), number(from)])
     }),
     Workload::new("series: 100 backwards", 16, |client| {
-        let (partition, from) = client.somewhere();
+        let (partition, from) = client.random_position();
         client
             .backwards
             .execute(vec![number(partition), number(from)])
@@ -78,7 +78,7 @@ pub(crate) const WORKLOADS: [Workload; 20] = [
     Workload::new("9 scans of 5,000 rows, 1 write", 2, |client| {
         client.scan(5_000)
     }),
-    // From now on most points are that large.
+    // From here on, most rows of `points` have this size.
     Workload::new("write 1 KiB", 128, |client| client.write(1 << 10)),
     Workload::new("read 1 KiB", 128, Client::read),
     Workload::new("write 64 KiB", 8, |client| client.write_large(64 << 10)),
@@ -97,7 +97,7 @@ pub(crate) const WORKLOADS: [Workload; 20] = [
     }),
 ];
 
-/// Keys of large values: few, or they would fill the disk.
+/// The number of keys with large values, kept small so that they do not fill the disk.
 const LARGE: u64 = 64;
 
 impl Workload {
@@ -118,7 +118,7 @@ impl Workload {
     }
 }
 
-/// The statements, prepared, and how far the requests are.
+/// A request generator: the prepared statements and the position in the workload.
 pub(crate) struct Client {
     random: Random,
     count: u64,
@@ -139,7 +139,7 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    /// Makes the tables and their rows.
+    /// Creates and fills the tables.
     pub(crate) fn fill(connection: &mut Connection) -> anyhow::Result<()> {
         connection.query(KEYSPACE)?;
         for table in TABLES {
@@ -150,7 +150,7 @@ impl Client {
             let row = vec![number(client.counted()), client.blob(300)];
             client.write.execute(row)
         })?;
-        // Values that are read before any is written by a workload.
+        // Write the large values now, in case a workload reads them before any writes them.
         for key in 0..LARGE {
             let row = vec![number(key), client.blob(64 << 10)];
             connection.drive(1, up_to(1), || client.write_large.execute(row.clone()))?;
@@ -191,13 +191,13 @@ impl Client {
         })
     }
 
-    /// A number that counts requests.
+    /// Returns the next sequence number.
     const fn counted(&mut self) -> u64 {
         self.count += 1;
         self.count - 1
     }
 
-    /// Bytes that do not compress well.
+    /// Returns an incompressible value.
     fn blob(&mut self, bytes: usize) -> quorate_frame::WireValue {
         quorate_frame::WireValue::Bytes(self.random.bytes(bytes))
     }
@@ -226,19 +226,19 @@ impl Client {
         self.append.execute(row)
     }
 
-    /// A partition of the series, and a place in it with 100 rows on either side.
-    fn somewhere(&mut self) -> (u64, u64) {
+    /// Returns a random time series partition and a position with 100 rows on either side.
+    fn random_position(&mut self) -> (u64, u64) {
         let partition = self.random.below(SERIES);
         (partition, 100 + self.random.below(SERIES_ROWS - 200))
     }
 
     fn batch(&mut self, count: u64) -> Request {
-        // Behind all other partitions.
+        // Use partitions beyond those of the time series.
         let (partition, from) = (SERIES + self.random.below(1_000), self.random.below(1_000));
         self.rows(partition, from, count)
     }
 
-    /// A batch of so many rows of a partition, one after another.
+    /// Returns a batch of `count` consecutive rows of one partition.
     fn rows(&mut self, partition: u64, from: u64, count: u64) -> Request {
         let rows: Vec<_> = (from..from + count)
             .map(|clustering| vec![number(partition), number(clustering), self.blob(100)])
@@ -246,32 +246,33 @@ impl Client {
         self.append.batch(BatchKind::Unlogged, rows.into_iter())
     }
 
-    /// Rows in the order of their tokens, from anywhere; one request in ten writes.
+    /// Returns a scan from a random token. Every tenth request is a write instead.
     fn scan(&mut self, rows: u32) -> Request {
         if self.counted().is_multiple_of(10) {
             return self.write(300);
         }
-        // Not so near to the end that there are too few.
+        // Start in the lower half of the ring, so that enough rows follow.
         let token = self.random.number() >> 1;
         let limit = value(&rows.to_be_bytes());
         self.scan.execute(vec![number(token.wrapping_neg()), limit])
     }
 
-    /// Works off queues, five times a second: writes a row into each, reads the oldest, deletes it. Gives how long the
-    /// 99 quickest of 100 reads took, in milliseconds, for each of so many stretches of this time.
+    /// Runs the queue workload. Five times per second, it appends a row to each queue, reads the oldest
+    /// row and deletes it. Returns the p99 read latency in milliseconds for each of `intervals` periods
+    /// of length `time`.
     pub(crate) fn queue(
         &mut self,
         connection: &mut Connection,
-        stretches: u32,
+        intervals: u32,
         time: Duration,
     ) -> anyhow::Result<Vec<f64>> {
         let (begun, mut next) = (Instant::now(), Duration::ZERO);
         let mut slowest = Vec::new();
-        for stretch in 1..=stretches {
+        for interval in 1..=intervals {
             let mut reads = Vec::new();
-            while begun.elapsed() < time * stretch {
+            while begun.elapsed() < time * interval {
                 std::thread::sleep(next.saturating_sub(begun.elapsed()));
-                next += QUEUE_INTERVAL;
+                next += QUEUE_ROW_PERIOD;
                 for step in 0..3 {
                     let first = self.count;
                     let seen = connection.drive(QUEUES, up_to(QUEUES), || {
@@ -303,7 +304,7 @@ impl Client {
     }
 }
 
-/// Queues that are worked off side by side,
+/// The number of concurrent queues.
 const QUEUES: usize = 16;
-/// and how often a row goes through each.
-const QUEUE_INTERVAL: Duration = Duration::from_millis(200);
+/// The interval between two rows of a queue.
+const QUEUE_ROW_PERIOD: Duration = Duration::from_millis(200);

@@ -1,10 +1,10 @@
-//! The engine against RocksDB alone, with the same rows, the same options and batches of the same
-//! size, in one process.
+//! Compares the storage engine with raw RocksDB in one process, using the same rows, options and batch
+//! sizes.
 //!
-//! A raw write is one `WriteBatch` of merges, without and with RocksDB's own log (not synced); the
-//! engine's write decodes and checks the mutation, logs it, applies it and answers. A raw read is
-//! one `get` of the row's key; the engine's answers a read command. Figures are the medians of
-//! interleaved repetitions, each on a fresh directory.
+//! A raw write is one `WriteBatch` of merges, with or without RocksDB's own log (not synced). An engine
+//! write decodes and validates the mutation, logs it, applies it and acknowledges it. A raw read is one
+//! `get` of the row's key; an engine read executes a read command. Figures are the medians of
+//! interleaved repetitions, each in a fresh directory.
 
 mod raw;
 
@@ -28,12 +28,12 @@ use std::path::Path;
 use std::time::Duration;
 use tokio::runtime::Runtime;
 
-/// Rows that are written, in random order of their tokens.
+/// The number of rows written. Their tokens are in random order.
 const ROWS: u64 = 50_000;
 const READS: u64 = 100_000;
 const IN_FLIGHT: [usize; 4] = [1, 16, 128, 512];
 const REPETITIONS: usize = 3;
-/// Synced writes one by one are waits, not work: fewer do.
+/// The number of synced writes at a concurrency of 1. They mostly wait for the disk, so fewer suffice.
 const SYNCED_ONE_BY_ONE: usize = 5_000;
 
 fn main() -> anyhow::Result<()> {
@@ -62,9 +62,8 @@ fn mutations() -> Vec<Mutation> {
 }
 
 fn writes(runtime: &Runtime) -> anyhow::Result<Table> {
-    // Two comparisons: RocksDB that gets as many writes in one batch as the engine has in flight,
-    // from a caller who has them all; and RocksDB that is called once for each write, as callers do
-    // who know nothing of each other.
+    // There are two baselines. In one, RocksDB gets batches as large as the engine's concurrency, as if
+    // one caller had all writes. In the other, it gets one call per write, as from independent callers.
     let mut table = Table::new(
         "Writes of 300 bytes: CPU µs per write, all threads",
         &[
@@ -141,7 +140,7 @@ fn reads(runtime: &Runtime) -> anyhow::Result<Table> {
             runtime.block_on(engine.compact(samples::table_id()))?;
         }
         let (mut raw_figures, mut engine_figures) = (Vec::new(), Vec::new());
-        // Once more than is counted: the first time fills the caches.
+        // The first repetition warms the caches and is not counted.
         for repetition in 0..=REPETITIONS {
             let raw_figure = raw_read(&bare, &pairs)?;
             let engine_figure = runtime.block_on(engine_read(&engine))?;

@@ -1,5 +1,4 @@
-//! RocksDB alone, set up as the engine sets it up (`crates/io/storage/src/rocks.rs`): when the
-//! options there change, they change here.
+//! Raw RocksDB with the engine's options. Keep them in sync with `crates/io/storage/src/rocks.rs`.
 
 use anyhow::Context;
 use bytes::Bytes;
@@ -29,7 +28,7 @@ const FAMILY: &str = "kv";
 const CACHE_BYTES: usize = 64 << 20;
 const WRITE_BUFFER_BYTES: usize = 64 << 20;
 
-/// What the engine writes for a mutation.
+/// Returns the key-value pairs that the engine writes for a mutation.
 pub(crate) fn pairs(mutation: &Mutation) -> Vec<Pair> {
     let prefix = partition_prefix(mutation.token(), &mutation.key);
     let entries = mutation.entries.iter();

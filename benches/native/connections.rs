@@ -1,4 +1,4 @@
-//! What connections cost that only stand there.
+//! Measures the memory cost of idle connections.
 
 use anyhow::ensure;
 use quorate_benches::Table;
@@ -10,15 +10,15 @@ use tokio::net::TcpStream;
 use tonic::transport::Channel;
 use tonic::transport::Endpoint;
 
-/// How many are held.
+/// The numbers of connections to hold open.
 const HELD: [usize; 3] = [1, 100, 5_000];
-/// How long the node is left alone before its memory is looked at.
+/// The idle time before the node's memory is measured.
 const REST: Duration = Duration::from_secs(2);
 /// STARTUP with CQL_VERSION 3.0.0, in version 4 of the protocol.
 const STARTUP: &[u8] =
     b"\x04\x00\x00\x00\x01\x00\x00\x00\x16\x00\x01\x00\x0bCQL_VERSION\x00\x053.0.0";
 
-/// Memory of one node, without connections and with some of each kind.
+/// Measures one node's memory without connections and with connections of each protocol.
 pub(crate) async fn measure() -> anyhow::Result<Table> {
     let mut table = Table::new(
         "Idle connections to one node",

@@ -1,6 +1,6 @@
-//! Real nodes asked over the CQL native protocol by latte, a load generator written for Cassandra:
-//! CPU time of the nodes for each prepared point write and read, latencies as latte sees them; and
-//! what connections cost that only stand there, native ones and gRPC ones.
+//! Benchmarks real nodes over the CQL native protocol with latte, a load generator for Cassandra.
+//! Reports server CPU time per prepared point write and read, client-side latency, and the cost of idle
+//! native and gRPC connections.
 //!
 //! Latte's rows and statements (`benches/latte/points.rn`) are those of the benchmark `cluster`, so
 //! the two protocols can be compared.
@@ -16,10 +16,10 @@ use quorate_benches::nodes::Cluster;
 use quorate_benches::nodes::binary;
 use quorate_benches::per_second;
 
-/// How long each kind of request is measured, unless `QUORATE_BENCH_SECONDS` says otherwise.
+/// The measurement time for each kind of request. `QUORATE_BENCH_SECONDS` overrides it.
 const SECONDS: u64 = 5;
 const IN_FLIGHT: [usize; 3] = [1, 16, 128];
-/// Reads come first, as in the benchmark `cluster`: of rows that were written once.
+/// Reads come first, as in the `cluster` benchmark, so that they see rows that were written once.
 const KINDS: [&str; 3] = ["read", "write", "mixed"];
 
 fn main() -> anyhow::Result<()> {

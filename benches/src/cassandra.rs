@@ -1,4 +1,4 @@
-//! One node of Apache Cassandra, as Maven Central has it, on a loopback address.
+//! Runs one Apache Cassandra node, fetched from Maven Central, on a loopback address.
 
 use anyhow::Context;
 use anyhow::bail;
@@ -14,16 +14,16 @@ use std::time::Duration;
 use std::time::Instant;
 use tempfile::TempDir;
 
-/// Where it listens; no other benchmark does.
+/// The listen address, which no other benchmark uses.
 const HOST: &str = "127.0.249.1";
 const NATIVE_PORT: u16 = 9042;
 const START_MAX: Duration = Duration::from_mins(3);
-/// Copies jars to a folder of one's choice.
+/// The Maven goal that copies dependencies to a directory.
 const COPY: &str = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies";
-/// The heap. On a machine of 24 GB Cassandra's own scripts would take 6 GB.
+/// The heap size. On a machine with 24 GB, Cassandra's own scripts would choose 6 GB.
 const HEAP: &str = "2G";
 
-/// What Cassandra needs of Java 17 that modules keep to themselves.
+/// The internal packages that Java 17 must open to Cassandra.
 const OPENED: [&str; 25] = [
     "java.base/java.io",
     "java.base/java.lang",
@@ -52,20 +52,22 @@ const OPENED: [&str; 25] = [
     "jdk.unsupported/sun.misc",
 ];
 
-/// A process, in a folder that goes with it.
+/// A Cassandra process and its temporary directory. Dropping it kills the process and removes the
+/// directory.
 #[derive(Debug)]
 pub struct Cassandra {
     process: Child,
-    /// From the start of the process until it took connections.
+    /// The time from process start until it accepted connections.
     pub started_after: Duration,
     folder: TempDir,
 }
 
 impl Cassandra {
-    /// Starts it with its defaults, by this program if there is one, and waits until it takes connections.
+    /// Starts Cassandra with its defaults, under `launcher` if that is not empty, and waits until it
+    /// accepts connections.
     ///
     /// # Errors
-    /// When Java or Maven is lacking, or it does not start.
+    /// Java or Maven is missing, or Cassandra does not start.
     pub fn start(launcher: &[String]) -> anyhow::Result<Self> {
         let jars = jars()?;
         let folder = tempfile::Builder::new()
@@ -76,7 +78,7 @@ impl Cassandra {
         std::fs::write(&configuration, yaml(here))?;
         let logging = here.join("logback.xml");
         std::fs::write(&logging, LOGBACK)?;
-        // The datacenter that latte's keyspace is for.
+        // Latte's keyspace is replicated to this datacenter.
         std::fs::write(
             here.join("cassandra-rackdc.properties"),
             "dc=dc1\nrack=rack1\n",
@@ -141,17 +143,17 @@ impl Cassandra {
         Ok(cassandra)
     }
 
-    /// Where it speaks the native protocol.
+    /// Returns the native protocol address.
     pub fn address() -> String {
         format!("{HOST}:{NATIVE_PORT}")
     }
 
-    /// Its process id.
+    /// Returns the process ID.
     pub fn process(&self) -> u32 {
         self.process.id()
     }
 
-    /// Where its data is.
+    /// Returns the data directory.
     pub fn folder(&self) -> &Path {
         self.folder.path()
     }
@@ -159,13 +161,14 @@ impl Cassandra {
 
 impl Drop for Cassandra {
     fn drop(&mut self) {
-        // Failing only means that it is gone already.
+        // An error only means that the process has already exited.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
 }
 
-/// The folder with Cassandra and what it needs, fetched if the cache does not have it.
+/// Returns the directory with the jars of Cassandra and its dependencies, fetching them if they are not
+/// cached.
 fn jars() -> anyhow::Result<PathBuf> {
     let cache = std::env::var_os("QUORATE_CACHE").context("run this through scripts/env.sh")?;
     let project = Path::new(env!("CARGO_MANIFEST_DIR")).join("compare");
@@ -189,7 +192,7 @@ fn jars() -> anyhow::Result<PathBuf> {
     Ok(jars)
 }
 
-/// The defaults of Cassandra's own file, and where things are here.
+/// Returns a `cassandra.yaml` with the stock defaults and this node's paths and addresses.
 fn yaml(folder: &Path) -> String {
     let at = |name: &str| folder.join(name).display().to_string();
     format!(
@@ -216,7 +219,7 @@ seed_provider:
     )
 }
 
-/// What is worth a line, and no more: debugging costs time.
+/// The logging configuration. It omits debug logging, which costs time.
 const LOGBACK: &str = "<configuration>
   <appender name=\"OUT\" class=\"ch.qos.logback.core.ConsoleAppender\"><encoder><pattern>%-5level %msg%n</pattern></encoder></appender>
   <root level=\"INFO\"><appender-ref ref=\"OUT\"/></root>

@@ -1,4 +1,4 @@
-//! CPU time and memory as the kernel counts them. Knows nothing of what is measured.
+//! Reads CPU time and memory usage from `/proc`.
 
 use anyhow::Context;
 use std::fs;
@@ -7,10 +7,10 @@ use std::time::Duration;
 /// The unit of `/proc/<pid>/stat`: the kernel's interface fixes 100 per second on every common
 /// architecture.
 const TICK: Duration = Duration::from_millis(10);
-/// Where user and system time stand in `/proc/<pid>/stat`, counted from after the name.
+/// The index of `utime` in `/proc/<pid>/stat`, counted from the field after the process name.
 const USER_FIELD: usize = 11;
 
-/// User and system time of this process, threads that ended included. In steps of 10 ms.
+/// Returns the user and system time of this process, including ended threads, in steps of 10 ms.
 ///
 /// # Errors
 /// When `/proc` cannot be read.
@@ -18,7 +18,7 @@ pub fn of_this_process() -> anyhow::Result<Duration> {
     of_stat("/proc/self/stat")
 }
 
-/// User and system time of a process, threads that ended included. In steps of 10 ms.
+/// Returns the user and system time of a process, including ended threads, in steps of 10 ms.
 ///
 /// # Errors
 /// When there is no such process.
@@ -26,7 +26,7 @@ pub fn of_process(pid: u32) -> anyhow::Result<Duration> {
     of_stat(&format!("/proc/{pid}/stat"))
 }
 
-/// Time that this thread ran. The kernel brings it up to date at each of its ticks (1 to 10 ms).
+/// Returns the CPU time of this thread. The kernel updates it at each tick (1 to 10 ms).
 ///
 /// # Errors
 /// When `/proc` cannot be read.
@@ -40,7 +40,7 @@ pub fn of_this_thread() -> anyhow::Result<Duration> {
     ))
 }
 
-/// Memory of a process that lies in RAM.
+/// Returns the resident set size of a process.
 ///
 /// # Errors
 /// When there is no such process.
@@ -55,7 +55,8 @@ fn of_stat(path: &str) -> anyhow::Result<Duration> {
     parse_stat(&text).with_context(|| format!("{path} has no times"))
 }
 
-/// The name may hold anything, so fields are counted from its closing parenthesis.
+/// Parses the CPU time. The process name may contain anything, so fields are counted from its closing
+/// parenthesis.
 fn parse_stat(text: &str) -> Option<Duration> {
     let (_, fields) = text.rsplit_once(')')?;
     let mut fields = fields.split_whitespace().skip(USER_FIELD);
@@ -75,19 +76,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn user_and_system_time_are_added_whatever_the_name() {
+    fn stat_parser_sums_cpu_times_for_any_process_name() {
         let stat = "12 (a ) name) S 1 12 12 0 -1 0 10 0 0 0 250 50 7 7 20 0 9 0 99 0 0";
         assert_eq!(parse_stat(stat), Some(Duration::from_secs(3)));
     }
 
     #[test]
-    fn resident_memory_is_told_in_bytes() {
+    fn resident_memory_is_parsed_as_bytes() {
         let status = "Name:\tx\nVmRSS:\t    2048 kB\nThreads:\t9\n";
         assert_eq!(parse_resident(status), Some(2 << 20));
     }
 
     #[test]
-    fn work_is_seen_in_the_times() {
+    fn busy_loop_increases_cpu_time() {
         let (process, thread) = (of_this_process().unwrap(), of_this_thread().unwrap());
         let mut hash = 0_u64;
         let begun = std::time::Instant::now();

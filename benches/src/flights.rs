@@ -9,40 +9,40 @@ use std::process::ChildStdout;
 use std::process::Command;
 use std::process::Stdio;
 
-/// Their table.
+/// The statement that creates the table.
 pub const TABLE: &str = "CREATE TABLE bench.flights (
   year int, month int, day int, dep_time int, sched_dep_time int, dep_delay int, arr_time int,
   sched_arr_time int, arr_delay int, carrier text, flight int, tailnum text, origin text, dest text,
   air_time int, distance int, hour int, minute int, time_hour timestamp,
   PRIMARY KEY ((origin, month, day), time_hour, carrier, flight))";
 
-/// How one is written.
+/// The statement that inserts one flight.
 pub const INSERT: &str = "INSERT INTO bench.flights (year, month, day, dep_time, sched_dep_time,
   dep_delay, arr_time, sched_arr_time, arr_delay, carrier, flight, tailnum, origin, dest, air_time,
   distance, hour, minute, time_hour) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)";
 
-/// The rows, one by one, as values for [`INSERT`].
+/// An iterator over the flights, as values for [`INSERT`].
 pub struct Flights {
-    unpacking: Child,
+    gzip: Child,
     rows: csv::StringRecordsIntoIter<BufReader<ChildStdout>>,
 }
 
 impl Flights {
-    /// Unpacks them with `gzip`.
+    /// Opens the data set, decompressing it with `gzip`.
     ///
     /// # Errors
     /// When `gzip` cannot be run.
     pub fn open() -> anyhow::Result<Self> {
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scripts/demo/flights.csv.gz");
-        let mut unpacking = Command::new("gzip")
+        let mut gzip = Command::new("gzip")
             .arg("-dc")
             .arg(path)
             .stdout(Stdio::piped())
             .spawn()
             .context("gzip cannot be run")?;
-        let text = unpacking.stdout.take().context("gzip has no output")?;
+        let text = gzip.stdout.take().context("gzip has no output")?;
         let rows = csv::Reader::from_reader(BufReader::new(text)).into_records();
-        Ok(Self { unpacking, rows })
+        Ok(Self { gzip, rows })
     }
 }
 
@@ -60,9 +60,9 @@ impl Iterator for Flights {
 
 impl Drop for Flights {
     fn drop(&mut self) {
-        // It has ended, or nobody reads any more: either way it ends.
-        drop(self.unpacking.kill());
-        drop(self.unpacking.wait());
+        // Stop `gzip` if it is still running. An error only means that it has already exited.
+        drop(self.gzip.kill());
+        drop(self.gzip.wait());
     }
 }
 
@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_field_is_a_number_a_text_or_nothing() {
+    fn csv_field_becomes_integer_text_or_unset() {
         assert_eq!(value("-7"), Value::Integer(-7));
         assert_eq!(value("N14228"), Value::Text("N14228".to_owned()));
         assert_eq!(value("NA"), Value::Unset);

@@ -9,7 +9,7 @@ use std::process::Command;
 use std::time::Duration;
 use tempfile::TempDir;
 
-/// Latte, and the node that it is told of.
+/// The latte program and the node that it targets.
 #[derive(Debug)]
 pub struct Latte {
     program: PathBuf,
@@ -18,10 +18,10 @@ pub struct Latte {
     reports: TempDir,
 }
 
-/// What was seen.
+/// The result of a run.
 #[derive(Debug)]
 pub struct Driven {
-    /// Requests that were answered.
+    /// The number of completed requests.
     pub operations: u64,
     /// Wall time.
     pub elapsed: Duration,
@@ -29,13 +29,13 @@ pub struct Driven {
     pub server_cpu: Duration,
     /// CPU time of latte.
     pub client_cpu: Duration,
-    /// Half of the answers came within so many milliseconds.
+    /// The median latency in milliseconds.
     pub p50_ms: f64,
-    /// 99 of 100 did.
+    /// The 99th percentile latency in milliseconds.
     pub p99_ms: f64,
 }
 
-/// What is read of latte's report.
+/// The fields of latte's JSON report that are used here.
 #[derive(Deserialize)]
 struct Report {
     percentiles: Vec<f64>,
@@ -54,7 +54,7 @@ struct Outcome {
 
 #[derive(Deserialize)]
 struct Latency {
-    /// Those that the report names, in its order; milliseconds.
+    /// Latencies in milliseconds, in the order of the report's `percentiles`.
     percentiles: Vec<Mean>,
 }
 
@@ -64,10 +64,10 @@ struct Mean {
 }
 
 impl Latte {
-    /// Compiles latte if the cache does not have it.
+    /// Locates latte, compiling it if it is not cached.
     ///
     /// # Errors
-    /// It cannot be had.
+    /// Latte cannot be built.
     pub fn new(host: String) -> anyhow::Result<Self> {
         let here = Path::new(env!("CARGO_MANIFEST_DIR"));
         let made = Command::new(here.join("../scripts/latte.sh")).output()?;
@@ -93,24 +93,24 @@ impl Latte {
             .args(arguments)
             .current_dir(self.reports.path())
             .output()?;
-        let said = String::from_utf8_lossy(&output.stderr);
-        ensure!(output.status.success(), "latte {verb}: {said}");
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        ensure!(output.status.success(), "latte {verb}: {stderr}");
         Ok(())
     }
 
-    /// Makes the table with this many replicas, and its rows.
+    /// Creates the table with this replication factor and fills it.
     ///
     /// # Errors
-    /// What latte says.
+    /// Latte fails.
     pub fn fill(&self, replicas: u8) -> anyhow::Result<()> {
         self.run("schema", &["-P", &format!("replicas={replicas}")])?;
         self.run("load", &["--quiet", "--consistency", "ALL"])
     }
 
-    /// Keeps so many requests in flight until the time is up. `cpu` reads the CPU time of the servers.
+    /// Keeps `in_flight` requests running for `time`. `cpu` reads the servers' CPU time.
     ///
     /// # Errors
-    /// What latte says, and requests that failed.
+    /// Latte fails, or any request fails.
     pub fn drive(
         &self,
         cpu: impl Fn() -> anyhow::Result<Duration>,
@@ -121,7 +121,7 @@ impl Latte {
     ) -> anyhow::Result<Driven> {
         let report = self.reports.path().join("report.json");
         let (report_name, in_flight) = (report.display().to_string(), in_flight.to_string());
-        // Warmed up as latte does it, but before the CPU time is read.
+        // Warm up with a separate run, before the CPU time is read.
         let run = |time: &str| {
             self.run(
                 "run",

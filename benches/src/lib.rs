@@ -1,8 +1,8 @@
-//! What the benchmark programs share: CPU time, tables, sample rows, clusters of processes.
+//! Shared code of the benchmarks: CPU time, result tables, sample rows and clusters of processes.
 //!
-//! Figures are CPU time wherever that is possible: the machines these programs run on are shared,
-//! and wall times there say more about the neighbours. Every program prints Markdown tables;
-//! `docs/performance.md` has what was seen and what reproduces it.
+//! Results are CPU time wherever possible, because wall time on a shared machine mostly reflects other
+//! processes. Every benchmark prints Markdown tables. `docs/performance.md` has the results and the
+//! commands that reproduce them.
 //!
 //! Start with [`Run`], then [`cpu`].
 
@@ -23,7 +23,7 @@ pub use report::Table;
 pub use report::micros;
 pub use report::per_second;
 
-/// As in the node's own program, so that what is measured allocates alike.
+/// The same allocator as the server binary, so that allocation costs match.
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 

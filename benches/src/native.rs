@@ -1,5 +1,6 @@
-//! A client of the native protocol that costs little: one connection, many requests in flight on it, what is ready in one
-//! write. Knows nothing of which server answers.
+//! A low-overhead native protocol client for any CQL server. It pipelines requests on one connection
+//! and sends all ready requests in one write. It supports closed-loop load (`drive`) and open-loop load
+//! at a fixed rate.
 
 use anyhow::Context;
 use anyhow::bail;
@@ -37,14 +38,14 @@ use std::time::Instant;
 
 const VERSION: Version = Version::V4;
 const BODY_BYTES_MAX: u32 = 16 << 20;
-/// Requests that a connection can have in flight.
+/// The number of stream IDs, which limits the requests in flight on a connection.
 const STREAMS: usize = 1 << 15;
-/// What comes later than this is of no use to who asked.
-const IN_TIME: Duration = Duration::from_millis(100);
-/// How long answers are waited for after the last request of a storm.
-const AFTERMATH: Duration = Duration::from_secs(3);
+/// The deadline after which a response counts as late.
+const DEADLINE: Duration = Duration::from_millis(100);
+/// How long an open-loop run waits for responses after its last request.
+const DRAIN_TIME: Duration = Duration::from_secs(3);
 
-/// A connection that is ready.
+/// A connection that has completed STARTUP.
 #[derive(Debug)]
 pub struct Connection {
     stream: TcpStream,
@@ -59,37 +60,38 @@ pub struct Statement {
     level: ConsistencyLevel,
 }
 
-/// What came of requests each of which followed an answer.
+/// The result of a closed-loop run, in which each response triggers the next request.
 #[derive(Debug)]
 pub struct Seen {
-    /// Microseconds from request to answer.
+    /// Latencies in microseconds.
     pub latencies: Histogram<u64>,
-    /// From the first request to the last answer.
+    /// The time from the first request to the last response.
     pub elapsed: Duration,
 }
 
-/// What came of requests that were made whether earlier ones were answered or not.
+/// The result of an open-loop run, in which requests are sent at a fixed rate.
 #[derive(Debug)]
 pub struct Storm {
-    /// Microseconds from when they were due to their answers, refusals not among them.
+    /// Latencies in microseconds from the scheduled send time. Rejected requests are excluded.
     pub latencies: Histogram<u64>,
-    /// Requests that were due.
+    /// The number of scheduled requests.
     pub due: u64,
-    /// Answered within 100 ms of when they were due.
+    /// Responses within 100 ms of the scheduled send time.
     pub in_time: u64,
-    /// Answered later.
+    /// Responses after that deadline.
     pub late: u64,
-    /// Refused by the server.
+    /// Requests rejected as overloaded.
     pub refused: u64,
-    /// From when the last request was due until the last answer came: how long the server takes to find its way back.
+    /// The recovery time: from the last scheduled request to the last response.
     pub way_back: Duration,
 }
 
 impl Connection {
-    /// Connects; requests will have this level. The server is asked to refuse what is too much.
+    /// Connects with `THROW_ON_OVERLOAD`, so that the server rejects excess load. All requests use
+    /// `level`.
     ///
     /// # Errors
-    /// Those of the socket, and what the server says.
+    /// The socket fails, or the server returns an error.
     pub fn open(address: &str, level: ConsistencyLevel) -> anyhow::Result<Self> {
         let stream = TcpStream::connect(address)?;
         stream.set_nodelay(true)?;
@@ -100,20 +102,20 @@ impl Connection {
         };
         let options = [("CQL_VERSION", "3.0.0"), ("THROW_ON_OVERLOAD", "1")];
         let options = options.map(|(name, value)| (name.to_owned(), value.to_owned()));
-        match connection.ask(Request::Startup(BTreeMap::from(options)))? {
+        match connection.round_trip(Request::Startup(BTreeMap::from(options)))? {
             Response::Ready => Ok(connection),
             other => bail!("no READY: {other:?}"),
         }
     }
 
-    /// Runs a statement.
+    /// Executes a statement.
     ///
     /// # Errors
-    /// As above.
+    /// The socket fails, or the server returns an error.
     pub fn query(&mut self, text: &str) -> anyhow::Result<()> {
         let parameters = QueryParameters::at(self.level);
         let text = text.to_owned();
-        match self.ask(Request::Query { text, parameters })? {
+        match self.round_trip(Request::Query { text, parameters })? {
             Response::Error(error) => bail!("{error:?}"),
             _ => Ok(()),
         }
@@ -122,10 +124,10 @@ impl Connection {
     /// Prepares a statement.
     ///
     /// # Errors
-    /// As above.
+    /// The socket fails, or the server returns an error.
     pub fn prepare(&mut self, text: &str) -> anyhow::Result<Statement> {
         let (text, keyspace) = (text.to_owned(), None);
-        match self.ask(Request::Prepare { text, keyspace })? {
+        match self.round_trip(Request::Prepare { text, keyspace })? {
             Response::Prepared(prepared) => Ok(Statement {
                 id: prepared.id,
                 level: self.level,
@@ -134,25 +136,25 @@ impl Connection {
         }
     }
 
-    fn ask(&mut self, request: Request) -> anyhow::Result<Response> {
+    fn round_trip(&mut self, request: Request) -> anyhow::Result<Response> {
         self.send(request)?;
         self.answer()
     }
 
-    /// Sends a request, of which [`Connection::answer`] gives the answer: one at a time.
+    /// Sends one request. Read its response with [`Connection::answer`] before sending another.
     ///
     /// # Errors
-    /// Those of the socket.
+    /// The socket fails.
     pub fn send(&mut self, request: Request) -> anyhow::Result<()> {
         let mut out = BytesMut::new();
         encode(0, request, &mut out)?;
         Ok(self.stream.write_all(&out)?)
     }
 
-    /// Waits for the answer to what was sent.
+    /// Waits for the response to the last request.
     ///
     /// # Errors
-    /// Those of the socket. What the server says is an answer.
+    /// The socket fails. An error from the server is returned as a response.
     pub fn answer(&mut self) -> anyhow::Result<Response> {
         let mut answer = None;
         while answer.is_none() {
@@ -164,10 +166,10 @@ impl Connection {
         answer.context("no answer")
     }
 
-    /// Makes requests, `in_flight` at once, until `may_begin` says no: each answer is followed by another request.
+    /// Runs a closed loop with `in_flight` concurrent requests, until `may_begin` returns false.
     ///
     /// # Errors
-    /// Those of the socket, and requests that failed.
+    /// The socket or a request fails.
     pub fn drive(
         &mut self,
         in_flight: usize,
@@ -177,7 +179,7 @@ impl Connection {
         let mut latencies = histogram()?;
         let begun = Instant::now();
         let mut free: Vec<usize> = (0..in_flight).rev().collect();
-        let mut asked = vec![begun; in_flight];
+        let mut sent = vec![begun; in_flight];
         let mut out = BytesMut::new();
         loop {
             let (now, left) = (Instant::now(), free.len());
@@ -189,10 +191,10 @@ impl Connection {
                 encode(i16::try_from(stream)?, next(), &mut out)?;
                 new.push(stream);
             }
-            // What took the client time is not the server's.
+            // Start the clock after encoding, so that client time is not counted as latency.
             let now = Instant::now();
             for stream in new {
-                *asked.get_mut(stream).context("a stream")? = now;
+                *sent.get_mut(stream).context("a stream")? = now;
             }
             if free.len() == in_flight {
                 return Ok(Seen {
@@ -204,34 +206,34 @@ impl Connection {
             out.clear();
             receive(&mut self.stream, &mut self.received, |header, body| {
                 ensure!(
-                    !is_refusal(header, body)?,
+                    !is_overloaded(header, body)?,
                     "a request was refused as too much"
                 );
                 let stream = usize::try_from(header.stream)?;
-                let asked = asked.get(stream).context("an answer to nothing")?;
-                latencies.saturating_record(u64::try_from(asked.elapsed().as_micros())?);
+                let sent = sent.get(stream).context("an answer to nothing")?;
+                latencies.saturating_record(u64::try_from(sent.elapsed().as_micros())?);
                 free.push(stream);
                 Ok(())
             })?;
         }
     }
 
-    /// Makes so many requests per second, whether earlier ones are answered or not.
+    /// Runs an open loop: sends `per_second` requests per second without waiting for responses.
     ///
     /// # Errors
-    /// Those of the socket, and requests that failed otherwise than by being refused.
+    /// The socket fails, or a request fails with an error other than `Overloaded`.
     pub fn storm(
         &mut self,
         per_second: f64,
         time: Duration,
         mut next: impl FnMut() -> Request,
     ) -> anyhow::Result<Storm> {
-        // When each was due, in microseconds after the beginning; zero: nothing is in flight on that stream.
+        // Each stream's scheduled send time, in microseconds from the start. Zero marks a free stream.
         let streams: Vec<AtomicU64> = (0..STREAMS).map(|_| AtomicU64::new(0)).collect();
         let has_sent_all = AtomicBool::new(false);
         let begun = Instant::now();
         let mut stream = self.stream.try_clone()?;
-        stream.set_read_timeout(Some(AFTERMATH))?;
+        stream.set_read_timeout(Some(DRAIN_TIME))?;
         let received = &mut self.received;
         let seen = thread::scope(|scope| {
             let (streams, has_sent_all) = (&streams, &has_sent_all);
@@ -248,19 +250,19 @@ impl Connection {
                     let is_open = |due: &AtomicU64| due.load(Ordering::Relaxed) != 0;
                     has_sent_all.load(Ordering::Acquire) && !streams.iter().any(is_open)
                 };
-                while !is_over() && begun.elapsed() < time + AFTERMATH {
+                while !is_over() && begun.elapsed() < time + DRAIN_TIME {
                     let read = receive(&mut stream, received, |header, body| {
                         let due = streams.get(usize::try_from(header.stream)?);
                         let due = due
                             .context("an answer to nothing")?
                             .swap(0, Ordering::Relaxed);
-                        if is_refusal(header, body)? {
+                        if is_overloaded(header, body)? {
                             seen.refused += 1;
                             return Ok(());
                         }
                         let took = (begun.elapsed().as_micros() as u64).saturating_sub(due);
                         seen.latencies.saturating_record(took);
-                        if took <= IN_TIME.as_micros() as u64 {
+                        if took <= DEADLINE.as_micros() as u64 {
                             seen.in_time += 1;
                         } else {
                             seen.late += 1;
@@ -275,28 +277,29 @@ impl Connection {
                 }
                 anyhow::Ok(seen)
             });
-            let (mut asked, mut out) = (0_u64, BytesMut::new());
+            let (mut sent, mut out) = (0_u64, BytesMut::new());
             while begun.elapsed() < time {
-                let next_at = Duration::from_secs_f64(asked as f64 / per_second);
+                let next_at = Duration::from_secs_f64(sent as f64 / per_second);
                 thread::sleep(next_at.saturating_sub(begun.elapsed()));
                 let due = (begun.elapsed().as_secs_f64() * per_second) as u64 + 1;
-                for number in asked..due {
+                for number in sent..due {
                     let at = (number as f64 * 1e6 / per_second) as u64;
                     let stream = usize::try_from(number)? % STREAMS;
                     let free = streams.get(stream).context("a stream")?;
-                    // One that was not answered for so long is given up, and nothing else can have its stream.
+                    // If the stream's previous request is still in flight, skip this one: the ID cannot
+                    // be reused.
                     if free.load(Ordering::Relaxed) == 0 {
                         free.store(at.max(1), Ordering::Relaxed);
                         encode(i16::try_from(stream)?, next(), &mut out)?;
                     }
                 }
-                asked = due;
+                sent = due;
                 self.stream.write_all(&out)?;
                 out.clear();
             }
             has_sent_all.store(true, Ordering::Release);
             match answers.join() {
-                Ok(seen) => seen.map(|seen| Storm { due: asked, ..seen }),
+                Ok(seen) => seen.map(|seen| Storm { due: sent, ..seen }),
                 Err(_) => bail!("the reader panicked"),
             }
         })?;
@@ -305,11 +308,11 @@ impl Connection {
     }
 }
 
-/// With what servers refuse what is too much.
+/// The error code for `Overloaded`.
 const OVERLOADED: ErrorDetail = ErrorDetail::Plain(0x1001);
 
 impl Statement {
-    /// A request that runs it with these values.
+    /// Returns a request that executes the statement with these values.
     pub fn execute(&self, values: Vec<WireValue>) -> Request {
         Request::Execute {
             id: self.id.clone(),
@@ -322,7 +325,7 @@ impl Statement {
         }
     }
 
-    /// A batch that runs it once with each of these values.
+    /// Returns a batch that executes the statement once for each row.
     pub fn batch(&self, kind: BatchKind, rows: impl Iterator<Item = Vec<WireValue>>) -> Request {
         let statements = rows.map(|values| BatchStatement {
             statement: BatchQuery::Prepared(self.id.clone()),
@@ -340,7 +343,7 @@ impl Statement {
     }
 }
 
-/// Lets so many requests begin: for [`Connection::drive`].
+/// Returns a condition for [`Connection::drive`] that allows `count` requests.
 pub fn up_to(mut count: usize) -> impl FnMut(Instant) -> bool {
     move |_| {
         let has_more = count > 0;
@@ -349,29 +352,29 @@ pub fn up_to(mut count: usize) -> impl FnMut(Instant) -> bool {
     }
 }
 
-/// Lets requests begin for so long from now: for [`Connection::drive`].
+/// Returns a condition for [`Connection::drive`] that allows requests for `time` from now.
 pub fn until(time: Duration) -> impl FnMut(Instant) -> bool {
     let ends = Instant::now() + time;
     move |now| now < ends
 }
 
-/// A value as it is sent.
+/// Wraps bytes as a bind value.
 pub fn value(bytes: &[u8]) -> WireValue {
     WireValue::Bytes(Bytes::copy_from_slice(bytes))
 }
 
-/// A `bigint` as it is sent.
+/// Encodes a `bigint` bind value.
 pub fn number(number: u64) -> WireValue {
     value(&number.to_be_bytes())
 }
 
-/// One microsecond to ten minutes, three digits.
+/// Creates a histogram from one microsecond to ten minutes, with three significant digits.
 fn histogram() -> anyhow::Result<Histogram<u64>> {
     Ok(Histogram::new_with_bounds(1, 600_000_000, 3)?)
 }
 
-/// Whether a response refuses a request as too much. Other errors are errors.
-fn is_refusal(header: &Header, body: Bytes) -> anyhow::Result<bool> {
+/// Returns whether a response is `Overloaded`. Any other error response is returned as an error.
+fn is_overloaded(header: &Header, body: Bytes) -> anyhow::Result<bool> {
     if header.opcode()? != Opcode::Error {
         return Ok(false);
     }
@@ -390,18 +393,18 @@ fn encode(stream: i16, request: Request, out: &mut BytesMut) -> anyhow::Result<(
     Ok(encode_request(VERSION, stream, &frame, None, out)?)
 }
 
-/// Reads once, and tells each response that is there in whole.
+/// Reads from the socket once, and calls `on_response` for each complete response.
 fn receive(
     stream: &mut TcpStream,
     received: &mut BytesMut,
-    mut tell: impl FnMut(&Header, Bytes) -> anyhow::Result<()>,
+    mut on_response: impl FnMut(&Header, Bytes) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     let mut chunk = [0; 1 << 14];
     let bytes = stream.read(&mut chunk)?;
     ensure!(bytes > 0, "the server closed the connection");
     received.extend_from_slice(chunk.get(..bytes).unwrap_or_default());
     while let Some((header, body)) = split_envelope(received, BODY_BYTES_MAX)? {
-        tell(&header, body)?;
+        on_response(&header, body)?;
     }
     Ok(())
 }

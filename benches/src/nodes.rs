@@ -1,5 +1,5 @@
-//! Clusters of real processes on loopback addresses, their CPU time and memory. Only what is
-//! started here is ever stopped here.
+//! Runs clusters of real processes on loopback addresses, and reads their CPU time and memory. It stops
+//! only processes that it started.
 
 use crate::cpu;
 use anyhow::Context;
@@ -23,11 +23,12 @@ const INTERNODE_PORT: u16 = 7000;
 const CLIENT_PORT: u16 = 9160;
 const NATIVE_PORT: u16 = 9042;
 const HTTP_PORT: u16 = 9180;
-/// Addresses are taken from 127.0.250.0 to 127.0.253.0, where nothing else of the project listens.
+/// The third octets of the networks 127.0.250.0 to 127.0.253.0, which only benchmarks use.
 const NETWORKS: [u8; 4] = [250, 251, 252, 253];
-const SETTLE_MAX: Duration = Duration::from_mins(1);
+const READY_TIMEOUT: Duration = Duration::from_mins(1);
 
-/// The release binary: `QUORATE_BENCH_BIN`, or the one beside this program, or `QUORATE_BIN`.
+/// Returns the release binary: `QUORATE_BENCH_BIN`, or the one in this build directory, or
+/// `QUORATE_BIN`.
 ///
 /// # Errors
 /// When there is none.
@@ -49,20 +50,20 @@ pub fn binary() -> anyhow::Result<PathBuf> {
         .context("there is no release binary: run `make build`, or set QUORATE_BENCH_BIN")
 }
 
-/// Nodes numbered from 1, each a process, in a folder that goes with them.
+/// A cluster of node processes, numbered from 1, with a temporary directory that is removed on drop.
 #[derive(Debug)]
 pub struct Cluster {
-    // Before the folder: the processes end first.
+    // Declared before the directory, so that the processes end before it is removed.
     nodes: Vec<Node>,
-    /// What the binary is started with; empty: by itself.
+    /// The command prefix for starting a node; empty to run the binary directly.
     launcher: Vec<String>,
     binary: PathBuf,
     network: u8,
     settings: Vec<String>,
-    /// Threads for requests, of each node.
+    /// The number of worker threads per node.
     threads_each: usize,
     directory: TempDir,
-    /// Bound on the last address of the network: who has it, has the network.
+    /// A listener on the network's last address, which reserves the network for this cluster.
     _claim: TcpListener,
 }
 
@@ -73,7 +74,7 @@ struct Node {
 }
 
 impl Cluster {
-    /// Starts the processes. They may not answer yet.
+    /// Starts the processes, without waiting until they are ready.
     ///
     /// # Errors
     /// When they cannot be started.
@@ -81,8 +82,8 @@ impl Cluster {
         Self::start_with(&[], &std::env::temp_dir(), count, settings)
     }
 
-    /// As [`Cluster::start`], each process under another program, such as a profiler, and with its data in
-    /// `parent`.
+    /// Like [`Cluster::start`], but runs each process under `launcher`, such as a profiler, and keeps
+    /// the data in `parent`.
     ///
     /// # Errors
     /// When they cannot be started.
@@ -116,12 +117,12 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// From their next start on the nodes run under another program, such as a profiler.
+    /// Sets the launcher, such as a profiler, for later starts of the nodes.
     pub fn launch_with(&mut self, launcher: Vec<String>) {
         self.launcher = launcher;
     }
 
-    /// Starts one more node, which will join; gives its number.
+    /// Starts one more node, which joins the cluster, and returns its number.
     ///
     /// # Errors
     /// When it cannot be started.
@@ -152,7 +153,7 @@ impl Cluster {
             .stdin(Stdio::null())
             .stdout(Stdio::null());
         command.stderr(log);
-        // What this program is configured with is not meant for the nodes.
+        // The nodes must not inherit the benchmark's own `QUORATE_` variables.
         for (name, _) in std::env::vars_os() {
             if name.to_string_lossy().starts_with("QUORATE_") {
                 command.env_remove(name);
@@ -166,7 +167,7 @@ impl Cluster {
             format!("rack=rack{number}"),
             "cluster_name=bench".to_owned(),
             "disk_free_bytes_min=8388608".to_owned(),
-            // They share this machine.
+            // The nodes share this machine's cores.
             format!("worker_threads={}", self.threads_each),
         ];
         for setting in own.iter().chain(&self.settings) {
@@ -175,63 +176,64 @@ impl Cluster {
         command.spawn().context("a node cannot be started")
     }
 
-    /// The address of a node, without a port.
+    /// Returns a node's IP address.
     pub fn host(&self, number: u8) -> String {
         format!("127.0.{}.{number}", self.network)
     }
 
-    /// Where a node speaks gRPC.
+    /// Returns a node's gRPC address.
     pub fn address(&self, number: u8) -> String {
         format!("{}:{CLIENT_PORT}", self.host(number))
     }
 
-    /// Where a node speaks the native protocol.
+    /// Returns a node's native protocol address.
     pub fn native_address(&self, number: u8) -> String {
         format!("{}:{NATIVE_PORT}", self.host(number))
     }
 
-    /// Where the nodes have their data.
+    /// Returns the directory that contains the nodes' data.
     pub fn folder(&self) -> &Path {
         self.directory.path()
     }
 
-    /// The process ids of the nodes that run.
+    /// Returns the process IDs of the running nodes.
     pub fn pids(&self) -> Vec<u32> {
         let running = self.nodes.iter().filter_map(|node| node.child.as_ref());
         running.map(Child::id).collect()
     }
 
-    /// CPU time of all nodes together.
+    /// Returns the total CPU time of all nodes.
     ///
     /// # Errors
-    /// When one has ended.
+    /// A node has exited.
     pub fn cpu(&self) -> anyhow::Result<Duration> {
         self.pids().into_iter().map(cpu::of_process).sum()
     }
 
-    /// Memory of all nodes together.
+    /// Returns the total resident memory of all nodes.
     ///
     /// # Errors
-    /// When one has ended.
+    /// A node has exited.
     pub fn resident_bytes(&self) -> anyhow::Result<u64> {
         self.pids().into_iter().map(cpu::resident_bytes).sum()
     }
 
-    /// Memory of each node, MiB.
+    /// Returns the resident memory of each node in MiB.
     ///
     /// # Errors
-    /// When one has ended.
+    /// A node has exited.
     pub fn resident_mib(&self) -> anyhow::Result<Vec<u64>> {
         let bytes = self.pids().into_iter().map(cpu::resident_bytes);
         bytes.map(|bytes| Ok(bytes? >> 20)).collect()
     }
 
-    /// Waits until every node answers and sees all of them up; a client of the last one.
+    /// Waits until every node responds and sees all nodes as up. Returns a client connected through the
+    /// last node.
     ///
     /// # Errors
-    /// When that takes too long; what the nodes logged is printed.
+    /// The wait times out. The nodes' logs are then printed.
     pub async fn settled(&self) -> anyhow::Result<Client> {
-        let ends = Instant::now() + SETTLE_MAX;
+        let ends = Instant::now() + READY_TIMEOUT;
         let mut settled = None;
         for node in &self.nodes {
             let client = loop {
@@ -256,32 +258,32 @@ impl Cluster {
         (up == self.nodes.len()).then_some(client)
     }
 
-    /// Writes the memtables of all nodes to files, by the operator's verb.
+    /// Flushes the memtables of all nodes with `quorate admin flush`.
     ///
     /// # Errors
-    /// When a node refuses.
+    /// The command fails on a node.
     pub fn flush(&self) -> anyhow::Result<()> {
         let mut nodes = self.nodes.iter();
         nodes.try_for_each(|node| self.admin(node.number, "flush"))
     }
 
-    /// Asks a node for a verb of operators, and waits for its end.
+    /// Runs a `quorate admin` command on a node and waits for it to finish.
     ///
     /// # Errors
-    /// When it refuses.
+    /// The command fails.
     pub fn admin(&self, number: u8, verb: &str) -> anyhow::Result<()> {
-        let told = Command::new(&self.binary)
+        let status = Command::new(&self.binary)
             .args(["admin", "--host", &self.address(number), verb])
             .stdout(Stdio::null())
             .status()?;
-        ensure!(told.success(), "node {number} does not {verb}");
+        ensure!(status.success(), "node {number} does not {verb}");
         Ok(())
     }
 
-    /// The sum of all series of a node's metric.
+    /// Returns the sum of all series of a node's metric.
     ///
     /// # Errors
-    /// When it does not answer.
+    /// The node does not respond.
     pub fn metric(&self, number: u8, name: &str) -> anyhow::Result<f64> {
         let mut stream = TcpStream::connect((self.host(number), HTTP_PORT))?;
         stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n")?;
@@ -291,10 +293,10 @@ impl Cluster {
         Ok(values.map(str::parse::<f64>).sum::<Result<_, _>>()?)
     }
 
-    /// Ends every node, at once or as an operator would, and waits until it has.
+    /// Stops every node and waits until it has exited.
     ///
     /// # Errors
-    /// When a node cannot be told.
+    /// A node cannot be signalled.
     pub fn stop(&mut self, how: Stop) -> anyhow::Result<()> {
         for node in &mut self.nodes {
             let Some(mut child) = node.child.take() else {
@@ -303,10 +305,10 @@ impl Cluster {
             match how {
                 Stop::Kill => child.kill()?,
                 Stop::Clean => {
-                    let told = Command::new("kill")
+                    let status = Command::new("kill")
                         .args(["-TERM", &child.id().to_string()])
                         .status()?;
-                    ensure!(told.success(), "node {} cannot be told", node.number);
+                    ensure!(status.success(), "node {} cannot be told", node.number);
                 }
             }
             child.wait()?;
@@ -314,10 +316,10 @@ impl Cluster {
         Ok(())
     }
 
-    /// Starts every node that was stopped and measures until one has answered this request.
+    /// Restarts all nodes, and measures the time until node 1 has executed `cql`.
     ///
     /// # Errors
-    /// When none does in time.
+    /// A node cannot be started, or the wait times out.
     pub async fn start_again(&mut self, cql: &str) -> anyhow::Result<Started> {
         let begun = Instant::now();
         for index in 0..self.nodes.len() {
@@ -330,12 +332,12 @@ impl Cluster {
         self.first_answer(begun, cql).await
     }
 
-    /// Measures from `begun` until the first node has answered this request.
+    /// Measures the time from `begun` until node 1 has executed `cql`.
     ///
     /// # Errors
-    /// When it does not in time.
+    /// The wait times out.
     pub async fn first_answer(&self, begun: Instant, cql: &str) -> anyhow::Result<Started> {
-        while begun.elapsed() < SETTLE_MAX {
+        while begun.elapsed() < READY_TIMEOUT {
             if let Ok(client) = Client::connect(&self.address(1)).await {
                 match client.execute(cql, ()).await {
                     Ok(_) => {
@@ -353,7 +355,7 @@ impl Cluster {
         bail!("no answer to {cql}")
     }
 
-    /// Shows what the nodes had to say, for who looks for a failure.
+    /// Prints the nodes' logs, to help diagnose a failure.
     pub fn print_logs(&self) {
         for node in &self.nodes {
             let path = self
@@ -368,12 +370,12 @@ impl Cluster {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        // Failing only means that they are gone already.
+        // An error only means that the nodes have already exited.
         let _ = self.stop(Stop::Kill);
     }
 }
 
-/// How nodes are ended.
+/// The method of stopping nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Stop {
     /// `kill -9`.
@@ -382,11 +384,11 @@ pub enum Stop {
     Clean,
 }
 
-/// A start.
+/// The cost of a startup.
 #[derive(Debug, Clone, Copy)]
 pub struct Started {
-    /// From the start of the process to the first answer.
+    /// The time from process start to the first response.
     pub after: Duration,
-    /// CPU time of the process till then.
+    /// The CPU time used until then.
     pub cpu: Duration,
 }

@@ -1,18 +1,18 @@
-//! Numbers that are the same in every run.
+//! A deterministic random number generator.
 
 use bytes::Bytes;
 
-/// A stream of numbers from a seed.
+/// A seeded splitmix64 generator.
 #[derive(Debug, Clone)]
 pub struct Random(u64);
 
 impl Random {
-    /// The same seed, the same numbers.
+    /// Creates a generator. Equal seeds produce equal sequences.
     pub const fn new(seed: u64) -> Self {
         Self(seed)
     }
 
-    /// The next number: a counter, well mixed (splitmix64).
+    /// Returns the next number.
     pub const fn number(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
         let mut mixed = self.0;
@@ -21,12 +21,12 @@ impl Random {
         mixed ^ (mixed >> 31)
     }
 
-    /// A number below `end`.
+    /// Returns a number below `end`.
     pub const fn below(&mut self, end: u64) -> u64 {
         self.number() % end
     }
 
-    /// Bytes that do not compress.
+    /// Returns incompressible bytes.
     pub fn bytes(&mut self, count: usize) -> Bytes {
         let words = (0..count.div_ceil(8)).flat_map(|_| self.number().to_le_bytes());
         words.take(count).collect()

@@ -4,16 +4,16 @@ use std::fmt::Write;
 use std::process::Command;
 use std::time::Duration;
 
-/// One run of a benchmark program: what of it is wanted.
+/// One run of a benchmark, with the filters from its command line.
 #[derive(Debug)]
 pub struct Run {
-    /// Words that sections must contain one of; none: everything runs.
+    /// A section runs if its name matches one of these filters. Without filters, every section runs.
     wanted: Vec<String>,
 }
 
 impl Run {
-    /// Reads the command line and says where and on what the figures are taken. `None` when the
-    /// program was not started by `cargo bench`, but built and run among the tests.
+    /// Parses the command line, and prints the date, commit and machine load. Returns `None` if the
+    /// program was started as a test rather than by `cargo bench`.
     pub fn begin(name: &str) -> Option<Self> {
         let arguments: Vec<String> = std::env::args().skip(1).collect();
         if !arguments.iter().any(|argument| argument == "--bench") {
@@ -30,8 +30,8 @@ impl Run {
         let cores = std::thread::available_parallelism().map_or(0, usize::from);
         print(&format!(
             "\n## {name}\n\n{}, commit {}, {cores} cores, load average {} at the start\n",
-            said_by("date", &["-u", "+%Y-%m-%d %H:%M UTC"]),
-            said_by("git", &["rev-parse", "--short", "HEAD"]),
+            command_output("date", &["-u", "+%Y-%m-%d %H:%M UTC"]),
+            command_output("git", &["rev-parse", "--short", "HEAD"]),
             load.concat(),
         ));
         Some(Self {
@@ -39,18 +39,19 @@ impl Run {
         })
     }
 
-    /// How long each kind of request is measured: `QUORATE_BENCH_SECONDS`, or else this many seconds.
+    /// Returns the measurement time for each kind of request: `QUORATE_BENCH_SECONDS`, or else
+    /// `default`.
     ///
     /// # Errors
-    /// The environment's value is no number.
+    /// The variable is not a number.
     pub fn seconds(&self, default: u64) -> anyhow::Result<Duration> {
         let wanted = std::env::var("QUORATE_BENCH_SECONDS").ok();
         let seconds = wanted.map_or(Ok(default), |text| text.parse())?;
         Ok(Duration::from_secs(seconds))
     }
 
-    /// Whether this is to be run: a figure, by its name, or a section that figures' names begin
-    /// with.
+    /// Returns whether the filters select `name`, which is a measurement or the section that begins a
+    /// measurement's name.
     pub fn wants(&self, name: &str) -> bool {
         let begins = |word: &str| {
             let rest = word.strip_prefix(name);
@@ -60,13 +61,13 @@ impl Run {
         self.wanted.is_empty() || self.wanted.iter().any(asks)
     }
 
-    /// Whether a section is to be run that takes too long to run unasked.
+    /// Returns whether a filter explicitly selects `name`. Slow sections run only in that case.
     pub fn names(&self, name: &str) -> bool {
         !self.wanted.is_empty() && self.wants(name)
     }
 }
 
-fn said_by(program: &str, arguments: &[&str]) -> String {
+fn command_output(program: &str, arguments: &[&str]) -> String {
     let output = Command::new(program).args(arguments).output();
     let text = output.map(|output| String::from_utf8_lossy(&output.stdout).trim().to_owned());
     text.unwrap_or_else(|_| "unknown".to_owned())
@@ -81,7 +82,7 @@ pub struct Table {
 }
 
 impl Table {
-    /// No rows yet. The first column is text, the others are numbers.
+    /// Creates an empty table. The first column is text and the others are numbers.
     pub fn new(title: &str, columns: &[&'static str]) -> Self {
         Self {
             title: title.to_owned(),
@@ -90,14 +91,14 @@ impl Table {
         }
     }
 
-    /// One more row, and a sign of life for who waits.
+    /// Adds a row, and echoes it to standard error to show progress.
     pub fn row(&mut self, cells: impl IntoIterator<Item = String>) {
         let cells: Vec<String> = cells.into_iter().collect();
         eprintln!("    {}", cells.join("  "));
         self.rows.push(cells);
     }
 
-    /// Writes it to standard output.
+    /// Writes the table to standard output.
     pub fn print(&self) {
         print(&self.to_markdown());
     }
@@ -148,12 +149,12 @@ fn print(text: &str) {
     println!("{text}");
 }
 
-/// Microseconds of `time` for each of `count`.
+/// Returns the microseconds per operation, for `count` operations in `time`.
 pub fn micros(time: Duration, count: u64) -> f64 {
     time.as_secs_f64() * 1e6 / count.max(1) as f64
 }
 
-/// How many in each second of `time`, as a table shows it.
+/// Formats the rate of `count` operations in `time`, per second.
 pub fn per_second(count: u64, time: Duration) -> String {
     let rate = count as f64 / time.as_secs_f64().max(1e-9);
     if rate >= 10_000.0 {
@@ -176,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn a_word_wants_its_section_and_what_contains_it() {
+    fn filter_selects_its_measurement_and_section() {
         let run = Run {
             wanted: vec!["three read ONE 16".to_owned()],
         };
@@ -185,13 +186,13 @@ mod tests {
     }
 
     #[test]
-    fn without_words_everything_is_wanted_and_nothing_named() {
+    fn no_filter_selects_all_but_explicit_sections() {
         let run = Run { wanted: Vec::new() };
         assert!(run.wants("large") && !run.names("large"));
     }
 
     #[test]
-    fn rates_are_short() {
+    fn large_rates_are_abbreviated() {
         assert_eq!(per_second(30_000, Duration::from_secs(2)), "15.0k");
         assert_eq!(per_second(10, Duration::from_secs(2)), "5");
     }

@@ -1,5 +1,5 @@
-//! The rows that are measured: `CREATE TABLE bench.kv (k bigint PRIMARY KEY, v blob)`, and rows of
-//! many columns.
+//! Sample data: rows of `CREATE TABLE bench.kv (k bigint PRIMARY KEY, v blob)`, and rows with many
+//! columns.
 
 use anyhow::Context;
 use bytes::Bytes;
@@ -34,20 +34,20 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use uuid::Uuid;
 
-/// Bytes of a value, so that an encoded mutation of the table has about 300.
+/// The value size that makes an encoded mutation about 300 bytes long.
 pub const VALUE_BYTES: usize = 250;
 /// The framed clustering of a table without clustering columns.
 pub const NO_CLUSTERING: &[u8] = &[0x38];
 
-/// The table's id.
+/// Returns the table's ID.
 pub const fn table_id() -> TableId {
     TableId(Uuid::from_u128(0xBE7C))
 }
 
-/// The table `bench.kv`.
+/// Returns the schema of `bench.kv`.
 ///
 /// # Errors
-/// None that are known.
+/// None are expected.
 pub fn table() -> anyhow::Result<Arc<TableSchema>> {
     let column = |name: &str, scalar: Scalar| ColumnDefinition {
         name: name.to_owned(),
@@ -70,10 +70,10 @@ pub fn table() -> anyhow::Result<Arc<TableSchema>> {
     Ok(Arc::new(schema.context("the table is refused")?))
 }
 
-/// A cluster of one node without any keyspace.
+/// Returns the metadata of a one-node cluster without keyspaces.
 ///
 /// # Errors
-/// None that are known.
+/// None are expected.
 pub fn one_node() -> anyhow::Result<Metadata> {
     let endpoint = |port| Endpoint {
         host: "127.0.0.1".to_owned(),
@@ -99,12 +99,12 @@ pub fn one_node() -> anyhow::Result<Metadata> {
     Ok(Metadata::empty("bench").apply(&founding)?.0)
 }
 
-/// The partition key's bytes of row `number`.
+/// Returns the partition key of row `number`.
 pub fn key(number: u64) -> Bytes {
     Bytes::copy_from_slice(&number.to_be_bytes())
 }
 
-/// An INSERT into `bench.kv`.
+/// Returns the mutation of an INSERT into `bench.kv`.
 pub fn mutation(number: u64, value: Bytes, timestamp: i64) -> Mutation {
     let mut mutation = Mutation::new(table_id(), Epoch(1), key(number));
     let row = Row {
@@ -119,7 +119,7 @@ pub fn mutation(number: u64, value: Bytes, timestamp: i64) -> Mutation {
     mutation
 }
 
-/// A point read of `bench.kv`, as the coordinator plans it.
+/// Returns a point read of `bench.kv`, as the coordinator would plan it.
 pub fn point_read(number: u64) -> ReadCommand {
     ReadCommand {
         choice: None,
@@ -140,7 +140,7 @@ pub fn point_read(number: u64) -> ReadCommand {
     }
 }
 
-/// A row with cells of columns `first` to `first + count`, of 20 bytes each.
+/// Returns a row with `count` cells of 20 bytes each, starting at column `first`.
 pub fn wide_row(first: u16, count: u16, timestamp: i64) -> Row {
     let cells = (first..first + count).map(|column| {
         let value = Bytes::from(vec![b'a' + (column % 26) as u8; 20]);

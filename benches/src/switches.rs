@@ -1,9 +1,9 @@
-//! Context switches as the scheduler counts them.
+//! Reads context switch counts from `/proc`.
 
 use anyhow::Context;
 use std::fs;
 
-/// Switches of all threads of these processes since they began. Those of threads that ended are not among them.
+/// Returns the context switches of all live threads of these processes. Ended threads are not counted.
 ///
 /// # Errors
 /// When one of the processes has ended.

@@ -1,20 +1,22 @@
-//! Vectors to search among. As those of a model, they differ in few dimensions, however many they have; unlike those, they
-//! form no clusters. Each is made of a point of those few dimensions and has the same angles to the others, so the exact
-//! answer to a search costs little, even among a million.
+//! Generates vectors for nearest neighbour search. Like embeddings, they have a low intrinsic
+//! dimension; unlike embeddings, they form no clusters. Each vector is derived from a low-dimensional
+//! point in a way that preserves angles, so the exact search result is cheap to compute even for a
+//! million vectors.
 
 use crate::random::Random;
 use quorate_frame::WireValue;
 use std::f32::consts::TAU;
 
-/// Dimensions of a point.
+/// The number of dimensions of a point.
 pub const FREEDOMS: usize = 24;
 
-/// Turns points into vectors: each coordinate of a point is spread over its own share of the vector's, by these weights.
+/// Embeds points as vectors. These weights spread each coordinate of a point over its own subset of the
+/// vector's dimensions.
 #[derive(Debug)]
 pub struct Space(Vec<f32>);
 
 impl Space {
-    /// For vectors of so many dimensions, at least [`FREEDOMS`].
+    /// Creates an embedding into `dimensions` dimensions, which must be at least [`FREEDOMS`].
     pub fn new(dimensions: usize, random: &mut Random) -> Self {
         let mut weights = vec![0.0; dimensions];
         for first in 0..FREEDOMS {
@@ -25,7 +27,7 @@ impl Space {
         Self(weights)
     }
 
-    /// The vector of a point, as it is sent.
+    /// Returns the vector of a point as a bind value.
     pub fn vector(&self, point: &[f32]) -> WireValue {
         let mut bytes = Vec::with_capacity(self.0.len() * size_of::<f32>());
         for (weight, coordinate) in self.0.iter().zip(point.iter().cycle()) {
@@ -35,12 +37,13 @@ impl Space {
     }
 }
 
-/// A point of length 1.
+/// Returns a random point of length 1.
 pub fn point(random: &mut Random) -> Vec<f32> {
     direction(FREEDOMS, random)
 }
 
-/// Of length 1, any as likely as any other: its coordinates are drawn from a normal distribution.
+/// Returns a uniformly distributed unit vector, by normalizing coordinates drawn from a normal
+/// distribution.
 fn direction(dimensions: usize, random: &mut Random) -> Vec<f32> {
     let mut uniform = || (random.below(1 << 23) as f32 + 0.5) / 8_388_608.0;
     let normal = |_| (-2.0 * uniform().ln()).sqrt() * (TAU * uniform()).cos();
@@ -49,7 +52,7 @@ fn direction(dimensions: usize, random: &mut Random) -> Vec<f32> {
     drawn.iter().map(|coordinate| coordinate / length).collect()
 }
 
-/// The dot product: of two points, their cosine.
+/// Returns the dot product. For two points, this is their cosine similarity.
 pub fn product(one: &[f32], other: &[f32]) -> f32 {
     one.iter().zip(other).map(|(one, other)| one * other).sum()
 }

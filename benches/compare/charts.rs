@@ -1,25 +1,25 @@
-//! Results as pictures: SVG files that documents can show.
+//! Draws results as SVG charts for the documentation.
 
 use anyhow::Context;
 use std::fmt::Write;
 use std::path::Path;
 use std::path::PathBuf;
 
-/// Those of Quorate, Cassandra.
+/// The colours of Quorate and Cassandra.
 const COLOURS: [&str; 2] = ["#2a7f62", "#c0783c"];
 const WIDTH: f64 = 820.0;
-/// Where bars begin.
+/// The x coordinate at which bars begin.
 const LEFT: f64 = 300.0;
 const BAR: f64 = 11.0;
 
-/// Some values side by side.
+/// A labelled group of bars.
 pub(crate) struct Bar {
     pub(crate) name: String,
-    /// One for each series.
+    /// One value for each series.
     pub(crate) values: Vec<f64>,
 }
 
-/// Where pictures are put: beside this program, in the build folder.
+/// Creates the output directory for charts in the build directory.
 pub(crate) fn folder() -> anyhow::Result<PathBuf> {
     let program = std::env::current_exe()?;
     let build = program.ancestors().nth(3).context("no build folder")?;
@@ -29,7 +29,7 @@ pub(crate) fn folder() -> anyhow::Result<PathBuf> {
     Ok(folder)
 }
 
-/// Bars to the right, on a logarithmic scale: values are far apart.
+/// Draws a horizontal bar chart. The scale is logarithmic, because the values differ widely.
 pub(crate) fn bars(
     folder: &Path,
     file: &str,
@@ -77,7 +77,7 @@ pub(crate) fn bars(
     )
 }
 
-/// Values one after another, from zero upwards.
+/// Draws a line chart whose y axis starts at zero.
 pub(crate) fn lines(
     folder: &Path,
     file: &str,
@@ -112,10 +112,10 @@ pub(crate) fn lines(
     save(folder, file, title, series, bottom + 16.0, &drawn)
 }
 
-fn text(out: &mut String, x: f64, y: f64, anchor: &str, said: &str) -> std::fmt::Result {
+fn text(out: &mut String, x: f64, y: f64, anchor: &str, label: &str) -> std::fmt::Result {
     writeln!(
         out,
-        r#"<text x="{x:.1}" y="{y:.1}" text-anchor="{anchor}">{said}</text>"#
+        r#"<text x="{x:.1}" y="{y:.1}" text-anchor="{anchor}">{label}</text>"#
     )
 }
 
