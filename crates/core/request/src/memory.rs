@@ -1,15 +1,16 @@
-//! What clients may make a node hold: counted in bytes, against a share for each connection and a
-//! whole for the node.
+//! Memory accounting for client requests, with a budget for the node and a share for each connection.
 //!
-//! Requests count, from the moment their length is known, and so do their answers, until they are
-//! sent. A connection's first [`FREE_BYTES`] count for nobody else: while others hold all there is,
-//! whoever asks little is still answered. That also keeps the node's counter, which all threads share,
-//! out of most requests.
+//! `Memory` is the node's budget, `Share` is one connection's account, and [`Held`] is a reservation. A
+//! request is counted from the moment its length is known, and its response until it is sent.
+//!
+//! A connection's first [`FREE_BYTES`] are not charged to the node, so small requests are still served when
+//! other connections have exhausted the budget. This also keeps most requests from touching the node's
+//! counter, which all threads share.
 //!
 //! # Invariants
 //!
-//! * **H1** What is held is given back when its [`Held`] is dropped, however the request ends.
-//! * **H2** The node's counter is the sum of what each connection holds, each rounded down to whole
+//! * **H1** A reservation is released when its [`Held`] is dropped, however the request ends.
+//! * **H2** The node's counter is the sum of the connections' counters, each rounded down to a multiple of
 //!   [`FREE_BYTES`].
 
 use quorate_types::RequestError;
@@ -20,22 +21,23 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// What a connection may always hold.
+/// The free allowance: a connection can reserve up to this size without charging the node's budget.
 pub const FREE_BYTES: usize = 16 << 10;
-/// What a connection may hold for several requests, at most.
+/// The maximum memory of one connection for concurrent requests.
 const SHARE_BYTES_MAX: usize = 32 << 20;
-/// A client that holds much while others find no room has so long to take [`SLOW_BYTES`] of it.
+/// The time in which a client must read [`SLOW_BYTES`] if it holds much memory while other clients are being
+/// rejected.
 pub const SLOW_AFTER: Duration = Duration::from_secs(5);
 /// See [`SLOW_AFTER`].
 pub const SLOW_BYTES: usize = 256 << 10;
-/// What the result of one request may take, at most.
+/// The maximum size of one request's result.
 pub const RESULT_BYTES_MAX: usize = 256 << 20;
 /// The size that a page may always reach.
 pub const PAGE_BYTES: usize = 4 << 20;
 /// The size that a page may reach if the node has plenty of memory.
 const LARGE_PAGE_BYTES: usize = 128 << 20;
 
-/// What all clients of a node hold together.
+/// The memory budget that all clients of a node share.
 #[derive(Debug)]
 pub struct Memory {
     /// Signed because two threads of one connection can update it in another order than the connection's own
@@ -45,7 +47,7 @@ pub struct Memory {
     is_short: AtomicBool,
 }
 
-/// What one connection holds. A clone is another handle to the same.
+/// One connection's share of the memory budget. Clones refer to the same account.
 #[derive(Debug, Clone)]
 pub struct Share(Arc<Account>);
 
@@ -55,20 +57,20 @@ struct Account {
     used: AtomicUsize,
 }
 
-/// Bytes that a connection holds until this is dropped. The default is nobody's, and not counted.
+/// A memory reservation, released on drop. The default value belongs to no connection and is not counted.
 #[derive(Debug, Default)]
 pub struct Held {
     share: Option<Share>,
     bytes: usize,
 }
 
-/// The clients of the node hold all they may: there may be room a moment later, or on another node.
+/// The error for an exhausted client memory budget. A retry may succeed later or on another node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
     "The node is overloaded: client requests need more than its limit of {bytes_max} bytes of memory; retry later"
 )]
 pub struct NoRoom {
-    /// What all may take.
+    /// The size of the budget in bytes.
     pub bytes_max: usize,
 }
 
@@ -79,7 +81,7 @@ impl From<NoRoom> for RequestError {
 }
 
 impl Memory {
-    /// A whole of so many bytes.
+    /// Creates a budget of `bytes_max` bytes.
     pub fn new(bytes_max: usize) -> Arc<Self> {
         Arc::new(Self {
             used: AtomicIsize::new(0),
@@ -88,7 +90,8 @@ impl Memory {
         })
     }
 
-    /// Tells whether the process is about to run out of memory: a connection then gets no more than is free.
+    /// Sets whether the process is about to run out of memory. While it is, connections are limited to their
+    /// free allowance.
     pub fn set_short(&self, is_short: bool) {
         self.is_short.store(is_short, Ordering::Relaxed);
     }
@@ -98,12 +101,12 @@ impl Memory {
         self.is_short.load(Ordering::Relaxed)
     }
 
-    /// What all hold now, rounded down.
+    /// Returns the bytes reserved by all connections, each rounded down (**H2**).
     pub fn used(&self) -> usize {
         usize::try_from(self.used.load(Ordering::Relaxed)).unwrap_or(0)
     }
 
-    /// The share of a new connection.
+    /// Creates the share of a new connection.
     pub fn share(self: &Arc<Self>) -> Share {
         Share(Arc::new(Account {
             memory: Arc::clone(self),
@@ -113,17 +116,17 @@ impl Memory {
 }
 
 impl Share {
-    /// What the connection holds.
+    /// Returns the bytes reserved by the connection.
     pub fn used(&self) -> usize {
         self.0.used.load(Ordering::Relaxed)
     }
 
-    /// What the connection may hold for several requests: whoever holds so much begins no others.
+    /// Returns the connection's limit for concurrent requests. At the limit, it starts no further request.
     pub fn bytes_max(&self) -> usize {
         (self.0.memory.bytes_max / 8).min(SHARE_BYTES_MAX)
     }
 
-    /// What the result of one request may take.
+    /// Returns the maximum size of one request's result.
     pub fn result_bytes_max(&self) -> usize {
         (self.0.memory.bytes_max / 2).min(RESULT_BYTES_MAX)
     }
@@ -140,27 +143,27 @@ impl Share {
         (memory.bytes_max / 4).clamp(PAGE_BYTES, LARGE_PAGE_BYTES)
     }
 
-    /// Nothing yet, for what is still arriving: the node counts it, but it does not keep the connection from
-    /// being read, or it would never be whole.
+    /// Returns an empty reservation for a request that is still arriving. It is charged to the node but not to
+    /// this connection, because the connection must still be read for the request to complete.
     pub fn arriving(&self) -> Held {
         self.0.memory.share().nothing()
     }
 
-    /// Whether the node takes writes: they stay in memory after their answer.
+    /// Fails if the node is short of memory, because writes stay in memory after they are acknowledged.
     pub fn check_writable(&self) -> Result<(), RequestError> {
         if self.0.memory.is_short() {
-            let why = "The node is close to its memory limit and is temporarily rejecting writes; retry later";
-            return Err(RequestError::Overloaded(why.to_owned()));
+            let message = "The node is close to its memory limit and is temporarily rejecting writes; retry later";
+            return Err(RequestError::Overloaded(message.to_owned()));
         }
         Ok(())
     }
 
-    /// Whether the connection holds no more than is free.
+    /// Returns whether the connection is within its free allowance.
     pub fn is_modest(&self) -> bool {
         self.used() <= FREE_BYTES
     }
 
-    /// Nothing yet, for this connection.
+    /// Returns an empty reservation for this connection.
     pub fn nothing(&self) -> Held {
         Held {
             share: Some(self.clone()),
@@ -168,24 +171,25 @@ impl Share {
         }
     }
 
-    /// Holds so many bytes.
+    /// Reserves `bytes`, or fails if the node's budget is exhausted.
     pub fn hold(&self, bytes: usize) -> Result<Held, NoRoom> {
         let mut held = self.nothing();
         held.resize(bytes)?;
         Ok(held)
     }
 
-    /// Whether others are refused while this connection holds more than is free.
+    /// Returns whether this connection exceeds its free allowance while the node's budget is nearly exhausted,
+    /// so that it may cause other requests to be rejected.
     pub fn is_in_the_way(&self) -> bool {
         let memory = &self.0.memory;
         !self.is_modest() && memory.used() > memory.bytes_max / 8 * 7
     }
 
-    /// Counts so many bytes more, also when there is no room for them.
+    /// Adds `bytes` to the counters. They are added even if the budget is exceeded and an error is returned.
     fn add(&self, bytes: usize) -> Result<(), NoRoom> {
         let account = &*self.0;
         let before = account.used.fetch_add(bytes, Ordering::Relaxed);
-        let added = whole(before + bytes) - whole(before);
+        let added = round_down(before + bytes) - round_down(before);
         if added == 0 {
             return Ok(());
         }
@@ -209,7 +213,7 @@ impl Share {
         let account = &*self.0;
         let before = account.used.fetch_sub(bytes, Ordering::Relaxed);
         assert!(before >= bytes, "H1: only what is held is given back");
-        let subtracted = whole(before) - whole(before - bytes);
+        let subtracted = round_down(before) - round_down(before - bytes);
         if subtracted > 0 {
             let used = &account.memory.used;
             used.fetch_sub(subtracted.cast_signed(), Ordering::Relaxed);
@@ -217,13 +221,13 @@ impl Share {
     }
 }
 
-/// What of a connection's bytes the node counts (**H2**).
-const fn whole(bytes: usize) -> usize {
+/// Returns the part of a connection's bytes that is charged to the node (**H2**).
+const fn round_down(bytes: usize) -> usize {
     bytes / FREE_BYTES * FREE_BYTES
 }
 
 impl Held {
-    /// Holds so many bytes instead. On an error it holds what it did before.
+    /// Changes the reservation to `bytes`. On error, the reservation is unchanged.
     pub fn resize(&mut self, bytes: usize) -> Result<(), NoRoom> {
         let Some(share) = &self.share else {
             return Ok(());
@@ -241,7 +245,8 @@ impl Held {
         Ok(())
     }
 
-    /// As [`Self::resize`], whether there is room or not: for what is small, and there already.
+    /// Like [`Self::resize`], but succeeds even beyond the budget. For small buffers that are already
+    /// allocated.
     pub fn count(&mut self, bytes: usize) {
         if self.resize(bytes).is_err()
             && let Some(share) = &self.share
@@ -251,12 +256,12 @@ impl Held {
         }
     }
 
-    /// The bytes.
+    /// Returns the size of the reservation.
     pub const fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Takes over what another one of the same connection holds.
+    /// Merges another reservation of the same connection into this one.
     pub fn absorb(&mut self, mut other: Self) {
         if self.share.is_some() {
             self.bytes += std::mem::take(&mut other.bytes);
@@ -294,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_held_is_given_back() {
+    fn dropped_reservations_release_their_memory() {
         let memory = Memory::new(64 * MIB);
         let (one, other) = (memory.share(), memory.share());
         let mut first = one.hold(MIB).unwrap();
@@ -312,41 +317,41 @@ mod tests {
     }
 
     #[test]
-    fn whoever_asks_little_finds_room_when_others_hold_everything() {
+    fn small_reservation_succeeds_when_node_budget_is_exhausted() {
         let memory = Memory::new(8 * MIB);
-        let greedy: Vec<Share> = (0..4).map(|_| memory.share()).collect();
-        let held: Vec<Held> = greedy
+        let large: Vec<Share> = (0..4).map(|_| memory.share()).collect();
+        let held: Vec<Held> = large
             .iter()
             .map(|share| share.hold(2 * MIB).unwrap())
             .collect();
-        let modest = memory.share();
+        let light = memory.share();
         let full = NoRoom { bytes_max: 8 * MIB };
-        assert_eq!(modest.hold(MIB).unwrap_err(), full);
-        assert_eq!((modest.used(), used(&memory)), (0, 8 * MIB));
-        let mut small = modest.hold(FREE_BYTES - 1).unwrap();
+        assert_eq!(light.hold(MIB).unwrap_err(), full);
+        assert_eq!((light.used(), used(&memory)), (0, 8 * MIB));
+        let mut small = light.hold(FREE_BYTES - 1).unwrap();
         assert_eq!(small.resize(FREE_BYTES).unwrap_err(), full);
         drop(held);
         assert!(small.resize(MIB).is_ok());
     }
 
     #[test]
-    fn what_is_there_already_counts_also_when_there_is_no_room() {
+    fn count_accounts_for_bytes_beyond_the_budget() {
         let memory = Memory::new(8 * MIB);
-        let (greedy, modest) = (memory.share(), memory.share());
-        let _all = greedy.hold(8 * MIB).unwrap();
-        let mut small = modest.nothing();
+        let (large, light) = (memory.share(), memory.share());
+        let _all = large.hold(8 * MIB).unwrap();
+        let mut small = light.nothing();
         small.count(FREE_BYTES);
         assert_eq!(
-            (modest.used(), used(&memory)),
+            (light.used(), used(&memory)),
             (FREE_BYTES, 8 * MIB + FREE_BYTES)
         );
-        assert!(greedy.is_in_the_way() && !modest.is_in_the_way());
+        assert!(large.is_in_the_way() && !light.is_in_the_way());
         drop(small);
-        assert_eq!((modest.used(), used(&memory)), (0, 8 * MIB));
+        assert_eq!((light.used(), used(&memory)), (0, 8 * MIB));
     }
 
     #[test]
-    fn what_is_nobodys_is_not_counted() {
+    fn default_reservation_is_not_accounted() {
         let mut held = Held::default();
         held.resize(usize::MAX).unwrap();
         held.absorb(Held::default());

@@ -1,49 +1,49 @@
-//! How much a connection may have under way, so that its answers find room.
+//! Limits the requests in flight on a connection, so that their responses fit into its memory share.
 //!
-//! Nobody knows how large an answer will be before it is there. The last ones tell, and a connection's
-//! first answers are expected to be large until they are not.
+//! The size of a response is unknown until it is produced, so it is estimated from recent responses. The
+//! estimate starts large, rises at once with a larger response, and decays with smaller ones.
 
 use crate::Share;
 
-/// Of what a connection may hold, as much is expected of its first answer.
-const FIRST_ANSWERS: usize = 16;
-/// By this part of itself the expectation falls with each smaller answer.
-const FALL: usize = 8;
+/// The initial response size estimate is the connection's limit divided by this number.
+const INITIAL_ESTIMATE_DIVISOR: usize = 16;
+/// Each smaller response lowers the estimate by the estimate divided by this number.
+const DECAY_DIVISOR: usize = 8;
 
-/// Watches the answers of one connection.
+/// Estimates the response size of one connection and decides whether it may start another request.
 #[derive(Debug)]
 pub struct Pace {
     share: Share,
-    /// Bytes that the next answers will take each.
+    /// The estimated size of each future response, in bytes.
     expected: usize,
 }
 
 impl Pace {
-    /// For a connection with this share.
+    /// Creates the estimator for a connection with this share.
     pub fn new(share: Share) -> Self {
         Self {
-            expected: share.bytes_max() / FIRST_ANSWERS,
+            expected: share.bytes_max() / INITIAL_ESTIMATE_DIVISOR,
             share,
         }
     }
 
-    /// The connection's share.
+    /// Returns the connection's share.
     pub const fn share(&self) -> &Share {
         &self.share
     }
 
-    /// Whether the answers of so many requests, and of one more, will find room. One alone always does:
-    /// it may be the last that takes so much.
-    pub fn has_room_beside(&self, working: usize) -> bool {
-        let expected = self.expected.saturating_mul(working + 1);
-        (working == 0 && self.share.is_modest())
+    /// Returns whether the responses to `in_flight` requests and one more are expected to fit. An idle
+    /// connection within its free allowance may always start a request, since the estimate may be outdated.
+    pub fn has_room_beside(&self, in_flight: usize) -> bool {
+        let expected = self.expected.saturating_mul(in_flight + 1);
+        (in_flight == 0 && self.share.is_modest())
             || self.share.used().saturating_add(expected) <= self.share.bytes_max()
     }
 
-    /// An answer took so many bytes.
+    /// Updates the estimate with the size of a response.
     pub fn note(&mut self, bytes: usize) {
-        let fallen = self.expected - self.expected.div_ceil(FALL);
-        self.expected = bytes.max(fallen);
+        let decayed = self.expected - self.expected.div_ceil(DECAY_DIVISOR);
+        self.expected = bytes.max(decayed);
     }
 }
 
@@ -53,7 +53,7 @@ mod tests {
     use crate::Memory;
 
     #[test]
-    fn small_answers_let_many_requests_go_on_and_one_large_one_few() {
+    fn concurrency_grows_with_small_responses_and_shrinks_after_a_large_one() {
         let mut pace = Pace::new(Memory::new(256 << 20).share());
         assert!(pace.has_room_beside(15) && !pace.has_room_beside(16));
         for _ in 0..100 {
