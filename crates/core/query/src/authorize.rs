@@ -1,4 +1,4 @@
-//! Which permissions a plan needs: what a node asks of the metadata before it runs one.
+//! Authorization of plans: the permissions that a node checks before it executes a statement.
 
 use crate::plan::Plan;
 use crate::plan::RowPlan;
@@ -9,8 +9,8 @@ use quorate_types::Permission;
 use quorate_types::RequestError;
 
 impl Plan {
-    /// Whether `actor`, a role that somebody logged in as, may run it. The user functions that it calls are known to
-    /// [`Prepared::authorize`](crate::Prepared::authorize).
+    /// Checks that the logged-in role `actor` may execute the plan. Permissions for user-defined functions are
+    /// checked by [`Prepared::authorize`](crate::Prepared::authorize).
     pub fn authorize(&self, metadata: &Metadata, actor: &str) -> Result<(), RequestError> {
         if !metadata.may_log_in(actor) {
             let message = "You have not logged in".to_owned();
@@ -33,8 +33,8 @@ impl Plan {
         }
     }
 
-    /// What whoever runs it must have. Changes of roles have rules of their own, which
-    /// [`Self::authorize`] knows.
+    /// Returns the permissions required to execute the plan. Role changes have their own rules, which
+    /// [`Self::authorize`] applies.
     pub fn required_permissions(&self) -> Vec<(Permission, Resource)> {
         match self {
             Self::Rows(rows) | Self::ExplainConsistency(rows) => rows.required_permissions(),
@@ -42,7 +42,7 @@ impl Plan {
             Self::Truncate { table } | Self::Settle { table, .. } => {
                 vec![(Permission::Modify, of_table(table))]
             }
-            // What is shown of roles depends on who looks; the schema is for everybody.
+            // Role statements do their own checks, LIST filters by role, and the schema is public.
             Self::Roles(_) | Self::Question(_) | Self::Use(_) => Vec::new(),
         }
     }
@@ -61,13 +61,13 @@ impl RowPlan {
     }
 }
 
-/// Whose permissions count: those of a view are its base's.
+/// Returns the resource whose permissions govern a table. For a view, this is its base table.
 pub(crate) fn of_table(table: &TableSchema) -> Resource {
     let base = table.view.as_ref().map(|view| &view.base_name);
     Resource::table(&table.keyspace, base.unwrap_or(&table.name))
 }
 
-/// The authorizer's answer as the error that clients see.
+/// Checks one permission, and converts a denial into a client error.
 pub(crate) fn require(
     metadata: &Metadata,
     actor: &str,

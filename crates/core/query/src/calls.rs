@@ -1,8 +1,9 @@
-//! The user functions of one statement: who must be allowed to call what, and the calls that come before all else.
+//! Tracks the user-defined functions (UDFs) that a statement calls, authorizes them, and evaluates the calls
+//! in terms before the statement is bound.
 //!
-//! A call in a term reads no row. It is planned as one more bind marker, behind those of the client, and its value is
-//! computed once, where the statement arrives. Whatever binds the statement after that, also on the home of a
-//! conditional one, sees values only and runs no module.
+//! A call in a term reads no row. It is planned as an extra bind marker after the client's markers (a computed
+//! marker), and the coordinator evaluates it once. Later steps, including binding on the leader of an LWT, see
+//! only values and run no module.
 
 use crate::authorize::require;
 use crate::error::invalid;
@@ -24,36 +25,36 @@ use quorate_types::RequestError;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// What the calls in the terms of one statement may give together.
+/// The maximum total size of the computed marker values of one statement.
 const COMPUTED_BYTES_MAX: usize = 16 << 20;
 
-/// Filled while a statement is planned.
+/// The UDF calls of a statement, collected during planning.
 #[derive(Debug, Default)]
 pub(crate) struct Calls {
-    /// How many markers the client gives values for; `None`: the statement is of a kind that calls nothing.
-    given: Option<usize>,
-    /// What the markers behind those stand for. Each may read those before it.
+    /// The number of markers that the client binds; `None` if this kind of statement cannot call UDFs.
+    client_markers: Option<usize>,
+    /// The expressions of the computed markers. Each may refer to earlier markers.
     computed: Vec<Expr>,
-    /// With the bytes of each.
+    /// The routines that are called, each with the size of its body.
     used: BTreeMap<RoutineName, usize>,
 }
 
 impl Calls {
-    /// Of a statement about rows that has so many markers.
-    pub(crate) fn behind(markers: usize) -> Self {
+    /// Creates the collector for a DML statement with this many client markers.
+    pub(crate) fn with_client_markers(markers: usize) -> Self {
         Self {
-            given: Some(markers),
+            client_markers: Some(markers),
             ..Self::default()
         }
     }
 
-    /// Takes note that a routine is called, with all that it calls.
-    pub(crate) fn note(
+    /// Records a call of `routine`, and of the routines that it calls.
+    pub(crate) fn record(
         &mut self,
         routine: &Routine,
         metadata: &Metadata,
     ) -> Result<(), RequestError> {
-        if self.given.is_none() {
+        if self.client_markers.is_none() {
             return Err(invalid(format!(
                 "User functions can be called by SELECT, INSERT, UPDATE and DELETE only, got {}",
                 routine.full_name()
@@ -68,30 +69,30 @@ impl Calls {
         Ok(())
     }
 
-    /// The index of a new marker that stands for a call.
-    pub(crate) fn compute_first(&mut self, call: Expr) -> usize {
+    /// Adds a computed marker for `call` and returns its index.
+    pub(crate) fn add_computed_marker(&mut self, call: Expr) -> usize {
         self.computed.push(call);
-        self.given.unwrap_or(0) + self.computed.len() - 1
+        self.client_markers.unwrap_or(0) + self.computed.len() - 1
     }
 
-    /// How many markers stand for calls.
+    /// Returns the number of computed markers.
     pub(crate) const fn computed(&self) -> usize {
         self.computed.len()
     }
 
-    /// Whether the same values of the client always lead to the same calls.
+    /// Returns whether the computed markers depend only on the client's values.
     pub(crate) fn is_pure(&self) -> bool {
         self.computed.iter().all(Expr::is_pure)
     }
 
-    /// `None`: nothing is called.
+    /// Returns the collected calls, or `None` if the statement calls no UDF.
     pub(crate) fn finish(self) -> Option<Arc<Self>> {
         (!self.used.is_empty()).then(|| Arc::new(self))
     }
 }
 
 impl Prepared {
-    /// Whether `actor`, a role that somebody logged in as, may run its plan and call its functions.
+    /// Checks that the logged-in role `actor` may execute the plan and call its functions.
     pub fn authorize(&self, metadata: &Metadata, actor: &str) -> Result<(), RequestError> {
         self.plan.authorize(metadata, actor)?;
         let mut used = self.calls.iter().flat_map(|calls| calls.used.keys());
@@ -101,7 +102,8 @@ impl Prepared {
         })
     }
 
-    /// What the functions that it calls take: it keeps them, also when they have been replaced.
+    /// Returns the size of the functions that the statement calls. It keeps them in memory even after they are
+    /// replaced.
     pub fn routine_bytes(&self) -> usize {
         self.calls
             .iter()
@@ -109,14 +111,16 @@ impl Prepared {
             .sum()
     }
 
-    /// Whether its plan must be bound with what [`Self::compute_values`] makes of the client's values.
+    /// Returns whether the plan must be bound with the result of [`Self::compute_values`] instead of the
+    /// client's values.
     pub fn computes_values(&self) -> bool {
         self.calls
             .as_ref()
             .is_some_and(|calls| calls.computed() > 0)
     }
 
-    /// The values of the context by position, then what the user functions in terms give. Takes as long as those do.
+    /// Returns the context's values in marker order, followed by the values of the computed markers. Blocks
+    /// while the functions run.
     pub fn compute_values(
         &self,
         context: &mut Context<'_>,

@@ -1,19 +1,20 @@
-//! Short ways to the errors this crate raises.
+//! Constructors for the errors that this crate returns.
 
 use quorate_types::RequestError;
 use quorate_value::InvalidValue;
 
-/// A statement or value that makes no sense.
+/// Returns the error for an invalid statement or value.
 pub(crate) fn invalid(message: impl Into<String>) -> RequestError {
     RequestError::Invalid(message.into())
 }
 
-/// Bytes or text that are no value of their type.
+/// Returns the error for bytes or text that are not a valid value of their type.
 pub(crate) fn of_value(error: InvalidValue) -> RequestError {
     RequestError::Invalid(error.0)
 }
 
-/// Something that is CQL and not executed yet: refused by its name, never half done.
+/// Returns the error for valid CQL that is not implemented. Such a feature is rejected by name, never executed
+/// partially.
 pub(crate) fn unsupported(what: &str, thing: impl std::fmt::Display) -> RequestError {
     RequestError::Invalid(format!("This {what} is not supported yet: {thing}"))
 }

@@ -1,4 +1,4 @@
-//! The rows of EXPLAIN CONSISTENCY: names and what there is to say of them.
+//! The result set of EXPLAIN CONSISTENCY: one name and value per row.
 
 use crate::ResultSet;
 use crate::names::ColumnSpec;
@@ -6,7 +6,7 @@ use bytes::Bytes;
 use quorate_value::Scalar;
 use std::sync::Arc;
 
-/// The columns, known when the statement is planned.
+/// Returns the result columns, which are known at planning time.
 pub(crate) fn columns() -> Arc<[ColumnSpec]> {
     let column = |name: &str| ColumnSpec {
         keyspace: "system".to_owned(),
@@ -17,7 +17,7 @@ pub(crate) fn columns() -> Arc<[ColumnSpec]> {
     ["name", "value"].iter().map(|name| column(name)).collect()
 }
 
-/// A row for each name and value.
+/// Returns a result set with one row for each name and value.
 pub fn explanation(lines: impl IntoIterator<Item = (&'static str, String)>) -> ResultSet {
     let row = |(name, value): (&'static str, String)| {
         let name = Bytes::from_static(name.as_bytes());

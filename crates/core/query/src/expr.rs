@@ -1,7 +1,8 @@
-//! Expressions whose names and types are settled, and their value for a row.
+//! Typed expressions and their evaluation.
 //!
-//! `typing` makes them from what was written; here they are only evaluated. An expression that
-//! reads no column is a term: its value is the same for a whole execution.
+//! The `typing` module compiles syntax trees into `Expr` values, with all names and types resolved. This
+//! module evaluates them against a `Scope` (bound values and time) and a row. A term is an expression that
+//! reads no column.
 
 mod slots;
 mod times;
@@ -17,9 +18,9 @@ use crate::error::invalid;
 use crate::error::of_value;
 use crate::function::Accumulator;
 use crate::function::AggregateKind;
-use crate::function::Folded;
 use crate::function::Function;
 use crate::function::Runner;
+use crate::function::UserAccumulator;
 use crate::function::UserAggregate;
 use crate::term::Bound;
 use crate::term::IdSource;
@@ -46,7 +47,7 @@ pub(crate) struct Typed {
 }
 
 impl Typed {
-    /// The type of an operand, which planning lets through only when it is a scalar.
+    /// Returns the scalar type of an operand. Planning accepts only scalar operands.
     fn scalar(&self) -> Result<Scalar, RequestError> {
         let scalar = self.cql_type.scalar();
         scalar.ok_or_else(|| {
@@ -58,28 +59,28 @@ impl Typed {
     }
 }
 
-/// An expression. Columns are named by their slot in a [`RowValues`].
+/// A compiled expression. Columns are identified by their slot in a [`RowValues`].
 #[derive(Debug, Clone)]
 pub(crate) enum Expr {
     Constant(Option<Bytes>),
     Marker(usize),
-    /// What the JSON of an INSERT says of the column with this position.
+    /// The value that INSERT JSON gives for the column at this position.
     Json(usize),
-    /// A value made of others.
+    /// A collection, tuple, vector or user-defined type (UDT) value built from its parts.
     Composite {
         cql_type: CqlType,
         parts: Vec<Self>,
     },
-    /// The part of a tuple or user type with this index.
+    /// The tuple component or UDT field with this index.
     Component(Box<Typed>, usize),
-    /// The value of a key of a map, or an element of a set if it is there.
+    /// The value of a map key, or a set element if it is present.
     Element(Box<Typed>, Box<Self>),
     /// The elements of a set or map from the first bound to the last, both included.
     Slice {
         of: Box<Typed>,
         bounds: Box<(Option<Self>, Option<Self>)>,
     },
-    /// The elements of the list that a marker is bound to: the one value of an IN that is many.
+    /// The list bound to the single marker of `IN ?`.
     Elements(usize, CqlType),
     Column(usize),
     Times(Box<TimesOf>),
@@ -102,9 +103,9 @@ pub(crate) enum Expr {
     Aggregate(usize),
 }
 
-/// Which aggregate.
+/// A native or user-defined aggregate function.
 #[derive(Debug, Clone)]
-pub(crate) enum Gathering {
+pub(crate) enum AggregateFunction {
     Native(AggregateKind),
     User(Arc<UserAggregate>),
 }
@@ -112,35 +113,37 @@ pub(crate) enum Gathering {
 /// One aggregate of a selection.
 #[derive(Debug, Clone)]
 pub(crate) struct AggregateSpec {
-    pub(crate) kind: Gathering,
-    /// What it gathers; `None` for `count(*)`.
+    pub(crate) kind: AggregateFunction,
+    /// The aggregated expression; `None` for `count(*)`.
     pub(crate) argument: Option<Typed>,
 }
 
 impl AggregateSpec {
-    /// What it gathers; `count(*)` gathers nothing.
+    /// Returns the aggregated expression, or `None` for `count(*)`.
     pub(crate) fn argument(&self) -> Option<&Expr> {
         self.argument.as_ref().map(|typed| &typed.expr)
     }
 
-    /// Nothing gathered yet.
+    /// Returns an empty accumulator for this aggregate.
     pub(crate) fn start(&self) -> Result<Accumulator, RequestError> {
         let argument = self.argument.as_ref();
         match &self.kind {
-            Gathering::Native(kind) => kind.start(argument.map(|typed| &typed.cql_type)),
-            Gathering::User(aggregate) => Ok(Accumulator::User(Folded::new(aggregate))),
+            AggregateFunction::Native(kind) => kind.start(argument.map(|typed| &typed.cql_type)),
+            AggregateFunction::User(aggregate) => {
+                Ok(Accumulator::User(UserAccumulator::new(aggregate)))
+            }
         }
     }
 }
 
-/// What an expression may look at beside its row.
+/// The evaluation context of an expression: all inputs other than the row.
 pub(crate) struct Scope<'a> {
     pub(crate) markers: &'a [Bound],
     /// The columns of an INSERT JSON, by position.
     pub(crate) json: &'a [Bound],
     pub(crate) now_millis: i64,
     pub(crate) ids: &'a mut dyn IdSource,
-    /// `None` where no user function is called: on the threads of requests.
+    /// The UDF runner; `None` on request threads, which call no UDF.
     pub(crate) runner: Option<&'a mut Runner>,
 }
 
@@ -150,7 +153,7 @@ pub(crate) struct RowValues {
     pub(crate) cells: Vec<SlotValue>,
 }
 
-/// One column of a row.
+/// The value and the cell times of one column of a row.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct SlotValue {
     pub(crate) value: Option<Bytes>,
@@ -164,7 +167,7 @@ impl RowValues {
 }
 
 impl Expr {
-    /// The value; columns are read from `row`, aggregates from `aggregates`.
+    /// Evaluates the expression. Columns are read from `row`, and aggregate results from `aggregates`.
     pub(crate) fn evaluate(
         &self,
         scope: &mut Scope<'_>,
@@ -200,7 +203,7 @@ impl Expr {
                     .collect::<Result<Vec<_>, _>>()?;
                 match function {
                     Function::User(routine) => {
-                        Runner::lent(scope.runner.as_deref_mut())?.call(routine, &arguments)?
+                        Runner::required(scope.runner.as_deref_mut())?.call(routine, &arguments)?
                     }
                     native => native.call(name, &arguments, scope.now_millis, scope.ids)?,
                 }
@@ -261,7 +264,8 @@ impl Expr {
                 };
                 let (first, last) = (bound(&bounds.0)?, bound(&bounds.1)?);
                 let parts = slice(&of.cql_type, &whole, first.as_ref(), last.as_ref())?;
-                // Nothing is left of what is written one by one, but an empty value of what is frozen.
+                // An empty slice of a non-frozen collection is null; that of a frozen one is an empty
+                // collection.
                 let is_null = parts.is_empty() && of.cql_type.is_multi_cell();
                 (!is_null).then(|| encode_parts(&of.cql_type, &parts))
             }
@@ -270,7 +274,7 @@ impl Expr {
         Ok(value.into())
     }
 
-    /// As [`Self::evaluate`] inside another expression, where unset has no meaning.
+    /// Like [`Self::evaluate`], for a subexpression, where unset is an error.
     fn value(
         &self,
         scope: &mut Scope<'_>,
@@ -287,10 +291,10 @@ impl Expr {
         }
     }
 
-    /// The value of a term: an expression that reads no row.
+    /// Evaluates a term, which is an expression that reads no row.
     pub(crate) fn term(&self, scope: &mut Scope<'_>) -> Result<Bound, RequestError> {
         match self {
-            // What nearly every statement has: no row to build, nothing to call.
+            // Fast path for the common case, a constant or marker.
             Self::Constant(value) => Ok(value.clone().into()),
             Self::Marker(index) | Self::Elements(index, _) => {
                 Ok(scope.markers.get(*index).cloned().unwrap_or(Bound::Null))
@@ -299,7 +303,7 @@ impl Expr {
         }
     }
 
-    /// Whether it looks at the row itself, not only at aggregates.
+    /// Returns whether the expression reads a column outside an aggregate.
     pub(crate) fn reads_row(&self) -> bool {
         let any = |parts: &[Self]| parts.iter().any(Self::reads_row);
         match self {
@@ -320,7 +324,7 @@ impl Expr {
         }
     }
 
-    /// Whether two evaluations of the same row and values agree.
+    /// Returns whether the expression is deterministic for the same row and bound values.
     pub(crate) fn is_pure(&self) -> bool {
         match self {
             Self::Constant(_)
@@ -347,7 +351,7 @@ impl Expr {
     }
 }
 
-/// Of each element of a set or entry of a map, whether its key is neither before `first` nor after `last`.
+/// Yields, for each set element or map entry, whether its key is between `first` and `last` inclusive.
 fn between<'p>(
     cql_type: &CqlType,
     parts: &'p [Part<'p>],
@@ -365,7 +369,7 @@ fn between<'p>(
         })
 }
 
-/// How many parts an element has: those of maps are a key and a value.
+/// Returns the number of parts per element: two for a map (key and value), otherwise one.
 fn entry_width(cql_type: &CqlType) -> usize {
     match cql_type.unfrozen() {
         CqlType::Map(..) => 2,
@@ -373,7 +377,7 @@ fn entry_width(cql_type: &CqlType) -> usize {
     }
 }
 
-/// The parts of a set or map whose keys are not before `first` nor after `last`.
+/// Returns the parts of a set or map whose keys are between `first` and `last` inclusive.
 fn slice(
     cql_type: &CqlType,
     whole: &Bytes,
@@ -390,7 +394,7 @@ fn slice(
         .collect())
 }
 
-/// The value that is made of these parts, in the order in which they were written.
+/// Encodes a composite value from its parts, given in the order in which they were written.
 pub(crate) fn compose(cql_type: &CqlType, parts: Vec<Bound>) -> Result<Bytes, RequestError> {
     let wanted = cql_type.unfrozen();
     let whole = match wanted {
@@ -432,7 +436,7 @@ fn of_arithmetic(error: &ArithmeticError) -> RequestError {
     invalid(error.to_string())
 }
 
-/// Division by zero is the function's failure, anything else the statement's.
+/// Converts an arithmetic error. Division by zero is a function failure; other errors are invalid requests.
 fn failed(op: ArithmeticOp, left: &Typed, right: &Typed, error: &ArithmeticError) -> RequestError {
     match error {
         ArithmeticError::Failed { .. } => RequestError::FunctionFailure {
@@ -445,7 +449,7 @@ fn failed(op: ArithmeticOp, left: &Typed, right: &Typed, error: &ArithmeticError
     }
 }
 
-/// The operator as a word.
+/// Returns the name of the operator's function in Cassandra.
 pub(crate) const fn operator_name(op: ArithmeticOp) -> &'static str {
     match op {
         ArithmeticOp::Add => "add",

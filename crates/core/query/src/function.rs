@@ -1,7 +1,7 @@
-//! Native scalar functions: their names, their signatures, which one a call means.
+//! The names, signatures and dispatch of native scalar functions.
 //!
-//! What reads cells (`writetime`, `ttl`) is no function in this sense; see `expr`. What the functions
-//! compute is in the submodules, aggregates too, and how those of users are called.
+//! The submodules implement the functions, the aggregates, and calls of user-defined functions (UDFs). The
+//! selectors `writetime` and `ttl` read cell metadata and are implemented in `expr` instead.
 
 mod aggregate;
 mod generic;
@@ -33,12 +33,12 @@ pub(crate) use generic::GenericCall;
 pub(crate) use math::MathFunction;
 pub use sandbox::Instance;
 pub use sandbox::Sandbox;
-pub(crate) use user::Folded;
 pub(crate) use user::Runner;
+pub(crate) use user::UserAccumulator;
 pub(crate) use user::UserAggregate;
 pub(crate) use user::user_signatures;
 
-/// A scalar function with its types settled.
+/// A scalar function with its argument types resolved.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Function {
     Token,
@@ -54,15 +54,15 @@ pub(crate) enum Function {
     ToUnixTimestamp(Scalar),
     AsBlob,
     BlobAs(Scalar),
-    /// Of a value, a duration, and perhaps where counting begins.
+    /// Takes a value, a duration and an optional start time.
     Floor(Scalar),
     Math(MathFunction, Scalar),
     Generic(Box<GenericCall>),
-    /// Called by a [`Runner`].
+    /// A UDF, called through a [`Runner`].
     User(Arc<Routine>),
 }
 
-/// What a function takes and gives.
+/// One overload of a function: its argument and return types.
 #[derive(Debug, Clone)]
 pub(crate) struct Signature {
     pub(crate) function: Function,
@@ -78,14 +78,14 @@ fn signature(function: Function, arguments: &[Scalar], returns: Scalar) -> Signa
     }
 }
 
-/// Whether a function or aggregate of the system has this name.
+/// Returns whether a native function or aggregate has this name.
 pub(crate) fn is_native(name: &str, table: &TableSchema) -> bool {
     AggregateKind::from_name(name).is_some()
         || Generic::from_name(name).is_some()
         || !signatures(name, table).is_empty()
 }
 
-/// Every form of the function with this name; none when there is no such function.
+/// Returns the overloads of the native function with this name; empty if there is none.
 pub(crate) fn signatures(name: &str, table: &TableSchema) -> Vec<Signature> {
     use Scalar::{Bigint, Date, Time, Timestamp, Timeuuid, Uuid};
     let time_forms = |function: fn(Scalar) -> Function, from: &[Scalar], returns| {
@@ -134,7 +134,7 @@ pub(crate) fn signatures(name: &str, table: &TableSchema) -> Vec<Signature> {
     }
 }
 
-/// With and without where counting begins; time UUIDs give timestamps.
+/// Returns the overloads of `floor`, with and without a start time. A time UUID yields a timestamp.
 fn floor_signatures() -> Vec<Signature> {
     use Scalar::{Date, Duration, Time, Timestamp, Timeuuid};
     let form = |of: Scalar, result: Scalar| signature(Function::Floor(of), &[of, Duration], result);
@@ -185,7 +185,7 @@ fn blob_conversion(name: &str) -> Option<Signature> {
 }
 
 impl Signature {
-    /// As messages show it: `system.abs : (int) -> int`.
+    /// Formats the signature for error messages: `system.abs : (int) -> int`.
     pub(crate) fn shown(&self, name: &str) -> String {
         let arguments: Vec<_> = self.arguments.iter().map(ToString::to_string).collect();
         format!(
@@ -198,7 +198,7 @@ impl Signature {
 }
 
 impl Function {
-    /// Whose it is.
+    /// Returns the function's keyspace.
     pub(crate) fn keyspace(&self) -> &str {
         match self {
             Self::User(routine) => &routine.keyspace,
@@ -206,7 +206,7 @@ impl Function {
         }
     }
 
-    /// Whether equal arguments give equal results at any time.
+    /// Returns whether the function is deterministic.
     pub(crate) const fn is_pure(&self) -> bool {
         !matches!(
             self,
@@ -214,7 +214,7 @@ impl Function {
         )
     }
 
-    /// Whether greater arguments never give less, so that rows may be grouped by it.
+    /// Returns whether the function is monotonic, so that it may be used in GROUP BY.
     pub(crate) const fn is_monotonic(&self) -> bool {
         matches!(
             self,
@@ -227,7 +227,7 @@ impl Function {
         )
     }
 
-    /// The result; a null argument gives null, but for some that take values of many types.
+    /// Calls a native function. A null argument yields null, except for some generic functions.
     pub(crate) fn call(
         &self,
         name: &str,

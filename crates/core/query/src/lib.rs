@@ -1,12 +1,12 @@
-//! Statement + schema → plan → mutations, reads and result sets.
+//! The CQL query planner: turns a statement and a schema into a plan, and a plan into mutations, reads and
+//! result sets.
 //!
-//! Decides what a CQL statement means for a schema: which partitions and rows it names, what it
-//! writes into them, what of an answer becomes a row of the result, where a page ends and the next
-//! begins, and which statements make no sense (semantics 10.4 to 10.9, with their messages).
-//! Knows nothing of nodes, replicas, consistency levels or clocks: a plan is made from text and
-//! [`Metadata`](quorate_cluster::Metadata), a [`Context`] brings the values and the time, what
-//! comes out are [`Mutation`](quorate_data::Mutation)s and
-//! [`ReadCommand`](quorate_data::ReadCommand)s, and the replies to those are fed back in.
+//! This crate decides which partitions and rows a statement selects, which cells it writes, how replies become
+//! result rows, where pages end, and which statements are invalid, with their error messages. It does not
+//! depend on nodes, replicas, consistency levels or clocks. A plan is built from text and
+//! [`Metadata`](quorate_cluster::Metadata), and a [`Context`] supplies the bound values and the time. The plan
+//! produces [`Mutation`](quorate_data::Mutation)s and [`ReadCommand`](quorate_data::ReadCommand)s, and the
+//! caller feeds the replies back in.
 //!
 //! ```text
 //!   text ──prepare──▶ Plan ─┬─ Rows ─┬─ ModifyPlan, BatchPlan ──bind──▶ mutations
@@ -15,27 +15,27 @@
 //!                           └─ Question ──execute──▶ ResultSet
 //! ```
 //!
-//! The rooms, each using only those before it:
+//! The modules are layered. Each uses only the layers above it in this table:
 //!
-//! | room | what it knows |
+//! | Layer | Responsibility |
 //! |---|---|
-//! | `names` | what a name means: keyspaces, tables, types |
-//! | `term` | values as they are written and sent |
-//! | `function` | functions and aggregates, native and of users |
-//! | `expr` | expressions with settled types: evaluates them, knows rows, no syntax |
-//! | `typing` | from syntax to expressions |
-//! | `restrict` | from WHERE to keys, slices and filters |
+//! | `names` | resolves the names of keyspaces, tables and types |
+//! | `term` | converts literals and bound values |
+//! | `function` | native and user-defined functions and aggregates |
+//! | `expr` | evaluates typed expressions against rows; independent of syntax |
+//! | `typing` | compiles syntax trees into typed expressions |
+//! | `restrict` | compiles WHERE into keys, slices and filters |
 //! | `read` | SELECT |
-//! | `write` | INSERT, UPDATE, DELETE, BATCH; IF judges rows as SELECT shows them |
-//! | `schema` | what changes or shows schema and roles |
+//! | `write` | INSERT, UPDATE, DELETE, BATCH; IF is evaluated on rows as SELECT returns them |
+//! | `schema` | statements that change or describe the schema and roles |
 //!
-//! Beside them, [`view`] says which pointers the rows of a table have in its materialized views.
+//! In addition, [`view`] maps base table rows to their entries in materialized views.
 //!
 //! # Invariants
 //!
-//! * **QY1** A plan holds no value of a marker: one plan serves any number of executions at once.
-//! * **QY2** What is parsed and not executed yet is refused by its name when it is planned.
-//! * **QY3** The rows of a result do not depend on page sizes, nor on where replies were cut.
+//! * **QY1** A plan holds no bound values, so one plan serves any number of concurrent executions.
+//! * **QY2** A feature that is parsed but not implemented is rejected by name during planning.
+//! * **QY3** The rows of a result depend neither on the page size nor on where replies were cut off.
 //!
 //! Start with [`prepare`], then [`ModifyPlan`] and [`SelectPlan`].
 

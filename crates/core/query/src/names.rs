@@ -1,8 +1,7 @@
-//! What the names of a statement mean: keyspaces, tables, types; and how columns of results and bind
-//! markers are called.
+//! Resolves the keyspace, table and type names of a statement, and describes result columns and bind markers.
 //!
-//! A statement can leave its keyspace open. Whether it did is noted, since its plan is then one of many
-//! with the same text.
+//! A statement with unqualified names depends on the session's keyspace. The resolver records this, because
+//! the same text then has a different plan and id in each keyspace.
 
 mod spec;
 
@@ -26,18 +25,18 @@ use std::cell::Cell;
 use std::cell::RefCell;
 use std::sync::Arc;
 
-/// Where the names of one statement are looked up.
+/// The name resolver for one statement.
 pub(crate) struct Names<'a> {
     pub(crate) metadata: &'a Metadata,
     session: Option<&'a str>,
-    /// Whether the session's keyspace was asked for.
+    /// Whether the session's keyspace was used.
     used_session: Cell<bool>,
-    /// The user functions that were named.
+    /// The user-defined functions that the statement calls.
     pub(crate) calls: RefCell<Calls>,
 }
 
 impl<'a> Names<'a> {
-    /// `session`: the keyspace in use.
+    /// Creates a resolver. `session` is the session's current keyspace.
     pub(crate) fn new(metadata: &'a Metadata, session: Option<&'a str>) -> Self {
         Self {
             metadata,
@@ -47,13 +46,13 @@ impl<'a> Names<'a> {
         }
     }
 
-    /// The keyspace in use, on which the plan depends from now on.
+    /// Returns the session's keyspace, and records that the plan depends on it.
     pub(crate) fn session(&self) -> Option<&'a str> {
         self.used_session.set(true);
         self.session
     }
 
-    /// The keyspace of a name.
+    /// Returns the keyspace of a name, which defaults to the session's.
     pub(crate) fn keyspace<'n>(&'n self, name: &'n QualifiedName) -> Result<&'n str, RequestError> {
         if let Some(keyspace) = &name.keyspace {
             return Ok(keyspace);
@@ -65,7 +64,7 @@ impl<'a> Names<'a> {
         })
     }
 
-    /// A table to read: a user's or the server's own.
+    /// Resolves a table to read from: a user table, a view or a system table.
     pub(crate) fn readable(&self, name: &QualifiedName) -> Result<Arc<TableSchema>, RequestError> {
         match quorate_system::table(self.keyspace(name)?, &name.name) {
             Some(table) => Ok(Arc::clone(table)),
@@ -73,12 +72,12 @@ impl<'a> Names<'a> {
         }
     }
 
-    /// A user's table.
+    /// Resolves a user table to write to.
     pub(crate) fn table(&self, name: &QualifiedName) -> Result<Arc<TableSchema>, RequestError> {
         self.no_view(name, "Cannot directly modify a materialized view")
     }
 
-    /// A user's table; a materialized view is refused with these words.
+    /// Resolves a user table. A materialized view is rejected with the message `refusal`.
     pub(crate) fn no_view(
         &self,
         name: &QualifiedName,
@@ -107,14 +106,14 @@ impl<'a> Names<'a> {
             .map_err(|missing| invalid(missing.to_string()))
     }
 
-    /// The user types of a keyspace; the server's own have none.
+    /// Returns the user-defined types of a keyspace. System keyspaces have none.
     pub(crate) fn user_types(&self, keyspace: &str) -> &'a UserTypes {
         static NONE: UserTypes = UserTypes::new();
         let keyspace = self.metadata.keyspaces.get(keyspace);
         keyspace.map_or(&NONE, |keyspace| &keyspace.types)
     }
 
-    /// The type of a written type name, in a statement about a keyspace.
+    /// Resolves a type name in a statement on `keyspace`.
     pub(crate) fn cql_type(
         &self,
         type_name: &TypeName,
@@ -123,7 +122,8 @@ impl<'a> Names<'a> {
         cql_type(type_name, keyspace, self.user_types(keyspace))
     }
 
-    /// The id of the plan of a text, whose names were looked up here: the same on every node.
+    /// Returns the prepared statement id for `text`, which must have been planned with this resolver. The id
+    /// is the same on every node.
     pub(crate) fn statement_id(&self, text: &str) -> [u8; 16] {
         let mut hashed = Vec::new();
         if let (Some(keyspace), true) = (self.session, self.used_session.get()) {
@@ -136,10 +136,10 @@ impl<'a> Names<'a> {
     }
 }
 
-/// Of one tuple.
+/// The maximum number of components of a tuple.
 const COMPONENTS_MAX: usize = 1_024;
 
-/// The type of a written type name, in a statement about a keyspace with these user types.
+/// Resolves a type name in a statement on `keyspace`, given that keyspace's user-defined types.
 pub(crate) fn cql_type(
     type_name: &TypeName,
     keyspace: &str,
@@ -152,14 +152,14 @@ pub(crate) fn cql_type(
     names.read(type_name, false)
 }
 
-/// Reads the names of types that stand inside one another.
+/// Resolves nested type names.
 struct TypeNames<'a> {
     keyspace: &'a str,
     user_types: &'a UserTypes,
 }
 
 impl TypeNames<'_> {
-    /// `is_frozen`: it stands inside a frozen one, which freezes all of it.
+    /// Resolves a type name. `is_frozen` is set inside a frozen type, which freezes all nested types.
     fn read(&self, type_name: &TypeName, is_frozen: bool) -> Result<CqlType, RequestError> {
         let whole = || {
             if is_frozen {
@@ -231,7 +231,8 @@ impl TypeNames<'_> {
         })
     }
 
-    /// What a list, set or map is made of. Only what is frozen can be read as a whole, as it must be there.
+    /// Resolves the element, key or value type of a collection. Elements are stored whole, so nested
+    /// collections and user-defined types must be frozen.
     fn element(
         &self,
         type_name: &TypeName,
@@ -268,7 +269,7 @@ impl TypeNames<'_> {
     }
 }
 
-/// The type of a native name.
+/// Returns the scalar type of a native type name.
 pub(crate) fn native_type(native: NativeType) -> Scalar {
     Scalar::from_name(native.as_str()).expect("a test reads the names of all native types")
 }
@@ -286,7 +287,7 @@ pub(crate) fn is_composite_class(class: &str) -> bool {
     }
 }
 
-/// The type that one of Cassandra's classes stands for, with its package or without.
+/// Returns the type for a Cassandra marshal class name, with or without its package.
 fn of_class(class: &str) -> Option<Scalar> {
     Some(match class.strip_prefix(CLASS_PACKAGE).unwrap_or(class) {
         _ if is_composite_class(class) => Scalar::Blob,

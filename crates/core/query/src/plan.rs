@@ -1,4 +1,5 @@
-//! From text to plan: which family the statement is of, and what drivers are told of its plan.
+//! Prepares statements: parses the text, builds the `Plan` for the kind of statement, and derives the metadata
+//! that drivers receive (`Prepared`).
 
 use crate::calls::Calls;
 use crate::digest::murmur3;
@@ -29,32 +30,34 @@ use quorate_value::Scalar;
 use quorate_value::text::parse_text;
 use std::sync::Arc;
 
-/// A statement that was planned; holds no values and may be executed any number of times.
+/// A prepared statement. It holds no bound values and may be executed any number of times.
 #[derive(Debug, Clone)]
 pub struct Prepared {
-    /// What to do.
+    /// The execution plan.
     pub plan: Plan,
     /// The bind markers, in order.
     pub markers: Arc<[ColumnSpec]>,
     /// The columns of the result; empty when there is none.
     pub result_columns: Arc<[ColumnSpec]>,
-    /// A digest of the result's columns: drivers that keep them notice by it that they have changed.
+    /// A digest of the result columns, by which drivers detect that their cached metadata is stale.
     pub result_metadata_id: [u8; 16],
-    /// Which markers are the partition key, in its order, when each of its columns is bound by a
-    /// marker of its own: what drivers route by.
+    /// The markers of the partition key, in key order, if each key column is bound by its own marker. Drivers
+    /// use them for token-aware routing.
     pub partition_key_markers: Option<Vec<usize>>,
-    /// The last change of the tables it speaks of. When a table's is later, the plan is stale.
+    /// The epoch of the latest change to the statement's tables. The plan is stale once a table has a later
+    /// epoch.
     pub epoch: Epoch,
-    /// The same on every node for the same text and (when the text leaves it open) keyspace.
+    /// The statement id. It is the same on every node for the same text and, if the text has unqualified
+    /// names, the same keyspace.
     pub id: [u8; 16],
-    /// Whether executing it twice with the same values and timestamp does no harm.
+    /// Whether executing the statement twice with the same values and timestamp has the same effect as once.
     pub is_idempotent: bool,
     /// The user functions that it calls, if any.
     pub(crate) calls: Option<Arc<Calls>>,
 }
 
 impl Prepared {
-    /// Its plan, if it may be part of a [`batch`](crate::batch).
+    /// Returns the plan if it is a modification, which may be part of a [`batch`](crate::batch).
     pub fn modification(&self) -> Result<&ModifyPlan, RequestError> {
         match &self.plan {
             Plan::Rows(RowPlan::Modify(plan)) => Ok(plan),
@@ -65,7 +68,7 @@ impl Prepared {
     }
 }
 
-/// What a statement does, by family, as [`Statement`] has them.
+/// An execution plan, with one variant for each family of [`Statement`].
 #[derive(Debug, Clone)]
 pub enum Plan {
     /// Reads or writes rows.
@@ -76,15 +79,15 @@ pub enum Plan {
     Roles(RolePlan),
     /// DESCRIBE and LIST.
     Question(QuestionPlan),
-    /// USE: the keyspace, which exists.
+    /// USE, with a keyspace that was checked to exist.
     Use(String),
-    /// SETTLE.
+    /// SETTLE: resolves the unknown outcome of an LWT.
     Settle {
         /// The table of the request.
         table: Arc<TableSchema>,
-        /// Which register.
+        /// Identifies the partition's Paxos state.
         place: Place,
-        /// Which request.
+        /// The id of the LWT request.
         request: RequestId,
     },
     /// TRUNCATE.
@@ -92,11 +95,11 @@ pub enum Plan {
         /// The table to empty.
         table: Arc<TableSchema>,
     },
-    /// EXPLAIN CONSISTENCY: carry the inner plan out and answer its receipt.
+    /// EXPLAIN CONSISTENCY: executes the inner plan and returns its receipt.
     ExplainConsistency(RowPlan),
 }
 
-/// What a statement does with rows.
+/// The plan of a statement that reads or writes rows.
 #[derive(Debug, Clone)]
 pub enum RowPlan {
     /// SELECT.
@@ -118,7 +121,7 @@ pub fn prepare(
     prepare_with(&statement, text, metadata, keyspace)
 }
 
-/// What a plan of a text takes in memory, the text included: an estimate, rather too large.
+/// Returns a conservative estimate of the memory that the plan of `text` takes, including the text.
 pub fn plan_bytes(text: &str) -> usize {
     const TOKEN_BYTES: usize = 160;
     const PLAN_BYTES: usize = 1 << 10;
@@ -143,7 +146,7 @@ fn prepare_with(
     let names = Names::new(metadata, keyspace);
     let given = statement.bind_markers().len();
     if let Statement::Rows(_) | Statement::ExplainConsistency(_) = statement {
-        names.calls.replace(Calls::behind(given));
+        names.calls.replace(Calls::with_client_markers(given));
     }
     let plan = Plan::new(statement, &names)?;
     let (mut summary, calls) = (Summary::of(&plan), names.calls.take());
@@ -151,7 +154,7 @@ fn prepare_with(
         return Err(invalid("Bind markers are not allowed here"));
     }
     if calls.computed() > 0 {
-        // Clients know nothing of the markers that stand for calls.
+        // Computed markers are hidden from clients.
         summary.markers = summary.markers.iter().take(given).cloned().collect();
         let key = &mut summary.partition_key_markers;
         key.take_if(|key| key.iter().any(|marker| *marker >= given));
@@ -251,7 +254,7 @@ fn settle(ticket: &str, names: &Names<'_>) -> Result<Plan, RequestError> {
 impl RowPlan {
     fn new(statement: &RowStatement, names: &Names<'_>) -> Result<Self, RequestError> {
         let mut markers = Markers::default();
-        let unmarked = match statement {
+        let partial = match statement {
             RowStatement::Select(select) => {
                 let table = names.readable(&select.table)?;
                 return crate::read::select(names, &table, select).map(Self::Select);
@@ -267,12 +270,12 @@ impl RowPlan {
                 write::delete(names, &names.table(&delete.table)?, delete, &mut markers)?
             }
         };
-        let plan = unmarked.with_markers(markers.finish());
+        let plan = partial.with_markers(markers.finish());
         Ok(Self::Modify(Box::new(plan)))
     }
 }
 
-/// What [`Prepared`] says of a plan.
+/// The metadata that [`Prepared`] reports for a plan.
 #[derive(Default)]
 struct Summary {
     markers: Arc<[ColumnSpec]>,

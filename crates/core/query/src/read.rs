@@ -1,7 +1,8 @@
-//! SELECT: the plan, and the execution that reads page by page and makes rows of replies.
+//! Plans and executes SELECT.
+//!
+//! `planner` compiles the statement into a `SelectPlan`. Binding the plan to values starts a
+//! `SelectExecution`, which produces the read commands for one page and turns their replies into rows.
 
-mod choice;
-mod compile;
 mod execution;
 mod filter;
 mod group;
@@ -10,12 +11,14 @@ mod message_limit;
 mod nearest;
 mod order;
 mod paging;
+mod planner;
+mod pushdown;
 mod rows;
 
-pub(crate) use compile::select;
 pub use execution::SelectExecution;
 pub use message_limit::MessageLimit;
 pub use nearest::Filters;
+pub(crate) use planner::select;
 
 use crate::authorize::of_table;
 use crate::error::invalid;
@@ -41,15 +44,15 @@ pub struct SelectPlan {
     shape: Arc<Shape>,
 }
 
-/// Everything of a SELECT that does not depend on values.
+/// The parts of a SELECT plan that do not depend on bound values.
 #[derive(Debug)]
 struct Shape {
     table: Arc<TableSchema>,
     markers: Arc<[ColumnSpec]>,
-    /// How many of the last markers stand for calls of user functions.
+    /// The number of trailing markers that are computed from UDF calls.
     computed_markers: usize,
     columns: Arc<[ColumnSpec]>,
-    /// The keys of SELECT JSON's text.
+    /// The JSON keys of the columns, for SELECT JSON.
     json_names: Option<Vec<String>>,
     distinct: bool,
     outputs: Vec<Typed>,
@@ -57,24 +60,24 @@ struct Shape {
     clause: Where,
     /// The slot of each of the clause's filters.
     filter_slots: Vec<usize>,
-    /// The slot of each of its other conditions.
+    /// The slot of each of the clause's conditions.
     condition_slots: Vec<usize>,
-    /// Rows in descending storage order.
+    /// Whether rows are read in reverse storage order.
     reversed: bool,
-    /// Sort the rows of several partitions by these, when ORDER BY goes with IN.
+    /// The columns by which rows of several partitions are sorted, when ORDER BY is combined with IN.
     sort: Vec<SortColumn>,
-    /// ORDER BY … ANN OF: rows come the nearest first.
+    /// The vector search of ORDER BY … ANN OF, which returns the nearest rows first.
     search: Option<nearest::Search>,
     grouping: Grouping,
-    /// Of rows whose prefix agrees, this must too.
+    /// The function in GROUP BY. The rows of a group share its result as well as their clustering prefix.
     group_function: Option<Typed>,
     limit: Option<Expr>,
     per_partition_limit: Option<Expr>,
-    /// The columns that are masked, by slot, and what hides them.
+    /// The slot and masking expression of each masked column.
     masks: Vec<(usize, Expr)>,
-    /// Masked columns that rows are chosen by.
+    /// The masked columns by which rows are selected or ordered.
     masked_conditions: Vec<String>,
-    /// Whether a partition with only static content makes a row (semantics 1.6).
+    /// Whether a partition with only static values produces a row.
     shows_static_only: bool,
     /// The statement in its printed form, for the fingerprint of paging states.
     text: String,
@@ -88,18 +91,18 @@ struct SortColumn {
     descending: bool,
 }
 
-/// Which rows become one.
+/// The way in which rows are grouped for aggregation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Grouping {
-    /// Each row is a row.
+    /// No grouping: each row is a result row.
     None,
-    /// All rows are one: aggregates without GROUP BY.
+    /// All rows form one group: aggregates without GROUP BY.
     Everything,
-    /// Rows of one partition that agree in this many clustering columns.
+    /// A group is the rows of one partition that share this many clustering columns.
     ByPrefix(usize),
 }
 
-/// LIMIT and PER PARTITION LIMIT of one execution; `u64::MAX` is none.
+/// LIMIT and PER PARTITION LIMIT of one execution; `u64::MAX` means no limit.
 #[derive(Debug, Clone, Copy)]
 struct RowLimits {
     total: u64,
@@ -107,22 +110,22 @@ struct RowLimits {
 }
 
 impl SelectPlan {
-    /// The table it reads.
+    /// Returns the table that is read.
     pub fn table(&self) -> &Arc<TableSchema> {
         &self.shape.table
     }
 
-    /// The columns of its result.
+    /// Returns the result columns.
     pub fn result_columns(&self) -> &Arc<[ColumnSpec]> {
         &self.shape.columns
     }
 
-    /// Whether it names its partitions, instead of scanning for them.
+    /// Returns whether the query selects partitions by key instead of scanning a token range.
     pub fn names_partitions(&self) -> bool {
         !self.shape.clause.partitions.is_scan()
     }
 
-    /// Rows that are chosen by a masked column tell of it.
+    /// Checks that `actor` may restrict masked columns, since the selected rows reveal the columns' values.
     pub(crate) fn authorize_masked(
         &self,
         metadata: &Metadata,
@@ -149,9 +152,9 @@ impl SelectPlan {
         self.shape.clause.partitions.markers()
     }
 
-    /// Starts an execution: from the beginning, or where `paging_state` says. A `page_size` of
-    /// `None` gives the whole result at once. `metadata`, the request's, says which deletions may
-    /// be forgotten.
+    /// Starts an execution, from the beginning or from `paging_state`. A `page_size` of `None` returns the
+    /// whole result at once. `metadata` is the request's snapshot, from which view definitions and the UNMASK
+    /// permission are read.
     pub fn bind(
         &self,
         metadata: &Metadata,
@@ -177,7 +180,7 @@ impl SelectPlan {
 }
 
 impl Shape {
-    /// Whether masked columns are hidden from whoever asks.
+    /// Returns whether masks must be applied for `actor`.
     fn hides_masked(&self, metadata: &Metadata, actor: Option<&str>) -> bool {
         let (table, is_masked) = (of_table(&self.table), !self.masks.is_empty());
         let may_see = |actor| {
@@ -188,17 +191,17 @@ impl Shape {
         is_masked && !actor.is_none_or(may_see)
     }
 
-    /// Whether anything beside aggregates is shown, which then comes from a group's first row.
+    /// Returns whether the selection has non-aggregate columns, which are taken from a group's first row.
     fn shows_first_row(&self) -> bool {
         self.outputs.iter().any(|output| output.expr.reads_row())
     }
 
-    /// Whether all that was gathered of the rows so far fits into a paging state.
-    fn carries_sums(&self) -> bool {
+    /// Returns whether the partial aggregates are the only state to keep, so that a paging state can hold it.
+    fn can_page_aggregates(&self) -> bool {
         self.grouping == Grouping::Everything && self.sort.is_empty() && !self.shows_first_row()
     }
 
-    /// Whether nothing but the number of rows is asked for.
+    /// Returns whether the query needs only the number of rows.
     fn only_counts(&self) -> bool {
         let mut aggregates = self.selected.aggregates.iter();
         self.grouping == Grouping::Everything

@@ -1,26 +1,25 @@
-//! WHERE: which partitions and rows a statement names (semantics 10.6).
+//! Compiles a WHERE clause into the partitions and rows that it selects.
 //!
-//! Decides whether the relations are legal together, and sorts them: what chooses partitions, what
-//! chooses a slice of their rows, and what can only be tested row by row (a filter). The order of
-//! the checks is Cassandra's, since one statement can break several rules and clients match on
-//! the message.
+//! The relations are validated together and divided into those that select partitions, those that select
+//! slices of a partition, and filters, which are evaluated row by row. The checks run in Cassandra's order,
+//! because one statement can break several rules and clients match on the message.
 //!
 //! ```text
 //!   PRIMARY KEY (k, a, b, c), columns v          WHERE k = 1 AND a = 2 AND b > 3 AND c = 4 AND v = 5
 //!                                                      └─┬─┘     └──────┬──────┘     └──────┬──────┘
 //!                                                   partitions      clustering           filters
 //!
-//!   relations ──add──▶ Relations: one restriction per column ──judge──▶ Where
+//!   relations ──add──▶ Relations: one restriction per column ──classify──▶ Where
 //! ```
 //!
-//! `b > 3` ends the slice: what follows it, as `c = 4`, no longer bounds one stretch of rows.
+//! `b > 3` ends the slice: a later restriction such as `c = 4` no longer bounds a contiguous range of rows.
 
 mod bounds;
 mod conditions;
 mod indexed;
 mod keys;
 mod merge;
-mod named;
+mod product;
 mod relation;
 
 pub(crate) use bounds::Prefix;
@@ -29,12 +28,12 @@ pub(crate) use conditions::Condition;
 pub(crate) use conditions::ConditionTest;
 pub(crate) use keys::Partitions;
 pub(crate) use keys::listed;
-pub(crate) use named::Named;
+pub(crate) use product::KeyProduct;
 
 use crate::error::invalid;
 use crate::expr::Expr;
 use crate::typing::Compiler;
-use conditions::judge_like;
+use conditions::check_like;
 use quorate_cluster::Column;
 use quorate_cluster::TableSchema;
 use quorate_cql::ast::Relation;
@@ -42,7 +41,7 @@ use quorate_types::RequestError;
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// Whose WHERE it is; statements differ in what they allow.
+/// The kind of statement that a WHERE belongs to. Each kind allows different restrictions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum StatementKind {
     Select,
@@ -62,16 +61,16 @@ impl fmt::Display for StatementKind {
     }
 }
 
-/// One end of a slice: its value and whether it belongs to the slice.
+/// An optional bound of a slice: its value and whether it is inclusive.
 pub(crate) type End<V> = Option<(V, bool)>;
 
-/// An end without its value's ownership.
+/// Borrows the value of a bound.
 #[expect(clippy::ref_option, reason = "what the fields of a slice lend")]
 pub(crate) fn as_ref<V>(end: &End<V>) -> End<&V> {
     end.as_ref().map(|(value, inclusive)| (value, *inclusive))
 }
 
-/// What a column (`V` a value) or several columns (`V` a tuple) must be.
+/// A restriction on one column (`V` is a value) or on several columns (`V` is a tuple).
 #[derive(Debug, Clone)]
 pub(crate) enum Restriction<V> {
     Eq(V),
@@ -85,12 +84,12 @@ impl<V> Restriction<V> {
     }
 }
 
-/// A restriction of clustering columns that follow one another.
+/// A restriction on consecutive clustering columns.
 #[derive(Debug, Clone)]
 pub(crate) struct ClusteringRestriction {
     /// The first clustering column it restricts.
     pub(crate) first: usize,
-    /// How many.
+    /// The number of restricted columns.
     pub(crate) count: usize,
     /// Whether it was written with parentheses.
     pub(crate) multi: bool,
@@ -105,26 +104,26 @@ pub(crate) struct Filter {
     pub(crate) restriction: Restriction<Expr>,
 }
 
-/// A legal WHERE.
+/// A validated WHERE clause.
 #[derive(Debug, Clone)]
 pub(crate) struct Where {
     pub(crate) partitions: Partitions,
-    /// What chooses slices: each after the one before it, only the last one a slice.
+    /// The restrictions that select slices, on consecutive columns. Only the last may be a range.
     pub(crate) clustering: Vec<ClusteringRestriction>,
-    /// By column.
+    /// The filters, ordered by column.
     pub(crate) filters: Vec<Filter>,
     pub(crate) conditions: Vec<Condition>,
     /// Whether any clustering column is restricted, sliced or filtered.
     pub(crate) restricts_clustering: bool,
-    /// How many columns the partition key has: the first of the table.
+    /// The number of partition key columns, which come first in the table.
     pub(crate) key_columns: usize,
-    /// Whether rows are read by it: then values that no row can have are no mistake.
+    /// Whether the clause belongs to a read. Reads accept values that no row can have.
     pub(crate) is_read: bool,
-    /// Whether it needs no ALLOW FILTERING only because there are indexes.
+    /// Whether the clause would need ALLOW FILTERING without the table's indexes.
     pub(crate) relies_on_indexes: bool,
 }
 
-/// The relations of a WHERE, merged by column, not judged yet.
+/// The relations of a WHERE, merged by column but not yet validated as a whole.
 #[derive(Debug, Clone, Default)]
 struct Relations {
     /// By position among the partition key columns.
@@ -132,12 +131,12 @@ struct Relations {
     token: Option<Restriction<Expr>>,
     /// By first column.
     clustering: BTreeMap<usize, ClusteringRestriction>,
-    /// By position in the table: statics and regulars.
+    /// Restrictions on static and regular columns, by table position.
     others: BTreeMap<usize, Restriction<Expr>>,
     conditions: Vec<Condition>,
 }
 
-/// What the check of a WHERE needs to know of its statement.
+/// The properties of a statement that affect the validation of its WHERE.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Clause {
     pub(crate) kind: StatementKind,
@@ -148,7 +147,7 @@ pub(crate) struct Clause {
 
 pub(crate) const REQUIRES_FILTERING: &str = "Cannot execute this query as it might involve data filtering and thus may have unpredictable performance. If you want to execute this query despite the performance unpredictability, use ALLOW FILTERING";
 
-/// Compiles and judges a WHERE.
+/// Compiles and validates a WHERE clause.
 pub(crate) fn compile_where(
     compiler: &mut Compiler<'_>,
     relations: &[Relation],
@@ -164,28 +163,29 @@ pub(crate) fn compile_where(
         ..clause
     };
     for relation in relations {
-        judge_like(table, relation, clause)?;
+        check_like(table, relation, clause)?;
         merged.add(compiler, relation, lenient)?;
     }
-    if may_rely && let Ok(judged) = judge(table, merged.clone(), lenient) {
-        if judged.is_served(table) {
+    if may_rely && let Ok(classified) = classify(table, merged.clone(), lenient) {
+        if classified.is_served(table) {
             return Ok(Where {
                 relies_on_indexes: true,
-                ..judged
+                ..classified
             });
         }
-        if judged.is_partly_served(table) {
+        if classified.is_partly_served(table) {
             return Err(invalid(format!(
                 "{REQUIRES_FILTERING}. Range, IN and multiple restrictions do not need ALLOW \
                  FILTERING if each restricted column has an index USING 'sai'"
             )));
         }
     }
-    judge(table, merged, clause)
+    classify(table, merged, clause)
 }
 
-/// Partition key first, then clustering, then the rest: the first rule that is broken is the one that is told.
-fn judge(table: &TableSchema, merged: Relations, clause: Clause) -> Result<Where, RequestError> {
+/// Validates the merged relations and divides them into partitions, slices and filters. Checks the partition
+/// key, then the clustering columns, then the rest, and reports the first violation.
+fn classify(table: &TableSchema, merged: Relations, clause: Clause) -> Result<Where, RequestError> {
     let mut filters = Vec::new();
     let key_filters = merged.key_filters(table);
     let partitions = merged.partitions(table, clause, key_filters)?;
@@ -209,8 +209,8 @@ fn judge(table: &TableSchema, merged: Relations, clause: Clause) -> Result<Where
     for restriction in rest {
         filters.extend(clustering_filter(first, restriction)?);
     }
-    judge_others(table, &merged.others, clause)?;
-    merged.judge_conditions(table, clause)?;
+    check_non_key_restrictions(table, &merged.others, clause)?;
+    merged.check_conditions(table, clause)?;
     filters.extend(
         merged
             .others
@@ -232,7 +232,7 @@ fn judge(table: &TableSchema, merged: Relations, clause: Clause) -> Result<Where
     })
 }
 
-fn judge_others(
+fn check_non_key_restrictions(
     table: &TableSchema,
     others: &BTreeMap<usize, Restriction<Expr>>,
     clause: Clause,
@@ -258,7 +258,7 @@ fn judge_others(
     }
 }
 
-/// A clustering restriction that cannot choose a slice, as filters of its columns.
+/// Converts a clustering restriction that cannot select a slice into filters on its columns.
 fn clustering_filter(
     first: usize,
     restriction: ClusteringRestriction,
@@ -305,7 +305,7 @@ fn clustering_filter(
 }
 
 impl Relations {
-    /// Whether the partition key is restricted, but not so that it names partitions.
+    /// Returns whether the partition key is restricted in a way that needs filtering.
     fn key_filters(&self, table: &TableSchema) -> bool {
         let names_all = self.partition_key.len() == table.partition_key().len()
             && self.partition_key.values().all(|r| !r.is_slice());
@@ -319,7 +319,7 @@ impl Relations {
         key_filters: bool,
     ) -> Result<Partitions, RequestError> {
         if clause.kind != StatementKind::Select {
-            self.judge_write_key(table, clause.kind)?;
+            self.check_write_key(table, clause.kind)?;
         } else if key_filters && !clause.allow_filtering {
             return Err(invalid(REQUIRES_FILTERING));
         }
@@ -333,7 +333,7 @@ impl Relations {
         })
     }
 
-    fn judge_write_key(
+    fn check_write_key(
         &self,
         table: &TableSchema,
         kind: StatementKind,
@@ -367,7 +367,7 @@ impl Relations {
         table: &TableSchema,
         clause: Clause,
     ) -> Result<(Vec<ClusteringRestriction>, Vec<ClusteringRestriction>), RequestError> {
-        self.judge_clustering(table, clause)?;
+        self.check_clustering(table, clause)?;
         let mut usable: Vec<ClusteringRestriction> = Vec::new();
         let mut rest = Vec::new();
         let mut next = 0;
@@ -388,7 +388,7 @@ impl Relations {
         Ok((usable, rest))
     }
 
-    fn judge_clustering(&self, table: &TableSchema, clause: Clause) -> Result<(), RequestError> {
+    fn check_clustering(&self, table: &TableSchema, clause: Clause) -> Result<(), RequestError> {
         let Clause {
             kind, only_statics, ..
         } = clause;
@@ -452,7 +452,7 @@ impl Relations {
 }
 
 impl Where {
-    /// Whether it names the same partitions and rows every time.
+    /// Returns whether the same bound values always select the same partitions and rows.
     pub(crate) fn is_pure(&self) -> bool {
         let clustering = self.clustering.iter().all(|r| match &r.restriction {
             Restriction::Eq(values) => values.iter().all(Expr::is_pure),
@@ -473,7 +473,7 @@ impl Where {
         clustering && keys
     }
 
-    /// Whether the partition key or its token is restricted at all.
+    /// Returns whether the partition key or its token is restricted.
     pub(crate) fn restricts_partitions(&self) -> bool {
         let key_filters = self.filters.iter().any(|f| f.column < self.key_columns);
         match &self.partitions {
@@ -482,7 +482,7 @@ impl Where {
         }
     }
 
-    /// Whether a partition key column is restricted to one value.
+    /// Returns whether a partition key column is restricted to one value.
     pub(crate) fn is_partition_key_eq(&self, index: usize) -> bool {
         let restriction = match &self.partitions {
             Partitions::Keys { components, .. } => components.get(index),
@@ -495,7 +495,7 @@ impl Where {
         matches!(restriction, Some(Restriction::Eq(_)))
     }
 
-    /// Whether a clustering column is restricted to one value.
+    /// Returns whether a clustering column is restricted to one value.
     pub(crate) fn is_clustering_eq(&self, index: usize) -> bool {
         let behind = self.clustering.partition_point(|r| r.first <= index);
         let nearest = behind.checked_sub(1).and_then(|at| self.clustering.get(at));
@@ -504,14 +504,14 @@ impl Where {
         })
     }
 
-    /// How many leading clustering columns have single values or lists of them.
+    /// Returns the number of leading clustering columns that are restricted by `=` or IN.
     pub(crate) fn clustering_points(&self) -> usize {
         let points = self.clustering.iter().filter(|r| !r.restriction.is_slice());
         points.map(|r| r.count).sum()
     }
 }
 
-/// Names as messages list them.
+/// Formats column names for an error message.
 pub(crate) fn names<'a>(columns: impl Iterator<Item = &'a Column>) -> String {
     let names: Vec<&str> = columns.map(|column| column.name.as_str()).collect();
     names.join(", ")

@@ -1,4 +1,4 @@
-//! What a statement answers: rows under columns.
+//! The result set of a statement.
 
 use crate::names::ColumnSpec;
 use bytes::Bytes;
@@ -7,12 +7,12 @@ use std::sync::Arc;
 /// The rows of a result, or of one page of it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ResultSet {
-    /// What each row holds.
+    /// The result columns.
     pub columns: Arc<[ColumnSpec]>,
-    /// Wire bytes of the columns' types; `None` is null.
+    /// The serialized values of each row; `None` is null.
     pub rows: Vec<Vec<Option<Bytes>>>,
-    /// Where the next page begins; `None`: there is none.
+    /// The paging state for the next page; `None` on the last page.
     pub paging_state: Option<Bytes>,
-    /// For the client.
+    /// Warnings for the client.
     pub warnings: Vec<String>,
 }

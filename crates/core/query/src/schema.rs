@@ -1,4 +1,4 @@
-//! Statements that change or show the schema and the roles. None of them reads a row.
+//! Plans statements that change or describe the schema and the roles. None of them reads table data.
 
 mod change;
 mod describe;
@@ -26,8 +26,7 @@ use quorate_cql::ast::Question;
 use quorate_types::RequestError;
 use std::sync::Arc;
 
-/// A planned question about the schema or the roles. What it looks at is what there is when it is
-/// executed, not when it is planned.
+/// A planned DESCRIBE or LIST. It reads the metadata when it is executed, not when it is planned.
 #[derive(Debug, Clone)]
 pub struct QuestionPlan(Kind);
 
@@ -55,7 +54,7 @@ impl QuestionPlan {
         }
     }
 
-    /// The rows that `actor` may see; all of them without one.
+    /// Returns the rows that `actor` may see, or all rows if `actor` is `None`.
     pub fn execute(
         &self,
         metadata: &Metadata,

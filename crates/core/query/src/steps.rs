@@ -1,18 +1,18 @@
-//! How many steps planning takes: parts of a statement that are looked at, each time they are. Only
-//! tests count, since no clock says the same twice.
+//! Counts planning steps, one for each visit to a part of a statement. Only tests count steps; they use them
+//! to bound the cost of planning, because timings are not reproducible.
 
 #[cfg(test)]
 thread_local! {
     static TAKEN: std::cell::Cell<u64> = const { std::cell::Cell::new(0) };
 }
 
-/// Counts one.
+/// Counts one step.
 pub(crate) fn count() {
     #[cfg(test)]
     TAKEN.set(TAKEN.get() + 1);
 }
 
-/// How many `work` takes.
+/// Returns the number of steps that `work` takes.
 #[cfg(test)]
 fn taken(work: impl FnOnce()) -> u64 {
     TAKEN.set(0);

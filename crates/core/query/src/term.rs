@@ -1,12 +1,11 @@
-//! Values as they are written and sent: literals, what is bound to markers, and how a result column that
-//! shows an expression is called.
+//! Converts literals and bound values into serialized CQL values.
 
-pub(crate) mod bind;
+pub(crate) mod binding;
 pub(crate) mod literal;
 
-pub(crate) use bind::Bound;
-pub use bind::BoundValue;
-pub use bind::Context;
-pub(crate) use bind::IdSource;
-pub use bind::TimestampLimits;
-pub(crate) use bind::bind_markers;
+pub(crate) use binding::Bound;
+pub use binding::BoundValue;
+pub use binding::Context;
+pub(crate) use binding::IdSource;
+pub use binding::TimestampLimits;
+pub(crate) use binding::bind_markers;

@@ -1,16 +1,18 @@
-//! From trees to expressions: names become columns and functions, literals and markers get their
-//! types.
+//! Compiles syntax trees into typed expressions: resolves columns and functions, and assigns types to literals
+//! and bind markers.
 //!
-//! Goes down a tree once. What could only be known from below, `infer` has noted before.
+//! There are two passes. `inference` annotates each node bottom-up with the type that follows from the node
+//! itself (`InferredExpr`). The `Compiler` then walks the tree once top-down, with the type that each node's
+//! `Receiver` expects.
 
 mod call;
 mod composite;
 mod generic;
-mod infer;
+mod inference;
 mod title;
 mod user;
 
-pub(crate) use infer::Judged;
+pub(crate) use inference::InferredExpr;
 
 use crate::error::invalid;
 use crate::error::unsupported;
@@ -27,13 +29,13 @@ use crate::names::Names;
 use crate::names::native_type;
 use crate::steps;
 use crate::term::literal;
-use infer::Fit;
-use infer::NoOperation;
-use infer::OwnType;
-use infer::arithmetic_op;
-use infer::element_of;
-use infer::is_assignable;
-use infer::operand_types;
+use inference::Fit;
+use inference::InferredType;
+use inference::OperandError;
+use inference::arithmetic_op;
+use inference::element_of;
+use inference::is_assignable;
+use inference::operand_types;
 use quorate_cluster::TableSchema;
 use quorate_cql::ast::ArithmeticOperator;
 use quorate_cql::ast::BindMarker;
@@ -46,7 +48,7 @@ use quorate_value::Scalar;
 use quorate_value::arithmetic_type;
 use quorate_value::can_cast;
 
-/// Elements of collections that one statement selects.
+/// The maximum number of element and slice selections in one statement.
 const ELEMENTS_MAX: usize = 256;
 
 /// Compiles the expressions of one statement over one table.
@@ -54,25 +56,25 @@ pub(crate) struct Compiler<'a> {
     pub(crate) table: &'a TableSchema,
     names: &'a Names<'a>,
     pub(crate) markers: &'a mut Markers,
-    /// Where columns may be read: in selections. `None`: in terms.
+    /// The state of the selection; `None` when compiling terms, which cannot read columns.
     selection: Option<Selected>,
     inside_aggregate: bool,
 }
 
-/// What the expressions of a selection read.
+/// The columns, aggregates and calls that the expressions of a selection use.
 #[derive(Debug, Default)]
 pub(crate) struct Selected {
     pub(crate) slots: Slots,
-    /// Elements and slices of collections: each goes through all of its collection.
+    /// The number of element and slice selections. Each one scans its whole collection.
     elements: usize,
-    /// Whether anybody asks when elements were written.
+    /// Whether the selection needs the cell times of collection elements.
     pub(crate) element_times: bool,
     pub(crate) aggregates: Vec<AggregateSpec>,
-    /// How many calls of users' functions and aggregates there are.
+    /// The number of calls of user-defined functions and aggregates.
     pub(crate) user_calls: usize,
 }
 
-/// What a value is for: its name and type.
+/// The name and expected type of the column or parameter that receives a value.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Receiver<'a> {
     pub(crate) name: &'a str,
@@ -80,7 +82,7 @@ pub(crate) struct Receiver<'a> {
 }
 
 impl<'a> Compiler<'a> {
-    /// For terms: no columns.
+    /// Creates a compiler for terms, which cannot refer to columns.
     pub(crate) fn for_terms(
         names: &'a Names<'a>,
         table: &'a TableSchema,
@@ -95,7 +97,7 @@ impl<'a> Compiler<'a> {
         }
     }
 
-    /// For selections: columns and aggregates.
+    /// Creates a compiler for selections, which can use columns and aggregates.
     pub(crate) fn for_selection(
         names: &'a Names<'a>,
         table: &'a TableSchema,
@@ -107,32 +109,35 @@ impl<'a> Compiler<'a> {
         }
     }
 
-    /// What an expression is by itself.
-    pub(crate) fn judge<'e>(&self, written: &'e Expression) -> Result<Judged<'e>, RequestError> {
+    /// Runs bottom-up type inference on an expression.
+    pub(crate) fn infer<'e>(
+        &self,
+        written: &'e Expression,
+    ) -> Result<InferredExpr<'e>, RequestError> {
         let reads_columns = self.selection.is_some();
-        Judged::new(written, self.table, self.names, reads_columns)
+        InferredExpr::new(written, self.table, self.names, reads_columns)
     }
 
-    /// What the expressions compiled so far read.
+    /// Returns the state of the selection compiled so far.
     pub(crate) fn selected(&mut self) -> &mut Selected {
         self.selection.get_or_insert_default()
     }
 
-    /// What the compiled expressions read.
+    /// Returns the final state of the selection.
     pub(crate) fn into_selected(self) -> Selected {
         self.selection.unwrap_or_default()
     }
 
-    /// A term that is a value of `receiver`.
+    /// Compiles a term as a value for `receiver`.
     pub(crate) fn term(
         &mut self,
         term: &Expression,
         receiver: Receiver<'_>,
     ) -> Result<Expr, RequestError> {
-        self.receive(&self.judge(term)?, receiver)
+        self.receive(&self.infer(term)?, receiver)
     }
 
-    /// The slot of a column, which is then read.
+    /// Marks a column as read, and returns its slot and type.
     fn slot(&mut self, name: &str) -> Result<(usize, CqlType), RequestError> {
         let found = self.table.position(name).zip(self.table.column(name));
         let (position, column) = found.ok_or_else(|| undefined_column(name, self.table))?;
@@ -140,10 +145,10 @@ impl<'a> Compiler<'a> {
         Ok((selected.slots.add(position), column.cql_type.clone()))
     }
 
-    /// A node as a value of the receiver's type.
+    /// Compiles a node as a value of the receiver's type.
     pub(crate) fn receive(
         &mut self,
-        node: &Judged<'_>,
+        node: &InferredExpr<'_>,
         receiver: Receiver<'_>,
     ) -> Result<Expr, RequestError> {
         steps::count();
@@ -201,7 +206,7 @@ impl<'a> Compiler<'a> {
                     cql_type: receiver.cql_type.clone(),
                 })))
             }
-            // Whatever has a type of its own.
+            // All other expressions have their own type.
             _ => {
                 let typed = self.typed(node, Some(receiver))?;
                 if is_assignable(&typed.cql_type, receiver.cql_type) {
@@ -212,23 +217,23 @@ impl<'a> Compiler<'a> {
         }
     }
 
-    /// The one marker of an IN, which takes a list.
+    /// Registers the marker of `IN ?`, which is bound to a list.
     pub(crate) fn list_marker(&mut self, marker: &BindMarker, column: &str, list: CqlType) -> Expr {
         let name = format!("in({})", column.trim_matches(['(', ')']));
         self.markers.add(marker, self.table, &name, list.clone());
         Expr::Elements(marker.index, list)
     }
 
-    /// A marker that stands for a value of this type.
+    /// Registers a marker of this type.
     pub(crate) fn marker(&mut self, marker: &BindMarker, name: &str, cql_type: &CqlType) -> Expr {
         self.markers.add(marker, self.table, name, cql_type.clone());
         Expr::Marker(marker.index)
     }
 
-    /// A node whose type follows from itself. `receiver` only helps operands that have none.
+    /// Compiles a node that determines its own type. `receiver` only helps to type operands that have none.
     pub(crate) fn typed(
         &mut self,
-        node: &Judged<'_>,
+        node: &InferredExpr<'_>,
         receiver: Option<Receiver<'_>>,
     ) -> Result<Typed, RequestError> {
         steps::count();
@@ -308,11 +313,11 @@ impl<'a> Compiler<'a> {
                 | Expression::MapOrUserType(_)
                 | Expression::Tuple(_),
                 _,
-            ) if let OwnType::Settled(cql_type) = &node.own => Ok(Typed {
+            ) if let InferredType::Resolved(cql_type) = &node.own => Ok(Typed {
                 expr: self.receive(node, in_selection(cql_type))?,
                 cql_type: cql_type.clone(),
             }),
-            // Nulls and markers, and what is made of nothing else.
+            // Nulls, markers, and composites of only those have no type.
             _ => Err(cannot_infer(node)),
         }
     }
@@ -328,7 +333,7 @@ impl<'a> Compiler<'a> {
         Ok(())
     }
 
-    fn cast(&mut self, node: &Judged<'_>, target: Scalar) -> Result<Typed, RequestError> {
+    fn cast(&mut self, node: &InferredExpr<'_>, target: Scalar) -> Result<Typed, RequestError> {
         let of = self.typed(node, None)?;
         if of.cql_type == target {
             return Ok(of);
@@ -352,7 +357,7 @@ impl<'a> Compiler<'a> {
         })
     }
 
-    /// The value of a column.
+    /// Compiles a column reference.
     pub(crate) fn column(&mut self, name: &str) -> Result<Typed, RequestError> {
         if self.selection.is_none() {
             return Err(invalid(format!(
@@ -369,7 +374,7 @@ impl<'a> Compiler<'a> {
     fn cell_metadata(
         &mut self,
         kind: CellMetadata,
-        of: &Judged<'_>,
+        of: &InferredExpr<'_>,
     ) -> Result<Typed, RequestError> {
         let (column, part) = match (of.written, of.parts.as_slice()) {
             (Expression::Tuple(_), [of]) => return self.cell_metadata(kind, of),
@@ -392,7 +397,7 @@ impl<'a> Compiler<'a> {
         }
         let part = match part {
             None => TimePart::Whole,
-            // Compiled as a selection, which says what is wrong with it.
+            // Compiling the part as a selection also validates it.
             Some(part) => match self.typed(part, None)?.expr {
                 Expr::Component(_, index) => TimePart::Field(index),
                 Expr::Element(_, key) => TimePart::Key(*key),
@@ -404,9 +409,9 @@ impl<'a> Compiler<'a> {
         selected.element_times |= cql_type.is_multi_cell();
         let times = TimesOf {
             kind: match kind {
-                CellMetadata::WriteTime => TimeKind::Written,
-                CellMetadata::MaxWriteTime => TimeKind::LastWritten,
-                CellMetadata::Ttl => TimeKind::Left,
+                CellMetadata::WriteTime => TimeKind::WriteTime,
+                CellMetadata::MaxWriteTime => TimeKind::MaxWriteTime,
+                CellMetadata::Ttl => TimeKind::Ttl,
             },
             slot,
             cql_type,
@@ -420,11 +425,11 @@ impl<'a> Compiler<'a> {
 
     fn hint(
         &mut self,
-        node: &Judged<'_>,
-        of: &Judged<'_>,
+        node: &InferredExpr<'_>,
+        of: &InferredExpr<'_>,
         receiver: Option<Receiver<'_>>,
     ) -> Result<Typed, RequestError> {
-        let OwnType::Settled(cql_type) = &node.own else {
+        let InferredType::Resolved(cql_type) = &node.own else {
             return Err(cannot_infer(node));
         };
         if of.fit(cql_type) == Fit::No {
@@ -449,12 +454,13 @@ impl<'a> Compiler<'a> {
         })
     }
 
-    /// An operation, of the one pair of types that suits its operands and gives what is `wanted`.
+    /// Compiles an arithmetic operation, with the unique pair of operand types that fits the operands and
+    /// yields `wanted`.
     fn operation(
         &mut self,
-        left: &Judged<'_>,
+        left: &InferredExpr<'_>,
         operator: ArithmeticOperator,
-        right: &Judged<'_>,
+        right: &InferredExpr<'_>,
         wanted: Option<&CqlType>,
     ) -> Result<Typed, RequestError> {
         let op = arithmetic_op(operator);
@@ -462,17 +468,17 @@ impl<'a> Compiler<'a> {
         let (of_left, of_right) = match operand_types(left, op, right, wanted) {
             Ok(types) => types,
             Err(refused) => {
-                // What is wrong with an operand itself comes first.
+                // Report an error inside an operand first.
                 for operand in [left, right] {
-                    if operand.own == OwnType::Unsettled {
+                    if operand.own == InferredType::Unresolved {
                         self.typed(operand, None)?;
                     }
                 }
                 return Err(invalid(match refused {
-                    NoOperation::Unsupported => format!(
+                    OperandError::Unsupported => format!(
                         "the '{sign}' operation is not supported between {left} and {right}"
                     ),
-                    NoOperation::Ambiguous => format!(
+                    OperandError::Ambiguous => format!(
                         "Ambiguous '{sign}' operation with args {left} and {right}: use type hint to disambiguate, example '(int) ?'"
                     ),
                 }));
@@ -501,9 +507,9 @@ impl<'a> Compiler<'a> {
     }
 }
 
-/// Which part of a user type a field is, and its type.
+/// Returns the index and type of a UDT field.
 fn field_of(
-    of: &Judged<'_>,
+    of: &InferredExpr<'_>,
     of_type: &CqlType,
     field: &str,
 ) -> Result<(usize, CqlType), RequestError> {
@@ -520,8 +526,12 @@ fn field_of(
     }
 }
 
-/// The types of keys and values of what elements are taken of.
-fn elements(node: &Judged<'_>, of: &Typed, kind: &str) -> Result<(CqlType, CqlType), RequestError> {
+/// Returns the key and value types for an element or slice selection on `of`.
+fn elements(
+    node: &InferredExpr<'_>,
+    of: &Typed,
+    kind: &str,
+) -> Result<(CqlType, CqlType), RequestError> {
     if let Some((key, value)) = element_of(&of.cql_type) {
         return Ok((key.clone(), value.clone()));
     }
@@ -542,7 +552,7 @@ fn elements(node: &Judged<'_>, of: &Typed, kind: &str) -> Result<(CqlType, CqlTy
     }))
 }
 
-/// A term inside a selection, of this type.
+/// Returns the receiver for a term of this type inside a selection.
 const fn in_selection(cql_type: &CqlType) -> Receiver<'_> {
     Receiver {
         name: "[selection]",
@@ -550,7 +560,7 @@ const fn in_selection(cql_type: &CqlType) -> Receiver<'_> {
     }
 }
 
-/// What was [assignable](is_assignable) as a value of the type.
+/// Converts an [assignable](is_assignable) expression to the type `to`.
 fn assigned(typed: Typed, to: &CqlType) -> Expr {
     let whole = match typed.cql_type.scalar() {
         Some(Scalar::Int) => Scalar::Int,
@@ -560,7 +570,7 @@ fn assigned(typed: Typed, to: &CqlType) -> Expr {
     if *to != Scalar::Varint {
         return typed.expr;
     }
-    // Their bytes would do, but equal keys would not be the same.
+    // The fixed-width bytes are a valid varint but not the canonical one, so equal keys would differ.
     let of = Typed {
         cql_type: whole.into(),
         ..typed
@@ -571,7 +581,7 @@ fn assigned(typed: Typed, to: &CqlType) -> Expr {
     }
 }
 
-/// A function has no form that takes such an argument.
+/// Returns the error for a call that matches no overload.
 fn no_signature(
     name: &str,
     shown: &str,
@@ -584,7 +594,7 @@ fn no_signature(
     ))
 }
 
-fn cannot_assign(node: &Judged<'_>, typed: &Typed, receiver: Receiver<'_>) -> RequestError {
+fn cannot_assign(node: &InferredExpr<'_>, typed: &Typed, receiver: Receiver<'_>) -> RequestError {
     let what = match node.ungrouped() {
         Expression::Function { name, .. } => {
             let keyspace = node.user_keyspace.as_deref().unwrap_or("system");
@@ -604,7 +614,7 @@ fn cannot_assign(node: &Judged<'_>, typed: &Typed, receiver: Receiver<'_>) -> Re
     ))
 }
 
-fn cannot_infer(node: &Judged<'_>) -> RequestError {
+fn cannot_infer(node: &InferredExpr<'_>) -> RequestError {
     invalid(format!(
         "Cannot infer type for term {node} in selection clause (try using a cast to force a type)"
     ))

@@ -1,21 +1,26 @@
-//! The pointers of materialized views: which one a write of the base needs, what one shows, and when it may go.
+//! Maps base table rows to materialized view entries: the entries that a write needs, the row that an entry
+//! yields, and when a stale entry may be deleted.
 //!
-//! A view holds no values. Where a row of the base belongs in it, there is a cell that names the row:
+//! A view stores no column values. At the view key of a base row, it stores a view entry (`Pointer`), which is
+//! a cell that holds the base row's key:
 //!
 //! ```text
 //!   view's partition key · view's clustering ─▶ path:   the base's partition key · lifetime (4 bytes; 0: for ever)
 //!                                               value:  the base's framed clustering
 //! ```
 //!
-//! It is made of the write alone, without a read, so it may name a row that has moved on, or has not come yet. The row decides.
-//! Knows nothing of replicas or levels: those are the node's (`app/node/src/views.rs`).
+//! An entry is derived from the write alone, without a read. It may therefore refer to a row whose view key
+//! has changed, or that has not arrived yet; the base row is authoritative. Replicas and consistency levels
+//! are handled by the node (`app/node/src/views.rs`).
 //!
 //! # Invariants
 //!
-//! * **VP1** A pointer shows a row only if that row, as it was read, belongs at the pointer's place.
-//! * **VP2** A pointer is not older than its write, nor more than [`LAG_MICROS`] older than the clock that made it. So deleting it at its own
-//!   timestamp meets only writes that are no newer, and were made by then.
-//! * **VP3** Of two pointers with one path, the one that wins does not expire earlier; none expires before its write does.
+//! * **VP1** An entry yields a row only if the base row, as it was read, maps to the entry's view key.
+//! * **VP2** An entry is not older than its write, nor more than [`LAG_MICROS`] older than the clock that
+//!   created it. Deleting it at its own timestamp therefore affects only writes that are no newer and had been
+//!   made by then.
+//! * **VP3** Of two entries with the same path, the winner does not expire earlier. No entry expires before
+//!   its write.
 
 use crate::error::invalid;
 use crate::error::of_value;
@@ -49,16 +54,18 @@ use quorate_value::partition_key_components;
 use std::cmp::Ordering;
 use std::fmt::Display;
 
-/// How far the timestamp of a write may be behind the clock and still be that of its pointer: clients' clocks are a little off.
+/// The clock skew allowed for clients: a write whose timestamp lags the clock by at most this much passes that
+/// timestamp on to its view entry.
 pub const LAG_MICROS: i64 = 1_000_000;
-/// Of pointers' cells: the first column of the base's partition key, which every view has, and no row as a cell.
-const POINTER: ColumnId = ColumnId(0);
-/// The longest clustering.
+/// The column id of entry cells. It is the first column of the base's partition key, which every view has and
+/// no row stores as a cell.
+const ENTRY_COLUMN: ColumnId = ColumnId(0);
+/// The maximum size of a clustering key.
 const CLUSTERING_BYTES_MAX: usize = 65_535;
-/// What closes the framed clustering of a row.
+/// The byte that terminates the framed clustering of a row.
 const ROW_END: u8 = 0x38;
 
-/// Where a row is in its table.
+/// The primary key of a row.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RowKey {
     /// The partition key's bytes.
@@ -67,40 +74,40 @@ pub struct RowKey {
     pub clustering: Bytes,
 }
 
-/// What a view holds of one row of its base, at one place.
+/// A view entry: a reference from one view key to one base row.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Pointer {
     /// The view.
     pub view: TableId,
-    /// Where it is in the view.
+    /// The entry's key in the view.
     pub place: RowKey,
-    /// The row that it names.
+    /// The key of the base row.
     pub target: RowKey,
-    /// One for each lifetime.
+    /// One cell for each distinct TTL.
     cells: Vec<Cell>,
 }
 
-/// What the row that a pointer names says of it.
+/// The result of looking up the base row of a view entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Followed {
-    /// The row belongs there: this is it, as the view shows it.
+    /// The entry is current. Holds the row as the view presents it.
     Row(Entry),
-    /// It does not. No write with a timestamp up to this one can bring it there any more.
+    /// The entry is stale. No write with a timestamp up to this one can make it current again.
     Stale(Option<i64>),
 }
 
-/// A view and its base.
+/// The mapping between a view and its base table.
 #[derive(Debug, Clone, Copy)]
 pub struct Pointing<'a> {
     table: &'a TableSchema,
     view: &'a View,
     base: &'a TableSchema,
-    /// The column of the view's key that is none of the base's.
-    moving: Option<ColumnId>,
+    /// The view key column that is a regular column in the base table, if there is one.
+    regular_key_column: Option<ColumnId>,
 }
 
 impl<'a> Pointing<'a> {
-    /// `None`: the table is no view, or gone.
+    /// Returns the mapping for a view, or `None` if the table does not exist or is not a view.
     pub fn of(metadata: &'a Metadata, table: TableId) -> Option<Self> {
         let table = metadata.table_by_id(table)?;
         let view = table.view.as_deref()?;
@@ -108,35 +115,35 @@ impl<'a> Pointing<'a> {
         let mut key = table.partition_key().iter().chain(table.clustering());
         let is_regular = |id| base.column_by_id(id).is_some_and(|of| !of.is_primary_key());
         Some(Self {
-            moving: key.find(|one| is_regular(one.id)).map(|one| one.id),
+            regular_key_column: key.find(|one| is_regular(one.id)).map(|one| one.id),
             table,
             view,
             base,
         })
     }
 
-    /// The view as a table.
+    /// Returns the view's table schema.
     pub const fn table(&self) -> &'a TableSchema {
         self.table
     }
 
-    /// What makes it a view.
+    /// Returns the view's definition.
     pub const fn view(&self) -> &'a View {
         self.view
     }
 
-    /// The table whose rows it shows.
+    /// Returns the base table.
     pub const fn base(&self) -> &'a TableSchema {
         self.base
     }
 
-    /// The column of the view's key that is none of the base's.
-    pub(crate) const fn moving(&self) -> Option<ColumnId> {
-        self.moving
+    /// Returns the view key column that is a regular column in the base table, if there is one.
+    pub(crate) const fn regular_key_column(&self) -> Option<ColumnId> {
+        self.regular_key_column
     }
 
-    /// Under which partition key the pointers of one lie: what is a clustering column of the base is spelled as the base gives it back
-    /// (1.5 for 1.50).
+    /// Returns the partition key under which the entries for `key` are stored. Components that are clustering
+    /// columns of the base are normalized as the base returns them (1.5 for 1.50).
     pub(crate) fn stored_key(&self, key: &Bytes) -> Result<Bytes, RequestError> {
         let columns = self.table.partition_key();
         let mut values = partition_key_components(key, columns.len()).map_err(of_value)?;
@@ -145,14 +152,15 @@ impl<'a> Pointing<'a> {
                 let mut framed = Vec::new();
                 encode_component(&column.cql_type, value, false, &mut framed);
                 let decoded = decode_component(&column.cql_type, false, &mut &framed[..]);
-                *value = decoded.map_err(damaged)?;
+                *value = decoded.map_err(corrupt)?;
             }
         }
         let values: Vec<&[u8]> = values.iter().map(|value| &value[..]).collect();
         partition_key(&values).map_err(of_value)
     }
 
-    /// The pointers that a write of the base needs, row by row; an error for each whose values are too long for the view's key.
+    /// Returns the view entries for the rows of a base mutation. Yields an error for each row whose values are
+    /// too long for the view's key.
     pub fn pointers(
         self,
         written: &'a Mutation,
@@ -164,14 +172,14 @@ impl<'a> Pointing<'a> {
                 key: written.key.clone(),
                 clustering: entry.suffix.slice(1..),
             };
-            let row = Row::decode_shared(&entry.fragment).map_err(damaged)?;
+            let row = Row::decode_shared(&entry.fragment).map_err(corrupt)?;
             self.pointer(target, &row, now_micros)
         };
         let rows = written.entries.iter().filter(is_row);
         rows.filter_map(move |entry| pointer(entry).transpose())
     }
 
-    /// The pointer of a row, or of what is written to one; `None`: that brings it to no place in the view.
+    /// Returns the view entry for a row or a write to a row, or `None` if it maps to no view key.
     pub fn pointer(
         &self,
         target: RowKey,
@@ -182,15 +190,18 @@ impl<'a> Pointing<'a> {
             return Ok(None);
         };
         let least = now_micros.saturating_sub(LAG_MICROS); // VP2
-        let timestamp = self.lives(row).map(|life| life.timestamp).max();
+        let timestamp = self
+            .liveness_sources(row)
+            .map(|liveness| liveness.timestamp)
+            .max();
         let timestamp = timestamp.map_or(least, |newest| newest.max(least));
-        let mut ends = self.lives(row).map(|life| life.expiring);
+        let mut ends = self.liveness_sources(row).map(|liveness| liveness.expiring);
         let last_end = ends.try_fold(0, |last, end| Some(end?.expiry.max(last)));
         let expiring = last_end.map(|expiry| lifetime(timestamp, expiry));
         let ttl = expiring.map_or(0, |expiring| expiring.ttl);
         let value = target.clustering.clone();
         let cell = Cell {
-            column: POINTER,
+            column: ENTRY_COLUMN,
             path: Some([&target.key[..], &ttl.to_be_bytes()].concat().into()),
             timestamp,
             state: match expiring {
@@ -206,7 +217,7 @@ impl<'a> Pointing<'a> {
         }))
     }
 
-    /// The pointers in a reply of the view, in its order.
+    /// Returns the entries in a reply from the view, in reply order.
     pub fn found(
         &self,
         reply: &DataReply,
@@ -214,11 +225,11 @@ impl<'a> Pointing<'a> {
     ) -> Result<Vec<Pointer>, RequestError> {
         let mut found: Vec<Pointer> = Vec::new();
         for partition in &reply.partitions {
-            for (clustering, row) in live_rows(partition, now).map_err(damaged)?.rows {
+            for (clustering, row) in live_rows(partition, now).map_err(corrupt)?.rows {
                 let key = partition.key.clone();
                 let place = RowKey { key, clustering };
                 for cell in row.cells {
-                    let target = target_of(&cell).ok_or_else(|| damaged("invalid view entry"))?;
+                    let target = target_of(&cell).ok_or_else(|| corrupt("invalid view entry"))?;
                     match found.last_mut() {
                         Some(last) if last.place == place && last.target == target => {
                             last.cells.push(cell);
@@ -236,7 +247,7 @@ impl<'a> Pointing<'a> {
         Ok(found)
     }
 
-    /// Judges a pointer by the reply to a read of just the row that it names (**VP1**).
+    /// Checks a view entry against the reply to a read of only its base row (**VP1**).
     pub fn follow(
         &self,
         pointer: &Pointer,
@@ -246,19 +257,19 @@ impl<'a> Pointing<'a> {
         let Some(partition) = reply.partitions.first() else {
             return Ok(Followed::Stale(None));
         };
-        let live = live_rows(partition, now).map_err(damaged)?.rows.pop();
-        // What is too long for a key has no place.
+        let live = live_rows(partition, now).map_err(corrupt)?.rows.pop();
+        // A row whose values are too long for a key is not in the view.
         let belongs = |row: &Row| {
             let place = self.place(&pointer.target, row);
             place.is_ok_and(|place| place.as_ref() == Some(&pointer.place))
         };
         let Some(mut row) = live.map(|(_, row)| row).filter(belongs) else {
-            let closed = self.closed_until(partition, &pointer.target.clustering)?;
-            return Ok(Followed::Stale(closed));
+            let superseded = self.superseded_until(partition, &pointer.target.clustering)?;
+            return Ok(Followed::Stale(superseded));
         };
-        // It is there, though all that keeps it alive may be in columns that the view lacks.
-        let life = self.lives(&row).next();
-        row.liveness = life;
+        // The row is live, even if only through columns that the view does not select.
+        let liveness = self.liveness_sources(&row).next();
+        row.liveness = liveness;
         let is_shown = |cell: &Cell| self.table.column_by_id(cell.column).is_some();
         row.cells.retain(is_shown);
         Ok(Followed::Row(Entry {
@@ -267,11 +278,11 @@ impl<'a> Pointing<'a> {
         }))
     }
 
-    /// What of a row brings it into the view, and until when: the cell that says where it belongs; if there is no such column, all
-    /// that keeps it alive.
-    fn lives<'r>(&'r self, row: &'r Row) -> impl Iterator<Item = Liveness> + 'r {
-        let counts = |cell: &&Cell| match self.moving {
-            Some(moving) => cell.column == moving,
+    /// Returns the timestamps and expiries that keep a row in the view: those of the regular key column's cell
+    /// or, if the view has no such column, of all live cells and the row's liveness marker.
+    fn liveness_sources<'r>(&'r self, row: &'r Row) -> impl Iterator<Item = Liveness> + 'r {
+        let counts = |cell: &&Cell| match self.regular_key_column {
+            Some(regular_key_column) => cell.column == regular_key_column,
             None => self.base.column_by_id(cell.column).is_some(),
         };
         let cells = row.cells.iter().filter(counts).filter_map(|cell| {
@@ -285,12 +296,12 @@ impl<'a> Pointing<'a> {
                 expiring,
             })
         });
-        cells.chain(row.liveness.filter(|_| self.moving.is_none()))
+        cells.chain(row.liveness.filter(|_| self.regular_key_column.is_none()))
     }
 
-    /// Where a row belongs in the view, if anywhere.
+    /// Returns the view key of a row, or `None` if the row is not in the view.
     fn place(&self, target: &RowKey, row: &Row) -> Result<Option<RowKey>, RequestError> {
-        if self.lives(row).next().is_none() {
+        if self.liveness_sources(row).next().is_none() {
             return Ok(None);
         }
         let values = self.values(target, row)?;
@@ -304,14 +315,14 @@ impl<'a> Pointing<'a> {
         let Some((key, clustering)) = key.zip(clustering).filter(|_| is_wanted) else {
             return Ok(None);
         };
-        let refused = |why: &dyn Display| {
+        let refused = |reason: &dyn Display| {
             let view = self.table.full_name();
-            invalid(format!("{why} in materialized view {view}"))
+            invalid(format!("{reason} in materialized view {view}"))
         };
         let key = match key[..] {
-            // No statement can name this partition, but a scan shows it.
+            // No statement can select the empty partition key, but a scan returns its rows.
             [[]] => Bytes::new(),
-            _ => partition_key(&key).map_err(|why| refused(&why))?,
+            _ => partition_key(&key).map_err(|reason| refused(&reason))?,
         };
         let bytes: usize = clustering.iter().map(|value| value.len()).sum();
         if bytes > CLUSTERING_BYTES_MAX {
@@ -328,7 +339,7 @@ impl<'a> Pointing<'a> {
         Ok(Some(RowKey { key, clustering }))
     }
 
-    /// What a row has in the columns of the view's key.
+    /// Returns a base row's values for the columns of the view's key.
     fn values(&self, target: &RowKey, row: &Row) -> Result<Vec<(ColumnId, Bytes)>, RequestError> {
         let key = self.base.partition_key();
         let components = partition_key_components(&target.key, key.len()).map_err(of_value)?;
@@ -336,13 +347,16 @@ impl<'a> Pointing<'a> {
         let mut rest = &target.clustering[..];
         for column in self.base.clustering() {
             if rest == [ROW_END] {
-                // A row of a compact table that leaves the other columns open.
+                // A row of a compact table may omit trailing clustering columns.
                 break;
             }
             let value = decode_component(&column.cql_type, column.is_descending(), &mut rest);
-            values.push((column.id, value.map_err(damaged)?));
+            values.push((column.id, value.map_err(corrupt)?));
         }
-        if let Some(cell) = row.cells.iter().find(|one| Some(one.column) == self.moving)
+        if let Some(cell) = row
+            .cells
+            .iter()
+            .find(|one| Some(one.column) == self.regular_key_column)
             && let CellState::Live(value) | CellState::Expiring(value, _) = &cell.state
         {
             values.push((cell.column, value.clone()));
@@ -362,27 +376,30 @@ impl<'a> Pointing<'a> {
         condition.test.holds(condition.tuples.iter().map(order))
     }
 
-    /// The timestamp up to which every write that could bring a row into the view loses against what is there: a deletion of the row
-    /// wins a tie, a cell may not.
-    fn closed_until(
+    /// Returns the timestamp up to which every write that could add the row to the view is superseded by the
+    /// stored data. A row deletion wins a timestamp tie, but a cell may not.
+    fn superseded_until(
         &self,
         partition: &PartitionData,
         clustering: &[u8],
     ) -> Result<Option<i64>, RequestError> {
         let mut until = None;
         for entry in &partition.entries {
-            let is_about_it = match EntryKind::of_suffix(&entry.suffix) {
+            let covers_row = match EntryKind::of_suffix(&entry.suffix) {
                 Some(EntryKind::Header) => true,
                 Some(EntryKind::RangeTombstone) => {
-                    let range = split_range_tombstone(&entry.suffix).map_err(damaged)?;
+                    let range = split_range_tombstone(&entry.suffix).map_err(corrupt)?;
                     range.contains(clustering)
                 }
                 Some(EntryKind::Row) => entry.suffix.get(1..) == Some(clustering),
                 Some(EntryKind::Static | EntryKind::Register) | None => false,
             };
-            if is_about_it {
-                let row = Row::decode_shared(&entry.fragment).map_err(damaged)?;
-                let cell = row.cells.iter().find(|one| Some(one.column) == self.moving);
+            if covers_row {
+                let row = Row::decode_shared(&entry.fragment).map_err(corrupt)?;
+                let cell = row
+                    .cells
+                    .iter()
+                    .find(|one| Some(one.column) == self.regular_key_column);
                 until = until
                     .max(row.deletion.map(|deletion| deletion.deleted_at))
                     .max(cell.map(|cell| cell.timestamp.saturating_sub(1)));
@@ -393,13 +410,14 @@ impl<'a> Pointing<'a> {
 }
 
 impl Pointer {
-    /// About what it takes in a mutation.
+    /// Returns the approximate size of the entry in a mutation.
     pub fn bytes(&self) -> usize {
         let of_key = |row: &RowKey| row.key.len() + row.clustering.len();
         of_key(&self.place) + of_key(&self.target) + size_of::<Self>()
     }
 
-    /// What deletes its cells that have timestamps up to `until`, each at its own (**VP2**); `None`: it has no such cell.
+    /// Returns tombstones for the entry's cells with timestamps up to `until`, each at the cell's own
+    /// timestamp (**VP2**). Returns `None` if there is no such cell.
     pub fn deleted(&self, until: i64, now: NowInSeconds) -> Option<Self> {
         let old = self.cells.iter().filter(|cell| cell.timestamp <= until);
         let cells = old.map(|cell| Cell {
@@ -416,7 +434,7 @@ impl Pointer {
     }
 }
 
-/// Pointers as mutations of their views, one for each partition.
+/// Groups view entries into mutations, one for each view partition.
 pub fn mutations(metadata: &Metadata, mut pointers: Vec<Pointer>) -> Vec<Mutation> {
     pointers.sort_by(|a, b| (a.view, &a.place).cmp(&(b.view, &b.place)));
     let mut mutations: Vec<Mutation> = Vec::new();
@@ -437,8 +455,9 @@ pub fn mutations(metadata: &Metadata, mut pointers: Vec<Pointer>) -> Vec<Mutatio
     mutations
 }
 
-/// How long a pointer lives that must be there until `expiry` (**VP3**). Lifetimes are rounded up, by less than a quarter, so that a row
-/// has few of them; each counts from the pointer's timestamp, so that the newer of two ends later.
+/// Returns the TTL and expiry of an entry that must live until `expiry` (**VP3**). TTLs are rounded up by less
+/// than a quarter, so that a row has few distinct ones. Each counts from the entry's timestamp, so that the
+/// newer of two entries expires later.
 fn lifetime(timestamp: i64, expiry: u32) -> Expiring {
     let begun = u32::try_from(timestamp.max(0) / 1_000_000).unwrap_or(u32::MAX);
     let wanted = expiry.saturating_sub(begun).max(1);
@@ -466,7 +485,7 @@ fn value_of(values: &[(ColumnId, Bytes)], column: ColumnId) -> Option<&[u8]> {
     found.map(|(_, value)| &value[..])
 }
 
-fn damaged(what: impl Display) -> RequestError {
+fn corrupt(what: impl Display) -> RequestError {
     RequestError::Server(format!(
         "a row of a materialized view or its base table is corrupt: {what}"
     ))
@@ -480,7 +499,7 @@ mod tests {
     proptest! {
         /// **VP3**.
         #[test]
-        fn a_pointer_outlives_its_write_and_those_that_it_wins_against(
+        fn view_entry_outlives_its_write_and_the_entries_it_supersedes(
             timestamp in 0_i64..1 << 52,
             later_by in 0_i64..1 << 24,
             expiry: u32,

@@ -1,8 +1,8 @@
-//! INSERT, UPDATE, DELETE: from plan and values to one mutation per partition.
+//! Plans INSERT, UPDATE and DELETE, and binds the plans to values to produce one mutation per partition.
 //!
-//! Decides what a write stores (semantics 1.3, 1.5, 1.6, 1.8): INSERT marks its row as alive, UPDATE
-//! does not; null is a tombstone, unset is nothing; a DELETE is a partition deletion, a range
-//! tombstone, a row deletion or cell tombstones, by what its WHERE names.
+//! INSERT writes a liveness marker for its row, and UPDATE does not. Null writes a tombstone, and unset writes
+//! nothing. Depending on its columns and WHERE, a DELETE writes a partition deletion, a range tombstone, a row
+//! deletion or cell tombstones.
 
 mod assignment;
 mod batch;
@@ -10,9 +10,9 @@ mod change;
 mod condition;
 mod conditional;
 mod delete;
-mod found;
 mod insert;
 mod json;
+mod prefetch;
 mod restamp;
 mod rows;
 mod update;
@@ -26,8 +26,8 @@ pub use conditional::GivenStatement;
 pub(crate) use conditional::applied;
 pub use conditional::verdict;
 pub(crate) use delete::delete;
-pub use found::Found;
 pub(crate) use insert::insert;
+pub use prefetch::Found;
 pub(crate) use update::update;
 
 use crate::error::invalid;
@@ -72,19 +72,19 @@ pub struct ModifyPlan {
     regulars: Vec<Assigned>,
     /// Whether rows are written, not only the static row.
     writes_rows: bool,
-    /// Where INSERT JSON takes its columns from.
+    /// The JSON source, for INSERT JSON.
     json: Option<JsonSource>,
-    /// What must hold so that it is carried out.
+    /// The IF clause.
     condition: Option<Arc<If>>,
     /// Whether it neither writes nor tests anything but static columns.
-    is_about_statics: bool,
+    is_static_only: bool,
 }
 
-/// A plan whose markers are not numbered off yet: those of a batch share one list.
+/// A plan without its marker list. The list is added last, because the statements of a batch share one.
 #[derive(Debug)]
-pub(crate) struct Unmarked(ModifyPlan);
+pub(crate) struct PartialPlan(ModifyPlan);
 
-impl Unmarked {
+impl PartialPlan {
     fn table(&self) -> &Arc<TableSchema> {
         &self.0.table
     }
@@ -95,21 +95,21 @@ impl Unmarked {
 
     pub(crate) fn with_markers(self, markers: Arc<[ColumnSpec]>) -> ModifyPlan {
         let mut plan = ModifyPlan { markers, ..self.0 };
-        // As rows have their cells, so that nobody sorts them at each execution.
+        // Sort in cell order once, instead of at each execution.
         plan.statics.sort_by_key(|assigned| assigned.column);
         plan.regulars.sort_by_key(|assigned| assigned.column);
         plan
     }
 }
 
-/// A column and what it gets.
+/// An assignment: a column and the change to it.
 #[derive(Debug, Clone)]
 struct Assigned {
     column: ColumnId,
     change: Change,
 }
 
-/// What all cells of one execution carry.
+/// The timestamp, expiry and other attributes that all cells of one execution share.
 #[derive(Debug, Clone, Copy)]
 struct Stamp {
     timestamp: i64,
@@ -119,19 +119,18 @@ struct Stamp {
 }
 
 impl ModifyPlan {
-    /// The table it writes.
+    /// Returns the table that is written.
     pub fn table(&self) -> &Arc<TableSchema> {
         &self.table
     }
 
-    /// Whether it adds to counters: its mutations are what is added, and a leader must count them.
+    /// Returns whether this is a counter update. Its mutations hold deltas, which a counter leader must apply.
     fn is_increment(&self) -> bool {
         self.table.is_counter() && self.kind == StatementKind::Update
     }
 
-    /// The mutations, one per partition that is written; none when every value was unset or an IN
-    /// list was empty.
-    /// What [`Self::reads`] asked for must be `found`.
+    /// Returns the mutations, one per written partition. There are none if every value is unset or an IN list
+    /// is empty. `found` must hold the replies to [`Self::reads`].
     pub fn bind(&self, context: &mut Context<'_>, found: &Found) -> Result<Writes, RequestError> {
         let markers = bind_markers(&self.markers, context)?;
         let (mutations, warning) =
@@ -149,8 +148,8 @@ impl ModifyPlan {
         })
     }
 
-    /// As [`Self::bind`], with the markers converted already: mutations, or increments if it
-    /// [is one](Self::is_increment), and what the client should know.
+    /// Like [`Self::bind`], with the markers already converted. Returns the mutations, which hold deltas for a
+    /// [counter update](Self::is_increment), and an optional client warning.
     fn bind_values(
         &self,
         markers: &[Bound],
@@ -165,7 +164,7 @@ impl ModifyPlan {
         })
     }
 
-    /// Lends a scope that knows the columns of an INSERT JSON too.
+    /// Calls `act` with an evaluation scope that includes the columns of an INSERT JSON.
     fn in_scope<T>(
         &self,
         markers: &[Bound],
@@ -223,21 +222,21 @@ impl ModifyPlan {
         assigned.any(|one| matches!(one.change, Change::Added(CqlType::List(_), _)))
     }
 
-    /// Whether two executions with the same values and timestamp write the same.
+    /// Returns whether the statement is idempotent for the same values and timestamp.
     pub(crate) fn is_pure(&self) -> bool {
         let mut assigned = self.statics.iter().chain(&self.regulars);
-        // Whether conditions hold depends on what was written by then, the first time too.
+        // Conditions depend on earlier writes, including that of a first attempt.
         self.condition.is_none()
             && assigned.all(|assigned| assigned.change.is_pure())
             && self.clause.is_pure()
     }
 
-    /// The markers of the partition key, when each of its columns has its own.
+    /// Returns the markers of the partition key, if each key column has its own.
     pub(crate) fn partition_key_markers(&self) -> Option<Vec<usize>> {
         self.clause.partitions.markers()
     }
 
-    /// The expiry of everything the statement writes: its own TTL, or the table's.
+    /// Returns the expiry of the written cells, from the statement's TTL or the table's default.
     fn expiring(
         &self,
         now: NowInSeconds,
@@ -279,7 +278,7 @@ impl ModifyPlan {
     }
 }
 
-/// USING TIMESTAMP; `None` when it is unset.
+/// Evaluates USING TIMESTAMP. Returns `None` if it is unset.
 fn timestamp(term: &Expr, scope: &mut Scope<'_>) -> Result<Option<WriteTimestamp>, RequestError> {
     let bytes = match term.term(scope)? {
         Bound::Unset => return Ok(None),
@@ -295,7 +294,7 @@ fn timestamp(term: &Expr, scope: &mut Scope<'_>) -> Result<Option<WriteTimestamp
         .map_err(|error| invalid(error.to_string()))
 }
 
-/// USING TTL; `None` when it is unset, zero when it is null.
+/// Evaluates USING TTL. Returns `None` if it is unset, and zero if it is null.
 fn time_to_live(term: &Expr, scope: &mut Scope<'_>) -> Result<Option<i32>, RequestError> {
     match term.term(scope)? {
         Bound::Unset => Ok(None),

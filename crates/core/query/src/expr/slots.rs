@@ -1,9 +1,9 @@
-//! Which columns of a table a statement reads, each once.
+//! Assigns a slot to each column that a statement reads.
 
 use std::collections::BTreeMap;
 
-/// The columns that are read, by their position in the table. A column's slot is the place of its
-/// values in a [`RowValues`](crate::expr::RowValues).
+/// The columns that a statement reads, by table position. A column's slot is the index of its value in a
+/// [`RowValues`](crate::expr::RowValues).
 #[derive(Debug, Default)]
 pub(crate) struct Slots {
     positions: Vec<usize>,
@@ -11,7 +11,7 @@ pub(crate) struct Slots {
 }
 
 impl Slots {
-    /// The slot of the column at a position, which is read from now on.
+    /// Marks the column at `position` as read and returns its slot.
     pub(crate) fn add(&mut self, position: usize) -> usize {
         let next = self.positions.len();
         let slot = *self.by_position.entry(position).or_insert(next);
@@ -21,12 +21,12 @@ impl Slots {
         slot
     }
 
-    /// Whether the column at a position is read.
+    /// Returns whether the column at `position` is read.
     pub(crate) fn contains(&self, position: usize) -> bool {
         self.by_position.contains_key(&position)
     }
 
-    /// The positions, by slot.
+    /// Returns the table positions, indexed by slot.
     pub(crate) fn positions(&self) -> &[usize] {
         &self.positions
     }

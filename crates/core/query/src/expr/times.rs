@@ -1,4 +1,4 @@
-//! WRITETIME, MAXWRITETIME and TTL: of a column, or of parts of one whose parts are written one by one.
+//! Evaluates WRITETIME, MAXWRITETIME and TTL of a column, or of elements or fields of a non-frozen column.
 
 use super::Expr;
 use super::RowValues;
@@ -12,35 +12,35 @@ use quorate_value::Scalar;
 use quorate_value::encode_parts;
 use quorate_value::parts;
 
-/// When a cell was written, and how many seconds it has left if it expires.
+/// The write timestamp of a cell, and its remaining TTL in seconds if it expires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct CellTimes {
     pub(crate) timestamp: i64,
     pub(crate) ttl: Option<i32>,
 }
 
-/// What is known of the cells of a column.
+/// The cell times of one column.
 #[derive(Debug, Clone, Default)]
 pub(crate) enum Times {
-    /// There is none, or nobody asks.
+    /// The column has no cell, or the statement does not need its times.
     #[default]
     None,
     /// The column is one cell.
     Cell(CellTimes),
-    /// One for each element, or field whether it is there or not, in the order of the value.
+    /// One entry for each collection element or UDT field (including absent fields), in value order.
     Elements(Box<[Option<CellTimes>]>),
 }
 
-/// What is asked.
+/// The selection function: WRITETIME, MAXWRITETIME or TTL.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum TimeKind {
-    Written,
-    /// The latest.
-    LastWritten,
-    Left,
+    WriteTime,
+    /// The latest write timestamp of the selected cells.
+    MaxWriteTime,
+    Ttl,
 }
 
-/// Of what.
+/// The part of a column whose cell times are selected.
 #[derive(Debug, Clone)]
 pub(crate) enum TimePart {
     Whole,
@@ -51,32 +51,32 @@ pub(crate) enum TimePart {
     Slice(Option<Expr>, Option<Expr>),
 }
 
-/// A question about the cells of a column.
+/// A compiled WRITETIME, MAXWRITETIME or TTL selector.
 #[derive(Debug, Clone)]
 pub(crate) struct TimesOf {
     pub(crate) kind: TimeKind,
     pub(crate) slot: usize,
-    /// The column's.
+    /// The type of the column.
     pub(crate) cql_type: CqlType,
     pub(crate) part: TimePart,
 }
 
 impl TimesOf {
-    /// One answer, or one for each cell.
+    /// Returns the result type: a scalar, or a list with one element per cell.
     pub(crate) fn returns(&self) -> CqlType {
         let one = match self.kind {
-            TimeKind::Written | TimeKind::LastWritten => Scalar::Bigint,
-            TimeKind::Left => Scalar::Int,
+            TimeKind::WriteTime | TimeKind::MaxWriteTime => Scalar::Bigint,
+            TimeKind::Ttl => Scalar::Int,
         };
-        if self.is_one() {
+        if self.is_scalar() {
             one.into()
         } else {
             CqlType::list(one).frozen()
         }
     }
 
-    fn is_one(&self) -> bool {
-        self.kind == TimeKind::LastWritten
+    fn is_scalar(&self) -> bool {
+        self.kind == TimeKind::MaxWriteTime
             || !self.cql_type.is_multi_cell()
             || matches!(self.part, TimePart::Key(_) | TimePart::Field(_))
     }
@@ -99,7 +99,7 @@ impl TimesOf {
         };
         let each = match &column.times {
             Times::None => return Ok(None),
-            Times::Cell(cell) => return Ok(self.answer(*cell)),
+            Times::Cell(cell) => return Ok(self.encode_result(*cell)),
             Times::Elements(each) => each,
         };
         let wanted: Vec<Option<CellTimes>> = match &self.part {
@@ -123,40 +123,40 @@ impl TimesOf {
                 self.between(column.value.as_ref(), each, first.as_ref(), last.as_ref())?
             }
         };
-        if self.kind == TimeKind::LastWritten {
+        if self.kind == TimeKind::MaxWriteTime {
             let latest = wanted.iter().flatten().max_by_key(|cell| cell.timestamp);
-            return Ok(latest.and_then(|cell| self.answer(*cell)));
+            return Ok(latest.and_then(|cell| self.encode_result(*cell)));
         }
-        if self.is_one() {
+        if self.is_scalar() {
             return Ok(wanted
                 .first()
                 .copied()
                 .flatten()
-                .and_then(|cell| self.answer(cell)));
+                .and_then(|cell| self.encode_result(cell)));
         }
         if wanted.is_empty() {
             return Ok(None);
         }
-        let answers: Vec<Option<Bytes>> = wanted
+        let results: Vec<Option<Bytes>> = wanted
             .into_iter()
-            .map(|cell| cell.and_then(|cell| self.answer(cell)))
+            .map(|cell| cell.and_then(|cell| self.encode_result(cell)))
             .collect();
-        Ok(Some(encode_parts(&self.returns(), &answers)))
+        Ok(Some(encode_parts(&self.returns(), &results)))
     }
 
-    fn answer(&self, cell: CellTimes) -> Option<Bytes> {
+    fn encode_result(&self, cell: CellTimes) -> Option<Bytes> {
         match self.kind {
-            TimeKind::Written | TimeKind::LastWritten => {
+            TimeKind::WriteTime | TimeKind::MaxWriteTime => {
                 Some(Bytes::copy_from_slice(&cell.timestamp.to_be_bytes()))
             }
-            TimeKind::Left => {
+            TimeKind::Ttl => {
                 let secs = cell.ttl?;
                 Some(Bytes::copy_from_slice(&secs.to_be_bytes()))
             }
         }
     }
 
-    /// Of the elements from one key to another, both included.
+    /// Returns the cell times of the elements between `first` and `last` inclusive.
     fn between(
         &self,
         value: Option<&Bytes>,

@@ -1,7 +1,7 @@
-//! `count`, `min`, `max`, `sum`, `avg`: what they gather row by row.
+//! The native aggregates `count`, `min`, `max`, `sum` and `avg`, and the accumulators of all aggregates.
 
-use super::Folded;
 use super::Runner;
+use super::UserAccumulator;
 use crate::error::invalid;
 use bytes::Bytes;
 use quorate_types::RequestError;
@@ -12,7 +12,7 @@ use quorate_value::Gathered;
 use quorate_value::Scalar;
 use quorate_value::Sum;
 
-/// Which aggregate.
+/// A native aggregate function.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum AggregateKind {
     CountRows,
@@ -35,7 +35,7 @@ impl AggregateKind {
         })
     }
 
-    /// The type of its result over values of a type; `None`: it does not take them.
+    /// Returns the result type for an argument type, or `None` if the aggregate does not accept it.
     pub(crate) fn returns(self, of: &CqlType) -> Option<CqlType> {
         match self {
             Self::CountRows | Self::Count => Some(Scalar::Bigint.into()),
@@ -44,7 +44,7 @@ impl AggregateKind {
         }
     }
 
-    /// Nothing gathered yet; `of`: the type of what is to be, none for `count(*)`.
+    /// Returns an empty accumulator. `of` is the argument type, or `None` for `count(*)`.
     pub(crate) fn start(self, of: Option<&CqlType>) -> Result<Accumulator, RequestError> {
         let Some(of) = of else {
             return Ok(Accumulator::Count(0));
@@ -66,18 +66,18 @@ impl AggregateKind {
     }
 }
 
-/// What an aggregate has gathered so far.
+/// The intermediate state of an aggregate.
 #[derive(Debug, Clone)]
 pub(crate) enum Accumulator {
     Count(i64),
     Extreme(Extreme),
     Sum(Sum),
     Average(Average),
-    User(Folded),
+    User(UserAccumulator),
 }
 
 impl Accumulator {
-    /// Takes one more value that is not null; for `count(*)` one more row.
+    /// Adds a non-null value or, for `count(*)`, a row.
     pub(crate) fn add(
         &mut self,
         wire: &[u8],
@@ -92,7 +92,7 @@ impl Accumulator {
                 extreme.add(wire);
                 Ok(())
             }
-            Self::User(folded) => folded.add(wire, Runner::lent(runner)?),
+            Self::User(accumulator) => accumulator.add(wire, Runner::required(runner)?),
             Self::Sum(sum) => sum.add(wire).map_err(|error| invalid(error.to_string())),
             Self::Average(average) => average
                 .add(wire)
@@ -100,36 +100,36 @@ impl Accumulator {
         }
     }
 
-    /// Counts rows that were not looked at here.
+    /// Adds rows that a replica has counted.
     pub(crate) fn add_rows(&mut self, rows: u64) {
         if let Self::Count(count) = self {
             *count = count.saturating_add_unsigned(rows);
         }
     }
 
-    /// What was gathered, for [`Self::resume`].
+    /// Serializes the state for [`Self::resume`].
     pub(crate) fn state(&self) -> Vec<u8> {
         match self {
             Self::Count(count) => count.to_be_bytes().to_vec(),
             Self::Extreme(extreme) => extreme.state(),
             Self::Sum(sum) => sum.state(),
             Self::Average(average) => average.state(),
-            Self::User(folded) => folded.state(),
+            Self::User(accumulator) => accumulator.state(),
         }
     }
 
-    /// This, of which nothing is gathered yet, after what an earlier page gathered.
+    /// Restores an empty accumulator to the state from an earlier page. Returns `None` if `state` is invalid.
     pub(crate) fn resume(self, state: &[u8]) -> Option<Self> {
         Some(match self {
             Self::Count(_) => Self::Count(i64::from_be_bytes(state.try_into().ok()?)),
             Self::Extreme(extreme) => Self::Extreme(extreme.resume(state)?),
             Self::Sum(sum) => Self::Sum(sum.resume(state)?),
             Self::Average(average) => Self::Average(average.resume(state)?),
-            Self::User(folded) => Self::User(folded.resume(state)?),
+            Self::User(accumulator) => Self::User(accumulator.resume(state)?),
         })
     }
 
-    /// The result over all that was added.
+    /// Returns the result of the aggregate.
     pub(crate) fn finish(
         &self,
         runner: Option<&mut Runner>,
@@ -139,7 +139,7 @@ impl Accumulator {
             Self::Extreme(extreme) => extreme.finish(),
             Self::Sum(sum) => Some(sum.finish()),
             Self::Average(average) => Some(average.finish()),
-            Self::User(folded) => folded.finish(Runner::lent(runner)?)?,
+            Self::User(accumulator) => accumulator.finish(Runner::required(runner)?)?,
         })
     }
 }

@@ -1,4 +1,4 @@
-//! Functions that take values of many types: of collections, of vectors, masks, JSON.
+//! Generic functions, which accept many types: collection, vector similarity, masking and JSON functions.
 
 use crate::error::invalid;
 use crate::error::of_value;
@@ -18,7 +18,7 @@ use quorate_value::text::parse_json;
 use quorate_value::text::parse_text;
 use ring::digest;
 
-/// Such a function. Which types it takes is `typing`'s to say.
+/// A generic function. The `typing` module determines its argument types.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Generic {
     MapKeys,
@@ -41,7 +41,7 @@ pub(crate) enum Generic {
     FromJson,
 }
 
-/// A call whose types are settled.
+/// A call of a generic function with its types resolved.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct GenericCall {
     pub(crate) function: Generic,
@@ -50,7 +50,7 @@ pub(crate) struct GenericCall {
 }
 
 impl Generic {
-    /// Whether columns may be masked with it.
+    /// Returns whether this is a masking function.
     pub(crate) const fn is_mask(self) -> bool {
         matches!(
             self,
@@ -89,7 +89,7 @@ impl Generic {
 }
 
 impl GenericCall {
-    /// The result. Most give null when an argument is null.
+    /// Calls the function. Most functions return null if an argument is null.
     pub(super) fn call(
         &self,
         name: &str,
@@ -166,7 +166,7 @@ impl GenericCall {
                 ))
             }
             Generic::CollectionCount => {
-                // Nulls too, as a list of TTLs has them.
+                // Null elements count too; a list of TTLs can contain them.
                 let count = i32::try_from(parts.len() / width).unwrap_or(i32::MAX);
                 Some(Bytes::copy_from_slice(&count.to_be_bytes()))
             }
@@ -212,10 +212,10 @@ fn int(wire: &[u8]) -> i32 {
     wire.try_into().map_or(0, i32::from_be_bytes)
 }
 
-/// Parts that a masked value may have: its type alone says how many.
+/// The maximum number of scalars in a default masked value, whose size depends only on its type.
 const MASKED_PARTS_MAX: usize = 1 << 16;
 
-/// How many scalars a masked value of this type is made of.
+/// Returns the number of scalars in the default masked value of a type.
 fn masked_parts(cql_type: &CqlType) -> usize {
     match cql_type.unfrozen() {
         CqlType::Vector(element, dimensions) => {
@@ -228,7 +228,7 @@ fn masked_parts(cql_type: &CqlType) -> usize {
     }
 }
 
-/// The fixed value that stands for all of a type.
+/// Returns the result of `mask_default`, a fixed value for each type.
 fn masked(cql_type: &CqlType) -> Result<Bytes, RequestError> {
     if masked_parts(cql_type) > MASKED_PARTS_MAX {
         return Err(invalid(format!(
@@ -263,7 +263,7 @@ fn masked_value(cql_type: &CqlType) -> Result<Bytes, RequestError> {
     parse_text(cql_type, text).map_err(of_value)
 }
 
-/// What is put in the place of characters.
+/// Returns the padding character that replaces masked characters.
 fn padding(name: &str, argument: Option<&Bytes>) -> Result<char, RequestError> {
     let Some(argument) = argument else {
         return Ok('*');
@@ -279,7 +279,7 @@ fn padding(name: &str, argument: Option<&Bytes>) -> Result<char, RequestError> {
     }
 }
 
-/// A text with all masked but its first and last characters, or just those.
+/// Masks all of a text except its first and last characters if `inner` is set, otherwise only those.
 fn partly_masked(text: &[u8], inner: bool, (first, last): (usize, usize), padding: char) -> Bytes {
     let text = String::from_utf8_lossy(text);
     let count = text.chars().count();
@@ -304,7 +304,8 @@ fn hashed(wire: &[u8], algorithm: Option<&Bytes>) -> Result<Bytes, RequestError>
     ))
 }
 
-/// How alike two vectors of floats are, from 0 to 1 for most. Added up in floats, as Cassandra does it.
+/// Returns the similarity score of two float vectors, usually between 0 and 1. Sums use `f32`, as in
+/// Cassandra.
 fn similarity(function: Generic, name: &str, a: &[u8], b: &[u8]) -> Result<Bytes, RequestError> {
     let numbers = |wire: &[u8]| -> Vec<f32> {
         let (numbers, _) = wire.as_chunks::<4>();

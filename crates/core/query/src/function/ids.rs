@@ -1,4 +1,4 @@
-//! Time UUIDs at the edges of a millisecond.
+//! Time UUID functions: the bounds of a millisecond, and the timestamp of a time UUID.
 
 use crate::error::invalid;
 use bytes::Bytes;
@@ -44,7 +44,7 @@ fn edge(timestamp: &[u8], extra_ticks: i64, low: u64) -> Result<Bytes, RequestEr
     Ok(Bytes::from(bytes))
 }
 
-/// The milliseconds since 1970 of a time UUID; `None` when it is none.
+/// Returns the milliseconds since 1970 of a time UUID, or `None` if the bytes are too short.
 pub(super) fn millis_of_timeuuid(uuid: &[u8]) -> Option<i64> {
     let high = u64::from_be_bytes(uuid.get(..8)?.try_into().ok()?);
     let ticks = high >> 32 | ((high >> 16) & 0xFFFF) << 32 | (high & 0x0FFF) << 48;
@@ -58,7 +58,7 @@ mod tests {
     use quorate_value::Scalar;
 
     #[test]
-    fn the_edges_of_a_millisecond_enclose_its_uuids() {
+    fn min_and_max_timeuuid_bound_their_millisecond() {
         let millis = 1_700_000_000_123_i64;
         let timestamp = millis.to_be_bytes();
         let least = min_timeuuid(&timestamp).unwrap();

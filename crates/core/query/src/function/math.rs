@@ -1,4 +1,4 @@
-//! `abs`, `exp`, `log`, `log10`, `round`: each gives a value of its argument's type.
+//! The math functions `abs`, `exp`, `log`, `log10` and `round`. Each returns its argument's type.
 
 use crate::error::invalid;
 use crate::error::of_value;
@@ -48,14 +48,14 @@ impl MathFunction {
             Self::Exp => number.exp(),
             Self::Log => number.ln(),
             Self::Log10 => number.log10(),
-            // Half up, towards positive infinity, saturating at a long: what Java's rounding does.
+            // Round half up, towards positive infinity, and saturate at a long, as Java does.
             Self::Round => (number + 0.5).floor() as i64 as f64,
         }
     }
 }
 
-/// The function of a value in wire bytes. The empty value stays empty. Integers that the result
-/// does not fit are cut as Java's narrowing cuts them.
+/// Applies a function to a serialized value. The empty value stays empty. A result that does not fit an
+/// integer type is truncated like a narrowing conversion in Java.
 pub(super) fn compute(
     function: MathFunction,
     cql_type: Scalar,
@@ -128,11 +128,11 @@ fn absolute(number: BigInt) -> BigInt {
     }
 }
 
-/// To scale 0, halves away from zero. A decimal whose digits all lie far behind the point is zero
-/// before any power of ten is computed, so that a scale of two milliards costs nothing.
+/// Rounds to scale 0, with halves away from zero. A decimal that is far smaller than 1 becomes zero before any
+/// power of ten is computed, so that a scale of two billion is cheap.
 fn round_half_up(scale: i32, unscaled: BigInt) -> Value {
     let Ok(places) = u32::try_from(scale) else {
-        // A negative scale: whole already.
+        // With a negative scale, the value is already an integer.
         return Value::Decimal { scale, unscaled };
     };
     let digits = unscaled.magnitude().bits() / 3 + 1;

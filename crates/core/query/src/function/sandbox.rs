@@ -1,13 +1,14 @@
-//! What is asked of whatever runs the modules of user functions. It knows bytes, no types.
+//! The interface to the runtime that executes UDF modules. It works on bytes, not on CQL types.
 
 use std::fmt::Debug;
 use std::sync::Arc;
 
-/// Runs modules so that they reach nothing but their own memory. Work is paid with fuel, about one for an
-/// instruction: whatever is done is taken from `fuel`, and fails when that is not enough. Errors are for the
-/// function's author.
+/// Runs modules in isolation, with access only to their own memory.
+///
+/// Execution is metered in fuel, about one unit per instruction. Each operation subtracts its cost from `fuel`
+/// and fails if the fuel runs out. Error messages are meant for the function's author.
 pub trait Sandbox: Debug + Send + Sync {
-    /// The function that a module, given in base64, exports under `name`, with a memory of its own.
+    /// Instantiates a base64-encoded module with its own memory, and returns the function exported as `name`.
     fn start(
         &self,
         module: &Arc<str>,
@@ -18,9 +19,9 @@ pub trait Sandbox: Debug + Send + Sync {
 
 /// A function that is ready to be called.
 pub trait Instance: Debug + Send {
-    /// What it gives for an input.
+    /// Calls the function with `input` and returns its output.
     fn call(&mut self, input: &[u8], fuel: &mut u64) -> Result<&[u8], String>;
 
-    /// What its memory takes.
+    /// Returns the size of the instance's memory.
     fn bytes(&self) -> usize;
 }

@@ -10,8 +10,7 @@ const MILLIS_OF_DAY: i64 = 86_400_000;
 /// Dates count days from here, so that they sort as unsigned numbers.
 const DAY_OF_1970: i64 = 1 << 31;
 
-/// The milliseconds since 1970 that a timestamp, date or time UUID says; `None` for the empty
-/// value.
+/// Converts a timestamp, date or time UUID to milliseconds since 1970. Returns `None` for the empty value.
 pub(super) fn millis(from: Scalar, wire: &[u8]) -> Result<Option<i64>, RequestError> {
     if wire.is_empty() {
         return Ok(None);
@@ -30,7 +29,7 @@ pub(super) fn millis(from: Scalar, wire: &[u8]) -> Result<Option<i64>, RequestEr
     }
 }
 
-/// The date of a moment, in UTC.
+/// Returns the UTC date of a timestamp.
 pub(super) fn date_of_millis(millis: i64) -> Result<Bytes, RequestError> {
     let days = millis.div_euclid(MILLIS_OF_DAY) + DAY_OF_1970;
     let days =
@@ -38,7 +37,7 @@ pub(super) fn date_of_millis(millis: i64) -> Result<Bytes, RequestError> {
     Ok(Bytes::copy_from_slice(&days.to_be_bytes()))
 }
 
-/// The time of day of a moment, in UTC.
+/// Returns the UTC time of day of a timestamp.
 pub(super) fn time_of_millis(millis: i64) -> Bytes {
     let nanos = millis.rem_euclid(MILLIS_OF_DAY) * 1_000_000;
     Bytes::copy_from_slice(&nanos.to_be_bytes())

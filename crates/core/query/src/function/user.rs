@@ -1,11 +1,13 @@
-//! User functions and aggregates: values to a module's input, its output to a value, and what all that may cost.
+//! Calls user-defined functions (UDFs) and aggregates: encodes arguments, validates results, and limits fuel
+//! and memory.
 //!
-//! Input and output are values one after another, each behind its length as an `i32`, big endian; -1 is null.
+//! Input and output are sequences of values, each prefixed by its length as a big-endian `i32`; -1 means null.
 //!
 //! # Invariants
 //!
-//! * **UF1** What a function gives is a value of its return type, or the statement fails.
-//! * **UF2** The work and the memory of one [`Runner`] are bounded, whatever modules do and however often they are called.
+//! * **UF1** A function returns a valid value of its return type, or the statement fails.
+//! * **UF2** The work and the memory of one [`Runner`] are bounded, regardless of the modules' behaviour and
+//!   the number of calls.
 
 use super::Function;
 use super::Instance;
@@ -22,25 +24,26 @@ use quorate_value::CqlType;
 use quorate_value::parts;
 use std::sync::Arc;
 
-/// Of one call, and of starting a module.
+/// The fuel limit for one call, and for instantiating a module.
 const CALL_FUEL_MAX: u64 = 10_000_000;
-/// When a runner has used this much, the page ends as soon as it can.
+/// When a runner has used this much fuel, the page ends as soon as possible.
 const PAGE_FUEL: u64 = 100_000_000;
-/// And with this much the statement fails.
+/// When a runner has used this much fuel, the statement fails.
 const RUNNER_FUEL_MAX: u64 = 400_000_000;
-/// What a call costs here, beside one for each byte that goes in or comes out.
+/// The fixed fuel cost of a call. Each byte of input and output costs one more unit.
 const CALL_FUEL: u64 = 100;
-/// What starting a module costs for each of its bytes, compiled before or not: no result depends on a cache.
+/// The fuel cost per byte of instantiating a module. It is charged even if the module is already compiled, so
+/// that results do not depend on a cache.
 const MODULE_BYTE_FUEL: u64 = 32;
-/// Instances that take more together are let go, and started again when they are needed.
+/// When the instances together use more memory, they are dropped and later instantiated again on demand.
 const INSTANCES_BYTES_MAX: usize = 16 << 20;
 const INSTANCES_MAX: usize = 32;
-/// Of what a function gives.
+/// The maximum size of a function's result.
 const RESULT_BYTES_MAX: usize = 1 << 20;
-/// Of an aggregate's state, which travels with pages.
+/// The maximum size of an aggregate's state, which is stored in the paging state.
 const STATE_BYTES_MAX: usize = Routine::STATE_BYTES_MAX;
 
-/// Calls functions for one statement, during one turn on a thread.
+/// Calls UDFs for one statement, for the duration of one job on a function thread.
 #[derive(Debug)]
 pub(crate) struct Runner {
     sandbox: Arc<dyn Sandbox>,
@@ -59,17 +62,17 @@ impl Runner {
         }
     }
 
-    /// The runner that whoever evaluates must have lent.
-    pub(crate) fn lent(runner: Option<&mut Self>) -> Result<&mut Self, RequestError> {
+    /// Returns the runner, or an error if the caller of the evaluation did not provide one.
+    pub(crate) fn required(runner: Option<&mut Self>) -> Result<&mut Self, RequestError> {
         runner.ok_or_else(|| invalid("User functions cannot be called here"))
     }
 
-    /// Whether it has done enough for a page.
-    pub(crate) const fn is_tired(&self) -> bool {
+    /// Returns whether the fuel budget of a page is spent.
+    pub(crate) const fn is_page_fuel_spent(&self) -> bool {
         self.fuel_used >= PAGE_FUEL
     }
 
-    /// What a function gives.
+    /// Calls a function and returns its validated result.
     pub(crate) fn call<A: AsRef<[u8]>>(
         &mut self,
         function: &Arc<Routine>,
@@ -97,7 +100,7 @@ impl Runner {
         if is_full || self.instances.len() > INSTANCES_MAX {
             self.instances.clear();
         }
-        result.map_err(|why| failed(function, &why))
+        result.map_err(|reason| failed(function, &reason))
     }
 
     fn run(&mut self, function: &Arc<Routine>) -> Result<Option<Bytes>, String> {
@@ -119,7 +122,7 @@ impl Runner {
         value_of(output, &function.returns)
     }
 
-    /// Starts a function's module; an error says what is wrong with it.
+    /// Instantiates a function's module. An error describes why the module is invalid.
     pub(crate) fn start(&mut self, function: &Routine) -> Result<Box<dyn Instance>, String> {
         let module = function.module().ok_or("it is an aggregate")?;
         let mut fuel = CALL_FUEL_MAX;
@@ -129,7 +132,7 @@ impl Runner {
     }
 }
 
-/// **UF1**.
+/// Decodes and validates a function's output (**UF1**).
 fn value_of(output: &[u8], cql_type: &CqlType) -> Result<Option<Bytes>, String> {
     let framed = output.split_first_chunk();
     let value = match framed.map(|(length, value)| (i32::from_be_bytes(*length), value)) {
@@ -147,17 +150,17 @@ fn value_of(output: &[u8], cql_type: &CqlType) -> Result<Option<Bytes>, String> 
         .map_err(|error| format!("it returned an invalid value for type {cql_type}: {error}"))
 }
 
-fn failed(routine: &Routine, why: &str) -> RequestError {
+fn failed(routine: &Routine, reason: &str) -> RequestError {
     let name = routine.full_name();
     RequestError::FunctionFailure {
-        message: format!("execution of '{name}' failed: {why}"),
+        message: format!("execution of '{name}' failed: {reason}"),
         keyspace: name.keyspace,
         function: name.name,
         argument_types: name.argument_types,
     }
 }
 
-/// Every form of the users' function or aggregate with this name.
+/// Returns the overloads of the user-defined function or aggregate with this name.
 pub(crate) fn user_signatures(metadata: &Metadata, keyspace: &str, name: &str) -> Vec<Signature> {
     let signature = |routine: &Arc<Routine>| Signature {
         function: Function::User(Arc::clone(routine)),
@@ -167,19 +170,19 @@ pub(crate) fn user_signatures(metadata: &Metadata, keyspace: &str, name: &str) -
     metadata.overloads(keyspace, name).map(signature).collect()
 }
 
-/// A user's aggregate with the functions that it names.
+/// A user-defined aggregate with its state function and final function.
 #[derive(Debug)]
 pub(crate) struct UserAggregate {
     aggregate: Arc<Routine>,
     state_function: Arc<Routine>,
     final_function: Option<Arc<Routine>>,
     initial_state: Option<Bytes>,
-    /// Its arguments as a tuple: it gathers one value of each row, as all aggregates do.
-    pub(crate) gathered: CqlType,
+    /// The argument types as one tuple, because every accumulator takes a single value per row.
+    pub(crate) argument_tuple: CqlType,
 }
 
 impl UserAggregate {
-    /// `None`: it is a function.
+    /// Resolves an aggregate's functions. Returns `None` if the routine is a scalar function.
     pub(crate) fn new(aggregate: &Arc<Routine>, metadata: &Metadata) -> Option<Self> {
         let RoutineBody::Aggregate { initial_state, .. } = &aggregate.body else {
             return None;
@@ -190,20 +193,20 @@ impl UserAggregate {
             state_function: called.next()?,
             final_function: called.next(),
             initial_state: initial_state.clone(),
-            gathered: CqlType::tuple(aggregate.arguments.iter().cloned()),
+            argument_tuple: CqlType::tuple(aggregate.arguments.iter().cloned()),
             aggregate: Arc::clone(aggregate),
         })
     }
 }
 
-/// What a user's aggregate has gathered so far.
+/// The intermediate state of a user-defined aggregate.
 #[derive(Debug, Clone)]
-pub(crate) struct Folded {
+pub(crate) struct UserAccumulator {
     of: Arc<UserAggregate>,
     state: Option<Bytes>,
 }
 
-impl Folded {
+impl UserAccumulator {
     pub(crate) fn new(of: &Arc<UserAggregate>) -> Self {
         Self {
             of: Arc::clone(of),
@@ -211,10 +214,11 @@ impl Folded {
         }
     }
 
-    /// Takes the arguments of one more row. One with a null that the state function does not take is passed over.
+    /// Adds the arguments of one row. The row is skipped if it has a null that the state function does not
+    /// accept.
     pub(super) fn add(&mut self, tuple: &[u8], runner: &mut Runner) -> Result<(), RequestError> {
         let function = &self.of.state_function;
-        let parts = parts(&self.of.gathered, tuple).map_err(of_value)?;
+        let parts = parts(&self.of.argument_tuple, tuple).map_err(of_value)?;
         if !function.takes_null() && parts.iter().any(|(_, part)| part.is_none()) {
             return Ok(());
         }
@@ -222,20 +226,20 @@ impl Folded {
         arguments.extend(parts.iter().map(|(_, part)| *part));
         let state = runner.call(function, &arguments)?;
         if state.as_ref().map_or(0, Bytes::len) > STATE_BYTES_MAX {
-            let why = format!("its state takes more than {STATE_BYTES_MAX} bytes");
-            return Err(failed(&self.of.aggregate, &why));
+            let reason = format!("its state takes more than {STATE_BYTES_MAX} bytes");
+            return Err(failed(&self.of.aggregate, &reason));
         }
         self.state = state;
         Ok(())
     }
 
-    /// Nothing for null, else a byte and the value.
+    /// Serializes the state: no bytes for null, otherwise the byte 1 followed by the value.
     pub(super) fn state(&self) -> Vec<u8> {
         let state = self.state.as_deref();
         state.map_or_else(Vec::new, |state| [&[1], state].concat())
     }
 
-    /// Reads [`Self::state`], which a client has kept.
+    /// Restores the result of [`Self::state`]. It comes from a client, so it is validated.
     pub(super) fn resume(self, kept: &[u8]) -> Option<Self> {
         let state_type = &self.of.state_function.returns;
         let state = match kept {

@@ -1,4 +1,4 @@
-//! What a column of a result, or a bind marker, looks like from outside.
+//! Metadata of result columns and bind markers, as reported to clients.
 
 use quorate_cluster::TableSchema;
 use quorate_cql::ast::BindMarker;
@@ -19,7 +19,7 @@ pub struct ColumnSpec {
 }
 
 impl ColumnSpec {
-    /// A column named `name` of `table`.
+    /// Creates the specification of a column of `table`.
     pub(crate) fn new(table: &TableSchema, name: impl Into<String>, cql_type: CqlType) -> Self {
         Self {
             keyspace: table.keyspace.clone(),
@@ -30,14 +30,14 @@ impl ColumnSpec {
     }
 }
 
-/// The markers of one statement, found in whatever order its clauses are compiled.
+/// Collects the bind markers of one statement. Its clauses may be compiled in any order.
 #[derive(Debug, Default)]
 pub(crate) struct Markers {
     specs: Vec<Option<ColumnSpec>>,
 }
 
 impl Markers {
-    /// Takes note of a marker whose type is now known; its own name wins over `name`.
+    /// Records a marker and its type. A named marker keeps its own name; otherwise `name` is used.
     pub(crate) fn add(
         &mut self,
         marker: &BindMarker,
@@ -54,9 +54,9 @@ impl Markers {
         }
     }
 
-    /// All of them in order.
+    /// Returns the markers in order.
     pub(crate) fn finish(self) -> Arc<[ColumnSpec]> {
-        // A marker that nothing gave a type cannot be: each clause compiles each of its terms.
+        // Every marker has a type by now, because each clause compiles all of its terms.
         self.specs.into_iter().flatten().collect()
     }
 }

@@ -1,39 +1,39 @@
-//! One execution of a SELECT: which reads to make next, what of their replies becomes rows, and
-//! where the page ends.
+//! Executes one page of a SELECT: produces read commands, turns their replies into rows, and decides where the
+//! page ends.
 //!
 //! ```text
 //!   start ──▶ next_reads ──▶ feed ──▶ next_reads … ──empty──▶ finish
 //! ```
 //!
-//! A reply may stop anywhere (its `stopped_at`); a page may end in the middle of a reply. So the
-//! execution keeps the partition it is in, and after each row the place behind it.
+//! A reply may stop anywhere (its `stopped_at`), and a page may end in the middle of a reply. The execution
+//! therefore tracks the current partition and the position after the last row.
 //!
 //! A page with all the rows that were asked for has a paging state even if no row follows, as in
 //! Cassandra: a program that pages by hand would otherwise start again from the first row. The
 //! exceptions are also Cassandra's: LIMIT is reached, or the last partition that the query names
 //! cannot give another row.
 
-mod begin;
 mod reader;
 mod resumption;
+mod setup;
 
 use super::Grouping;
 use super::RowLimits;
 use super::Shape;
-use super::choice;
 use super::filter::BoundFilter;
 use super::filter::accept_partition;
 use super::filter::accept_row;
 use super::group::Collector;
 use super::group::OutputRow;
-use super::group::SortPlace;
+use super::group::SortKey;
 use super::group::SortedPage;
 use super::message_limit::MessageBudget;
 use super::message_limit::MessageLimit;
 use super::nearest::Filters;
-use super::nearest::Found;
+use super::nearest::NearestCollector;
 use super::paging::PagingState;
 use super::paging::refused;
+use super::pushdown;
 use super::rows::corrupt_fragment;
 use crate::ResultSet;
 use crate::expr::RowValues;
@@ -56,33 +56,34 @@ use quorate_types::Token;
 use reader::Reader;
 use std::sync::Arc;
 
-/// A SELECT under way. Feed it the replies to the reads it asks for until it asks for none.
+/// A running SELECT. The caller performs the reads from `next_reads` and passes the replies to `feed`, until
+/// there are no more reads.
 #[derive(Debug)]
 pub struct SelectExecution {
     shape: Arc<Shape>,
     reader: Reader,
     collector: Collector,
     filters: Vec<BoundFilter>,
-    /// Of a search, until all is read; it has the filters then.
-    found: Option<Box<Found>>,
+    /// The candidates of a vector search, until all replies are read. For a search, this holds the filters.
+    nearest_rows: Option<Box<NearestCollector>>,
     values: RowValues,
     now: NowInSeconds,
     fingerprint: u64,
     limits: RowLimits,
-    /// Rows (groups) until the page is full; `u64::MAX`: not paged.
+    /// The remaining rows or groups of the page; `u64::MAX` if the result is not paged.
     page_left: u64,
     page_bytes_max: usize,
     message: Option<MessageBudget>,
-    current: Option<Current>,
-    /// Behind the last row that was looked at.
+    current: Option<CurrentPartition>,
+    /// The position after the last row that was examined.
     resume: Option<Resume>,
     /// Where the page ends if the newest row or group does not fit into the message.
     before_row: Option<Resume>,
     state: State,
     warnings: Vec<String>,
-    /// Whether replicas test all that is tested.
-    picks_exactly: bool,
-    /// Of a sorted result: rows of a page.
+    /// Whether replicas evaluate all filters.
+    is_fully_pushed_down: bool,
+    /// The page size in rows, for a sorted result.
     sorted_page: Option<u64>,
     is_paged: bool,
     /// Whether the page has as many rows as were asked for.
@@ -92,30 +93,30 @@ pub struct SelectExecution {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum State {
     Reading,
-    /// There is a row, or may be one, behind the end of the page.
+    /// The page is full, and more rows may follow.
     PageFull,
     /// LIMIT is reached, or everything was read.
     Finished,
 }
 
-/// The partition whose rows are coming.
+/// The state of the partition whose rows are being consumed.
 #[derive(Debug)]
-struct Current {
+struct CurrentPartition {
     index: u32,
     key: Bytes,
     token: Token,
     /// The values that all its rows share.
     base: RowValues,
     has_static: bool,
-    /// Whether the filters hold of those.
+    /// Whether the partition key and static values pass the filters.
     is_accepted: bool,
     /// Live rows, before filters.
     rows_seen: u64,
-    /// Rows or groups given, for PER PARTITION LIMIT.
+    /// The rows or groups returned so far, for PER PARTITION LIMIT.
     taken: u64,
-    /// Rows of a sorted result that come after earlier pages.
+    /// For a sorted result, the number of rows that sort after the previous page.
     beyond: u64,
-    /// Nothing more is wanted of it.
+    /// Whether no more rows of this partition are needed.
     is_done: bool,
 }
 
@@ -126,8 +127,8 @@ struct Resume {
     position: Position,
 }
 
-impl Current {
-    /// In the middle of a partition.
+impl CurrentPartition {
+    /// Returns the state for continuing in the middle of a partition.
     fn at(shape: &Shape, index: u32, position: &Position) -> Result<Self, RequestError> {
         Ok(Self {
             index,
@@ -144,19 +145,20 @@ impl Current {
     }
 }
 
-/// Cuts a sorted result to its page: gives back the place of the last row, and its partition, when the page is full.
+/// Truncates a sorted result to one page. If the page is full, returns the sort key and partition key of its
+/// last row.
 fn last_of_page(
     rows: &mut Vec<OutputRow>,
-    places: Vec<SortPlace>,
+    sort_keys: Vec<SortKey>,
     page: Option<u64>,
     reader: &Reader,
-) -> Option<(SortPlace, Bytes)> {
+) -> Option<(SortKey, Bytes)> {
     let page = usize::try_from(page?).ok()?;
     if rows.len() < page {
         return None;
     }
     rows.truncate(page);
-    let last = places.into_iter().nth(page.checked_sub(1)?)?;
+    let last = sort_keys.into_iter().nth(page.checked_sub(1)?)?;
     let key = reader.partition(last.index)?.clone();
     Some((last, key))
 }
@@ -172,8 +174,8 @@ impl SelectExecution {
     ) -> Result<Self, RequestError> {
         let (now, now_millis) = (context.now, context.now_millis);
         let (result_bytes_max, page_bytes_max) = (context.result_bytes_max, context.page_bytes_max);
-        let fingerprint = begin::fingerprint(&shape, &markers);
-        let ids = begin::ids(&shape, context);
+        let fingerprint = setup::fingerprint(&shape, &markers);
+        let ids = setup::ids(&shape, context);
         let mut scope = Scope {
             markers: &markers,
             json: &[],
@@ -184,8 +186,8 @@ impl SelectExecution {
         let mut limits = shape.limits(&mut scope)?;
         let mut filters = shape.filters(&mut scope)?;
         let nearest = shape.nearest(limits.total, &mut scope)?;
-        // The nearest rows are found all at once, and there is no place among them to go on from.
-        let page_rows = begin::page_rows(page_size).filter(|_| nearest.is_none());
+        // A vector search returns all rows at once and has no position to resume from.
+        let page_rows = setup::page_rows(page_size).filter(|_| nearest.is_none());
         let paging_state = paging_state.filter(|_| nearest.is_none());
         let is_sorted = !shape.sort.is_empty();
         let mut page_left = page_rows.filter(|_| !is_sorted).unwrap_or(u64::MAX);
@@ -193,22 +195,23 @@ impl SelectExecution {
             page_left = u64::MAX;
             limits.total = u64::MAX;
         }
-        let choice = choice::of(&shape, &filters, nearest);
-        let picks_exactly = choice.as_ref().is_some_and(|(_, is_all)| *is_all);
+        let choice = pushdown::of(&shape, &filters, nearest);
+        let is_fully_pushed_down = choice.as_ref().is_some_and(|(_, is_all)| *is_all);
         let choice = choice.map(|(choice, _)| choice);
         let wanted = choice.as_ref().and_then(Choice::nearest);
-        let found = wanted.map(|it| Found::new(&shape, it, std::mem::take(&mut filters), now));
+        let nearest_rows =
+            wanted.map(|it| NearestCollector::new(&shape, it, std::mem::take(&mut filters), now));
         let mut reader = Reader::new(&shape, metadata, now, choice, &mut scope)?;
         let resumed = paging_state
             .filter(|state| !state.is_empty())
             .map(|state| resumption::decode(&shape, state, fingerprint))
             .transpose()?;
-        let (mut current, mut after, mut sums) = (None, None, None);
+        let (mut current, mut after, mut aggregate_states) = (None, None, None);
         match resumed {
             Some(state) if is_sorted => {
                 limits.total = state.rows_left;
                 let index = reader.find_partition(state.index, &state.position.key);
-                after = Some(SortPlace {
+                after = Some(SortKey {
                     values: state.carried.unwrap_or_default(),
                     index: index.ok_or_else(refused)?,
                     suffix: state.position.suffix,
@@ -219,11 +222,11 @@ impl SelectExecution {
                 if let Some((index, position)) = reader.resume(state.index, state.position)?
                     && position.suffix != Position::END
                 {
-                    let mut standing = Current::at(&shape, index, &position)?;
-                    standing.taken = state.taken;
-                    current = Some(standing);
+                    let mut resumed_partition = CurrentPartition::at(&shape, index, &position)?;
+                    resumed_partition.taken = state.taken;
+                    current = Some(resumed_partition);
                 }
-                sums = state.carried;
+                aggregate_states = state.carried;
             }
             None => {}
         }
@@ -242,16 +245,16 @@ impl SelectExecution {
                 rows_max: usize::try_from(rows_max).unwrap_or(usize::MAX),
             },
         );
-        if let Some(sums) = sums {
-            collector.resume(&sums)?;
+        if let Some(aggregate_states) = aggregate_states {
+            collector.resume(&aggregate_states)?;
         }
         Ok(Self {
-            picks_exactly,
+            is_fully_pushed_down,
             sorted_page: page_rows.filter(|_| is_sorted),
             is_paged: page_rows.is_some(),
             has_all_rows: false,
             collector,
-            warnings: begin::warnings(&shape),
+            warnings: setup::warnings(&shape),
             state: State::Reading,
             resume: None,
             before_row: None,
@@ -259,7 +262,7 @@ impl SelectExecution {
             shape,
             reader,
             filters,
-            found,
+            nearest_rows,
             values: RowValues::default(),
             now,
             fingerprint,
@@ -281,20 +284,25 @@ impl SelectExecution {
         self.page_bytes_max = bytes;
     }
 
-    /// Until the first read: what replicas pick out, when more than one of its tests could lead.
+    /// Returns the pushed-down filters if several are indexed, so that the caller can choose the leading
+    /// index. Valid only before the first read.
     pub fn open_choice(&mut self) -> Option<&mut Choice> {
         self.reader.choice.as_mut().filter(|it| it.indexed > 1)
     }
 
-    /// What rows must pass to be among the nearest, if those are looked for: whoever makes the reads needs it.
+    /// For a vector search, returns the filters that candidate rows must pass. The caller needs them to
+    /// perform the reads.
     pub fn filters_of_nearest(&self) -> Option<Arc<Filters>> {
-        self.found.as_ref().map(|found| Arc::clone(&found.filters))
+        self.nearest_rows
+            .as_ref()
+            .map(|nearest_rows| Arc::clone(&nearest_rows.filters))
     }
 
-    /// The reads to make now; they are independent and may run at once. None: the page is ready.
+    /// Returns the next reads, which are independent and may run concurrently. An empty list means that the
+    /// page is ready.
     pub fn next_reads(&mut self) -> Vec<quorate_data::ReadCommand> {
         if self.state == State::Reading && self.page_left == 0 && !self.reader.is_finished() {
-            // The page is full and what comes next was not read: it may be a row.
+            // The page is full, and the unread data may hold another row.
             self.state = State::PageFull;
         }
         if self.state != State::Reading {
@@ -305,14 +313,14 @@ impl SelectExecution {
         self.reader.next_reads(&self.shape, rows, per_partition)
     }
 
-    /// Takes the replies to the last reads, in their order.
+    /// Consumes the replies to the last reads, given in the same order.
     pub fn feed(&mut self, replies: Vec<quorate_data::DataReply>) -> Result<(), RequestError> {
         self.reader.accept(replies)?;
         while self.state == State::Reading {
             let Some((index, reply)) = self.reader.take_reply() else {
                 return Ok(());
             };
-            if self.found.is_some() {
+            if self.nearest_rows.is_some() {
                 self.consume_nearest(&reply)?;
             } else {
                 self.consume(index, reply)?;
@@ -321,30 +329,33 @@ impl SelectExecution {
         Ok(())
     }
 
-    /// Whether [`Self::feed`] and [`Self::finish`] call user functions: they need a sandbox then, and take as long as
-    /// those do.
+    /// Returns whether [`Self::feed`] and [`Self::finish`] call UDFs. If so, they need a sandbox and block
+    /// while the functions run.
     pub fn calls_functions(&self) -> bool {
         self.shape.selected.user_calls > 0
     }
 
-    /// Has user functions run in this sandbox from now on, with fresh memory and fuel; or nowhere.
+    /// Sets or removes the sandbox in which UDFs run. Each call resets their memory and fuel.
     pub fn lend(&mut self, sandbox: Option<Arc<dyn Sandbox>>) {
         self.collector.runner = sandbox.map(|sandbox| Box::new(Runner::new(sandbox)));
     }
 
-    /// What replies and rows take in memory.
+    /// Returns the memory used by buffered replies and result rows.
     pub fn bytes(&self) -> usize {
-        let found = self.found.as_ref().map_or(0, |found| found.rows.bytes());
-        self.reader.reply_bytes() + self.collector.bytes() + found
+        let nearest_rows = self
+            .nearest_rows
+            .as_ref()
+            .map_or(0, |nearest_rows| nearest_rows.rows.bytes());
+        self.reader.reply_bytes() + self.collector.bytes() + nearest_rows
     }
 
-    /// Whether there are rows to show already.
+    /// Returns whether the page already has result rows.
     pub const fn has_rows(&self) -> bool {
         self.collector.bytes() > 0
     }
 
-    /// Ends the page here, when there are pages and it can: time is running out. The next one goes on from what
-    /// was read, with the sums so far.
+    /// Ends the page early because the request is about to time out, and returns whether that was possible.
+    /// The next page continues from the current read position, with the partial aggregates.
     pub fn pause(&mut self) -> bool {
         let shape = &self.shape;
         let is_summing = match shape.grouping {
@@ -355,8 +366,8 @@ impl SelectExecution {
         let can_pause = self.state == State::Reading
             && self.is_paged
             && shape.sort.is_empty()
-            && (!is_summing || shape.carries_sums());
-        let Some((index, position)) = self.reader.place().filter(|_| can_pause) else {
+            && (!is_summing || shape.can_page_aggregates());
+        let Some((index, position)) = self.reader.resume_position().filter(|_| can_pause) else {
             return false;
         };
         let current = self.current.as_ref();
@@ -370,7 +381,7 @@ impl SelectExecution {
         true
     }
 
-    /// The rows, and where the next page begins.
+    /// Returns the page: its rows and its paging state.
     pub fn finish(mut self) -> Result<ResultSet, RequestError> {
         let (mut rows, mut next, mut carried) = (Vec::new(), None, None);
         let mut rows_left = self.limits.total;
@@ -380,7 +391,7 @@ impl SelectExecution {
         } else if self.state == State::PageFull {
             next = self.resume.take();
             if self.shape.grouping == Grouping::Everything {
-                carried = Some(self.collector.sums());
+                carried = Some(self.collector.aggregate_states());
             }
         }
         if carried.is_none() {
@@ -391,18 +402,18 @@ impl SelectExecution {
                 let excess = rows.iter().position(|row| !message.admit(columns, row));
                 *page = excess.map_or(*page, |fitting| (*page).min(fitting as u64));
             }
-            if let Some((place, key)) =
+            if let Some((sort_key, key)) =
                 last_of_page(&mut rows, last, self.sorted_page, &self.reader)
             {
                 rows_left = rows_left.saturating_sub(rows.len() as u64);
-                carried = Some(place.values);
+                carried = Some(sort_key.values);
                 next = Some(Resume {
-                    index: place.index,
+                    index: sort_key.index,
                     taken: 0,
                     position: Position {
                         token: Token::of_key(&key),
                         key,
-                        suffix: place.suffix,
+                        suffix: sort_key.suffix,
                         rows_seen: 0,
                     },
                 });
@@ -435,7 +446,7 @@ impl SelectExecution {
     }
 
     fn rows_wanted(&self) -> u64 {
-        let is_exact = (self.filters.is_empty() || self.picks_exactly)
+        let is_exact = (self.filters.is_empty() || self.is_fully_pushed_down)
             && self.shape.grouping == Grouping::None;
         if is_exact && self.shape.sort.is_empty() {
             self.limits.total.min(self.page_left)
@@ -444,7 +455,8 @@ impl SelectExecution {
         }
     }
 
-    /// Replicas count rows that only dropped columns keep alive, which are none here.
+    /// Returns the per-partition row limit for replicas. There is none if the table has dropped columns,
+    /// because replicas also count rows that are live only through those.
     fn rows_per_partition(&self) -> u64 {
         if !self.shape.table.dropped_columns.is_empty() {
             return u64::MAX;
@@ -462,8 +474,8 @@ impl SelectExecution {
         }
     }
 
-    /// Makes rows of a reply, then decides where the reading goes on. Rows may end the page or the query
-    /// at any point; what is left of the reply is then read again by the next page.
+    /// Turns a reply into rows, then advances the reader. Any row may end the page or the query; the next page
+    /// then reads the rest of the reply again.
     fn consume(&mut self, index: u32, reply: quorate_data::DataReply) -> Result<(), RequestError> {
         let stopped_at = reply.stopped_at;
         if let Some(chosen) = &reply.chosen
@@ -477,14 +489,14 @@ impl SelectExecution {
                 return Ok(());
             }
         }
-        // The reply ended within a partition: more of its rows come with the next one, and its groups and its
-        // row of nothing but static values must wait for them.
-        let goes_on = |current: &Current| {
+        // If the reply ended inside a partition, the next reply has more of its rows, so its open group and
+        // its static-only row cannot be emitted yet.
+        let continues = |current: &CurrentPartition| {
             stopped_at
                 .as_ref()
                 .is_some_and(|at| at.key == current.key && at.suffix != Position::END)
         };
-        if !self.current.as_ref().is_some_and(goes_on) {
+        if !self.current.as_ref().is_some_and(continues) {
             self.leave_partition()?;
         }
         let Some(mut position) = stopped_at else {
@@ -495,7 +507,7 @@ impl SelectExecution {
         if self.state != State::Reading {
             return Ok(());
         }
-        // Enough of this partition (PER PARTITION LIMIT, DISTINCT): its other rows are passed over.
+        // The partition is complete (PER PARTITION LIMIT, DISTINCT), so skip its remaining rows.
         if self.current.as_ref().is_some_and(|current| current.is_done) {
             position.suffix = Position::END;
             self.leave_partition()?;
@@ -505,22 +517,22 @@ impl SelectExecution {
             return Ok(());
         }
         if position.suffix != Position::END && self.current.is_none() {
-            // Rows of the partition were passed over: what comes of it is not all there is.
-            self.current = Some(Current::at(&self.shape, index, &position)?);
+            // The reply skipped rows of this partition, so the next reply does not start at its beginning.
+            self.current = Some(CurrentPartition::at(&self.shape, index, &position)?);
         }
-        self.reader.go_on_after(position);
+        self.reader.continue_after(position);
         self.end_if_read();
         Ok(())
     }
 
-    /// Keeps the nearest rows of a reply; after the last one, makes rows of them.
+    /// Collects the nearest rows of a reply. After the last reply, turns them into result rows.
     fn consume_nearest(&mut self, reply: &quorate_data::DataReply) -> Result<(), RequestError> {
-        if let Some(found) = &mut self.found {
-            found.take(reply)?;
+        if let Some(nearest_rows) = &mut self.nearest_rows {
+            nearest_rows.take(reply)?;
         }
         self.reader.complete();
-        if let Some(found) = self.found.take_if(|_| self.reader.is_finished()) {
-            for row in found.rows.into_rows() {
+        if let Some(nearest_rows) = self.nearest_rows.take_if(|_| self.reader.is_finished()) {
+            for row in nearest_rows.rows.into_rows() {
                 self.partition(0, &row)?;
             }
         }
@@ -534,7 +546,7 @@ impl SelectExecution {
         }
     }
 
-    /// Goes into a partition, or on in the one that the last reply ended in.
+    /// Consumes the rows of a new partition, or of the one in which the last reply ended.
     fn partition(&mut self, index: u32, data: &PartitionData) -> Result<(), RequestError> {
         let live = live_rows(data, self.now).map_err(|error| corrupt_fragment(&error))?;
         if self
@@ -546,7 +558,7 @@ impl SelectExecution {
             if self.state != State::Reading {
                 return Ok(());
             }
-            self.current = Some(Current {
+            self.current = Some(CurrentPartition {
                 index,
                 token: Token::of_key(&live.key),
                 base: self.shape.partition_values(&live.key)?,
@@ -583,7 +595,7 @@ impl SelectExecution {
         let Some(current) = &mut self.current else {
             return Ok(());
         };
-        // Of the row before, whose room is used again.
+        // Reuse the allocation of the previous row.
         let mut values = std::mem::take(&mut self.values);
         values.cells.clone_from(&current.base.cells);
         let prefix = match self.shape.grouping {
@@ -604,8 +616,7 @@ impl SelectExecution {
         Ok(())
     }
 
-    /// Leaves the current partition: one with only static content may be a row now, and its last
-    /// group is complete.
+    /// Finishes the current partition: emits its static-only row if it has one, and closes its last group.
     fn leave_partition(&mut self) -> Result<(), RequestError> {
         let Some(current) = &self.current else {
             return Ok(());
@@ -625,7 +636,7 @@ impl SelectExecution {
         Ok(())
     }
 
-    /// Looks at one row of the current partition.
+    /// Filters one row of the current partition and adds it to the result or to a group.
     fn offer(
         &mut self,
         suffix: Bytes,
@@ -634,7 +645,7 @@ impl SelectExecution {
     ) -> Result<(), RequestError> {
         let is_accepted = self.current.as_ref().is_some_and(|it| it.is_accepted);
         let is_wanted = is_accepted && accept_row(&self.filters, values);
-        if is_wanted && !self.make_room(prefix)? {
+        if is_wanted && !self.can_add_row(prefix)? {
             return Ok(());
         }
         let Some(current) = &mut self.current else {
@@ -674,8 +685,11 @@ impl SelectExecution {
             }
             Grouping::Everything | Grouping::ByPrefix(_) => {
                 let sorted_in = sorted_suffix.map(|_| current.index);
-                self.collector.gather(prefix, values, sorted_in)?;
-                if self.collector.is_tired() && self.is_paged && self.shape.carries_sums() {
+                self.collector.accumulate(prefix, values, sorted_in)?;
+                if self.collector.is_page_fuel_spent()
+                    && self.is_paged
+                    && self.shape.can_page_aggregates()
+                {
                     self.state = State::PageFull;
                 }
             }
@@ -683,8 +697,9 @@ impl SelectExecution {
         Ok(())
     }
 
-    /// Whether a row with this prefix may be taken: the page is not full, its partition not done.
-    fn make_room(&mut self, prefix: &[u8]) -> Result<bool, RequestError> {
+    /// Returns whether a row with this group prefix can be added, which requires that neither the page nor the
+    /// partition is complete. Closes the open group if the row does not belong to it.
+    fn can_add_row(&mut self, prefix: &[u8]) -> Result<bool, RequestError> {
         match self.shape.grouping {
             Grouping::Everything => return Ok(true),
             Grouping::ByPrefix(_) if self.collector.continues_group(prefix) => return Ok(true),
@@ -727,7 +742,8 @@ impl SelectExecution {
             }
             self.page_left -= 1;
             self.has_all_rows = self.page_left == 0;
-            if self.collector.bytes() >= self.page_bytes_max || self.collector.is_tired() {
+            if self.collector.bytes() >= self.page_bytes_max || self.collector.is_page_fuel_spent()
+            {
                 self.page_left = 0;
             }
         }

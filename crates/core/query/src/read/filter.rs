@@ -1,5 +1,5 @@
-//! Filters: what is left of WHERE when partitions and slices are chosen, tested row by row, at the
-//! coordinator always. A null cell fits nothing.
+//! Evaluates filters: the restrictions of WHERE that select neither partitions nor slices. The coordinator
+//! always evaluates them, row by row. A null cell matches nothing.
 
 use super::Shape;
 use crate::error::invalid;
@@ -26,29 +26,29 @@ use quorate_value::Scalar;
 use quorate_value::parts;
 use std::borrow::Cow;
 
-/// A filter with its values, which are folded as what they are compared with.
+/// A filter with its bound values. The values are folded (normalized) in the same way as the column's.
 #[derive(Debug)]
 pub(super) struct BoundFilter {
     pub(super) slot: usize,
     cql_type: CqlType,
     pub(super) test: Test,
-    /// As the index of what is tested says.
+    /// The text normalization of the column's index.
     pub(super) folding: Folding,
-    /// Whether it must not hold.
+    /// Whether the test is negated.
     pub(super) is_negated: bool,
-    /// Whether an index finds the rows that it holds of.
+    /// Whether an index can find the matching rows.
     pub(super) is_indexed: bool,
-    /// Whether all rows of a partition share what it tests.
+    /// Whether the filter tests a partition key or static column.
     is_of_partition: bool,
 }
 
 #[derive(Debug)]
 pub(super) enum Test {
     Value(Comparison),
-    /// Some element, or value of a map, is equal.
+    /// An element, or a map value, equals this value.
     Contains(Bytes),
     ContainsKey(Bytes),
-    /// The key has the value.
+    /// The map has this key with this value.
     Entry(Bytes, Bytes),
 }
 
@@ -122,14 +122,15 @@ const fn is_of_partition(column: &Column) -> bool {
     )
 }
 
-/// Whether the filters of the partition key and of static columns hold: asked once, since those values may be large, and the rows many.
+/// Returns whether the filters on partition key and static columns pass. They are evaluated once per
+/// partition, because the values may be large and the rows many.
 pub(super) fn accept_partition(filters: &[BoundFilter], values: &RowValues) -> bool {
     filters
         .iter()
         .all(|filter| !filter.is_of_partition || filter.accepts(values))
 }
 
-/// Whether the other filters hold.
+/// Returns whether the filters on clustering and regular columns pass.
 pub(super) fn accept_row(filters: &[BoundFilter], values: &RowValues) -> bool {
     filters
         .iter()
@@ -165,7 +166,7 @@ fn like(written: &[u8], index: Option<&IndexSchema>) -> Result<Comparison, Reque
     Ok(Comparison::Tokens(search))
 }
 
-/// What a column, or a part of it, is compared with.
+/// Evaluates the operand of a filter. Null and unset are errors.
 pub(super) fn value_of(
     column: &Column,
     what: &str,
@@ -192,7 +193,7 @@ impl BoundFilter {
     fn accepts(&self, row: &RowValues) -> bool {
         match row.value(self.slot) {
             Some(value) => self.holds(value) != self.is_negated,
-            // A collection without elements contains nothing; of null nothing is true otherwise.
+            // A null non-frozen collection is empty, so a negated test passes. Any other test of null fails.
             None => self.is_negated && self.cql_type.is_multi_cell(),
         }
     }
@@ -206,7 +207,7 @@ impl BoundFilter {
 }
 
 impl Test {
-    /// Whether an element fits. Bytes that are no collection have none.
+    /// Returns whether any element matches. A value that is not a valid collection has no elements.
     fn accepts(&self, cql_type: &CqlType, folding: Folding, value: &[u8]) -> bool {
         let parts = parts(cql_type, value).unwrap_or_default();
         let is = |(part_type, part): &Part<'_>, wanted: &Bytes| {

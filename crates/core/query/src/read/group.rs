@@ -1,4 +1,5 @@
-//! Rows of the result as they come together: one by one, or many to a group.
+//! Builds the result rows of a SELECT: evaluates the selection, applies masks, aggregates groups, and sorts
+//! the rows of several partitions.
 
 use super::Grouping;
 use super::Shape;
@@ -24,54 +25,56 @@ use std::sync::Arc;
 /// One row of the result.
 pub(super) type OutputRow = Vec<Option<Bytes>>;
 
-/// Makes output rows; knows nothing of limits and pages.
+/// Builds and collects output rows. The execution, not the collector, enforces limits and ends pages.
 #[derive(Debug)]
 pub(super) struct Collector {
     shape: Arc<Shape>,
-    /// Whether masked columns are hidden from whoever asks.
+    /// Whether masks are applied for the requesting role.
     hides_masked: bool,
     markers: Vec<Bound>,
     now_millis: i64,
     ids: DerivedIds,
-    /// While user functions may be called.
+    /// The UDF runner, present while UDFs may be called.
     pub(super) runner: Option<Box<Runner>>,
     open: Option<Group>,
     rows: Vec<Collected>,
-    /// What `rows` take.
+    /// The memory used by `rows`.
     bytes: usize,
-    /// Of a sorted result, what comes next to an earlier page and how much of it is wanted.
+    /// For a sorted result, the part that belongs to this page.
     page: SortedPage,
     bytes_max: usize,
-    /// Bytes of all values of the row that is looked at, wanted or not.
+    /// The size of all values of the current source row, selected or not.
     pub(super) source_bytes: usize,
 }
 
-/// A row, and where it stands in a sorted result.
+/// An output row, with its sort key if the result is sorted.
 #[derive(Debug)]
 struct Collected {
-    place: Option<Box<SortPlace>>,
+    sort_key: Option<Box<SortKey>>,
     row: OutputRow,
     bytes: usize,
 }
 
-/// Where a row stands: by what it is sorted by, then by its partition, then by its place there.
+/// The position of a row in a sorted result: the ORDER BY values, then the partition's index, then the row's
+/// suffix.
 #[derive(Debug, Clone)]
-pub(super) struct SortPlace {
+pub(super) struct SortKey {
     pub(super) values: OutputRow,
     pub(super) index: u32,
     pub(super) suffix: Bytes,
 }
 
-/// Which rows of a sorted result are wanted.
+/// The rows of a sorted result that a page needs: at most `rows_max` rows that sort after `after`.
 #[derive(Debug, Clone)]
 pub(super) struct SortedPage {
-    pub(super) after: Option<SortPlace>,
+    pub(super) after: Option<SortKey>,
     pub(super) rows_max: usize,
 }
 
-/// What a value takes beside its bytes.
+/// The memory overhead of one value.
 const VALUE_BYTES: usize = size_of::<Option<Bytes>>();
-/// Of rows that have more values than are wanted, only these are kept, unless all is this small.
+/// Selected values are copied out of a much larger source row, so that the row can be freed, unless the row is
+/// at most this size.
 const SOURCE_BYTES_MIN: usize = 1 << 10;
 
 /// A group that may get more rows.
@@ -79,11 +82,11 @@ const SOURCE_BYTES_MIN: usize = 1 << 10;
 struct Group {
     /// The clustering prefix that its rows share.
     prefix: Vec<u8>,
-    /// What is not aggregated comes from the first row.
+    /// The group's first row, which supplies the non-aggregate columns.
     first: RowValues,
-    gathered: Vec<Accumulator>,
-    /// Of a sorted result.
-    place: Option<SortPlace>,
+    accumulators: Vec<Accumulator>,
+    /// The group's position, if the result is sorted.
+    sort_key: Option<SortKey>,
 }
 
 impl Collector {
@@ -111,17 +114,17 @@ impl Collector {
         }
     }
 
-    /// Rows of a sorted result that are wanted at most.
+    /// Returns the maximum number of rows of a sorted result that this page needs.
     pub(super) const fn rows_max(&self) -> u64 {
         self.page.rows_max as u64
     }
 
-    /// Whether there were pages of a sorted result before.
+    /// Returns whether this page continues a sorted result.
     pub(super) const fn is_resumed(&self) -> bool {
         self.page.after.is_some()
     }
 
-    /// What the rows take in memory.
+    /// Returns the memory used by the output rows.
     pub(super) const fn bytes(&self) -> usize {
         self.bytes
     }
@@ -136,31 +139,33 @@ impl Collector {
         self.bytes -= self.rows.pop().map_or(0, |last| last.bytes);
     }
 
-    /// Whether user functions have done enough for a page.
-    pub(super) fn is_tired(&self) -> bool {
-        self.runner.as_deref().is_some_and(Runner::is_tired)
+    /// Returns whether UDFs have spent the fuel budget of a page.
+    pub(super) fn is_page_fuel_spent(&self) -> bool {
+        self.runner
+            .as_deref()
+            .is_some_and(Runner::is_page_fuel_spent)
     }
 
-    /// Adds a row that is a row of the result by itself.
+    /// Adds an ungrouped row to the result.
     pub(super) fn emit(&mut self, values: &RowValues) -> Result<(), RequestError> {
         self.output(values, &[], None)
     }
 
-    /// As [`Self::emit`], of a sorted result: the row with this place in the partition with this index. Gives
-    /// back whether it comes after the pages that there were.
+    /// Like [`Self::emit`], for a sorted result. `index` and `suffix` identify the partition and the row.
+    /// Returns whether the row sorts after the previous page.
     pub(super) fn emit_sorted(
         &mut self,
         index: u32,
         suffix: Bytes,
         values: &RowValues,
     ) -> Result<bool, RequestError> {
-        let place = self.place(index, suffix, values);
-        self.put(values, &[], place)
+        let sort_key = self.sort_key(index, suffix, values);
+        self.put(values, &[], sort_key)
     }
 
-    fn place(&self, index: u32, suffix: Bytes, values: &RowValues) -> SortPlace {
+    fn sort_key(&self, index: u32, suffix: Bytes, values: &RowValues) -> SortKey {
         let columns = self.shape.sort.iter();
-        SortPlace {
+        SortKey {
             values: columns
                 .map(|column| values.value(column.slot).cloned())
                 .collect(),
@@ -169,25 +174,25 @@ impl Collector {
         }
     }
 
-    /// Adds a row of a sorted result, if it comes after the pages that there were.
+    /// Adds a row to a sorted result if it sorts after the previous page, and returns whether it does.
     fn put(
         &mut self,
         values: &RowValues,
         aggregates: &[Option<Bytes>],
-        place: SortPlace,
+        sort_key: SortKey,
     ) -> Result<bool, RequestError> {
         let after = self.page.after.as_ref();
-        if after.is_some_and(|after| self.compare(&place, after).is_le()) {
+        if after.is_some_and(|after| self.compare(&sort_key, after).is_le()) {
             return Ok(false);
         }
-        self.output(values, aggregates, Some(Box::new(place)))?;
+        self.output(values, aggregates, Some(Box::new(sort_key)))?;
         if self.rows.len() > self.page.rows_max.saturating_mul(2).saturating_add(64) {
-            self.cut();
+            self.sort_and_truncate();
         }
         Ok(true)
     }
 
-    fn compare(&self, a: &SortPlace, b: &SortPlace) -> Ordering {
+    fn compare(&self, a: &SortKey, b: &SortKey) -> Ordering {
         let within = if self.shape.reversed {
             b.suffix.cmp(&a.suffix)
         } else {
@@ -198,10 +203,10 @@ impl Collector {
             .then(within)
     }
 
-    /// Sorts, and lets go of what is not wanted.
-    fn cut(&mut self) {
+    /// Sorts the rows and drops those beyond the page.
+    fn sort_and_truncate(&mut self) {
         let mut rows = std::mem::take(&mut self.rows);
-        rows.sort_by(|a, b| match (&a.place, &b.place) {
+        rows.sort_by(|a, b| match (&a.sort_key, &b.sort_key) {
             (Some(a), Some(b)) => self.compare(a, b),
             _ => Ordering::Equal,
         });
@@ -216,39 +221,46 @@ impl Collector {
             Some(group) => group,
             None => self.new_group(&[], RowValues::default())?,
         };
-        for gathered in &mut group.gathered {
-            gathered.add_rows(rows);
+        for accumulators in &mut group.accumulators {
+            accumulators.add_rows(rows);
         }
         self.open = Some(group);
         Ok(())
     }
 
-    /// What the aggregates of all rows have gathered, for [`Self::resume`].
-    pub(super) fn sums(&self) -> Vec<Option<Bytes>> {
-        let gathered = self.open.iter().flat_map(|group| &group.gathered);
-        gathered.map(|one| Some(one.state().into())).collect()
+    /// Returns the partial aggregates over all rows so far, for [`Self::resume`].
+    pub(super) fn aggregate_states(&self) -> Vec<Option<Bytes>> {
+        let accumulators = self.open.iter().flat_map(|group| &group.accumulators);
+        accumulators.map(|one| Some(one.state().into())).collect()
     }
 
-    /// Goes on from what an earlier page has gathered.
-    pub(super) fn resume(&mut self, sums: &[Option<Bytes>]) -> Result<(), RequestError> {
-        if sums.is_empty() {
+    /// Restores the partial aggregates of the previous page.
+    pub(super) fn resume(
+        &mut self,
+        aggregate_states: &[Option<Bytes>],
+    ) -> Result<(), RequestError> {
+        if aggregate_states.is_empty() {
             return Ok(());
         }
         let mut group = self.new_group(&[], RowValues::default())?;
-        if sums.len() != group.gathered.len() {
+        if aggregate_states.len() != group.accumulators.len() {
             return Err(refused());
         }
-        let resumed = group.gathered.drain(..).zip(sums).map(|(one, state)| {
-            let state = state.as_deref().ok_or_else(refused)?;
-            one.resume(state).ok_or_else(refused)
-        });
-        group.gathered = resumed.collect::<Result<_, _>>()?;
+        let resumed = group
+            .accumulators
+            .drain(..)
+            .zip(aggregate_states)
+            .map(|(one, state)| {
+                let state = state.as_deref().ok_or_else(refused)?;
+                one.resume(state).ok_or_else(refused)
+            });
+        group.accumulators = resumed.collect::<Result<_, _>>()?;
         self.open = Some(group);
         Ok(())
     }
 
-    /// What the function in GROUP BY gives for a row, encoded as the column that it is of; `None`: there is no
-    /// function.
+    /// Evaluates the GROUP BY function for a row, and encodes the result in the order of its clustering
+    /// column. Returns `None` if there is no such function.
     pub(super) fn group_value(
         &mut self,
         values: &RowValues,
@@ -275,7 +287,7 @@ impl Collector {
         Ok(Some(encoded))
     }
 
-    /// Whether a row with this prefix belongs to the open group.
+    /// Returns whether a row with this prefix belongs to the open group.
     pub(super) fn continues_group(&self, prefix: &[u8]) -> bool {
         self.open
             .as_ref()
@@ -286,9 +298,9 @@ impl Collector {
         self.open.is_some()
     }
 
-    /// Adds a row to the open group, or begins one with it; in a sorted result that one stands by the values of its
-    /// first row, in the partition with this index.
-    pub(super) fn gather(
+    /// Adds a row to the open group, or starts a group with it. In a sorted result, a group sorts by the
+    /// values of its first row and by the partition index `sorted_in`.
+    pub(super) fn accumulate(
         &mut self,
         prefix: &[u8],
         values: &RowValues,
@@ -297,45 +309,51 @@ impl Collector {
         let mut group = match self.open.take() {
             Some(group) => group,
             None => Group {
-                // Rows may come and go between two pages: the prefix stays.
-                place: sorted_in
-                    .map(|index| self.place(index, Bytes::copy_from_slice(prefix), values)),
+                // Use the prefix as the suffix: it is stable even if rows are added or deleted between pages.
+                sort_key: sorted_in
+                    .map(|index| self.sort_key(index, Bytes::copy_from_slice(prefix), values)),
                 ..self.new_group(prefix, values.clone())?
             },
         };
         let shape = Arc::clone(&self.shape);
-        let values = &*self.shown(values)?;
-        for (spec, gathered) in shape.selected.aggregates.iter().zip(&mut group.gathered) {
+        let values = &*self.masked_row(values)?;
+        for (spec, accumulators) in shape
+            .selected
+            .aggregates
+            .iter()
+            .zip(&mut group.accumulators)
+        {
             let Some(argument) = spec.argument() else {
-                gathered.add(&[], None)?;
+                accumulators.add(&[], None)?;
                 continue;
             };
             let mut scope = self.scope();
             if let Bound::Value(value) = argument.evaluate(&mut scope, values, &[])? {
-                gathered.add(&value, scope.runner)?;
+                accumulators.add(&value, scope.runner)?;
             }
         }
         self.open = Some(group);
         Ok(())
     }
 
-    /// Closes the open group; its row is added. As [`Self::emit_sorted`] where groups are sorted, else `false`.
+    /// Closes the open group and adds its row. Returns the same as [`Self::emit_sorted`] if groups are sorted,
+    /// otherwise `false`.
     pub(super) fn close_group(&mut self) -> Result<bool, RequestError> {
         let Some(group) = self.open.take() else {
             return Ok(false);
         };
-        let gathered = group.gathered.iter();
-        let results = gathered.map(|one| one.finish(self.runner.as_deref_mut()));
+        let accumulators = group.accumulators.iter();
+        let results = accumulators.map(|one| one.finish(self.runner.as_deref_mut()));
         let results = results.collect::<Result<Vec<_>, _>>()?;
-        match group.place {
-            Some(place) => self.put(&group.first, &results, place),
+        match group.sort_key {
+            Some(sort_key) => self.put(&group.first, &results, sort_key),
             None => self.output(&group.first, &results, None).map(|()| false),
         }
     }
 
-    /// All rows; of a sorted result with their places. Aggregates without GROUP BY give one row even over
-    /// nothing.
-    pub(super) fn finish(mut self) -> Result<(Vec<OutputRow>, Vec<SortPlace>), RequestError> {
+    /// Returns all rows and, for a sorted result, their sort keys. Aggregates without GROUP BY return one row
+    /// even if there was no input.
+    pub(super) fn finish(mut self) -> Result<(Vec<OutputRow>, Vec<SortKey>), RequestError> {
         if self.shape.grouping == Grouping::Everything {
             if self.open.is_none() {
                 self.open = Some(self.new_group(&[], RowValues::default())?);
@@ -343,14 +361,14 @@ impl Collector {
             self.close_group()?;
         }
         if !self.shape.sort.is_empty() {
-            self.cut();
+            self.sort_and_truncate();
         }
-        let (mut rows, mut places) = (Vec::with_capacity(self.rows.len()), Vec::new());
+        let (mut rows, mut sort_keys) = (Vec::with_capacity(self.rows.len()), Vec::new());
         for row in self.rows {
             rows.push(row.row);
-            places.extend(row.place.map(|place| *place));
+            sort_keys.extend(row.sort_key.map(|sort_key| *sort_key));
         }
-        Ok((rows, places))
+        Ok((rows, sort_keys))
     }
 
     fn new_group(&self, prefix: &[u8], first: RowValues) -> Result<Group, RequestError> {
@@ -358,8 +376,8 @@ impl Collector {
         Ok(Group {
             prefix: prefix.to_vec(),
             first,
-            place: None,
-            gathered: aggregates
+            sort_key: None,
+            accumulators: aggregates
                 .iter()
                 .map(crate::expr::AggregateSpec::start)
                 .collect::<Result<_, _>>()?,
@@ -376,40 +394,43 @@ impl Collector {
         }
     }
 
-    /// What whoever asks may see of a row.
-    fn shown<'v>(&mut self, values: &'v RowValues) -> Result<Cow<'v, RowValues>, RequestError> {
+    /// Returns the row with the masks applied that the requesting role is subject to.
+    fn masked_row<'v>(
+        &mut self,
+        values: &'v RowValues,
+    ) -> Result<Cow<'v, RowValues>, RequestError> {
         if !self.hides_masked {
             return Ok(Cow::Borrowed(values));
         }
         let shape = Arc::clone(&self.shape);
-        let mut shown = values.clone();
+        let mut masked_row = values.clone();
         for (slot, mask) in &shape.masks {
             let masked = match mask.evaluate(&mut self.scope(), values, &[])? {
                 Bound::Value(value) => Some(value),
                 Bound::Null | Bound::Unset => None,
             };
-            if let Some(cell) = shown.cells.get_mut(*slot) {
+            if let Some(cell) = masked_row.cells.get_mut(*slot) {
                 cell.value = masked;
             }
         }
-        Ok(Cow::Owned(shown))
+        Ok(Cow::Owned(masked_row))
     }
 
     fn output(
         &mut self,
         values: &RowValues,
         aggregates: &[Option<Bytes>],
-        place: Option<Box<SortPlace>>,
+        sort_key: Option<Box<SortKey>>,
     ) -> Result<(), RequestError> {
         let shape = Arc::clone(&self.shape);
-        let values = &*self.shown(values)?;
+        let values = &*self.masked_row(values)?;
         let (before, bytes_max) = (self.bytes, self.bytes_max);
         let mut bytes = before;
         let mut scope = self.scope();
         let mut row = Vec::with_capacity(shape.outputs.len());
         for output in &shape.outputs {
             let value = match &output.expr {
-                // What nearly all are.
+                // Fast path for the common case, a plain column.
                 Expr::Column(slot) => values.value(*slot).cloned(),
                 expr => match expr.evaluate(&mut scope, values, aggregates)? {
                     Bound::Value(bytes) => Some(bytes),
@@ -427,13 +448,13 @@ impl Collector {
         }
         self.bytes = bytes;
         if self.source_bytes > (4 * (bytes - before)).max(SOURCE_BYTES_MIN) {
-            // A value is a part of its row's bytes, and would keep all of them.
+            // A value shares the buffer of its source row and would keep all of it alive.
             for value in row.iter_mut().flatten() {
                 *value = Bytes::copy_from_slice(value);
             }
         }
         self.rows.push(Collected {
-            place,
+            sort_key,
             row,
             bytes: bytes - before,
         });
@@ -451,7 +472,7 @@ fn check_size(bytes: usize, bytes_max: usize) -> Result<(), RequestError> {
     )))
 }
 
-/// The one column of SELECT JSON (semantics 10.7).
+/// Formats a row as the single column of SELECT JSON.
 fn json(shape: &Shape, names: &[String], row: &[Option<Bytes>]) -> Bytes {
     let fields = names
         .iter()

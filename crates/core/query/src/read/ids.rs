@@ -1,10 +1,9 @@
-//! UUIDs for the rows of a result: any number of them from the two that the execution began with.
+//! Generates the UUIDs for `uuid()` and `now()` in a selection, from two seed UUIDs per execution.
 
 use crate::term::IdSource;
 use uuid::Uuid;
 
-/// Makes UUIDs that differ from one another and, but for a collision of 60 random bits, from all
-/// others.
+/// A source of UUIDs that are unique except for a collision of 60 random bits.
 #[derive(Debug)]
 pub(super) struct DerivedIds {
     seed: Uuid,
@@ -13,7 +12,7 @@ pub(super) struct DerivedIds {
 }
 
 impl DerivedIds {
-    /// From a random and a time UUID that nobody else has.
+    /// Creates a source from a unique random UUID and a unique time UUID.
     pub(super) const fn new(seed: Uuid, time: Uuid) -> Self {
         Self {
             seed,
@@ -34,7 +33,7 @@ const VERSION_4: u128 = 0x4 << 76;
 const VERSION_MASK: u128 = 0xF << 76;
 const VARIANT: u128 = 0b10 << 62;
 const VARIANT_MASK: u128 = 0b11 << 62;
-/// Says that the node part is random, not a network card's.
+/// The multicast bit, which marks the node field as random instead of a MAC address.
 const MULTICAST: u128 = 1 << 40;
 const LOW_HALF: u128 = u64::MAX as u128;
 

@@ -1,4 +1,5 @@
-//! `ORDER BY v ANN OF ?`: what goes with it, what replicas are asked for, and the nearest of their replies.
+//! Vector search (`ORDER BY v ANN OF ?`): validates the query, builds the request for replicas, and merges the
+//! nearest rows from their replies.
 
 use super::Shape;
 use super::filter::BoundFilter;
@@ -31,10 +32,10 @@ use quorate_value::Scalar;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Rows that one search may ask for; all come in one page.
+/// The maximum LIMIT of a vector search. All rows are returned in one page.
 const LIMIT_MAX: u64 = 1_000;
 
-/// A planned search.
+/// A planned vector search.
 #[derive(Debug)]
 pub(super) struct Search {
     column: Column,
@@ -42,7 +43,7 @@ pub(super) struct Search {
     vector: Expr,
 }
 
-/// The search of a SELECT, if it is one.
+/// Compiles the vector search of a SELECT, or returns `None` if it has none.
 pub(super) fn compile(
     compiler: &mut Compiler<'_>,
     select: &ast::Select,
@@ -108,7 +109,7 @@ pub(super) fn compile(
 }
 
 impl Shape {
-    /// The nearest so many rows, if those are looked for.
+    /// Returns the request for the `limit` nearest rows, if the query is a vector search.
     pub(super) fn nearest(
         &self,
         limit: u64,
@@ -147,7 +148,7 @@ impl Shape {
     }
 }
 
-/// All conditions of a search. A row that fails one must not take the place of another among the nearest.
+/// The filters of a vector search. A row that fails them must not displace another of the nearest rows.
 #[derive(Debug)]
 pub struct Filters {
     shape: Arc<Shape>,
@@ -156,10 +157,10 @@ pub struct Filters {
 }
 
 impl Filters {
-    /// The suffixes of the live rows of which some does not hold.
+    /// Returns the suffixes of the live rows that fail a filter.
     ///
     /// # Errors
-    /// A row is damaged.
+    /// Fails if a row is corrupt.
     pub fn failing(&self, partition: &PartitionData) -> Result<BTreeSet<Bytes>, RequestError> {
         let (shape, filters, now) = (&self.shape, &self.filters, self.now);
         let mut failing = BTreeSet::new();
@@ -185,14 +186,15 @@ impl Filters {
     }
 }
 
-/// The nearest rows of the replies so far. There are several where IN names partitions, and a serial read gives all rows of its own.
+/// Collects the nearest rows from replies. There are several replies if IN lists several partitions, and the
+/// reply to a serial read contains all rows of its partition.
 #[derive(Debug)]
-pub(super) struct Found {
+pub(super) struct NearestCollector {
     pub(super) filters: Arc<Filters>,
     pub(super) rows: NearestRows,
 }
 
-impl Found {
+impl NearestCollector {
     pub(super) fn new(
         shape: &Arc<Shape>,
         wanted: &Nearest,
@@ -212,7 +214,8 @@ impl Found {
 
     pub(super) fn take(&mut self, reply: &DataReply) -> Result<(), RequestError> {
         let Self { filters, rows } = self;
-        // Only a serial read stops. The rest would be of another moment, and the nearest of both those of none.
+        // Only a serial read stops early. The rest would come from a later version of the partition, so the
+        // combined result would match neither version.
         if reply.stopped_at.is_some() {
             return Err(invalid(
                 "A Top-K query at a serial consistency level cannot read this many rows \

@@ -1,4 +1,4 @@
-//! ORDER BY: forward or backward, and the sorting of several partitions' rows.
+//! Compiles ORDER BY into a read direction and, for several partitions, a sort order.
 
 use super::SortColumn;
 use crate::error::invalid;
@@ -13,7 +13,7 @@ use quorate_cql::ast::Direction;
 use quorate_types::RequestError;
 use std::cmp::Ordering;
 
-/// What ORDER BY comes to.
+/// A compiled ORDER BY.
 pub(super) struct Compiled {
     pub(super) reversed: bool,
     pub(super) sort: Vec<SortColumn>,
@@ -65,8 +65,8 @@ pub(super) fn compile(
     Ok(compiled)
 }
 
-/// Whether one ordering goes against the order of storage. `next` is the clustering column that it
-/// must name, but for those that have one value.
+/// Returns whether an ordering reverses the storage order. It must name the clustering column `next`, but may
+/// skip columns that are restricted to one value.
 fn one(
     table: &TableSchema,
     clause: &Where,

@@ -1,5 +1,5 @@
-//! Where a page ended, as bytes that a client keeps: good on any coordinator, after any restart,
-//! for any page size.
+//! Encodes the paging state, which tells the next request where a page ended. It is valid on any coordinator,
+//! after any restart and for any page size.
 //!
 //! ```text
 //!   version 1 · fingerprint 8 · index 4 · rows left 8 · taken 8 · [carried: length 4, …] · position … · crc32 4
@@ -17,29 +17,29 @@ use quorate_data::Position;
 use quorate_types::RequestError;
 
 const VERSION: u8 = 1;
-const VERSION_THAT_CARRIES: u8 = 2;
-/// Everything before the position.
+const VERSION_WITH_VALUES: u8 = 2;
+/// The size of the fixed fields at the start.
 const HEAD_BYTES: usize = 1 + 8 + 4 + 8 + 8;
 const CRC_BYTES: usize = 4;
 
-/// Where a page ended.
+/// The decoded paging state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct PagingState {
-    /// Of the query.
+    /// The fingerprint of the query.
     pub(super) fingerprint: u64,
-    /// Which partition of those that IN lists; 0 in a scan.
+    /// The index of the partition in the IN list; 0 in a scan.
     pub(super) index: u32,
-    /// What is left of LIMIT; `u64::MAX`: there is none.
+    /// The remainder of LIMIT; `u64::MAX` if there is no limit.
     pub(super) rows_left: u64,
-    /// Rows or groups of the position's partition that were given, for PER PARTITION LIMIT.
+    /// The rows or groups already returned from the position's partition, for PER PARTITION LIMIT.
     pub(super) taken: u64,
-    /// The last entry that was looked at.
+    /// The position of the last entry that was examined.
     pub(super) position: Position,
-    /// What the next page must know beside that.
+    /// The partial aggregates, or the sort key of the last row of a sorted result.
     pub(super) carried: Option<Vec<Option<Bytes>>>,
 }
 
-/// Values that may be null, each after its length.
+/// Encodes nullable values, each prefixed by its length.
 fn put_values(values: &[Option<Bytes>]) -> Vec<u8> {
     let mut out = Vec::new();
     for value in values {
@@ -50,7 +50,7 @@ fn put_values(values: &[Option<Bytes>]) -> Vec<u8> {
     out
 }
 
-/// What is carried, and what comes after it.
+/// Decodes the carried values, and returns them with the remaining bytes.
 fn read_carried(bytes: &[u8]) -> Option<(Vec<Option<Bytes>>, &[u8])> {
     let (length, rest) = bytes.split_first_chunk()?;
     let (mut carried, rest) = rest.split_at_checked(u32::from_be_bytes(*length) as usize)?;
@@ -76,7 +76,7 @@ pub(super) fn refused() -> RequestError {
 impl PagingState {
     pub(super) fn encode(&self) -> Bytes {
         let mut out = vec![if self.carried.is_some() {
-            VERSION_THAT_CARRIES
+            VERSION_WITH_VALUES
         } else {
             VERSION
         }];
@@ -95,7 +95,7 @@ impl PagingState {
         Bytes::from(out)
     }
 
-    /// Reads [`Self::encode`].
+    /// Decodes the result of [`Self::encode`].
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, RequestError> {
         let end = bytes.len().checked_sub(CRC_BYTES).ok_or_else(refused)?;
         let (content, crc) = bytes.split_at(end);
@@ -106,7 +106,7 @@ impl PagingState {
         let mut head = Head(head);
         let (carried, position) = match head.take() {
             Some([VERSION]) => (None, position),
-            Some([VERSION_THAT_CARRIES]) => {
+            Some([VERSION_WITH_VALUES]) => {
                 let (carried, position) = read_carried(position).ok_or_else(refused)?;
                 (Some(carried), position)
             }

@@ -1,4 +1,4 @@
-//! From the live rows of a reply to the values that the expressions of a SELECT read.
+//! Decodes the live rows of a reply into the column values that the expressions of a SELECT read.
 
 use super::Shape;
 use crate::expr::CellTimes;
@@ -23,7 +23,7 @@ use quorate_value::encode_parts;
 use quorate_value::ordered::decode_component;
 use quorate_value::partition_key_components;
 
-/// What closes the framed clustering of a row.
+/// The byte that terminates the framed clustering of a row.
 const ROW_END: u8 = 0x38;
 
 pub(super) fn corrupt_fragment(error: &CorruptFragment) -> RequestError {
@@ -48,7 +48,7 @@ impl Shape {
             .filter_map(|position| columns.get(*position))
     }
 
-    /// The values that all rows of a partition share: its key's.
+    /// Returns row values with only the partition key columns set.
     pub(super) fn partition_values(&self, key: &Bytes) -> Result<RowValues, RequestError> {
         let count = self.table.partition_key().len();
         let components =
@@ -107,8 +107,7 @@ impl Shape {
         Ok(())
     }
 
-    /// Adds the clustering columns of a row. Gives back how many bytes of its clustering are the
-    /// first `prefix` components.
+    /// Adds the clustering columns of a row. Returns the encoded length of the first `prefix` components.
     pub(super) fn add_clustering(
         &self,
         framed: &[u8],
@@ -119,7 +118,7 @@ impl Shape {
         let mut prefix_bytes = 0;
         for (index, column) in self.table.clustering().iter().enumerate() {
             if rest == [ROW_END] {
-                // A row of a compact table that leaves the other columns open.
+                // A row of a compact table may omit trailing clustering columns.
                 break;
             }
             let value = decode_component(&column.cql_type, column.is_descending(), &mut rest)
@@ -135,8 +134,8 @@ impl Shape {
         Ok(prefix_bytes)
     }
 
-    /// Whether anything of the row is a column that the table still has. Cells of dropped columns
-    /// keep no row alive.
+    /// Returns whether the row has a liveness marker or a cell of an existing column. Cells of dropped columns
+    /// do not keep a row alive.
     pub(super) fn is_visible(&self, row: &Row) -> bool {
         row.liveness.is_some()
             || row
@@ -146,7 +145,7 @@ impl Shape {
     }
 }
 
-/// The cells of a column that is in rows; they stand together.
+/// Returns the cells of a static or regular column, which are adjacent in the row.
 fn cells_of<'r>(column: &Column, row: &'r Row) -> impl Iterator<Item = &'r Cell> {
     let first = match column.kind {
         ColumnKind::Static | ColumnKind::Regular => {
@@ -173,7 +172,7 @@ fn times(cell: &Cell, now: NowInSeconds) -> CellTimes {
     }
 }
 
-/// When each element was written; of a user type each field, there or not.
+/// Returns the cell times of each collection element, or of each UDT field including absent ones.
 fn element_times(column: &Column, row: &Row, now: NowInSeconds) -> Times {
     let cells = cells_of(column, row);
     let live = cells.filter(|cell| !matches!(cell.state, CellState::Tombstone { .. }));
@@ -190,14 +189,14 @@ fn element_times(column: &Column, row: &Row, now: NowInSeconds) -> Times {
     Times::Elements(each.into())
 }
 
-/// The number of the field that a cell is.
+/// Returns the index of the UDT field that a cell path refers to.
 fn field_of_path(path: &Bytes) -> Option<usize> {
     let index = path[..].try_into().ok()?;
     Some(usize::from(u16::from_be_bytes(index)))
 }
 
-/// A collection from the cells of its elements, which stand in its order; without any it is null. System
-/// tables have it in one cell.
+/// Assembles a non-frozen collection or UDT from its cells, which are in element order. Without cells, it is
+/// null. System tables store the whole value in one cell.
 fn collection(column: &Column, row: &Row) -> Result<Option<Bytes>, RequestError> {
     let of_path = |cql_type: &CqlType, path: &Bytes| {
         let element = decode_component(cql_type, false, &mut &path[..]);
@@ -215,7 +214,7 @@ fn collection(column: &Column, row: &Row) -> Result<Option<Bytes>, RequestError>
             return Ok(Some(value.clone()));
         };
         match &column.cql_type {
-            // As it was written, when its path says it in another way.
+            // The cell value holds the element as it was written, if the path normalizes it.
             CqlType::Set(_) if !value.is_empty() => parts.push(Some(value.clone())),
             CqlType::Set(element) => parts.push(of_path(element, path)?),
             CqlType::UserType(_) => {

@@ -1,8 +1,7 @@
-//! Which rows of a partition: clustering restrictions as slices of sorted bytes.
+//! Converts clustering restrictions into slices of encoded clustering keys.
 //!
-//! A slice is in storage order, so a descending column swaps its bounds, and a comparison of
-//! several columns of mixed directions becomes several slices: `(a, b) > (1, 2)` is
-//! `a > 1`, and `a = 1 AND b > 2`, each of which is one.
+//! A slice is in storage order, so a descending column swaps its bounds. A multi-column comparison over mixed
+//! directions becomes several slices: `(a, b) > (1, 2)` becomes one for `a > 1` and one for `a = 1 AND b > 2`.
 
 use super::ClusteringRestriction;
 use super::End;
@@ -11,7 +10,7 @@ use super::Where;
 use super::as_ref;
 use super::keys::listed_values;
 use super::keys::value_of;
-use super::named::Named;
+use super::product::KeyProduct;
 use crate::error::invalid;
 use crate::error::of_value;
 use crate::expr::Expr;
@@ -27,17 +26,17 @@ use quorate_value::CqlType;
 use quorate_value::ordered::encode_component;
 use quorate_value::parts;
 
-/// The longest clustering, and the longest of its components.
+/// The maximum size of a clustering key, and of each component.
 const CLUSTERING_BYTES_MAX: usize = 65_535;
-/// What closes the framed clustering of a row.
+/// The byte that terminates the framed clustering of a row.
 const ROW_END: u8 = 0x38;
 
-/// The start of a clustering: framed components, and how many bytes their values had.
+/// A clustering prefix: its framed components and the total size of their values.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Prefix {
     framed: Vec<u8>,
     value_bytes: usize,
-    /// What more is refused: a row cannot have it.
+    /// The limit for `value_bytes`, above which no row can exist. Reads have no limit.
     value_bytes_max: usize,
 }
 
@@ -54,7 +53,7 @@ impl Prefix {
         }
     }
 
-    /// This with one more component.
+    /// Returns this prefix extended by one component.
     fn with(&self, column: &Column, value: &[u8]) -> Result<Self, RequestError> {
         let value_bytes = self.value_bytes + value.len();
         if value_bytes > self.value_bytes_max {
@@ -71,26 +70,26 @@ impl Prefix {
         })
     }
 
-    /// Whether its values have no bytes at all.
+    /// Returns whether all component values are empty.
     pub(crate) const fn is_empty(&self) -> bool {
         self.value_bytes == 0
     }
 
-    /// The framed clustering of the one row that has just these components.
+    /// Returns the framed clustering of the row with exactly these components.
     pub(crate) fn into_row(mut self) -> Bytes {
         self.framed.push(ROW_END);
         Bytes::from(self.framed)
     }
 }
 
-/// The prefixes that the restrictions before any slice name, sorted, each once.
+/// Returns the sorted, distinct prefixes that the `=` and IN restrictions select.
 pub(crate) fn clustering_prefixes(
     table: &TableSchema,
     clause: &Where,
     scope: &mut Scope<'_>,
 ) -> Result<Vec<Prefix>, RequestError> {
     let mut prefixes = vec![Prefix::new(clause)];
-    let mut named = Named::ONE;
+    let mut named = KeyProduct::ONE;
     for restriction in &clause.clustering {
         let columns = columns_of(table, restriction);
         let tuples = match &restriction.restriction {
@@ -112,14 +111,14 @@ pub(crate) fn clustering_prefixes(
         }
         prefixes = longer;
     }
-    // By bytes is clustering order; the byte counts of equal clusterings may differ (1.0, 1.00).
+    // Byte order is clustering order. Equal clusterings may differ in value size (1.0 and 1.00).
     prefixes.sort();
     prefixes.dedup_by(|a, b| a.framed == b.framed);
     Ok(prefixes)
 }
 
 impl Where {
-    /// The slices that the clustering restrictions name, in storage order, not overlapping.
+    /// Returns the disjoint slices that the clustering restrictions select, in storage order.
     pub(crate) fn slices(
         &self,
         table: &TableSchema,
@@ -145,7 +144,7 @@ impl Where {
             return Ok(Vec::new());
         };
         if !last.multi && (has_null(as_ref(start), scope)? || has_null(as_ref(end), scope)?) {
-            // Nothing is more or less than null.
+            // A comparison with null matches no row.
             return Ok(Vec::new());
         }
         let start = ends(columns, as_ref(start), scope)?;
@@ -173,7 +172,7 @@ fn listed_tuples(
     tuples: &[Vec<Expr>],
     scope: &mut Scope<'_>,
 ) -> Result<Vec<Vec<Bytes>>, RequestError> {
-    // A list in one marker: of values, or of tuples.
+    // `IN ?`: one marker holds the list of values or tuples.
     if let ([column, ..], [list]) = (columns, tuples)
         && let [Expr::Elements(_, list_type)] = list.as_slice()
     {
@@ -188,7 +187,7 @@ fn listed_tuples(
     tuples.collect()
 }
 
-/// The values of a tuple, none of them null.
+/// Splits a tuple into its values. A null component is an error.
 fn components(
     columns: &[Column],
     tuple_type: &CqlType,
@@ -229,7 +228,7 @@ fn has_null(end: End<&Vec<Expr>>, scope: &mut Scope<'_>) -> Result<bool, Request
     Ok(false)
 }
 
-/// The values of one end and whether it belongs to the slice.
+/// The values of a slice bound, and whether it is inclusive.
 type Edge = (Vec<Bytes>, bool);
 
 fn ends(
@@ -243,7 +242,7 @@ fn ends(
     }
 }
 
-/// All rows that continue a prefix.
+/// Returns the slice of all rows that start with `prefix`.
 fn within(prefix: &Prefix) -> Slice {
     Slice {
         start: Bound::starting(&prefix.framed, true),
@@ -286,8 +285,8 @@ enum Side {
     Below,
 }
 
-/// The rows whose tuple is greater (or less) than the edge. One slice when all its columns are
-/// stored in the same direction, else one per column.
+/// Returns the slices of the rows whose tuple is above or below a bound: one slice if all its columns are
+/// stored in the same direction, otherwise one per column.
 fn beyond(
     columns: &[Column],
     prefix: &Prefix,
@@ -321,7 +320,7 @@ fn beyond(
     Ok(slices)
 }
 
-/// The rows of `prefix` on one side of `edge`. In a descending column the greater lie before.
+/// Returns the rows of `prefix` on one side of `edge`. In a descending column, greater values come first.
 fn one_side(
     prefix: &Prefix,
     edge: &Prefix,

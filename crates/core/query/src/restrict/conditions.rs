@@ -1,5 +1,5 @@
-//! Conditions that choose no partition and no slice, only rows: CONTAINS, CONTAINS KEY, `m[k] = v`, LIKE, and what is
-//! said with NOT.
+//! Restrictions that can only filter rows and never select a partition or slice: CONTAINS, CONTAINS KEY,
+//! `m[k] = v`, LIKE, and the negated operators.
 
 use super::Clause;
 use super::REQUIRES_FILTERING;
@@ -27,26 +27,26 @@ pub(crate) struct Condition {
     /// The column's position in the table.
     pub(crate) column: usize,
     pub(crate) test: ConditionTest,
-    /// Whether it must not hold.
+    /// Whether the test is negated.
     pub(crate) is_negated: bool,
 }
 
 #[derive(Debug, Clone)]
 pub(crate) enum ConditionTest {
-    /// Some element, of a map some value, is equal.
+    /// An element, or a map value, equals this value.
     Contains(Expr),
-    /// Some key of a map is equal.
+    /// A map key equals this value.
     ContainsKey(Expr),
-    /// The first, a key of a map, has the second as its value.
+    /// The map has this key with this value.
     Entry(Expr, Expr),
     /// The whole value is one of these.
     In(Vec<Expr>),
-    /// A text fits this pattern.
+    /// A text matches this pattern.
     Like(Expr),
 }
 
-/// LIKE is for texts, that an index of a class has, or that may be filtered.
-pub(super) fn judge_like(
+/// Checks that LIKE is used in a SELECT on a text column, and with a custom index or ALLOW FILTERING.
+pub(super) fn check_like(
     table: &TableSchema,
     relation: &Relation,
     clause: Clause,
@@ -64,7 +64,7 @@ pub(super) fn judge_like(
             && clause.kind == StatementKind::Select
             && (clause.allow_filtering || table.indexes_of(column).any(|it| it.class.is_some()))
     };
-    // A column that is not there, and a collection, have refusals of their own.
+    // Unknown columns and collections are rejected later, with their own messages.
     let column = table.column(column);
     if column.is_none_or(|column| column.cql_type.is_multi_cell() || is_legal(column)) {
         return Ok(());
@@ -75,7 +75,7 @@ pub(super) fn judge_like(
 }
 
 impl Relations {
-    /// CONTAINS, CONTAINS KEY and their opposites.
+    /// Adds a CONTAINS or CONTAINS KEY relation, or its negation.
     pub(super) fn add_contains(
         &mut self,
         compiler: &mut Compiler<'_>,
@@ -105,7 +105,7 @@ impl Relations {
         Ok(())
     }
 
-    /// NOT IN. In a clustering column the rows that are left still follow one another.
+    /// Adds a NOT IN relation. On a clustering column, it is an unbounded slice with a filter.
     pub(super) fn add_not_in(
         &mut self,
         table: &TableSchema,
@@ -127,7 +127,7 @@ impl Relations {
         Ok(())
     }
 
-    /// `m[key] = value`, of a map whose elements are written one by one.
+    /// Adds `m[key] = value`, which requires a non-frozen map.
     pub(super) fn add_entry(
         &mut self,
         compiler: &mut Compiler<'_>,
@@ -177,19 +177,19 @@ impl Relations {
         });
     }
 
-    /// Whether an element of a clustering column is looked for.
+    /// Returns whether a clustering column has a condition other than NOT IN.
     pub(super) fn tests_clustering(&self, table: &TableSchema) -> bool {
         let conditions = self.conditions.iter();
         let mut elements = conditions.filter(|one| !matches!(one.test, ConditionTest::In(_)));
         elements.any(|one| is_of_clustering(table, one))
     }
 
-    pub(super) fn judge_conditions(
+    pub(super) fn check_conditions(
         &self,
         table: &TableSchema,
         clause: Clause,
     ) -> Result<(), RequestError> {
-        // What is left of a clustering column is read as it is.
+        // NOT IN on a clustering column does not need ALLOW FILTERING.
         let is_free = |one: &Condition| {
             matches!(one.test, ConditionTest::In(_)) && is_of_clustering(table, one)
         };

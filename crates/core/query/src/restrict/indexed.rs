@@ -1,7 +1,8 @@
-//! Which conditions indexes serve, and when that spares a WHERE its ALLOW FILTERING.
+//! Decides which restrictions an index serves, and when a WHERE therefore needs no ALLOW FILTERING.
 //!
-//! Every index finds whatever its terms can tell. What needs those words is Cassandra's rule, so that a query that runs here runs
-//! there: with a plain index one equality or CONTAINS, with those of a class any conditions, when each has its index.
+//! Every index can serve any restriction that its terms can answer. The need for ALLOW FILTERING nevertheless
+//! follows Cassandra's rule, so that a query accepted here is accepted there: a plain index covers one
+//! equality or CONTAINS, and custom indexes (those with a class) cover any restrictions if each has an index.
 
 use super::ClusteringRestriction;
 use super::Condition;
@@ -15,8 +16,8 @@ use quorate_cluster::IndexSchema;
 use quorate_cluster::IndexTarget;
 use quorate_cluster::TableSchema;
 
-/// The index of what is tested of the column at a position; one of a class if there is one. A tokenizing index
-/// serves only LIKE.
+/// Returns the index on one of `targets` of the column at a position, preferring a custom index. A tokenizing
+/// index serves only LIKE.
 fn index_for<'t>(
     table: &'t TableSchema,
     column: usize,
@@ -30,18 +31,18 @@ fn index_for<'t>(
         .max_by_key(|index| index.class.is_some())
 }
 
-/// Of whole values.
+/// The index targets that cover whole values.
 const WHOLE: &[IndexTarget] = &[IndexTarget::Simple, IndexTarget::Full];
 
 impl Filter {
-    /// The index that serves it.
+    /// Returns the index that serves this filter.
     pub(crate) fn index<'t>(&self, table: &'t TableSchema) -> Option<&'t IndexSchema> {
         index_for(table, self.column, WHOLE, false)
     }
 }
 
 impl Condition {
-    /// The index of what it looks at, whether it must hold or not.
+    /// Returns the index on the tested part of the column, even if the condition is negated.
     pub(crate) fn index<'t>(&self, table: &'t TableSchema) -> Option<&'t IndexSchema> {
         let targets = match self.test {
             ConditionTest::Contains(_) => &[IndexTarget::Values],
@@ -58,7 +59,8 @@ impl Condition {
     }
 }
 
-/// What chooses slices, as filters too where an index serves them: all partitions would be looked into without it.
+/// Returns filters for the clustering restrictions that an index serves. Without them, a scan would read the
+/// slices of every partition.
 pub(super) fn slices_as_filters(
     table: &TableSchema,
     clustering: &[ClusteringRestriction],
@@ -73,14 +75,14 @@ pub(super) fn slices_as_filters(
 }
 
 impl Where {
-    /// Whether an index serves any of its conditions.
+    /// Returns whether an index serves at least one restriction.
     pub(super) fn is_partly_served(&self, table: &TableSchema) -> bool {
         let mut conditions = self.conditions.iter().filter(|one| !one.is_negated);
         self.filters.iter().any(|one| one.index(table).is_some())
             || conditions.any(|one| one.index(table).is_some())
     }
 
-    /// Whether indexes find the rows, so that no others are read in vain.
+    /// Returns whether indexes serve the whole clause, so that it needs no ALLOW FILTERING.
     pub(super) fn is_served(&self, table: &TableSchema) -> bool {
         let is_equality = |filter: &Filter| matches!(filter.restriction, Restriction::Eq(_));
         let filters = self.filters.iter();
@@ -99,7 +101,8 @@ impl Where {
                 .iter()
                 .any(|one| one.column == self.key_columns + at)
         };
-        // Slices are conditions like the others, unless they alone choose the rows of named partitions or of a token range.
+        // Slices need an index too, unless they alone select the rows of listed partitions or of a token
+        // range.
         let scans_everything = matches!(self.partitions, Partitions::Scan { token: None });
         let are_conditions = scans_everything || (0..table.clustering().len()).any(is_filtered);
         let is_indexed = |at| {

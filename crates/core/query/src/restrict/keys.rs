@@ -1,9 +1,9 @@
-//! Which partitions: keys one by one, or a range of tokens.
+//! Evaluates partition key restrictions to a list of keys or a token range.
 
 use super::End;
 use super::Restriction;
 use super::as_ref;
-use super::named::Named;
+use super::product::KeyProduct;
 use crate::error::invalid;
 use crate::error::of_value;
 use crate::expr::Expr;
@@ -19,19 +19,19 @@ use quorate_value::partition_key;
 use quorate_value::parts;
 use std::cmp::Ordering;
 
-/// The longest partition key, and the longest of its components.
+/// The maximum size of a partition key, and of each component.
 const KEY_BYTES_MAX: usize = 65_535;
 
-/// How a WHERE chooses partitions.
+/// The partitions that a WHERE selects.
 #[derive(Debug, Clone)]
 pub(crate) enum Partitions {
     /// Every component of the key has a value or a list of values.
     Keys {
         components: Vec<Restriction<Expr>>,
-        /// Of those, only the ones whose token fits.
+        /// An additional restriction on the token of the keys.
         token: Option<Restriction<Expr>>,
     },
-    /// All whose token fits.
+    /// All partitions whose token satisfies the restriction.
     Scan { token: Option<Restriction<Expr>> },
 }
 
@@ -40,7 +40,7 @@ impl Partitions {
         matches!(self, Self::Scan { .. })
     }
 
-    /// Whether IN was written for any component.
+    /// Returns whether any component is restricted by IN.
     pub(crate) fn has_in(&self) -> bool {
         match self {
             Self::Keys { components, .. } => {
@@ -50,7 +50,7 @@ impl Partitions {
         }
     }
 
-    /// The markers of the key's columns, when each is `= ?`.
+    /// Returns the markers of the key columns, if each is restricted by `= ?`.
     pub(crate) fn markers(&self) -> Option<Vec<usize>> {
         let Self::Keys { components, .. } = self else {
             return None;
@@ -64,7 +64,7 @@ impl Partitions {
             .collect()
     }
 
-    /// The keys, in order of their columns' types, each once.
+    /// Returns the distinct partition keys, sorted by their columns' types.
     pub(crate) fn keys(
         &self,
         table: &TableSchema,
@@ -75,7 +75,7 @@ impl Partitions {
         };
         let columns = table.partition_key();
         let mut tuples: Vec<Vec<Bytes>> = vec![Vec::with_capacity(columns.len())];
-        let mut named = Named::ONE;
+        let mut named = KeyProduct::ONE;
         for (column, component) in columns.iter().zip(components) {
             let values = values_of(column, component, scope)?;
             named = named.times(values.iter().map(Bytes::len))?;
@@ -118,7 +118,7 @@ impl Partitions {
         Ok(keys)
     }
 
-    /// The tokens to scan; `None`: none at all.
+    /// Returns the token range to scan, or `None` if it is empty or the query is not a scan.
     pub(crate) fn range(&self, scope: &mut Scope<'_>) -> Result<Option<TokenRange>, RequestError> {
         let Self::Scan { token } = self else {
             return Ok(None);
@@ -144,7 +144,7 @@ fn values_of(
     }
 }
 
-/// The values of an IN: those that were written, or those of the list in its one marker.
+/// Evaluates the values of an IN: the listed terms, or the elements of the list bound to its single marker.
 pub(crate) fn listed_values(
     column: &Column,
     values: &[Expr],
@@ -153,7 +153,7 @@ pub(crate) fn listed_values(
     listed(values, |value| value_of(column, value, scope))
 }
 
-/// As [`listed_values`], with whatever says what each value is.
+/// Like [`listed_values`], but evaluates each term with `value_of`.
 pub(crate) fn listed(
     values: &[Expr],
     mut value_of: impl FnMut(&Expr) -> Result<Bytes, RequestError>,
@@ -170,7 +170,7 @@ pub(crate) fn listed(
     Ok(elements.map(|element| bytes.slice_ref(element)).collect())
 }
 
-/// The value that a key column is compared with: never null, never unset.
+/// Evaluates the operand of a key column. Null and unset are errors.
 pub(crate) fn value_of(
     column: &Column,
     value: &Expr,
@@ -200,7 +200,7 @@ fn compare_keys(columns: &[Column], a: &[Bytes], b: &[Bytes]) -> Ordering {
         .then_with(|| a.cmp(b))
 }
 
-/// The bytes of a partition key, within its limits.
+/// Serializes a partition key and checks its size.
 fn key_bytes(components: &[Bytes]) -> Result<Bytes, RequestError> {
     let too_long = |bytes: usize| {
         invalid(format!(
@@ -225,7 +225,7 @@ fn key_bytes(components: &[Bytes]) -> Result<Bytes, RequestError> {
     Ok(key)
 }
 
-/// Which tokens a restriction of `token(…)` lets through.
+/// The tokens that a `token(…)` restriction accepts.
 #[derive(Debug, Clone, Copy)]
 enum TokenFilter {
     All,
@@ -251,7 +251,7 @@ fn token_range(
         Some(Restriction::In(_)) => return Ok(TokenFilter::Nothing),
         Some(Restriction::Slice { start, end }) => (start, end),
     };
-    // The smallest integer is no token: as a bound it means that there is none.
+    // The smallest integer is not a valid token. As a bound, it means unbounded.
     let after = match bound(as_ref(start), scope)? {
         None | Some((i64::MIN, _)) => i64::MIN,
         Some((raw, inclusive)) => raw - i64::from(inclusive),

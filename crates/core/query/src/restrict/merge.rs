@@ -1,5 +1,4 @@
-//! Several relations of the same columns: whether one goes with those before it, and what they say
-//! together.
+//! Merges relations on the same columns into one restriction, and rejects incompatible combinations.
 
 use super::Clause;
 use super::ClusteringRestriction;
@@ -15,7 +14,7 @@ use quorate_types::RequestError;
 use std::collections::BTreeMap;
 
 impl Relations {
-    /// A column that is restricted alone; a clustering column is a tuple of one.
+    /// Adds a single-column restriction. On a clustering column, it is stored as a tuple of one value.
     pub(super) fn add_column(
         &mut self,
         table: &TableSchema,
@@ -50,7 +49,7 @@ impl Relations {
         }
     }
 
-    /// Clustering columns that follow one another, merged with whatever restricts one of them already.
+    /// Adds a restriction on consecutive clustering columns, and merges it with an overlapping one.
     pub(super) fn add_clustering(
         &mut self,
         table: &TableSchema,
@@ -72,13 +71,13 @@ impl Relations {
             return Ok(());
         }
         if !clause.allow_filtering {
-            self.judge_order(table, &added)?;
+            self.check_order(table, &added)?;
         }
         self.clustering.insert(added.first, added);
         Ok(())
     }
 
-    /// The first restriction of a column that `added` restricts too.
+    /// Removes and returns the first restriction that shares a column with `added`.
     fn take_overlapping(&mut self, added: &ClusteringRestriction) -> Option<ClusteringRestriction> {
         let before = self.clustering.range(..=added.first).next_back();
         let reaches = |known: &ClusteringRestriction| added.first < known.first + known.count;
@@ -93,8 +92,8 @@ impl Relations {
         self.clustering.remove(&first)
     }
 
-    /// Nothing may follow a slice.
-    fn judge_order(
+    /// Checks that no clustering restriction follows a slice.
+    fn check_order(
         &self,
         table: &TableSchema,
         added: &ClusteringRestriction,
@@ -117,7 +116,7 @@ impl Relations {
         Ok(())
     }
 
-    /// The token of the partition key's columns, called `names`.
+    /// Adds a token restriction. `names` lists the partition key columns for error messages.
     pub(super) fn merge_token(
         &mut self,
         added: Restriction<Expr>,
@@ -158,7 +157,7 @@ fn merge_into(
     Ok(())
 }
 
-/// Two restrictions of the same columns: only slices go together, one bound from each.
+/// Merges two restrictions on the same columns. Only slices can be merged, with one bound from each.
 fn merge<V>(
     known: Restriction<V>,
     added: Restriction<V>,
@@ -236,7 +235,7 @@ fn clustering_name(table: &TableSchema, index: usize) -> &str {
     column.map_or("", |column| column.name.as_str())
 }
 
-/// The refusal of a clustering column that comes after one of which a slice is wanted.
+/// Returns the error for a restricted clustering column that follows a sliced one.
 pub(super) fn follows_slice(table: &TableSchema, column: usize, slice: usize) -> RequestError {
     invalid(format!(
         "Clustering column \"{}\" cannot be restricted (preceding column \"{}\" is restricted by a non-EQ relation)",

@@ -1,5 +1,5 @@
-//! One relation at a time: which columns it restricts, and to what. Whether it goes with those before
-//! it is `merge.rs`'s.
+//! Compiles a single relation into a restriction on its columns. `merge.rs` checks that it is compatible with
+//! earlier relations.
 
 use super::Clause;
 use super::ConditionTest;
@@ -27,14 +27,14 @@ use quorate_value::Scalar;
 use std::collections::BTreeSet;
 
 impl Relations {
-    /// Adds what a relation says to what those before it said.
+    /// Compiles a relation and merges it with the earlier ones.
     pub(super) fn add(
         &mut self,
         compiler: &mut Compiler<'_>,
         relation: &Relation,
         clause: Clause,
     ) -> Result<(), RequestError> {
-        judge_not_equal(relation)?;
+        reject_not_equal(relation)?;
         let table = compiler.table;
         match relation {
             Relation::Column {
@@ -48,10 +48,10 @@ impl Relations {
                 | Operator::NotContains
                 | Operator::NotContainsKey = operator
                 {
-                    judge_contains(clause.kind, *operator)?;
+                    check_contains(clause.kind, *operator)?;
                     return self.add_contains(compiler, column, *operator, value);
                 }
-                judge_operator(column, *operator)?;
+                check_operator(column, *operator)?;
                 let value = compiler.term(value, receiver(column))?;
                 if *operator == Operator::Like {
                     self.add_condition(table, column, ConditionTest::Like(value), false);
@@ -96,7 +96,7 @@ impl Relations {
                 value,
             } => {
                 let columns = multi_columns(table, columns, relation)?;
-                judge_comparison(*operator, "for multi-column relations")?;
+                check_comparison(*operator, "for multi-column relations")?;
                 let restriction = compare(*operator, tuple(compiler, &columns, value)?);
                 self.add_clustering(table, &columns, true, restriction, clause)
             }
@@ -126,8 +126,8 @@ impl Relations {
         for column in columns {
             find(table, column)?;
         }
-        judge_token_columns(table, columns)?;
-        judge_comparison(operator, "with the token function")?;
+        check_token_columns(table, columns)?;
+        check_comparison(operator, "with the token function")?;
         let receiver = Receiver {
             name: "partition key token",
             cql_type: &Scalar::Bigint.into(),
@@ -137,8 +137,8 @@ impl Relations {
     }
 }
 
-/// `!=` is part of the language, but of no legal relation. (That of an element is refused as such.)
-fn judge_not_equal(relation: &Relation) -> Result<(), RequestError> {
+/// Rejects `!=`, which the grammar accepts but no relation supports. On a map element, it is rejected later.
+fn reject_not_equal(relation: &Relation) -> Result<(), RequestError> {
     match relation {
         Relation::Column { operator, .. }
         | Relation::Columns { operator, .. }
@@ -158,8 +158,8 @@ fn judge_not_equal(relation: &Relation) -> Result<(), RequestError> {
     }
 }
 
-/// Whoever writes names rows, not what is in them.
-fn judge_contains(kind: StatementKind, operator: Operator) -> Result<(), RequestError> {
+/// Rejects CONTAINS in writes, which must select rows by key.
+fn check_contains(kind: StatementKind, operator: Operator) -> Result<(), RequestError> {
     if kind == StatementKind::Select {
         return Ok(());
     }
@@ -169,8 +169,8 @@ fn judge_contains(kind: StatementKind, operator: Operator) -> Result<(), Request
     )))
 }
 
-/// Tuples and tokens can only be equal, smaller or larger.
-fn judge_comparison(operator: Operator, place: &str) -> Result<(), RequestError> {
+/// Checks that a tuple or token relation uses `=` or a range operator.
+fn check_comparison(operator: Operator, place: &str) -> Result<(), RequestError> {
     if operator.is_slice() || operator == Operator::Equal {
         return Ok(());
     }
@@ -180,7 +180,7 @@ fn judge_comparison(operator: Operator, place: &str) -> Result<(), RequestError>
     )))
 }
 
-fn judge_token_columns(table: &TableSchema, columns: &[String]) -> Result<(), RequestError> {
+fn check_token_columns(table: &TableSchema, columns: &[String]) -> Result<(), RequestError> {
     let key: Vec<&str> = table
         .partition_key()
         .iter()
@@ -216,8 +216,8 @@ fn receiver(column: &Column) -> Receiver<'_> {
     }
 }
 
-/// Durations have no order, and collections that are written element by element no value.
-fn judge_operator(column: &Column, operator: Operator) -> Result<(), RequestError> {
+/// Rejects range operators on durations, which have no order, and any operator on non-frozen collections.
+fn check_operator(column: &Column, operator: Operator) -> Result<(), RequestError> {
     if operator.is_slice() && column.cql_type.contains(Scalar::Duration) {
         let what = match column.cql_type.unfrozen() {
             CqlType::Scalar(_) => "duration columns",
@@ -235,7 +235,7 @@ fn judge_operator(column: &Column, operator: Operator) -> Result<(), RequestErro
     Ok(())
 }
 
-/// Elements that are written one by one are no value to compare with.
+/// Returns the error for comparing a non-frozen collection or UDT as a whole.
 fn whole_collection(column: &Column, operator: &str) -> RequestError {
     if let CqlType::UserType(_) = column.cql_type {
         return invalid(format!(
@@ -274,7 +274,7 @@ fn is_list(value: &Expr) -> bool {
     matches!(value, Expr::Elements(..))
 }
 
-/// What IN says: of a single value that it is this one, unless that is a list.
+/// Returns the restriction for IN. A single value becomes an equality, unless it is a list marker.
 fn one_of<V>(mut values: Vec<V>, is_list: impl Fn(&V) -> bool) -> Restriction<V> {
     match values.pop() {
         Some(only) if values.is_empty() && !is_list(&only) => Restriction::Eq(only),
@@ -285,7 +285,7 @@ fn one_of<V>(mut values: Vec<V>, is_list: impl Fn(&V) -> bool) -> Restriction<V>
     }
 }
 
-/// What a column's IN lists; a single marker is a list as a whole.
+/// Compiles the values of a single-column IN. In `IN ?`, the marker stands for the whole list.
 fn listed(
     compiler: &mut Compiler<'_>,
     column: &Column,
@@ -303,7 +303,7 @@ fn listed(
     }
 }
 
-/// What the IN of several columns lists.
+/// Compiles the tuples of a multi-column IN.
 fn listed_tuples(
     compiler: &mut Compiler<'_>,
     columns: &[&Column],
@@ -322,7 +322,7 @@ fn listed_tuples(
     }
 }
 
-/// The columns of `(a, b)`: clustering columns that follow one another.
+/// Resolves the columns of `(a, b)`, which must be consecutive clustering columns.
 fn multi_columns<'t>(
     table: &'t TableSchema,
     names: &[String],
@@ -340,7 +340,7 @@ fn multi_columns<'t>(
         let first = columns
             .first()
             .map_or(index, |first| clustering_index(first));
-        // They follow one another so far.
+        // The columns so far are consecutive.
         if (first..first + columns.len()).contains(&index) {
             return Err(invalid(format!(
                 "Column \"{name}\" appeared twice in a relation: {relation}"
@@ -356,7 +356,7 @@ fn multi_columns<'t>(
     Ok(columns)
 }
 
-/// Several columns as one value: what a marker for them is called, and its type.
+/// Returns the name and tuple type of a marker that binds several columns.
 fn as_tuple(columns: &[&Column]) -> (String, CqlType) {
     let names: Vec<&str> = columns.iter().map(|column| &*column.name).collect();
     let types = columns.iter().map(|column| column.cql_type.clone());

@@ -1,9 +1,8 @@
-//! CREATE, ALTER and DROP of keyspaces, tables and types: from syntax to a transformation of the
-//! metadata.
+//! Compiles CREATE, ALTER and DROP of keyspaces, tables and types into metadata transformations.
 //!
-//! Decides only what the transformation cannot say: types and clauses that are not executed yet,
-//! primary keys that are missing or declared twice, and ids of system tables. Everything else is judged where it is
-//! applied, against the state that it is applied to.
+//! This module checks only errors that a transformation cannot represent: unsupported types and clauses,
+//! missing or duplicate primary keys, and ids of system tables. Everything else is validated when the
+//! transformation is applied, against the metadata at that time.
 
 use super::index;
 use super::mask;
@@ -48,16 +47,16 @@ use uuid::Uuid;
 #[derive(Debug, Clone)]
 pub struct SchemaPlan {
     template: Transformation,
-    /// What whoever runs it must be allowed to do, and where.
+    /// The required permission and its resource.
     needed: (Permission, Resource),
-    /// Whether a dropped column's time was written: USING TIMESTAMP.
+    /// Whether ALTER TABLE … DROP has USING TIMESTAMP.
     has_timestamp: bool,
     warning: Option<String>,
 }
 
 impl SchemaPlan {
-    /// What to propose to the metadata log. `new_table_id` is the id of a table that is created
-    /// (a random UUID), `now_micros` the time at which columns are dropped.
+    /// Returns the transformation to propose to the metadata log. `new_table_id` is a random UUID for a new
+    /// table or view, and `now_micros` is the default timestamp for dropping columns.
     pub fn transformation(&self, new_table_id: Uuid, now_micros: i64) -> Transformation {
         let mut change = self.template.clone();
         match &mut change {
@@ -81,7 +80,7 @@ impl SchemaPlan {
         self.warning.as_deref()
     }
 
-    /// What whoever runs it must have.
+    /// Returns the permissions required to execute the plan.
     pub(crate) fn required_permissions(&self) -> Vec<(Permission, Resource)> {
         let mut needed = vec![self.needed.clone()];
         if let Some(routine) = self.routine() {
@@ -91,7 +90,8 @@ impl SchemaPlan {
         needed
     }
 
-    /// Whether it makes a function or an aggregate: it is proposed only after [`Self::check_module`].
+    /// Returns whether the plan creates a function or aggregate. Such a plan must pass [`Self::check_module`]
+    /// before it is proposed.
     pub const fn creates_routine(&self) -> bool {
         self.routine().is_some()
     }
@@ -103,7 +103,7 @@ impl SchemaPlan {
         }
     }
 
-    /// Refuses a function whose module does not start. Takes as long as a call may.
+    /// Rejects a function whose module cannot be instantiated. May block as long as one function call.
     pub fn check_module(&self, sandbox: Arc<dyn Sandbox>) -> Result<(), RequestError> {
         match self.routine() {
             Some(routine) if routine.module().is_some() => {
@@ -117,7 +117,7 @@ impl SchemaPlan {
     }
 }
 
-/// A refusal of the metadata as the error that clients see.
+/// Converts a rejected metadata transformation into a client error.
 pub fn refused(refused: Refused) -> RequestError {
     match refused {
         Refused::AlreadyExists { keyspace, table } => {
@@ -131,7 +131,7 @@ pub fn refused(refused: Refused) -> RequestError {
     }
 }
 
-/// The plan of a schema statement.
+/// Plans a schema statement.
 pub(crate) fn compile(
     statement: &SchemaStatement,
     names: &Names<'_>,
@@ -265,7 +265,7 @@ fn plan(statement: &SchemaStatement, names: &Names<'_>) -> Result<SchemaPlan, Re
     })
 }
 
-/// Indexes belong to their tables.
+/// Index statements require ALTER permission on the table.
 fn of_index((template, table): (SchemaChange, Resource)) -> SchemaPlan {
     SchemaPlan {
         template: Transformation::Schema(template),
@@ -276,13 +276,13 @@ fn of_index((template, table): (SchemaChange, Resource)) -> SchemaPlan {
 }
 
 fn of_keyspace(name: &str, permission: Permission, template: SchemaChange) -> SchemaPlan {
-    let place = match permission {
+    let resource = match permission {
         Permission::Create => Resource::AllKeyspaces,
         _ => Resource::Keyspace(name.to_owned()),
     };
     SchemaPlan {
         template: Transformation::Schema(template),
-        needed: (permission, place),
+        needed: (permission, resource),
         has_timestamp: false,
         warning: None,
     }
@@ -294,19 +294,19 @@ fn of_table(
     permission: Permission,
     template: SchemaChange,
 ) -> SchemaPlan {
-    let place = match permission {
+    let resource = match permission {
         Permission::Create => Resource::AllTables(keyspace),
         _ => Resource::table(keyspace, &name.name),
     };
     SchemaPlan {
         template: Transformation::Schema(template),
-        needed: (permission, place),
+        needed: (permission, resource),
         has_timestamp: false,
         warning: None,
     }
 }
 
-/// Types have no permissions of their own: whoever may do it to all tables may do it to them.
+/// Types have no permissions of their own. They require the permission on all tables of the keyspace.
 fn of_type(keyspace: String, permission: Permission, template: SchemaChange) -> SchemaPlan {
     SchemaPlan {
         template: Transformation::Schema(template),
@@ -325,7 +325,7 @@ fn of_routine((template, needed): routines::Planned) -> SchemaPlan {
     }
 }
 
-/// Whoever may alter a table may do everything to its views.
+/// View statements require ALTER permission on the base table.
 fn of_view((change, base): (ViewChange, Resource)) -> SchemaPlan {
     SchemaPlan {
         template: Transformation::View(change),
@@ -407,7 +407,7 @@ fn table_definition(
     })
 }
 
-/// A table with the columns and properties of another.
+/// Returns the definition for CREATE TABLE LIKE, with the columns and properties of `source`.
 fn copied(
     keyspace: &str,
     copy: &ast::CopyTable,
@@ -447,8 +447,8 @@ fn copied(
     })
 }
 
-/// The ids of system tables are known here; whether another table has the id is known where the
-/// transformation is applied.
+/// Rejects the id of a system table. Conflicts with user tables are detected when the transformation is
+/// applied.
 pub(super) fn check_id(id: TableId) -> Result<(), RequestError> {
     match quorate_system::table_by_id(id) {
         None => Ok(()),
@@ -524,7 +524,7 @@ fn alter_table(
         } => {
             let table = names.table(&alter.name).ok();
             let known = table.as_ref().and_then(|table| table.column(column));
-            // Of a column that is not there, whoever applies the change says so.
+            // An unknown column is reported when the transformation is applied.
             let mask = mask.as_ref().zip(known).map(|(mask, known)| {
                 mask::compile(mask, (column, &known.cql_type), &keyspace, names)
             });

@@ -1,4 +1,4 @@
-//! DESCRIBE: what there is, and the statements that would make it again (semantics 10.1).
+//! Executes DESCRIBE: lists schema objects, or returns the statements that recreate them.
 
 use crate::ResultSet;
 use crate::error::invalid;
@@ -79,7 +79,7 @@ impl DescribePlan {
         &self.columns
     }
 
-    /// The rows for this state of the cluster.
+    /// Returns the result for this metadata.
     pub(super) fn execute(&self, metadata: &Metadata) -> Result<ResultSet, RequestError> {
         Ok(ResultSet {
             columns: Arc::clone(&self.columns),
@@ -151,7 +151,7 @@ impl DescribePlan {
         })
     }
 
-    /// The names of things of one kind, in the keyspace in use or in all.
+    /// Lists the objects of one kind in the session's keyspace, or in all keyspaces if there is none.
     fn listed(
         &self,
         metadata: &Metadata,
@@ -172,7 +172,7 @@ impl DescribePlan {
             .collect()
     }
 
-    /// As [`Self::listed`], with the types of their arguments.
+    /// Like [`Self::listed`], for functions or aggregates, with their argument types.
     fn listed_routines(&self, metadata: &Metadata, kind: RoutineKind) -> Rows {
         let used = self.keyspace.as_ref();
         let listed = metadata.routines.iter().filter(|(name, routine)| {
@@ -183,7 +183,7 @@ impl DescribePlan {
             .collect()
     }
 
-    /// All of one kind that have a name.
+    /// Describes all overloads of a function or aggregate.
     fn routines(
         &self,
         metadata: &Metadata,
@@ -208,7 +208,7 @@ impl DescribePlan {
         Ok(table.map(|table| self.table_rows(keyspace, table)))
     }
 
-    /// A table and its indexes and views.
+    /// Describes a table with its indexes and views.
     fn table_rows(&self, within: &Keyspace, table: &TableSchema) -> Rows {
         let text = create_table_cql(table, self.with_internals);
         let keyspace = quoted_name(&table.keyspace);
@@ -242,7 +242,7 @@ impl DescribePlan {
         }))
     }
 
-    /// `None`: it is no view of that base.
+    /// Describes a view. Returns `None` if `table` is not a view of `base`.
     fn view_row(&self, table: &TableSchema, base: &TableSchema) -> Option<Vec<Option<Bytes>>> {
         let view = table.view.as_ref().filter(|view| view.base == base.id)?;
         Some(row(&[
@@ -332,7 +332,7 @@ impl DescribePlan {
     }
 }
 
-/// Users' keyspaces and the server's own, by name.
+/// Returns the user and system keyspaces, sorted by name.
 fn all_keyspaces(metadata: &Metadata) -> impl Iterator<Item = &Arc<Keyspace>> {
     let own = quorate_system::keyspaces().iter();
     let mut all: Vec<&Arc<Keyspace>> = metadata.keyspaces.values().chain(own).collect();
@@ -340,7 +340,7 @@ fn all_keyspaces(metadata: &Metadata) -> impl Iterator<Item = &Arc<Keyspace>> {
     all.into_iter()
 }
 
-/// The tables of a keyspace that are no views.
+/// Returns the tables of a keyspace, without views.
 fn tables_of(keyspace: &Keyspace) -> impl Iterator<Item = &Arc<TableSchema>> {
     let tables = keyspace.tables.values();
     tables.filter(|table| table.view.is_none())
@@ -395,7 +395,7 @@ fn row(values: &[&str]) -> Vec<Option<Bytes>> {
         .collect()
 }
 
-/// Whether what is asked for depends on the keyspace in use.
+/// Returns whether the target depends on the session's keyspace.
 fn uses_session(target: &DescribeTarget) -> bool {
     match target {
         DescribeTarget::Keyspace { name, .. } => name.is_none(),

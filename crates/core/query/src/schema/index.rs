@@ -1,4 +1,4 @@
-//! CREATE INDEX and DROP INDEX: from syntax to a change of the schema, with the table whose permission it needs.
+//! Compiles CREATE INDEX and DROP INDEX into a schema change and the table that it needs permission on.
 
 use super::change::properties;
 use super::change::refused;
@@ -67,8 +67,8 @@ pub(super) fn drop(
     let found = names.metadata.keyspaces.get(keyspace);
     let table = found.and_then(|found| found.index(name));
     let table = table.map(|(table, _)| table.name.clone());
-    // One that is not known here may be there by the time it is dropped.
-    let place = match &table {
+    // An index that is unknown here may exist, on any table, by the time the change is applied.
+    let resource = match &table {
         Some(table) => Resource::table(keyspace, table),
         None => Resource::AllTables(keyspace.to_owned()),
     };
@@ -78,5 +78,5 @@ pub(super) fn drop(
         name: name.clone(),
         if_exists: drop.if_exists,
     };
-    Ok((change, place))
+    Ok((change, resource))
 }

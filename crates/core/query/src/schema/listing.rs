@@ -1,5 +1,4 @@
-//! LIST ROLES, USERS and PERMISSIONS: who there is and what was granted, as far as the one who asks
-//! may see it.
+//! Executes LIST ROLES, LIST USERS and LIST PERMISSIONS, limited to the rows that the requesting role may see.
 
 use super::roles::columns as columns_of;
 use super::roles::resource;
@@ -24,12 +23,12 @@ use std::sync::Arc;
 /// A planned LIST. It looks at the roles when it is executed, not when it is planned.
 #[derive(Debug, Clone)]
 pub(super) struct RoleListPlan {
-    what: What,
+    target: ListTarget,
     columns: Arc<[ColumnSpec]>,
 }
 
 #[derive(Debug, Clone)]
-enum What {
+enum ListTarget {
     Users,
     Roles {
         of: Option<String>,
@@ -49,7 +48,7 @@ fn text_column() -> CqlType {
     Scalar::Text.into()
 }
 
-/// LIST USERS.
+/// Plans LIST USERS.
 pub(super) fn users() -> RoleListPlan {
     let columns = [
         ("name", text_column()),
@@ -57,12 +56,12 @@ pub(super) fn users() -> RoleListPlan {
         ("datacenters", text_column()),
     ];
     RoleListPlan {
-        what: What::Users,
+        target: ListTarget::Users,
         columns: columns_of("users", &columns),
     }
 }
 
-/// LIST ROLES.
+/// Plans LIST ROLES.
 pub(super) fn roles(list: &ast::ListRoles) -> RoleListPlan {
     let options = CqlType::map(Scalar::Text, Scalar::Text).frozen();
     let columns = [
@@ -73,7 +72,7 @@ pub(super) fn roles(list: &ast::ListRoles) -> RoleListPlan {
         ("datacenters", text_column()),
     ];
     RoleListPlan {
-        what: What::Roles {
+        target: ListTarget::Roles {
             of: list.role.clone(),
             recursive: list.recursive,
         },
@@ -81,7 +80,7 @@ pub(super) fn roles(list: &ast::ListRoles) -> RoleListPlan {
     }
 }
 
-/// LIST of permissions.
+/// Plans LIST PERMISSIONS.
 pub(super) fn permissions(
     list: &ast::ListPermissions,
     names: &Names<'_>,
@@ -94,7 +93,7 @@ pub(super) fn permissions(
     let on = on.map(|written| resource(written, names)).transpose()?;
     let columns = ["role", "username", "resource", "permission"];
     Ok(RoleListPlan {
-        what: What::Permissions {
+        target: ListTarget::Permissions {
             permissions,
             on,
             of: list.role.clone(),
@@ -109,23 +108,23 @@ impl RoleListPlan {
         &self.columns
     }
 
-    /// The rows that `actor` may see; all of them without one.
+    /// Returns the rows that `actor` may see, or all rows if `actor` is `None`.
     pub(super) fn execute(
         &self,
         metadata: &Metadata,
         actor: Option<&str>,
     ) -> Result<ResultSet, RequestError> {
-        let rows = match &self.what {
-            What::Users => {
+        let rows = match &self.target {
+            ListTarget::Users => {
                 let roles = visible(metadata, actor, None, true)?;
                 let users = roles.values().filter(|role| role.can_login);
                 users.map(|role| user_row(role)).collect()
             }
-            What::Roles { of, recursive } => {
+            ListTarget::Roles { of, recursive } => {
                 let roles = visible(metadata, actor, of.as_deref(), *recursive)?;
                 roles.values().map(|role| role_row(role)).collect()
             }
-            What::Permissions {
+            ListTarget::Permissions {
                 permissions,
                 on,
                 of,
@@ -167,7 +166,8 @@ fn must_exist(metadata: &Metadata, role: &str) -> Result<(), RequestError> {
     Err(invalid(format!("{role} doesn't exist")))
 }
 
-/// The roles granted to `of`, or all; without DESCRIBE only what was granted to `actor`.
+/// Returns the roles granted to `of`, or all roles. Without DESCRIBE permission, `actor` sees only its own
+/// roles.
 fn visible<'a>(
     metadata: &'a Metadata,
     actor: Option<&'a str>,
@@ -198,7 +198,7 @@ fn visible<'a>(
     Ok(by_name(roles))
 }
 
-/// The roles whose grants are listed: `of` with what it is a member of, or all.
+/// Returns the roles whose permissions are listed: `of` and the roles granted to it, or all roles.
 fn granted<'a>(
     metadata: &'a Metadata,
     actor: Option<&str>,
@@ -221,7 +221,7 @@ fn granted<'a>(
     Ok(of.map_or_else(|| every(metadata), |of| by_name(metadata.roles_of(of))))
 }
 
-/// A resource, and with it what it is part of.
+/// Returns a resource and, if `recursive` is set, its ancestors.
 fn chain(resource: &Resource, recursive: bool) -> Vec<Resource> {
     let parents = std::iter::successors(Some(resource.clone()), Resource::parent);
     parents
@@ -254,15 +254,15 @@ fn permission_rows(
 }
 
 fn user_row(role: &Role) -> Vec<Option<Bytes>> {
-    row([text(&role.name), truth(role.is_superuser), text("ALL")])
+    row([text(&role.name), boolean(role.is_superuser), text("ALL")])
 }
 
 fn role_row(role: &Role) -> Vec<Option<Bytes>> {
     let no_options: [(&str, &str); 0] = [];
     row([
         text(&role.name),
-        truth(role.is_superuser),
-        truth(role.can_login),
+        boolean(role.is_superuser),
+        boolean(role.can_login),
         encode_entries(&no_options),
         text("ALL"),
     ])
@@ -276,6 +276,6 @@ fn text(text: &str) -> Bytes {
     Bytes::copy_from_slice(text.as_bytes())
 }
 
-fn truth(truth: bool) -> Bytes {
-    Bytes::copy_from_slice(&[u8::from(truth)])
+fn boolean(boolean: bool) -> Bytes {
+    Bytes::copy_from_slice(&[u8::from(boolean)])
 }

@@ -1,4 +1,5 @@
-//! MASKED WITH: which function masks a column, with what beside the column's value; and other constants of the schema.
+//! Compiles MASKED WITH into a masking function and its constant arguments. Also evaluates other constants
+//! that are stored in the schema.
 
 use crate::error::invalid;
 use crate::expr::Expr;
@@ -28,7 +29,7 @@ use quorate_value::Scalar;
 use std::collections::BTreeMap;
 use uuid::Uuid;
 
-/// The mask that was written for a column of a table in `keyspace`.
+/// Compiles the mask of a column of a table in `keyspace`.
 pub(super) fn compile(
     written: &ColumnMask,
     (column, cql_type): (&str, &CqlType),
@@ -57,7 +58,7 @@ pub(super) fn compile(
     let mut compiler = Compiler::for_selection(names, &table, &mut markers);
     let value = Expression::Column(column.to_owned());
     let whole = call([&[value], others].concat());
-    let typed = compiler.typed(&compiler.judge(&whole)?, None)?;
+    let typed = compiler.typed(&compiler.infer(&whole)?, None)?;
     if typed.cql_type != *cql_type {
         return Err(invalid(format!(
             "Masking function {shown} return type is {}. This is different to the type of the masked column {column} of type {cql_type}. Masking functions can only be attached to table columns if they return the same data type as the masked column.",
@@ -79,7 +80,7 @@ pub(super) fn compile(
     })
 }
 
-/// The value of a term that is part of the schema, written for something of this name and type.
+/// Evaluates a constant term of a schema statement, for a receiver with this name and type.
 pub(super) fn constant(
     written: &Expression,
     (name, cql_type): (&str, &CqlType),
@@ -110,7 +111,7 @@ fn value_of(constant: &Expr) -> Result<Option<Bytes>, RequestError> {
     })
 }
 
-/// A table with just this column, for the function to be typed in.
+/// Returns a temporary table with a key and this column, against which the function is type-checked.
 fn table_of(column: &str, cql_type: &CqlType, keyspace: &str) -> Result<TableSchema, RequestError> {
     let key = format!("key of {column}");
     let defined = |name: &str, cql_type: CqlType| ColumnDefinition {
@@ -156,7 +157,7 @@ fn no_mask(
     )
 }
 
-/// Constants ask for no ids.
+/// An id source for constant terms, which never generate UUIDs.
 pub(super) struct NoIds;
 
 impl IdSource for NoIds {

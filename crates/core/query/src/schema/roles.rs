@@ -1,8 +1,8 @@
-//! CREATE, ALTER and DROP of roles and users, GRANT and REVOKE: from syntax to a transformation of
-//! the metadata, and who may ask for it (semantics 10.11; `authorize`).
+//! Compiles CREATE, ALTER and DROP of roles and users, and GRANT and REVOKE, into metadata transformations.
+//! The `authorization` submodule checks who may execute them.
 //!
-//! Knows no hash function and nothing random: a password in plain goes to whoever runs the plan, or is
-//! made there, which comes back with its hash.
+//! This module neither hashes nor generates passwords. The caller takes the plaintext password from the plan
+//! or generates one, and passes its hash back.
 
 use super::routines::full_name;
 use crate::ResultSet;
@@ -28,9 +28,9 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
-mod authorize;
+mod authorization;
 
-/// Bytes of a password at most: bcrypt looks at no more.
+/// The maximum password length in bytes. Bcrypt ignores any further bytes.
 const PASSWORD_BYTES_MAX: usize = 72;
 /// The one column of a result that shows a generated password.
 const GENERATED_PASSWORD: &str = "generated_password";
@@ -40,19 +40,19 @@ const GENERATED_PASSWORD: &str = "generated_password";
 pub struct RolePlan {
     template: RoleChange,
     password: Option<Password>,
-    /// Whether ALL permissions were written, whichever those are for the resource.
+    /// Whether the statement says ALL instead of listing permissions.
     names_all: bool,
 }
 
-/// What is to be hashed before the role can be changed.
+/// A password that must be hashed before the role can be changed.
 #[derive(Debug, Clone)]
 enum Password {
     Given(Plain),
-    /// Whoever runs the plan is to think of one.
+    /// The caller must generate the password.
     Generated,
 }
 
-/// A password in plain. It does not show itself in logs.
+/// A plaintext password. Its `Debug` output omits the text, to keep it out of logs.
 #[derive(Clone)]
 struct Plain(String);
 
@@ -62,38 +62,44 @@ impl fmt::Debug for Plain {
     }
 }
 
-/// What CREATE and ALTER say of a role.
+/// The role attributes that a CREATE or ALTER statement sets.
 #[derive(Default)]
-struct Said {
+struct RoleAttributes {
     can_login: Option<bool>,
     is_superuser: Option<bool>,
     password: Option<Password>,
     hash: Option<SaltedHash>,
 }
 
-/// The plan of a statement that changes roles.
+/// Plans a statement that changes roles or permissions.
 pub(crate) fn compile(
     statement: &RoleStatement,
     names: &Names<'_>,
 ) -> Result<RolePlan, RequestError> {
     Ok(match statement {
         RoleStatement::CreateRole(create) => {
-            let said = Said::of_role(&create.options)?;
-            created(&create.name, said, create.if_not_exists)
+            let attributes = RoleAttributes::of_role(&create.options)?;
+            created(&create.name, attributes, create.if_not_exists)
         }
         RoleStatement::CreateUser(create) => {
-            let mut said = Said::of_user(create.password.as_ref(), create.superuser)?;
-            said.can_login = Some(true);
-            created(&create.name, said, create.if_not_exists)
+            let mut attributes =
+                RoleAttributes::of_user(create.password.as_ref(), create.superuser)?;
+            attributes.can_login = Some(true);
+            created(&create.name, attributes, create.if_not_exists)
         }
         RoleStatement::AlterRole(alter) => {
-            let said = Said::of_role(&alter.options)?;
-            altered(&alter.name, said, alter.options.is_empty(), alter.if_exists)?
+            let attributes = RoleAttributes::of_role(&alter.options)?;
+            altered(
+                &alter.name,
+                attributes,
+                alter.options.is_empty(),
+                alter.if_exists,
+            )?
         }
         RoleStatement::AlterUser(alter) => {
             let is_empty = alter.password.is_none() && alter.superuser.is_none();
-            let said = Said::of_user(alter.password.as_ref(), alter.superuser)?;
-            altered(&alter.name, said, is_empty, alter.if_exists)?
+            let attributes = RoleAttributes::of_user(alter.password.as_ref(), alter.superuser)?;
+            altered(&alter.name, attributes, is_empty, alter.if_exists)?
         }
         RoleStatement::DropRole(drop) | RoleStatement::DropUser(drop) => {
             RolePlan::of(RoleChange::Drop {
@@ -133,23 +139,23 @@ pub(crate) fn compile(
     })
 }
 
-fn created(name: &str, said: Said, if_not_exists: bool) -> RolePlan {
+fn created(name: &str, attributes: RoleAttributes, if_not_exists: bool) -> RolePlan {
     let template = RoleChange::Create {
         name: name.to_owned(),
-        can_login: said.can_login.unwrap_or(false),
-        is_superuser: said.is_superuser.unwrap_or(false),
-        salted_hash: said.hash,
+        can_login: attributes.can_login.unwrap_or(false),
+        is_superuser: attributes.is_superuser.unwrap_or(false),
+        salted_hash: attributes.hash,
         if_not_exists,
     };
     RolePlan {
-        password: said.password,
+        password: attributes.password,
         ..RolePlan::of(template)
     }
 }
 
 fn altered(
     name: &str,
-    said: Said,
+    attributes: RoleAttributes,
     is_empty: bool,
     if_exists: bool,
 ) -> Result<RolePlan, RequestError> {
@@ -158,36 +164,38 @@ fn altered(
     }
     let template = RoleChange::Alter {
         name: name.to_owned(),
-        can_login: said.can_login,
-        is_superuser: said.is_superuser,
-        salted_hash: said.hash,
+        can_login: attributes.can_login,
+        is_superuser: attributes.is_superuser,
+        salted_hash: attributes.hash,
         if_exists,
     };
     Ok(RolePlan {
-        password: said.password,
+        password: attributes.password,
         ..RolePlan::of(template)
     })
 }
 
-impl Said {
+impl RoleAttributes {
     fn of_role(options: &[RoleOption]) -> Result<Self, RequestError> {
-        let mut said = Self::default();
+        let mut attributes = Self::default();
         let twice = |name| {
             let message = format!("Multiple definition for property '{name}'");
             Err(RequestError::Syntax(message))
         };
         for option in options {
             match option {
-                RoleOption::Password(password) => said.password = Some(given(password)?),
-                RoleOption::HashedPassword(hash) => said.hash = Some(hashed(hash)?),
-                RoleOption::GeneratedPassword => said.password = Some(Password::Generated),
-                RoleOption::Superuser(_) if said.is_superuser.is_some() => {
+                RoleOption::Password(password) => attributes.password = Some(given(password)?),
+                RoleOption::HashedPassword(hash) => attributes.hash = Some(hashed(hash)?),
+                RoleOption::GeneratedPassword => attributes.password = Some(Password::Generated),
+                RoleOption::Superuser(_) if attributes.is_superuser.is_some() => {
                     return twice("SUPERUSER");
                 }
-                RoleOption::Superuser(is_superuser) => said.is_superuser = Some(*is_superuser),
-                RoleOption::Login(_) if said.can_login.is_some() => return twice("LOGIN"),
-                RoleOption::Login(can_login) => said.can_login = Some(*can_login),
-                // Cassandra's words, so that those who know them know what to do.
+                RoleOption::Superuser(is_superuser) => {
+                    attributes.is_superuser = Some(*is_superuser);
+                }
+                RoleOption::Login(_) if attributes.can_login.is_some() => return twice("LOGIN"),
+                RoleOption::Login(can_login) => attributes.can_login = Some(*can_login),
+                // Use Cassandra's messages, which its users will recognize.
                 RoleOption::Options(_) => {
                     return Err(invalid(
                         "org.apache.cassandra.auth.CassandraRoleManager doesn't support OPTIONS",
@@ -207,24 +215,24 @@ impl Said {
                 }
             }
         }
-        Ok(said)
+        Ok(attributes)
     }
 
     fn of_user(
         password: Option<&UserPassword>,
         is_superuser: Option<bool>,
     ) -> Result<Self, RequestError> {
-        let mut said = Self {
+        let mut attributes = Self {
             is_superuser,
             ..Self::default()
         };
         match password {
             None => {}
-            Some(UserPassword::Plain(password)) => said.password = Some(given(password)?),
-            Some(UserPassword::Hashed(hash)) => said.hash = Some(hashed(hash)?),
-            Some(UserPassword::Generated) => said.password = Some(Password::Generated),
+            Some(UserPassword::Plain(password)) => attributes.password = Some(given(password)?),
+            Some(UserPassword::Hashed(hash)) => attributes.hash = Some(hashed(hash)?),
+            Some(UserPassword::Generated) => attributes.password = Some(Password::Generated),
         }
-        Ok(said)
+        Ok(attributes)
     }
 }
 
@@ -242,7 +250,7 @@ fn hashed(hash: &str) -> Result<SaltedHash, RequestError> {
         .ok_or_else(|| invalid("Invalid hashed password value. Please use jBcrypt."))
 }
 
-/// What a statement calls a resource.
+/// Resolves the resource that a statement names.
 pub(crate) fn resource(
     written: &ast::Resource,
     names: &Names<'_>,
@@ -265,7 +273,7 @@ pub(crate) fn resource(
     }
 }
 
-/// The permissions written; of ALL those that mean something for the resource.
+/// Returns the listed permissions or, for ALL, those that apply to the resource.
 fn permissions_on(written: &ast::Permissions, resource: &Resource) -> BTreeSet<Permission> {
     match written {
         ast::Permissions::All => resource.applicable().iter().copied().collect(),
@@ -273,7 +281,7 @@ fn permissions_on(written: &ast::Permissions, resource: &Resource) -> BTreeSet<P
     }
 }
 
-/// Columns of what is no table, but is listed as one of `system_auth`.
+/// Returns result columns that are reported as belonging to a table of `system_auth`, which need not exist.
 pub(crate) fn columns(table: &str, columns: &[(&str, CqlType)]) -> Arc<[ColumnSpec]> {
     let column = |(name, cql_type): &(&str, CqlType)| ColumnSpec {
         keyspace: "system_auth".to_owned(),
@@ -300,7 +308,7 @@ impl RolePlan {
         }
     }
 
-    /// The password that was written, to be hashed before the role can be changed.
+    /// Returns the statement's plaintext password, which the caller must hash.
     pub fn password(&self) -> Option<&str> {
         match &self.password {
             Some(Password::Given(plain)) => Some(&plain.0),
@@ -308,7 +316,8 @@ impl RolePlan {
         }
     }
 
-    /// Whether a password is to be thought of, hashed, and shown once in [`Self::generated`].
+    /// Returns whether the caller must generate a password, hash it, and show it once with
+    /// [`Self::generated`].
     pub const fn generates_password(&self) -> bool {
         matches!(self.password, Some(Password::Generated))
     }
@@ -323,8 +332,8 @@ impl RolePlan {
         )
     }
 
-    /// The result of a plan that [generates a password](Self::generates_password): the password,
-    /// when the role has it now.
+    /// Returns the result of a plan that [generates a password](Self::generates_password). `password` is the
+    /// new password, or `None` if the role was not changed.
     pub fn generated(&self, password: Option<&str>) -> ResultSet {
         let row = |text: &str| vec![Some(Bytes::copy_from_slice(text.as_bytes()))];
         ResultSet {
@@ -335,7 +344,7 @@ impl RolePlan {
         }
     }
 
-    /// Whether the statement's text must not be shown: it has a password in it, or the hash of one.
+    /// Returns whether the statement's text contains a password or a password hash, and so must not be shown.
     pub fn has_secret(&self) -> bool {
         let has_hash = match &self.template {
             RoleChange::Create { salted_hash, .. } | RoleChange::Alter { salted_hash, .. } => {
@@ -350,7 +359,7 @@ impl RolePlan {
         has_hash || self.password().is_some()
     }
 
-    /// What to propose to the metadata log. `hash` is that of the password.
+    /// Returns the transformation to propose to the metadata log. `hash` is the hash of the password.
     pub fn transformation(&self, hash: Option<SaltedHash>) -> Transformation {
         let mut change = self.template.clone();
         if let (
@@ -363,8 +372,8 @@ impl RolePlan {
         Transformation::Role(change)
     }
 
-    /// What a client is told that granted what was granted `before`, or revoked what was not. Who
-    /// says ALL knows that some of it may be so.
+    /// Returns a warning if the statement grants a permission that the role had in `before`, or revokes one
+    /// that it did not have. A statement with ALL gets no warning, since such overlap is expected.
     pub fn warning(&self, before: &Metadata) -> Option<String> {
         let (role, resource, permissions, is_grant) = match &self.template {
             RoleChange::GrantPermissions {

@@ -1,4 +1,4 @@
-//! CREATE and DROP of functions and aggregates: from syntax to a change of the schema, and what it takes to ask for it.
+//! Compiles CREATE and DROP of functions and aggregates into a schema change and its required permission.
 
 use super::mask::constant;
 use crate::error::invalid;
@@ -16,7 +16,7 @@ use quorate_types::Permission;
 use quorate_types::RequestError;
 use quorate_value::CqlType;
 
-/// A change, and what whoever asks for it must be allowed to do.
+/// A schema change with the permission that it requires.
 pub(super) type Planned = (SchemaChange, (Permission, Resource));
 
 pub(super) fn create_function(
@@ -104,7 +104,7 @@ pub(super) fn drop_routine(
     let overloads = names.metadata.overloads(keyspace, short);
     let overloads: Vec<_> = overloads.filter(|one| one.kind() == kind).collect();
     let name = match (&drop.arguments, overloads.as_slice()) {
-        // Of which nothing is there, the types need not be either.
+        // If the routine does not exist, its argument types need not exist either.
         (_, []) if drop.if_exists => RoutineName::new(keyspace, short, []),
         (Some(types), _) => full_name(&drop.name, types, names)?,
         (None, [only]) => only.full_name(),
@@ -130,7 +130,7 @@ pub(super) fn drop_routine(
     Ok((change, needed))
 }
 
-/// The routine that a name with the types of arguments means, whether it is there or not.
+/// Returns the full name of a routine with these argument types, whether or not it exists.
 pub(super) fn full_name(
     name: &QualifiedName,
     types: &[TypeName],
@@ -153,7 +153,8 @@ fn argument_types<'t>(
         .collect()
 }
 
-/// Functions get and give whole values: to freeze them says nothing.
+/// Resolves a type in a routine declaration. `frozen<>` is rejected, because routines always take and return
+/// whole values.
 fn declared(
     what: &str,
     written: &TypeName,

@@ -1,6 +1,8 @@
-//! CREATE, ALTER and DROP MATERIALIZED VIEW: from syntax to a change of the metadata, and the table whose permissions count.
+//! Compiles CREATE, ALTER and DROP MATERIALIZED VIEW into a view change and the table that it needs permission
+//! on.
 //!
-//! Decides what the selectors and the values of WHERE are. Whether they make a view is judged where the change is applied.
+//! This module resolves the selected columns and evaluates the constants in WHERE. The view definition is
+//! validated when the change is applied.
 
 use super::change::check_id;
 use super::change::properties;
@@ -113,7 +115,8 @@ pub(super) fn drop(drop: &ast::DropNamed, names: &Names<'_>) -> Planned {
     Ok((change, base_of(keyspace, name, names)))
 }
 
-/// A view that is not known here may be there when the change is applied, and of any table.
+/// Returns the resource of a view's base table. A view that is unknown here may exist, on any table, by the
+/// time the change is applied.
 fn base_of(keyspace: &str, name: &str, names: &Names<'_>) -> Resource {
     match names.metadata.table(keyspace, name) {
         Ok(view) => of_table(view),
@@ -181,7 +184,7 @@ fn condition(
     })
 }
 
-/// How a relation compares, and with what.
+/// Returns the test of a relation and its operands.
 fn test_of(relation: &Relation) -> Result<(ViewTest, &[Expression]), RequestError> {
     let refused = || unsupported("restriction of a materialized view", relation);
     Ok(match relation {
@@ -234,7 +237,7 @@ fn test_of(relation: &Relation) -> Result<(ViewTest, &[Expression]), RequestErro
     })
 }
 
-/// The value that a column is compared with, once and for all.
+/// Evaluates the constant that a column is compared with. It is stored in the view definition.
 fn constant(
     term: &Expression,
     column: &Column,

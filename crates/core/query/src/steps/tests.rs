@@ -1,5 +1,4 @@
-//! The worst that fits into 64 KiB: planning it takes a few steps for each byte, however it is
-//! nested.
+//! Tests that planning worst-case statements of 64 KiB takes a few steps per byte, however they are nested.
 
 use super::taken;
 use crate::Plan;
@@ -19,9 +18,9 @@ use uuid::Uuid;
 const TEXT_BYTES: usize = 64 << 10;
 /// At 100 ns for a step, which is slow, 64 KiB take 33 ms.
 const STEPS_PER_BYTE: usize = 5;
-/// Nearly as deep as the parser takes it; some forms nest twice.
+/// Close to the parser's nesting limit, given that some forms nest twice per level.
 const DEPTH: usize = 31;
-/// Columns of the table `wide`, beside its key.
+/// The number of non-key columns of the table `wide`.
 const COLUMNS: usize = 4_000;
 
 /// The keyspace `k` with the tables `t` and `wide`.
@@ -41,13 +40,13 @@ fn metadata() -> Metadata {
         tokens: BTreeSet::from([Token::new(0)]),
         build: String::new(),
     };
-    let founding = Transformation::Nodes(NodeChange::Initialize {
+    let initialization = Transformation::Nodes(NodeChange::Initialize {
         cluster_id: ClusterId(Uuid::from_u128(1)),
         cluster_name: "c".to_owned(),
         first,
         num_tokens: 1,
     });
-    let mut metadata = Metadata::empty("c").apply(&founding).unwrap().0;
+    let mut metadata = Metadata::empty("c").apply(&initialization).unwrap().0;
     let wide: Vec<String> = (0..COLUMNS).map(|n| format!("c{n} int")).collect();
     let wide = wide.join(", ");
     for text in [
@@ -64,14 +63,14 @@ fn metadata() -> Metadata {
     metadata
 }
 
-/// `part` as often as it fits, `separator` between.
+/// Repeats `part` with `separator` as often as the text size allows.
 fn repeated(before: &str, part: &str, separator: &str, after: &str) -> String {
-    let room = TEXT_BYTES - before.len() - after.len();
-    let count = room / (part.len() + separator.len());
+    let capacity = TEXT_BYTES - before.len() - after.len();
+    let count = capacity / (part.len() + separator.len());
     format!("{before}{}{after}", vec![part; count].join(separator))
 }
 
-/// `open` and `close` round `inner`, again and again.
+/// Wraps `inner` in `open` and `close`, `DEPTH` times.
 fn nested(open: &str, inner: &str, close: &str) -> String {
     format!("{}{inner}{}", open.repeat(DEPTH), close.repeat(DEPTH))
 }

@@ -1,4 +1,4 @@
-//! Constants: which kind of literal may stand for which type, and the bytes it then is.
+//! Literals: the types that each kind of literal can have, and its serialized value.
 
 use crate::error::invalid;
 use crate::error::of_value;
@@ -10,7 +10,7 @@ use quorate_value::CqlType;
 use quorate_value::Scalar;
 use quorate_value::text::parse_text;
 
-/// Whether a literal that looks like `kind` may be a value of the type.
+/// Returns whether a literal of this kind can be a value of the type.
 pub(crate) fn fits(kind: LiteralKind, cql_type: &CqlType) -> bool {
     let Some(scalar) = cql_type.scalar() else {
         return false;
@@ -36,7 +36,7 @@ pub(crate) fn fits(kind: LiteralKind, cql_type: &CqlType) -> bool {
     }
 }
 
-/// The bytes of a literal as a value of the type.
+/// Serializes a literal as a value of the type.
 pub(crate) fn value(
     kind: LiteralKind,
     text: &str,
@@ -55,7 +55,8 @@ pub(crate) fn value(
     parse_text(cql_type, text).map_err(of_value)
 }
 
-/// The type of a literal that meets no column: of integers the narrowest from int on.
+/// Returns the default type of a literal without a receiver. An integer is the narrowest of `int`, `bigint`
+/// and `varint`.
 pub(crate) fn own_type(literal: &Literal) -> Scalar {
     match literal.kind {
         LiteralKind::String => Scalar::Text,
@@ -75,7 +76,7 @@ pub(crate) fn own_type(literal: &Literal) -> Scalar {
     }
 }
 
-/// The literal as it is shown in messages and column names.
+/// Formats a literal for error messages and column names.
 pub(crate) fn shown(literal: &Literal) -> String {
     match literal.kind {
         LiteralKind::String => format!("'{}'", literal.text.replace('\'', "''")),

@@ -1,16 +1,16 @@
-//! Calls: aggregates, and the one signature of a function that the arguments mean.
+//! Compiles calls of functions and aggregates, and resolves their overloads.
 
 use super::Compiler;
 use super::Receiver;
 use super::generic;
-use super::infer::Fit;
-use super::infer::Judged;
-use super::infer::choose;
-use super::infer::user_keyspace;
+use super::inference::Fit;
+use super::inference::InferredExpr;
+use super::inference::choose;
+use super::inference::user_keyspace;
 use crate::error::invalid;
+use crate::expr::AggregateFunction;
 use crate::expr::AggregateSpec;
 use crate::expr::Expr;
-use crate::expr::Gathering;
 use crate::expr::Typed;
 use crate::function::AggregateKind;
 use crate::function::Function;
@@ -27,7 +27,7 @@ use quorate_value::Scalar;
 impl Compiler<'_> {
     pub(super) fn count_rows(&mut self) -> Result<Typed, RequestError> {
         self.aggregate(
-            Gathering::Native(AggregateKind::CountRows),
+            AggregateFunction::Native(AggregateKind::CountRows),
             None,
             Scalar::Bigint.into(),
         )
@@ -36,7 +36,7 @@ impl Compiler<'_> {
     pub(super) fn call(
         &mut self,
         name: &QualifiedName,
-        arguments: &[Judged<'_>],
+        arguments: &[InferredExpr<'_>],
         receiver: Option<Receiver<'_>>,
     ) -> Result<Typed, RequestError> {
         let is_system = name.keyspace.as_ref().is_none_or(|of| of == "system");
@@ -74,7 +74,7 @@ impl Compiler<'_> {
         &mut self,
         name: &str,
         signature: &Signature,
-        arguments: &[Judged<'_>],
+        arguments: &[InferredExpr<'_>],
     ) -> Result<Typed, RequestError> {
         Ok(Typed {
             expr: Expr::Call {
@@ -90,7 +90,7 @@ impl Compiler<'_> {
         &mut self,
         name: &str,
         signature: &Signature,
-        arguments: &[Judged<'_>],
+        arguments: &[InferredExpr<'_>],
     ) -> Result<Vec<Expr>, RequestError> {
         let keyspace = signature.function.keyspace();
         let mut compiled = Vec::with_capacity(arguments.len());
@@ -110,7 +110,7 @@ impl Compiler<'_> {
         &mut self,
         kind: AggregateKind,
         name: &str,
-        arguments: &[Judged<'_>],
+        arguments: &[InferredExpr<'_>],
     ) -> Result<Typed, RequestError> {
         let [argument] = arguments else {
             return Err(match kind {
@@ -139,10 +139,10 @@ impl Compiler<'_> {
         let Some(returns) = kind.returns(&argument.cql_type) else {
             return Err(without_signature(name));
         };
-        self.aggregate(Gathering::Native(kind), Some(argument), returns)
+        self.aggregate(AggregateFunction::Native(kind), Some(argument), returns)
     }
 
-    /// Compiles what an aggregate gathers.
+    /// Compiles the arguments of an aggregate. Nested aggregates are rejected.
     pub(super) fn inside_aggregate<T>(
         &mut self,
         compile: impl FnOnce(&mut Self) -> Result<T, RequestError>,
@@ -158,7 +158,7 @@ impl Compiler<'_> {
 
     pub(super) fn aggregate(
         &mut self,
-        kind: Gathering,
+        kind: AggregateFunction,
         argument: Option<Typed>,
         cql_type: CqlType,
     ) -> Result<Typed, RequestError> {
@@ -178,11 +178,11 @@ impl Compiler<'_> {
     }
 }
 
-/// The signature that a call means, or why it means none.
+/// Returns the overload that a call refers to, or an error if none or several match.
 fn resolve<'s>(
     name: &str,
     known: &'s [Signature],
-    arguments: &[Judged<'_>],
+    arguments: &[InferredExpr<'_>],
     receiver: Option<Receiver<'_>>,
 ) -> Result<&'s Signature, RequestError> {
     let suitable = match choose(known, arguments, receiver.map(|receiver| receiver.cql_type)) {
@@ -209,8 +209,8 @@ fn resolve<'s>(
     }))
 }
 
-/// Why the arguments do not suit the only signature there is.
-fn unsuitable(name: &str, only: &Signature, arguments: &[Judged<'_>]) -> RequestError {
+/// Returns the error for arguments that do not match a function's only signature.
+fn unsuitable(name: &str, only: &Signature, arguments: &[InferredExpr<'_>]) -> RequestError {
     let mut pairs = arguments.iter().zip(&only.arguments).enumerate();
     let wrong = pairs.find(|(_, (argument, wanted))| argument.fit(wanted) == Fit::No);
     let keyspace = only.function.keyspace();
@@ -230,7 +230,7 @@ fn nested() -> RequestError {
     invalid("aggregate functions cannot be used as arguments of aggregate functions")
 }
 
-/// Of the aggregates of numbers.
+/// Returns the error for a call of `sum` or `avg` that matches no overload.
 fn without_signature(name: &str) -> RequestError {
     let list: Vec<String> = Scalar::EVERY
         .into_iter()

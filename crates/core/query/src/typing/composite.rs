@@ -1,13 +1,13 @@
-//! Literals of lists, sets, maps, tuples, user types and vectors: which type each part is wanted as.
+//! Compiles literals of lists, sets, maps, tuples, user-defined types (UDTs) and vectors.
 //!
-//! Unlike Cassandra's, markers may stand anywhere in them.
+//! Unlike in Cassandra, bind markers may appear anywhere inside them.
 
 use super::Compiler;
 use super::Receiver;
-use super::infer::Fit;
-use super::infer::Judged;
-use super::infer::field_name;
-use super::infer::is_user_type;
+use super::inference::Fit;
+use super::inference::InferredExpr;
+use super::inference::field_name;
+use super::inference::is_user_type;
 use crate::error::invalid;
 use crate::error::of_value;
 use crate::expr::Expr;
@@ -21,10 +21,10 @@ use quorate_value::encode_parts;
 use quorate_value::text::parse_text;
 
 impl Compiler<'_> {
-    /// A literal that is made of parts, as a value of the receiver.
+    /// Compiles a composite literal as a value of the receiver's type.
     pub(super) fn composite(
         &mut self,
-        node: &Judged<'_>,
+        node: &InferredExpr<'_>,
         receiver: Receiver<'_>,
     ) -> Result<Expr, RequestError> {
         let wanted = receiver.cql_type.unfrozen();
@@ -70,10 +70,10 @@ impl Compiler<'_> {
         of_parts(receiver.cql_type, parts)
     }
 
-    /// A value of a user type: fields that are not written are null.
+    /// Compiles a UDT literal. Omitted fields are null.
     fn fields(
         &mut self,
-        node: &Judged<'_>,
+        node: &InferredExpr<'_>,
         entries: &[(Expression, Expression)],
         user_type: &UserType,
         receiver: Receiver<'_>,
@@ -106,7 +106,7 @@ impl Compiler<'_> {
     }
 }
 
-/// The value, when nothing in it can change.
+/// Returns the expression for a composite value, folded to a constant if all parts are constants.
 pub(super) fn of_parts(cql_type: &CqlType, parts: Vec<Expr>) -> Result<Expr, RequestError> {
     let constants = parts.iter().map(|part| match part {
         Expr::Constant(value) => Some(value.clone().into()),
@@ -121,7 +121,7 @@ pub(super) fn of_parts(cql_type: &CqlType, parts: Vec<Expr>) -> Result<Expr, Req
     })
 }
 
-/// A tuple as one text: components between colons, `@` for null.
+/// Parses the text form of a tuple: components separated by colons, with `@` for null.
 pub(super) fn tuple_of_text(cql_type: &CqlType, text: &str) -> Result<Bytes, RequestError> {
     let mut written = vec![String::new()];
     let mut chars = text.chars().peekable();
@@ -159,8 +159,8 @@ pub(super) fn tuple_of_text(cql_type: &CqlType, text: &str) -> Result<Bytes, Req
     ))
 }
 
-/// What messages call the literal, if the receiver takes one of its kind.
-fn kind_of(node: &Judged<'_>, receiver: Receiver<'_>) -> Result<&'static str, RequestError> {
+/// Returns the name of the literal's kind for error messages. Fails if the receiver does not accept that kind.
+fn kind_of(node: &InferredExpr<'_>, receiver: Receiver<'_>) -> Result<&'static str, RequestError> {
     let Receiver { name, cql_type } = receiver;
     match (node.written, cql_type.unfrozen()) {
         (Expression::List(_), CqlType::List(_)) => Ok("list"),
@@ -192,8 +192,8 @@ fn kind_of(node: &Judged<'_>, receiver: Receiver<'_>) -> Result<&'static str, Re
     }
 }
 
-/// Vectors want so many elements, tuples no more than so many.
-fn wrong_count(node: &Judged<'_>, receiver: Receiver<'_>) -> RequestError {
+/// Returns the error for a vector with the wrong number of elements, or a tuple with too many.
+fn wrong_count(node: &InferredExpr<'_>, receiver: Receiver<'_>) -> RequestError {
     let Receiver { name, cql_type } = receiver;
     let given = node.parts.len();
     invalid(match cql_type.unfrozen() {

@@ -1,8 +1,8 @@
-//! Which types the functions take that take many: they follow from the arguments, or from what the result is for.
+//! Derives the signatures of generic functions from the types of their arguments or of their receiver.
 
 use super::Receiver;
-use super::infer::Judged;
-use super::infer::OwnType;
+use super::inference::InferredExpr;
+use super::inference::InferredType;
 use crate::error::invalid;
 use crate::function::Function;
 use crate::function::Generic;
@@ -13,7 +13,7 @@ use quorate_types::RequestError;
 use quorate_value::CqlType;
 use quorate_value::Scalar;
 
-/// What a parameter may be.
+/// A constraint on the type of a parameter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Parameter {
     Any,
@@ -23,12 +23,12 @@ enum Parameter {
     Map,
     Vector,
     Text,
-    /// Of the first argument's type.
+    /// The same type as the first argument.
     Same,
     Fixed(Scalar),
 }
 
-/// Parameters, how many of them must be there, and how messages list them.
+/// Returns a function's parameters, the number of required ones, and their description for error messages.
 const fn parameters(function: Generic) -> (&'static [Parameter], usize, &'static str) {
     use Parameter::{Any, Collection, Fixed, Map, Numbers, Same, SetOrList, Text, Vector};
     const INT: Parameter = Fixed(Scalar::Int);
@@ -55,11 +55,11 @@ const fn parameters(function: Generic) -> (&'static [Parameter], usize, &'static
     }
 }
 
-/// The types of one call.
+/// Returns the signature of one call.
 pub(super) fn signature(
     function: Generic,
     name: &str,
-    arguments: &[Judged<'_>],
+    arguments: &[InferredExpr<'_>],
     receiver: Option<Receiver<'_>>,
 ) -> Result<Signature, RequestError> {
     let (parameters, least, shown) = parameters(function);
@@ -68,7 +68,7 @@ pub(super) fn signature(
             "Invalid number of arguments for function system.{name}({shown})"
         )));
     }
-    let cannot_infer = |argument: &Judged<'_>| {
+    let cannot_infer = |argument: &InferredExpr<'_>| {
         invalid(format!(
             "Cannot infer type of argument {argument} in call to function system.{name}({shown}): use type casts to disambiguate"
         ))
@@ -102,13 +102,13 @@ pub(super) fn signature(
             }
             (Parameter::Vector, own) => vector(name, argument, own, arguments)?,
             (Parameter::Any, None) => match receiver {
-                // Masks give what they take.
+                // A masking function returns the type of its argument.
                 Some(receiver) if function != Generic::ToJson => receiver.cql_type.clone(),
                 _ => return Err(cannot_infer(argument)),
             },
             (_, None) => return Err(cannot_infer(argument)),
             (parameter, Some(own)) => {
-                if let Some(required) = refusal(*parameter, &own) {
+                if let Some(required) = unmet_requirement(*parameter, &own) {
                     return Err(invalid(format!(
                         "Function system.{name} requires {required}, but found argument {argument} of type {own}"
                     )));
@@ -163,8 +163,8 @@ pub(super) fn signature(
     })
 }
 
-/// What the parameter requires, if the type is no such one.
-fn refusal(parameter: Parameter, own: &CqlType) -> Option<&'static str> {
+/// Returns a description of the parameter's requirement if the type does not meet it.
+fn unmet_requirement(parameter: Parameter, own: &CqlType) -> Option<&'static str> {
     let unfrozen = own.unfrozen();
     let is_list = matches!(unfrozen, CqlType::List(_) | CqlType::Set(_));
     let is_map = matches!(unfrozen, CqlType::Map(..));
@@ -185,14 +185,15 @@ fn refusal(parameter: Parameter, own: &CqlType) -> Option<&'static str> {
     (!fits).then_some(required)
 }
 
-/// A vector of floats: one that is written has as many as are written; all have the same.
+/// Returns the float vector type of an argument. A literal has as many dimensions as elements, and all
+/// arguments must have the same number.
 fn vector(
     name: &str,
-    argument: &Judged<'_>,
+    argument: &InferredExpr<'_>,
     own: Option<CqlType>,
-    arguments: &[Judged<'_>],
+    arguments: &[InferredExpr<'_>],
 ) -> Result<CqlType, RequestError> {
-    let count_of = |argument: &Judged<'_>| match (argument.written, argument.own.cql_type()) {
+    let count_of = |argument: &InferredExpr<'_>| match (argument.written, argument.own.cql_type()) {
         (Expression::List(_), _) => u16::try_from(argument.parts.len()).ok(),
         (_, Some(CqlType::Vector(_, count))) => Some(count),
         _ => None,
@@ -201,7 +202,7 @@ fn vector(
     let of_floats = match &own {
         Some(CqlType::Vector(element, _)) => **element == Scalar::Float,
         Some(_) => is_written,
-        None => argument.own == OwnType::Open,
+        None => argument.own == InferredType::Open,
     };
     if !of_floats {
         let own = own.map_or_else(String::new, |own| own.to_string());

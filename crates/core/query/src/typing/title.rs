@@ -1,6 +1,6 @@
-//! How an expression is called in results and messages (semantics 10.5).
+//! Formats expressions for result column names and error messages.
 
-use super::Judged;
+use super::InferredExpr;
 use crate::names::native_type;
 use crate::steps;
 use crate::term::literal;
@@ -8,8 +8,8 @@ use quorate_cql::ast::Expression;
 use quorate_cql::ast::TypeName;
 use std::fmt;
 
-/// An expression as its result column is called, unless that has an alias.
-pub(super) struct Title<'a>(pub(super) &'a Judged<'a>);
+/// Displays an expression as the name of its result column, when it has no alias.
+pub(super) struct Title<'a>(pub(super) &'a InferredExpr<'a>);
 
 impl fmt::Display for Title<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -25,7 +25,7 @@ impl fmt::Display for Title<'_> {
             (Expression::CountRows, _) => f.write_str("count"),
             (Expression::Function { name, .. }, arguments) => {
                 let keyspace = self.0.user_keyspace.as_deref();
-                // A constant is never null: it counts rows.
+                // A constant is never null, so this counts rows.
                 if let (None, "count", [only]) = (keyspace, name.name.as_str(), arguments)
                     && matches!(only.written, Expression::Literal(_))
                 {
@@ -54,7 +54,7 @@ impl fmt::Display for Title<'_> {
                 write!(f, "{} {operator} {}", Title(left), Title(right))
             }
             (Expression::Tuple(_), [of]) => write!(f, "({})", Title(of)),
-            // Values that are made of others, and parts of those.
+            // Composite literals and selections of their parts.
             (written, _) => write!(f, "{written}"),
         }
     }

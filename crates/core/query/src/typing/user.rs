@@ -1,11 +1,11 @@
-//! Calls of users' functions and aggregates, once it is known which one is meant.
+//! Compiles calls of user-defined functions and aggregates after overload resolution.
 
 use super::Compiler;
 use super::Receiver;
-use super::infer::Judged;
+use super::inference::InferredExpr;
 use crate::error::invalid;
+use crate::expr::AggregateFunction;
 use crate::expr::Expr;
-use crate::expr::Gathering;
 use crate::expr::Typed;
 use crate::function::Signature;
 use crate::function::UserAggregate;
@@ -14,7 +14,7 @@ use quorate_cql::ast::BindMarker;
 use quorate_types::RequestError;
 use std::sync::Arc;
 
-/// Calls in one selection: all are made for each row, and no page ends between them.
+/// The maximum number of calls in one selection. All run for each row, and a page cannot end between them.
 const SELECTED_CALLS_MAX: usize = 32;
 
 impl Compiler<'_> {
@@ -22,13 +22,13 @@ impl Compiler<'_> {
         &mut self,
         routine: &Arc<Routine>,
         signature: &Signature,
-        arguments: &[Judged<'_>],
+        arguments: &[InferredExpr<'_>],
         receiver: Option<Receiver<'_>>,
     ) -> Result<Typed, RequestError> {
         self.names
             .calls
             .borrow_mut()
-            .note(routine, self.names.metadata)?;
+            .record(routine, self.names.metadata)?;
         if let Some(selected) = &mut self.selection {
             selected.user_calls += 1;
             if selected.user_calls > SELECTED_CALLS_MAX {
@@ -41,20 +41,20 @@ impl Compiler<'_> {
             let parts = self.inside_aggregate(|compiler| {
                 compiler.arguments(&routine.name, signature, arguments)
             })?;
-            let cql_type = aggregate.gathered.clone();
+            let cql_type = aggregate.argument_tuple.clone();
             let tuple = Typed {
                 cql_type: cql_type.clone(),
                 expr: Expr::Composite { cql_type, parts },
             };
-            let gathering = Gathering::User(Arc::new(aggregate));
-            return self.aggregate(gathering, Some(tuple), routine.returns.clone());
+            let function = AggregateFunction::User(Arc::new(aggregate));
+            return self.aggregate(function, Some(tuple), routine.returns.clone());
         }
         let call = self.call_with(&routine.name, signature, arguments)?;
         if self.selection.is_some() {
             return Ok(call);
         }
         let marker = BindMarker {
-            index: self.names.calls.borrow_mut().compute_first(call.expr),
+            index: self.names.calls.borrow_mut().add_computed_marker(call.expr),
             name: None,
         };
         let name = receiver.map_or(&*routine.name, |receiver| receiver.name);

@@ -1,5 +1,5 @@
-//! What the statements that write have in common: columns and their values, USING, what is not executed
-//! yet.
+//! Compilation steps that INSERT, UPDATE and DELETE share: assignments, USING, and the checks for counters and
+//! conditions.
 
 use super::Assigned;
 use super::change::Change;
@@ -20,8 +20,8 @@ use quorate_value::CqlType;
 use quorate_value::Scalar;
 use quorate_value::UserType;
 
-/// Counters keep time themselves.
-pub(super) fn judge_counters(table: &TableSchema, using: &Using) -> Result<(), RequestError> {
+/// Rejects USING TIMESTAMP and USING TTL on counter tables, because counters manage their own timestamps.
+pub(super) fn check_counter_using(table: &TableSchema, using: &Using) -> Result<(), RequestError> {
     let given = match using {
         _ if !table.is_counter() => return Ok(()),
         Using {
@@ -35,8 +35,9 @@ pub(super) fn judge_counters(table: &TableSchema, using: &Using) -> Result<(), R
     )))
 }
 
-/// Conditional statements name one row or partition, and have the timestamp of their decision.
-pub(super) fn judge_conditional(
+/// Checks that a conditional statement selects one row or partition, and has no timestamp. It uses the
+/// timestamp of its Paxos round.
+pub(super) fn check_conditional(
     clause: &Where,
     using: &Using,
     what: &str,
@@ -77,7 +78,7 @@ pub(super) fn assigned(
     })
 }
 
-/// TIMESTAMP and TTL.
+/// Compiles USING TIMESTAMP and USING TTL.
 pub(super) fn using(
     compiler: &mut Compiler<'_>,
     using: &Using,
@@ -101,7 +102,7 @@ pub(super) fn find<'t>(table: &'t TableSchema, name: &str) -> Result<&'t Column,
         .ok_or_else(|| undefined_column(name, table))
 }
 
-/// The place of an element in a list.
+/// Compiles the index of a list element.
 pub(super) fn list_index(
     compiler: &mut Compiler<'_>,
     column: &Column,
@@ -114,7 +115,7 @@ pub(super) fn list_index(
     compiler.term(index, receiver)
 }
 
-/// A key of a map, or an element of a set.
+/// Compiles a map key or set element.
 pub(super) fn element_key(
     compiler: &mut Compiler<'_>,
     column: &Column,
@@ -129,7 +130,7 @@ pub(super) fn element_key(
     compiler.term(key, receiver)
 }
 
-/// Which part of a column's type a field is, and its type.
+/// Returns the index and type of a field of a UDT column.
 pub(super) fn field_of<'t>(
     column: &Column,
     user_type: &'t UserType,

@@ -1,8 +1,8 @@
-//! Batches: several modifications with one timestamp, merged by partition (semantics 3.7, 1.10).
+//! Plans and binds batches: several modifications with a common default timestamp, merged by partition.
 
 use super::Found;
 use super::ModifyPlan;
-use super::Unmarked;
+use super::PartialPlan;
 use super::assignment::using;
 use super::change::ListOrder;
 use crate::error::invalid;
@@ -32,9 +32,10 @@ use std::sync::Arc;
 
 /// A batch of several mutations above this size gets a warning.
 const BATCH_BYTES_WARN: usize = 5 * 1024;
-/// Above this one it is refused.
+/// A batch of several mutations above this size is rejected.
 const BATCH_BYTES_MAX: usize = 50 * 1024;
-/// What all statements of one may write before equal rows are merged: more is not even looked at.
+/// The limit on the bytes that a batch's statements write before merging. Binding stops as soon as it is
+/// exceeded.
 const WRITTEN_BYTES_MAX: usize = 32 << 20;
 /// An unlogged batch of more partitions gets a warning.
 const UNLOGGED_PARTITIONS_WARN: usize = 10;
@@ -48,16 +49,16 @@ pub struct BatchPlan {
     pub(crate) markers: Arc<[ColumnSpec]>,
 }
 
-/// What a statement or batch writes.
+/// The mutations of a statement or batch.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Writes {
     /// One per table and partition, in the order in which the statements first name them.
     pub mutations: Vec<Mutation>,
-    /// What is added to counters, for their leaders; one per table and partition too.
+    /// Counter deltas for the counter leaders, also one per table and partition.
     pub increments: Vec<Mutation>,
-    /// Whether the batch log is needed: all or nothing was promised, of more than one mutation.
+    /// Whether the batch log is needed, which is the case for a logged batch with several mutations.
     pub logged: bool,
-    /// For the client.
+    /// Warnings for the client.
     pub warnings: Vec<String>,
 }
 
@@ -76,7 +77,7 @@ fn compile_one(
     statement: &Modification,
     table: &Arc<TableSchema>,
     markers: &mut Markers,
-) -> Result<Unmarked, RequestError> {
+) -> Result<PartialPlan, RequestError> {
     match statement {
         Modification::Insert(insert) => super::insert(names, table, insert, markers),
         Modification::Update(update) => super::update(names, table, update, markers),
@@ -93,8 +94,8 @@ const fn own_timestamp(statement: &Modification) -> bool {
     using.timestamp.is_some()
 }
 
-/// Counters and other tables cannot be written together.
-fn judge_kind<'t>(
+/// Checks that the batch does not mix counter and non-counter tables, and that its type suits them.
+fn check_batch_kind<'t>(
     kind: BatchKind,
     tables: impl Iterator<Item = &'t Arc<TableSchema>>,
 ) -> Result<(), RequestError> {
@@ -133,7 +134,7 @@ impl BatchPlan {
         for statement in &batch.statements {
             let table = names.table(statement.table())?;
             if timestamp.is_none() {
-                // Its markers need some table to belong to; the first one's, as for the statement itself.
+                // The timestamp's marker needs a table for its metadata. Use that of the first statement.
                 timestamp = batch_timestamp(names, batch, &table, &mut markers)?;
             }
             let plan = compile_one(names, statement, &table, &mut markers)?;
@@ -144,12 +145,12 @@ impl BatchPlan {
             }
             statements.push(plan);
         }
-        if batch.using.timestamp.is_some() && statements.iter().any(Unmarked::is_counter) {
+        if batch.using.timestamp.is_some() && statements.iter().any(PartialPlan::is_counter) {
             return Err(invalid(
                 "Cannot provide custom timestamp for a BATCH containing counters",
             ));
         }
-        judge_kind(batch.kind, statements.iter().map(Unmarked::table))?;
+        check_batch_kind(batch.kind, statements.iter().map(PartialPlan::table))?;
         let markers = markers.finish();
         let statements = statements
             .into_iter()
@@ -171,12 +172,12 @@ impl BatchPlan {
         self.timestamp.is_some()
     }
 
-    /// The tables it writes.
+    /// Returns the tables that are written.
     pub fn tables(&self) -> impl Iterator<Item = &Arc<TableSchema>> {
         self.statements.iter().map(ModifyPlan::table)
     }
 
-    /// What to read before it is bound; see [`ModifyPlan::reads`].
+    /// Returns the reads that must precede binding; see [`ModifyPlan::reads`].
     pub fn reads(&self, context: &mut Context<'_>) -> Result<Vec<ReadCommand>, RequestError> {
         let mut reads = Vec::new();
         if self.statements.iter().any(ModifyPlan::needs_rows) {
@@ -188,7 +189,7 @@ impl BatchPlan {
         Ok(reads)
     }
 
-    /// The mutations of all statements, merged.
+    /// Returns the merged mutations of all statements.
     pub fn bind(&self, context: &mut Context<'_>, found: &Found) -> Result<Writes, RequestError> {
         let markers = bind_markers(&self.markers, context)?;
         if let Some(term) = &self.timestamp {
@@ -214,21 +215,22 @@ impl BatchPlan {
         self.statements.iter().all(ModifyPlan::is_pure)
     }
 
-    /// The markers of the first statement's partition key: where the batch is best sent.
+    /// Returns the markers of the first statement's partition key, by which drivers route the batch.
     pub(crate) fn partition_key_markers(&self) -> Option<Vec<usize>> {
         self.statements.first()?.partition_key_markers()
     }
 }
 
-/// A batch of statements prepared one by one ([`Prepared::modification`](crate::Prepared::modification)), each
-/// with its own values: the protocol's BATCH. The values of `context` are not looked at.
+/// Binds a protocol-level BATCH of separately prepared statements
+/// ([`Prepared::modification`](crate::Prepared::modification)), each with its own values. The values of
+/// `context` are ignored.
 pub fn batch(
     kind: BatchKind,
     statements: &[(&ModifyPlan, &[BoundValue])],
     context: &mut Context<'_>,
     found: &Found,
 ) -> Result<Writes, RequestError> {
-    judge_kind(kind, statements.iter().map(|(plan, _)| plan.table()))?;
+    check_batch_kind(kind, statements.iter().map(|(plan, _)| plan.table()))?;
     let mut merged = Merged::default();
     for (plan, values) in statements {
         if values.len() != plan.markers.len() {
@@ -245,7 +247,7 @@ pub fn batch(
     merged.finish(kind)
 }
 
-/// What to read before a [`batch`] is bound; see [`ModifyPlan::reads`].
+/// Returns the reads that must precede binding a [`batch`]; see [`ModifyPlan::reads`].
 pub fn batch_reads(
     statements: &[(&ModifyPlan, &[BoundValue])],
     context: &mut Context<'_>,
@@ -259,7 +261,7 @@ pub fn batch_reads(
     Ok(reads)
 }
 
-/// The same moment with the values of one statement.
+/// Returns a copy of `context` with the values of one statement.
 pub(super) fn with_values<'c>(
     context: &'c mut Context<'_>,
     values: &'c [BoundValue],
@@ -291,11 +293,11 @@ pub(super) struct Merged {
     positions: BTreeMap<(TableId, Bytes), usize>,
     tables: BTreeMap<TableId, Arc<TableSchema>>,
     increments: BTreeMap<(TableId, Bytes), Vec<Increments>>,
-    /// Of all mutations that were added.
+    /// The total size of the added mutations.
     written_bytes: usize,
-    /// The first that a statement gave.
+    /// The first warning from any statement.
     warning: Option<String>,
-    /// For the next statement.
+    /// The list order for the next statement.
     list_order: ListOrder,
 }
 
@@ -324,18 +326,21 @@ impl Merged {
             if self.written_bytes > WRITTEN_BYTES_MAX {
                 return Err(too_large());
             }
-            let place = (mutation.table, mutation.key.clone());
+            let partition = (mutation.table, mutation.key.clone());
             if plan.is_increment() {
                 let increments =
                     Increments::of(&mutation).map_err(|error| invalid(error.to_string()))?;
-                self.increments.entry(place).or_default().push(increments);
+                self.increments
+                    .entry(partition)
+                    .or_default()
+                    .push(increments);
                 continue;
             }
-            let known = self.positions.get(&place).copied();
+            let known = self.positions.get(&partition).copied();
             if let Some(known) = known.and_then(|position| self.mutations.get_mut(position)) {
                 known.push(mutation);
             } else {
-                self.positions.insert(place, self.mutations.len());
+                self.positions.insert(partition, self.mutations.len());
                 self.mutations.push(vec![mutation]);
             }
         }
@@ -402,7 +407,7 @@ impl Merged {
     }
 }
 
-/// Mutations of one partition, merged two by two: each is copied as often as their number can be halved.
+/// Merges the mutations of one partition pairwise, so that each is copied a logarithmic number of times.
 fn merge_all(mut mutations: Vec<Mutation>) -> Option<Mutation> {
     while mutations.len() > 1 {
         let mut rest = mutations.into_iter();

@@ -1,9 +1,9 @@
-//! What a write does to one column: a value as a whole, or the elements of a collection, each a cell of its
-//! own with the element or key as its path.
+//! Turns an assignment to one column into cells. A frozen value is one cell. Each element of a non-frozen
+//! collection is its own cell, with the element or key as its path.
 //!
-//! Elements of lists have time UUIDs as paths: new ones at the end; in front, new ones mirrored around 2010. A list
-//! that is written as a whole begins at that moment, with ids made of the write's timestamp, so that to write it
-//! again changes nothing.
+//! The paths of list elements are time UUIDs. Appended elements get new UUIDs, and prepended elements get new
+//! UUIDs mirrored around 2010. A list that is written as a whole starts at 2010, with UUIDs derived from the
+//! write's timestamp, so that repeating the write changes nothing.
 
 use super::Stamp;
 use crate::error::invalid;
@@ -27,7 +27,7 @@ use uuid::Uuid;
 /// 2010-01-01, in the time of UUIDs: 100 ns since 1582.
 const MIRROR_TICKS: u64 = (1_262_304_000 + 12_219_292_800) * 10_000_000;
 
-/// Room between the lists of two statements of a batch, in the time of UUIDs. It holds 16 million elements.
+/// The gap between the lists of two statements of a batch, in UUID ticks. It holds 16 million elements.
 const STATEMENT_TICKS: usize = 1_000;
 
 /// Where a statement puts the elements of a list that it replaces. The statements of a batch share a timestamp, so
@@ -46,39 +46,39 @@ impl Default for ListOrder {
     }
 }
 
-/// What a column gets.
+/// A change to one column.
 #[derive(Debug, Clone)]
 pub(super) enum Change {
     /// A value that is written as a whole; null deletes it.
     Value(Expr),
-    /// No element that was there.
+    /// Deletes all cells of a non-frozen or counter column.
     Deleted,
-    /// These elements, and none that were there before.
+    /// Replaces all elements.
     Elements(CqlType, Expr),
-    /// These elements too; in a list, behind the others.
+    /// Adds elements. A list appends them.
     Added(CqlType, Expr),
-    /// These elements of a list, before the others.
+    /// Prepends elements to a list.
     Prepended(CqlType, Expr),
-    /// These elements of a set, or keys of a map, no more: a set of them.
+    /// Removes set elements or map keys, given as a set.
     Removed(CqlType, Expr),
-    /// One key of a map, or element of a set; null removes it.
+    /// Sets one map key or set element; null removes it.
     Element {
         key_type: CqlType,
         key: Expr,
         value: Expr,
     },
-    /// The field of a user type with this index; null removes it.
+    /// Sets the UDT field with this index; null removes it.
     Field(usize, Expr),
-    /// The element that stands at this place of a list; null removes it.
+    /// Sets the list element at this index; null removes it.
     At { index: Expr, value: Expr },
-    /// All elements of a list that equal one of these, no more.
+    /// Removes all list elements that equal one of these.
     Discarded(CqlType, Expr),
-    /// So much more on a counter, or less.
+    /// Increments or decrements a counter.
     Counted { delta: Expr, is_less: bool },
 }
 
 impl Change {
-    /// The column as a whole is deleted.
+    /// Returns the change that deletes a whole column.
     pub(super) fn deleted(cql_type: &CqlType) -> Self {
         if cql_type.is_multi_cell() || *cql_type == Scalar::Counter {
             Self::Deleted
@@ -87,7 +87,7 @@ impl Change {
         }
     }
 
-    /// The column as a whole gets a value.
+    /// Returns the change that overwrites a whole column.
     pub(super) fn whole(cql_type: &CqlType, value: Expr) -> Self {
         if cql_type.is_multi_cell() {
             Self::Elements(cql_type.clone(), value)
@@ -96,7 +96,7 @@ impl Change {
         }
     }
 
-    /// Whether doing it twice is the same as once, whatever else is written to other elements.
+    /// Returns whether the change is idempotent, regardless of writes to other elements.
     pub(super) fn is_pure(&self) -> bool {
         match self {
             Self::Added(CqlType::List(_), _)
@@ -114,12 +114,12 @@ impl Change {
         }
     }
 
-    /// Whether what is written depends on what is there.
+    /// Returns whether the change needs to read the existing row.
     pub(super) const fn needs_row(&self) -> bool {
         matches!(self, Self::At { .. } | Self::Discarded(..))
     }
 
-    /// Writes it into a row; `before` is what is there, for those who need it.
+    /// Writes the change into `row`. `before` is the existing row, for changes that need it.
     #[inline]
     pub(super) fn write(
         &self,
@@ -129,7 +129,7 @@ impl Change {
         before: Option<&Row>,
         row: &mut Row,
     ) -> Result<(), RequestError> {
-        // What nearly every column has.
+        // Fast path for the common case, a single cell.
         if let Self::Value(value) = self {
             match value.term(scope)? {
                 Bound::Unset => {}
@@ -156,7 +156,7 @@ impl Change {
                 let value = value.term(scope)?;
                 let is_whole = matches!(self, Self::Elements(..));
                 if is_whole && value != Bound::Unset {
-                    // What is written beside it is younger than what it replaces.
+                    // The tombstone must be older than the new elements, so that it does not delete them.
                     let before = Tombstone {
                         deleted_at: stamp.timestamp.saturating_sub(1),
                         ..stamp.tombstone()
@@ -235,7 +235,7 @@ impl Change {
             Self::At { index, value } => {
                 let value = value.term(scope)?;
                 let index = match (index.term(scope)?, &value) {
-                    // Nothing is deleted, then.
+                    // A deletion with an unset index does nothing.
                     (Bound::Unset, Bound::Null) => return Ok(()),
                     (index, _) => list_index(index)?,
                 };
@@ -301,7 +301,7 @@ fn list_index(index: Bound) -> Result<i32, RequestError> {
     }
 }
 
-/// The paths and values of the elements that a list has, in its order.
+/// Returns the paths and values of the existing elements of a list, in list order.
 fn list_elements(column: ColumnId, row: Option<&Row>) -> Vec<(Bytes, Bytes)> {
     let cells = row.map_or(&[][..], |row| &row.cells).iter();
     let cells = cells.filter(|cell| cell.column == column);
@@ -314,7 +314,7 @@ fn list_elements(column: ColumnId, row: Option<&Row>) -> Vec<(Bytes, Bytes)> {
     elements.collect()
 }
 
-/// The paths and values of the elements of a collection; `new_paths` gives those of a list.
+/// Returns the paths and values of the elements of a collection. `new_paths` generates the paths for a list.
 fn elements(
     cql_type: &CqlType,
     wire: &Bytes,
@@ -336,7 +336,7 @@ fn elements(
         CqlType::Set(element) => parts
             .iter()
             .map(|part| {
-                // Its path has 1.5 for 1.50.
+                // The path normalizes decimals (1.5 for 1.50), so the cell value keeps the original.
                 let value = if element.contains(Scalar::Decimal) {
                     part.clone()
                 } else {
@@ -356,39 +356,43 @@ fn elements(
     })
 }
 
-/// Paths sort as the elements do.
+/// Encodes an element or key as a cell path. Paths sort in element order.
 fn path_of(cql_type: &CqlType, wire: &[u8]) -> Bytes {
     let mut path = Vec::new();
     encode_component(cql_type, wire, false, &mut path);
     path.into()
 }
 
-/// Fields are known by their numbers, so that they can be renamed.
+/// Returns the cell path of a UDT field. It is the field's index, so that fields can be renamed.
 fn path_of_field(index: usize) -> Bytes {
     let index = u16::try_from(index).expect("a type has at most 4,096 parts");
     Bytes::copy_from_slice(&index.to_be_bytes())
 }
 
-/// Paths of the elements of a list that has no others: the same for every write at that time.
+/// Returns the paths for a list that is written as a whole. They are the same for every write with this
+/// timestamp.
 fn first_paths(count: usize, timestamp: i64, statement: usize) -> Vec<Bytes> {
     let [_, _, node @ ..] = timestamp.to_be_bytes();
     let first = Uuid::new_v1(Timestamp::from_gregorian_time(MIRROR_TICKS, 0), &node);
-    let ids = (0..moments(count))
-        .map(|moment| numbered(first, statement * STATEMENT_TICKS + moment * TICKS, 0));
+    let ids = (0..clock_reads(count))
+        .map(|clock_read| numbered(first, statement * STATEMENT_TICKS + clock_read * TICKS, 0));
     list_paths(ids.collect(), count)
 }
 
-/// Paths of elements that follow one another in a list: behind all that are there, or in front.
+/// Returns the paths for consecutive list elements that are appended or, if `is_in_front` is set, prepended.
 fn next_paths(count: usize, is_in_front: bool, scope: &mut Scope<'_>) -> Vec<Bytes> {
-    let mut ids: Vec<Uuid> = (0..moments(count)).map(|_| scope.ids.time_uuid()).collect();
+    let mut ids: Vec<Uuid> = (0..clock_reads(count))
+        .map(|_| scope.ids.time_uuid())
+        .collect();
     if is_in_front {
         ids = ids.into_iter().rev().map(mirrored).collect();
     }
     list_paths(ids, count)
 }
 
-/// One moment of the node's clock is enough for very many elements: the clock must not run away.
-const fn moments(count: usize) -> usize {
+/// Returns the number of time UUIDs to generate for `count` elements. One serves many elements, so that a long
+/// list does not push the node's clock ahead.
+const fn clock_reads(count: usize) -> usize {
     count.div_ceil(TICKS * SEQUENCES)
 }
 
@@ -403,18 +407,18 @@ fn list_paths(ids: Vec<Uuid>, count: usize) -> Vec<Bytes> {
         .collect()
 }
 
-/// Of each microsecond.
+/// UUID ticks per microsecond.
 const TICKS: usize = 10;
-/// Of each tick.
+/// Clock sequence values per tick.
 const SEQUENCES: usize = 1 << 14;
 
-/// The id with a number of its own within its microsecond.
+/// Returns `id` with a distinct tick and sequence number within its microsecond.
 fn numbered(id: Uuid, tick: usize, sequence: usize) -> Uuid {
     // Time UUIDs sort by signed bytes.
     with_time(id, |ticks| ticks + tick as u64, sequence as u16 ^ 0x80)
 }
 
-/// As long before 2010 as it is after.
+/// Mirrors the time of `id` around 2010, so that later UUIDs sort earlier.
 fn mirrored(id: Uuid) -> Uuid {
     with_time(id, |ticks| (2 * MIRROR_TICKS).saturating_sub(ticks), 0)
 }

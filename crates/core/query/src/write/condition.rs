@@ -1,6 +1,6 @@
-//! IF: what must hold of a row so that a statement is carried out (semantics 5.8).
+//! Compiles and evaluates the IF clause of a lightweight transaction.
 //!
-//! A row is judged as SELECT * shows it.
+//! Conditions are evaluated on the row as `SELECT *` returns it.
 
 use super::assignment::element_key;
 use super::assignment::find;
@@ -31,46 +31,47 @@ use quorate_value::parts;
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-/// The IF of a statement.
+/// A compiled IF clause.
 #[derive(Debug, Clone)]
 pub(crate) struct If {
-    pub(super) wants: Wanted,
-    /// All columns: what rows are judged by, and shown with when they do not fit.
+    pub(super) predicate: Predicate,
+    /// A `SELECT *` plan. It builds the rows that conditions are evaluated on and that are returned if they
+    /// fail.
     pub(super) all_columns: SelectPlan,
 }
 
 #[derive(Debug, Clone)]
-pub(super) enum Wanted {
-    /// That the row is not there.
+pub(super) enum Predicate {
+    /// IF NOT EXISTS.
     Absence,
-    /// That it is.
+    /// IF EXISTS.
     Existence,
-    /// That all of these hold.
+    /// Column conditions, all of which must hold.
     Conditions(Vec<Condition>),
 }
 
 #[derive(Debug, Clone)]
 pub(super) struct Condition {
-    /// The column's place among all.
+    /// The column's position in the result of `SELECT *`.
     pub(super) column: usize,
     pub(super) id: ColumnId,
     pub(super) is_static: bool,
     column_type: CqlType,
     part: Part,
-    /// Of what is compared.
+    /// The type of the compared part.
     cql_type: CqlType,
     test: Test,
 }
 
-/// What of a column is compared.
+/// The part of a column that a condition compares.
 #[derive(Debug, Clone)]
 enum Part {
     Whole,
-    /// The value of a key.
+    /// The value of a map key.
     OfKey(CqlType, Expr),
-    /// The element at a place of a list.
+    /// The list element at an index.
     At(Expr),
-    /// A field, by its number.
+    /// The UDT field with this index.
     Field(usize),
 }
 
@@ -80,7 +81,7 @@ enum Test {
     In(Vec<Expr>),
 }
 
-/// Whether an IF looks at columns that rows have, not partitions.
+/// Returns whether an IF clause has a condition on a non-static column.
 pub(super) fn tests_regulars(table: &TableSchema, condition: Option<&IfClause>) -> bool {
     let Some(IfClause::Conditions(conditions)) = condition else {
         return false;
@@ -94,7 +95,7 @@ impl If {
         names: &Names<'_>,
         table: &Arc<TableSchema>,
     ) -> Result<Arc<Self>, RequestError> {
-        Self::new(names, table, Wanted::Absence)
+        Self::new(names, table, Predicate::Absence)
     }
 
     pub(super) fn compile(
@@ -103,23 +104,23 @@ impl If {
         compiler: &mut Compiler<'_>,
         clause: Option<&IfClause>,
     ) -> Result<Option<Arc<Self>>, RequestError> {
-        let wants = match clause {
+        let predicate = match clause {
             None => return Ok(None),
-            Some(IfClause::Exists) => Wanted::Existence,
+            Some(IfClause::Exists) => Predicate::Existence,
             Some(IfClause::Conditions(conditions)) => {
                 let conditions = conditions
                     .iter()
                     .map(|condition| Condition::compile(table, compiler, condition));
-                Wanted::Conditions(conditions.collect::<Result<_, _>>()?)
+                Predicate::Conditions(conditions.collect::<Result<_, _>>()?)
             }
         };
-        Self::new(names, table, wants).map(Some)
+        Self::new(names, table, predicate).map(Some)
     }
 
     fn new(
         names: &Names<'_>,
         table: &Arc<TableSchema>,
-        wants: Wanted,
+        predicate: Predicate,
     ) -> Result<Arc<Self>, RequestError> {
         if table.is_counter() {
             return Err(invalid(
@@ -142,26 +143,29 @@ impl If {
             allow_filtering: false,
         };
         let all_columns = select(names, table, &everything)?;
-        let place_of = |column: &Column| {
+        let position_of = |column: &Column| {
             let mut shown = all_columns.result_columns().iter();
             shown.position(|shown| shown.name == column.name)
         };
-        let wants = match wants {
-            Wanted::Conditions(mut conditions) => {
+        let predicate = match predicate {
+            Predicate::Conditions(mut conditions) => {
                 for condition in &mut conditions {
                     let column = table.columns().get(condition.column);
-                    condition.column = column.and_then(place_of).unwrap_or_default();
+                    condition.column = column.and_then(position_of).unwrap_or_default();
                 }
-                Wanted::Conditions(conditions)
+                Predicate::Conditions(conditions)
             }
             other => other,
         };
-        Ok(Arc::new(Self { wants, all_columns }))
+        Ok(Arc::new(Self {
+            predicate,
+            all_columns,
+        }))
     }
 }
 
 impl Condition {
-    /// Its column is that of the table until [`If::new`] changes it.
+    /// Compiles a condition. Its `column` is the table position until [`If::new`] converts it.
     fn compile(
         table: &TableSchema,
         compiler: &mut Compiler<'_>,
@@ -230,7 +234,7 @@ impl Condition {
         })
     }
 
-    /// Whether it holds of a row, by the columns that SELECT * shows; `None`: there is no row.
+    /// Evaluates the condition on a row of `SELECT *`. `row` is `None` if there is no row.
     fn holds(
         &self,
         row: Option<&[Option<Bytes>]>,
@@ -320,12 +324,12 @@ impl Condition {
         let parts = parts(&self.cql_type, value).map_err(of_value)?;
         let is_map = matches!(self.cql_type.unfrozen(), CqlType::Map(..));
         let width = if is_map { 2 } else { 1 };
-        let place = usize::from(is_map && !is_key);
-        let mut looked_at = parts.chunks(width).filter_map(|entry| entry.get(place));
+        let position = usize::from(is_map && !is_key);
+        let mut looked_at = parts.chunks(width).filter_map(|entry| entry.get(position));
         Ok(looked_at.any(|(of, part)| part.is_some_and(|part| of.compare(part, wanted).is_eq())))
     }
 
-    /// What is compared of the column's value.
+    /// Returns the compared part of the column's value.
     fn part_of(
         &self,
         column: Option<&Bytes>,
@@ -346,9 +350,9 @@ impl Condition {
                 let index = index.ok_or_else(|| {
                     invalid("Invalid null value for list element access".to_owned())
                 })?;
-                let place = usize::try_from(index)
+                let position = usize::try_from(index)
                     .map_err(|_| invalid(format!("Invalid negative list index {index}")))?;
-                column.map_or(Ok(None), |whole| found(place, whole))
+                column.map_or(Ok(None), |whole| found(position, whole))
             }
             Part::OfKey(key_type, key) => {
                 let key = given(key.term(scope)?)?;
@@ -373,7 +377,7 @@ impl Condition {
     }
 }
 
-/// The values of an IN; a marker stands for all of them. Those that are not set are left out.
+/// Evaluates the values of an IN, which may be one list marker. Unset values are skipped.
 fn listed(wanted: &[Expr], scope: &mut Scope<'_>) -> Result<Vec<Option<Bytes>>, RequestError> {
     let [marker @ Expr::Elements(_, list)] = wanted else {
         let mut values = Vec::with_capacity(wanted.len());
@@ -476,7 +480,7 @@ impl Test {
     }
 }
 
-impl Wanted {
+impl Predicate {
     /// Returns the conditions on columns.
     pub(super) fn conditions(&self) -> &[Condition] {
         match self {
@@ -485,8 +489,8 @@ impl Wanted {
         }
     }
 
-    /// Whether it holds of a row, as SELECT * shows it; `exists` says whether it is there: SELECT * shows partitions without
-    /// rows too.
+    /// Evaluates the predicate on a row of `SELECT *`. `exists` is passed separately, because `SELECT *` also
+    /// returns a row for a partition with only static values.
     pub(super) fn holds(
         &self,
         row: Option<&[Option<Bytes>]>,
@@ -497,7 +501,7 @@ impl Wanted {
             Self::Absence => Ok(!exists),
             Self::Existence => Ok(exists),
             Self::Conditions(conditions) => {
-                // All are looked at: a mistake in the last one is one whatever the first says.
+                // Do not short-circuit: an invalid condition is an error even if an earlier one is false.
                 conditions.iter().try_fold(true, |holds, condition| {
                     Ok(condition.holds(row, scope)? && holds)
                 })

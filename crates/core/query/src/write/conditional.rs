@@ -1,8 +1,9 @@
-//! Conditional statements of one partition: what they must know of it, whether their conditions hold, what they write
-//! then, and what their client sees (semantics 5.9, 5.10).
+//! Binds and evaluates lightweight transactions (LWTs): the rows to read, whether the conditions hold, the
+//! mutation to write if they do, and the result for the client.
 //!
-//! The client's node binds them to find the partition, and again to show the answer; the partition's home binds them to judge
-//! and to write, under a timestamp that is only known there.
+//! The coordinator binds the statements to find the partition, and again to build the result. The partition's
+//! LWT leader binds them to evaluate the conditions and build the mutation, with a timestamp that only it
+//! knows.
 
 mod result;
 
@@ -11,7 +12,7 @@ use super::ModifyPlan;
 use super::batch::Merged;
 use super::batch::with_values;
 use super::condition::If;
-use super::condition::Wanted;
+use super::condition::Predicate;
 use super::restamp::restamp;
 use crate::ResultSet;
 use crate::error::invalid;
@@ -46,15 +47,15 @@ use std::sync::Arc;
 /// Tombstones after which a replica refuses to read the rows.
 const TOMBSTONES_MAX: u32 = 100_000;
 
-/// A statement, its values, and their names if they have some.
+/// A statement with its values, and with their names if they are bound by name.
 pub type GivenStatement<'p, 'v> = (&'p RowPlan, &'v [BoundValue], Option<&'v [String]>);
 
-/// Statements of which at least one has conditions, with their values.
+/// A bound LWT: statements on one partition, of which at least one has conditions.
 #[derive(Debug)]
 pub struct Conditional<'p> {
     table: &'p Arc<TableSchema>,
     parts: Vec<Part<'p>>,
-    /// Of each statement that was given, its first part.
+    /// For each given statement, the index of its first part.
     first_parts: Vec<usize>,
     is_batch: bool,
     key: Bytes,
@@ -64,12 +65,12 @@ pub struct Conditional<'p> {
 struct Part<'p> {
     plan: &'p ModifyPlan,
     markers: Vec<Bound>,
-    /// The suffix of the row that it names; `None`: it is about the partition.
+    /// The suffix of the statement's row; `None` if it does not select a single row.
     row: Option<Bytes>,
 }
 
 impl RowPlan {
-    /// Whether it is carried out only if something holds.
+    /// Returns whether the plan has conditions.
     pub fn is_conditional(&self) -> bool {
         match self {
             Self::Select(_) => false,
@@ -80,17 +81,18 @@ impl RowPlan {
 }
 
 impl ModifyPlan {
-    /// Whether it has an IF.
+    /// Returns whether the statement has an IF clause.
     pub const fn is_conditional(&self) -> bool {
         self.condition.is_some()
     }
 }
 
 impl<'p> Conditional<'p> {
-    /// Binds statements: one, a batch, or those of a batch. The values and names of `context` are not looked at.
+    /// Binds one statement, a BATCH statement, or the statements of a protocol-level batch. The values and
+    /// names of `context` are ignored.
     ///
     /// # Errors
-    /// What Cassandra says of statements that cannot be conditional together.
+    /// Fails with Cassandra's message if the statements cannot form one conditional request.
     pub fn bind(
         statements: &[GivenStatement<'p, '_>],
         is_batch: bool,
@@ -136,7 +138,7 @@ impl<'p> Conditional<'p> {
         let key = key.filter(|_| keys.is_empty()).ok_or_else(|| {
             invalid("Batch with conditions cannot span multiple partitions".to_owned())
         })?;
-        judge_mixture(&parts)?;
+        check_compatible_conditions(&parts)?;
         Ok(Self {
             table,
             parts,
@@ -146,24 +148,25 @@ impl<'p> Conditional<'p> {
         })
     }
 
-    /// The table.
+    /// Returns the table.
     pub const fn table(&self) -> &'p Arc<TableSchema> {
         self.table
     }
 
-    /// Has it write to this partition: where `uuid()` or `now()` is in the key, it was drawn when the home was looked for.
+    /// Overrides the partition key. If the key contains `uuid()` or `now()`, the value must be the one that
+    /// was generated when the request was routed to its leader.
     #[must_use]
     pub fn of_partition(mut self, key: Bytes) -> Self {
         self.key = key;
         self
     }
 
-    /// The partition's key.
+    /// Returns the partition key.
     pub const fn key(&self) -> &Bytes {
         &self.key
     }
 
-    /// The values of each statement, as another node can bind them.
+    /// Returns the values of each statement in a form that another node can bind.
     pub fn values(&self) -> Vec<Vec<BoundValue>> {
         let firsts = self.first_parts.iter().filter_map(|at| self.parts.get(*at));
         firsts
@@ -171,8 +174,8 @@ impl<'p> Conditional<'p> {
             .collect()
     }
 
-    /// What to read: first the rows that conditions look at, then others that are written, so that whatever is there of them
-    /// is older than what is written. Nothing is left out that a deletion may still cover.
+    /// Returns the reads: first for the rows that conditions test, then for the other written rows, so that
+    /// the write can be made newer than their existing data. The reads purge no tombstones.
     pub fn reads(&self, context: &Context<'_>) -> Vec<ReadCommand> {
         let tested = self.tested_rows();
         let written: BTreeSet<&Bytes> = self.parts.iter().filter_map(|p| p.row.as_ref()).collect();
@@ -199,7 +202,7 @@ impl<'p> Conditional<'p> {
             let rows = rows.iter().filter_map(|row| row.get(1..));
             rows.map(Slice::point).collect()
         };
-        // Whoever asks for static values alone is shown whether there is a partition.
+        // With only static conditions, read one row to learn whether the partition exists.
         let first = if tested.is_empty() {
             command(vec![Slice::everything()], 1)
         } else {
@@ -212,7 +215,7 @@ impl<'p> Conditional<'p> {
         reads
     }
 
-    /// The rows whose own content is looked at.
+    /// Returns the rows whose non-static content is tested.
     fn tested_rows(&self) -> BTreeSet<&Bytes> {
         self.parts.iter().filter_map(Part::tested_row).collect()
     }
@@ -222,7 +225,7 @@ impl<'p> Conditional<'p> {
         parts.filter_map(|part| part.plan.condition.as_deref())
     }
 
-    /// Whether all conditions hold of the rows: the answer to the first of [`Self::reads`].
+    /// Returns whether all conditions hold. `rows` is the reply to the first of [`Self::reads`].
     pub fn holds(
         &self,
         rows: &DataReply,
@@ -237,7 +240,7 @@ impl<'p> Conditional<'p> {
             let only = BTreeSet::from_iter(part.row.as_ref());
             let shown = Self::shown(condition, rows, Some(&only), metadata, context)?;
             let row = shown.rows.first().map(Vec::as_slice);
-            let exists = row.is_some_and(|row| self.is_there(part, &shown.columns, row));
+            let exists = row.is_some_and(|row| self.target_exists(part, &shown.columns, row));
             let mut scope = Scope {
                 markers: &part.markers,
                 json: &[],
@@ -245,13 +248,18 @@ impl<'p> Conditional<'p> {
                 ids: &mut *context,
                 runner: None,
             };
-            holds &= condition.wants.holds(row, exists, &mut scope)?;
+            holds &= condition.predicate.holds(row, exists, &mut scope)?;
         }
         Ok(holds)
     }
 
-    /// Whether what a statement is about is there: a row, or static values.
-    fn is_there(&self, part: &Part<'_>, columns: &[ColumnSpec], row: &[Option<Bytes>]) -> bool {
+    /// Returns whether the statement's row exists or, if it selects no row, whether any static value does.
+    fn target_exists(
+        &self,
+        part: &Part<'_>,
+        columns: &[ColumnSpec],
+        row: &[Option<Bytes>],
+    ) -> bool {
         let table = self.table;
         let has = |wanted: &dyn Fn(&Column) -> bool| {
             let mut values = columns.iter().zip(row);
@@ -266,7 +274,7 @@ impl<'p> Conditional<'p> {
         }
     }
 
-    /// What SELECT * shows of some rows.
+    /// Returns the result of `SELECT *` on `rows`, limited to the rows in `only` if it is given.
     fn shown(
         condition: &If,
         rows: &DataReply,
@@ -298,7 +306,8 @@ impl<'p> Conditional<'p> {
         execution.finish()
     }
 
-    /// What is written when all conditions hold, under the context's timestamp. `rows` are the answers to [`Self::reads`].
+    /// Returns the mutation to apply if all conditions hold, with the context's timestamp. `rows` are the
+    /// replies to [`Self::reads`].
     pub fn write(
         &self,
         rows: &[DataReply],
@@ -348,7 +357,7 @@ impl<'p> Part<'p> {
 
     /// Returns the row that the statement names, unless its conditions are on static columns only.
     fn tested_row(&self) -> Option<&Bytes> {
-        let conditions = self.plan.condition.as_ref()?.wants.conditions();
+        let conditions = self.plan.condition.as_ref()?.predicate.conditions();
         let tests_row = conditions.is_empty() || conditions.iter().any(|one| !one.is_static);
         self.row.as_ref().filter(|_| tests_row)
     }
@@ -361,52 +370,54 @@ impl<'p> Part<'p> {
     }
 }
 
-/// The column that every answer to a conditional request begins with.
+/// Returns the `[applied]` column, with which every LWT result begins.
 pub(crate) fn applied(table: &TableSchema) -> ColumnSpec {
     ColumnSpec::new(table, "[applied]", Scalar::Boolean.into())
 }
 
-fn said(is_applied: bool) -> Bytes {
+fn encode_applied(is_applied: bool) -> Bytes {
     Bytes::copy_from_slice(&[u8::from(is_applied)])
 }
 
-/// Whether a request was applied, and nothing else.
+/// Returns a result with only the `[applied]` column.
 pub fn verdict(table: &TableSchema, is_applied: bool) -> ResultSet {
     ResultSet {
         columns: Arc::from([applied(table)]),
-        rows: vec![vec![Some(said(is_applied))]],
+        rows: vec![vec![Some(encode_applied(is_applied))]],
         paging_state: None,
         warnings: Vec::new(),
     }
 }
 
-/// Of one row, it cannot be wanted that it is there, that it is not, and something of its columns.
-fn judge_mixture(parts: &[Part<'_>]) -> Result<(), RequestError> {
-    let mut by_row: BTreeMap<Option<&Bytes>, &Wanted> = BTreeMap::new();
+/// Rejects any mix of IF EXISTS, IF NOT EXISTS and column conditions on the same row.
+fn check_compatible_conditions(parts: &[Part<'_>]) -> Result<(), RequestError> {
+    let mut by_row: BTreeMap<Option<&Bytes>, &Predicate> = BTreeMap::new();
     let tests = parts.iter().flat_map(|part| {
-        let wants = part
+        let predicate = part
             .plan
             .condition
             .as_ref()
-            .map(|condition| &condition.wants);
-        let mut conditions = wants.iter().flat_map(|wants| wants.conditions());
+            .map(|condition| &condition.predicate);
+        let mut conditions = predicate
+            .iter()
+            .flat_map(|predicate| predicate.conditions());
         let static_row = conditions.any(|one| one.is_static).then_some(None);
         let rows = std::iter::once(part.tested_row()).chain(static_row);
-        rows.filter_map(move |row| Some((row, wants?)))
+        rows.filter_map(move |row| Some((row, predicate?)))
     });
-    for (row, wants) in tests {
-        let other = by_row.insert(row, wants);
-        let refused = match (other, wants) {
-            (Some(Wanted::Absence), Wanted::Existence)
-            | (Some(Wanted::Existence), Wanted::Absence) => {
+    for (row, predicate) in tests {
+        let other = by_row.insert(row, predicate);
+        let refused = match (other, predicate) {
+            (Some(Predicate::Absence), Predicate::Existence)
+            | (Some(Predicate::Existence), Predicate::Absence) => {
                 "Cannot mix IF EXISTS and IF NOT EXISTS conditions for the same row"
             }
-            (Some(Wanted::Absence), Wanted::Conditions(_))
-            | (Some(Wanted::Conditions(_)), Wanted::Absence) => {
+            (Some(Predicate::Absence), Predicate::Conditions(_))
+            | (Some(Predicate::Conditions(_)), Predicate::Absence) => {
                 "Cannot mix IF conditions and IF NOT EXISTS for the same row"
             }
-            (Some(Wanted::Existence), Wanted::Conditions(_))
-            | (Some(Wanted::Conditions(_)), Wanted::Existence) => {
+            (Some(Predicate::Existence), Predicate::Conditions(_))
+            | (Some(Predicate::Conditions(_)), Predicate::Existence) => {
                 "Cannot mix IF conditions and IF EXISTS for the same row"
             }
             _ => continue,
@@ -417,7 +428,7 @@ fn judge_mixture(parts: &[Part<'_>]) -> Result<(), RequestError> {
 }
 
 impl ModifyPlan {
-    /// The framed clustering of the one row that a conditional statement, or one beside it, names.
+    /// Returns the framed clustering of the single row that a statement of an LWT selects, if there is one.
     fn named_row(
         &self,
         markers: &[Bound],
@@ -425,17 +436,17 @@ impl ModifyPlan {
     ) -> Result<Option<Bytes>, RequestError> {
         let is_range = self.kind == StatementKind::Delete
             && self.clause.clustering_points() != self.table.clustering().len();
-        if self.is_about_statics || is_range {
+        if self.is_static_only || is_range {
             return Ok(None);
         }
-        let rows = self.in_scope(markers, context, |scope| self.places_of_rows(scope))?;
+        let rows = self.in_scope(markers, context, |scope| self.named_clusterings(scope))?;
         match rows.as_slice() {
             [only] => Ok(Some(only.clone())),
             _ if self.is_conditional() => Err(invalid(format!(
                 "IN on the clustering key columns is not supported with conditional {}",
                 self.plural()
             ))),
-            // It only writes them.
+            // An unconditional statement may write several rows.
             _ => Ok(None),
         }
     }

@@ -1,13 +1,13 @@
-//! DELETE: the checks of semantics 10.8 in Cassandra's order.
+//! Compiles DELETE. The validity checks run in the same order as in Cassandra.
 
 use super::Assigned;
 use super::ModifyPlan;
-use super::Unmarked;
+use super::PartialPlan;
+use super::assignment::check_conditional;
+use super::assignment::check_counter_using;
 use super::assignment::element_key;
 use super::assignment::field_of;
 use super::assignment::find;
-use super::assignment::judge_conditional;
-use super::assignment::judge_counters;
 use super::assignment::list_index;
 use super::assignment::using;
 use super::change::Change;
@@ -34,8 +34,8 @@ pub(crate) fn delete(
     table: &Arc<TableSchema>,
     delete: &ast::Delete,
     markers: &mut Markers,
-) -> Result<Unmarked, RequestError> {
-    judge_counters(table, &delete.using)?;
+) -> Result<PartialPlan, RequestError> {
+    check_counter_using(table, &delete.using)?;
     let mut compiler = Compiler::for_terms(names, table, markers);
     let (mut statics, mut regulars): (Vec<Assigned>, Vec<Assigned>) = (Vec::new(), Vec::new());
     for target in &delete.targets {
@@ -61,7 +61,7 @@ pub(crate) fn delete(
     let restrictions = compile_where(&mut compiler, &delete.where_clause, clause)?;
     let names_rows = restrictions.clustering_points() == table.clustering().len();
     if let Some(condition) = condition.filter(|_| !names_rows) {
-        judge_unnamed(table, condition, &regulars, &statics)?;
+        check_conditional_range(table, condition, &regulars, &statics)?;
     }
     if !regulars.is_empty() && !names_rows {
         return Err(invalid(
@@ -71,11 +71,11 @@ pub(crate) fn delete(
     let (timestamp, ttl) = using(&mut compiler, &delete.using)?;
     let condition = If::compile(names, table, &mut compiler, condition)?;
     if condition.is_some() {
-        judge_conditional(&restrictions, &delete.using, "deletions")?;
+        check_conditional(&restrictions, &delete.using, "deletions")?;
     }
-    Ok(Unmarked(ModifyPlan {
+    Ok(PartialPlan(ModifyPlan {
         condition,
-        is_about_statics: clause.only_statics,
+        is_static_only: clause.only_statics,
         table: Arc::clone(table),
         kind: StatementKind::Delete,
         markers: Arc::new([]),
@@ -89,8 +89,8 @@ pub(crate) fn delete(
     }))
 }
 
-/// What a conditional DELETE must not do that names no single row.
-fn judge_unnamed(
+/// Checks that a conditional DELETE without a full primary key neither deletes nor tests regular columns.
+fn check_conditional_range(
     table: &TableSchema,
     condition: &ast::IfClause,
     regulars: &[Assigned],

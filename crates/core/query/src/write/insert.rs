@@ -1,11 +1,11 @@
-//! INSERT: the checks of semantics 10.8 in Cassandra's order.
+//! Compiles INSERT. The validity checks run in the same order as in Cassandra.
 
 use super::Assigned;
 use super::ModifyPlan;
-use super::Unmarked;
+use super::PartialPlan;
 use super::assignment::assigned;
+use super::assignment::check_conditional;
 use super::assignment::find;
-use super::assignment::judge_conditional;
 use super::assignment::using;
 use super::change::Change;
 use super::condition::If;
@@ -39,7 +39,7 @@ pub(crate) fn insert(
     table: &Arc<TableSchema>,
     insert: &ast::Insert,
     markers: &mut Markers,
-) -> Result<Unmarked, RequestError> {
+) -> Result<PartialPlan, RequestError> {
     if table.is_counter() {
         return Err(invalid(
             "INSERT statements are not allowed on counter tables, use UPDATE instead",
@@ -85,13 +85,13 @@ pub(crate) fn insert(
     let only_statics = !has_clustering && !statics.is_empty() && regulars.is_empty();
     let clause = insert_where(table, keys, only_statics)?;
     if regulars.is_empty() {
-        judge_compact(table)?;
+        check_compact_value(table)?;
     }
     let (timestamp, ttl) = using(&mut compiler, &insert.using)?;
     let condition = condition(names, table, insert, &clause)?;
-    Ok(Unmarked(ModifyPlan {
+    Ok(PartialPlan(ModifyPlan {
         condition,
-        is_about_statics: only_statics,
+        is_static_only: only_statics,
         table: Arc::clone(table),
         kind: StatementKind::Insert,
         markers: Arc::new([]),
@@ -105,7 +105,7 @@ pub(crate) fn insert(
     }))
 }
 
-/// IF NOT EXISTS.
+/// Compiles IF NOT EXISTS.
 fn condition(
     names: &Names<'_>,
     table: &Arc<TableSchema>,
@@ -115,12 +115,13 @@ fn condition(
     if !insert.if_not_exists {
         return Ok(None);
     }
-    judge_conditional(clause, &insert.using, "updates")?;
+    check_conditional(clause, &insert.using, "updates")?;
     If::not_exists(names, table).map(Some)
 }
 
-/// A row of a compact table is nothing without its value.
-fn judge_compact(table: &TableSchema) -> Result<(), RequestError> {
+/// Rejects an INSERT without regular values into a compact table that has regular columns, since its row would
+/// not be live.
+fn check_compact_value(table: &TableSchema) -> Result<(), RequestError> {
     match table.regulars().first() {
         Some(column) if table.is_compact => Err(invalid(format!(
             "Column {} is mandatory for this COMPACT STORAGE table",
@@ -130,14 +131,14 @@ fn judge_compact(table: &TableSchema) -> Result<(), RequestError> {
     }
 }
 
-/// As if all columns were listed.
+/// Compiles INSERT JSON like an INSERT that lists all columns.
 fn insert_json(
     names: &Names<'_>,
     table: &Arc<TableSchema>,
     insert: &ast::Insert,
     (value, default_unset): (&JsonValue, bool),
     markers: &mut Markers,
-) -> Result<Unmarked, RequestError> {
+) -> Result<PartialPlan, RequestError> {
     let text = match value {
         JsonValue::Text(text) => JsonText::Written(text.clone()),
         JsonValue::Marker(marker) => {
@@ -166,9 +167,9 @@ fn insert_json(
     let mut compiler = Compiler::for_terms(names, table, markers);
     let (timestamp, ttl) = using(&mut compiler, &insert.using)?;
     let condition = condition(names, table, insert, &clause)?;
-    Ok(Unmarked(ModifyPlan {
+    Ok(PartialPlan(ModifyPlan {
         condition,
-        is_about_statics: false,
+        is_static_only: false,
         table: Arc::clone(table),
         kind: StatementKind::Insert,
         markers: Arc::new([]),
@@ -185,7 +186,7 @@ fn insert_json(
     }))
 }
 
-/// The primary key of an INSERT as a WHERE of equalities.
+/// Converts the primary key values of an INSERT into a WHERE of equalities.
 fn insert_where(
     table: &TableSchema,
     mut keys: Vec<(&Column, Expr)>,

@@ -1,4 +1,4 @@
-//! INSERT JSON: the columns that a text says.
+//! Parses the document of INSERT JSON into column values.
 
 use crate::error::invalid;
 use crate::term::Bound;
@@ -8,7 +8,7 @@ use quorate_value::text::column_name;
 use quorate_value::text::parse_json;
 use quorate_value::text::parse_json_object;
 
-/// Where the text comes from.
+/// The source of the JSON text: a literal or a bind marker.
 #[derive(Debug, Clone)]
 pub(super) enum JsonText {
     Written(String),
@@ -24,7 +24,7 @@ pub(super) struct JsonSource {
 }
 
 impl JsonSource {
-    /// A value for each column of the table, by position.
+    /// Returns a value for each column of the table, by position.
     pub(super) fn columns(
         &self,
         table: &TableSchema,

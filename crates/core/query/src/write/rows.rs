@@ -1,4 +1,4 @@
-//! The rows of a mutation: liveness, cells and tombstones.
+//! Builds the mutations of a bound statement: liveness markers, cells and tombstones.
 
 use super::Assigned;
 use super::Found;
@@ -6,7 +6,7 @@ use super::ModifyPlan;
 use super::Stamp;
 use crate::error::invalid;
 use crate::expr::Scope;
-use crate::restrict::Named;
+use crate::restrict::KeyProduct;
 use crate::restrict::Prefix;
 use crate::restrict::StatementKind;
 use crate::restrict::clustering_prefixes;
@@ -33,7 +33,7 @@ impl Stamp {
         }
     }
 
-    /// A cell: with a value, or without one to delete it.
+    /// Returns a cell with `value`, or a tombstone if `value` is `None`.
     #[inline]
     pub(super) fn cell(self, column: ColumnId, path: Option<Bytes>, value: Option<Bytes>) -> Cell {
         let state = match (value, self.expiring) {
@@ -64,9 +64,9 @@ impl ModifyPlan {
         {
             return self.deletions(keys, stamp, scope);
         }
-        let rows = self.row_places(scope)?;
+        let rows = self.written_clusterings(scope)?;
         if self.needs_rows() {
-            return self.changes_of_found(&keys, &rows, stamp, scope, found);
+            return self.read_dependent_mutations(&keys, &rows, stamp, scope, found);
         }
         let mut static_row = self.changed_statics(rows.len(), stamp, scope, None)?;
         let mut row = changed(&self.regulars, stamp, scope, None)?;
@@ -74,21 +74,21 @@ impl ModifyPlan {
             sum_increments(&mut static_row);
             sum_increments(&mut row);
         }
-        // Rows of compact tables live by their values, if they can have any.
-        let lives = !self.table.is_compact || self.table.regulars().is_empty();
-        if self.kind == StatementKind::Insert && self.writes_rows && lives {
+        // Rows of a compact table have no liveness marker, unless the table has no regular columns.
+        let has_liveness = !self.table.is_compact || self.table.regulars().is_empty();
+        if self.kind == StatementKind::Insert && self.writes_rows && has_liveness {
             row.liveness = Some(Liveness {
                 timestamp: stamp.timestamp,
                 expiring: stamp.expiring,
             });
         }
         let writes_row = !row.is_empty();
-        // Each key is written with the static row, each row with all its values.
+        // Limit the total size: the static row is repeated for each key, and the values for each row.
         let (static_bytes, row_bytes) = (static_row.value_bytes(), row.value_bytes());
-        Named::ONE
+        KeyProduct::ONE
             .times(keys.iter().map(|key| key.len() + static_bytes))?
-            .times(rows.iter().map(|place| place.len() + row_bytes))?;
-        // An empty IN on the clustering names no row at all: then nothing of the partition is written.
+            .times(rows.iter().map(|clustering| clustering.len() + row_bytes))?;
+        // An empty IN on a clustering column selects no row. The static row is then not written either.
         let names_rows = !rows.is_empty() || !self.writes_rows;
         let mutations = keys.into_iter().map(|key| {
             let mut mutation = self.mutation(key);
@@ -96,8 +96,8 @@ impl ModifyPlan {
                 mutation.insert(static_suffix(), &static_row);
             }
             if writes_row {
-                for place in &rows {
-                    mutation.insert(row_suffix(place), &row);
+                for clustering in &rows {
+                    mutation.insert(row_suffix(clustering), &row);
                 }
             }
             mutation
@@ -116,7 +116,7 @@ impl ModifyPlan {
     ) -> Result<Row, RequestError> {
         let mut row = changed(&self.statics, stamp, scope, before)?;
         if rows > 1 && self.statics.iter().any(|one| !one.change.is_pure()) {
-            Named::ONE.times(std::iter::repeat_n(row.value_bytes(), rows))?;
+            KeyProduct::ONE.times(std::iter::repeat_n(row.value_bytes(), rows))?;
             for _ in 1..rows {
                 let again = changed(&self.statics, stamp, scope, before)?;
                 row.cells.extend(again.cells);
@@ -125,16 +125,22 @@ impl ModifyPlan {
         Ok(row)
     }
 
-    /// The framed clusterings of the rows that are written.
-    pub(super) fn row_places(&self, scope: &mut Scope<'_>) -> Result<Vec<Bytes>, RequestError> {
+    /// Returns the framed clusterings of the rows that are written.
+    pub(super) fn written_clusterings(
+        &self,
+        scope: &mut Scope<'_>,
+    ) -> Result<Vec<Bytes>, RequestError> {
         if !self.writes_rows {
             return Ok(Vec::new());
         }
-        self.places_of_rows(scope)
+        self.named_clusterings(scope)
     }
 
-    /// The framed clusterings of the rows that are named, written or not.
-    pub(super) fn places_of_rows(&self, scope: &mut Scope<'_>) -> Result<Vec<Bytes>, RequestError> {
+    /// Returns the framed clusterings of the rows that WHERE selects, whether or not they are written.
+    pub(super) fn named_clusterings(
+        &self,
+        scope: &mut Scope<'_>,
+    ) -> Result<Vec<Bytes>, RequestError> {
         let prefixes = clustering_prefixes(&self.table, &self.clause, scope)?;
         if let [only] = self.table.clustering()
             && self.table.is_compact
@@ -148,8 +154,8 @@ impl ModifyPlan {
         Ok(prefixes.into_iter().map(Prefix::into_row).collect())
     }
 
-    /// What depends on what is there is written row by row.
-    fn changes_of_found(
+    /// Builds the mutations row by row, for changes that depend on the existing rows in `found`.
+    fn read_dependent_mutations(
         &self,
         keys: &[Bytes],
         rows: &[Bytes],
@@ -167,11 +173,11 @@ impl ModifyPlan {
             if !static_row.is_empty() && (!rows.is_empty() || !self.writes_rows) {
                 mutation.insert(static_suffix(), &static_row);
             }
-            for place in rows {
-                let before = found.row(self.table.id, key, place).or(Some(&empty));
+            for clustering in rows {
+                let before = found.row(self.table.id, key, clustering).or(Some(&empty));
                 let row = changed(&self.regulars, stamp, scope, before)?;
                 if !row.is_empty() {
-                    mutation.insert(row_suffix(place), &row);
+                    mutation.insert(row_suffix(clustering), &row);
                 }
             }
             if !mutation.entries.is_empty() {
@@ -185,7 +191,7 @@ impl ModifyPlan {
         Mutation::new(self.table.id, self.table.epoch, key)
     }
 
-    /// A DELETE without columns: of partitions, ranges or rows.
+    /// Builds the mutations of a DELETE without columns, which deletes partitions, ranges or rows.
     fn deletions(
         &self,
         keys: Vec<Bytes>,
@@ -205,7 +211,7 @@ impl ModifyPlan {
             return Ok(whole.collect());
         }
         let slices = self.clause.slices(&self.table, scope)?;
-        Named::ONE
+        KeyProduct::ONE
             .times(keys.iter().map(Bytes::len))?
             .times(slices.iter().map(|_| 0))?;
         let mutations = keys.into_iter().map(|key| {
@@ -243,10 +249,10 @@ fn sum_increments(row: &mut Row) {
     });
 }
 
-/// Puts a cell into a row in the place of the one that it replaces.
+/// Inserts a cell into a row, replacing any cell with the same column and path.
 fn replace(row: &mut Row, cell: &Cell) {
-    let place = |known: &Cell| (known.column, &known.path).cmp(&(cell.column, &cell.path));
-    match row.cells.binary_search_by(place) {
+    let compare = |known: &Cell| (known.column, &known.path).cmp(&(cell.column, &cell.path));
+    match row.cells.binary_search_by(compare) {
         Ok(found) => {
             if let Some(known) = row.cells.get_mut(found) {
                 *known = cell.clone();
@@ -256,7 +262,7 @@ fn replace(row: &mut Row, cell: &Cell) {
     }
 }
 
-/// What the assignments write, into whatever row.
+/// Returns a row with the cells and tombstones that the assignments write.
 fn changed(
     assigned: &[Assigned],
     stamp: Stamp,
@@ -272,7 +278,7 @@ fn changed(
         let written = row.cells.len();
         change.write(*column, stamp, scope, before.as_deref(), &mut row)?;
         if let Some(before) = &mut before {
-            // What comes next on the same list sees it changed.
+            // Later operations on the same list must see this change.
             row.cells
                 .iter()
                 .skip(written)

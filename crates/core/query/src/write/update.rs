@@ -1,14 +1,14 @@
-//! UPDATE: the checks of semantics 10.8 in Cassandra's order.
+//! Compiles UPDATE. The validity checks run in the same order as in Cassandra.
 
 use super::Assigned;
 use super::ModifyPlan;
-use super::Unmarked;
+use super::PartialPlan;
 use super::assignment::assigned;
+use super::assignment::check_conditional;
+use super::assignment::check_counter_using;
 use super::assignment::element_key;
 use super::assignment::field_of;
 use super::assignment::find;
-use super::assignment::judge_conditional;
-use super::assignment::judge_counters;
 use super::assignment::list_index;
 use super::assignment::using;
 use super::change::Change;
@@ -38,8 +38,8 @@ pub(crate) fn update(
     table: &Arc<TableSchema>,
     update: &ast::Update,
     markers: &mut Markers,
-) -> Result<Unmarked, RequestError> {
-    judge_counters(table, &update.using)?;
+) -> Result<PartialPlan, RequestError> {
+    check_counter_using(table, &update.using)?;
     let mut compiler = Compiler::for_terms(names, table, markers);
     let (mut statics, mut regulars): (Vec<Assigned>, Vec<Assigned>) = (Vec::new(), Vec::new());
     let mut seen = BTreeMap::new();
@@ -64,7 +64,8 @@ pub(crate) fn update(
                 change: of_elements(&mut compiler, other, column)?,
             },
         };
-        // Elements may be changed one by one, beside a whole value nothing.
+        // Several element operations on a column can be combined, but not with an assignment of the whole
+        // value.
         let is_whole = matches!(assignment, Assignment::Set { .. });
         let other_is_whole = seen.insert(column.id, is_whole);
         if other_is_whole.is_some_and(|other| other || is_whole) {
@@ -91,11 +92,11 @@ pub(crate) fn update(
     let (timestamp, ttl) = using(&mut compiler, &update.using)?;
     let condition = If::compile(names, table, &mut compiler, condition)?;
     if condition.is_some() {
-        judge_conditional(&restrictions, &update.using, "updates")?;
+        check_conditional(&restrictions, &update.using, "updates")?;
     }
-    Ok(Unmarked(ModifyPlan {
+    Ok(PartialPlan(ModifyPlan {
         condition,
-        is_about_statics: clause.only_statics,
+        is_static_only: clause.only_statics,
         table: Arc::clone(table),
         kind: StatementKind::Update,
         markers: Arc::new([]),
@@ -109,7 +110,7 @@ pub(crate) fn update(
     }))
 }
 
-/// What an assignment does to some elements of a collection.
+/// Compiles an assignment that changes a counter, collection elements or a UDT field.
 fn of_elements(
     compiler: &mut Compiler<'_>,
     assignment: &Assignment,
@@ -147,7 +148,7 @@ fn of_elements(
                 name: &format!("value({name})"),
                 cql_type: value_type,
             };
-            // In the order in which they are written, as markers are numbered.
+            // Compile in source order, in which markers are numbered.
             Ok(Change::Element {
                 key: element_key(compiler, column, key_type, key)?,
                 value: compiler.term(value, receiver)?,
@@ -191,7 +192,7 @@ fn operation(assignment: &Assignment, name: &str) -> String {
     }
 }
 
-/// Why a column has no such operation.
+/// Returns the error for an operation that the column's type does not support.
 fn refused(assignment: &Assignment, column: &Column) -> RequestError {
     let name = &column.name;
     let kind = match (assignment, column.cql_type.unfrozen()) {

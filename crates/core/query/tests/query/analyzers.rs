@@ -1,7 +1,7 @@
 //! Indexes with tokenizing analyzers. The expected rows are those of Cassandra 5.0.9.
 
-use crate::support::World;
-use crate::support::play;
+use crate::support::TestDb;
+use crate::support::run_script;
 use quorate_cluster::Level;
 
 const TABLE: &str = "CREATE TABLE t (k int, c int, v text, tags set<text>, PRIMARY KEY (k, c))";
@@ -15,9 +15,9 @@ fn index(column: &str, analyzer: &str, options: &str) -> String {
 
 #[test]
 fn like_matches_delimited_tokens() {
-    let mut world = World::with(&[TABLE, &index("v", "Delimiter", ", 'delimiter': '░'")]);
-    play(
-        &mut world,
+    let mut db = TestDb::with(&[TABLE, &index("v", "Delimiter", ", 'delimiter': '░'")]);
+    run_script(
+        &mut db,
         "INSERT INTO t (k, c, v) VALUES (1, 1, '░error░error=500░')
          INSERT INTO t (k, c, v) VALUES (1, 2, '░errors░path=/a%20b░')
          SELECT c FROM t WHERE v LIKE 'error' => 1
@@ -30,8 +30,7 @@ fn like_matches_delimited_tokens() {
          SELECT c FROM t WHERE v = 'other' ALLOW FILTERING => 1",
     );
     assert!(
-        world
-            .error("SELECT c FROM t WHERE v = 'other'")
+        db.error("SELECT c FROM t WHERE v = 'other'")
             .contains("ALLOW FILTERING")
     );
 }
@@ -40,8 +39,8 @@ fn like_matches_delimited_tokens() {
 fn like_matches_stems_and_skips_stop_words() {
     let options = ", 'tokenization_enable_stemming': 'true', 'tokenization_skip_stop_words': 'true', \
                    'tokenization_normalize_lowercase': 'true', 'tokenization_locale': 'en', 'mode': 'CONTAINS'";
-    play(
-        &mut World::with(&[TABLE, &index("v", "Standard", options)]),
+    run_script(
+        &mut TestDb::with(&[TABLE, &index("v", "Standard", options)]),
         "INSERT INTO t (k, c, v) VALUES (1, 1, 'They argued about Distributed systems.')
          INSERT INTO t (k, c, v) VALUES (1, 2, 'The distribution of tea')
          SELECT c FROM t WHERE v LIKE 'ARGUING' => 1
@@ -54,8 +53,8 @@ fn like_matches_stems_and_skips_stop_words() {
 
 #[test]
 fn standard_analyzer_keeps_case_by_default() {
-    play(
-        &mut World::with(&[
+    run_script(
+        &mut TestDb::with(&[
             TABLE,
             &index("v", "Standard", ", 'case_sensitive': 'false'"),
         ]),
@@ -67,7 +66,7 @@ fn standard_analyzer_keeps_case_by_default() {
 
 #[test]
 fn invalid_analyzer_options_are_rejected() {
-    let mut world = World::with(&[TABLE]);
+    let mut db = TestDb::with(&[TABLE]);
     let klingon = ", 'tokenization_enable_stemming': 'true', 'tokenization_locale': 'tlh'";
     for (statement, expected) in [
         (
@@ -85,13 +84,12 @@ fn invalid_analyzer_options_are_rejected() {
             "only to DelimiterAnalyzer",
         ),
     ] {
-        let error = world.error(&statement);
+        let error = db.error(&statement);
         assert!(error.contains(expected), "{error}");
     }
-    world.metadata.level = Level(3);
+    db.metadata.level = Level(3);
     assert!(
-        world
-            .error(&index("v", "Standard", ""))
+        db.error(&index("v", "Standard", ""))
             .contains("require format level 4")
     );
 }

@@ -1,9 +1,9 @@
-//! Who may do what: kinds of statements × roles × resources, and the rules about roles themselves.
+//! Tests authorization for each combination of statement, role and resource, and the rules for managing roles.
 //!
-//! Each role got its permissions another way (`people`); a table says for each statement who may run
-//! it. Where it says nothing, the answer must be the refusal that names what is missing.
+//! Each role gets its permissions in a different way (`roles_fixture`). A table lists the roles that may run
+//! each statement. Every other role must get an error that names the missing permission.
 
-use crate::support::World;
+use crate::support::TestDb;
 use crate::support::shown;
 use quorate_cluster::Metadata;
 use quorate_cluster::Resource;
@@ -17,8 +17,8 @@ use quorate_types::RequestError;
 use std::sync::LazyLock;
 use uuid::Uuid;
 
-/// Everybody who asks, in the order of the tables' columns.
-const PEOPLE: [&str; 11] = [
+/// The roles that run the statements.
+const ROLES: [&str; 11] = [
     "root",
     "admin",
     "owner",
@@ -32,25 +32,25 @@ const PEOPLE: [&str; 11] = [
     "locked",
 ];
 
-/// Two keyspaces `a` and `b` with the tables `t` and `u` each, and those who ask:
+/// Returns a database with the keyspaces `a` and `b`, each with the tables `t` and `u`, and these roles:
 ///
 /// * `root` is a superuser, `admin` a member of one;
-/// * `owner` made the keyspace `a` and what is in it;
+/// * `owner` created the keyspace `a` and its tables;
 /// * `everywhere`, `in_a`, `tables_a`, `just_t` have all permissions on all keyspaces, on `a`, on
 ///   the tables in `a` and on `a.t`; `chain` is a member of a member of one that has the last;
 /// * `other` has all permissions on `a.u` and on the keyspace `b`;
 /// * `nobody` has none, `locked` is a superuser that may not log in.
-fn people() -> World {
-    static BUILT: LazyLock<Metadata> = LazyLock::new(|| build_people().metadata);
-    let mut world = World::new();
-    world.metadata = BUILT.clone();
-    world
+fn roles_fixture() -> TestDb {
+    static BUILT: LazyLock<Metadata> = LazyLock::new(|| build_roles_fixture().metadata);
+    let mut db = TestDb::new();
+    db.metadata = BUILT.clone();
+    db
 }
 
-fn build_people() -> World {
-    let mut world = World::new();
-    for role in PEOPLE {
-        world.ok(&format!("CREATE ROLE {role} WITH LOGIN = true"));
+fn build_roles_fixture() -> TestDb {
+    let mut db = TestDb::new();
+    for role in ROLES {
+        db.ok(&format!("CREATE ROLE {role} WITH LOGIN = true"));
     }
     for statement in [
         "CREATE ROLE link",
@@ -63,14 +63,14 @@ fn build_people() -> World {
         "GRANT root TO admin",
         "GRANT CREATE ON ALL KEYSPACES TO owner",
     ] {
-        world.ok(statement);
+        db.ok(statement);
     }
     for statement in [
         "CREATE KEYSPACE a WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}",
         "CREATE TABLE a.t (k int PRIMARY KEY, v int)",
         "CREATE TABLE a.u (k int PRIMARY KEY, v int)",
     ] {
-        assert_eq!(ask(&mut world, "owner", statement), "yes");
+        assert_eq!(run_as(&mut db, "owner", statement), "yes");
     }
     for statement in [
         "REVOKE CREATE ON ALL KEYSPACES FROM owner",
@@ -84,24 +84,22 @@ fn build_people() -> World {
         "GRANT ALL ON a.u TO other",
         "GRANT ALL ON KEYSPACE b TO other",
     ] {
-        world.ok(statement);
+        db.ok(statement);
     }
-    world
+    db
 }
 
-/// Runs a statement as somebody: `yes`, its rows, or what it was refused with.
-fn ask(world: &mut World, actor: &str, statement: &str) -> String {
-    let run = |world: &mut World| -> Result<String, RequestError> {
-        let prepared = world.prepare(statement)?;
-        prepared.plan.authorize(&world.metadata, actor)?;
+/// Runs a statement as `actor`. Returns `yes`, the rows, or the error message.
+fn run_as(db: &mut TestDb, actor: &str, statement: &str) -> String {
+    let run = |db: &mut TestDb| -> Result<String, RequestError> {
+        let prepared = db.prepare(statement)?;
+        prepared.plan.authorize(&db.metadata, actor)?;
         let asked = match &prepared.plan {
             Plan::Question(question) => {
-                let rows = question.execute(&world.metadata, Some(actor))?;
+                let rows = question.execute(&db.metadata, Some(actor))?;
                 return Ok(shown(&rows));
             }
-            Plan::Schema(plan) => {
-                plan.transformation(Uuid::from_u128(world.next_id()), world.micros)
-            }
+            Plan::Schema(plan) => plan.transformation(Uuid::from_u128(db.next_id()), db.micros),
             Plan::Roles(plan) => plan.transformation(hash()),
             _ => return Ok("yes".to_owned()),
         };
@@ -109,27 +107,27 @@ fn ask(world: &mut World, actor: &str, statement: &str) -> String {
             author: actor.to_owned(),
             asked: Box::new(asked),
         };
-        world.metadata = world.metadata.apply(&authored).map_err(refused)?.0;
+        db.metadata = db.metadata.apply(&authored).map_err(refused)?.0;
         Ok("yes".to_owned())
     };
-    run(world).unwrap_or_else(|error| error.to_string())
+    run(db).unwrap_or_else(|error| error.to_string())
 }
 
 fn hash() -> Option<SaltedHash> {
     SaltedHash::new(format!("$2a$10${}", "x".repeat(53)))
 }
 
-/// Asks in a world of its own, so that no statement changes what another meets.
-fn ask_alone(actor: &str, statement: &str) -> String {
-    ask(&mut people(), actor, statement)
+/// Runs a statement in a new database, so that statements do not affect each other.
+fn run_isolated(actor: &str, statement: &str) -> String {
+    run_as(&mut roles_fixture(), actor, statement)
 }
 
-/// What somebody without the permission is told.
+/// Returns the error message for a missing permission.
 fn denied(actor: &str, permission: &str, resource: &str) -> String {
     format!("User {actor} has no {permission} permission on <{resource}> or any of its parents")
 }
 
-/// Statement, the permission it needs, on what; then who has it, of [`PEOPLE`].
+/// Each entry is a statement, its required permission and resource, and the [`ROLES`] that have it.
 #[rustfmt::skip]
 const MATRIX: &[(&str, &str, &str, &str)] = &[
     ("SELECT * FROM a.t",                      "SELECT", "table a.t",     "root admin owner everywhere in_a tables_a just_t chain"),
@@ -156,7 +154,7 @@ const MATRIX: &[(&str, &str, &str, &str)] = &[
     ("REVOKE SELECT ON a.t FROM nobody",       "AUTHORIZE", "table a.t",  "root admin owner everywhere in_a tables_a just_t chain"),
     ("GRANT SELECT ON KEYSPACE a TO nobody",   "AUTHORIZE", "keyspace a", "root admin owner everywhere in_a"),
     ("GRANT SELECT ON ALL KEYSPACES TO nobody", "AUTHORIZE", "all keyspaces", "root admin everywhere"),
-    // The system's own.
+    // System keyspaces.
     ("ALTER KEYSPACE system_auth WITH durable_writes = true", "ALTER", "keyspace system_auth", "root admin"),
     ("SELECT * FROM system_traces.sessions",   "SELECT", "table system_traces.sessions", "root admin"),
     ("SELECT * FROM system.prepared_statements", "SELECT", "table system.prepared_statements", "root admin"),
@@ -166,10 +164,10 @@ const MATRIX: &[(&str, &str, &str, &str)] = &[
 ];
 
 #[test]
-fn each_statement_is_for_those_who_have_its_permission() {
+fn each_statement_requires_its_permission() {
     let mut failures = Vec::new();
     for (statement, permission, resource, may) in MATRIX {
-        for actor in PEOPLE {
+        for actor in ROLES {
             let wanted = if actor == "locked" {
                 "You have not logged in".to_owned()
             } else if may.split(' ').any(|one| one == actor) {
@@ -177,7 +175,7 @@ fn each_statement_is_for_those_who_have_its_permission() {
             } else {
                 denied(actor, permission, resource)
             };
-            let found = ask_alone(actor, statement);
+            let found = run_isolated(actor, statement);
             if found != wanted {
                 failures.push(format!(
                     "{actor}: {statement}\n  wanted {wanted}\n  found  {found}"
@@ -189,8 +187,8 @@ fn each_statement_is_for_those_who_have_its_permission() {
 }
 
 #[test]
-fn what_drivers_read_is_for_all_who_logged_in() {
-    let mut world = people();
+fn driver_system_tables_are_readable_by_any_logged_in_role() {
+    let mut db = roles_fixture();
     for statement in [
         "SELECT * FROM system.local",
         "SELECT * FROM system.peers",
@@ -200,19 +198,19 @@ fn what_drivers_read_is_for_all_who_logged_in() {
         "USE a",
         "DESCRIBE KEYSPACES",
     ] {
-        let found = ask(&mut world, "nobody", statement);
-        // An answer that needs no replica is there at once.
+        let found = run_as(&mut db, "nobody", statement);
+        // A statement that needs no replica returns its rows directly.
         assert!(found == "yes" || found.contains("system_schema"), "{found}");
-        for stranger in ["locked", "gone"] {
-            let found = ask(&mut world, stranger, statement);
+        for actor_without_login in ["locked", "gone"] {
+            let found = run_as(&mut db, actor_without_login, statement);
             assert_eq!(found, "You have not logged in", "{statement}");
         }
     }
 }
 
 #[test]
-fn nobody_writes_what_is_the_systems() {
-    let mut world = people();
+fn system_tables_reject_writes() {
+    let mut db = roles_fixture();
     for (statement, keyspace) in [
         ("INSERT INTO system.local (key) VALUES ('x')", "system"),
         (
@@ -238,8 +236,8 @@ fn nobody_writes_what_is_the_systems() {
         ),
     ] {
         let refused = format!("{keyspace} keyspace is not user-modifiable.");
-        assert_eq!(ask(&mut world, "root", statement), refused, "{statement}");
-        let found = ask(&mut world, "everywhere", statement);
+        assert_eq!(run_as(&mut db, "root", statement), refused, "{statement}");
+        let found = run_as(&mut db, "everywhere", statement);
         assert!(
             found == refused || found.starts_with("User everywhere has no "),
             "{statement}: {found}"
@@ -251,35 +249,35 @@ fn nobody_writes_what_is_the_systems() {
         "GRANT ALL ON system.local TO nobody",
         "GRANT SELECT ON system_auth.roles TO nobody",
     ] {
-        assert_eq!(ask(&mut world, "root", statement), limited, "{statement}");
+        assert_eq!(run_as(&mut db, "root", statement), limited, "{statement}");
     }
     assert_eq!(
-        ask(
-            &mut world,
+        run_as(
+            &mut db,
             "root",
             "GRANT SELECT ON system_traces.events TO nobody"
         ),
         "yes"
     );
     assert_eq!(
-        ask(&mut world, "nobody", "SELECT * FROM system_traces.events"),
+        run_as(&mut db, "nobody", "SELECT * FROM system_traces.events"),
         "yes"
     );
 }
 
-/// Of what a statement needs, nothing may be missing and nothing else helps.
+/// The required permission is sufficient, and all other permissions together are not.
 #[test]
-fn a_permission_is_worth_what_its_name_says() {
+fn required_permission_is_necessary_and_sufficient() {
     for (statement, name, resource, _) in MATRIX.iter().filter(|row| !row.2.contains("system")) {
         let resource = resource_of(resource);
         let needed = Permission::ALL
             .into_iter()
             .find(|one| one.name() == *name)
             .unwrap();
-        // Who grants or revokes SELECT must have that, too.
+        // Granting or revoking SELECT also requires SELECT.
         let given = |one| one == needed || (*name == "AUTHORIZE" && one == Permission::Select);
         let with = |keep: &dyn Fn(Permission) -> bool| {
-            let mut world = people();
+            let mut db = roles_fixture();
             let grant = Transformation::Role(RoleChange::GrantPermissions {
                 role: "nobody".to_owned(),
                 permissions: resource
@@ -290,8 +288,8 @@ fn a_permission_is_worth_what_its_name_says() {
                     .collect(),
                 resource: resource.clone(),
             });
-            world.metadata = world.metadata.apply(&grant).unwrap().0;
-            ask(&mut world, "nobody", statement)
+            db.metadata = db.metadata.apply(&grant).unwrap().0;
+            run_as(&mut db, "nobody", statement)
         };
         assert_eq!(with(&given), "yes", "{statement}");
         assert_ne!(with(&|one| one != needed), "yes", "{statement}");
@@ -314,44 +312,44 @@ fn resource_of(shown: &str) -> Resource {
 fn a_batch_needs_the_permission_on_each_of_its_tables() {
     let batch =
         "BEGIN BATCH INSERT INTO a.t (k) VALUES (1); INSERT INTO a.u (k) VALUES (1); APPLY BATCH";
-    assert_eq!(ask_alone("tables_a", batch), "yes");
+    assert_eq!(run_isolated("tables_a", batch), "yes");
     assert_eq!(
-        ask_alone("just_t", batch),
+        run_isolated("just_t", batch),
         denied("just_t", "MODIFY", "table a.u")
     );
     assert_eq!(
-        ask_alone("other", batch),
+        run_isolated("other", batch),
         denied("other", "MODIFY", "table a.t")
     );
 }
 
 #[test]
-fn nobody_grants_what_he_has_not() {
-    let mut world = people();
-    world.ok("GRANT AUTHORIZE ON a.t TO nobody");
+fn grant_requires_holding_the_granted_permission() {
+    let mut db = roles_fixture();
+    db.ok("GRANT AUTHORIZE ON a.t TO nobody");
     let grant = "GRANT SELECT ON a.t TO other";
     assert_eq!(
-        ask(&mut world, "nobody", grant),
+        run_as(&mut db, "nobody", grant),
         denied("nobody", "SELECT", "table a.t")
     );
-    world.ok("GRANT SELECT ON KEYSPACE a TO nobody");
-    assert_eq!(ask(&mut world, "nobody", grant), "yes");
+    db.ok("GRANT SELECT ON KEYSPACE a TO nobody");
+    assert_eq!(run_as(&mut db, "nobody", grant), "yes");
     let all = "GRANT ALL ON a.t TO other";
     assert_eq!(
-        ask(&mut world, "nobody", all),
+        run_as(&mut db, "nobody", all),
         denied("nobody", "ALTER", "table a.t")
     );
     let wider = "GRANT SELECT ON KEYSPACE a TO other";
     assert_eq!(
-        ask(&mut world, "nobody", wider),
+        run_as(&mut db, "nobody", wider),
         denied("nobody", "AUTHORIZE", "keyspace a")
     );
 }
 
-/// Plays `actor: statement => answer` from top to bottom. The answer `no` is that of statements
-/// about roles that need a permission.
+/// Runs lines of the form `actor: statement => answer` in order. The answer `no` stands for the permission
+/// error of role statements.
 #[track_caller]
-fn play(world: &mut World, script: &str) {
+fn run_script(db: &mut TestDb, script: &str) {
     for line in script
         .lines()
         .map(str::trim)
@@ -364,15 +362,15 @@ fn play(world: &mut World, script: &str) {
             "User {actor} does not have sufficient privileges to perform the requested operation"
         );
         let wanted = if wanted == "no" { &no } else { wanted };
-        let found = ask(world, actor, statement);
+        let found = run_as(db, actor, statement);
         assert_eq!(found.trim_end(), wanted, "{line}");
     }
 }
 
 /// `root`, a superuser; `maker` who may create roles; `ann`; the roles `boss` with superuser status
 /// and `clerk`, neither of which logs in.
-fn staff() -> World {
-    let mut world = World::new();
+fn staff() -> TestDb {
+    let mut db = TestDb::new();
     for statement in [
         "CREATE ROLE root WITH LOGIN = true AND SUPERUSER = true",
         "CREATE ROLE maker WITH LOGIN = true",
@@ -381,14 +379,14 @@ fn staff() -> World {
         "CREATE ROLE clerk",
         "GRANT CREATE ON ALL ROLES TO maker",
     ] {
-        world.ok(statement);
+        db.ok(statement);
     }
-    world
+    db
 }
 
 #[test]
-fn roles_are_created_and_dropped_by_those_who_may() {
-    play(
+fn create_and_drop_role_require_permission() {
+    run_script(
         &mut staff(),
         "ann: CREATE ROLE bob => no
          ann: CREATE USER bob WITH PASSWORD 'b' => no
@@ -415,7 +413,7 @@ fn roles_are_created_and_dropped_by_those_who_may() {
 }
 
 #[test]
-fn roles_are_altered_by_themselves_and_by_those_who_may() {
+fn alter_role_requires_own_role_or_permission() {
     let own =
         "You aren't allowed to alter your own superuser status or that of a role granted to you";
     let only = "Only superusers are allowed to alter superuser status";
@@ -442,12 +440,12 @@ fn roles_are_altered_by_themselves_and_by_those_who_may() {
          root: ALTER ROLE clerk WITH SUPERUSER = true => yes
          ann: ALTER ROLE maker WITH LOGIN = true => yes"
     );
-    play(&mut staff(), &script);
+    run_script(&mut staff(), &script);
 }
 
 #[test]
-fn roles_are_granted_and_revoked_by_those_who_may() {
-    play(
+fn grant_and_revoke_role_require_authorize() {
+    run_script(
         &mut staff(),
         "ann: GRANT clerk TO ann => no
          ann: GRANT boss TO ann => no
@@ -471,8 +469,8 @@ fn roles_are_granted_and_revoked_by_those_who_may() {
 }
 
 #[test]
-fn who_creates_a_role_rules_over_it() {
-    play(
+fn role_creator_is_granted_permissions_on_the_role() {
+    run_script(
         &mut staff(),
         "maker: CREATE ROLE bob => yes
          maker: LIST ALL PERMISSIONS OF bob =>
@@ -485,7 +483,7 @@ fn who_creates_a_role_rules_over_it() {
 }
 
 #[test]
-fn roles_are_listed_for_their_members_and_for_who_may_describe_them() {
+fn list_roles_requires_membership_or_describe() {
     let ann = "ann false true {} ALL";
     let clerk = "clerk false false {} ALL";
     let hidden = "You are not authorized to view roles granted to";
@@ -508,11 +506,11 @@ fn roles_are_listed_for_their_members_and_for_who_may_describe_them() {
          maker: LIST ROLES OF clerk NORECURSIVE => {clerk} / maker false true {{}} ALL
          maker: LIST USERS => ann false ALL / maker false ALL / root true ALL"
     );
-    play(&mut staff(), &script);
+    run_script(&mut staff(), &script);
 }
 
 #[test]
-fn permissions_are_listed_for_their_holders_and_for_who_may_describe_them() {
+fn list_permissions_requires_membership_or_describe() {
     let makers = "maker maker <all roles> CREATE";
     let hidden = "You are not authorized to view";
     let script = format!(
@@ -532,13 +530,13 @@ fn permissions_are_listed_for_their_holders_and_for_who_may_describe_them() {
          root: GRANT DESCRIBE ON ALL ROLES TO ann => yes
          ann: LIST CREATE ON ALL ROLES => {makers}"
     );
-    play(&mut staff(), &script);
+    run_script(&mut staff(), &script);
 }
 
 #[test]
 fn grants_and_revokes_that_change_nothing_are_warned_of() {
-    let mut world = staff();
-    world.ok("CREATE TABLE t (k int PRIMARY KEY)");
+    let mut db = staff();
+    db.ok("CREATE TABLE t (k int PRIMARY KEY)");
     for (statement, warning) in [
         (
             "REVOKE SELECT ON t FROM clerk",
@@ -576,25 +574,25 @@ fn grants_and_revokes_that_change_nothing_are_warned_of() {
         ),
         ("GRANT clerk TO ann", ""),
     ] {
-        let Plan::Roles(plan) = world.prepare(statement).unwrap().plan else {
+        let Plan::Roles(plan) = db.prepare(statement).unwrap().plan else {
             panic!("{statement}");
         };
-        let found = plan.warning(&world.metadata).unwrap_or_default();
+        let found = plan.warning(&db.metadata).unwrap_or_default();
         assert_eq!(found, warning, "{statement}");
-        world.ok(statement);
+        db.ok(statement);
     }
 }
 
 #[test]
-fn a_generated_password_is_the_result_and_in_no_plan() {
-    let mut world = staff();
+fn generated_password_is_returned_and_not_stored_in_the_plan() {
+    let mut db = staff();
     for statement in [
         "CREATE ROLE bob WITH LOGIN = true AND GENERATED PASSWORD",
         "ALTER ROLE bob WITH GENERATED PASSWORD",
         "CREATE USER eve WITH GENERATED PASSWORD",
         "ALTER USER eve WITH GENERATED PASSWORD",
     ] {
-        let prepared = world.prepare(statement).unwrap();
+        let prepared = db.prepare(statement).unwrap();
         let names: Vec<&str> = prepared
             .result_columns
             .iter()
@@ -606,13 +604,11 @@ fn a_generated_password_is_the_result_and_in_no_plan() {
         };
         assert!(!plan.has_secret() && plan.password().is_none());
         assert!(plan.generated(None).rows.is_empty());
-        assert_eq!(world.rows(statement), "generated");
+        assert_eq!(db.rows(statement), "generated");
     }
     for name in ["bob", "eve"] {
-        assert!(world.metadata.roles[name].salted_hash.is_some());
+        assert!(db.metadata.roles[name].salted_hash.is_some());
     }
-    let plain = world
-        .prepare("CREATE ROLE kim WITH PASSWORD = 'k'")
-        .unwrap();
+    let plain = db.prepare("CREATE ROLE kim WITH PASSWORD = 'k'").unwrap();
     assert!(plain.result_columns.is_empty());
 }

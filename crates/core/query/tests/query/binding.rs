@@ -1,7 +1,6 @@
-//! What a statement writes, byte for byte of meaning: the rows of its mutations. And what is known
-//! of a statement before it is executed.
+//! Tests the exact mutations that statements produce, and the metadata of prepared statements.
 
-use crate::support::World;
+use crate::support::TestDb;
 use bytes::Bytes;
 use quorate_data::CellState;
 use quorate_data::EntryKind;
@@ -28,12 +27,11 @@ use std::fmt::Write;
 const T: &str = "CREATE TABLE t (k int, c int, s int static, v int, w int, PRIMARY KEY (k, c))";
 const U: &str = "CREATE TABLE u (k int PRIMARY KEY, v int)";
 
-fn bind(world: &World, statement: &str, values: &[BoundValue]) -> Vec<Mutation> {
-    let Plan::Rows(RowPlan::Modify(plan)) = world.prepare(statement).unwrap().plan else {
+fn bind(db: &TestDb, statement: &str, values: &[BoundValue]) -> Vec<Mutation> {
+    let Plan::Rows(RowPlan::Modify(plan)) = db.prepare(statement).unwrap().plan else {
         panic!("{statement}");
     };
-    world
-        .in_context(values, |context| plan.bind(context, &Found::default()))
+    db.in_context(values, |context| plan.bind(context, &Found::default()))
         .unwrap()
         .mutations
 }
@@ -102,10 +100,10 @@ fn row(row: &Row, out: &mut String) {
 }
 
 #[test]
-fn statements_write_these_rows() {
-    let mut world = World::with(&[T, U]);
-    world.micros = 500;
-    world.now = 1000;
+fn modifications_produce_the_expected_mutations() {
+    let mut db = TestDb::with(&[T, U]);
+    db.micros = 500;
+    db.now = 1000;
     // Columns of t: k 0, c 1, s 2, v 3, w 4.
     for (statement, expected) in [
         (
@@ -150,17 +148,13 @@ fn statements_write_these_rows() {
         ),
         ("DELETE s FROM t WHERE k = 1", "01 Static 2:x/1000@500\n"),
     ] {
-        assert_eq!(
-            shown(&bind(&world, statement, &[])),
-            expected,
-            "{statement}"
-        );
+        assert_eq!(shown(&bind(&db, statement, &[])), expected, "{statement}");
     }
 }
 
 #[test]
-fn a_prepared_statement_knows_its_markers() {
-    let world = World::with(&[
+fn prepared_statement_reports_its_bind_markers() {
+    let db = TestDb::with(&[
         T,
         "CREATE TABLE p (a int, b text, v bigint, PRIMARY KEY ((a, b)))",
     ]);
@@ -171,7 +165,7 @@ fn a_prepared_statement_knows_its_markers() {
             .collect();
         specs.join(", ")
     };
-    let prepared = world
+    let prepared = db
         .prepare("INSERT INTO p (v, b, a) VALUES (?, ?, ?) USING TTL ? AND TIMESTAMP ?")
         .unwrap();
     assert_eq!(
@@ -181,11 +175,11 @@ fn a_prepared_statement_knows_its_markers() {
     assert_eq!(prepared.partition_key_markers, Some(vec![2, 1]));
     assert!(prepared.is_idempotent);
     assert!(prepared.result_columns.is_empty());
-    let prepared = world
+    let prepared = db
         .prepare("SELECT v FROM p WHERE b = :bee AND a = 1 LIMIT ?")
         .unwrap();
     assert_eq!(markers(&prepared), "bee text, [limit] int");
-    let prepared = world.prepare("SELECT v AS x, token(a, b) FROM p WHERE b = :bee AND a = :a AND token(a, b) > :t LIMIT :n").unwrap();
+    let prepared = db.prepare("SELECT v AS x, token(a, b) FROM p WHERE b = :bee AND a = :a AND token(a, b) > :t LIMIT :n").unwrap();
     assert_eq!(markers(&prepared), "bee text, a int, t bigint, n int");
     assert_eq!(prepared.partition_key_markers, Some(vec![1, 0]));
     let columns: Vec<&str> = prepared
@@ -194,18 +188,18 @@ fn a_prepared_statement_knows_its_markers() {
         .map(|c| c.name.as_str())
         .collect();
     assert_eq!(columns, ["x", "system.token(a, b)"]);
-    let prepared = world
+    let prepared = db
         .prepare("SELECT * FROM p WHERE a IN (?, ?) AND b = ?")
         .unwrap();
     assert_eq!(markers(&prepared), "a int, a int, b text");
     assert_eq!(prepared.partition_key_markers, None);
-    let prepared = world.prepare("BEGIN BATCH USING TIMESTAMP ? UPDATE t SET v = ? WHERE k = ? AND c = ?; DELETE FROM t WHERE k = ?; APPLY BATCH").unwrap();
+    let prepared = db.prepare("BEGIN BATCH USING TIMESTAMP ? UPDATE t SET v = ? WHERE k = ? AND c = ?; DELETE FROM t WHERE k = ?; APPLY BATCH").unwrap();
     assert_eq!(
         markers(&prepared),
         "[timestamp] bigint, v int, k int, c int, k int"
     );
     assert_eq!(prepared.partition_key_markers, Some(vec![2]));
-    let prepared = world
+    let prepared = db
         .prepare("SELECT to_date(min_timeuuid(?)) FROM t WHERE k = (int) ? + 1")
         .unwrap();
     assert_eq!(
@@ -213,16 +207,15 @@ fn a_prepared_statement_knows_its_markers() {
         "arg0(system.min_timeuuid) timestamp, arg0(system._add) int"
     );
     assert!(
-        world
-            .prepare("INSERT INTO t (k, c) VALUES (to_unix_timestamp(now()), 1)")
+        db.prepare("INSERT INTO t (k, c) VALUES (to_unix_timestamp(now()), 1)")
             .is_err()
     );
 }
 
 #[test]
 fn statements_with_fresh_values_are_not_idempotent() {
-    let world = World::with(&["CREATE TABLE i (k uuid, c timeuuid, PRIMARY KEY (k, c))"]);
-    let idempotent = |text: &str| world.prepare(text).unwrap().is_idempotent;
+    let db = TestDb::with(&["CREATE TABLE i (k uuid, c timeuuid, PRIMARY KEY (k, c))"]);
+    let idempotent = |text: &str| db.prepare(text).unwrap().is_idempotent;
     assert!(!idempotent("INSERT INTO i (k, c) VALUES (uuid(), ?)"));
     assert!(!idempotent("INSERT INTO i (k, c) VALUES (?, now())"));
     assert!(!idempotent(
@@ -235,11 +228,11 @@ fn statements_with_fresh_values_are_not_idempotent() {
 }
 
 #[test]
-fn ids_depend_on_text_and_on_the_keyspace_only_when_it_is_left_open() {
-    let mut world = World::with(&[U]);
-    world.ok("CREATE KEYSPACE other WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}");
-    world.ok("CREATE TABLE other.u (k int PRIMARY KEY, v int)");
-    let id = |text: &str, keyspace| prepare(text, &world.metadata, keyspace).unwrap().id;
+fn statement_id_depends_on_keyspace_only_for_unqualified_names() {
+    let mut db = TestDb::with(&[U]);
+    db.ok("CREATE KEYSPACE other WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}");
+    db.ok("CREATE TABLE other.u (k int PRIMARY KEY, v int)");
+    let id = |text: &str, keyspace| prepare(text, &db.metadata, keyspace).unwrap().id;
     let open = "SELECT * FROM u WHERE k = ?";
     let full = "SELECT * FROM ks.u WHERE k = ?";
     assert_eq!(id(open, Some("ks")), id(open, Some("ks")));
@@ -247,59 +240,59 @@ fn ids_depend_on_text_and_on_the_keyspace_only_when_it_is_left_open() {
     assert_eq!(id(full, Some("ks")), id(full, Some("other")));
     assert_eq!(id(full, Some("ks")), id(full, None));
     assert_ne!(id(full, None), id("SELECT  * FROM ks.u WHERE k = ?", None));
-    // For ever: drivers and nodes keep it.
+    // The id must never change, because drivers and nodes cache it.
     assert_eq!(
         format!("{:032x}", u128::from_be_bytes(id(full, None))),
         "3c7e0a8cf6cb41ac25341da52ea19892"
     );
     let statement = quorate_cql::parse_statement("select * from ks.u where k=?").unwrap();
-    let parsed = prepare_statement(&statement, &world.metadata, None).unwrap();
+    let parsed = prepare_statement(&statement, &db.metadata, None).unwrap();
     assert_eq!(parsed.id, id(full, None));
 }
 
 #[test]
 fn an_alter_makes_a_plan_stale_by_its_epoch() {
-    let mut world = World::with(&[U]);
-    let before = world.prepare("SELECT * FROM u").unwrap();
-    world.ok("ALTER TABLE u ADD w text");
-    let after = world.prepare("SELECT * FROM u").unwrap();
+    let mut db = TestDb::with(&[U]);
+    let before = db.prepare("SELECT * FROM u").unwrap();
+    db.ok("ALTER TABLE u ADD w text");
+    let after = db.prepare("SELECT * FROM u").unwrap();
     assert!(after.epoch > before.epoch);
     assert_eq!(
         (before.result_columns.len(), after.result_columns.len()),
         (2, 3)
     );
-    // The old plan still works, and shows what it knew.
-    world.ok("INSERT INTO u (k, v, w) VALUES (1, 2, 'x')");
-    let result = world.execute(&before.plan, &[]).unwrap().unwrap();
+    // The old plan still works and returns the old columns.
+    db.ok("INSERT INTO u (k, v, w) VALUES (1, 2, 'x')");
+    let result = db.execute(&before.plan, &[]).unwrap().unwrap();
     assert_eq!(crate::support::shown(&result), "1 2");
 }
 
 #[test]
 fn result_metadata_id_changes_with_columns_and_with_fields_of_user_types() {
-    let mut world = World::with(&[
+    let mut db = TestDb::with(&[
         "CREATE TYPE point (x int)",
         "CREATE TYPE place (at frozen<point>)",
         "CREATE TABLE m (k int PRIMARY KEY, places list<frozen<place>>)",
     ]);
-    let id = |world: &World, query| world.prepare(query).unwrap().result_metadata_id;
-    let key_only = id(&world, "SELECT k FROM m");
+    let id = |db: &TestDb, query| db.prepare(query).unwrap().result_metadata_id;
+    let key_only = id(&db, "SELECT k FROM m");
     for change in [
         "ALTER TABLE m ADD w int",
         "ALTER TYPE place ADD label text",
         "ALTER TYPE point ADD y int",
         "ALTER TYPE point RENAME y TO z",
     ] {
-        let before = id(&world, "SELECT * FROM m");
-        world.ok(change);
-        assert_ne!(id(&world, "SELECT * FROM m"), before, "{change}");
-        assert_eq!(id(&world, "SELECT k FROM m"), key_only, "{change}");
+        let before = id(&db, "SELECT * FROM m");
+        db.ok(change);
+        assert_ne!(id(&db, "SELECT * FROM m"), before, "{change}");
+        assert_eq!(id(&db, "SELECT k FROM m"), key_only, "{change}");
     }
 }
 
 #[test]
 fn values_may_be_given_by_name() {
-    let world = World::with(&[U]);
-    let Plan::Rows(RowPlan::Modify(plan)) = world
+    let db = TestDb::with(&[U]);
+    let Plan::Rows(RowPlan::Modify(plan)) = db
         .prepare("INSERT INTO u (k, v) VALUES (:a, :b)")
         .unwrap()
         .plan
@@ -324,14 +317,14 @@ fn values_may_be_given_by_name() {
         plan.bind(&mut named, &Found::default())
     };
     let values = [Integer(2), Integer(1)];
-    let bound = world
+    let bound = db
         .in_context(&values, |context| with_names(context, 2))
         .unwrap();
     assert_eq!(
         shown(&bound.mutations),
-        format!("01 Row [38] live@{0} 1:2@{0}\n", world.micros)
+        format!("01 Row [38] live@{0} 1:2@{0}\n", db.micros)
     );
-    let missing = world.in_context(&values[..1], |context| with_names(context, 1));
+    let missing = db.in_context(&values[..1], |context| with_names(context, 1));
     assert_eq!(
         missing.unwrap_err().to_string(),
         "Invalid amount of bind variables"
@@ -340,15 +333,15 @@ fn values_may_be_given_by_name() {
 
 #[test]
 fn one_marker_takes_the_whole_list_of_an_in() {
-    let mut world = World::with(&[T]);
+    let mut db = TestDb::with(&[T]);
     for (k, c) in [(1, 1), (1, 2), (1, 3), (2, 1), (3, 1)] {
-        world.ok(&format!("INSERT INTO t (k, c, v) VALUES ({k}, {c}, {c})"));
+        db.ok(&format!("INSERT INTO t (k, c, v) VALUES ({k}, {c}, {c})"));
     }
     let list = |numbers: &[i32]| {
         let elements: Vec<[u8; 4]> = numbers.iter().map(|number| number.to_be_bytes()).collect();
         BoundValue::Wire(encode_elements(&elements))
     };
-    let prepared = world
+    let prepared = db
         .prepare("SELECT c FROM t WHERE k IN ? AND c IN ?")
         .unwrap();
     assert_eq!(prepared.markers[0].name, "in(k)");
@@ -359,36 +352,32 @@ fn one_marker_takes_the_whole_list_of_an_in() {
     assert_eq!(prepared.partition_key_markers, None);
     let both = "SELECT k, c FROM t WHERE k IN ? AND c IN ?";
     let keys = [list(&[2, 1, 9]), list(&[3, 1])];
-    assert_eq!(world.rows_with(both, &keys), "1 1 / 1 3 / 2 1");
+    assert_eq!(db.rows_with(both, &keys), "1 1 / 1 3 / 2 1");
     let none = [list(&[]), list(&[3, 1])];
-    assert_eq!(world.rows_with(both, &none), "");
+    assert_eq!(db.rows_with(both, &none), "");
     let filter = "SELECT k, c FROM t WHERE v IN ? ALLOW FILTERING";
-    assert_eq!(world.rows_with(filter, &[list(&[3])]), "1 3");
-    let delete = bind(&world, "DELETE FROM t WHERE k IN ?", &[list(&[1, 2])]);
+    assert_eq!(db.rows_with(filter, &[list(&[3])]), "1 3");
+    let delete = bind(&db, "DELETE FROM t WHERE k IN ?", &[list(&[1, 2])]);
     assert_eq!(delete.len(), 2);
-    let null = world.run_with("SELECT k FROM t WHERE k IN ?", &[BoundValue::Null]);
+    let null = db.run_with("SELECT k FROM t WHERE k IN ?", &[BoundValue::Null]);
     assert_eq!(
         null.unwrap_err().to_string(),
         "Invalid null value in condition for column k"
     );
     let cut = BoundValue::Wire(Bytes::from_static(&[0, 0, 0, 2, 0]));
-    assert!(
-        world
-            .run_with("SELECT k FROM t WHERE k IN ?", &[cut])
-            .is_err()
-    );
+    assert!(db.run_with("SELECT k FROM t WHERE k IN ?", &[cut]).is_err());
 }
 
 fn batch_of(
-    world: &World,
+    db: &TestDb,
     kind: BatchKind,
     statements: &[(&str, &[BoundValue])],
 ) -> Result<Writes, String> {
     let prepared: Vec<Prepared> = statements
         .iter()
-        .map(|(text, _)| world.prepare(text).unwrap())
+        .map(|(text, _)| db.prepare(text).unwrap())
         .collect();
-    let bound = world.in_context(&[], |context| {
+    let bound = db.in_context(&[], |context| {
         let list = prepared.iter().zip(statements);
         let list = list.map(|(prepared, (_, values))| Ok((prepared.modification()?, *values)));
         batch(
@@ -402,11 +391,11 @@ fn batch_of(
 }
 
 #[test]
-fn a_batch_merges_what_goes_to_one_partition() {
-    let world = World::with(&[T, U]);
+fn batch_merges_mutations_of_the_same_partition() {
+    let db = TestDb::with(&[T, U]);
     let insert = "INSERT INTO t (k, c, v) VALUES (?, ?, ?)";
     let bound = batch_of(
-        &world,
+        &db,
         BatchKind::Logged,
         &[
             (insert, &[Integer(1), Integer(1), Integer(5)]),
@@ -418,16 +407,16 @@ fn a_batch_merges_what_goes_to_one_partition() {
     .unwrap();
     assert_eq!(bound.mutations.len(), 2);
     assert!(bound.logged);
-    let at = world.micros;
+    let at = db.micros;
     assert_eq!(
         shown(&bound.mutations[..1]),
         format!(
             "01 Row [40, 80, 00, 00, 01, 38] deleted@{at}/{}\n01 Row [40, 80, 00, 00, 02, 38] live@{at} 3:6@{at}\n",
-            world.now
+            db.now
         )
     );
     let single = batch_of(
-        &world,
+        &db,
         BatchKind::Logged,
         &[("INSERT INTO u (k) VALUES (1)", &[])],
     );
@@ -436,13 +425,13 @@ fn a_batch_merges_what_goes_to_one_partition() {
 
 #[test]
 fn batches_warn_and_refuse_by_size() {
-    let mut world = World::with(&[U, "CREATE TABLE x (k int PRIMARY KEY, v text)"]);
+    let mut db = TestDb::with(&[U, "CREATE TABLE x (k int PRIMARY KEY, v text)"]);
     let values: Vec<[BoundValue; 1]> = (0..11).map(|k| [Integer(k)]).collect();
     let many: Vec<(&str, &[BoundValue])> = values
         .iter()
         .map(|values| ("INSERT INTO u (k) VALUES (?)", &values[..]))
         .collect();
-    let bound = batch_of(&world, BatchKind::Unlogged, &many).unwrap();
+    let bound = batch_of(&db, BatchKind::Unlogged, &many).unwrap();
     assert_eq!(
         bound.warnings,
         [
@@ -450,7 +439,7 @@ fn batches_warn_and_refuse_by_size() {
         ]
     );
     assert!(
-        batch_of(&world, BatchKind::Logged, &many)
+        batch_of(&db, BatchKind::Logged, &many)
             .unwrap()
             .warnings
             .is_empty()
@@ -460,7 +449,7 @@ fn batches_warn_and_refuse_by_size() {
     let insert = "INSERT INTO x (k, v) VALUES (?, ?)";
     let small = "INSERT INTO x (k) VALUES (2)";
     let bound = batch_of(
-        &world,
+        &db,
         BatchKind::Logged,
         &[(insert, &large(6000)), (small, &[])],
     )
@@ -471,27 +460,22 @@ fn batches_warn_and_refuse_by_size() {
         bound.warnings
     );
     let refused = batch_of(
-        &world,
+        &db,
         BatchKind::Logged,
         &[(insert, &large(60_000)), (small, &[])],
     );
     assert_eq!(refused, Err("Batch too large".to_owned()));
-    assert!(batch_of(&world, BatchKind::Logged, &[(insert, &large(60_000))]).is_ok());
-    world.ok("ALTER TABLE x WITH gc_grace_seconds = 0");
-    let bound = batch_of(
-        &world,
-        BatchKind::Logged,
-        &[(insert, &large(1)), (small, &[])],
-    )
-    .unwrap();
+    assert!(batch_of(&db, BatchKind::Logged, &[(insert, &large(60_000))]).is_ok());
+    db.ok("ALTER TABLE x WITH gc_grace_seconds = 0");
+    let bound = batch_of(&db, BatchKind::Logged, &[(insert, &large(1)), (small, &[])]).unwrap();
     assert!(bound.warnings[0].starts_with("Executing a LOGGED BATCH on table[s] [ks.x]"));
 }
 
 #[test]
 fn only_modifications_go_into_a_batch() {
-    let world = World::with(&[U]);
+    let db = TestDb::with(&[U]);
     assert_eq!(
-        batch_of(&world, BatchKind::Logged, &[("SELECT * FROM u", &[])]),
+        batch_of(&db, BatchKind::Logged, &[("SELECT * FROM u", &[])]),
         Err(
             "Invalid statement in batch: only UPDATE, INSERT and DELETE statements are allowed."
                 .to_owned()
@@ -499,7 +483,7 @@ fn only_modifications_go_into_a_batch() {
     );
     assert_eq!(
         batch_of(
-            &world,
+            &db,
             BatchKind::Logged,
             &[("INSERT INTO u (k) VALUES (?)", &[])]
         ),
@@ -507,14 +491,14 @@ fn only_modifications_go_into_a_batch() {
     );
     assert_eq!(
         batch_of(
-            &world,
+            &db,
             BatchKind::Counter,
             &[("INSERT INTO u (k) VALUES (1)", &[])]
         ),
         Err("Cannot include non-counter statement in a counter batch".to_owned())
     );
     assert!(
-        batch_of(&world, BatchKind::Unlogged, &[])
+        batch_of(&db, BatchKind::Unlogged, &[])
             .unwrap()
             .mutations
             .is_empty()

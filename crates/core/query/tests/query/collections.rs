@@ -1,7 +1,7 @@
-//! Lists, sets and maps whose elements are written one by one.
+//! Tests non-frozen lists, sets and maps.
 
-use crate::support::World;
-use crate::support::play;
+use crate::support::TestDb;
+use crate::support::run_script;
 use bytes::Bytes;
 use quorate_query::BoundValue;
 
@@ -9,10 +9,10 @@ const C: &str = "CREATE TABLE c (k int, r int, s set<int>, m map<text, int>, l l
      st set<text> static, PRIMARY KEY (k, r))";
 
 #[test]
-fn elements_come_and_go_by_themselves() {
-    let mut world = World::with(&[C]);
-    play(
-        &mut world,
+fn collection_elements_are_added_and_removed_individually() {
+    let mut db = TestDb::with(&[C]);
+    run_script(
+        &mut db,
         "INSERT INTO c (k, r, s, m, l) VALUES (1, 1, {3, 1}, {'b': 2, 'a': 1}, ['x', 'y'])
          SELECT s, m, l FROM c => {1, 3} {'a': 1, 'b': 2} ['x', 'y']
          UPDATE c SET s = s + {2, 3}, m = m + {'c': 3}, l = l + ['z', 'x'] WHERE k = 1 AND r = 1
@@ -34,10 +34,10 @@ fn elements_come_and_go_by_themselves() {
 }
 
 #[test]
-fn a_list_that_is_written_twice_stands_there_once() {
-    let mut world = World::with(&[C]);
-    play(
-        &mut world,
+fn repeated_list_write_with_same_timestamp_is_idempotent() {
+    let mut db = TestDb::with(&[C]);
+    run_script(
+        &mut db,
         "INSERT INTO c (k, r, l) VALUES (1, 1, ['a', 'b']) USING TIMESTAMP 100
          INSERT INTO c (k, r, l) VALUES (1, 1, ['a', 'b']) USING TIMESTAMP 100
          SELECT l FROM c => ['a', 'b']
@@ -47,16 +47,16 @@ fn a_list_that_is_written_twice_stands_there_once() {
          INSERT INTO c (k, r, l) VALUES (1, 1, ['d']) USING TIMESTAMP 101
          SELECT l FROM c => ['d']",
     );
-    let idempotent = |text: &str| world.prepare(text).unwrap().is_idempotent;
+    let idempotent = |text: &str| db.prepare(text).unwrap().is_idempotent;
     assert!(idempotent("INSERT INTO c (k, r, l) VALUES (1, 1, ?)"));
     assert!(!idempotent("UPDATE c SET l = l + ? WHERE k = 1 AND r = 1"));
 }
 
 #[test]
-fn elements_of_a_list_are_found_where_they_stand() {
-    let mut world = World::with(&[C]);
-    play(
-        &mut world,
+fn list_elements_are_addressed_by_index_and_value() {
+    let mut db = TestDb::with(&[C]);
+    run_script(
+        &mut db,
         "INSERT INTO c (k, r, l) VALUES (1, 1, ['a', 'b', 'c', 'b'])
          UPDATE c SET l[1] = 'x' WHERE k = 1 AND r = 1
          SELECT l FROM c => ['a', 'x', 'c', 'b']
@@ -94,15 +94,15 @@ fn elements_of_a_list_are_found_where_they_stand() {
             "Attempted to delete an element from a list which is null",
         ),
     ] {
-        assert_eq!(world.error(statement), message, "{statement}");
+        assert_eq!(db.error(statement), message, "{statement}");
     }
 }
 
 #[test]
-fn a_row_lives_as_long_as_an_element_of_it() {
-    let mut world = World::with(&[C]);
-    play(
-        &mut world,
+fn row_is_live_while_a_collection_element_is() {
+    let mut db = TestDb::with(&[C]);
+    run_script(
+        &mut db,
         "UPDATE c SET s = s + {1, 2} WHERE k = 1 AND r = 1
          SELECT r, s FROM c => 1 {1, 2}
          UPDATE c SET s = s - {1} WHERE k = 1 AND r = 1
@@ -111,15 +111,15 @@ fn a_row_lives_as_long_as_an_element_of_it() {
          DELETE s[2] FROM c WHERE k = 1 AND r = 1
          SELECT r, s FROM c => 1 {5}",
     );
-    world.now += 11;
-    assert_eq!(world.rows("SELECT r, s FROM c"), "");
+    db.now += 11;
+    assert_eq!(db.rows("SELECT r, s FROM c"), "");
 }
 
 #[test]
-fn what_is_written_anew_hides_only_what_is_older() {
-    let mut world = World::with(&[C]);
-    play(
-        &mut world,
+fn collection_overwrite_deletes_only_older_elements() {
+    let mut db = TestDb::with(&[C]);
+    run_script(
+        &mut db,
         "UPDATE c USING TIMESTAMP 100 SET s = s + {1} WHERE k = 1 AND r = 1
          INSERT INTO c (k, r, s) VALUES (1, 1, {2}) USING TIMESTAMP 100
          SELECT s FROM c => {1, 2}
@@ -131,26 +131,23 @@ fn what_is_written_anew_hides_only_what_is_older() {
 }
 
 #[test]
-fn a_bound_set_is_one_in_whatever_order_it_comes() {
-    let mut world = World::with(&[C, "CREATE TABLE f (k frozen<set<int>> PRIMARY KEY, v int)"]);
+fn bound_set_is_normalized_regardless_of_element_order() {
+    let mut db = TestDb::with(&[C, "CREATE TABLE f (k frozen<set<int>> PRIMARY KEY, v int)"]);
     let set = Bytes::from_static(
         b"\0\0\0\x03\0\0\0\x04\0\0\0\x02\0\0\0\x04\0\0\0\x01\0\0\0\x04\0\0\0\x02",
     );
     let values = [BoundValue::Wire(set)];
     let insert = "INSERT INTO f (k, v) VALUES (?, 1)";
-    world.run_with(insert, &values).unwrap();
-    assert_eq!(
-        world.rows("SELECT k, v FROM f WHERE k = {1, 2}"),
-        "{1, 2} 1"
-    );
+    db.run_with(insert, &values).unwrap();
+    assert_eq!(db.rows("SELECT k, v FROM f WHERE k = {1, 2}"), "{1, 2} 1");
     let update = "UPDATE c SET s = s + ? WHERE k = 1 AND r = 1";
-    world.run_with(update, &values).unwrap();
-    assert_eq!(world.rows("SELECT s FROM c"), "{1, 2}");
+    db.run_with(update, &values).unwrap();
+    assert_eq!(db.rows("SELECT s FROM c"), "{1, 2}");
 }
 
 #[test]
-fn what_has_no_meaning_is_refused() {
-    let mut world = World::with(&[
+fn invalid_collection_operations_are_rejected() {
+    let mut db = TestDb::with(&[
         C,
         "CREATE TABLE f (k int PRIMARY KEY, l frozen<list<int>>, m frozen<map<int, int>>)",
     ]);
@@ -200,18 +197,18 @@ fn what_has_no_meaning_is_refused() {
             "Invalid non-frozen collection type list<int> for PRIMARY KEY column 'k'",
         ),
     ] {
-        assert_eq!(world.error(statement), message, "{statement}");
+        assert_eq!(db.error(statement), message, "{statement}");
     }
 }
 
 #[test]
-fn elements_are_selected_and_looked_for() {
-    let mut world = World::with(&[
+fn collection_elements_can_be_selected_and_filtered() {
+    let mut db = TestDb::with(&[
         C,
         "CREATE TABLE f (k int PRIMARY KEY, l frozen<list<int>>, m frozen<map<int, text>>)",
     ]);
-    play(
-        &mut world,
+    run_script(
+        &mut db,
         "INSERT INTO c (k, r, s, m, l) VALUES (1, 1, {1, 3, 5}, {'a': 1, 'b': 2, 'c': 3}, ['x'])
          INSERT INTO c (k, r, s, m, l) VALUES (1, 2, {3}, {'b': 9}, ['y', 'x'])
          INSERT INTO c (k, r) VALUES (1, 3)
@@ -254,20 +251,19 @@ fn elements_are_selected_and_looked_for() {
             "Cannot use UPDATE with CONTAINS",
         ),
     ] {
-        assert_eq!(world.error(statement), message, "{statement}");
+        assert_eq!(db.error(statement), message, "{statement}");
     }
     assert!(
-        world
-            .error("SELECT r FROM c WHERE s CONTAINS 3")
+        db.error("SELECT r FROM c WHERE s CONTAINS 3")
             .ends_with("use ALLOW FILTERING")
     );
 }
 
 #[test]
-fn writes_of_one_timestamp_meet_as_cells_do() {
-    let mut world = World::with(&[C]);
-    play(
-        &mut world,
+fn collection_writes_with_equal_timestamps_reconcile_per_cell() {
+    let mut db = TestDb::with(&[C]);
+    run_script(
+        &mut db,
         "INSERT INTO c (k, r, s) VALUES (1, 1, {9})
          BEGIN BATCH UPDATE c SET s = null WHERE k = 1 AND r = 1; UPDATE c SET s = s + {1} WHERE k = 1 AND r = 1; APPLY BATCH
          SELECT s FROM c => {1}
@@ -280,7 +276,7 @@ fn writes_of_one_timestamp_meet_as_cells_do() {
 
 #[test]
 fn long_lists_keep_their_order() {
-    let mut world = World::with(&["CREATE TABLE n (k int PRIMARY KEY, l list<int>)"]);
+    let mut db = TestDb::with(&["CREATE TABLE n (k int PRIMARY KEY, l list<int>)"]);
     let list = |range: std::ops::Range<i32>| {
         let mut wire = (range.len() as i32).to_be_bytes().to_vec();
         for number in range {
@@ -296,9 +292,9 @@ fn long_lists_keep_their_order() {
         ("l += ?", 80_000..80_010),
     ] {
         let update = format!("UPDATE n SET {assignment} WHERE k = 1");
-        world.run_with(&update, &list(range)).unwrap();
+        db.run_with(&update, &list(range)).unwrap();
     }
-    let stored = world.run("SELECT l FROM n").unwrap().unwrap();
+    let stored = db.run("SELECT l FROM n").unwrap().unwrap();
     let BoundValue::Wire(expected) = &list(0..80_010)[0] else {
         unreachable!()
     };
@@ -309,12 +305,12 @@ fn long_lists_keep_their_order() {
 }
 
 #[test]
-fn what_has_no_order_as_a_key_has_one_in_a_set() {
-    let mut world = World::with(&[
+fn sets_order_duration_lists_and_decimals() {
+    let mut db = TestDb::with(&[
         "CREATE TABLE d (k int PRIMARY KEY, s set<frozen<list<duration>>>, e set<decimal>)",
     ]);
-    play(
-        &mut world,
+    run_script(
+        &mut db,
         "INSERT INTO d (k, s, e) VALUES (1, {[1mo], [2d, 1h]}, {1.50, 2})
          SELECT s, e FROM d => {[2d, 1h], [1mo]} {1.50, 2}
          UPDATE d SET s = s - {[1mo]}, e = e - {1.5} WHERE k = 1

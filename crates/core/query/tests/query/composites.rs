@@ -1,8 +1,8 @@
-//! Values that are made of others and written as a whole. The messages and what is stored are those of
-//! Cassandra 5.0.9, but that markers may stand inside literals.
+//! Tests frozen collections, tuples and vectors. The messages and stored values are those of Cassandra 5.0.9,
+//! except that markers may appear inside literals.
 
-use crate::support::World;
-use crate::support::play;
+use crate::support::TestDb;
+use crate::support::run_script;
 use bytes::Bytes;
 use quorate_query::BoundValue;
 
@@ -12,7 +12,7 @@ const F: &str = "CREATE TABLE f (k int PRIMARY KEY, l frozen<list<int>>, s froze
 
 #[test]
 fn literals_become_values_of_their_columns() {
-    let mut world = World::with(&[F]);
+    let mut db = TestDb::with(&[F]);
     for (column, literal, stored) in [
         ("l", "[3, 1, 2]", "[3, 1, 2]"),
         ("l", "[]", "[]"),
@@ -31,17 +31,17 @@ fn literals_become_values_of_their_columns() {
         ("n", "[{2, 1}, {}]", "[{1, 2}, {}]"),
         ("b", "[1, 2]", "[1, 2]"),
     ] {
-        world.ok(&format!(
+        db.ok(&format!(
             "INSERT INTO f (k, {column}) VALUES (1, {literal})"
         ));
         let query = format!("SELECT {column} FROM f WHERE k = 1");
-        assert_eq!(world.rows(&query), stored, "{column} = {literal}");
+        assert_eq!(db.rows(&query), stored, "{column} = {literal}");
     }
 }
 
 #[test]
-fn what_does_not_fit_is_refused_by_its_part() {
-    let mut world = World::with(&[F]);
+fn composite_literal_error_names_the_mismatched_component() {
+    let mut db = TestDb::with(&[F]);
     for (column, literal, message) in [
         (
             "l",
@@ -128,7 +128,7 @@ fn what_does_not_fit_is_refused_by_its_part() {
             "Invalid tuple type literal for i of type int",
         ),
     ] {
-        let error = world.error(&format!(
+        let error = db.error(&format!(
             "INSERT INTO f (k, {column}) VALUES (1, {literal})"
         ));
         assert_eq!(error, message, "{column} = {literal}");
@@ -136,10 +136,10 @@ fn what_does_not_fit_is_refused_by_its_part() {
 }
 
 #[test]
-fn markers_stand_for_the_whole_or_for_a_part() {
-    let mut world = World::with(&[F]);
+fn bind_markers_bind_whole_composites_or_components() {
+    let mut db = TestDb::with(&[F]);
     let insert = "INSERT INTO f (k, l, m, t) VALUES (1, [1, ?], ?, (?, 'x'))";
-    let prepared = world.prepare(insert).unwrap();
+    let prepared = db.prepare(insert).unwrap();
     let names = prepared.markers.iter().map(|marker| &*marker.name);
     assert_eq!(names.collect::<Vec<_>>(), ["value(l)", "m", "t[0]"]);
     let map = Bytes::from_static(b"\0\0\0\x01\0\0\0\x04\0\0\0\x07\0\0\0\x01z");
@@ -148,25 +148,25 @@ fn markers_stand_for_the_whole_or_for_a_part() {
         BoundValue::Wire(map.clone()),
         BoundValue::Null,
     ];
-    world.run_with(insert, &values).unwrap();
-    let stored = world.rows("SELECT l, m, t FROM f WHERE k = 1");
+    db.run_with(insert, &values).unwrap();
+    let stored = db.rows("SELECT l, m, t FROM f WHERE k = 1");
     assert_eq!(stored, "[1, 2] {7: 'z'} (null, 'x')");
     let cut = [
         BoundValue::Integer(2),
         BoundValue::Wire(map.slice(..9)),
         BoundValue::Null,
     ];
-    let error = world.run_with(insert, &cut).unwrap_err().to_string();
+    let error = db.run_with(insert, &cut).unwrap_err().to_string();
     assert_eq!(error, "Not enough bytes to read a map");
 }
 
 #[test]
-fn parts_are_bound_as_loosely_as_values() {
+fn bound_components_are_converted_like_top_level_values() {
     use BoundValue::Integer;
     use BoundValue::Null;
     use BoundValue::Parts;
     use BoundValue::Text;
-    let mut world = World::with(&[F]);
+    let mut db = TestDb::with(&[F]);
     let text = |text: &str| Text(text.to_owned());
     for (column, value, stored) in [
         ("l", Parts(vec![Integer(3), text("1")]), "[3, 1]"),
@@ -194,9 +194,9 @@ fn parts_are_bound_as_loosely_as_values() {
         ),
     ] {
         let insert = format!("INSERT INTO f (k, {column}) VALUES (1, ?)");
-        world.run_with(&insert, &[value]).unwrap();
+        db.run_with(&insert, &[value]).unwrap();
         let query = format!("SELECT {column} FROM f WHERE k = 1");
-        assert_eq!(world.rows(&query), stored, "{column}");
+        assert_eq!(db.rows(&query), stored, "{column}");
     }
     for (column, value, message) in [
         (
@@ -231,19 +231,19 @@ fn parts_are_bound_as_loosely_as_values() {
         ),
     ] {
         let insert = format!("INSERT INTO f (k, {column}) VALUES (1, ?)");
-        let refused = world.run_with(&insert, &[value]).unwrap_err().to_string();
+        let refused = db.run_with(&insert, &[value]).unwrap_err().to_string();
         assert_eq!(refused, message);
     }
 }
 
 #[test]
-fn they_are_keys_in_the_order_of_their_parts() {
-    let mut world = World::with(&[
+fn frozen_composite_keys_sort_by_their_components() {
+    let mut db = TestDb::with(&[
         "CREATE TABLE o (k frozen<set<int>>, c frozen<list<int>>, t tuple<int, text>, v int, \
          PRIMARY KEY (k, c, t)) WITH CLUSTERING ORDER BY (c ASC, t DESC)",
     ]);
-    play(
-        &mut world,
+    run_script(
+        &mut db,
         "INSERT INTO o (k, c, t, v) VALUES ({2, 1}, [2], (1, 'a'), 1)
          INSERT INTO o (k, c, t, v) VALUES ({1, 2}, [1, 5], (1, 'a'), 2)
          INSERT INTO o (k, c, t, v) VALUES ({1, 2}, [1], (1, 'a'), 3)
@@ -259,9 +259,9 @@ fn they_are_keys_in_the_order_of_their_parts() {
 }
 
 #[test]
-fn selections_make_and_show_them() {
-    let mut world = World::with(&[F]);
-    world.ok("INSERT INTO f (k, l, m, t, i) VALUES (1, [1, 2], {1: 'a'}, (3, 'b'), 7)");
+fn selections_construct_and_format_composite_values() {
+    let mut db = TestDb::with(&[F]);
+    db.ok("INSERT INTO f (k, l, m, t, i) VALUES (1, [1, 2], {1: 'a'}, (3, 'b'), 7)");
     for (selection, name, value) in [
         ("(i, k)", "(i, k)", "(7, 1)"),
         ("[i, k]", "[i, k]", "[7, 1]"),
@@ -271,15 +271,15 @@ fn selections_make_and_show_them() {
         ("count(l)", "system.count(l)", "1"),
     ] {
         let query = format!("SELECT {selection} FROM f WHERE k = 1");
-        let result = world.run(&query).unwrap().unwrap();
+        let result = db.run(&query).unwrap().unwrap();
         assert_eq!(result.columns[0].name, name);
         assert_eq!(crate::support::shown(&result), value, "{selection}");
     }
 }
 
 #[test]
-fn types_are_judged_as_they_are_written() {
-    let mut world = World::new();
+fn invalid_composite_type_declarations_are_rejected() {
+    let mut db = TestDb::new();
     for (written, message) in [
         (
             "list<list<int>>",
@@ -317,16 +317,16 @@ fn types_are_judged_as_they_are_written() {
             "Statement on keyspace ks cannot refer to a user type in keyspace other; user types can only be used in the keyspace they are defined in",
         ),
     ] {
-        let error = world.error(&format!("CREATE TABLE z (k int PRIMARY KEY, v {written})"));
+        let error = db.error(&format!("CREATE TABLE z (k int PRIMARY KEY, v {written})"));
         assert_eq!(error, message, "{written}");
     }
     let key = "CREATE TABLE z (k tuple<int, duration> PRIMARY KEY)";
     assert_eq!(
-        world.error(key),
+        db.error(key),
         "duration type is not supported for PRIMARY KEY column 'k'"
     );
-    world.ok("CREATE TABLE z (k int PRIMARY KEY, v frozen<map<text, map<int, int>>>, t tuple<list<int>, text>)");
-    let columns = world.prepare("SELECT t, v FROM z").unwrap().result_columns;
+    db.ok("CREATE TABLE z (k int PRIMARY KEY, v frozen<map<text, map<int, int>>>, t tuple<list<int>, text>)");
+    let columns = db.prepare("SELECT t, v FROM z").unwrap().result_columns;
     let types: Vec<String> = columns.iter().map(|c| c.cql_type.to_string()).collect();
     assert_eq!(
         types,
@@ -336,7 +336,7 @@ fn types_are_judged_as_they_are_written() {
         ]
     );
     let deep = format!("frozen<{}int{}>", "list<".repeat(61), ">".repeat(61));
-    let error = world.error(&format!("CREATE TABLE deep (k int PRIMARY KEY, v {deep})"));
+    let error = db.error(&format!("CREATE TABLE deep (k int PRIMARY KEY, v {deep})"));
     assert_eq!(
         error,
         "The type of column v is nested too deeply or has too many components"
@@ -345,15 +345,15 @@ fn types_are_judged_as_they_are_written() {
 
 #[test]
 fn a_marker_may_be_a_whole_tuple_or_a_list_of_them() {
-    let mut world =
-        World::with(&["CREATE TABLE w (k int, a int, b text, v int, PRIMARY KEY (k, a, b))"]);
+    let mut db =
+        TestDb::with(&["CREATE TABLE w (k int, a int, b text, v int, PRIMARY KEY (k, a, b))"]);
     for (a, b) in [(1, "x"), (1, "y"), (2, "x")] {
         let insert = format!("INSERT INTO w (k, a, b, v) VALUES (1, {a}, '{b}', {a})");
-        world.run(&insert).unwrap();
+        db.run(&insert).unwrap();
     }
     let mut rows = |statement: &str, bound: &str| {
         let values = [BoundValue::Text(bound.to_owned())];
-        world.rows_with(statement, &values)
+        db.rows_with(statement, &values)
     };
     let select = "SELECT a, b FROM w WHERE k = 1 AND (a, b)";
     assert_eq!(rows(&format!("{select} = ?"), "(1, 'y')"), "1 y");

@@ -1,7 +1,7 @@
-//! IF: when statements are carried out, and what their client sees.
+//! Tests conditional statements: when they are applied, and their results.
 
-use crate::support::World;
-use crate::support::play;
+use crate::support::TestDb;
+use crate::support::run_script;
 use crate::support::shown;
 use quorate_query::BoundValue;
 use quorate_query::BoundValue::Integer;
@@ -11,18 +11,18 @@ use quorate_query::RowPlan;
 const U: &str = "CREATE TABLE u (k int PRIMARY KEY, l list<int>, v int)";
 const T: &str = "CREATE TABLE t (k int, c int, d int, s int static, v int, PRIMARY KEY (k, c, d))";
 
-/// The names of the columns that an answer has.
-fn columns(world: &mut World, text: &str) -> String {
-    let result = world.run(text).unwrap().unwrap();
+/// Returns the names of a statement's result columns.
+fn columns(db: &mut TestDb, text: &str) -> String {
+    let result = db.run(text).unwrap().unwrap();
     let names: Vec<_> = result.columns.iter().map(|one| one.name.as_str()).collect();
     names.join(" ")
 }
 
 #[test]
-fn a_row_is_inserted_once() {
-    let mut world = World::with(&[U, T]);
-    play(
-        &mut world,
+fn insert_if_not_exists_applies_once() {
+    let mut db = TestDb::with(&[U, T]);
+    run_script(
+        &mut db,
         "INSERT INTO u (k, v) VALUES (1, 1) IF NOT EXISTS => true
          INSERT INTO u (k, v) VALUES (1, 2) IF NOT EXISTS => false 1 null 1
          SELECT v FROM u WHERE k = 1 => 1
@@ -33,16 +33,16 @@ fn a_row_is_inserted_once() {
          INSERT INTO t (k, s) VALUES (30, 1) IF NOT EXISTS => false 30 null null 1 null",
     );
     assert_eq!(
-        columns(&mut world, "INSERT INTO u (k) VALUES (1) IF NOT EXISTS"),
+        columns(&mut db, "INSERT INTO u (k) VALUES (1) IF NOT EXISTS"),
         "[applied] k l v"
     );
 }
 
 #[test]
-fn a_row_is_compared_and_changed() {
-    let mut world = World::with(&[U]);
-    play(
-        &mut world,
+fn conditional_update_applies_only_if_conditions_hold() {
+    let mut db = TestDb::with(&[U]);
+    run_script(
+        &mut db,
         "UPDATE u SET v = 1 WHERE k = 7 IF v = 9 => false
          UPDATE u SET v = 1 WHERE k = 7 IF EXISTS => false
          UPDATE u SET v = 1 WHERE k = 7 IF v < 3 => false
@@ -56,21 +56,18 @@ fn a_row_is_compared_and_changed() {
          UPDATE u SET v = 5 WHERE k = 7 IF v IN (null) => true
          UPDATE u USING TTL 10 SET v = 6 WHERE k = 7 IF v = 5 => true",
     );
-    world.now += 11;
-    assert_eq!(
-        world.rows("UPDATE u SET v = 7 WHERE k = 7 IF v = 6"),
-        "false"
-    );
+    db.now += 11;
+    assert_eq!(db.rows("UPDATE u SET v = 7 WHERE k = 7 IF v = 6"), "false");
 }
 
 #[test]
-fn parts_of_collections_are_compared() {
-    let mut world = World::with(&[
+fn conditions_compare_collection_elements_and_udt_fields() {
+    let mut db = TestDb::with(&[
         "CREATE TYPE place (x int, y int)",
         "CREATE TABLE c (k int PRIMARY KEY, l list<int>, m map<text, int>, z set<int>, p place, f frozen<list<int>>)",
     ]);
-    play(
-        &mut world,
+    run_script(
+        &mut db,
         "INSERT INTO c (k, l, m, z, p, f) VALUES (1, [1, 2], {'a': 1}, {3}, {x: 1, y: 2}, []) => 
          UPDATE c SET l[0] = 5 WHERE k = 1 IF l[0] = 1 => true
          UPDATE c SET l[0] = 6 WHERE k = 1 IF l[0] = 1 => false [5, 2]
@@ -92,17 +89,16 @@ fn parts_of_collections_are_compared() {
          UPDATE c SET l = null WHERE k = 1 IF l >= [5] => false null",
     );
     assert!(
-        world
-            .error("UPDATE c SET z = {2} WHERE k = 1 IF l[-1] = 0")
+        db.error("UPDATE c SET z = {2} WHERE k = 1 IF l[-1] = 0")
             .contains("Invalid negative list index -1")
     );
 }
 
 #[test]
-fn static_columns_are_the_partitions() {
-    let mut world = World::with(&[T]);
-    play(
-        &mut world,
+fn static_column_conditions_apply_to_the_partition() {
+    let mut db = TestDb::with(&[T]);
+    run_script(
+        &mut db,
         "UPDATE t SET s = 1 WHERE k = 5 IF s = null => true
          UPDATE t SET s = 2 WHERE k = 5 IF s = 9 => false 1
          INSERT INTO t (k, c, d, v) VALUES (5, 1, 1, 1) IF NOT EXISTS => true
@@ -112,14 +108,14 @@ fn static_columns_are_the_partitions() {
          UPDATE t SET v = 3 WHERE k = 6 AND c = 9 AND d = 9 IF s = 7 => false",
     );
     let text = "UPDATE t SET v = 3 WHERE k = 5 AND c = 1 AND d = 1 IF s = 7 AND v = 1";
-    assert_eq!(columns(&mut world, text), "[applied] v s");
+    assert_eq!(columns(&mut db, text), "[applied] v s");
 }
 
 #[test]
-fn a_batch_is_carried_out_whole_or_not_at_all() {
-    let mut world = World::with(&[T]);
-    play(
-        &mut world,
+fn conditional_batch_applies_atomically() {
+    let mut db = TestDb::with(&[T]);
+    run_script(
+        &mut db,
         "INSERT INTO t (k, c, d, v) VALUES (1, 1, 1, 1)
          INSERT INTO t (k, c, d, v) VALUES (1, 1, 2, 2)
          BEGIN BATCH INSERT INTO t (k, c, d) VALUES (1, 1, 1) IF NOT EXISTS; INSERT INTO t (k, c, d) VALUES (1, 1, 3); APPLY BATCH => false 1 1 1 null 1
@@ -133,72 +129,69 @@ fn a_batch_is_carried_out_whole_or_not_at_all() {
 
 #[test]
 fn markers_are_bound_in_conditions() {
-    let mut world = World::with(&[U]);
-    world.ok("INSERT INTO u (k, v) VALUES (1, 1)");
+    let mut db = TestDb::with(&[U]);
+    db.ok("INSERT INTO u (k, v) VALUES (1, 1)");
     let text = "UPDATE u SET v = ? WHERE k = ? IF v = ?";
-    let with = |world: &mut World, values: &[BoundValue]| world.rows_with(text, values);
+    let with = |db: &mut TestDb, values: &[BoundValue]| db.rows_with(text, values);
+    assert_eq!(with(&mut db, &[Integer(2), Integer(1), Integer(1)]), "true");
     assert_eq!(
-        with(&mut world, &[Integer(2), Integer(1), Integer(1)]),
-        "true"
-    );
-    assert_eq!(
-        with(&mut world, &[Integer(3), Integer(1), Integer(1)]),
+        with(&mut db, &[Integer(3), Integer(1), Integer(1)]),
         "false 2"
     );
     assert_eq!(
-        with(&mut world, &[Integer(3), Integer(1), BoundValue::Null]),
+        with(&mut db, &[Integer(3), Integer(1), BoundValue::Null]),
         "false 2"
     );
     let text = "UPDATE u SET v = 3 WHERE k = 1 IF v IN (?, ?)";
     let some = [BoundValue::Unset, Integer(2)];
-    assert_eq!(world.rows_with(text, &some), "true", "it is left out");
+    assert_eq!(db.rows_with(text, &some), "true", "it is left out");
     let text = "UPDATE u SET v = ? WHERE k = ? IF v = ?";
     let unset = [Integer(3), Integer(1), BoundValue::Unset];
-    let refused = world.run_with(text, &unset).unwrap_err().to_string();
+    let refused = db.run_with(text, &unset).unwrap_err().to_string();
     assert!(
         refused.contains("Invalid 'unset' value in condition"),
         "{refused}"
     );
 }
 
-/// As drivers send batches: statement by statement, each with its values.
+/// Drivers send a batch as separate statements, each with its own values.
 #[test]
-fn statements_are_put_together_by_drivers() {
-    let mut world = World::with(&[U, T]);
-    let plan = |world: &World, text: &str| match world.prepare(text).unwrap().plan {
+fn protocol_batch_combines_conditional_statements() {
+    let mut db = TestDb::with(&[U, T]);
+    let plan = |db: &TestDb, text: &str| match db.prepare(text).unwrap().plan {
         Plan::Rows(rows) => rows,
         _ => panic!("rows"),
     };
-    let insert = plan(&world, "INSERT INTO u (k, v) VALUES (?, ?) IF NOT EXISTS");
-    let update = plan(&world, "UPDATE u SET l = [1] WHERE k = ?");
-    let decide = |world: &mut World, statements: &[(&RowPlan, &[BoundValue])]| {
-        let result = world.decide(statements, true);
+    let insert = plan(&db, "INSERT INTO u (k, v) VALUES (?, ?) IF NOT EXISTS");
+    let update = plan(&db, "UPDATE u SET l = [1] WHERE k = ?");
+    let decide = |db: &mut TestDb, statements: &[(&RowPlan, &[BoundValue])]| {
+        let result = db.decide(statements, true);
         result
             .map(|rows| shown(&rows))
             .map_err(|error| error.to_string())
     };
     let one = [Integer(1), Integer(1)];
     let both: [(&RowPlan, &[BoundValue]); 2] = [(&insert, &one), (&update, &one[..1])];
-    assert_eq!(decide(&mut world, &both).unwrap(), "true");
-    assert_eq!(decide(&mut world, &both).unwrap(), "false 1 [1] 1");
+    assert_eq!(decide(&mut db, &both).unwrap(), "true");
+    assert_eq!(decide(&mut db, &both).unwrap(), "false 1 [1] 1");
     let two = [(&insert, &one[..]), (&update, &[Integer(2)][..])];
     assert!(
-        decide(&mut world, &two)
+        decide(&mut db, &two)
             .unwrap_err()
             .contains("cannot span multiple partitions")
     );
-    let other = plan(&world, "INSERT INTO t (k, s) VALUES (1, 1)");
+    let other = plan(&db, "INSERT INTO t (k, s) VALUES (1, 1)");
     let tables = [(&insert, &one[..]), (&other, &[][..])];
     assert!(
-        decide(&mut world, &tables)
+        decide(&mut db, &tables)
             .unwrap_err()
             .contains("cannot span multiple tables")
     );
 }
 
 #[test]
-fn what_cannot_be_conditional_is_refused() {
-    let mut world = World::with(&[
+fn invalid_conditional_statements_are_rejected() {
+    let mut db = TestDb::with(&[
         U,
         T,
         "CREATE TABLE n (k int PRIMARY KEY, v counter)",
@@ -250,18 +243,18 @@ fn what_cannot_be_conditional_is_refused() {
             "Cannot provide custom timestamp for conditional BATCH",
         ),
     ] {
-        let refused = world.error(text);
+        let refused = db.error(text);
         assert!(refused.contains(expected), "{text}: {refused}");
     }
 }
 
 #[test]
-fn a_refused_batch_shows_the_rows_that_it_tested() {
-    let mut world = World::with(&[
+fn unapplied_batch_returns_the_tested_rows() {
+    let mut db = TestDb::with(&[
         "CREATE TABLE d (id int, k text, version int static, v text, PRIMARY KEY (id, k))",
     ]);
-    play(
-        &mut world,
+    run_script(
+        &mut db,
         "INSERT INTO d (id, k, v, version) VALUES (0, 'k1', 'foo', 2)
          INSERT INTO d (id, k, v) VALUES (0, 'k2', 'bar')
          BEGIN BATCH UPDATE d SET v = 'a' WHERE id = 0 AND k = 'k1'; UPDATE d SET v = 'b' WHERE id = 0 AND k = 'k2'; UPDATE d SET version = 3 WHERE id = 0 IF version = 1; APPLY BATCH => false 0 k1 2

@@ -1,16 +1,16 @@
-//! Counters: what may be said of them, and what comes out.
+//! Tests counter updates and the statements that counter tables reject.
 
-use crate::support::World;
-use crate::support::play;
+use crate::support::TestDb;
+use crate::support::run_script;
 
 const N: &str =
     "CREATE TABLE n (k int, c int, a counter, b counter, s counter static, PRIMARY KEY (k, c))";
 
 #[test]
-fn counters_go_up_and_down() {
-    let mut world = World::with(&[N]);
-    play(
-        &mut world,
+fn counters_are_incremented_and_decremented() {
+    let mut db = TestDb::with(&[N]);
+    run_script(
+        &mut db,
         "UPDATE n SET a = a + 5, s = s + 1 WHERE k = 1 AND c = 1
          UPDATE n SET a -= 2, b = b - 3 WHERE k = 1 AND c = 1
          SELECT * FROM n => 1 1 1 3 -3
@@ -28,8 +28,8 @@ fn counters_go_up_and_down() {
 }
 
 #[test]
-fn what_counters_cannot_be_told_is_refused() {
-    let mut world = World::with(&[N, "CREATE TABLE v (k int PRIMARY KEY, v int)"]);
+fn invalid_counter_statements_are_rejected() {
+    let mut db = TestDb::with(&[N, "CREATE TABLE v (k int PRIMARY KEY, v int)"]);
     let add = "UPDATE n SET a = a + 1 WHERE k = 1 AND c = 1";
     let insert = "INSERT INTO v (k, v) VALUES (1, 1)";
     for (statement, message) in [
@@ -82,6 +82,6 @@ fn what_counters_cannot_be_told_is_refused() {
             "Cannot provide custom timestamp for a BATCH containing counters",
         ),
     ] {
-        assert_eq!(world.error(statement), message, "{statement}");
+        assert_eq!(db.error(statement), message, "{statement}");
     }
 }

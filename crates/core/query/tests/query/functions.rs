@@ -1,7 +1,7 @@
-//! Functions of collections, vectors, masks and time, with what Cassandra 5.0 gives for the same values.
+//! Tests collection, vector, masking and time functions against the results of Cassandra 5.0.
 
-use crate::support::World;
-use crate::support::play;
+use crate::support::TestDb;
+use crate::support::run_script;
 
 const F: &str = "CREATE TABLE f (k int PRIMARY KEY, li list<int>, sb set<bigint>, mi map<text, int>, \
      lt list<text>, ld list<decimal>, fl frozen<list<int>>, st set<tinyint>, v vector<float, 3>, \
@@ -14,10 +14,10 @@ const ROW: &str = "INSERT INTO f (k, li, sb, mi, lt, ld, fl, st, v, w, z, x, t, 
      '2024-02-29', '10:11:12.5', d2177dd0-eaa2-11de-a572-001b779c76e3, 2.50, 100)";
 
 #[test]
-fn collections_are_counted_and_added_up() {
-    let mut world = World::with(&[F, ROW]);
-    play(
-        &mut world,
+fn collection_functions_count_and_aggregate_elements() {
+    let mut db = TestDb::with(&[F, ROW]);
+    run_script(
+        &mut db,
         "SELECT map_keys(mi), map_values(mi), collection_count(li), collection_count(mi) FROM f => {'a', 'b'} [1, 2] 3 2
          SELECT collection_min(li), collection_max(lt), collection_sum(li), collection_avg(li) FROM f => 1 y 6 2
          SELECT collection_sum(sb), collection_avg(sb), collection_sum(ld), collection_sum(st) FROM f => 12 6 3.75 127
@@ -27,20 +27,20 @@ fn collections_are_counted_and_added_up() {
 }
 
 #[test]
-fn vectors_are_alike() {
-    let mut world = World::with(&[F, ROW]);
-    play(
-        &mut world,
+fn similarity_functions_score_vectors() {
+    let mut db = TestDb::with(&[F, ROW]);
+    run_script(
+        &mut db,
         "SELECT similarity_cosine(v, w), similarity_euclidean(v, w), similarity_dot_product(v, w) FROM f => 0.96291006 0.33333334 6.5
          SELECT similarity_cosine(v, [1, 2, 3]), similarity_euclidean([1, 2], [3, 4]) FROM f => 1 0.11111111",
     );
 }
 
 #[test]
-fn masks_hide_what_they_are_told_to() {
-    let mut world = World::with(&[F, ROW]);
-    play(
-        &mut world,
+fn mask_functions_hide_values_according_to_their_arguments() {
+    let mut db = TestDb::with(&[F, ROW]);
+    run_script(
+        &mut db,
         "SELECT mask_null(t), mask_default(t), mask_default(i), mask_default(d), mask_default(li), mask_default(v) FROM f => null **** 0 1970-01-01 [] [0.0, 0.0, 0.0]
          SELECT mask_default(tp), mask_replace(t, 'zz'), mask_replace(i, 7) FROM f => (0, '****') zz 7
          SELECT mask_inner(t, 1, 2), mask_outer(t, 1, 2), mask_inner(t, null, 3), mask_outer(t, 100, 1) FROM f => h********ld *ello wor** ********rld ***********
@@ -50,45 +50,45 @@ fn masks_hide_what_they_are_told_to() {
 }
 
 #[test]
-fn moments_are_rounded_down_and_rows_grouped_by_them() {
-    let mut world = World::with(&[
+fn floor_rounds_times_down_and_works_in_group_by() {
+    let mut db = TestDb::with(&[
         F,
         ROW,
         "CREATE TABLE g (k int, c timestamp, v int, PRIMARY KEY (k, c))",
     ]);
     for (minute, value) in [("10:01", 1), ("10:51", 2), ("11:51", 3)] {
-        world.ok(&format!(
+        db.ok(&format!(
             "INSERT INTO g (k, c, v) VALUES (1, '2024-01-01 {minute}Z', {value})"
         ));
     }
-    play(
-        &mut world,
+    run_script(
+        &mut db,
         "SELECT floor(d, 1mo), floor(ti, 15m), to_unix_timestamp(floor(ts, 1h)), to_unix_timestamp(floor(tu, 1h)) FROM f => 2024-02-01 10:00:00.000000000 1709200800000 1261008000000
          SELECT sum(v) FROM g GROUP BY k, floor(c, 1h) => 3 / 3
          SELECT sum(v) FROM g WHERE k = 1 GROUP BY floor(c, 1h) LIMIT 1 => 3
          SELECT sum(v) FROM g GROUP BY k, to_date(c) => 6
          SELECT count(*) FROM g GROUP BY k, to_unix_timestamp(c) => 1 / 1 / 1",
     );
-    world.page_size = Some(1);
+    db.page_size = Some(1);
     assert_eq!(
-        world.rows("SELECT sum(v) FROM g GROUP BY k, floor(c, 1h)"),
+        db.rows("SELECT sum(v) FROM g GROUP BY k, floor(c, 1h)"),
         "3 / 3"
     );
 }
 
 #[test]
-fn exact_numbers_have_exponentials_and_texts_are_joined() {
-    let mut world = World::with(&[F, ROW]);
-    play(
-        &mut world,
+fn exp_and_log_accept_exact_numbers_and_plus_concatenates_text() {
+    let mut db = TestDb::with(&[F, ROW]);
+    run_script(
+        &mut db,
         "SELECT exp(de), log(de), exp(vv), log(vv), log10(vv) FROM f => 12.182493960703473438070175951168 0.91629073187415506518352721176801 26881171418161354484126255515800000000000000 4 2
          SELECT t + '!', 'a' + t FROM f => hello world! ahello world",
     );
 }
 
 #[test]
-fn arguments_of_other_kinds_are_refused() {
-    let mut world = World::with(&[
+fn function_arguments_of_wrong_type_are_rejected() {
+    let mut db = TestDb::with(&[
         F,
         ROW,
         "CREATE TABLE g (k int, c int, v int, PRIMARY KEY (k, c))",
@@ -163,6 +163,6 @@ fn arguments_of_other_kinds_are_refused() {
             "Group by currently only support groups of columns following their declared order in the PRIMARY KEY",
         ),
     ] {
-        assert_eq!(world.error(statement), message, "{statement}");
+        assert_eq!(db.error(statement), message, "{statement}");
     }
 }

@@ -1,36 +1,37 @@
-//! Indexes as statements see them: what may be created, what needs no ALLOW FILTERING then, and how texts and vectors compare.
+//! Tests secondary indexes: valid definitions, queries that need no ALLOW FILTERING, text matching and vector
+//! search.
 
-use crate::support::World;
-use crate::support::play;
+use crate::support::TestDb;
+use crate::support::run_script;
 
 const TABLE: &str = "CREATE TABLE t (a int, b int, c int, d int, s int STATIC, v int, w text, \
     tags set<text>, m map<text, int>, f frozen<list<int>>, e vector<float, 2>, PRIMARY KEY ((a, b), c, d))";
 
-fn world() -> World {
-    let mut world = World::with(&[TABLE]);
-    play(
-        &mut world,
+fn db() -> TestDb {
+    let mut db = TestDb::with(&[TABLE]);
+    run_script(
+        &mut db,
         "INSERT INTO t (a, b, c, d, s, v, w, tags, m, f, e) VALUES (1, 1, 1, 1, 7, 1, 'Ärger', {'Rot'}, {'x': 1}, [1], [1, 0])
          INSERT INTO t (a, b, c, d, v, w, tags, m, f, e) VALUES (1, 1, 2, 2, 2, 'arg', {'blau'}, {'x': 2}, [2], [1, 1])
          INSERT INTO t (a, b, c, d, v, w, e) VALUES (1, 2, 2, 3, 3, 'Berg', [0, 1])
          INSERT INTO t (a, b, s) VALUES (2, 2, 7)",
     );
-    world
+    db
 }
 
-/// Each line is a statement, `=>`, and a part of its refusal.
+/// Asserts that statements fail. Each line is a statement, `=>`, and a part of its error message.
 #[track_caller]
-fn refuse(world: &mut World, lines: &str) {
+fn assert_rejected(db: &mut TestDb, lines: &str) {
     for line in lines.lines() {
         let (statement, expected) = line.split_once(" => ").unwrap();
-        let error = world.error(statement.trim());
+        let error = db.error(statement.trim());
         assert!(error.contains(expected), "{statement}: {error}");
     }
 }
 
 #[test]
-fn a_plain_index_spares_one_equality_its_filtering() {
-    let mut world = world();
+fn plain_index_serves_one_equality_without_allow_filtering() {
+    let mut db = db();
     for target in [
         "v",
         "d",
@@ -41,12 +42,12 @@ fn a_plain_index_spares_one_equality_its_filtering() {
         "entries(m)",
         "full(f)",
     ] {
-        world.ok(&format!("CREATE INDEX ON t ({target})"));
+        db.ok(&format!("CREATE INDEX ON t ({target})"));
     }
     for differs in [false, true] {
-        world.differs = differs;
-        play(
-            &mut world,
+        db.differs = differs;
+        run_script(
+            &mut db,
             "SELECT d FROM t WHERE v = 2 => 2
              SELECT d FROM t WHERE a = 1 AND b = 1 AND c > 1 AND v = 2 => 2
              SELECT v FROM t WHERE d = 3 => 3
@@ -60,8 +61,8 @@ fn a_plain_index_spares_one_equality_its_filtering() {
              SELECT d FROM t WHERE f = [1] => 1",
         );
     }
-    refuse(
-        &mut world,
+    assert_rejected(
+        &mut db,
         "SELECT * FROM t WHERE v > 1 => ALLOW FILTERING
          SELECT * FROM t WHERE v = 1 AND d = 1 => ALLOW FILTERING
          SELECT * FROM t WHERE v = 1 AND c = 1 => ALLOW FILTERING
@@ -72,16 +73,16 @@ fn a_plain_index_spares_one_equality_its_filtering() {
          ALTER TABLE t DROP v => Cannot drop column v because it has dependent secondary indexes (t_v_idx)
          ALTER TABLE t RENAME d TO x => Can't rename column d because",
     );
-    world.ok("DROP INDEX t_v_idx");
-    refuse(&mut world, "SELECT * FROM t WHERE v = 1 => ALLOW FILTERING");
+    db.ok("DROP INDEX t_v_idx");
+    assert_rejected(&mut db, "SELECT * FROM t WHERE v = 1 => ALLOW FILTERING");
 }
 
 #[test]
-fn indexes_of_a_class_serve_ranges_patterns_and_each_other() {
-    let mut world = world();
+fn custom_indexes_serve_ranges_patterns_and_multiple_restrictions() {
+    let mut db = db();
     let folded = "WITH OPTIONS = {'case_sensitive': false, 'ascii': true}";
-    play(
-        &mut world,
+    run_script(
+        &mut db,
         &format!(
             "CREATE INDEX ON t (v) USING 'sai'
              CREATE CUSTOM INDEX ON t (c) USING 'StorageAttachedIndex'
@@ -95,8 +96,8 @@ fn indexes_of_a_class_serve_ranges_patterns_and_each_other() {
              SELECT d FROM t WHERE tags NOT CONTAINS 'röt' AND c < 2 ALLOW FILTERING =>"
         ),
     );
-    refuse(
-        &mut world,
+    assert_rejected(
+        &mut db,
         "SELECT * FROM t WHERE v > 1 AND s = 7 => ALLOW FILTERING
          SELECT * FROM t WHERE w LIKE '%' => LIKE value can't be empty
          SELECT * FROM t WHERE v LIKE 1 => LIKE restriction is only supported",
@@ -105,21 +106,21 @@ fn indexes_of_a_class_serve_ranges_patterns_and_each_other() {
 
 #[test]
 fn like_filters_without_an_index() {
-    let mut world = world();
-    play(
-        &mut world,
+    let mut db = db();
+    run_script(
+        &mut db,
         "SELECT d FROM t WHERE w LIKE '%rge%' ALLOW FILTERING => 1",
     );
 }
 
 #[test]
-fn what_cannot_be_indexed_is_refused() {
-    let mut world = world();
-    world.ok("CREATE INDEX one ON t (v)");
-    world.ok("CREATE INDEX IF NOT EXISTS other ON t (v)");
-    world.ok("DROP INDEX IF EXISTS other");
-    refuse(
-        &mut world,
+fn invalid_index_definitions_are_rejected() {
+    let mut db = db();
+    db.ok("CREATE INDEX one ON t (v)");
+    db.ok("CREATE INDEX IF NOT EXISTS other ON t (v)");
+    db.ok("DROP INDEX IF EXISTS other");
+    assert_rejected(
+        &mut db,
         "CREATE INDEX one ON t (w) => Index 'one' already exists
          CREATE INDEX ON t (v) => Index t_v_idx is a duplicate of existing index one
          CREATE INDEX ON t (x) => Column 'x' doesn't exist
@@ -138,34 +139,34 @@ fn what_cannot_be_indexed_is_refused() {
 }
 
 #[test]
-fn indexes_are_described_and_survive_the_bytes_of_the_metadata() {
-    let mut world = world();
+fn indexes_are_described_and_survive_metadata_encoding() {
+    let mut db = db();
     let statements = [
         "CREATE INDEX keys ON ks.t (keys(m));",
         "CREATE CUSTOM INDEX words ON ks.t (w) USING 'sai' WITH OPTIONS = {'ascii': 'true'};",
     ];
     for statement in statements {
-        world.ok(statement);
-        assert!(world.rows("DESCRIBE TABLE t").ends_with(statement));
-        assert!(world.rows("DESCRIBE KEYSPACE").ends_with(statement));
+        db.ok(statement);
+        assert!(db.rows("DESCRIBE TABLE t").ends_with(statement));
+        assert!(db.rows("DESCRIBE KEYSPACE").ends_with(statement));
     }
-    assert!(world.rows("DESCRIBE INDEX words").ends_with(statements[1]));
-    world.ok("ALTER TABLE t ADD more int");
-    let decoded = quorate_cluster::Metadata::decode(&world.metadata.encode()).unwrap();
-    assert_eq!(decoded, world.metadata);
+    assert!(db.rows("DESCRIBE INDEX words").ends_with(statements[1]));
+    db.ok("ALTER TABLE t ADD more int");
+    let decoded = quorate_cluster::Metadata::decode(&db.metadata.encode()).unwrap();
+    assert_eq!(decoded, db.metadata);
     assert_eq!(decoded.table("ks", "t").unwrap().indexes.len(), 2);
 }
 
 #[test]
-fn the_nearest_rows_come_first() {
-    let mut world = world();
+fn ann_query_returns_nearest_rows_first() {
+    let mut db = db();
     let search = "SELECT d FROM t ORDER BY e ANN OF [1, 0] LIMIT 2";
-    refuse(
-        &mut world,
+    assert_rejected(
+        &mut db,
         &format!("{search} => requires the column to be indexed"),
     );
-    play(
-        &mut world,
+    run_script(
+        &mut db,
         "CREATE INDEX ON t (e) USING 'sai'
          CREATE INDEX ON t (v) USING 'sai'
          SELECT d, s FROM t ORDER BY e ANN OF [0.1, 1] LIMIT 9 => 3 null / 2 7 / 1 7
@@ -174,8 +175,8 @@ fn the_nearest_rows_come_first() {
          SELECT d FROM t WHERE a = 1 AND b = 1 ORDER BY e ANN OF [0, 1] LIMIT 9 => 2 / 1
          SELECT d FROM t WHERE d < 3 ORDER BY e ANN OF [0, 1] LIMIT 1 ALLOW FILTERING => 2",
     );
-    play(
-            &mut world,
+    run_script(
+            &mut db,
             "SELECT d FROM t WHERE a IN (1, 2) AND b IN (1, 2) ORDER BY e ANN OF [0.4, 1] LIMIT 2 => 3 / 2
          SELECT d, s FROM t WHERE a = 1 AND b IN (1, 2) ORDER BY e ANN OF [0.5, 1] LIMIT 3 => 2 7 / 3 null / 1 7
          SELECT d FROM t WHERE a = 1 AND b IN () ORDER BY e ANN OF [0, 1] LIMIT 2 =>
@@ -183,14 +184,11 @@ fn the_nearest_rows_come_first() {
          SELECT d FROM t WHERE s = 7 AND f CONTAINS 1 ORDER BY e ANN OF [0, 1] LIMIT 1 ALLOW FILTERING => 1
          SELECT d FROM t WHERE tags NOT CONTAINS 'blau' ORDER BY e ANN OF [1, 0.9] LIMIT 2 ALLOW FILTERING => 1 / 3",
         );
-    // Replies of two moments.
-    world.reply_rows = 1;
-    refuse(
-        &mut world,
-        &format!("{search} => this many rows atomically"),
-    );
-    refuse(
-        &mut world,
+    // A serial read that needs two replies would see two versions of the partition.
+    db.reply_rows = 1;
+    assert_rejected(&mut db, &format!("{search} => this many rows atomically"));
+    assert_rejected(
+        &mut db,
         "SELECT d FROM t ORDER BY e ANN OF [1, 0] => must have a limit
          SELECT d FROM t ORDER BY e ANN OF [1, 0] LIMIT 1001 => not greater than 1000
          SELECT d FROM t ORDER BY e ANN OF [0, 0] LIMIT 1 => Zero vectors

@@ -1,4 +1,4 @@
-//! The crate from outside: CQL text in, rows or an error out, over a store of maps.
+//! Tests the crate through its public API, from CQL text to rows or errors, on an in-memory store.
 #![expect(
     clippy::unwrap_used,
     clippy::indexing_slicing,

@@ -1,13 +1,14 @@
-//! Masked columns: who sees them how, and what may mask them. The answers are Cassandra 5.0.9's.
+//! Tests dynamic data masking: permissions and valid masking functions. The expected results are those of
+//! Cassandra 5.0.9.
 
-use crate::support::World;
+use crate::support::TestDb;
 use quorate_cluster::create_table_cql;
 
 const TABLE: &str = "CREATE TABLE t (k int, c int MASKED WITH mask_null(), s int static MASKED WITH DEFAULT, a text MASKED WITH mask_inner(1, null), b text MASKED WITH mask_outer(1, 1, '#'), f frozen<u> MASKED WITH mask_replace({a: 1, b: 'x'}), h blob MASKED WITH mask_hash('SHA-256'), m map<text, int> MASKED WITH DEFAULT, open int, PRIMARY KEY (k, c))";
 
-/// `clerk` may select, `reader` may see, `finder` may ask.
-fn staff() -> World {
-    let mut world = World::with(&["CREATE TYPE u (a int, b text)", TABLE]);
+/// `clerk` has SELECT, `reader` may also unmask, and `finder` may restrict masked columns.
+fn staff() -> TestDb {
+    let mut db = TestDb::with(&["CREATE TYPE u (a int, b text)", TABLE]);
     for statement in [
         "INSERT INTO t (k, c, s, a, b, f, h, m, open) VALUES (1, 2, 3, 'Edsger', 'Dijkstra', {a: 5, b: 'y'}, 0x01, {'x': 7}, 9)",
         "INSERT INTO t (k, c, a, open) VALUES (1, 1, 'Ada', 8)",
@@ -20,25 +21,25 @@ fn staff() -> World {
         "GRANT SELECT ON t TO finder",
         "GRANT SELECT_MASKED ON KEYSPACE ks TO finder",
     ] {
-        world.ok(statement);
+        db.ok(statement);
     }
-    world
+    db
 }
 
 #[test]
-fn whoever_may_not_unmask_gets_masks() {
-    let mut world = staff();
+fn role_without_unmask_sees_masked_values() {
+    let mut db = staff();
     for (who, expected) in [
         (None, "Edsger Dijkstra 2 3 {'x': 7} 9"),
         (Some("reader"), "Edsger Dijkstra 2 3 {'x': 7} 9"),
         (Some("clerk"), "E***** #ijkstr# null 0 {} 9"),
     ] {
-        world.actor = who;
+        db.actor = who;
         let found =
-            world.rows("SELECT a, b, c, s, m, open FROM t WHERE k = 1 ORDER BY c DESC LIMIT 1");
+            db.rows("SELECT a, b, c, s, m, open FROM t WHERE k = 1 ORDER BY c DESC LIMIT 1");
         assert_eq!(found, expected, "{who:?}");
     }
-    // Whatever is made of a column is made of its mask, rows and groups are chosen and put in order by its value.
+    // Selectors see the masked value. Filtering, grouping and ordering use the real value.
     for (statement, expected) in [
         ("SELECT f.a, f.b FROM t WHERE k = 1 LIMIT 1", "1 x"),
         ("SELECT max(a), count(c), count(*) FROM t", "E***** 0 2"),
@@ -59,13 +60,13 @@ fn whoever_may_not_unmask_gets_masks() {
             "null 9 / null 10",
         ),
     ] {
-        assert_eq!(world.rows(statement), expected, "{statement}");
+        assert_eq!(db.rows(statement), expected, "{statement}");
     }
 }
 
 #[test]
-fn rows_are_chosen_by_masked_columns_for_those_who_may() {
-    let world = staff();
+fn restricting_masked_columns_requires_permission() {
+    let db = staff();
     for (statement, names) in [
         ("SELECT open FROM t WHERE k = 1", None),
         ("SELECT open FROM t WHERE k = 1 AND c = 2", Some("c")),
@@ -79,11 +80,8 @@ fn rows_are_chosen_by_masked_columns_for_those_who_may() {
             Some("c"),
         ),
     ] {
-        let plan = world.prepare(statement).unwrap().plan;
-        let ask = |who| {
-            plan.authorize(&world.metadata, who)
-                .map_err(|e| e.to_string())
-        };
+        let plan = db.prepare(statement).unwrap().plan;
+        let ask = |who| plan.authorize(&db.metadata, who).map_err(|e| e.to_string());
         assert_eq!(
             (ask("reader"), ask("finder")),
             (Ok(()), Ok(())),
@@ -99,20 +97,20 @@ fn rows_are_chosen_by_masked_columns_for_those_who_may() {
 }
 
 #[test]
-fn masks_are_described_changed_and_made_again() {
-    let mut world = staff();
-    let described = |world: &World, table: &str| {
-        let keyspace = world.metadata.keyspace("ks").unwrap();
+fn masks_can_be_described_altered_and_recreated() {
+    let mut db = staff();
+    let described = |db: &TestDb, table: &str| {
+        let keyspace = db.metadata.keyspace("ks").unwrap();
         let text = create_table_cql(&keyspace.tables[table], false);
         text.split_once("\n) WITH").unwrap().0.replace("\n   ", "")
     };
     let before = "CREATE TABLE ks.t ( k int, c int MASKED WITH system.mask_null(), s int static MASKED WITH system.mask_default(), a text MASKED WITH system.mask_inner(1, null), b text MASKED WITH system.mask_outer(1, 1, '#'), f frozen<u> MASKED WITH system.mask_replace({a: 1, b: 'x'}), h blob MASKED WITH system.mask_hash('SHA-256'), open int, m map<text, int> MASKED WITH system.mask_default(), PRIMARY KEY (k, c)";
-    assert_eq!(described(&world, "t"), before);
-    world.ok(&(before.replace("ks.t", "again") + ")"));
-    world.ok("CREATE TABLE copied LIKE t");
+    assert_eq!(described(&db, "t"), before);
+    db.ok(&(before.replace("ks.t", "again") + ")"));
+    db.ok("CREATE TABLE copied LIKE t");
     for table in ["again", "copied"] {
         let expected = before.replace("ks.t", &format!("ks.{table}"));
-        assert_eq!(described(&world, table), expected);
+        assert_eq!(described(&db, table), expected);
     }
     for statement in [
         "ALTER TABLE t ALTER a DROP MASKED",
@@ -122,18 +120,18 @@ fn masks_are_described_changed_and_made_again() {
         "ALTER TABLE t DROP b",
         "ALTER TABLE t ADD b text",
     ] {
-        world.ok(statement);
+        db.ok(statement);
     }
-    world.actor = Some("clerk");
+    db.actor = Some("clerk");
     assert_eq!(
-        world.rows("SELECT a, open, added, b FROM t WHERE k = 1 LIMIT 1"),
+        db.rows("SELECT a, open, added, b FROM t WHERE k = 1 LIMIT 1"),
         "Ada 2 0 null"
     );
 }
 
 #[test]
-fn what_masks_nothing_is_refused() {
-    let mut world = staff();
+fn invalid_masking_functions_are_rejected() {
+    let mut db = staff();
     for (mask, message) in [
         (
             "text MASKED WITH mask_hash()",
@@ -173,10 +171,10 @@ fn what_masks_nothing_is_refused() {
         ),
     ] {
         let statement = format!("CREATE TABLE z (k int PRIMARY KEY, v {mask})");
-        assert_eq!(world.error(&statement), message, "{mask}");
+        assert_eq!(db.error(&statement), message, "{mask}");
     }
     assert_eq!(
-        world.error("ALTER TABLE t ALTER nope MASKED WITH DEFAULT"),
+        db.error("ALTER TABLE t ALTER nope MASKED WITH DEFAULT"),
         "Column with name 'nope' doesn't exist on table 't'"
     );
 }

@@ -1,7 +1,7 @@
-//! Pages: their size, where replies were cut and where a state is used again must not show in the
-//! rows (**QY3**).
+//! Tests that the rows of a result depend neither on the page size, nor on where replies are cut off, nor on
+//! the coordinator that resumes from a paging state (**QY3**).
 
-use crate::support::World;
+use crate::support::TestDb;
 use crate::support::shown;
 use bytes::Bytes;
 use proptest::prelude::*;
@@ -15,34 +15,34 @@ use quorate_types::RequestError;
 const TABLE: &str = "CREATE TABLE t (k int, a int, b int, s int static, v int, PRIMARY KEY (k, a, b)) WITH CLUSTERING ORDER BY (a DESC, b ASC)";
 
 /// Partitions with rows, with static content, with both; deleted and expired rows among them.
-fn world() -> World {
-    let mut world = World::with(&[TABLE]);
+fn db() -> TestDb {
+    let mut db = TestDb::with(&[TABLE]);
     for k in 0..6 {
         if k != 2 {
-            world.ok(&format!("UPDATE t SET s = {k} WHERE k = {k}"));
+            db.ok(&format!("UPDATE t SET s = {k} WHERE k = {k}"));
         }
         if k == 3 {
             continue;
         }
         for a in 0..3 {
             for b in 0..4 {
-                world.ok(&format!(
+                db.ok(&format!(
                     "INSERT INTO t (k, a, b, v) VALUES ({k}, {a}, {b}, {k}{a}{b})"
                 ));
             }
         }
-        world.ok(&format!(
+        db.ok(&format!(
             "DELETE FROM t WHERE k = {k} AND a = 1 AND b = {}",
             k % 4
         ));
-        world.ok(&format!(
+        db.ok(&format!(
             "INSERT INTO t (k, a, b) VALUES ({k}, 5, 5) USING TTL 1"
         ));
     }
-    world.ok("DELETE FROM t WHERE k = 4 AND a > 0");
-    world.ok("DELETE FROM t WHERE k = 5 AND a < 2 AND a > 0");
-    world.now += 10;
-    world
+    db.ok("DELETE FROM t WHERE k = 4 AND a > 0");
+    db.ok("DELETE FROM t WHERE k = 5 AND a < 2 AND a > 0");
+    db.now += 10;
+    db
 }
 
 const QUERIES: &[&str] = &[
@@ -102,113 +102,112 @@ const QUERIES: &[&str] = &[
 ];
 
 #[test]
-fn groups_of_moments_come_once_whatever_the_page() {
-    let mut world = World::with(&[
+fn time_groups_are_returned_once_for_any_page_size() {
+    let mut db = TestDb::with(&[
         "CREATE TABLE m (k int, c int, t timestamp, PRIMARY KEY (k, c, t)) WITH CLUSTERING ORDER BY (c ASC, t DESC)",
     ]);
     for t in [5, 3_600_001, 7_300_000, 7_300_001, 10_900_000] {
         for k in [1, 2] {
             let insert = format!("INSERT INTO m (k, c, t) VALUES ({k}, 1, {t})");
-            world.run(&insert).unwrap();
+            db.run(&insert).unwrap();
         }
     }
     for order in ["c", "c DESC, t ASC"] {
         let query = format!(
             "SELECT k, floor(t, 1h), count(*) FROM m WHERE k IN (1, 2) GROUP BY k, c, floor(t, 1h) ORDER BY {order}"
         );
-        world.page_size = None;
-        let whole = world.rows(&query);
+        db.page_size = None;
+        let whole = db.rows(&query);
         assert_eq!(whole.split(" / ").count(), 8, "{whole}");
         for page_size in 1..=4 {
-            world.page_size = Some(page_size);
-            assert_eq!(world.rows(&query), whole, "page {page_size}");
+            db.page_size = Some(page_size);
+            assert_eq!(db.rows(&query), whole, "page {page_size}");
         }
     }
 }
 
 #[test]
 fn groups_are_sorted_like_their_first_rows() {
-    let mut world = World::with(&["CREATE TABLE g (k int, c int, PRIMARY KEY (k, c))"]);
+    let mut db = TestDb::with(&["CREATE TABLE g (k int, c int, PRIMARY KEY (k, c))"]);
     for (k, c) in [(1, 3), (1, 4), (2, 1), (2, 9), (3, 2)] {
-        world
-            .run(&format!("INSERT INTO g (k, c) VALUES ({k}, {c})"))
+        db.run(&format!("INSERT INTO g (k, c) VALUES ({k}, {c})"))
             .unwrap();
     }
     for page_size in [None, Some(1), Some(2)] {
-        world.page_size = page_size;
+        db.page_size = page_size;
         let groups = "SELECT k, count(*) FROM g WHERE k IN (1, 2, 3) GROUP BY k ORDER BY c";
-        assert_eq!(world.rows(groups), "2 2 / 3 1 / 1 2");
+        assert_eq!(db.rows(groups), "2 2 / 3 1 / 1 2");
     }
 }
 
 #[test]
 fn the_rows_do_not_depend_on_the_size_of_pages_or_replies() {
-    let mut world = world();
+    let mut db = db();
     for query in QUERIES {
-        world.page_size = None;
-        world.reply_rows = u32::MAX;
-        let whole = world.rows(query);
+        db.page_size = None;
+        db.reply_rows = u32::MAX;
+        let whole = db.rows(query);
         assert!(!whole.is_empty(), "{query}");
         for reply_rows in [1, 2, 3, 5, u32::MAX] {
             for differs in [false, true] {
-                (world.differs, world.pauses) = (differs, true);
-                world.reply_rows = reply_rows;
-                world.page_size = None;
+                (db.differs, db.pauses) = (differs, true);
+                db.reply_rows = reply_rows;
+                db.page_size = None;
                 assert_eq!(
-                    world.rows(query),
+                    db.rows(query),
                     whole,
                     "{query} reply {reply_rows} {differs}"
                 );
-                world.page_size = Some(3);
+                db.page_size = Some(3);
                 assert_eq!(
-                    world.rows(query),
+                    db.rows(query),
                     whole,
                     "{query} pauses {reply_rows} {differs}"
                 );
             }
         }
-        (world.differs, world.pauses) = (false, false);
+        (db.differs, db.pauses) = (false, false);
         for page_size in 1..=10 {
             for reply_rows in [1, 2, 3, 5, u32::MAX] {
-                world.page_size = Some(page_size);
-                world.reply_rows = reply_rows;
-                let paged = world.rows(query);
+                db.page_size = Some(page_size);
+                db.reply_rows = reply_rows;
+                let paged = db.rows(query);
                 assert_eq!(paged, whole, "{query} page {page_size} reply {reply_rows}");
             }
         }
         for page_bytes in [1, 150, 700] {
             for reply_rows in [2, u32::MAX] {
-                world.page_size = Some(1_000);
-                world.page_bytes_max = page_bytes;
-                world.reply_rows = reply_rows;
-                let paged = world.rows(query);
+                db.page_size = Some(1_000);
+                db.page_bytes_max = page_bytes;
+                db.reply_rows = reply_rows;
+                let paged = db.rows(query);
                 assert_eq!(paged, whole, "{query} page of {page_bytes} bytes");
             }
         }
-        world.page_bytes_max = usize::MAX;
+        db.page_bytes_max = usize::MAX;
     }
 }
 
 #[test]
 fn message_limit_ends_a_page_before_the_row_that_exceeds_it() {
-    let mut world = world();
+    let mut db = db();
     for query in QUERIES {
-        (world.page_size, world.reply_rows) = (None, u32::MAX);
-        let whole = world.rows(query);
+        (db.page_size, db.reply_rows) = (None, u32::MAX);
+        let whole = db.rows(query);
         let count = whole.split(" / ").count();
-        world.page_size = Some(1_000);
+        db.page_size = Some(1_000);
         // The first row of a page is kept even if it is larger than the limit.
         for (bytes_max, rows) in [(5, 1), (20, 2), (39, 3)] {
-            world.message_limit = Some(MessageLimit {
+            db.message_limit = Some(MessageLimit {
                 bytes_max,
                 row_bytes: |_, _| 10,
             });
             for reply_rows in [1, 2, u32::MAX] {
-                world.reply_rows = reply_rows;
+                db.reply_rows = reply_rows;
                 let case = format!("{query} in {bytes_max} bytes, replies of {reply_rows}");
-                let first = world.page(&select(&world, query), &[], None).unwrap();
+                let first = db.page(&select(&db, query), &[], None).unwrap();
                 assert_eq!(first.rows.len(), count.min(rows), "{case}");
-                assert_eq!(world.rows(query), whole, "{case}");
+                assert_eq!(db.rows(query), whole, "{case}");
             }
         }
     }
@@ -216,29 +215,29 @@ fn message_limit_ends_a_page_before_the_row_that_exceeds_it() {
 
 #[test]
 fn a_result_that_needs_too_much_memory_is_refused_unless_it_comes_in_pages() {
-    let mut world = world();
-    world.result_bytes_max = 1_000;
+    let mut db = db();
+    db.result_bytes_max = 1_000;
     for page_size in [None, Some(u32::MAX)] {
-        world.page_size = page_size;
-        let refused = world.run("SELECT * FROM t").unwrap_err().to_string();
+        db.page_size = page_size;
+        let refused = db.run("SELECT * FROM t").unwrap_err().to_string();
         assert!(refused.contains("1000 bytes of memory"), "{refused}");
     }
-    world.page_size = Some(3);
-    assert!(world.run("SELECT * FROM t").is_ok());
+    db.page_size = Some(3);
+    assert!(db.run("SELECT * FROM t").is_ok());
     // One row can be too much as well.
     let wide = vec!["toJson(v)"; 50].join(", ");
-    let refused = world.run(&format!("SELECT {wide} FROM t WHERE k = 1"));
+    let refused = db.run(&format!("SELECT {wide} FROM t WHERE k = 1"));
     assert!(refused.is_err());
 }
 
 #[test]
 fn ascending_and_descending_hold_the_same_rows() {
-    let mut world = world();
+    let mut db = db();
     for page_size in [None, Some(1), Some(4)] {
-        world.page_size = page_size;
+        db.page_size = page_size;
         for condition in ["", "AND a = 2", "AND a >= 1", "AND (a, b) < (2, 1)"] {
-            let forward = world.rows(&format!("SELECT a, b, v FROM t WHERE k = 1 {condition}"));
-            let backward = world.rows(&format!(
+            let forward = db.rows(&format!("SELECT a, b, v FROM t WHERE k = 1 {condition}"));
+            let backward = db.rows(&format!(
                 "SELECT a, b, v FROM t WHERE k = 1 {condition} ORDER BY a ASC, b DESC"
             ));
             let mut reversed: Vec<&str> = backward.split(" / ").collect();
@@ -248,60 +247,60 @@ fn ascending_and_descending_hold_the_same_rows() {
     }
 }
 
-fn select(world: &World, query: &str) -> SelectPlan {
-    match world.prepare(query).unwrap().plan {
+fn select(db: &TestDb, query: &str) -> SelectPlan {
+    match db.prepare(query).unwrap().plan {
         Plan::Rows(RowPlan::Select(plan)) => plan,
         other => panic!("{other:?}"),
     }
 }
 
 #[test]
-fn a_state_survives_the_deletion_of_its_row_and_another_page_size() {
-    let mut world = world();
-    let plan = select(&world, "SELECT a, b FROM t WHERE k = 0");
-    world.page_size = Some(2);
-    let first = world.page(&plan, &[], None).unwrap();
+fn paging_state_survives_row_deletion_and_page_size_change() {
+    let mut db = db();
+    let plan = select(&db, "SELECT a, b FROM t WHERE k = 0");
+    db.page_size = Some(2);
+    let first = db.page(&plan, &[], None).unwrap();
     assert_eq!(shown(&first), "2 0 / 2 1");
-    world.ok("DELETE FROM t WHERE k = 0 AND a = 2 AND b = 1");
-    world.page_size = Some(3);
+    db.ok("DELETE FROM t WHERE k = 0 AND a = 2 AND b = 1");
+    db.page_size = Some(3);
     let state = first.paging_state.unwrap();
-    let second = world.page(&plan, &[], Some(&state)).unwrap();
+    let second = db.page(&plan, &[], Some(&state)).unwrap();
     assert_eq!(shown(&second), "2 2 / 2 3 / 1 1");
-    // Planned anew, as another coordinator does.
-    let plan = select(&world, "SELECT a, b FROM t WHERE k = 0");
+    // Prepare the statement again, as another coordinator would.
+    let plan = select(&db, "SELECT a, b FROM t WHERE k = 0");
     assert_eq!(
-        shown(&world.page(&plan, &[], Some(&state)).unwrap()),
+        shown(&db.page(&plan, &[], Some(&state)).unwrap()),
         "2 2 / 2 3 / 1 1"
     );
 }
 
 #[test]
 fn corrupt_paging_state_is_refused() {
-    let mut world = world();
-    world.page_size = Some(2);
+    let mut db = db();
+    db.page_size = Some(2);
     let refusal = RequestError::Protocol("Invalid value for the paging state".to_owned());
-    let plan = select(&world, "SELECT a, b FROM t WHERE k = ?");
+    let plan = select(&db, "SELECT a, b FROM t WHERE k = ?");
     let one = [BoundValue::Integer(1)];
-    let state = world.page(&plan, &one, None).unwrap().paging_state.unwrap();
-    assert!(world.page(&plan, &one, Some(&state)).is_ok());
+    let state = db.page(&plan, &one, None).unwrap().paging_state.unwrap();
+    assert!(db.page(&plan, &one, Some(&state)).is_ok());
     for at in 0..state.len() {
         let mut damaged = state.to_vec();
         damaged[at] ^= 1;
         assert_eq!(
-            world.page(&plan, &one, Some(&damaged)),
+            db.page(&plan, &one, Some(&damaged)),
             Err(refusal.clone()),
             "{at}"
         );
         if at > 0 {
             assert_eq!(
-                world.page(&plan, &one, Some(&state[..at])),
+                db.page(&plan, &one, Some(&state[..at])),
                 Err(refusal.clone()),
                 "{at}"
             );
         }
     }
-    world.page_size = Some(0);
-    let refused = world.page(&plan, &one, None);
+    db.page_size = Some(0);
+    let refused = db.page(&plan, &one, None);
     assert_eq!(
         refused,
         Err(RequestError::Protocol(
@@ -312,22 +311,20 @@ fn corrupt_paging_state_is_refused() {
 
 #[test]
 fn rows_of_several_partitions_are_sorted_in_pages_too() {
-    let mut world = world();
+    let mut db = db();
     let query = "SELECT k, a, b FROM t WHERE k IN (1, 0) AND b = 3 AND a > 0 ORDER BY a ASC";
-    assert!(
-        world.error(query).contains("ALLOW FILTERING") || world.error(query).contains("restricted")
-    );
+    assert!(db.error(query).contains("ALLOW FILTERING") || db.error(query).contains("restricted"));
     let query = "SELECT k, a, b FROM t WHERE k IN (1, 0) AND a IN (0, 2) AND b = 3 ORDER BY a ASC";
-    assert_eq!(world.rows(query), "0 0 3 / 1 0 3 / 0 2 3 / 1 2 3");
+    assert_eq!(db.rows(query), "0 0 3 / 1 0 3 / 0 2 3 / 1 2 3");
     let query = "SELECT k, a, b FROM t WHERE k IN (1, 0) ORDER BY a DESC, b ASC LIMIT 3";
-    assert_eq!(world.rows(query), "0 2 0 / 1 2 0 / 0 2 1");
-    world.page_size = Some(3);
-    assert_eq!(world.rows(query), "0 2 0 / 1 2 0 / 0 2 1");
-    world.page_size = Some(2);
-    assert_eq!(world.rows(query), "0 2 0 / 1 2 0 / 0 2 1");
+    assert_eq!(db.rows(query), "0 2 0 / 1 2 0 / 0 2 1");
+    db.page_size = Some(3);
+    assert_eq!(db.rows(query), "0 2 0 / 1 2 0 / 0 2 1");
+    db.page_size = Some(2);
+    assert_eq!(db.rows(query), "0 2 0 / 1 2 0 / 0 2 1");
 }
 
-/// A random table against the plain filter and cut of all its rows.
+/// One write in the construction of a random table.
 #[derive(Debug, Clone)]
 enum Step {
     Insert(i32, i32, i32),
@@ -352,15 +349,15 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(40))]
 
     #[test]
-    fn any_pages_of_any_table_are_its_rows(
+    fn paged_results_match_unpaged_results_for_random_tables(
         steps in prop::collection::vec(step(), 1..60),
         query in 0..QUERIES.len(),
         page_size in 1..10_u32,
         reply_rows in 1..6_u32,
     ) {
-        let mut world = World::with(&[TABLE]);
+        let mut db = TestDb::with(&[TABLE]);
         for step in steps {
-            world.ok(&match step {
+            db.ok(&match step {
                 Step::Insert(k, a, b) => {
                     format!("INSERT INTO t (k, a, b, v) VALUES ({k}, {a}, {b}, {k}{a}{b})")
                 }
@@ -373,16 +370,16 @@ proptest! {
             });
         }
         let query = QUERIES[query];
-        let whole = world.rows(query);
-        world.page_size = Some(page_size);
-        world.reply_rows = reply_rows;
-        prop_assert_eq!(world.rows(query), whole, "{}", query);
+        let whole = db.rows(query);
+        db.page_size = Some(page_size);
+        db.reply_rows = reply_rows;
+        prop_assert_eq!(db.rows(query), whole, "{}", query);
     }
 
     #[test]
-    fn no_bytes_of_a_state_break_anything(bytes in prop::collection::vec(any::<u8>(), 1..80)) {
-        let world = World::with(&[TABLE]);
-        let plan = select(&world, "SELECT * FROM t");
-        prop_assert!(world.page(&plan, &[], Some(&Bytes::from(bytes))).is_err());
+    fn random_paging_state_is_rejected(bytes in prop::collection::vec(any::<u8>(), 1..80)) {
+        let db = TestDb::with(&[TABLE]);
+        let plan = select(&db, "SELECT * FROM t");
+        prop_assert!(db.page(&plan, &[], Some(&Bytes::from(bytes))).is_err());
     }
 }

@@ -1,6 +1,6 @@
 //! Tests which pages have a paging state, and which queries can continue from one.
 
-use crate::support::World;
+use crate::support::TestDb;
 use crate::support::shown;
 use bytes::Bytes;
 use quorate_data::Position;
@@ -15,35 +15,35 @@ use quorate_value::ordered::encode_component;
 
 /// `feed` has the rows 0 to 3 in the partitions 1 to 3, and `item` has the keys 1 to 3. The token
 /// order of these keys is 1, 2, 3. Pages have two rows.
-fn world() -> World {
-    let mut world = World::with(&[
+fn db() -> TestDb {
+    let mut db = TestDb::with(&[
         "CREATE TABLE feed (k int, c int, v int, PRIMARY KEY (k, c))",
         "CREATE TABLE item (k int PRIMARY KEY)",
     ]);
     for k in 1..=3 {
-        world.ok(&format!("INSERT INTO item (k) VALUES ({k})"));
+        db.ok(&format!("INSERT INTO item (k) VALUES ({k})"));
         for c in 0..4 {
-            world.ok(&format!(
+            db.ok(&format!(
                 "INSERT INTO feed (k, c, v) VALUES ({k}, {c}, {k}{c})"
             ));
         }
     }
-    world.page_size = Some(2);
-    world
+    db.page_size = Some(2);
+    db
 }
 
-fn page(world: &World, query: &str, state: Option<&[u8]>) -> Result<ResultSet, RequestError> {
-    let Plan::Rows(RowPlan::Select(plan)) = world.prepare(query).unwrap().plan else {
+fn page(db: &TestDb, query: &str, state: Option<&[u8]>) -> Result<ResultSet, RequestError> {
+    let Plan::Rows(RowPlan::Select(plan)) = db.prepare(query).unwrap().plan else {
         panic!("{query} is not a SELECT");
     };
-    world.page(&plan, &[], state)
+    db.page(&plan, &[], state)
 }
 
-fn page_lengths(world: &World, query: &str) -> Vec<usize> {
+fn page_lengths(db: &TestDb, query: &str) -> Vec<usize> {
     let mut lengths = Vec::new();
     let mut state: Option<Bytes> = None;
     loop {
-        let next = page(world, query, state.as_deref()).unwrap();
+        let next = page(db, query, state.as_deref()).unwrap();
         lengths.push(next.rows.len());
         state = next.paging_state;
         if state.is_none() {
@@ -53,16 +53,16 @@ fn page_lengths(world: &World, query: &str) -> Vec<usize> {
 }
 
 /// Runs `second` with the paging state of the first page of `first`.
-fn continued(world: &World, first: &str, second: &str) -> Result<String, RequestError> {
-    let state = page(world, first, None).unwrap().paging_state.unwrap();
-    page(world, second, Some(&state)).map(|result| shown(&result))
+fn continued(db: &TestDb, first: &str, second: &str) -> Result<String, RequestError> {
+    let state = page(db, first, None).unwrap().paging_state.unwrap();
+    page(db, second, Some(&state)).map(|result| shown(&result))
 }
 
 #[test]
 fn full_last_page_has_a_paging_state_and_an_empty_page_follows() {
-    let mut world = world();
+    let mut db = db();
     for reply_rows in [1, u32::MAX] {
-        world.reply_rows = reply_rows;
+        db.reply_rows = reply_rows;
         for query in [
             "SELECT * FROM feed WHERE k = 1",
             "SELECT * FROM feed WHERE k = 1 ORDER BY c DESC",
@@ -72,43 +72,43 @@ fn full_last_page_has_a_paging_state_and_an_empty_page_follows() {
             "SELECT * FROM feed WHERE v >= 30 ALLOW FILTERING",
             "SELECT count(*) FROM feed WHERE k = 1 GROUP BY c",
         ] {
-            assert_eq!(page_lengths(&world, query), [2, 2, 0], "{query}");
+            assert_eq!(page_lengths(&db, query), [2, 2, 0], "{query}");
         }
     }
-    world.page_size = Some(3);
+    db.page_size = Some(3);
     for query in [
         "SELECT * FROM item",
         "SELECT * FROM item WHERE k IN (1, 2, 3, 4)",
         "SELECT DISTINCT k FROM feed",
         "SELECT count(*) FROM feed GROUP BY k",
     ] {
-        assert_eq!(page_lengths(&world, query), [3, 0], "{query}");
+        assert_eq!(page_lengths(&db, query), [3, 0], "{query}");
     }
 }
 
 #[test]
 fn page_has_no_paging_state_when_the_query_cannot_return_another_row() {
-    let mut world = world();
+    let mut db = db();
     for query in [
         "SELECT * FROM feed WHERE k = 1 LIMIT 2",
         "SELECT * FROM feed WHERE k = 1 PER PARTITION LIMIT 2",
         "SELECT * FROM item WHERE k IN (1, 2)",
     ] {
-        assert_eq!(page_lengths(&world, query), [2], "{query}");
+        assert_eq!(page_lengths(&db, query), [2], "{query}");
     }
-    assert_eq!(page_lengths(&world, "SELECT * FROM item"), [2, 1]);
-    world.page_size = Some(1);
+    assert_eq!(page_lengths(&db, "SELECT * FROM item"), [2, 1]);
+    db.page_size = Some(1);
     for query in [
         "SELECT * FROM item WHERE k = 1",
         "SELECT count(*) FROM feed",
     ] {
-        assert_eq!(page_lengths(&world, query), [1], "{query}");
+        assert_eq!(page_lengths(&db, query), [1], "{query}");
     }
 }
 
 #[test]
 fn paging_state_stays_valid_when_values_or_the_selection_change() {
-    let world = world();
+    let db = db();
     let one = "SELECT v FROM feed WHERE k = 1 AND c < 100";
     let list = "SELECT v FROM feed WHERE k IN (2, 3)";
     let scan = "SELECT v FROM feed";
@@ -134,42 +134,42 @@ fn paging_state_stays_valid_when_values_or_the_selection_change() {
             "1 1 / 1 2",
         ),
     ] {
-        assert_eq!(continued(&world, first, second).unwrap(), rows, "{second}");
+        assert_eq!(continued(&db, first, second).unwrap(), rows, "{second}");
     }
 }
 
 #[test]
 fn changed_filter_continues_after_the_last_returned_row() {
-    let mut world = world();
+    let mut db = db();
     let first = "SELECT v FROM feed WHERE k = 1 AND v < 12 ALLOW FILTERING";
     let second = "SELECT v FROM feed WHERE k = 1 AND v < 14 ALLOW FILTERING";
     for differs in [false, true] {
-        world.differs = differs;
-        assert_eq!(continued(&world, first, second).unwrap(), "12 / 13");
+        db.differs = differs;
+        assert_eq!(continued(&db, first, second).unwrap(), "12 / 13");
     }
 }
 
 #[test]
 fn paging_state_is_refused_for_another_key_type_or_another_aggregate() {
-    let mut world = world();
+    let mut db = db();
     let refusal = Err(RequestError::Protocol(
         "Invalid value for the paging state".to_owned(),
     ));
-    world.ok("CREATE TABLE other (k uuid PRIMARY KEY)");
+    db.ok("CREATE TABLE other (k uuid PRIMARY KEY)");
     let scan = "SELECT * FROM feed";
-    assert_eq!(continued(&world, scan, "SELECT * FROM other"), refusal);
+    assert_eq!(continued(&db, scan, "SELECT * FROM other"), refusal);
     let sorted = "SELECT * FROM feed WHERE k IN (1, 2) ORDER BY c";
-    assert_eq!(continued(&world, scan, sorted), refusal);
-    (world.pauses, world.reply_rows) = (true, 1);
+    assert_eq!(continued(&db, scan, sorted), refusal);
+    (db.pauses, db.reply_rows) = (true, 1);
     let (sum, max) = ("SELECT sum(v) FROM feed", "SELECT max(v) FROM feed");
-    assert_eq!(continued(&world, sum, max), refusal);
+    assert_eq!(continued(&db, sum, max), refusal);
 }
 
 #[test]
 fn paging_state_keeps_the_layout_of_release_0_3_0() {
-    let world = world();
+    let db = db();
     let query = "SELECT v FROM feed WHERE k = 1";
-    let state = page(&world, query, None).unwrap().paging_state.unwrap();
+    let state = page(&db, query, None).unwrap().paging_state.unwrap();
     let one = 1_i32.to_be_bytes();
     let mut clustering = Vec::new();
     encode_component(&Scalar::Int.into(), &one, false, &mut clustering);
@@ -190,6 +190,6 @@ fn paging_state_keeps_the_layout_of_release_0_3_0() {
     let checksum = crc32fast::hash(&expected);
     expected.extend_from_slice(&checksum.to_be_bytes());
     assert_eq!(state, expected);
-    let next = page(&world, query, Some(&expected)).unwrap();
+    let next = page(&db, query, Some(&expected)).unwrap();
     assert_eq!(shown(&next), "12 / 13");
 }

@@ -1,8 +1,8 @@
-//! Statements that make no sense, and what they are told: the table in `refusals.txt`.
+//! Tests the error messages of invalid statements, which are listed in `refusals.txt`.
 //!
-//! A message after `~` is the beginning of the whole one.
+//! An expected message that starts with `~` is a prefix of the whole message.
 
-use crate::support::World;
+use crate::support::TestDb;
 use quorate_query::BoundValue;
 use quorate_query::prepare;
 use quorate_types::RequestError;
@@ -18,16 +18,16 @@ const TABLES: [&str; 6] = [
 ];
 
 #[test]
-fn each_refusal_has_its_message() {
-    let mut world = World::with(&TABLES);
-    world.ok("INSERT INTO u (k, v, w) VALUES (1, 2, 'x')");
-    world.ok("INSERT INTO y (k, de) VALUES (1, 1.5)");
+fn invalid_statements_return_the_expected_messages() {
+    let mut db = TestDb::with(&TABLES);
+    db.ok("INSERT INTO u (k, v, w) VALUES (1, 2, 'x')");
+    db.ok("INSERT INTO y (k, de) VALUES (1, 1.5)");
     let mut failures = Vec::new();
     let mut checked = 0;
     let lines = include_str!("refusals.txt").lines();
     for line in lines.filter(|line| !line.starts_with('#') && !line.is_empty()) {
         let (statement, expected) = line.split_once(" => ").expect("`statement => message`");
-        let found = match world.run(statement) {
+        let found = match db.run(statement) {
             Ok(_) => "no error".to_owned(),
             Err(error) => error.to_string(),
         };
@@ -47,8 +47,8 @@ fn each_refusal_has_its_message() {
 }
 
 #[test]
-fn short_lists_do_not_name_more_together_than_memory_holds() {
-    let mut world = World::with(&TABLES);
+fn oversized_product_of_in_lists_is_rejected() {
+    let mut db = TestDb::with(&TABLES);
     let list: Vec<String> = (0..1_000).map(|number| number.to_string()).collect();
     let list = list.join(", ");
     for statement in [
@@ -58,7 +58,7 @@ fn short_lists_do_not_name_more_together_than_memory_holds() {
         format!("DELETE FROM t WHERE k IN ({list}) AND a IN ({list})"),
     ] {
         assert_eq!(
-            world.run(&statement).unwrap_err().to_string(),
+            db.run(&statement).unwrap_err().to_string(),
             "The IN restrictions select 1000000 keys or rows in combination, which is too many for one statement: split the statement"
         );
     }
@@ -66,24 +66,24 @@ fn short_lists_do_not_name_more_together_than_memory_holds() {
 
 #[test]
 fn without_a_keyspace_only_full_names_work() {
-    let world = World::with(&TABLES);
-    let error = prepare("SELECT * FROM u", &world.metadata, None).unwrap_err();
+    let db = TestDb::with(&TABLES);
+    let error = prepare("SELECT * FROM u", &db.metadata, None).unwrap_err();
     assert_eq!(
         error.to_string(),
         "No keyspace has been specified. USE a keyspace, or explicitly specify keyspace.tablename"
     );
-    assert!(prepare("SELECT * FROM ks.u", &world.metadata, None).is_ok());
+    assert!(prepare("SELECT * FROM ks.u", &db.metadata, None).is_ok());
 }
 
 #[test]
-fn an_id_is_no_two_tables() {
-    let mut world = World::with(&[]);
+fn duplicate_table_id_is_rejected() {
+    let mut db = TestDb::with(&[]);
     let create =
         |name: &str, id: Uuid| format!("CREATE TABLE {name} (k int PRIMARY KEY) WITH id = {id}");
     for keyspace in quorate_system::keyspaces() {
         for table in keyspace.tables.values() {
             assert_eq!(
-                world.error(&create("a", table.id.0)),
+                db.error(&create("a", table.id.0)),
                 format!(
                     "Table id {} belongs to table {}",
                     table.id,
@@ -94,21 +94,21 @@ fn an_id_is_no_two_tables() {
     }
     let stored = quorate_cluster::batches_table_id();
     assert_eq!(
-        world.error(&create("a", stored.0)),
+        db.error(&create("a", stored.0)),
         format!("Table id {stored} belongs to table system.batches")
     );
     let free = Uuid::from_u128(77);
-    world.ok(&create("a", free));
+    db.ok(&create("a", free));
     assert_eq!(
-        world.error(&create("b", free)),
+        db.error(&create("b", free)),
         format!("Table id {free} belongs to table ks.a")
     );
 }
 
 #[test]
 fn errors_have_their_codes() {
-    let mut world = World::with(&TABLES);
-    let mut code = |statement: &str| world.run(statement).unwrap_err().code();
+    let mut db = TestDb::with(&TABLES);
+    let mut code = |statement: &str| db.run(statement).unwrap_err().code();
     assert_eq!(code("SELEC"), 0x2000);
     assert_eq!(
         code("CREATE TABLE z (k int PRIMARY KEY) WITH foo = 1"),
@@ -116,17 +116,17 @@ fn errors_have_their_codes() {
     );
     assert_eq!(code("SELECT * FROM nope"), 0x2200);
     assert_eq!(code("CREATE TABLE u (k int PRIMARY KEY)"), 0x2400);
-    world.ok("INSERT INTO u (k, v) VALUES (1, 1)");
-    let error = world.run("SELECT v / 0 FROM u").unwrap_err();
+    db.ok("INSERT INTO u (k, v) VALUES (1, 1)");
+    let error = db.run("SELECT v / 0 FROM u").unwrap_err();
     assert_eq!(error.code(), 0x1400);
 }
 
 #[test]
-fn values_that_are_none_of_the_type_are_refused() {
+fn bound_values_of_wrong_type_are_rejected() {
     use BoundValue::{Boolean, Floating, Integer, Null, Text, Unset, Wire};
-    let mut world = World::with(&TABLES);
+    let mut db = TestDb::with(&TABLES);
     let mut error = |statement: &str, values: &[BoundValue]| {
-        world.run_with(statement, values).unwrap_err().to_string()
+        db.run_with(statement, values).unwrap_err().to_string()
     };
     let insert = "INSERT INTO u (k, v) VALUES (?, ?)";
     let one = Integer(1);
@@ -191,30 +191,29 @@ fn values_that_are_none_of_the_type_are_refused() {
 
 #[test]
 fn an_expiry_after_2106_is_refused() {
-    let mut world = World::with(&TABLES);
-    world.now = 4_294_967_293 - 630_720_000;
-    world.ok("INSERT INTO u (k) VALUES (1) USING TTL 630720000");
-    world.now += 1;
+    let mut db = TestDb::with(&TABLES);
+    db.now = 4_294_967_293 - 630_720_000;
+    db.ok("INSERT INTO u (k) VALUES (1) USING TTL 630720000");
+    db.now += 1;
     assert_eq!(
-        world.error("INSERT INTO u (k) VALUES (1) USING TTL 630720000"),
+        db.error("INSERT INTO u (k) VALUES (1) USING TTL 630720000"),
         "Request on table ks.u with ttl of 630720000 seconds exceeds maximum supported expiration date of 2106-02-07T06:28:13+00:00. In order to avoid this use a lower TTL."
     );
-    world.ok("CREATE TABLE e (k int PRIMARY KEY) WITH default_time_to_live = 630720000");
+    db.ok("CREATE TABLE e (k int PRIMARY KEY) WITH default_time_to_live = 630720000");
     assert!(
-        world
-            .error("INSERT INTO e (k) VALUES (1)")
+        db.error("INSERT INTO e (k) VALUES (1)")
             .contains("with default ttl of")
     );
 }
 
 #[test]
 fn a_clustering_that_is_too_long_is_refused() {
-    let mut world = World::with(&["CREATE TABLE l (k int, a text, b text, PRIMARY KEY (k, a, b))"]);
+    let mut db = TestDb::with(&["CREATE TABLE l (k int, a text, b text, PRIMARY KEY (k, a, b))"]);
     let long = |n: usize| BoundValue::Wire(vec![b'x'; n].into());
     let insert = "INSERT INTO l (k, a, b) VALUES (1, ?, ?)";
-    assert!(world.run_with(insert, &[long(65_000), long(535)]).is_ok());
+    assert!(db.run_with(insert, &[long(65_000), long(535)]).is_ok());
     assert_eq!(
-        world.run_with(insert, &[long(65_000), long(536)]),
+        db.run_with(insert, &[long(65_000), long(536)]),
         Err(RequestError::Invalid(
             "The sum of all clustering columns is too long (65536 > 65535)".to_owned()
         ))

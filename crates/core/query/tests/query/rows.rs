@@ -1,16 +1,16 @@
-//! Writes and reads end to end: what was written is what is read.
+//! Tests writes and reads end to end.
 
-use crate::support::World;
-use crate::support::play;
+use crate::support::TestDb;
+use crate::support::run_script;
 
 const T: &str = "CREATE TABLE t (k int, c int, s int static, v int, w text, PRIMARY KEY (k, c))";
 const U: &str = "CREATE TABLE u (k int PRIMARY KEY, v int, w text)";
 
 #[test]
 fn a_row_is_read_as_it_was_written() {
-    let mut world = World::with(&[T, U]);
-    play(
-        &mut world,
+    let mut db = TestDb::with(&[T, U]);
+    run_script(
+        &mut db,
         "INSERT INTO u (k, v, w) VALUES (1, 2, 'three')
          SELECT * FROM u => 1 2 three
          SELECT w, k FROM u WHERE k = 1 => three 1
@@ -26,10 +26,10 @@ fn a_row_is_read_as_it_was_written() {
 }
 
 #[test]
-fn insert_marks_the_row_and_update_does_not() {
-    let mut world = World::with(&[U]);
-    play(
-        &mut world,
+fn insert_writes_row_liveness_and_update_does_not() {
+    let mut db = TestDb::with(&[U]);
+    run_script(
+        &mut db,
         "INSERT INTO u (k, v) VALUES (101, 1)
          DELETE v FROM u WHERE k = 101
          SELECT * FROM u => 101 null null
@@ -46,19 +46,19 @@ fn insert_marks_the_row_and_update_does_not() {
 }
 
 #[test]
-fn a_row_with_a_ttl_stays_for_a_cell_that_has_none() {
-    let mut world = World::with(&[U]);
-    play(
-        &mut world,
+fn expired_row_stays_visible_while_a_cell_has_no_ttl() {
+    let mut db = TestDb::with(&[U]);
+    run_script(
+        &mut db,
         "INSERT INTO u (k, v) VALUES (1, 1) USING TTL 10
          SELECT ttl(v) FROM u => 10
          UPDATE u SET w = 'x' WHERE k = 1",
     );
-    world.now += 4;
-    assert_eq!(world.rows("SELECT v, ttl(v), ttl(w) FROM u"), "1 6 null");
-    world.now += 6;
-    play(
-        &mut world,
+    db.now += 4;
+    assert_eq!(db.rows("SELECT v, ttl(v), ttl(w) FROM u"), "1 6 null");
+    db.now += 6;
+    run_script(
+        &mut db,
         "SELECT * FROM u => 1 null x
          DELETE w FROM u WHERE k = 1
          SELECT * FROM u =>",
@@ -66,10 +66,10 @@ fn a_row_with_a_ttl_stays_for_a_cell_that_has_none() {
 }
 
 #[test]
-fn deletions_win_ties_and_cover_what_is_older() {
-    let mut world = World::with(&[U]);
-    play(
-        &mut world,
+fn deletions_win_timestamp_ties_and_shadow_older_writes() {
+    let mut db = TestDb::with(&[U]);
+    run_script(
+        &mut db,
         "INSERT INTO u (k, v) VALUES (100, 1) USING TIMESTAMP 10
          INSERT INTO u (k, v) VALUES (100, 2) USING TIMESTAMP 10
          SELECT v, writetime(v) FROM u => 2 10
@@ -85,8 +85,8 @@ fn deletions_win_ties_and_cover_what_is_older() {
 }
 
 #[test]
-fn every_granularity_of_deletion_deletes_just_that() {
-    let mut world = World::with(&[
+fn partition_range_row_and_cell_deletions_affect_only_their_target() {
+    let mut db = TestDb::with(&[
         "CREATE TABLE d (k int, a int, b int, s int static, v int, PRIMARY KEY (k, a, b))",
     ]);
     let fill = "INSERT INTO d (k, a, b, v, s) VALUES (1, 1, 1, 11, 5)
@@ -121,36 +121,34 @@ fn every_granularity_of_deletion_deletes_just_that() {
             "null null 21 22 31",
         ),
     ] {
-        world.ok("TRUNCATE d");
-        play(&mut world, fill);
-        world.ok(delete);
-        let rows = world
-            .rows("SELECT v FROM d WHERE k = 1")
-            .replace(" / ", " ");
+        db.ok("TRUNCATE d");
+        run_script(&mut db, fill);
+        db.ok(delete);
+        let rows = db.rows("SELECT v FROM d WHERE k = 1").replace(" / ", " ");
         assert_eq!(rows, left, "{delete}");
-        let statics = world.rows("SELECT DISTINCT k, s FROM d");
+        let statics = db.rows("SELECT DISTINCT k, s FROM d");
         let expected = if left.is_empty() { "" } else { "1 5" };
         assert_eq!(statics, expected, "{delete}");
     }
 }
 
 #[test]
-fn what_one_of_several_replicas_never_heard_gone_stays_gone_for_ever() {
+fn unrepaired_tombstones_keep_shadowing_a_stale_replica() {
     for goes in [
         "DELETE FROM many.t WHERE k = 1",
         "DELETE v FROM many.t WHERE k = 1",
         "UPDATE many.t USING TTL 1 SET v = 2 WHERE k = 1",
     ] {
-        let mut world = World::new();
-        world.join_two_more();
-        world.ok("CREATE KEYSPACE many WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}");
-        world.ok("CREATE TABLE many.t (k int PRIMARY KEY, v int) WITH gc_grace_seconds = 60");
-        world.ok("UPDATE many.t SET v = 1 WHERE k = 1");
-        let stale = world.stores.clone();
-        world.ok(goes);
-        world.now += 3_600;
+        let mut db = TestDb::new();
+        db.join_two_more();
+        db.ok("CREATE KEYSPACE many WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}");
+        db.ok("CREATE TABLE many.t (k int PRIMARY KEY, v int) WITH gc_grace_seconds = 60");
+        db.ok("UPDATE many.t SET v = 1 WHERE k = 1");
+        let stale = db.stores.clone();
+        db.ok(goes);
+        db.now += 3_600;
         assert_eq!(
-            world.rows_beside(&stale, "SELECT v FROM many.t"),
+            db.rows_with_second_replica(&stale, "SELECT v FROM many.t"),
             "",
             "{goes}"
         );
@@ -158,10 +156,10 @@ fn what_one_of_several_replicas_never_heard_gone_stays_gone_for_ever() {
 }
 
 #[test]
-fn a_partition_with_only_static_content_is_one_row_of_a_whole_read() {
-    let mut world = World::with(&[T]);
-    play(
-        &mut world,
+fn static_only_partition_yields_one_row_without_clustering_restriction() {
+    let mut db = TestDb::with(&[T]);
+    run_script(
+        &mut db,
         "INSERT INTO t (k, s) VALUES (5, 1)
          SELECT * FROM t WHERE k = 5 => 5 null 1 null null
          SELECT * FROM t WHERE k = 5 AND c = 1 =>
@@ -187,45 +185,44 @@ fn a_partition_with_only_static_content_is_one_row_of_a_whole_read() {
 #[test]
 fn unset_writes_nothing_and_null_deletes() {
     use quorate_query::BoundValue::{Integer, Null, Text, Unset};
-    let mut world = World::with(&[U]);
+    let mut db = TestDb::with(&[U]);
     let insert = "INSERT INTO u (k, v, w) VALUES (?, ?, ?)";
     let select = "SELECT * FROM u";
-    world
-        .run_with(insert, &[Integer(1), Integer(2), Text("x".into())])
+    db.run_with(insert, &[Integer(1), Integer(2), Text("x".into())])
         .unwrap();
-    world.run_with(insert, &[Integer(1), Unset, Null]).unwrap();
-    assert_eq!(world.rows(select), "1 2 null");
-    world
-        .run_with(
-            "UPDATE u SET v = ?, w = ? WHERE k = ?",
-            &[Unset, Unset, Integer(2)],
-        )
-        .unwrap();
-    assert_eq!(world.rows(select), "1 2 null");
-    world.run_with(insert, &[Integer(3), Unset, Unset]).unwrap();
-    assert_eq!(world.rows("SELECT k FROM u WHERE k = 3"), "3");
+    db.run_with(insert, &[Integer(1), Unset, Null]).unwrap();
+    assert_eq!(db.rows(select), "1 2 null");
+    db.run_with(
+        "UPDATE u SET v = ?, w = ? WHERE k = ?",
+        &[Unset, Unset, Integer(2)],
+    )
+    .unwrap();
+    assert_eq!(db.rows(select), "1 2 null");
+    db.run_with(insert, &[Integer(3), Unset, Unset]).unwrap();
+    assert_eq!(db.rows("SELECT k FROM u WHERE k = 3"), "3");
 }
 
 #[test]
-fn a_table_ttl_holds_unless_the_statement_says_another() {
-    let mut world =
-        World::with(&["CREATE TABLE e (k int PRIMARY KEY, v int) WITH default_time_to_live = 100"]);
-    play(
-        &mut world,
+fn default_ttl_applies_unless_the_statement_overrides_it() {
+    let mut db = TestDb::with(&[
+        "CREATE TABLE e (k int PRIMARY KEY, v int) WITH default_time_to_live = 100",
+    ]);
+    run_script(
+        &mut db,
         "INSERT INTO e (k, v) VALUES (1, 1)
          INSERT INTO e (k, v) VALUES (2, 1) USING TTL 5
          INSERT INTO e (k, v) VALUES (3, 1) USING TTL 0
          SELECT k, ttl(v) FROM e WHERE k IN (1, 2, 3) => 1 100 / 2 5 / 3 null",
     );
-    world.now += 100;
-    assert_eq!(world.rows("SELECT k FROM e"), "3");
+    db.now += 100;
+    assert_eq!(db.rows("SELECT k FROM e"), "3");
 }
 
 #[test]
 fn one_batch_has_one_timestamp() {
-    let mut world = World::with(&[U]);
-    play(
-        &mut world,
+    let mut db = TestDb::with(&[U]);
+    run_script(
+        &mut db,
         "BEGIN BATCH INSERT INTO u (k, v) VALUES (104, 1); DELETE FROM u WHERE k = 104; APPLY BATCH
          SELECT * FROM u =>
          BEGIN BATCH DELETE FROM u WHERE k = 105; INSERT INTO u (k, v) VALUES (105, 1); APPLY BATCH
@@ -239,10 +236,10 @@ fn one_batch_has_one_timestamp() {
 }
 
 #[test]
-fn a_dropped_column_takes_its_values_along() {
-    let mut world = World::with(&[U]);
-    play(
-        &mut world,
+fn dropping_a_column_hides_its_values() {
+    let mut db = TestDb::with(&[U]);
+    run_script(
+        &mut db,
         "INSERT INTO u (k, v, w) VALUES (1, 1, 'old')
          UPDATE u SET w = 'only' WHERE k = 2
          SELECT k FROM u WHERE k = 2 => 2
@@ -257,12 +254,12 @@ fn a_dropped_column_takes_its_values_along() {
 
 #[test]
 fn in_on_the_partition_key_gives_rows_in_the_order_of_its_type() {
-    let mut world = World::with(&["CREATE TABLE p (a int, b text, v int, PRIMARY KEY ((a, b)))"]);
+    let mut db = TestDb::with(&["CREATE TABLE p (a int, b text, v int, PRIMARY KEY ((a, b)))"]);
     for (a, b) in [(3, "x"), (-1, "y"), (2, "x"), (-1, "x"), (2, "y")] {
-        world.ok(&format!("INSERT INTO p (a, b, v) VALUES ({a}, '{b}', {a})"));
+        db.ok(&format!("INSERT INTO p (a, b, v) VALUES ({a}, '{b}', {a})"));
     }
-    play(
-        &mut world,
+    run_script(
+        &mut db,
         "SELECT a, b FROM p WHERE a IN (3, 2, -1, 2) AND b IN ('y', 'x') => -1 x / -1 y / 2 x / 2 y / 3 x
          SELECT a, b FROM p WHERE a IN (3, 2) AND b = 'x' => 2 x / 3 x
          SELECT a FROM p WHERE a IN () AND b = 'x' =>
@@ -274,20 +271,20 @@ fn in_on_the_partition_key_gives_rows_in_the_order_of_its_type() {
 
 #[test]
 fn in_on_clustering_gives_rows_in_clustering_order() {
-    let mut world = World::with(&[
+    let mut db = TestDb::with(&[
         T,
         "CREATE TABLE r (k int, c int, d int, v int, PRIMARY KEY (k, c, d)) WITH CLUSTERING ORDER BY (c DESC, d ASC)",
     ]);
     for c in 1..=5 {
-        world.ok(&format!("INSERT INTO t (k, c, v) VALUES (1, {c}, {c})"));
+        db.ok(&format!("INSERT INTO t (k, c, v) VALUES (1, {c}, {c})"));
         for d in 1..=2 {
-            world.ok(&format!(
+            db.ok(&format!(
                 "INSERT INTO r (k, c, d, v) VALUES (1, {c}, {d}, {c}{d})"
             ));
         }
     }
-    play(
-        &mut world,
+    run_script(
+        &mut db,
         "SELECT c FROM t WHERE k = 1 AND c IN (5, 1, 3, 1) => 1 / 3 / 5
          SELECT c FROM t WHERE k = 1 AND c IN (5, 1, 3) ORDER BY c DESC => 5 / 3 / 1
          SELECT c FROM t WHERE k = 1 AND c IN (9) =>
@@ -300,14 +297,14 @@ fn in_on_clustering_gives_rows_in_clustering_order() {
 }
 
 #[test]
-fn slices_hold_what_lies_between_their_bounds_in_both_directions() {
-    let mut world = World::with(&[
+fn slices_return_rows_within_bounds_in_both_clustering_orders() {
+    let mut db = TestDb::with(&[
         "CREATE TABLE asc_t (k int, c int, PRIMARY KEY (k, c))",
         "CREATE TABLE desc_t (k int, c int, PRIMARY KEY (k, c)) WITH CLUSTERING ORDER BY (c DESC)",
     ]);
     for c in 1..=6 {
-        world.ok(&format!("INSERT INTO asc_t (k, c) VALUES (1, {c})"));
-        world.ok(&format!("INSERT INTO desc_t (k, c) VALUES (1, {c})"));
+        db.ok(&format!("INSERT INTO asc_t (k, c) VALUES (1, {c})"));
+        db.ok(&format!("INSERT INTO desc_t (k, c) VALUES (1, {c})"));
     }
     for (condition, expected) in [
         ("c > 2", "3456"),
@@ -329,19 +326,19 @@ fn slices_hold_what_lies_between_their_bounds_in_both_directions() {
             ("desc_t", "ORDER BY c ASC", expected),
         ] {
             let statement = format!("SELECT c FROM {table} WHERE k = 1 AND {condition} {order}");
-            let rows = world.rows(&statement).replace(" / ", "");
+            let rows = db.rows(&statement).replace(" / ", "");
             assert_eq!(rows, *expected, "{statement}");
         }
     }
 }
 
 #[test]
-fn token_ranges_cut_the_ring() {
-    let mut world = World::with(&[U]);
+fn token_restrictions_select_ranges_of_the_ring() {
+    let mut db = TestDb::with(&[U]);
     for k in 0..20 {
-        world.ok(&format!("INSERT INTO u (k, v) VALUES ({k}, {k})"));
+        db.ok(&format!("INSERT INTO u (k, v) VALUES ({k}, {k})"));
     }
-    let all: Vec<(i64, i64)> = world
+    let all: Vec<(i64, i64)> = db
         .rows("SELECT token(k), k FROM u")
         .split(" / ")
         .map(|row| row.split_once(' ').unwrap())
@@ -351,7 +348,7 @@ fn token_ranges_cut_the_ring() {
     assert!(all.is_sorted(), "token order");
     let (middle, middle_key) = all[10];
     let mut count = |condition: &str| {
-        let rows = world.rows(&format!("SELECT k FROM u WHERE {condition}"));
+        let rows = db.rows(&format!("SELECT k FROM u WHERE {condition}"));
         rows.split(" / ").filter(|row| !row.is_empty()).count()
     };
     assert_eq!(count(&format!("token(k) > {middle}")), 9);
@@ -402,19 +399,19 @@ fn token_ranges_cut_the_ring() {
 }
 
 #[test]
-fn filtering_tests_what_no_key_chooses() {
-    let mut world = World::with(&[
+fn allow_filtering_evaluates_restrictions_row_by_row() {
+    let mut db = TestDb::with(&[
         "CREATE TABLE f (a int, b int, c int, d int, v int, w text, PRIMARY KEY ((a, b), c, d))",
     ]);
     for n in 0..8 {
         let (a, b, c, d) = (n % 2, n / 2 % 2, n / 4, n);
-        world.ok(&format!(
+        db.ok(&format!(
             "INSERT INTO f (a, b, c, d, v) VALUES ({a}, {b}, {c}, {d}, {n})"
         ));
     }
-    world.ok("UPDATE f SET w = 'x' WHERE a = 0 AND b = 0 AND c = 0 AND d = 0");
+    db.ok("UPDATE f SET w = 'x' WHERE a = 0 AND b = 0 AND c = 0 AND d = 0");
     let mut sorted = |condition: &str| {
-        let rows = world.rows(&format!(
+        let rows = db.rows(&format!(
             "SELECT v FROM f WHERE {condition} ALLOW FILTERING"
         ));
         let mut rows: Vec<&str> = rows.split(" / ").collect();
@@ -449,14 +446,14 @@ fn mixed_directions_expand_a_comparison_of_tuples() {
     ] {
         let table =
             format!("CREATE TABLE m (k int, a int, b int, c int, PRIMARY KEY (k, a, b, c)){order}");
-        let mut world = World::with(&[&table]);
+        let mut db = TestDb::with(&[&table]);
         let all: Vec<(i32, i32, i32)> = (0..27).map(|n| (n / 9, n / 3 % 3, n % 3)).collect();
         for (a, b, c) in &all {
-            world.ok(&format!(
+            db.ok(&format!(
                 "INSERT INTO m (k, a, b, c) VALUES (1, {a}, {b}, {c})"
             ));
         }
-        let in_order: Vec<String> = world
+        let in_order: Vec<String> = db
             .rows("SELECT a, b, c FROM m WHERE k = 1")
             .split(" / ")
             .map(str::to_owned)
@@ -472,7 +469,7 @@ fn mixed_directions_expand_a_comparison_of_tuples() {
                 .collect();
             let statement = format!("SELECT a, b, c FROM m WHERE k = 1 AND {condition}");
             assert_eq!(
-                world.rows(&statement),
+                db.rows(&statement),
                 wanted.join(" / "),
                 "{statement}{order}"
             );
@@ -505,15 +502,15 @@ fn mixed_directions_expand_a_comparison_of_tuples() {
 }
 
 #[test]
-fn rows_of_compact_tables_live_by_their_values() {
-    let mut world = World::with(&[
+fn compact_table_rows_are_live_only_while_they_have_values() {
+    let mut db = TestDb::with(&[
         "CREATE TABLE one (k int PRIMARY KEY, v int, w text) WITH COMPACT STORAGE",
         "CREATE TABLE two (k int, c int, v int, PRIMARY KEY (k, c)) WITH COMPACT STORAGE",
         "CREATE TABLE bare (k int, c int, PRIMARY KEY (k, c)) WITH COMPACT STORAGE",
         "CREATE TABLE open (k int, c int, d text, v int, PRIMARY KEY (k, c, d)) WITH COMPACT STORAGE",
     ]);
-    play(
-        &mut world,
+    run_script(
+        &mut db,
         "INSERT INTO one (k, v) VALUES (1, 5)
          SELECT * FROM one => 1 5 null
          UPDATE one SET v = null WHERE k = 1
@@ -564,15 +561,15 @@ fn rows_of_compact_tables_live_by_their_values() {
             "Static columns are not supported in COMPACT STORAGE tables",
         ),
     ] {
-        assert_eq!(world.error(statement), message, "{statement}");
+        assert_eq!(db.error(statement), message, "{statement}");
     }
 }
 
 #[test]
 fn types_may_have_the_names_of_cassandras_classes() {
-    let mut world = World::with(&[
+    let mut db = TestDb::with(&[
         "CREATE TABLE c (k 'org.apache.cassandra.db.marshal.Int32Type' PRIMARY KEY, v 'UTF8Type')",
     ]);
-    world.run("INSERT INTO c (k, v) VALUES (1, 'a')").unwrap();
-    assert_eq!(world.rows("SELECT k, v FROM c"), "1 a");
+    db.run("INSERT INTO c (k, v) VALUES (1, 'a')").unwrap();
+    assert_eq!(db.rows("SELECT k, v FROM c"), "1 a");
 }

@@ -1,24 +1,24 @@
-//! What can be selected: expressions, functions, aggregates, groups, names.
+//! Tests selections: expressions, functions, aggregates, groups and column names.
 
-use crate::support::World;
-use crate::support::play;
+use crate::support::TestDb;
+use crate::support::run_script;
 use quorate_query::BoundValue;
 
 const N: &str = "CREATE TABLE n (k int, c int, ti tinyint, si smallint, v int, bi bigint, f float, d double, vi varint, de decimal, w text, ts timestamp, da date, PRIMARY KEY (k, c))";
 
-fn world() -> World {
-    let mut world = World::with(&[N]);
-    world.ok("INSERT INTO n (k, c, ti, si, v, bi, f, d, vi, de, w, ts, da) VALUES (1, 1, 1, 2, 3, 4, 1.5, 2.5, 7, 8.5, 'a', 1000, '2024-02-29')");
-    world.ok("INSERT INTO n (k, c, ti, si, v, bi, f, d, vi, de, w, ts, da) VALUES (1, 2, 2, 3, 4, 6, 2.5, 3.5, 9, 1.5, 'b', 2000, '2024-03-01')");
-    world.ok("INSERT INTO n (k, c) VALUES (1, 3)");
-    world.ok("INSERT INTO n (k, c, v) VALUES (2, 1, -5)");
-    world
+fn db() -> TestDb {
+    let mut db = TestDb::with(&[N]);
+    db.ok("INSERT INTO n (k, c, ti, si, v, bi, f, d, vi, de, w, ts, da) VALUES (1, 1, 1, 2, 3, 4, 1.5, 2.5, 7, 8.5, 'a', 1000, '2024-02-29')");
+    db.ok("INSERT INTO n (k, c, ti, si, v, bi, f, d, vi, de, w, ts, da) VALUES (1, 2, 2, 3, 4, 6, 2.5, 3.5, 9, 1.5, 'b', 2000, '2024-03-01')");
+    db.ok("INSERT INTO n (k, c) VALUES (1, 3)");
+    db.ok("INSERT INTO n (k, c, v) VALUES (2, 1, -5)");
+    db
 }
 
-/// Names and first row of a selection from the first row.
-fn first(world: &mut World, selection: &str) -> (String, String) {
+/// Returns the column names and values of a selection from the first row.
+fn first(db: &mut TestDb, selection: &str) -> (String, String) {
     let query = format!("SELECT {selection} FROM n WHERE k = 1 AND c = 1");
-    let result = match world.run(&query) {
+    let result = match db.run(&query) {
         Ok(result) => result.unwrap(),
         Err(error) => return ("error".to_owned(), error.to_string()),
     };
@@ -28,7 +28,7 @@ fn first(world: &mut World, selection: &str) -> (String, String) {
 
 #[test]
 fn expressions_have_cassandras_names_types_and_values() {
-    let mut world = world();
+    let mut db = db();
     for (selection, name, value) in [
         ("v", "v", "3"),
         ("v AS x", "x", "3"),
@@ -93,7 +93,7 @@ fn expressions_have_cassandras_names_types_and_values() {
         ),
         ("ttl(v)", "ttl(v)", "null"),
     ] {
-        let (found_name, found) = first(&mut world, selection);
+        let (found_name, found) = first(&mut db, selection);
         assert_eq!(
             (found_name.as_str(), found.as_str()),
             (name, value),
@@ -103,21 +103,21 @@ fn expressions_have_cassandras_names_types_and_values() {
 }
 
 #[test]
-fn the_time_of_a_request_is_one() {
-    let mut world = world();
-    let now = i64::from(world.now) * 1000;
-    let rows = world.rows("SELECT to_unix_timestamp(current_timestamp()), to_date(now()), uuid() FROM n WHERE k = 1 AND c = 1");
+fn time_functions_use_the_request_time() {
+    let mut db = db();
+    let now = i64::from(db.now) * 1000;
+    let rows = db.rows("SELECT to_unix_timestamp(current_timestamp()), to_date(now()), uuid() FROM n WHERE k = 1 AND c = 1");
     assert!(rows.starts_with(&now.to_string()), "{rows}");
-    let rows = world.rows("SELECT uuid(), now() FROM n");
+    let rows = db.rows("SELECT uuid(), now() FROM n");
     let rows: std::collections::BTreeSet<&str> = rows.split(" / ").collect();
     assert_eq!(rows.len(), 4, "each row has its own");
 }
 
 #[test]
-fn aggregates_skip_nulls_and_know_what_nothing_is() {
-    let mut world = world();
-    play(
-        &mut world,
+fn aggregates_skip_nulls_and_handle_empty_input() {
+    let mut db = db();
+    run_script(
+        &mut db,
         "SELECT count(*) FROM n => 4
          SELECT count(1), count(v), count(w) FROM n => 4 3 2
          SELECT min(v), max(v), sum(v), avg(v) FROM n => -5 4 2 0
@@ -132,8 +132,8 @@ fn aggregates_skip_nulls_and_know_what_nothing_is() {
          SELECT k FROM n WHERE k = 9 GROUP BY k =>
          SELECT k, count(*) FROM n WHERE v > 3 GROUP BY k ALLOW FILTERING => 1 1",
     );
-    world.now += 1;
-    let result = world
+    db.now += 1;
+    let result = db
         .run("SELECT count(*), count(1), sum(v), system.max(v) AS m FROM n")
         .unwrap()
         .unwrap();
@@ -143,7 +143,7 @@ fn aggregates_skip_nulls_and_know_what_nothing_is() {
         result.warnings,
         ["Aggregation query used without partition key"]
     );
-    let result = world
+    let result = db
         .run("SELECT count(*) FROM n WHERE k IN (1, 2)")
         .unwrap()
         .unwrap();
@@ -151,7 +151,7 @@ fn aggregates_skip_nulls_and_know_what_nothing_is() {
         result.warnings,
         ["Aggregation query used on multiple partition keys (IN restriction)"]
     );
-    let result = world
+    let result = db
         .run("SELECT count(*) FROM n WHERE k = 1")
         .unwrap()
         .unwrap();
@@ -159,38 +159,38 @@ fn aggregates_skip_nulls_and_know_what_nothing_is() {
 }
 
 #[test]
-fn the_star_has_keys_then_statics_then_regulars_by_name() {
-    let mut world = World::with(&[
+fn select_star_orders_keys_then_statics_then_regulars_by_name() {
+    let mut db = TestDb::with(&[
         "CREATE TABLE o (b int, a int, z int static, y int static, m int, \"M\" int, PRIMARY KEY (b, a))",
     ]);
-    let result = world.run("SELECT * FROM o").unwrap().unwrap();
+    let result = db.run("SELECT * FROM o").unwrap().unwrap();
     let names: Vec<&str> = result.columns.iter().map(|c| c.name.as_str()).collect();
     assert_eq!(names, ["b", "a", "y", "z", "M", "m"]);
 }
 
 #[test]
 fn select_json_is_one_text_per_row() {
-    let mut world = World::with(&[
+    let mut db = TestDb::with(&[
         "CREATE TABLE j (k int PRIMARY KEY, \"MyCol\" int, bl blob, t text, b boolean)",
     ]);
-    world.ok("INSERT INTO j (k, \"MyCol\", bl, t) VALUES (1, 7, 0xcafe, 'say \"hi\"')");
+    db.ok("INSERT INTO j (k, \"MyCol\", bl, t) VALUES (1, 7, 0xcafe, 'say \"hi\"')");
     assert_eq!(
-        world.rows("SELECT JSON * FROM j"),
+        db.rows("SELECT JSON * FROM j"),
         r#"{"k": 1, "\"MyCol\"": 7, "b": null, "bl": "0xcafe", "t": "say \"hi\""}"#
     );
     assert_eq!(
-        world.rows("SELECT JSON k AS x, count(*) FROM j"),
+        db.rows("SELECT JSON k AS x, count(*) FROM j"),
         r#"{"x": 1, "count": 1}"#
     );
-    let result = world.run("SELECT JSON k FROM j").unwrap().unwrap();
+    let result = db.run("SELECT JSON k FROM j").unwrap().unwrap();
     assert_eq!(result.columns[0].name, "[json]");
 }
 
 #[test]
-fn terms_are_computed_where_values_are_written() {
-    let mut world = world();
-    play(
-        &mut world,
+fn arithmetic_terms_are_evaluated_in_writes() {
+    let mut db = db();
+    run_script(
+        &mut db,
         "UPDATE n SET v = 1 + 2 * 3, bi = (bigint)5 + 1, ti = -(1 + 1) WHERE k = 5 AND c = 1 - 1
          SELECT v, bi, ti, c FROM n WHERE k = 5 => 7 6 -2 0",
     );
@@ -199,10 +199,10 @@ fn terms_are_computed_where_values_are_written() {
 #[test]
 fn limits_may_be_bound() {
     use BoundValue::{Integer, Unset};
-    let mut world = world();
+    let mut db = db();
     let query = "SELECT c FROM n WHERE k = ? PER PARTITION LIMIT ? LIMIT ?";
     let mut rows =
-        |per: BoundValue, limit: BoundValue| world.rows_with(query, &[Integer(1), per, limit]);
+        |per: BoundValue, limit: BoundValue| db.rows_with(query, &[Integer(1), per, limit]);
     assert_eq!(rows(Unset, Unset), "1 / 2 / 3");
     assert_eq!(rows(Integer(2), Unset), "1 / 2");
     assert_eq!(rows(Integer(2), Integer(1)), "1");
@@ -210,36 +210,36 @@ fn limits_may_be_bound() {
 
 #[test]
 fn explain_consistency_holds_the_plan_it_explains() {
-    let mut world = world();
-    let prepared = world
+    let mut db = db();
+    let prepared = db
         .prepare("EXPLAIN CONSISTENCY SELECT v FROM n WHERE k = ?")
         .unwrap();
     assert_eq!(prepared.partition_key_markers, Some(vec![0]));
-    let result = world.execute(&prepared.plan, &[BoundValue::Integer(2)]);
+    let result = db.execute(&prepared.plan, &[BoundValue::Integer(2)]);
     assert_eq!(crate::support::shown(&result.unwrap().unwrap()), "-5");
 }
 
 #[test]
-fn describe_gives_the_statements_back() {
-    let mut world = World::with(&["CREATE TABLE a (k int PRIMARY KEY)"]);
-    world.ok("CREATE KEYSPACE \"Mixed\" WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}");
-    let keyspaces = world.rows("DESCRIBE KEYSPACES");
+fn describe_returns_create_statements() {
+    let mut db = TestDb::with(&["CREATE TABLE a (k int PRIMARY KEY)"]);
+    db.ok("CREATE KEYSPACE \"Mixed\" WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}");
+    let keyspaces = db.rows("DESCRIBE KEYSPACES");
     assert!(
         keyspaces.starts_with("\"Mixed\" keyspace \"Mixed\" / ks keyspace ks / system"),
         "{keyspaces}"
     );
-    assert_eq!(world.rows("DESCRIBE TABLES"), "ks table a");
-    assert_eq!(world.rows("DESCRIBE TYPES"), "");
+    assert_eq!(db.rows("DESCRIBE TABLES"), "ks table a");
+    assert_eq!(db.rows("DESCRIBE TYPES"), "");
     assert_eq!(
-        world.rows("DESCRIBE CLUSTER"),
+        db.rows("DESCRIBE CLUSTER"),
         "test Murmur3Partitioner GossipingPropertyFileSnitch"
     );
-    let table = world.rows("DESCRIBE TABLE a");
+    let table = db.rows("DESCRIBE TABLE a");
     assert!(
         table.starts_with("ks table a CREATE TABLE ks.a ("),
         "{table}"
     );
-    let keyspace = world.rows("DESCRIBE KEYSPACE");
+    let keyspace = db.rows("DESCRIBE KEYSPACE");
     assert!(
         keyspace.starts_with("ks keyspace ks CREATE KEYSPACE ks WITH"),
         "{keyspace}"
@@ -248,24 +248,24 @@ fn describe_gives_the_statements_back() {
         keyspace.contains("/ ks table a CREATE TABLE ks.a"),
         "{keyspace}"
     );
-    assert_eq!(world.rows("DESCRIBE a"), table);
+    assert_eq!(db.rows("DESCRIBE a"), table);
     assert_eq!(
-        world.error("DESCRIBE TABLE b"),
+        db.error("DESCRIBE TABLE b"),
         "Table 'b' not found in keyspace 'ks'"
     );
     assert_eq!(
-        world.error("DESCRIBE nothing"),
+        db.error("DESCRIBE nothing"),
         "'nothing' not found in keyspace 'ks'"
     );
 }
 
 #[test]
-fn ranges_and_opposites_of_version_six() {
-    let mut world = World::with(&[
+fn cassandra_6_range_and_negated_operators_select_rows() {
+    let mut db = TestDb::with(&[
         "CREATE TABLE six (k int, c int, v int, s set<int>, m map<int, int>, PRIMARY KEY (k, c))",
     ]);
-    play(
-        &mut world,
+    run_script(
+        &mut db,
         "INSERT INTO six (k, c, v, s, m) VALUES (1, 1, 10, {1}, {1: 2})
          INSERT INTO six (k, c, v, s) VALUES (1, 2, 20, {2})
          INSERT INTO six (k, c, v) VALUES (1, 3, 30)
@@ -282,42 +282,39 @@ fn ranges_and_opposites_of_version_six() {
          SELECT count(c) FROM six WHERE token(k) BETWEEN token(1) AND token(1) => 4",
     );
     assert!(
-        world
-            .error("SELECT c FROM six WHERE v NOT IN (10)")
+        db.error("SELECT c FROM six WHERE v NOT IN (10)")
             .contains("ALLOW FILTERING")
     );
     assert_eq!(
-        world.error("DELETE FROM six WHERE k = 1 AND c NOT IN (1)"),
+        db.error("DELETE FROM six WHERE k = 1 AND c NOT IN (1)"),
         "Cannot use DELETE with NOT IN"
     );
 }
 
 #[test]
-fn a_table_like_another_has_its_columns_and_options() {
-    let mut world = World::with(&[
+fn create_table_like_copies_columns_and_options() {
+    let mut db = TestDb::with(&[
         "CREATE TYPE addr (street text)",
         "CREATE TABLE first (k int, c text, s int static, a addr, v list<int>, PRIMARY KEY (k, c)) \
          WITH CLUSTERING ORDER BY (c DESC) AND comment = 'ours' AND gc_grace_seconds = 5",
         "CREATE TABLE second LIKE first WITH gc_grace_seconds = 7",
     ]);
-    let first = world
-        .rows("DESCRIBE TABLE first")
-        .replace("first", "second");
+    let first = db.rows("DESCRIBE TABLE first").replace("first", "second");
     assert!(first.contains("gc_grace_seconds = 5"), "{first}");
     assert_eq!(
         first.replace("gc_grace_seconds = 5", "gc_grace_seconds = 7"),
-        world.rows("DESCRIBE TABLE second")
+        db.rows("DESCRIBE TABLE second")
     );
-    world.ok("CREATE KEYSPACE far WITH replication = {'class': 'SimpleStrategy'}");
+    db.ok("CREATE KEYSPACE far WITH replication = {'class': 'SimpleStrategy'}");
     assert_eq!(
-        world.error("CREATE TABLE far.second LIKE first"),
+        db.error("CREATE TABLE far.second LIKE first"),
         "Cannot use CREATE TABLE LIKE across different keyspace when source table have UDTs."
     );
 }
 
 #[test]
-fn an_element_behind_a_slice_is_refused_like_any_column_there() {
-    let mut world = World::with(&[
+fn contains_after_a_clustering_slice_is_rejected() {
+    let mut db = TestDb::with(&[
         "CREATE TABLE e (a int, b int, c frozen<list<int>>, PRIMARY KEY (a, b, c))",
         "CREATE TABLE n (k int PRIMARY KEY, n counter)",
     ]);
@@ -331,6 +328,6 @@ fn an_element_behind_a_slice_is_refused_like_any_column_there() {
             "Invalid null value for counter increment/decrement",
         ),
     ] {
-        assert_eq!(world.run(query).unwrap_err().to_string(), message);
+        assert_eq!(db.run(query).unwrap_err().to_string(), message);
     }
 }

@@ -1,9 +1,9 @@
-//! A whole database in a few maps: metadata, one sorted map per table, a clock that is set by hand.
+//! An in-memory test database: metadata, one sorted map per table, and a manual clock.
 //!
-//! Statements go the way they go in a node (prepare, bind, mutations merged into the store, reads
-//! answered from it), only without a network between.
+//! Statements take the same steps as in a node (prepare, bind, merge mutations into the store, answer reads
+//! from it), but without a network.
 
-use crate::user_functions::Words;
+use crate::user_functions::FakeSandbox;
 use bytes::Bytes;
 use quorate_cluster::Level;
 use quorate_cluster::Metadata;
@@ -92,7 +92,7 @@ impl Pairs for Store {
     }
 }
 
-/// Stands on a key of the map.
+/// A cursor over a `Store`.
 #[derive(Debug)]
 pub(crate) struct StoreCursor<'a> {
     store: &'a Store,
@@ -153,16 +153,16 @@ impl PairCursor for StoreCursor<'_> {
     }
 }
 
-/// The database.
+/// The in-memory test database.
 #[derive(Debug)]
-pub(crate) struct World {
+pub(crate) struct TestDb {
     pub(crate) metadata: Metadata,
     pub(crate) stores: BTreeMap<TableId, Store>,
     pub(crate) now: u32,
     pub(crate) micros: i64,
-    /// Replies are cut after this many rows, whatever was asked.
+    /// Replies are cut off after this many rows, regardless of the command's limit.
     pub(crate) reply_rows: u32,
-    /// Whether replicas differ in what they would pick out.
+    /// Whether to simulate replicas that disagree on pushed-down filters.
     pub(crate) differs: bool,
     /// Whether pages end as soon as they can.
     pub(crate) pauses: bool,
@@ -171,7 +171,7 @@ pub(crate) struct World {
     pub(crate) page_bytes_max: usize,
     pub(crate) message_limit: Option<MessageLimit>,
     keyspace: Option<String>,
-    /// Who asks.
+    /// The requesting role.
     pub(crate) actor: Option<&'static str>,
     ids: Cell<u128>,
 }
@@ -194,10 +194,10 @@ fn node(number: u8) -> Node {
     }
 }
 
-impl World {
+impl TestDb {
     /// One node, keyspace `ks` in use.
     pub(crate) fn new() -> Self {
-        let mut world = Self {
+        let mut db = Self {
             metadata: Metadata::empty("test"),
             stores: BTreeMap::new(),
             now: 1_700_000_000,
@@ -213,17 +213,16 @@ impl World {
             actor: None,
             ids: Cell::new(1),
         };
-        world
-            .transform(&Transformation::Nodes(NodeChange::Initialize {
-                cluster_id: quorate_types::ClusterId(Uuid::from_u128(0xc1)),
-                cluster_name: "test".to_owned(),
-                first: node(1),
-                num_tokens: 4,
-            }))
-            .unwrap();
-        world.ok("CREATE KEYSPACE ks WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}");
-        world.ok("USE ks");
-        world
+        db.transform(&Transformation::Nodes(NodeChange::Initialize {
+            cluster_id: quorate_types::ClusterId(Uuid::from_u128(0xc1)),
+            cluster_name: "test".to_owned(),
+            first: node(1),
+            num_tokens: 4,
+        }))
+        .unwrap();
+        db.ok("CREATE KEYSPACE ks WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}");
+        db.ok("USE ks");
+        db
     }
 
     /// Makes the cluster one of three nodes, as long as there is no table.
@@ -239,13 +238,13 @@ impl World {
         }
     }
 
-    /// A world with these tables.
+    /// Returns a database with these tables.
     pub(crate) fn with(tables: &[&str]) -> Self {
-        let mut world = Self::new();
+        let mut db = Self::new();
         for table in tables {
-            world.ok(table);
+            db.ok(table);
         }
-        world
+        db
     }
 
     fn transform(&mut self, transformation: &Transformation) -> Result<(), RequestError> {
@@ -259,7 +258,7 @@ impl World {
         self.ids.get()
     }
 
-    /// Calls with a context of now.
+    /// Calls `call` with a context for the current time.
     pub(crate) fn in_context<R>(
         &self,
         values: &[BoundValue],
@@ -305,7 +304,7 @@ impl World {
             return self.execute(&prepared.plan, values);
         }
         let values = self.in_context(values, |context| {
-            prepared.compute_values(context, Arc::new(Words))
+            prepared.compute_values(context, Arc::new(FakeSandbox))
         })?;
         self.execute(&prepared.plan, &values)
     }
@@ -319,7 +318,7 @@ impl World {
         match plan {
             Plan::Rows(rows) | Plan::ExplainConsistency(rows) => self.rows_of(rows, values),
             Plan::Schema(schema) => {
-                schema.check_module(Arc::new(Words))?;
+                schema.check_module(Arc::new(FakeSandbox))?;
                 let id = Uuid::from_u128(self.next_id());
                 let transformation = schema.transformation(id, self.micros);
                 self.transform(&transformation)?;
@@ -336,7 +335,7 @@ impl World {
             Plan::Settle { .. } => panic!("nothing is ever unknown here"),
             Plan::Question(question) => question.execute(&self.metadata, None).map(Some),
             Plan::Roles(role) => {
-                // Nobody logs in here: any hash does.
+                // These tests never log in, so any hash will do.
                 let hash = format!("$2a$10${}", "x".repeat(53));
                 let generates = role.generates_password();
                 let has_password = role.password().is_some() || generates;
@@ -375,7 +374,7 @@ impl World {
         }
     }
 
-    /// Conditional statements, decided as by the partition's home.
+    /// Evaluates and applies conditional statements, as the LWT leader does.
     pub(crate) fn decide(
         &mut self,
         statements: &[(&RowPlan, &[BoundValue])],
@@ -415,7 +414,7 @@ impl World {
         self.apply(&writes.mutations);
     }
 
-    /// As the only leader there is.
+    /// Applies counter deltas as the only counter leader.
     fn count(&mut self, increments: &[Mutation]) {
         for mutation in increments {
             let mut before = BTreeMap::new();
@@ -438,7 +437,7 @@ impl World {
 
     pub(crate) fn apply(&mut self, mutations: &[Mutation]) {
         for mutation in mutations {
-            // Through the bytes, as between nodes.
+            // Encode and decode the mutation, as between nodes.
             let mutation = Mutation::decode(mutation.encode()).unwrap();
             self.stores
                 .entry(mutation.table)
@@ -447,7 +446,7 @@ impl World {
         }
     }
 
-    /// All pages, joined.
+    /// Returns the concatenated rows of all pages.
     fn select(&self, plan: &SelectPlan, values: &[BoundValue]) -> Result<ResultSet, RequestError> {
         let mut whole = self.page(plan, values, None)?;
         let mut state = whole.paging_state.take();
@@ -472,7 +471,7 @@ impl World {
             execution.limit_message(limit);
         }
         for _ in 0..10_000 {
-            execution.lend(Some(Arc::new(Words)));
+            execution.lend(Some(Arc::new(FakeSandbox)));
             let reads = execution.next_reads();
             if reads.is_empty() {
                 let result = execution.finish()?;
@@ -495,16 +494,16 @@ impl World {
 
     pub(crate) fn reply(&self, command: &ReadCommand) -> DataReply {
         let mut command = ReadCommand::decode(command.encode()).unwrap();
-        // As at SERIAL: the rows as they are.
+        // Return all rows instead of the nearest, as a serial read does.
         command.choice.take_if(|choice| choice.nearest().is_some());
         if self.differs && command.choice.is_some() {
             command.read_plainly();
         }
         command.limits.rows = command.limits.rows.min(self.reply_rows);
         let table = self.metadata.table_by_id(command.table);
-        // Nothing is ever proved here.
-        let forgotten = table.and_then(|table| self.metadata.purge_by_age(table, command.now));
-        command.purge_before_secs = command.purge_before_secs.min(forgotten.unwrap_or(0));
+        // There are no repair watermarks here, so tombstones are purged only by age.
+        let purge_before = table.and_then(|table| self.metadata.purge_by_age(table, command.now));
+        command.purge_before_secs = command.purge_before_secs.min(purge_before.unwrap_or(0));
         let empty = Store::default();
         let store = self.stores.get(&command.table).unwrap_or(&empty);
         if let Some(choice) = &mut command.choice {
@@ -516,8 +515,12 @@ impl World {
         merge_replies(&command, &[reply]).unwrap().reply
     }
 
-    /// The rows of a SELECT that asks a second replica, which holds `other`, too.
-    pub(crate) fn rows_beside(&mut self, other: &BTreeMap<TableId, Store>, text: &str) -> String {
+    /// Returns the rows of a SELECT that also reads from a second replica with the data `other`.
+    pub(crate) fn rows_with_second_replica(
+        &mut self,
+        other: &BTreeMap<TableId, Store>,
+        text: &str,
+    ) -> String {
         let Plan::Rows(RowPlan::Select(plan)) = self.prepare(text).unwrap().plan else {
             panic!("{text}: no SELECT");
         };
@@ -541,7 +544,7 @@ impl World {
         }
     }
 
-    /// Runs a statement that must work.
+    /// Runs a statement that must succeed.
     #[track_caller]
     pub(crate) fn ok(&mut self, text: &str) {
         if let Err(error) = self.run(text) {
@@ -564,7 +567,7 @@ impl World {
         }
     }
 
-    /// The error of a statement that must fail.
+    /// Returns the error of a statement that must fail.
     #[track_caller]
     pub(crate) fn error(&mut self, text: &str) -> String {
         match self.run(text) {
@@ -590,18 +593,18 @@ pub(crate) fn shown(result: &ResultSet) -> String {
     rows.join(" / ")
 }
 
-/// Runs a script: `statement` alone must work, `statement => rows` must give the rows.
+/// Runs a script. A line `statement` must succeed, and `statement => rows` must return those rows.
 #[track_caller]
-pub(crate) fn play(world: &mut World, script: &str) {
+pub(crate) fn run_script(db: &mut TestDb, script: &str) {
     for line in script
         .lines()
         .map(str::trim)
         .filter(|line| !line.is_empty())
     {
         match line.split_once("=>") {
-            None => world.ok(line),
+            None => db.ok(line),
             Some((statement, expected)) => {
-                assert_eq!(world.rows(statement.trim()), expected.trim(), "{statement}");
+                assert_eq!(db.rows(statement.trim()), expected.trim(), "{statement}");
             }
         }
     }

@@ -1,7 +1,8 @@
-//! Functions and aggregates of users, with a sandbox that runs no module: what a function does is its body's word.
+//! Tests user-defined functions and aggregates with a fake sandbox, in which a function's body is a keyword
+//! that selects its behaviour.
 
-use crate::support::World;
-use crate::support::play;
+use crate::support::TestDb;
+use crate::support::run_script;
 use quorate_cluster::Level;
 use quorate_cluster::Metadata;
 use quorate_cluster::Transformation;
@@ -14,18 +15,18 @@ use quorate_types::RequestError;
 use std::sync::Arc;
 use uuid::Uuid;
 
-/// Knows a few words.
+/// A sandbox that interprets a few keywords instead of running modules.
 #[derive(Debug)]
-pub(crate) struct Words;
+pub(crate) struct FakeSandbox;
 
 #[derive(Debug)]
-struct Word(Arc<str>, Vec<u8>);
+struct FakeInstance(Arc<str>, Vec<u8>);
 
-impl Sandbox for Words {
+impl Sandbox for FakeSandbox {
     fn start(&self, module: &Arc<str>, _: &str, _: &mut u64) -> Result<Box<dyn Instance>, String> {
         match &**module {
             "nonsense" => Err("it is nonsense".to_owned()),
-            _ => Ok(Box::new(Word(Arc::clone(module), Vec::new()))),
+            _ => Ok(Box::new(FakeInstance(Arc::clone(module), Vec::new()))),
         }
     }
 }
@@ -34,9 +35,9 @@ fn framed(value: &[u8]) -> Vec<u8> {
     [&(value.len() as i32).to_be_bytes(), value].concat()
 }
 
-impl Instance for Word {
+impl Instance for FakeInstance {
     fn call(&mut self, input: &[u8], fuel: &mut u64) -> Result<&[u8], String> {
-        // Of ints; a null counts as its length, -1.
+        // The arguments are ints. A null counts as its length, -1.
         let words = input
             .chunks(4)
             .map(|word| i32::from_be_bytes(word.try_into().unwrap()));
@@ -73,7 +74,7 @@ impl Instance for Word {
     }
 }
 
-/// `f(a int) int = sum` as a statement.
+/// Expands `f(a int) int = sum` to a CREATE FUNCTION statement.
 fn function(short: &str) -> String {
     let (head, body) = short.split_once(" = ").unwrap();
     let (signature, returns) = head.rsplit_once(") ").unwrap();
@@ -82,48 +83,48 @@ fn function(short: &str) -> String {
     )
 }
 
-fn world(functions: &[&str]) -> World {
-    let mut world = World::with(&[
+fn db(functions: &[&str]) -> TestDb {
+    let mut db = TestDb::with(&[
         "CREATE TYPE u (a int)",
         "CREATE TABLE t (k int, c int, v int, w text, l list<int>, f frozen<u>, PRIMARY KEY (k, c))",
     ]);
-    world.metadata.level = Level::NEWEST;
+    db.metadata.level = Level::NEWEST;
     for short in ["plus(a int, b int) int = sum"].iter().chain(functions) {
-        world.ok(&function(short));
+        db.ok(&function(short));
     }
-    world.ok("CREATE AGGREGATE total(int) SFUNC plus STYPE int INITCOND 0");
-    world
+    db.ok("CREATE AGGREGATE total(int) SFUNC plus STYPE int INITCOND 0");
+    db
 }
 
-fn fill(world: &mut World, partitions: i32, rows: i32) {
+fn fill(db: &mut TestDb, partitions: i32, rows: i32) {
     for (k, c) in (0..partitions).flat_map(|k| (0..rows).map(move |c| (k, c))) {
-        world.ok(&format!("INSERT INTO t (k, c, v) VALUES ({k}, {c}, {c})"));
+        db.ok(&format!("INSERT INTO t (k, c, v) VALUES ({k}, {c}, {c})"));
     }
 }
 
-/// Each line: a statement, and a part of why it is refused.
+/// Asserts that statements fail. Each line is a statement, `=>`, and a part of its error message.
 #[track_caller]
-fn refuse(world: &mut World, script: &str) {
+fn assert_rejected(db: &mut TestDb, script: &str) {
     for line in script.trim().lines() {
         let (statement, why) = line.trim().split_once(" => ").unwrap();
         let statement = match statement.strip_prefix("fn ") {
             Some(short) => function(short),
             None => statement.to_owned(),
         };
-        let said = world.error(&statement);
+        let said = db.error(&statement);
         assert!(said.contains(why), "{statement}: {said}");
     }
 }
 
 #[test]
-fn functions_stand_wherever_values_and_selections_do() {
-    let mut world = world(&[
+fn user_functions_work_in_terms_and_selections() {
+    let mut db = db(&[
         "id(x text) text = echo",
         "id(x list<int>) list<int> = echo",
         "id(x u) u = echo",
     ]);
-    play(
-        &mut world,
+    run_script(
+        &mut db,
         "INSERT INTO t (k, c, v, w, l, f) VALUES (plus(0, 1), 1, plus(plus(1, 2), 4), id('a'), id([1]), id({a: 3})) USING TTL 100
          UPDATE t SET l = l + id([plus(1, 1)]) WHERE k = 1 AND c = ks.plus(1, 0)
          UPDATE t SET l[plus(0, 0)] = plus(2, 3) WHERE k = 1 AND c = 1
@@ -135,47 +136,45 @@ fn functions_stand_wherever_values_and_selections_do() {
          DELETE FROM t WHERE k = 2 AND c = plus(1, 1)
          SELECT JSON plus(v, 1), abs(plus(v, 1)) FROM t WHERE k = 2 => {\"ks.plus(v, 1)\": 10, \"system.abs(ks.plus(v, 1))\": 10}",
     );
-    world.ok(&function("nulls(a int) int = sum").replace("RETURNS NULL", "CALLED"));
-    world.ok(&function("abs(a int) int = negated"));
-    play(
-        &mut world,
+    db.ok(&function("nulls(a int) int = sum").replace("RETURNS NULL", "CALLED"));
+    db.ok(&function("abs(a int) int = negated"));
+    run_script(
+        &mut db,
         "SELECT nulls(null), abs(v), ks.abs(v) FROM t WHERE k = 2 => -1 9 -9",
     );
 }
 
 #[test]
-fn clients_see_their_own_markers_only() {
-    let mut world = world(&["id(x uuid) uuid = echo"]);
+fn computed_markers_are_hidden_from_clients() {
+    let mut db = db(&["id(x uuid) uuid = echo"]);
     let text = "INSERT INTO t (k, c, v) VALUES (?, plus(?, 1), ?)";
-    let insert = world.prepare(text).unwrap();
+    let insert = db.prepare(text).unwrap();
     let names: Vec<&str> = insert.markers.iter().map(|one| &*one.name).collect();
     assert_eq!(names, ["k", "arg0(ks.plus)", "v"]);
     assert_eq!(insert.partition_key_markers, Some(vec![0]));
     assert!(insert.is_idempotent);
     let values = [1, 2, 4, 5].map(BoundValue::Integer);
-    assert!(world.run_with(text, &values).is_err());
-    world.run_with(text, &values[..3]).unwrap();
-    assert_eq!(world.rows("SELECT k, c, v FROM t"), "1 3 4");
-    let select = world
-        .prepare("SELECT v FROM t WHERE k = plus(?, 1)")
-        .unwrap();
+    assert!(db.run_with(text, &values).is_err());
+    db.run_with(text, &values[..3]).unwrap();
+    assert_eq!(db.rows("SELECT k, c, v FROM t"), "1 3 4");
+    let select = db.prepare("SELECT v FROM t WHERE k = plus(?, 1)").unwrap();
     assert_eq!(select.partition_key_markers, None);
-    world.ok("CREATE TABLE ids (k uuid PRIMARY KEY)");
-    let drawn = world.prepare("INSERT INTO ids (k) VALUES (id(uuid()))");
+    db.ok("CREATE TABLE ids (k uuid PRIMARY KEY)");
+    let drawn = db.prepare("INSERT INTO ids (k) VALUES (id(uuid()))");
     assert!(!drawn.unwrap().is_idempotent);
 }
 
 #[test]
-fn a_page_follows_one_for_which_a_function_gave_something_else() {
-    let mut world = world(&[]);
-    fill(&mut world, 1, 3);
-    world.page_size = Some(2);
-    let prepared = world.prepare("SELECT c FROM t WHERE k = 0 AND c < plus(1, 1)");
+fn paging_continues_when_a_function_result_changes() {
+    let mut db = db(&[]);
+    fill(&mut db, 1, 3);
+    db.page_size = Some(2);
+    let prepared = db.prepare("SELECT c FROM t WHERE k = 0 AND c < plus(1, 1)");
     let Plan::Rows(RowPlan::Select(plan)) = prepared.unwrap().plan else {
         panic!("no SELECT");
     };
-    let first = world.page(&plan, &[BoundValue::Integer(8)], None).unwrap();
-    let next = world.page(
+    let first = db.page(&plan, &[BoundValue::Integer(8)], None).unwrap();
+    let next = db.page(
         &plan,
         &[BoundValue::Integer(9)],
         first.paging_state.as_deref(),
@@ -185,27 +184,27 @@ fn a_page_follows_one_for_which_a_function_gave_something_else() {
 
 #[test]
 fn aggregates_do_not_depend_on_pages() {
-    let mut world = world(&[
+    let mut db = db(&[
         "negated(a int) int = negated",
         "plus(s int, a int, b int) int = sum",
     ]);
-    world.ok("CREATE AGGREGATE debt(int, int) SFUNC plus STYPE int FINALFUNC negated INITCOND 100");
-    world.ok(&function("less(s int) int = sum").replace("RETURNS NULL", "CALLED"));
-    world.ok("CREATE AGGREGATE nothing() SFUNC less STYPE int");
-    play(
-        &mut world,
+    db.ok("CREATE AGGREGATE debt(int, int) SFUNC plus STYPE int FINALFUNC negated INITCOND 100");
+    db.ok(&function("less(s int) int = sum").replace("RETURNS NULL", "CALLED"));
+    db.ok("CREATE AGGREGATE nothing() SFUNC less STYPE int");
+    run_script(
+        &mut db,
         "SELECT total(v), debt(v, c), nothing() FROM t => 0 -100 null",
     );
-    fill(&mut world, 3, 5);
-    world.ok("INSERT INTO t (k, c) VALUES (1, 5)");
+    fill(&mut db, 3, 5);
+    db.ok("INSERT INTO t (k, c) VALUES (1, 5)");
     for (page_size, reply_rows, pauses) in [
         (None, u32::MAX, false),
         (Some(1), 2, true),
         (Some(2), 1, true),
     ] {
-        (world.page_size, world.reply_rows, world.pauses) = (page_size, reply_rows, pauses);
-        play(
-            &mut world,
+        (db.page_size, db.reply_rows, db.pauses) = (page_size, reply_rows, pauses);
+        run_script(
+            &mut db,
             "SELECT total(v), debt(v, c), count(*), plus(total(plus(v, 1)), 1), sum(plus(v, 1)) FROM t => 30 -160 16 46 45
              SELECT nothing() FROM t => -1
              SELECT k, total(v) FROM t WHERE k IN (0, 1, 2) GROUP BY k => 0 10 / 1 10 / 2 10",
@@ -214,38 +213,34 @@ fn aggregates_do_not_depend_on_pages() {
 }
 
 #[test]
-fn slow_functions_end_the_page_or_else_the_statement() {
-    let mut world = world(&["plus(a int, b int) int = slow sum"]);
-    fill(&mut world, 9, 5);
+fn fuel_exhaustion_ends_the_page_or_fails_the_statement() {
+    let mut db = db(&["plus(a int, b int) int = slow sum"]);
+    fill(&mut db, 9, 5);
     let statements = [
         ("SELECT total(v) FROM t", 1),
         ("SELECT plus(v, 1) FROM t", 45),
         ("SELECT total(v) FROM t GROUP BY k", 9),
     ];
     for (statement, _) in statements {
-        assert!(
-            world.error(statement).contains("its instruction limit"),
-            "UF2"
-        );
+        assert!(db.error(statement).contains("its instruction limit"), "UF2");
     }
-    world.page_size = Some(1_000);
+    db.page_size = Some(1_000);
     for (statement, rows) in statements {
-        assert_eq!(world.run(statement).unwrap().unwrap().rows.len(), rows);
+        assert_eq!(db.run(statement).unwrap().unwrap().rows.len(), rows);
     }
-    assert_eq!(world.rows("SELECT total(v), count(*) FROM t"), "90 45");
+    assert_eq!(db.rows("SELECT total(v), count(*) FROM t"), "90 45");
     let many = vec!["plus(1, 1)"; 50].join(", ");
-    let said = world.error(&format!("SELECT v FROM t WHERE k IN ({many})"));
+    let said = db.error(&format!("SELECT v FROM t WHERE k IN ({many})"));
     assert!(said.contains("its instruction limit"), "UF2");
     assert!(
-        world
-            .error(&format!("SELECT {many} FROM t"))
+        db.error(&format!("SELECT {many} FROM t"))
             .contains("at most 32 times")
     );
 }
 
 #[test]
-fn what_functions_give_is_not_believed() {
-    let mut world = world(&[
+fn invalid_function_output_fails_the_statement() {
+    let mut db = db(&[
         "short(x text) int = echo",
         "unframed() int = unframed",
         "huge() blob = huge",
@@ -254,10 +249,10 @@ fn what_functions_give_is_not_believed() {
         "grow(s blob, a int) blob = large",
         "unsorted(x list<int>) set<int> = echo",
     ]);
-    world.ok("CREATE AGGREGATE grown(int) SFUNC grow STYPE blob INITCOND 0x");
-    fill(&mut world, 1, 1);
-    refuse(
-        &mut world,
+    db.ok("CREATE AGGREGATE grown(int) SFUNC grow STYPE blob INITCOND 0x");
+    fill(&mut db, 1, 1);
+    assert_rejected(
+        &mut db,
         "SELECT short('abc') FROM t => execution of 'ks.short(text)' failed: it returned an invalid value for type int
          SELECT unframed() FROM t => not a single length-prefixed value
          SELECT huge() FROM t => more than 1048576 bytes
@@ -265,22 +260,22 @@ fn what_functions_give_is_not_believed() {
          UPDATE t SET v = trap(1) WHERE k = 0 AND c = 0 => it trapped",
     );
     assert_eq!(
-        world.rows("SELECT unsorted([2, 1, 2]) FROM t"),
+        db.rows("SELECT unsorted([2, 1, 2]) FROM t"),
         "{1, 2}",
         "UF1"
     );
-    let failed = world.run("SELECT trap(v) FROM t").unwrap_err();
+    let failed = db.run("SELECT trap(v) FROM t").unwrap_err();
     assert!(matches!(failed, RequestError::FunctionFailure { function, .. } if function == "trap"));
     let many = vec!["blob_as_int(large())"; 17].join(", ");
-    let said = world.error(&format!("SELECT v FROM t WHERE k IN ({many})"));
+    let said = db.error(&format!("SELECT v FROM t WHERE k IN ({many})"));
     assert!(said.contains("at most 16777216 bytes"), "{said}");
 }
 
 #[test]
-fn what_makes_no_sense_is_refused() {
-    let mut world = world(&["plus(a text, b text) text = all", "id(x u) u = echo"]);
-    refuse(
-        &mut world,
+fn invalid_function_and_aggregate_statements_are_rejected() {
+    let mut db = db(&["plus(a text, b text) text = all", "id(x u) u = echo"]);
+    assert_rejected(
+        &mut db,
         "CREATE FUNCTION f() CALLED ON NULL INPUT RETURNS int LANGUAGE javascript AS '1' => LANGUAGE wasm
          CREATE FUNCTION plus(a int, b int) RETURNS NULL ON NULL INPUT RETURNS int LANGUAGE wasm AS '' => Function 'plus' already exists
          CREATE OR REPLACE FUNCTION plus(a int, b int) CALLED ON NULL INPUT RETURNS int LANGUAGE wasm AS '' => must have RETURNS NULL ON NULL INPUT directive
@@ -316,51 +311,49 @@ fn what_makes_no_sense_is_refused() {
          SELECT v FROM t GROUP BY k, plus(c, 1) => not supported in the GROUP BY clause",
     );
     for count in 0..30 {
-        world.ok(&function(&format!(
+        db.ok(&function(&format!(
             "plus(a vector<int, {}>) int = sum",
             count + 1
         )));
     }
-    refuse(&mut world, "fn plus() int = sum => At most 32");
+    assert_rejected(&mut db, "fn plus() int = sum => At most 32");
     let (same, long) = ("same(a text) text = echo", "x".repeat(70_000));
-    world.ok(&function(same));
-    let said = world.error(&format!(
+    db.ok(&function(same));
+    let said = db.error(&format!(
         "CREATE AGGREGATE a() SFUNC same STYPE text INITCOND '{long}'"
     ));
     assert!(said.contains("INITCOND may take at most"), "{said}");
-    let kept = world.prepare("SELECT total(v), same(w) FROM t").unwrap();
+    let kept = db.prepare("SELECT total(v), same(w) FROM t").unwrap();
     assert_eq!(kept.routine_bytes(), "sum".len() + 4 + "echo".len());
     let body = "x".repeat(1_000_000);
-    let mut made = (0..9).map(|number| world.run(&function(&format!("f{number}() int = {body}"))));
+    let mut made = (0..9).map(|number| db.run(&function(&format!("f{number}() int = {body}"))));
     assert_eq!(made.position(|made| made.is_err()), Some(8));
 }
 
 #[test]
-fn nothing_of_them_is_written_before_the_level_has_them() {
-    let mut world = World::with(&["CREATE ROLE r"]);
-    world.metadata.level = Level(2);
-    refuse(
-        &mut world,
+fn user_functions_require_format_level_3() {
+    let mut db = TestDb::with(&["CREATE ROLE r"]);
+    db.metadata.level = Level(2);
+    assert_rejected(
+        &mut db,
         "fn f() int = sum => require format level 3
          GRANT EXECUTE ON ALL FUNCTIONS TO r => require format level 3",
     );
-    authored(&mut world, "r", KEYSPACE).unwrap();
+    authored(&mut db, "r", KEYSPACE).unwrap();
     assert!(
-        !world
-            .rows("LIST ALL PERMISSIONS OF r")
-            .contains("functions"),
+        !db.rows("LIST ALL PERMISSIONS OF r").contains("functions"),
         "LV1"
     );
 }
 
 #[test]
-fn they_follow_their_types_and_go_with_their_keyspace() {
-    let mut world = world(&[
+fn functions_follow_type_changes_and_are_dropped_with_their_keyspace() {
+    let mut db = db(&[
         "id(x u) u = echo",
         "keep(s map<int, frozen<u>>) map<int, frozen<u>> = echo",
     ]);
-    play(
-        &mut world,
+    run_script(
+        &mut db,
         "CREATE AGGREGATE kept() SFUNC keep STYPE map<int, frozen<u>> INITCOND {1: {a: 2}}
          ALTER TYPE u ADD b text
          INSERT INTO t (k, c, f) VALUES (1, 1, id({a: 1, b: 'x'}))
@@ -372,48 +365,48 @@ fn they_follow_their_types_and_go_with_their_keyspace() {
          DESCRIBE AGGREGATES => ks aggregate kept()",
     );
     assert_eq!(
-        Metadata::decode(&world.metadata.encode()).unwrap(),
-        world.metadata,
+        Metadata::decode(&db.metadata.encode()).unwrap(),
+        db.metadata,
         "RT2"
     );
     assert_eq!(
-        world.error("SELECT plus(1, 1) FROM t"),
+        db.error("SELECT plus(1, 1) FROM t"),
         "Unknown function 'plus'"
     );
-    world.ok("DROP KEYSPACE ks");
-    assert!(world.metadata.routines.is_empty());
+    db.ok("DROP KEYSPACE ks");
+    assert!(db.metadata.routines.is_empty());
 }
 
 #[test]
-fn what_is_described_makes_them_again() {
-    let mut world = world(&[
+fn describe_output_recreates_functions_and_aggregates() {
+    let mut db = db(&[
         "\"Id\"(\"X\" tuple<int, u>) tuple<int, u> = it''s",
         "last(a int) u = all",
     ]);
-    world.ok("CREATE AGGREGATE a(int) SFUNC plus STYPE int FINALFUNC last INITCOND -4");
+    db.ok("CREATE AGGREGATE a(int) SFUNC plus STYPE int FINALFUNC last INITCOND -4");
     assert_eq!(
-        world.rows("DESCRIBE AGGREGATE a"),
+        db.rows("DESCRIBE AGGREGATE a"),
         "ks aggregate a(int) CREATE AGGREGATE ks.a(int)\n    SFUNC plus\n    STYPE int\n    FINALFUNC last\n    INITCOND -4;"
     );
     assert_eq!(
-        world.rows("DESCRIBE plus"),
-        world.rows("DESCRIBE FUNCTION ks.plus")
+        db.rows("DESCRIBE plus"),
+        db.rows("DESCRIBE FUNCTION ks.plus")
     );
-    let before = world.metadata.routines.clone();
-    let described = world.run("DESCRIBE KEYSPACE ks").unwrap().unwrap();
-    world.ok("DROP KEYSPACE ks");
+    let before = db.metadata.routines.clone();
+    let described = db.run("DESCRIBE KEYSPACE ks").unwrap().unwrap();
+    db.ok("DROP KEYSPACE ks");
     for row in described.rows {
-        world.ok(str::from_utf8(row[3].as_ref().unwrap()).unwrap());
+        db.ok(str::from_utf8(row[3].as_ref().unwrap()).unwrap());
     }
-    assert_eq!(world.metadata.routines, before);
+    assert_eq!(db.metadata.routines, before);
 }
 
 const KEYSPACE: &str =
     "CREATE KEYSPACE own WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}";
 
-/// Applies a change of the schema as a role's, unasked whether that may.
-fn authored(world: &mut World, author: &str, text: &str) -> Result<(), String> {
-    let Plan::Schema(plan) = world.prepare(text).unwrap().plan else {
+/// Applies a schema change with `author` as its author, without the plan's authorization check.
+fn authored(db: &mut TestDb, author: &str, text: &str) -> Result<(), String> {
+    let Plan::Schema(plan) = db.prepare(text).unwrap().plan else {
         panic!("{text}");
     };
     let entry = Transformation::Authored {
@@ -426,16 +419,12 @@ fn authored(world: &mut World, author: &str, text: &str) -> Result<(), String> {
         if text == KEYSPACE { 9 } else { 11 },
         "LV1"
     );
-    world.metadata = world
-        .metadata
-        .apply(&entry)
-        .map_err(|why| why.to_string())?
-        .0;
+    db.metadata = db.metadata.apply(&entry).map_err(|why| why.to_string())?.0;
     Ok(())
 }
 
 #[test]
-fn each_statement_takes_its_permissions() {
+fn function_statements_require_their_permissions() {
     let create = function("f() int = sum");
     let replace = function("plus(a int, b int) int = negated");
     let plus = "EXECUTE ON FUNCTION plus(int, int)";
@@ -466,64 +455,61 @@ fn each_statement_takes_its_permissions() {
         ),
     ] {
         for missing in 0..=needed.len() {
-            let mut world = world(&[]);
-            world.ok("CREATE ROLE r WITH LOGIN = true");
-            world.ok("GRANT CREATE ON ALL KEYSPACES TO r");
+            let mut db = db(&[]);
+            db.ok("CREATE ROLE r WITH LOGIN = true");
+            db.ok("GRANT CREATE ON ALL KEYSPACES TO r");
             for (_, grant) in needed
                 .iter()
                 .enumerate()
                 .filter(|(index, _)| *index != missing)
             {
-                world.ok(&format!("GRANT {grant} TO r"));
+                db.ok(&format!("GRANT {grant} TO r"));
             }
-            let may = world
-                .prepare(statement)
-                .unwrap()
-                .authorize(&world.metadata, "r");
+            let may = db.prepare(statement).unwrap().authorize(&db.metadata, "r");
             assert_eq!(may.is_ok(), missing == needed.len(), "{statement}: {may:?}");
         }
     }
 }
 
 #[test]
-fn permissions_come_and_go_with_what_they_are_on() {
-    let mut world = world(&[]);
-    play(
-        &mut world,
+fn function_permissions_are_created_and_dropped_with_the_function() {
+    let mut db = db(&[]);
+    run_script(
+        &mut db,
         "CREATE ROLE r WITH LOGIN = true \n CREATE ROLE other WITH LOGIN = true",
     );
-    authored(&mut world, "r", &function("f() int = sum")).unwrap();
-    let said = authored(&mut world, "other", &function("f() int = echo")).unwrap_err();
+    authored(&mut db, "r", &function("f() int = sum")).unwrap();
+    let said = authored(&mut db, "other", &function("f() int = echo")).unwrap_err();
     assert!(
         said.contains("no ALTER permission on <function ks.f()>"),
         "{said}"
     );
-    authored(&mut world, "r", &function("f() int = echo")).unwrap();
-    authored(&mut world, "r", KEYSPACE).unwrap();
+    authored(&mut db, "r", &function("f() int = echo")).unwrap();
+    authored(&mut db, "r", KEYSPACE).unwrap();
     assert_eq!(
-        Metadata::decode(&world.metadata.encode()).unwrap(),
-        world.metadata
+        Metadata::decode(&db.metadata.encode()).unwrap(),
+        db.metadata
     );
-    play(
-        &mut world,
+    run_script(
+        &mut db,
         "LIST EXECUTE OF r => r r <all functions in own> EXECUTE / r r <function ks.f()> EXECUTE
          DROP FUNCTION f
          DROP KEYSPACE own
          LIST ALL PERMISSIONS OF r =>",
     );
-    refuse(
-        &mut world,
+    assert_rejected(
+        &mut db,
         "GRANT EXECUTE ON FUNCTION f() TO r => Resource <function ks.f()> doesn't exist
          GRANT SELECT ON ALL FUNCTIONS TO r => does not support the permission SELECT",
     );
 }
 
 #[test]
-fn functions_get_what_their_caller_may_see() {
-    let mut world = world(&[]);
-    fill(&mut world, 1, 3);
-    world.ok("ALTER TABLE t ALTER v MASKED WITH mask_replace(7)");
-    world.ok("CREATE ROLE clerk WITH LOGIN = true");
-    world.actor = Some("clerk");
-    play(&mut world, "SELECT plus(v, 1), total(v) FROM t => 8 21");
+fn functions_receive_masked_values_without_unmask() {
+    let mut db = db(&[]);
+    fill(&mut db, 1, 3);
+    db.ok("ALTER TABLE t ALTER v MASKED WITH mask_replace(7)");
+    db.ok("CREATE ROLE clerk WITH LOGIN = true");
+    db.actor = Some("clerk");
+    run_script(&mut db, "SELECT plus(v, 1), total(v) FROM t => 8 21");
 }

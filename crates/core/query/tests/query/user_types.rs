@@ -1,7 +1,7 @@
-//! User types: as columns whose fields are written one by one, frozen inside others, and changed while in use.
+//! Tests user-defined types: non-frozen columns, nested frozen values, and altering a type that is in use.
 
-use crate::support::World;
-use crate::support::play;
+use crate::support::TestDb;
+use crate::support::run_script;
 
 const SCHEMA: [&str; 3] = [
     "CREATE TYPE address (street text, zip int)",
@@ -10,10 +10,10 @@ const SCHEMA: [&str; 3] = [
 ];
 
 #[test]
-fn fields_come_and_go_by_themselves() {
-    let mut world = World::with(&SCHEMA);
-    play(
-        &mut world,
+fn udt_fields_are_set_and_deleted_individually() {
+    let mut db = TestDb::with(&SCHEMA);
+    run_script(
+        &mut db,
         "INSERT INTO u (k, a) VALUES (1, {zip: 5})
          SELECT a, a.zip, a.street FROM u => {street: null, zip: 5} 5 null
          UPDATE u SET a.street = 'x' WHERE k = 1
@@ -31,10 +31,10 @@ fn fields_come_and_go_by_themselves() {
 }
 
 #[test]
-fn frozen_ones_stand_inside_others() {
-    let mut world = World::with(&SCHEMA);
-    play(
-        &mut world,
+fn frozen_udts_nest_in_udts_and_collections() {
+    let mut db = TestDb::with(&SCHEMA);
+    run_script(
+        &mut db,
         "INSERT INTO u (k, p, l) VALUES (1, {name: 'n', home: {zip: 1}, tags: {'b', 'a'}}, [{street: 's'}])
          SELECT p, l FROM u => {name: 'n', home: {street: null, zip: 1}, tags: {'a', 'b'}} [{street: 's', zip: null}]
          SELECT p.home, p.home.zip, p.tags['a'] FROM u => {street: null, zip: 1} 1 a
@@ -46,10 +46,10 @@ fn frozen_ones_stand_inside_others() {
 }
 
 #[test]
-fn a_type_that_grows_does_so_wherever_it_is_used() {
-    let mut world = World::with(&SCHEMA);
-    play(
-        &mut world,
+fn added_udt_field_appears_wherever_the_type_is_used() {
+    let mut db = TestDb::with(&SCHEMA);
+    run_script(
+        &mut db,
         "INSERT INTO u (k, a, p, l) VALUES (1, {zip: 5}, {name: 'n', home: {zip: 1}}, [{zip: 2}])
          ALTER TYPE address ADD country text
          SELECT a, p.home, l FROM u => {street: null, zip: 5, country: null} {street: null, zip: 1, country: null} [{street: null, zip: 2, country: null}]
@@ -60,8 +60,8 @@ fn a_type_that_grows_does_so_wherever_it_is_used() {
 }
 
 #[test]
-fn what_has_no_meaning_is_refused() {
-    let mut world = World::with(&SCHEMA);
+fn invalid_udt_statements_are_rejected() {
+    let mut db = TestDb::with(&SCHEMA);
     for (statement, message) in [
         (
             "CREATE TYPE address (a int)",
@@ -163,27 +163,25 @@ fn what_has_no_meaning_is_refused() {
             "Non-frozen UDT column 'a' (address) cannot be restricted by any relation",
         ),
     ] {
-        let refusal = world.run(statement).unwrap_err().to_string();
+        let refusal = db.run(statement).unwrap_err().to_string();
         assert_eq!(refusal, message, "{statement}");
     }
 }
 
 #[test]
-fn a_type_in_a_partition_key_stays_as_it_is() {
-    let mut world = World::with(&[
+fn udt_in_a_partition_key_cannot_be_extended() {
+    let mut db = TestDb::with(&[
         SCHEMA[0],
         "CREATE TABLE t (k frozen<address> PRIMARY KEY, v int)",
     ]);
-    play(
-        &mut world,
+    run_script(
+        &mut db,
         "INSERT INTO t (k, v) VALUES ({street: 'x', zip: 1}, 2)
          SELECT v FROM t WHERE k = {zip: 1, street: 'x'} => 2
          ALTER TYPE address RENAME zip TO code
          SELECT k FROM t => {street: 'x', code: 1}",
     );
-    let refusal = world
-        .run("ALTER TYPE address ADD country text")
-        .unwrap_err();
+    let refusal = db.run("ALTER TYPE address ADD country text").unwrap_err();
     assert_eq!(
         refusal.to_string(),
         "Cannot add new field country of type text to user type ks.address as the type is being used in partition key by the following tables: ks.t"
@@ -191,13 +189,13 @@ fn a_type_in_a_partition_key_stays_as_it_is() {
 }
 
 #[test]
-fn times_are_known_of_each_part() {
-    let mut world = World::with(&[
+fn writetime_and_ttl_are_reported_per_element_and_field() {
+    let mut db = TestDb::with(&[
         SCHEMA[0],
         "CREATE TABLE t (k int PRIMARY KEY, m map<text, int>, a address, f frozen<set<int>>)",
     ]);
-    play(
-        &mut world,
+    run_script(
+        &mut db,
         "INSERT INTO t (k, m, a, f) VALUES (1, {'a': 1, 'b': 2}, {zip: 1}, {7}) USING TIMESTAMP 1000
          UPDATE t USING TIMESTAMP 2000 AND TTL 100 SET m['a'] = 5 WHERE k = 1
          SELECT collection_max(writetime(m)), collection_count(ttl(m)), to_json(writetime(m)) FROM t => 2000 2 [2000, 1000]

@@ -1,6 +1,7 @@
-//! Materialized views as a part of the schema: what makes one, what they forbid, how they are described, who may use them.
+//! Tests the schema of materialized views: valid definitions, restrictions on the base table, DESCRIBE and
+//! permissions.
 
-use crate::support::World;
+use crate::support::TestDb;
 use quorate_cluster::Level;
 use quorate_cluster::Metadata;
 use quorate_cluster::Transformation;
@@ -10,33 +11,29 @@ use uuid::Uuid;
 const VIEW: &str = "CREATE MATERIALIZED VIEW by_v AS SELECT * FROM t \
     WHERE v IS NOT NULL AND k IN (1, 2) AND (c, d) > (0, 'it''s') PRIMARY KEY ((v, k), d, c)";
 
-fn world() -> World {
-    let mut world = World::with(&[
+fn db() -> TestDb {
+    let mut db = TestDb::with(&[
         "CREATE TYPE u (a int)",
         "CREATE TABLE t (k int, c int, d text, v frozen<u>, w text MASKED WITH DEFAULT, l list<int>, p duration, PRIMARY KEY (k, c, d)) WITH CLUSTERING ORDER BY (c DESC, d ASC)",
         "CREATE TABLE s (k int, c int, s int static, v int, PRIMARY KEY (k, c))",
         "CREATE TABLE n (k int PRIMARY KEY, n counter)",
         "CREATE TABLE g (k int PRIMARY KEY) WITH gc_grace_seconds = 0",
     ]);
-    world.ok(VIEW);
-    world
+    db.ok(VIEW);
+    db
 }
 
-/// Its statement without the options that every table has.
-fn described(world: &mut World, name: &str) -> String {
-    let rows = world
-        .run(&format!("DESCRIBE {name}"))
-        .unwrap()
-        .unwrap()
-        .rows;
+/// Returns the view's CREATE statement without the options that every table has.
+fn described(db: &mut TestDb, name: &str) -> String {
+    let rows = db.run(&format!("DESCRIBE {name}")).unwrap().unwrap().rows;
     let text = str::from_utf8(rows[0][3].as_ref().unwrap()).unwrap();
     let (text, _) = text.split_once("\n    AND additional").unwrap();
     text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
 #[test]
-fn what_is_no_view_is_refused() {
-    let mut world = world();
+fn invalid_view_definitions_are_rejected() {
+    let mut db = db();
     let key = "k IS NOT NULL AND c IS NOT NULL AND d IS NOT NULL";
     for (rest, message) in [
         (
@@ -136,22 +133,22 @@ fn what_is_no_view_is_refused() {
             "CREATE MATERIALIZED VIEW m AS SELECT {}",
             rest.replace('#', key)
         );
-        let said = world.error(&statement);
+        let said = db.error(&statement);
         assert!(said.contains(message), "{statement}: {said}");
     }
 }
 
 #[test]
-fn there_are_no_views_below_level_3() {
-    let mut world = World::with(&["CREATE TABLE t (k int PRIMARY KEY)"]);
-    world.metadata.level = Level(2);
+fn views_require_format_level_3() {
+    let mut db = TestDb::with(&["CREATE TABLE t (k int PRIMARY KEY)"]);
+    db.metadata.level = Level(2);
     let view = "CREATE MATERIALIZED VIEW m AS SELECT * FROM t WHERE k = 1 PRIMARY KEY (k)";
-    assert!(world.error(view).contains("require format level 3"));
+    assert!(db.error(view).contains("require format level 3"));
 }
 
 #[test]
-fn a_view_is_changed_through_its_base_alone_and_keeps_that_as_it_needs_it() {
-    let mut world = world();
+fn view_rejects_direct_writes_and_incompatible_base_changes() {
+    let mut db = db();
     for (statement, message) in [
         (VIEW, "already existing"),
         (&VIEW.replace("by_v", "s"), "a table with the same name"),
@@ -193,19 +190,19 @@ fn a_view_is_changed_through_its_base_alone_and_keeps_that_as_it_needs_it() {
         ),
         ("DROP MATERIALIZED VIEW t", "view 'ks.t' doesn't exist"),
     ] {
-        let said = world.error(statement);
+        let said = db.error(statement);
         assert!(said.contains(message), "{statement}: {said}");
     }
-    world.ok(&VIEW.replace("by_v", "IF NOT EXISTS by_v"));
-    world.ok("DROP MATERIALIZED VIEW IF EXISTS t");
-    world.ok("DROP MATERIALIZED VIEW by_v");
-    world.ok("DROP TABLE t");
+    db.ok(&VIEW.replace("by_v", "IF NOT EXISTS by_v"));
+    db.ok("DROP MATERIALIZED VIEW IF EXISTS t");
+    db.ok("DROP MATERIALIZED VIEW by_v");
+    db.ok("DROP TABLE t");
 }
 
 #[test]
-fn a_view_follows_the_columns_of_its_base_and_is_made_again_by_its_description() {
-    let mut world = world();
-    world.ok("CREATE MATERIALIZED VIEW few AS SELECT k, c, v FROM s WHERE k NOT IN (1) AND c <= 2 PRIMARY KEY (c, k)");
+fn view_follows_base_columns_and_is_recreated_by_describe_output() {
+    let mut db = db();
+    db.ok("CREATE MATERIALIZED VIEW few AS SELECT k, c, v FROM s WHERE k NOT IN (1) AND c <= 2 PRIMARY KEY (c, k)");
     for statement in [
         "ALTER TABLE t ADD (added int, shared int static)",
         "ALTER TABLE s ADD added int",
@@ -213,40 +210,40 @@ fn a_view_follows_the_columns_of_its_base_and_is_made_again_by_its_description()
         "ALTER TYPE u RENAME a TO b",
         "ALTER MATERIALIZED VIEW few WITH comment = 'kept'",
     ] {
-        world.ok(statement);
+        db.ok(statement);
     }
     assert_eq!(
-        described(&mut world, "MATERIALIZED VIEW by_v"),
+        described(&mut db, "MATERIALIZED VIEW by_v"),
         "CREATE MATERIALIZED VIEW ks.by_v AS SELECT * FROM ks.t WHERE v IS NOT NULL AND k IN (1, 2) AND (e, d) > (0, 'it''s') PRIMARY KEY ((v, k), d, e) WITH CLUSTERING ORDER BY (d ASC, e DESC)"
     );
-    let names = |world: &World, name: &str| {
-        let columns = world.metadata.table("ks", name).unwrap().columns().iter();
+    let names = |db: &TestDb, name: &str| {
+        let columns = db.metadata.table("ks", name).unwrap().columns().iter();
         columns.map(|one| &*one.name).collect::<Vec<_>>().join(" ")
     };
-    assert_eq!(names(&world, "by_v"), "v k d e added l p w");
-    assert_eq!(names(&world, "few"), "c k v");
+    assert_eq!(names(&db, "by_v"), "v k d e added l p w");
+    assert_eq!(names(&db, "few"), "c k v");
     assert_eq!(
-        Metadata::decode(&world.metadata.encode()).unwrap(),
-        world.metadata
+        Metadata::decode(&db.metadata.encode()).unwrap(),
+        db.metadata
     );
 
-    let whole = world.rows("DESCRIBE few");
+    let whole = db.rows("DESCRIBE few");
     let statement = &whole[whole.find("CREATE").unwrap()..];
-    let Plan::Schema(plan) = world.prepare(statement).unwrap().plan else {
+    let Plan::Schema(plan) = db.prepare(statement).unwrap().plan else {
         panic!("a change of the schema")
     };
     let entry = plan.transformation(Uuid::max(), 0);
     assert_eq!(Transformation::decode(&entry.encode()), Ok(entry));
-    world.ok("DROP MATERIALIZED VIEW few");
-    world.ok(statement);
-    assert_eq!(world.rows("DESCRIBE few"), whole);
-    assert!(world.rows("DESCRIBE TABLE s").ends_with(&whole));
-    assert!(!world.rows("DESCRIBE TABLES").contains("few"));
+    db.ok("DROP MATERIALIZED VIEW few");
+    db.ok(statement);
+    assert_eq!(db.rows("DESCRIBE few"), whole);
+    assert!(db.rows("DESCRIBE TABLE s").ends_with(&whole));
+    assert!(!db.rows("DESCRIBE TABLES").contains("few"));
 }
 
 #[test]
 fn permissions_and_masks_are_those_of_the_base() {
-    let mut world = world();
+    let mut db = db();
     for statement in [
         "CREATE ROLE of_base WITH LOGIN = true",
         "CREATE ROLE of_view WITH LOGIN = true",
@@ -256,11 +253,11 @@ fn permissions_and_masks_are_those_of_the_base() {
         "ALTER TABLE t ALTER l MASKED WITH DEFAULT",
         "CREATE MATERIALIZED VIEW by_w AS SELECT * FROM t WHERE w IS NOT NULL AND k = 1 AND c = 1 AND d = '' PRIMARY KEY (w, k, c, d)",
     ] {
-        world.ok(statement);
+        db.ok(statement);
     }
     let may = |statement: &str, who| {
-        let plan = world.prepare(statement).unwrap().plan;
-        plan.authorize(&world.metadata, who).is_ok()
+        let plan = db.prepare(statement).unwrap().plan;
+        plan.authorize(&db.metadata, who).is_ok()
     };
     for statement in [
         "SELECT * FROM by_v",

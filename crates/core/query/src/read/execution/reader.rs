@@ -1,9 +1,11 @@
-//! The reads of one execution: partitions in order, several at a time, or one range of tokens;
-//! each goes on where its last reply stopped.
+//! Generates the read commands of a SELECT execution and buffers their replies.
+//!
+//! The targets are either a list of partitions, read in order and several at a time, or one token range. The
+//! read of each target continues where its last reply stopped.
 
 use super::super::Shape;
-use super::super::choice::ROWS_READ_MAX;
 use super::super::paging::refused;
+use super::super::pushdown::ROWS_READ_MAX;
 use crate::error::invalid;
 use crate::expr::Scope;
 use crate::view::Pointing;
@@ -22,36 +24,36 @@ use quorate_types::RequestError;
 use quorate_types::Token;
 use std::collections::VecDeque;
 
-/// Partitions that are read at the same time.
-const PARTITIONS_AT_ONCE: u64 = 32;
-/// The same when the nearest rows are looked for, which do not come in replies of a fixed size.
-const SEARCHES_AT_ONCE: u64 = 4;
-/// Slices of all partitions that are read at the same time: each read carries its own.
-const SLICES_AT_ONCE: u64 = 32_768;
-/// Rows that all IN restrictions may name together.
-const NAMED_MAX: usize = 1 << 22;
+/// The maximum number of partitions that are read concurrently.
+const CONCURRENT_PARTITIONS_MAX: u64 = 32;
+/// The same limit for vector searches, whose replies have no size limit.
+const CONCURRENT_SEARCHES_MAX: u64 = 4;
+/// The maximum total number of slices in concurrent reads. Each read has its own copy of the slices.
+const CONCURRENT_SLICES_MAX: u64 = 32_768;
+/// The maximum number of rows that all IN restrictions may select in combination.
+const SELECTED_ROWS_MAX: usize = 1 << 22;
 /// A reply is cut at about this size.
 const REPLY_BYTES: u32 = 1 << 20;
-/// Live rows that a replica looks at for one reply while others differ from it.
+/// The lower bound on the live rows that a replica examines per reply, reached while replicas disagree.
 const ROWS_READ_MIN: u32 = 1_000;
 /// Tombstones after which a replica refuses a read.
 const TOMBSTONES_MAX: u32 = 100_000;
 
-/// What is to be read and what was.
+/// The read targets of an execution and the progress through them.
 #[derive(Debug)]
 pub(super) struct Reader {
     now: NowInSeconds,
     slices: Vec<Slice>,
     targets: Vec<ReadTarget>,
-    /// The first target that was not begun.
+    /// The index of the first target that has not been started.
     next: usize,
-    /// Begun and not complete, in order.
+    /// The targets that are started but not complete, in order.
     pending: VecDeque<Pending>,
     /// How many replies are awaited.
-    asked: usize,
-    /// What the replies at hand take.
+    awaited_replies: usize,
+    /// The size of the buffered replies.
     reply_bytes: usize,
-    /// What replicas pick out.
+    /// The filters that are pushed down to replicas.
     pub(super) choice: Option<Choice>,
 }
 
@@ -72,7 +74,7 @@ impl Reader {
     ) -> Result<Self, RequestError> {
         let clause = &shape.clause;
         let slices = if clause.partitions.is_scan() && !clause.restricts_clustering {
-            // One run over everything, also where each partition is a single row.
+            // Use one unbounded slice, even if each partition has a single row.
             vec![Slice::everything()]
         } else {
             clause.slices(&shape.table, scope)?
@@ -90,14 +92,14 @@ impl Reader {
         if let Some(range) = shape.clause.partitions.range(scope)? {
             targets.push(ReadTarget::Range(range));
         }
-        if targets.len().saturating_mul(slices.len()) > NAMED_MAX {
+        if targets.len().saturating_mul(slices.len()) > SELECTED_ROWS_MAX {
             return Err(invalid(format!(
-                "The IN restrictions select {} rows in combination, which exceeds the limit of {NAMED_MAX} for one statement",
+                "The IN restrictions select {} rows in combination, which exceeds the limit of {SELECTED_ROWS_MAX} for one statement",
                 targets.len().saturating_mul(slices.len())
             )));
         }
         if slices.is_empty() {
-            // An empty IN: no row can be meant.
+            // An empty IN selects no row.
             targets.clear();
         }
         Ok(Self {
@@ -106,7 +108,7 @@ impl Reader {
             targets,
             next: 0,
             pending: VecDeque::new(),
-            asked: 0,
+            awaited_replies: 0,
             reply_bytes: 0,
             choice,
         })
@@ -170,7 +172,7 @@ impl Reader {
         self.pending.is_empty() && self.next >= self.targets.len()
     }
 
-    /// Reads for `rows` more rows: the rest of the first partition, or the next partitions.
+    /// Returns the reads for `rows` more rows: the rest of the first partition, or the next partitions.
     pub(super) fn next_reads(
         &mut self,
         shape: &Shape,
@@ -178,13 +180,13 @@ impl Reader {
         rows_per_partition: u64,
     ) -> Vec<ReadCommand> {
         if self.pending.is_empty() {
-            let with_slices = SLICES_AT_ONCE / self.slices.len().max(1) as u64;
+            let with_slices = CONCURRENT_SLICES_MAX / self.slices.len().max(1) as u64;
             let most = match shape.search {
-                Some(_) => SEARCHES_AT_ONCE,
-                None => PARTITIONS_AT_ONCE.min(rows),
+                Some(_) => CONCURRENT_SEARCHES_MAX,
+                None => CONCURRENT_PARTITIONS_MAX.min(rows),
             };
-            let at_once = most.min(with_slices).max(1) as usize;
-            let end = self.targets.len().min(self.next + at_once);
+            let concurrency = most.min(with_slices).max(1) as usize;
+            let end = self.targets.len().min(self.next + concurrency);
             self.pending.extend((self.next..end).map(|index| Pending {
                 index,
                 after: None,
@@ -198,7 +200,7 @@ impl Reader {
             .filter(|pending| pending.reply.is_none())
             .filter_map(|pending| self.command(shape, pending, rows, rows_per_partition))
             .collect();
-        self.asked = commands.len();
+        self.awaited_replies = commands.len();
         commands
     }
 
@@ -232,20 +234,21 @@ impl Reader {
         })
     }
 
-    /// Takes the replies to the reads of the last call.
+    /// Buffers the replies to the last reads.
     pub(super) fn accept(&mut self, replies: Vec<DataReply>) -> Result<(), RequestError> {
-        if replies.len() != self.asked {
+        if replies.len() != self.awaited_replies {
             return Err(RequestError::Server(format!(
                 "internal error: received {} replies for {} reads",
                 replies.len(),
-                self.asked
+                self.awaited_replies
             )));
         }
-        self.asked = 0;
+        self.awaited_replies = 0;
         let waiting = self.pending.iter_mut().filter(|p| p.reply.is_none());
         for (pending, reply) in waiting.zip(replies) {
             if let Some(choice) = self.choice.as_mut().filter(|it| it.lead().is_none()) {
-                // Where replicas differ and nothing leads, what they looked at was for nothing: less at once, then.
+                // Without a leading index, a scan is wasted when replicas disagree, so scan fewer rows per
+                // reply then.
                 let agreed = reply.chosen.as_ref().is_some_and(|chosen| chosen.is_whole);
                 choice.rows_read_max = if agreed {
                     choice.rows_read_max.saturating_mul(10).min(ROWS_READ_MAX)
@@ -259,14 +262,14 @@ impl Reader {
         Ok(())
     }
 
-    /// Where the reading will go on, when that is within a target.
-    pub(super) fn place(&self) -> Option<(u32, Position)> {
+    /// Returns the target index and position at which reading continues, if that is inside a target.
+    pub(super) fn resume_position(&self) -> Option<(u32, Position)> {
         let first = self.pending.front()?;
         let index = u32::try_from(first.index).unwrap_or(u32::MAX);
         Some((index, first.after.clone()?))
     }
 
-    /// The partition that is the target with this index.
+    /// Returns the partition key of the target with this index, or `None` for a token range.
     pub(super) fn partition(&self, index: u32) -> Option<&Bytes> {
         match self.targets.get(index as usize)? {
             ReadTarget::Partition(key) => Some(key),
@@ -274,12 +277,12 @@ impl Reader {
         }
     }
 
-    /// What the replies at hand take.
+    /// Returns the size of the buffered replies.
     pub(super) const fn reply_bytes(&self) -> usize {
         self.reply_bytes
     }
 
-    /// The reply of the first target, when it is here.
+    /// Takes the reply for the first pending target, if it has arrived.
     pub(super) fn take_reply(&mut self) -> Option<(u32, DataReply)> {
         let first = self.pending.front_mut()?;
         let index = u32::try_from(first.index).unwrap_or(u32::MAX);
@@ -288,13 +291,14 @@ impl Reader {
         Some((index, reply))
     }
 
-    /// The first target was read to its end.
+    /// Marks the first pending target as completely read.
     pub(super) fn complete(&mut self) {
         self.pending.pop_front();
     }
 
-    /// The first target's reply stopped here, or nothing more of its partition is wanted.
-    pub(super) fn go_on_after(&mut self, position: Position) {
+    /// Continues the first pending target after `position`: where its reply stopped, or the end of a partition
+    /// whose remaining rows are not needed.
+    pub(super) fn continue_after(&mut self, position: Position) {
         let Some(first) = self.pending.front_mut() else {
             return;
         };

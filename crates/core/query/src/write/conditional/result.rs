@@ -2,12 +2,12 @@
 
 use super::Conditional;
 use super::applied;
-use super::said;
+use super::encode_applied;
 use super::verdict;
 use crate::ResultSet;
 use crate::names::ColumnSpec;
 use crate::term::Context;
-use crate::write::condition::Wanted;
+use crate::write::condition::Predicate;
 use quorate_cluster::Column;
 use quorate_cluster::Metadata;
 use quorate_data::ColumnId;
@@ -18,7 +18,7 @@ use quorate_types::RequestError;
 use std::collections::BTreeSet;
 
 impl Conditional<'_> {
-    /// What the client sees. `refused_by`: the rows of which a condition did not hold.
+    /// Returns the result for the client. `refused_by` holds the rows that were read if a condition failed.
     pub fn result(
         &self,
         refused_by: Option<&DataReply>,
@@ -36,17 +36,21 @@ impl Conditional<'_> {
         if shown.rows.is_empty() {
             return Ok(alone(false));
         }
-        let places = self.shown_columns(&shown.columns);
-        let columns = places.iter().filter_map(|place| shown.columns.get(*place));
+        let positions = self.shown_columns(&shown.columns);
+        let columns = positions
+            .iter()
+            .filter_map(|position| shown.columns.get(*position));
         let columns = std::iter::once(applied(self.table)).chain(columns.cloned());
-        let read = places.iter().map(|place| {
-            let column = self.table.column(&shown.columns.get(*place)?.name)?;
-            self.is_read(column).then_some(*place)
+        let read = positions.iter().map(|position| {
+            let column = self.table.column(&shown.columns.get(*position)?.name)?;
+            self.is_read(column).then_some(*position)
         });
         let read: Vec<Option<usize>> = read.collect();
         let rows = shown.rows.iter().map(|row| {
-            let values = read.iter().map(|place| row.get((*place)?)?.clone());
-            std::iter::once(Some(said(false))).chain(values).collect()
+            let values = read.iter().map(|position| row.get((*position)?)?.clone());
+            std::iter::once(Some(encode_applied(false)))
+                .chain(values)
+                .collect()
         });
         Ok(ResultSet {
             columns: columns.collect(),
@@ -56,14 +60,15 @@ impl Conditional<'_> {
         })
     }
 
-    /// Which of all columns a refusal shows: those that conditions name, of each statement the rows' before the partition's; of a batch the
-    /// primary key too. Whoever asks for a whole row sees all.
+    /// Returns the positions of the columns to show when a condition fails. These are the primary key (for a
+    /// batch), then each statement's tested columns, regular before static. With IF EXISTS or IF NOT EXISTS,
+    /// all columns are shown.
     fn shown_columns(&self, all: &[ColumnSpec]) -> Vec<usize> {
         let mut named = Vec::new();
         for condition in self.conditions() {
-            match &condition.wants {
-                Wanted::Absence | Wanted::Existence => return (0..all.len()).collect(),
-                Wanted::Conditions(conditions) => {
+            match &condition.predicate {
+                Predicate::Absence | Predicate::Existence => return (0..all.len()).collect(),
+                Predicate::Conditions(conditions) => {
                     for is_static in [false, true] {
                         let own = conditions.iter().filter(|one| one.is_static == is_static);
                         named.extend(own.map(|one| one.column));
@@ -71,13 +76,15 @@ impl Conditional<'_> {
                 }
             }
         }
-        let keys = all.iter().enumerate().filter_map(|(place, shown)| {
+        let keys = all.iter().enumerate().filter_map(|(position, shown)| {
             let column = self.table.column(&shown.name)?;
-            (self.is_batch && column.is_primary_key()).then_some(place)
+            (self.is_batch && column.is_primary_key()).then_some(position)
         });
         let mut seen = BTreeSet::new();
-        let places = keys.chain(named);
-        places.filter(|place| seen.insert(*place)).collect()
+        let positions = keys.chain(named);
+        positions
+            .filter(|position| seen.insert(*position))
+            .collect()
     }
 
     /// Returns whether Cassandra reads a column for this request. It reads all static columns only if a conditional
@@ -92,7 +99,7 @@ impl Conditional<'_> {
                 || self.table.clustering().is_empty()
                 || plans().any(|plan| !plan.clause.clustering.is_empty())
         };
-        let mut tested = self.conditions().flat_map(|one| one.wants.conditions());
+        let mut tested = self.conditions().flat_map(|one| one.predicate.conditions());
         let mut assigned = conditional().flat_map(|plan| plan.statics.iter().chain(&plan.regulars));
         reads_all
             || tested.any(|one| one.id == column.id)

@@ -1,7 +1,7 @@
-//! What a write must know of rows before it changes them: which element of a list is at which place.
+//! Read-before-write for list operations that address elements by index or by value.
 //!
-//! The rows are read at the statement's own level. What is written then goes to the elements that were found: a
-//! list that changes meanwhile cannot make it hit another one.
+//! The rows are read at the statement's consistency level. The write then targets the cell paths that were
+//! found, so a concurrent change to the list cannot make it hit a different element.
 
 use super::ModifyPlan;
 use crate::expr::Scope;
@@ -23,12 +23,12 @@ use std::collections::BTreeMap;
 /// Tombstones after which a replica refuses to read one row.
 const TOMBSTONES_MAX: u32 = 100_000;
 
-/// Rows as they are, by table, partition key and framed clustering; static rows have none.
+/// The rows read before a write, by table, partition key and framed clustering (`None` for the static row).
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Found(BTreeMap<(TableId, Bytes), BTreeMap<Option<Bytes>, Row>>);
 
 impl Found {
-    /// Takes the answer to a read that [`ModifyPlan::reads`] asked for.
+    /// Adds the reply to one of the reads from [`ModifyPlan::reads`].
     pub fn add(&mut self, command: &ReadCommand, reply: &DataReply) -> Result<(), RequestError> {
         for data in &reply.partitions {
             let live = live_rows(data, command.now).map_err(|error| {
@@ -53,14 +53,14 @@ impl Found {
 }
 
 impl ModifyPlan {
-    /// Whether what it writes depends on what is there.
+    /// Returns whether the statement must read existing rows before it writes.
     pub(super) fn needs_rows(&self) -> bool {
         let mut assigned = self.statics.iter().chain(&self.regulars);
         assigned.any(|assigned| assigned.change.needs_row())
     }
 
-    /// What to read before it is bound, each row by itself; nothing for nearly every statement. The answers
-    /// go into the context as [`Found`].
+    /// Returns the reads that must precede binding, one per row. Most statements need none. The caller
+    /// collects the replies in a [`Found`].
     pub fn reads(&self, context: &mut Context<'_>) -> Result<Vec<ReadCommand>, RequestError> {
         if !self.needs_rows() {
             return Ok(Vec::new());
@@ -87,7 +87,7 @@ impl ModifyPlan {
             runner: None,
         };
         let keys = self.clause.partitions.keys(&self.table, &mut scope)?;
-        let rows = self.row_places(&mut scope)?;
+        let rows = self.written_clusterings(&mut scope)?;
         let mut slices: Vec<Vec<Slice>> = rows.iter().map(|row| vec![Slice::point(row)]).collect();
         if slices.is_empty() {
             // Only the static row.

@@ -1,4 +1,4 @@
-//! Who may change roles and permissions.
+//! Authorization of changes to roles and permissions.
 
 use super::RolePlan;
 use crate::authorize::require;
@@ -10,8 +10,8 @@ use quorate_types::Permission;
 use quorate_types::RequestError;
 
 impl RolePlan {
-    /// Whether `actor` may do it. Nobody gives away what they have not, so roles with superuser
-    /// status are for superusers.
+    /// Checks that `actor` may make the change. A role cannot grant privileges that it lacks, so only
+    /// superusers manage roles with superuser status.
     pub(crate) fn authorize(&self, metadata: &Metadata, actor: &str) -> Result<(), RequestError> {
         let need = |permission, resource: &Resource| require(metadata, actor, permission, resource);
         let over = |permission, role: &Resource| privileged(metadata, actor, permission, role);
@@ -66,7 +66,7 @@ impl RolePlan {
     }
 }
 
-/// Which role an ALTER changes, and what it says of it.
+/// The role that an ALTER changes, and whether it sets LOGIN and SUPERUSER.
 struct Altered<'a> {
     name: &'a str,
     login: bool,
@@ -102,7 +102,7 @@ fn authorize_alter(
     only_superusers(metadata, actor, is_others, done)
 }
 
-/// As [`require`], in the words that statements about roles have for it.
+/// Like [`require`], with the error message of role statements.
 fn privileged(
     metadata: &Metadata,
     actor: &str,

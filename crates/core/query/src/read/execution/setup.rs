@@ -1,4 +1,4 @@
-//! What an execution knows before its first read.
+//! Computes the initial values of a SELECT execution: page size, warnings, UUID source and query fingerprint.
 
 use super::super::Grouping;
 use super::super::Shape;
@@ -8,7 +8,7 @@ use crate::term::Bound;
 use crate::term::Context;
 use uuid::Uuid;
 
-/// Rows of a page; `None`: there are no pages. Whoever asks for the largest page asks for none.
+/// Returns the page size in rows, or `None` if the result is not paged. The maximum page size disables paging.
 pub(super) fn page_rows(page_size: Option<u32>) -> Option<u64> {
     page_size.filter(|size| *size != u32::MAX).map(u64::from)
 }
@@ -27,7 +27,7 @@ pub(super) fn warnings(shape: &Shape) -> Vec<String> {
     vec![text.to_owned()]
 }
 
-/// Ids are drawn only for selections that ask for some.
+/// Returns the UUID source for the selection. Seeds are generated only if the selection is not deterministic.
 pub(super) fn ids(shape: &Shape, context: &mut Context<'_>) -> DerivedIds {
     let aggregates = shape
         .selected
@@ -42,9 +42,9 @@ pub(super) fn ids(shape: &Shape, context: &mut Context<'_>) -> DerivedIds {
     }
 }
 
-/// Of the query: its table, text and values.
+/// Returns the fingerprint of the query's table, text and bound values.
 pub(super) fn fingerprint(shape: &Shape, markers: &[Bound]) -> u64 {
-    // What is computed may differ from page to page, as `now()` does.
+    // Leave out computed markers, which may differ between pages, as `now()` does.
     let given = markers.len().saturating_sub(shape.computed_markers);
     let markers = markers.get(..given).unwrap_or_default();
     let value_bytes = markers.iter().map(|marker| match marker {

@@ -1,8 +1,7 @@
-//! What follows from an expression alone about its type.
+//! Bottom-up type inference and overload resolution.
 //!
-//! It is judged after its parts and by nothing else, so each is judged once however deep it
-//! lies. `typing` then goes through the tree from the top, where it is known what a value is for,
-//! and never has to try a part out.
+//! The type of each node is inferred from its children alone, so each node is visited once, however deeply it
+//! is nested. `typing` then walks the tree top-down with the expected types, and never has to backtrack.
 
 use super::generic;
 use super::title::Title;
@@ -30,24 +29,24 @@ use quorate_value::Scalar;
 use quorate_value::arithmetic_type;
 use std::fmt;
 
-/// What follows from a value alone about its type.
+/// The type information that follows from an expression alone, without a receiver.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum OwnType {
-    /// None, and any that is wanted: null, markers.
+pub(crate) enum InferredType {
+    /// Takes any expected type: null and markers.
     Open,
-    /// This one, and each that this kind of literal may stand for when it is wanted.
+    /// A literal with its default type. It also takes any other type that its kind allows.
     Literal(LiteralKind, Scalar),
-    /// Arithmetic of nothing but literals, nulls and markers: this one when there is one, and the
-    /// operands take any other that is wanted.
+    /// Arithmetic on only literals, nulls and markers, with its default type if it has one. The operands adapt
+    /// to any other expected type.
     Arithmetic(Option<Scalar>),
-    /// This one.
-    Settled(CqlType),
-    /// None before a receiver chooses among several functions; or there is a mistake in it, which
-    /// compiling it tells.
-    Unsettled,
+    /// A fixed type.
+    Resolved(CqlType),
+    /// The type is unknown until a receiver selects an overload, or the expression has an error that
+    /// compilation will report.
+    Unresolved,
 }
 
-/// How well a value suits a parameter's type.
+/// The quality of the match between a value and an expected type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Fit {
     No,
@@ -55,22 +54,22 @@ pub(crate) enum Fit {
     Exact,
 }
 
-impl OwnType {
-    /// The type, when nothing else is wanted.
+impl InferredType {
+    /// Returns the type that applies when there is no receiver.
     pub(super) fn cql_type(&self) -> Option<CqlType> {
         match self {
-            Self::Settled(cql_type) => Some(cql_type.clone()),
+            Self::Resolved(cql_type) => Some(cql_type.clone()),
             Self::Literal(_, scalar) => Some((*scalar).into()),
             Self::Arithmetic(scalar) => scalar.map(CqlType::Scalar),
-            Self::Open | Self::Unsettled => None,
+            Self::Open | Self::Unresolved => None,
         }
     }
 
-    /// Whether a receiver may choose the type of everything in it.
+    /// Returns whether a receiver can determine the type of every part of the expression.
     pub(crate) const fn is_free(&self) -> bool {
         match self {
             Self::Open | Self::Literal(..) | Self::Arithmetic(_) => true,
-            Self::Settled(_) | Self::Unsettled => false,
+            Self::Resolved(_) | Self::Unresolved => false,
         }
     }
 
@@ -89,7 +88,7 @@ impl OwnType {
     }
 }
 
-/// Whether every value of `from` is, byte for byte, the same value of `to`.
+/// Returns whether every serialized value of `from` represents the same value in type `to`.
 pub(crate) fn is_assignable(from: &CqlType, to: &CqlType) -> bool {
     from.unfrozen() == to.unfrozen()
         || *to == Scalar::Blob
@@ -110,33 +109,33 @@ pub(crate) fn is_assignable(from: &CqlType, to: &CqlType) -> bool {
         )
 }
 
-/// Why operands have no types.
+/// The reason why the operand types of an operation cannot be resolved.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum NoOperation {
+pub(super) enum OperandError {
     Unsupported,
     Ambiguous,
 }
 
-/// The types of the operands that give what is `wanted`. Of several pairs the operands' own types
-/// decide, then the wanted one, unless a marker would take it.
+/// Returns the operand types that yield the type `wanted`. If several pairs do, the operands' own types are
+/// preferred, then the wanted type, unless an operand is a marker.
 pub(super) fn operand_types(
-    left: &Judged<'_>,
+    left: &InferredExpr<'_>,
     op: ArithmeticOp,
-    right: &Judged<'_>,
+    right: &InferredExpr<'_>,
     wanted: Option<&CqlType>,
-) -> Result<(Scalar, Scalar), NoOperation> {
+) -> Result<(Scalar, Scalar), OperandError> {
     let gives = |a, b| match (arithmetic_type(op, a, b), wanted) {
         (Some(returns), Some(wanted)) => is_assignable(&returns.into(), wanted),
         (returns, _) => returns.is_some(),
     };
-    // What nearly all are: of types of their own, which are then the only ones that fit exactly.
-    let own = |node: &Judged<'_>| node.own.cql_type().and_then(|own| own.scalar());
+    // Fast path for the common case: both operands have their own types, which are then the only exact match.
+    let own = |node: &InferredExpr<'_>| node.own.cql_type().and_then(|own| own.scalar());
     if let (Some(a), Some(b)) = (own(left), own(right))
         && gives(a, b)
     {
         return Ok((a, b));
     }
-    let fits = |node: &Judged<'_>| {
+    let fits = |node: &InferredExpr<'_>| {
         let fits = Scalar::EVERY.map(|scalar| (scalar, node.fit(&scalar.into())));
         fits.into_iter().filter(|(_, fit)| *fit != Fit::No)
     };
@@ -153,24 +152,24 @@ pub(super) fn operand_types(
             suitable.push((a, *b));
         }
     }
-    let is_marker = |node: &Judged<'_>| matches!(node.ungrouped(), Expression::Marker(_));
+    let is_marker = |node: &InferredExpr<'_>| matches!(node.ungrouped(), Expression::Marker(_));
     let same = wanted.and_then(CqlType::scalar).map(|of| (of, of));
     match suitable.as_slice() {
-        [] => Err(NoOperation::Unsupported),
+        [] => Err(OperandError::Unsupported),
         [only] => Ok(*only),
-        _ if is_marker(left) || is_marker(right) => Err(NoOperation::Ambiguous),
+        _ if is_marker(left) || is_marker(right) => Err(OperandError::Ambiguous),
         several => {
             let same = same.filter(|same| several.contains(same));
-            same.ok_or(NoOperation::Ambiguous)
+            same.ok_or(OperandError::Ambiguous)
         }
     }
 }
 
-/// The one signature that a call means, going by its arguments and the type `wanted`; else those that it
-/// could mean.
+/// Returns the overload that matches the arguments and the result type `wanted`. If there is no unique match,
+/// the error lists the candidates.
 pub(crate) fn choose<'s>(
     known: &'s [Signature],
-    arguments: &[Judged<'_>],
+    arguments: &[InferredExpr<'_>],
     wanted: Option<&CqlType>,
 ) -> Result<&'s Signature, Vec<&'s Signature>> {
     let mut suitable: Vec<&Signature> = Vec::new();
@@ -208,20 +207,20 @@ pub(crate) const fn arithmetic_op(operator: ArithmeticOperator) -> ArithmeticOp 
     }
 }
 
-/// A value as it was written, with what follows from it alone about its type.
+/// A syntax tree node annotated with its inferred type.
 #[derive(Debug)]
-pub(crate) struct Judged<'a> {
+pub(crate) struct InferredExpr<'a> {
     pub(crate) written: &'a Expression,
-    pub(crate) own: OwnType,
-    /// What it is made of, in the order in which that is written.
+    pub(crate) own: InferredType,
+    /// The child nodes, in source order.
     pub(crate) parts: Vec<Self>,
-    /// Of a call of a user's function: where that is.
+    /// For a call of a user-defined function, the function's keyspace.
     pub(super) user_keyspace: Option<String>,
 }
 
-impl<'a> Judged<'a> {
-    /// Judges an expression over the rows of a table.
-    /// `reads_columns`: whether the table must have the columns that it names.
+impl<'a> InferredExpr<'a> {
+    /// Infers the types of an expression over `table`. If `reads_columns` is set, a reference to an unknown
+    /// column is an error.
     pub(super) fn new(
         written: &'a Expression,
         table: &TableSchema,
@@ -283,7 +282,7 @@ impl<'a> Judged<'a> {
         })
     }
 
-    /// How well it suits a type.
+    /// Returns how well the expression matches a type.
     pub(crate) fn fit(&self, wanted: &CqlType) -> Fit {
         let wanted = wanted.unfrozen();
         let suits = match (self.written, self.parts.as_slice()) {
@@ -297,7 +296,7 @@ impl<'a> Judged<'a> {
                 };
                 let fields = entries.iter().zip(parts).map(|((name, _), part)| {
                     let field = field_name(name).and_then(|name| user_type.field(name));
-                    // One that there is not is told when the value is compiled.
+                    // An unknown field is reported when the value is compiled.
                     field.map_or(Fit::Weak, |(_, field_type)| part.fit(field_type))
                 });
                 return fields.min().unwrap_or(Fit::Weak);
@@ -334,7 +333,7 @@ impl<'a> Judged<'a> {
         is_nested || !self.parts.iter().any(is_tuple)
     }
 
-    /// What stands inside the parentheses around it, if any.
+    /// Returns the expression without any enclosing parentheses.
     pub(crate) fn ungrouped(&self) -> &'a Expression {
         match (self.written, self.parts.as_slice()) {
             (Expression::Tuple(_), [of]) => of.ungrouped(),
@@ -343,10 +342,10 @@ impl<'a> Judged<'a> {
     }
 }
 
-impl fmt::Display for Judged<'_> {
+impl fmt::Display for InferredExpr<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (self.written, self.parts.as_slice()) {
-            // What has the type already is not cast.
+            // A cast to the expression's own type is omitted.
             (Expression::Cast { target, .. }, [of])
                 if of.own.cql_type() == Some(native_type(*target).into()) =>
             {
@@ -357,7 +356,7 @@ impl fmt::Display for Judged<'_> {
     }
 }
 
-/// Whether it is a value of a user type: its keys are bare names.
+/// Returns whether a literal is a UDT value, which has bare names as keys, instead of a map.
 pub(super) fn is_user_type(written: &Expression) -> bool {
     match written {
         Expression::MapOrUserType(entries) => {
@@ -367,7 +366,7 @@ pub(super) fn is_user_type(written: &Expression) -> bool {
     }
 }
 
-/// The name that stands where a map has a key.
+/// Returns the field name that a key of a UDT literal spells.
 pub(super) fn field_name(key: &Expression) -> Option<&str> {
     match key {
         Expression::Column(name) => Some(name),
@@ -377,24 +376,24 @@ pub(super) fn field_name(key: &Expression) -> Option<&str> {
 
 fn own_type(
     written: &Expression,
-    parts: &[Judged<'_>],
+    parts: &[InferredExpr<'_>],
     table: &TableSchema,
     names: &Names<'_>,
-) -> Result<OwnType, RequestError> {
+) -> Result<InferredType, RequestError> {
     Ok(match (written, parts) {
         (Expression::Literal(literal), _) => {
-            OwnType::Literal(literal.kind, literal::own_type(literal))
+            InferredType::Literal(literal.kind, literal::own_type(literal))
         }
         (Expression::Column(name), _) => {
-            settled(table.column(name).map(|column| column.cql_type.clone()))
+            resolved(table.column(name).map(|column| column.cql_type.clone()))
         }
-        (Expression::CountRows, _) => OwnType::Settled(Scalar::Bigint.into()),
+        (Expression::CountRows, _) => InferredType::Resolved(Scalar::Bigint.into()),
         (Expression::Function { name, .. }, arguments) => {
-            settled(returned(name, arguments, table, names))
+            resolved(returned(name, arguments, table, names))
         }
         (Expression::CellMetadata { kind, .. }, [of]) => {
             let one = CqlType::from(metadata_type(*kind));
-            settled(of.own.cql_type().map(|of| {
+            resolved(of.own.cql_type().map(|of| {
                 if *kind == CellMetadata::MaxWriteTime || !of.is_multi_cell() {
                     one
                 } else {
@@ -402,9 +401,9 @@ fn own_type(
                 }
             }))
         }
-        (Expression::Cast { target, .. }, _) => OwnType::Settled(native_type(*target).into()),
+        (Expression::Cast { target, .. }, _) => InferredType::Resolved(native_type(*target).into()),
         (Expression::TypeHint { type_name, .. }, _) => {
-            OwnType::Settled(names.cql_type(type_name, &table.keyspace)?)
+            InferredType::Resolved(names.cql_type(type_name, &table.keyspace)?)
         }
         (Expression::Negate(_) | Expression::Tuple(_), [of])
         | (Expression::Slice { .. }, [of, ..]) => of.own.clone(),
@@ -413,33 +412,33 @@ fn own_type(
         }
         (Expression::Field { field, .. }, [of]) => {
             let of = of.own.cql_type();
-            settled(of.and_then(|of| match of.unfrozen() {
+            resolved(of.and_then(|of| match of.unfrozen() {
                 CqlType::UserType(user_type) => Some(user_type.field(field)?.1.clone()),
                 _ => None,
             }))
         }
-        (Expression::MapOrUserType(_), _) if is_user_type(written) => OwnType::Unsettled,
+        (Expression::MapOrUserType(_), _) if is_user_type(written) => InferredType::Unresolved,
         (Expression::Element { .. }, [of, _]) => {
             let of = of.own.cql_type();
-            settled(of.and_then(|of| Some(element_of(&of)?.1.clone())))
+            resolved(of.and_then(|of| Some(element_of(&of)?.1.clone())))
         }
-        (Expression::List(_), parts) => settled(first_type(parts).map(CqlType::list)),
-        (Expression::Set(_), parts) => settled(first_type(parts).map(CqlType::set)),
+        (Expression::List(_), parts) => resolved(first_type(parts).map(CqlType::list)),
+        (Expression::Set(_), parts) => resolved(first_type(parts).map(CqlType::set)),
         (Expression::MapOrUserType(_), parts) => {
             let key = first_type(parts.iter().step_by(2));
             let value = first_type(parts.iter().skip(1).step_by(2));
-            settled(key.zip(value).map(|(key, value)| CqlType::map(key, value)))
+            resolved(key.zip(value).map(|(key, value)| CqlType::map(key, value)))
         }
         (Expression::Tuple(_), parts) => {
             let types = parts.iter().map(|part| part.own.cql_type());
-            settled(types.collect::<Option<Vec<_>>>().map(CqlType::tuple))
+            resolved(types.collect::<Option<Vec<_>>>().map(CqlType::tuple))
         }
-        // Nulls and markers; nothing else is left.
-        _ => OwnType::Open,
+        // Only nulls and markers remain.
+        _ => InferredType::Open,
     })
 }
 
-/// The types of the keys and values of a map; in a set, each element is both.
+/// Returns the key and value types of a map. For a set, both are the element type.
 pub(super) fn element_of(cql_type: &CqlType) -> Option<(&CqlType, &CqlType)> {
     match cql_type.unfrozen() {
         CqlType::Map(key, value) => Some((key, value)),
@@ -448,16 +447,16 @@ pub(super) fn element_of(cql_type: &CqlType) -> Option<(&CqlType, &CqlType)> {
     }
 }
 
-/// The type of the first of them that has one.
-fn first_type<'a>(parts: impl IntoIterator<Item = &'a Judged<'a>>) -> Option<CqlType> {
+/// Returns the type of the first part that has one.
+fn first_type<'a>(parts: impl IntoIterator<Item = &'a InferredExpr<'a>>) -> Option<CqlType> {
     parts.into_iter().find_map(|part| part.own.cql_type())
 }
 
-fn settled(cql_type: Option<CqlType>) -> OwnType {
-    cql_type.map_or(OwnType::Unsettled, OwnType::Settled)
+fn resolved(cql_type: Option<CqlType>) -> InferredType {
+    cql_type.map_or(InferredType::Unresolved, InferredType::Resolved)
 }
 
-/// The type of what WRITETIME and TTL say of a cell.
+/// Returns the result type of WRITETIME or TTL for one cell.
 const fn metadata_type(kind: CellMetadata) -> Scalar {
     match kind {
         CellMetadata::WriteTime | CellMetadata::MaxWriteTime => Scalar::Bigint,
@@ -465,8 +464,10 @@ const fn metadata_type(kind: CellMetadata) -> Scalar {
     }
 }
 
-/// Where the user's function is that a name means; `None`: it means none. A name alone is the system's if that has it,
-/// so that no function that somebody makes changes what a statement means; else it is of the table's keyspace.
+/// Returns the keyspace of the user-defined function that `name` refers to, if there is one.
+///
+/// An unqualified name refers to a native function if one exists, so that creating a function cannot change
+/// the meaning of a statement. Otherwise it is looked up in the table's keyspace.
 pub(super) fn user_keyspace<'n>(
     name: &'n QualifiedName,
     table: &'n TableSchema,
@@ -484,10 +485,10 @@ pub(super) fn user_keyspace<'n>(
     (is_there && (name.keyspace.is_some() || !is_native(&name.name, table))).then_some(keyspace)
 }
 
-/// What a call returns, when its arguments settle it.
+/// Returns the result type of a call, if its arguments determine it.
 fn returned(
     name: &QualifiedName,
-    arguments: &[Judged<'_>],
+    arguments: &[InferredExpr<'_>],
     table: &TableSchema,
     names: &Names<'_>,
 ) -> Option<CqlType> {
@@ -508,10 +509,12 @@ fn returned(
         .map(|chosen| chosen.returns.clone())
 }
 
-/// An operand without a type takes the other's.
-fn operation(left: &OwnType, op: ArithmeticOp, right: &OwnType) -> OwnType {
+/// Infers the type of an arithmetic operation. An operand without a type takes the type of the other.
+fn operation(left: &InferredType, op: ArithmeticOp, right: &InferredType) -> InferredType {
     let types = match (left, right) {
-        (OwnType::Open, other) | (other, OwnType::Open) => (other.cql_type(), other.cql_type()),
+        (InferredType::Open, other) | (other, InferredType::Open) => {
+            (other.cql_type(), other.cql_type())
+        }
         _ => (left.cql_type(), right.cql_type()),
     };
     let result = match types {
@@ -522,8 +525,8 @@ fn operation(left: &OwnType, op: ArithmeticOp, right: &OwnType) -> OwnType {
         _ => None,
     };
     if left.is_free() && right.is_free() {
-        OwnType::Arithmetic(result)
+        InferredType::Arithmetic(result)
     } else {
-        settled(result.map(CqlType::Scalar))
+        resolved(result.map(CqlType::Scalar))
     }
 }

@@ -1,4 +1,4 @@
-//! From syntax to [`SelectPlan`], with the checks of semantics 10.7 in Cassandra's order.
+//! Compiles a SELECT into a [`SelectPlan`]. The validity checks run in the same order as in Cassandra.
 
 use super::Grouping;
 use super::SelectPlan;
@@ -53,7 +53,7 @@ pub(crate) fn select(
     };
     let clause = compile_where(&mut terms, &select.where_clause, clause)?;
     if select.distinct {
-        judge_distinct(table, select, &selected.slots, &clause)?;
+        check_distinct(table, select, &selected.slots, &clause)?;
     }
     let grouping = grouping(table, select, &selected, &clause)?;
     let group_function = group_function(names, table, select, &mut selected)?;
@@ -66,7 +66,7 @@ pub(crate) fn select(
     let ordering = order::compile(table, select, &clause, &mut selected.slots)?;
     let may_filter = select.allow_filtering || clause.relies_on_indexes;
     if clause.partitions.is_scan() && clause.restricts_clustering && !may_filter {
-        // Each partition's slice is read, and still most of the table may have nothing there.
+        // The slice is read in every partition, although most partitions may have no row in it.
         return Err(invalid(REQUIRES_FILTERING));
     }
     let limit = limit(&mut terms, select.limit.as_ref(), "[limit]")?;
@@ -104,10 +104,14 @@ pub(crate) fn select(
         .columns()
         .iter()
         .filter(|column| column.mask.is_some());
-    // The order of a view, and its paging states, tell what its base does not.
-    let moving = Pointing::of(names.metadata, table.id).and_then(|view| view.moving());
+    // The order of a view and its paging states reveal a key column that is a regular column in the base
+    // table.
+    let regular_key_column =
+        Pointing::of(names.metadata, table.id).and_then(|view| view.regular_key_column());
     let masked_conditions = masked_columns
-        .filter(|column| Some(column.id) == moving || conditions().any(|name| *name == column.name))
+        .filter(|column| {
+            Some(column.id) == regular_key_column || conditions().any(|name| *name == column.name)
+        })
         .map(|column| column.name.clone());
     Ok(SelectPlan {
         shape: Arc::new(Shape {
@@ -156,7 +160,7 @@ fn outputs(
         }
         Selection::Items(items) => {
             for item in items {
-                let node = compiler.judge(&item.expression)?;
+                let node = compiler.infer(&item.expression)?;
                 outputs.push(compiler.typed(&node, None)?);
                 titles.push(item.alias.clone().unwrap_or_else(|| node.to_string()));
             }
@@ -165,7 +169,7 @@ fn outputs(
     Ok((outputs, titles, compiler.into_selected()))
 }
 
-/// The columns that the client sees, and the keys of its JSON.
+/// Returns the result columns and, for SELECT JSON, the JSON keys.
 fn columns(
     table: &TableSchema,
     json: bool,
@@ -183,7 +187,7 @@ fn columns(
     (columns.collect(), None)
 }
 
-/// What is shown of a masked column in this slot.
+/// Returns the masking expression for the column in `slot`, if the column is masked.
 fn masked_value(column: &Column, slot: usize) -> Option<Expr> {
     let mask = column.mask.as_ref()?;
     let others = mask.typed_arguments(&column.cql_type);
@@ -208,7 +212,7 @@ fn column_at(table: &TableSchema, position: usize) -> Option<&Column> {
     table.columns().get(position)
 }
 
-/// Whether static columns are read, and beside them nothing but the partition key.
+/// Returns whether the selection reads static columns and otherwise only the partition key.
 fn reads_only_statics(table: &TableSchema, slots: &Slots) -> bool {
     let columns = || {
         slots
@@ -232,7 +236,7 @@ fn filters_regulars(table: &TableSchema, clause: &Where) -> bool {
         .any(|column| column.kind == ColumnKind::Regular)
 }
 
-fn judge_distinct(
+fn check_distinct(
     table: &TableSchema,
     select: &ast::Select,
     slots: &Slots,
@@ -328,7 +332,7 @@ fn grouping(
             "Grouping on clustering columns is not allowed for SELECT DISTINCT queries",
         ));
     }
-    // What a function makes of the last column stands in its place.
+    // A function of the last column replaces that column in the group prefix.
     let whole = match select.group_by.last() {
         Some(Expression::Function { .. }) => clustering - 1,
         _ => clustering,
@@ -336,7 +340,7 @@ fn grouping(
     Ok(Grouping::ByPrefix(whole))
 }
 
-/// The function of the last clustering column by which rows are grouped, if that is what was written.
+/// Compiles the function of the last clustering column in GROUP BY, if there is one.
 fn group_function(
     names: &Names<'_>,
     table: &TableSchema,
@@ -351,11 +355,11 @@ fn group_function(
     let user_calls = selected.user_calls;
     std::mem::swap(compiler.selected(), selected);
     let typed = compiler
-        .judge(function)
+        .infer(function)
         .and_then(|node| compiler.typed(&node, None));
     std::mem::swap(compiler.selected(), selected);
     let typed = typed?;
-    // Nobody knows them to be monotonic, and they would see what masks hide.
+    // UDFs are not known to be monotonic, and they would see unmasked values.
     if selected.user_calls > user_calls {
         return Err(invalid(
             "User functions are not supported in the GROUP BY clause",
@@ -381,7 +385,7 @@ fn group_function(
     Ok(Some(typed))
 }
 
-/// The columns that a function names.
+/// Collects the columns that a function call refers to.
 fn columns_of<'e>(expression: &'e Expression, found: &mut Vec<&'e str>) {
     match expression {
         Expression::Column(name) => found.push(name),
@@ -394,7 +398,7 @@ fn columns_of<'e>(expression: &'e Expression, found: &mut Vec<&'e str>) {
     }
 }
 
-/// The column of an element of GROUP BY; functions are judged by `group_function`, too.
+/// Returns the column of a GROUP BY element. `group_function` checks functions further.
 fn group_column<'t>(
     table: &'t TableSchema,
     selector: &Expression,

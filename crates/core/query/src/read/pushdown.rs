@@ -1,4 +1,5 @@
-//! What of a SELECT's filters replicas can test themselves, and which of those indexes serve. What they let through is tested here again.
+//! Filter pushdown: selects the filters of a SELECT that replicas can evaluate, and those among them that an
+//! index serves. The coordinator filters the returned rows again.
 
 use super::Shape;
 use super::filter::BoundFilter;
@@ -15,10 +16,11 @@ use quorate_value::CqlType;
 use quorate_value::Scalar;
 use quorate_value::ordered::encode_component;
 
-/// Live rows that a replica looks at for one reply.
+/// The maximum number of live rows that a replica examines for one reply.
 pub(super) const ROWS_READ_MAX: u32 = 100_000;
 
-/// What replicas are asked to pick out, and whether that is all that is tested; `None`: the rows as they are.
+/// Returns the work to push down to replicas, and whether it includes all filters. Returns `None` if replicas
+/// should return unfiltered rows.
 pub(super) fn of(
     shape: &Shape,
     filters: &[BoundFilter],
@@ -27,13 +29,13 @@ pub(super) fn of(
     if quorate_system::is_system_keyspace(&shape.table.keyspace) {
         return None;
     }
-    // Indexes name rows in ascending order.
+    // Indexes return rows in ascending order only.
     let leads = |filter: &BoundFilter| filter.is_indexed && !shape.reversed;
     let tests = filters.iter();
     let mut tests: Vec<(Test, bool)> = tests
         .filter_map(|filter| Some((test(shape, filter)?, leads(filter))))
         .collect();
-    // The first one says how many rows are compared.
+    // The first test determines how many rows are compared, so indexed equalities go first.
     tests.sort_by_key(|(test, leads)| {
         let is_range = matches!(
             test.comparison,
@@ -47,7 +49,7 @@ pub(super) fn of(
     let wanted = match nearest {
         Some(nearest) => Wanted::Nearest(nearest),
         None if shape.distinct && indexed == 0 => return None,
-        // Replicas count rows that only dropped columns keep alive, which are none here.
+        // Replicas would also count rows that are live only through dropped columns, which are not visible.
         None if shape.only_counts()
             && is_all
             && !shape.distinct
@@ -69,11 +71,11 @@ pub(super) fn of(
     Some((choice, is_all))
 }
 
-/// A filter as replicas test it.
+/// Converts a filter into a replica-side test, or returns `None` if replicas cannot evaluate it.
 fn test(shape: &Shape, filter: &BoundFilter) -> Option<Test> {
     let position = shape.selected.slots.positions().get(filter.slot)?;
     let column = shape.table.columns().get(*position)?;
-    // What a counter comes to is known when its shards are added up.
+    // A counter's value is known only after its shards are summed.
     if filter.is_negated || column.cql_type == Scalar::Counter {
         return None;
     }
@@ -96,7 +98,7 @@ fn test(shape: &Shape, filter: &BoundFilter) -> Option<Test> {
         }
         _ => return None,
     };
-    // Replicas of a table without indexes may be of a build that tests nothing else.
+    // If the table has no index, replicas may run an older build that supports only plain tests.
     let is_plain = cql_type.scalar().is_some()
         && !column.is_primary_key()
         && !matches!(comparison, Comparison::Like(_));
@@ -113,7 +115,7 @@ fn one(value: &Bytes) -> Comparison {
     Comparison::OneOf(vec![value.clone()])
 }
 
-/// Where an element or key lies.
+/// Returns the cell path of a set element or map key.
 fn path_of(cql_type: &CqlType, wire: &[u8]) -> TestedPart {
     let mut path = Vec::new();
     encode_component(cql_type, wire, false, &mut path);

@@ -1,8 +1,7 @@
-//! What arrives with an execution: values for the markers, the time, and fresh ids.
+//! Bound values and the other inputs of one execution: the time and new UUIDs.
 //!
-//! Decides how a value a client sent becomes bytes of its marker's type, or why it cannot.
-//! Nothing is read from a clock here: [`Context`] carries everything that differs between two
-//! executions of one plan.
+//! Converts each value that a client sent into bytes of its marker's type, or rejects it. No clock is read
+//! here: [`Context`] holds everything that differs between two executions of a plan.
 
 use super::literal;
 use crate::error::invalid;
@@ -20,7 +19,7 @@ use quorate_value::text::parse_text;
 use std::collections::BTreeMap;
 use uuid::Uuid;
 
-/// A value for a bind marker, in whatever form the client's protocol had it.
+/// A value for a bind marker, in the form in which the client's protocol sent it.
 #[derive(Debug, Clone, PartialEq)]
 pub enum BoundValue {
     /// CQL's null.
@@ -37,55 +36,55 @@ pub enum BoundValue {
     Floating(f64),
     /// A boolean; refused for markers of any other type.
     Boolean(bool),
-    /// The parts of a collection, tuple or user type in any of these forms; a map's keys and values in turn.
+    /// The parts of a collection, tuple or user-defined type, each in any form. A map's keys and values
+    /// alternate.
     Parts(Vec<Self>),
 }
 
-/// Everything one execution of a plan depends on beside the plan.
+/// The inputs of one execution of a plan.
 pub struct Context<'a> {
     /// One per marker, in the markers' order, or in the order of `names`.
     pub values: &'a [BoundValue],
-    /// The marker that each value is for; `None`: by position.
+    /// The marker name of each value; `None` if values are bound by position.
     pub names: Option<&'a [String]>,
-    /// The role that asks; `None`: nobody has to log in.
+    /// The requesting role; `None` if authentication is disabled.
     pub actor: Option<&'a str>,
-    /// By which second expiry is judged and TTLs count.
+    /// The current time for evaluating expiry and computing TTLs.
     pub now: NowInSeconds,
-    /// What writes carry that name no timestamp: the client's default or the coordinator's clock.
+    /// The timestamp for writes without USING TIMESTAMP: the client's default or the coordinator's clock.
     pub timestamp: WriteTimestamp,
-    /// Of the timestamps that writes carry, whoever gave them: one far in the future hides all that
-    /// follow.
+    /// Limits for write timestamps from any source. A write far in the future would shadow all later writes.
     pub timestamps: TimestampLimits,
-    /// Gives random (version 4) UUIDs.
+    /// Generates random (version 4) UUIDs.
     pub uuids: &'a mut dyn FnMut() -> Uuid,
-    /// Gives time (version 1) UUIDs of now, each once.
+    /// Generates unique time (version 1) UUIDs for the current time.
     pub time_uuids: &'a mut dyn FnMut() -> Uuid,
-    /// The coordinator's clock, milliseconds since 1970: what `current_timestamp()` says.
+    /// The coordinator's clock in milliseconds since 1970, as returned by `current_timestamp()`.
     pub now_millis: i64,
-    /// What the rows of a result may take in memory: a statement that gives more is refused.
+    /// The memory limit for the rows of a result. A statement that exceeds it fails.
     pub result_bytes_max: usize,
-    /// A page ends behind the row with which it takes this much, however many rows it may have.
+    /// A page ends after the row with which it reaches this size, regardless of the page size in rows.
     pub page_bytes_max: usize,
 }
 
-/// How late timestamps may be.
+/// Upper limits for write timestamps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TimestampLimits {
-    /// Of a later one the client is warned.
+    /// A later timestamp causes a warning.
     pub usual_max: WriteTimestamp,
-    /// A later one is refused.
+    /// A later timestamp is rejected.
     pub max: WriteTimestamp,
 }
 
 impl TimestampLimits {
-    /// Any is as good as another.
+    /// Accepts every timestamp.
     pub const NONE: Self = Self {
         usual_max: WriteTimestamp::MAX,
         max: WriteTimestamp::MAX,
     };
 }
 
-/// Where `uuid()` and `now()` take theirs from.
+/// The source of UUIDs for `uuid()` and `now()`.
 pub(crate) trait IdSource {
     fn uuid(&mut self) -> Uuid;
     fn time_uuid(&mut self) -> Uuid;
@@ -137,7 +136,7 @@ impl From<&Bound> for BoundValue {
     }
 }
 
-/// The values of all markers, converted and validated.
+/// Converts and validates the values of all markers.
 pub(crate) fn bind_markers(
     markers: &[ColumnSpec],
     context: &Context<'_>,
@@ -155,7 +154,7 @@ pub(crate) fn bind_markers(
     if names.len() != context.values.len() {
         return Err(invalid("Invalid amount of bind variables"));
     }
-    // Of a name that is given twice, the first value counts.
+    // If a name is given twice, its first value is used.
     let given = names.iter().map(String::as_str).zip(context.values);
     let by_name: BTreeMap<&str, &BoundValue> = given.rev().collect();
     markers
@@ -167,7 +166,7 @@ pub(crate) fn bind_markers(
         .collect()
 }
 
-/// A value for the marker `name`, or a part of it, as one of this type.
+/// Converts a value for the marker `name`, or a part of such a value, to `cql_type`.
 fn convert(value: &BoundValue, name: &str, cql_type: &CqlType) -> Result<Bound, RequestError> {
     let bytes = match value {
         BoundValue::Null => return Ok(Bound::Null),
@@ -220,8 +219,8 @@ fn converted(
     parts.collect()
 }
 
-/// The fixed-width integers directly, everything else by its text: the first are what hot
-/// statements bind.
+/// Converts an integer. Fixed-width types are the common case and are converted directly; other types go
+/// through the text form.
 fn integer(number: i64, name: &str, cql_type: &CqlType) -> Result<Bytes, RequestError> {
     let narrow = match cql_type.scalar() {
         Some(Scalar::Bigint | Scalar::Counter | Scalar::Timestamp) => {
