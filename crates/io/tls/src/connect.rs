@@ -1,25 +1,25 @@
-//! Connections to other nodes, from the side that calls.
+//! Opens outbound connections to other nodes.
 
 use crate::Connection;
 use crate::Identity;
-use crate::socket::set_up_call;
+use crate::socket::configure_outbound;
 use std::io;
 use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::net::lookup_host;
 
-/// Connects to another node, encrypted if there is an identity, which is shown then. `within` is for
-/// each address that the host has.
+/// Connects to another node, with mutual TLS if `identity` is given. The timeout `within` applies
+/// to each address of the host.
 ///
 /// # Errors
-/// What the socket or TLS says; [`refusal_of`](crate::refusal_of) tells the two apart.
+/// Returns socket and TLS errors; [`refusal_of`](crate::refusal_of) distinguishes them.
 pub async fn connect(
     (host, port): (&str, u16),
     identity: Option<&Identity>,
     within: Duration,
 ) -> io::Result<Connection> {
     let mut socket = Err(io::Error::from(io::ErrorKind::NotFound));
-    // A name may have several addresses, of which some lead nowhere.
+    // A host name may resolve to several addresses, some of them unreachable.
     for address in lookup_host((host, port)).await? {
         let connecting = tokio::time::timeout(within, TcpStream::connect(address));
         let connected = connecting.await;
@@ -29,7 +29,7 @@ pub async fn connect(
         }
     }
     let socket = socket?;
-    set_up_call(&socket)?;
+    configure_outbound(&socket)?;
     match identity {
         None => Ok(Connection::Plain(socket)),
         Some(identity) => identity.connect(socket, host).await,

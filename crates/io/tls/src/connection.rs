@@ -1,4 +1,4 @@
-//! A connection, encrypted or not.
+//! A TCP connection with or without TLS, and the peer's certificate.
 
 use rustls::client::verify_server_name;
 use rustls::pki_types::CertificateDer;
@@ -16,34 +16,35 @@ use tokio::io::ReadBuf;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsStream;
 
-/// What a listener gives: a socket, or a socket behind TLS.
+/// A plaintext or TLS connection.
 #[derive(Debug)]
 pub enum Connection {
-    /// As it is.
+    /// A plaintext connection.
     Plain(TcpStream),
-    /// Behind TLS.
+    /// A TLS connection.
     Encrypted(Box<TlsStream<TcpStream>>),
 }
 
-/// A certificate that was shown, and that the authority vouches for.
+/// A peer's certificate, verified against the CA.
 #[derive(Debug, Clone)]
 pub struct Certificate {
-    shown: Arc<CertificateDer<'static>>,
-    /// Whether a server may show it: one that was made for clients alone is no node's.
+    presented: Arc<CertificateDer<'static>>,
+    /// Whether the certificate allows server authentication. A client-only certificate is not a
+    /// node's.
     pub is_for_servers: bool,
 }
 
 impl Certificate {
-    pub(crate) fn new(shown: &CertificateDer<'_>, is_for_servers: bool) -> Self {
+    pub(crate) fn new(presented: &CertificateDer<'_>, is_for_servers: bool) -> Self {
         Self {
-            shown: Arc::new(shown.clone().into_owned()),
+            presented: Arc::new(presented.clone().into_owned()),
             is_for_servers,
         }
     }
 
-    /// Whether it is valid for a host, by name or by address.
+    /// Returns whether the certificate is valid for `host`, a DNS name or an IP address.
     pub fn is_valid_for(&self, host: &str) -> bool {
-        let Ok(certificate) = ParsedCertificate::try_from(&*self.shown) else {
+        let Ok(certificate) = ParsedCertificate::try_from(&*self.presented) else {
             return false;
         };
         ServerName::try_from(host).is_ok_and(|name| verify_server_name(&certificate, &name).is_ok())
@@ -51,7 +52,7 @@ impl Certificate {
 }
 
 impl Connection {
-    /// The socket below.
+    /// Returns the underlying socket.
     pub fn socket(&self) -> &TcpStream {
         match self {
             Self::Plain(socket) => socket,
@@ -59,8 +60,8 @@ impl Connection {
         }
     }
 
-    /// The version of TLS and the cipher suite, as RFC 8446 and Java name them: `TLSv1.3`,
-    /// `TLS_AES_256_GCM_SHA384`; `None` without TLS.
+    /// Returns the TLS version and the cipher suite, as RFC 8446 and Java name them (`TLSv1.3`,
+    /// `TLS_AES_256_GCM_SHA384`), or `None` without TLS.
     pub fn encryption(&self) -> Option<(String, String)> {
         let Self::Encrypted(stream) = self else {
             return None;

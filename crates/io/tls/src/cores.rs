@@ -1,8 +1,8 @@
-//! The threads that serve connections, each with a runtime of its own.
+//! Assigns connections to worker threads, each of which has its own runtime.
 //!
-//! Decides on which one a connection is served: the one that has fewest. There it stays, so that nothing that is
-//! asked over it has to change threads. Connections do not spread by themselves: whoever accepts them hands them out.
-//! Who has much to do at once may ask which others sleep.
+//! The accepting task assigns a new connection to the worker with the fewest connections. The
+//! connection stays there, so its requests need not change threads. A busy connection can look for
+//! idle workers to offload requests to.
 
 use std::future::Future;
 use std::panic::resume_unwind;
@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering;
 use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 
-/// The runtimes of a node. A clone is another handle to the same.
+/// The runtimes of a node's worker threads. Clones share the same state.
 #[derive(Debug, Clone)]
 pub struct Cores(Arc<[Core]>);
 
@@ -22,15 +22,15 @@ struct Core {
     connections: AtomicUsize,
 }
 
-/// The place of one connection at a core, until this is dropped.
+/// A connection's assignment to a worker. Counts towards the worker's load until dropped.
 #[derive(Debug)]
-pub(crate) struct Seat {
+pub(crate) struct WorkerAssignment {
     cores: Cores,
     number: usize,
 }
 
 impl Cores {
-    /// These, at least one.
+    /// Creates the set from `runtimes`, which must not be empty.
     pub fn new(runtimes: impl IntoIterator<Item = Handle>) -> Self {
         let core = |runtime| Core {
             runtime,
@@ -39,23 +39,23 @@ impl Cores {
         Self(runtimes.into_iter().map(core).collect())
     }
 
-    /// The runtime that this is called on, alone.
+    /// Creates a set that contains only the current runtime.
     ///
     /// # Panics
-    /// Outside of a runtime.
+    /// Panics if called outside a runtime.
     pub fn here() -> Self {
         Self::new([Handle::current()])
     }
 
-    /// Each core's runtime.
+    /// Returns the runtime of each worker.
     pub fn runtimes(&self) -> impl Iterator<Item = &Handle> {
         self.0.iter().map(|core| &core.runtime)
     }
 
-    /// Runs one of these on each core until all have ended; the first error.
+    /// Runs one future on each worker and waits for all of them.
     ///
     /// # Errors
-    /// Those of the futures.
+    /// Returns the first error, in worker order.
     pub async fn run_on_each<F, E>(&self, futures: impl IntoIterator<Item = F>) -> Result<(), E>
     where
         F: Future<Output = Result<(), E>> + Send + 'static,
@@ -69,7 +69,7 @@ impl Cores {
         for running in running {
             match running.await {
                 Ok(ended) => outcome = outcome.and(ended),
-                // Otherwise its runtime has ended.
+                // Any other join error means that the runtime has shut down.
                 Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
                 Err(_) => {}
             }
@@ -77,8 +77,8 @@ impl Cores {
         outcome
     }
 
-    /// A seat at the core with the fewest connections.
-    pub(crate) fn seat(&self) -> Seat {
+    /// Assigns a connection to the worker with the fewest connections.
+    pub(crate) fn assign(&self) -> WorkerAssignment {
         let of = |core: &Core| core.connections.load(Ordering::Relaxed);
         let cores = self.0.iter().enumerate();
         let least = cores.min_by_key(|(_, core)| of(core));
@@ -86,34 +86,34 @@ impl Cores {
             core.connections.fetch_add(1, Ordering::Relaxed);
             number
         });
-        Seat {
+        WorkerAssignment {
             cores: self.clone(),
             number,
         }
     }
 }
 
-impl Seat {
+impl WorkerAssignment {
     fn core(&self) -> Option<&Core> {
         self.cores.0.get(self.number)
     }
 
-    /// The runtimes of the other cores whose threads sleep now.
-    pub(crate) fn sleeping(&self) -> impl Iterator<Item = &Handle> {
+    /// Returns the runtimes of the other workers that are currently parked.
+    pub(crate) fn idle_workers(&self) -> impl Iterator<Item = &Handle> {
         let others = self.cores.0.iter().enumerate();
         let others = others.filter(|(number, _)| *number != self.number);
         others
             .map(|(_, core)| &core.runtime)
-            // Odd: it has gone to sleep once more than it woke.
+            // An odd count means that the worker has parked once more than it has unparked.
             .filter(|runtime| runtime.metrics().worker_park_unpark_count(0) % 2 == 1)
     }
 
-    /// Which core it is at.
+    /// Returns the index of the assigned worker.
     pub(crate) const fn number(&self) -> usize {
         self.number
     }
 
-    /// Serves a socket there.
+    /// Moves `socket` to the assigned worker and runs `serve` there.
     pub(crate) fn serve<F>(
         &self,
         socket: TcpStream,
@@ -122,7 +122,7 @@ impl Seat {
         F: Future<Output = ()> + Send + 'static,
     {
         let Some(core) = self.core() else { return };
-        // A socket is woken where it was registered.
+        // Readiness events go to the runtime that registered the socket, so register it again.
         let socket = match socket.into_std() {
             Ok(socket) => socket,
             Err(error) => {
@@ -138,7 +138,7 @@ impl Seat {
     }
 }
 
-impl Drop for Seat {
+impl Drop for WorkerAssignment {
     fn drop(&mut self) {
         if let Some(core) = self.core() {
             core.connections.fetch_sub(1, Ordering::Relaxed);
@@ -151,14 +151,19 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn connections_go_where_there_are_fewest() {
+    async fn connections_are_assigned_to_least_loaded_worker() {
         let cores = Cores::new([Handle::current(), Handle::current(), Handle::current()]);
-        let mut seats: Vec<Seat> = (0..6).map(|_| cores.seat()).collect();
-        let numbers = |seats: &[Seat]| seats.iter().map(Seat::number).collect::<Vec<_>>();
-        assert_eq!(numbers(&seats), [0, 1, 2, 0, 1, 2]);
-        // Both of core 1 go.
-        seats.retain(|seat| seat.number() != 1);
-        seats.extend((0..3).map(|_| cores.seat()));
-        assert_eq!(numbers(&seats), [0, 2, 0, 2, 1, 1, 0]);
+        let mut assignments: Vec<WorkerAssignment> = (0..6).map(|_| cores.assign()).collect();
+        let numbers = |assignments: &[WorkerAssignment]| {
+            assignments
+                .iter()
+                .map(WorkerAssignment::number)
+                .collect::<Vec<_>>()
+        };
+        assert_eq!(numbers(&assignments), [0, 1, 2, 0, 1, 2]);
+        // Close both connections of worker 1.
+        assignments.retain(|assignment| assignment.number() != 1);
+        assignments.extend((0..3).map(|_| cores.assign()));
+        assert_eq!(numbers(&assignments), [0, 2, 0, 2, 1, 1, 0]);
     }
 }

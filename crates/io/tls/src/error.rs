@@ -1,4 +1,4 @@
-//! What can be wrong with certificates, and with those who connect.
+//! Errors in loading certificates and in TLS handshakes.
 
 use rustls::AlertDescription;
 use rustls::CertificateError;
@@ -7,78 +7,78 @@ use std::io;
 use std::path::PathBuf;
 use tokio::net::TcpStream;
 
-/// Of a certificate's time.
+/// Converts certificate validity times to days.
 pub(crate) const SECONDS_OF_DAY: u64 = 86_400;
 
-/// The files cannot be used. Nothing of a key is ever shown.
+/// An error in loading the TLS files. Never includes key material.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
     /// A file cannot be read.
     #[error("{path} cannot be read: {error}")]
     Read {
-        /// Which.
+        /// The file's path.
         path: PathBuf,
-        /// Why not.
+        /// The I/O error.
         error: io::Error,
     },
-    /// A file holds no PEM of the kind that is needed.
+    /// A file contains no PEM section of the required kind.
     #[error("{path} contains no usable {expected} in PEM format")]
     NotPem {
-        /// Which.
+        /// The file's path.
         path: PathBuf,
-        /// What should be in it.
+        /// The kind of section that was expected.
         expected: &'static str,
     },
-    /// Certificate, key and authority do not make an identity together.
-    #[error("certificate {certificate}: {}", in_words(.error))]
+    /// The certificate, key and CA do not form a usable configuration.
+    #[error("certificate {certificate}: {}", describe(.error))]
     Unusable {
         /// The certificate's file.
         certificate: PathBuf,
-        /// What does not fit.
+        /// The error from rustls.
         error: rustls::Error,
     },
-    /// The authority's certificates cannot be believed.
+    /// The CA certificates cannot be used as trust anchors.
     #[error("CA file {authority}: {reason}")]
     Authority {
-        /// Its file.
+        /// The path of the CA file.
         authority: PathBuf,
-        /// What is wrong.
+        /// The cause of the failure.
         reason: String,
     },
 }
 
-/// A socket did not become an encrypted connection.
+/// A failed TLS handshake on an accepted socket.
 #[derive(Debug, thiserror::Error)]
 pub enum HandshakeError {
-    /// The other side speaks something else; here is its socket, with what it said still unread.
+    /// The peer does not use TLS. Contains the socket, with the peer's bytes still unread.
     #[error("the peer does not use TLS")]
     Plaintext(TcpStream),
-    /// The handshake failed; the other side was told why.
+    /// The handshake failed, and the peer was sent an alert.
     #[error("the TLS handshake failed: {0}")]
     Failed(#[source] io::Error),
-    /// The other side went away, as port scanners and probes do.
+    /// The peer disconnected, as port scanners and probes do.
     #[error("the peer disconnected during the TLS handshake")]
     Gone,
-    /// The other side took too long.
+    /// The handshake timed out.
     #[error("the TLS handshake timed out")]
     TimedOut,
 }
 
-/// What TLS has to do with an error, in words; `None` if nothing.
+/// Describes the TLS error in the source chain of `error`. Returns `None` if there is none.
 pub fn refusal_of(error: &(dyn Error + 'static)) -> Option<String> {
     let mut next = Some(error);
     while let Some(error) = next {
         if let Some(tls) = tls_error(error) {
-            return Some(format!("TLS: {}", in_words(tls)));
+            return Some(format!("TLS: {}", describe(tls)));
         }
         next = error.source();
     }
     None
 }
 
-/// What is wrong, and what to do about it where that is known.
-fn in_words(error: &rustls::Error) -> String {
-    let flaw = match error {
+/// Describes a TLS error, with the remedy if one is known.
+fn describe(error: &rustls::Error) -> String {
+    let cause = match error {
         rustls::Error::AlertReceived(AlertDescription::CertificateRequired) => {
             return "the peer requires a client certificate (CertificateRequired)".to_owned();
         }
@@ -88,10 +88,10 @@ fn in_words(error: &rustls::Error) -> String {
         rustls::Error::InvalidMessage(_) => {
             return "the peer does not use TLS".to_owned();
         }
-        rustls::Error::InvalidCertificate(flaw) => flaw,
+        rustls::Error::InvalidCertificate(cause) => cause,
         other => return other.to_string(),
     };
-    match flaw {
+    match cause {
         CertificateError::UnknownIssuer => {
             "the certificate is not signed by a trusted CA (UnknownIssuer)".to_owned()
         }
@@ -102,7 +102,7 @@ fn in_words(error: &rustls::Error) -> String {
         CertificateError::NotValidYetContext { .. } => {
             "the certificate is not valid yet; check the clocks of both hosts".to_owned()
         }
-        // Of webpki, which rustls hands on as it is.
+        // A webpki error, which rustls passes through unchanged.
         CertificateError::Other(other) if format!("{other:?}").contains("UnsupportedCertVersion") => {
             "X.509 version 1 certificates are not supported: issue a version 3 certificate with a subjectAltName"
                 .to_owned()
@@ -111,7 +111,8 @@ fn in_words(error: &rustls::Error) -> String {
     }
 }
 
-/// An error of rustls, itself or inside one of a socket: the chain of causes leaves that one out.
+/// Returns the rustls error that `error` is or wraps. The source chain of an `io::Error` skips the
+/// wrapped error, so it is unwrapped here.
 fn tls_error<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a rustls::Error> {
     let inside = || {
         let socket = error.downcast_ref::<io::Error>()?;

@@ -1,11 +1,12 @@
-//! What a node shows and whom it believes, from files that may change while it runs.
+//! A node's TLS identity: its certificate, private key and trusted CAs, reloaded when the files
+//! change.
 //!
 //! # Invariants
 //!
-//! * **ID1** An identity is whole: certificate, key and authority of one reading, or those before.
-//! * **ID2** Connections that are there do not notice a change.
+//! * **ID1** Reloads are atomic: the certificate, key and CAs in use all come from the same load.
+//! * **ID2** A reload does not affect existing connections.
 
-use crate::Certificate as Shown;
+use crate::Certificate as PeerCertificate;
 use crate::Connection;
 use crate::HandshakeError;
 use crate::TlsError;
@@ -40,37 +41,37 @@ use tokio_rustls::TlsConnector;
 use tonic::transport::Certificate;
 use tonic::transport::ClientTlsConfig;
 
-/// How often the files are looked at.
-const LOOK_INTERVAL: Duration = Duration::from_secs(2);
-/// From when on it is said that a certificate ends, and how often.
-const WARNED_BEFORE_SECONDS: u64 = 30 * SECONDS_OF_DAY;
-const WARNED_EVERY: Duration = Duration::from_hours(24);
-/// Later than any certificate can say (the year 9999).
+/// Interval at which the files are checked for changes.
+const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
+/// Expiry warnings start this long before the certificate expires.
+const EXPIRY_WARNING_SECONDS: u64 = 30 * SECONDS_OF_DAY;
+const EXPIRY_WARNING_INTERVAL: Duration = Duration::from_hours(24);
+/// A time after any possible expiry date (the year 9999).
 const END_OF_TIME: Duration = Duration::from_secs(260_000_000_000);
-/// How long the other side may take to shake hands.
+/// Time limit for a TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The first byte of every TLS connection: a handshake record (RFC 8446, 5.1).
 const HANDSHAKE_RECORD: u8 = 0x16;
 
-/// Where an identity stands, as PEM.
+/// Paths of the PEM files of an identity.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TlsFiles {
-    /// The certificate, followed by those between it and the authority's.
+    /// The certificate, followed by any intermediate certificates.
     pub certificate: PathBuf,
     /// Its private key.
     pub key: PathBuf,
-    /// The certificates of those who vouch for the other side; with them, whoever connects must show
-    /// a certificate of theirs.
+    /// The trusted CA certificates. If set, clients must present a certificate issued by one of
+    /// them.
     pub authority: Option<PathBuf>,
 }
 
-/// What a node shows, and whom it believes. A clone is another handle to the same.
+/// A node's certificate, private key and trusted CAs. Clones share the same state.
 #[derive(Clone)]
 pub struct Identity(Arc<Inner>);
 
 struct Inner {
     files: TlsFiles,
-    /// What is spoken over the connections, for clients that ask (ALPN).
+    /// The ALPN protocols that the server offers.
     protocols: Vec<Vec<u8>>,
     current: ArcSwap<Loaded>,
     reload: Notify,
@@ -79,7 +80,7 @@ struct Inner {
 struct Loaded {
     pem: Pem,
     server: Arc<ServerConfig>,
-    /// Whose word counts for the other side; empty: it shows nothing.
+    /// The trusted CAs. Empty if peers present no certificate.
     roots: Arc<RootCertStore>,
 }
 
@@ -93,14 +94,14 @@ struct Pem {
 
 impl fmt::Debug for Identity {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Not what it holds: there is a key in it.
+        // Print only the paths, because the contents include the private key.
         out.debug_tuple("Identity").field(&self.0.files).finish()
     }
 }
 
 impl Identity {
-    /// Reads the files. `protocols` are the names of what is spoken, for clients that ask; empty:
-    /// whatever they expect.
+    /// Loads the files. `protocols` lists the ALPN protocols to offer; if it is empty, ALPN is not
+    /// negotiated.
     ///
     /// # Errors
     /// [`TlsError`].
@@ -122,22 +123,22 @@ impl Identity {
         self.0.reload.notify_one();
     }
 
-    /// Looks at the files again and again; never ends. What cannot be used is said once, and what
-    /// was there before stays.
+    /// Reloads the files whenever they change, and never returns. If they are invalid, logs the
+    /// error once and keeps the previous identity.
     pub async fn keep_current(self) {
         let mut refused = None;
         let mut warned: Option<Instant> = None;
         loop {
-            if warned.is_none_or(|at| at.elapsed() >= WARNED_EVERY) {
+            if warned.is_none_or(|at| at.elapsed() >= EXPIRY_WARNING_INTERVAL) {
                 warned = Some(Instant::now());
-                self.warn_of_end();
+                self.warn_of_expiry();
             }
-            let _ = tokio::time::timeout(LOOK_INTERVAL, self.0.reload.notified()).await;
+            let _ = tokio::time::timeout(RELOAD_INTERVAL, self.0.reload.notified()).await;
             let files = self.0.files.clone();
             let read = tokio::task::spawn_blocking(move || Pem::read(&files)).await;
-            // A reading that panicked is tried again like any other.
+            // A read that panicked is retried like any other.
             let Ok(read) = read else { continue };
-            match read.and_then(|pem| self.adopt(pem)) {
+            match read.and_then(|pem| self.install(pem)) {
                 Ok(changed) => {
                     refused = None;
                     if changed {
@@ -159,12 +160,12 @@ impl Identity {
         }
     }
 
-    /// Says in the log that the certificate ends soon, or has ended.
-    fn warn_of_end(&self) {
+    /// Logs a message if the certificate has expired or expires soon.
+    fn warn_of_expiry(&self) {
         let path = self.0.files.certificate.display();
         let ends = self.ends().map(|ends| ends.as_secs());
         let now = UnixTime::now().as_secs();
-        let Some(ends) = ends.filter(|ends| *ends < now + WARNED_BEFORE_SECONDS) else {
+        let Some(ends) = ends.filter(|ends| *ends < now + EXPIRY_WARNING_SECONDS) else {
             return;
         };
         if let Some(left) = ends.checked_sub(now) {
@@ -175,7 +176,8 @@ impl Identity {
         }
     }
 
-    /// When the certificate ends: what is said of it at the end of time.
+    /// Returns the certificate's expiry time, taken from the error of verifying it at a time in the
+    /// far future.
     pub fn ends(&self) -> Option<UnixTime> {
         let pem = &self.0.current.load().pem.certificate;
         let chain = certificates(&self.0.files.certificate, pem).ok()?;
@@ -196,8 +198,8 @@ impl Identity {
         }
     }
 
-    /// Uses what was read, if it is new and whole (**ID1**); says whether it is.
-    fn adopt(&self, pem: Pem) -> Result<bool, TlsError> {
+    /// Installs `pem` if it has changed and is valid (**ID1**). Returns whether it was installed.
+    fn install(&self, pem: Pem) -> Result<bool, TlsError> {
         if self.0.current.load().pem == pem {
             return Ok(false);
         }
@@ -206,13 +208,13 @@ impl Identity {
         Ok(true)
     }
 
-    /// Makes an accepted socket an encrypted connection.
+    /// Performs the server side of the TLS handshake on an accepted socket.
     ///
     /// # Errors
     /// [`HandshakeError`].
     pub async fn accept(&self, socket: TcpStream) -> Result<Connection, HandshakeError> {
         let server = Arc::clone(&self.0.current.load().server);
-        let shaking = async {
+        let handshake = async {
             let mut first = [0];
             match socket.peek(&mut first).await {
                 Ok(1) if first == [HANDSHAKE_RECORD] => {}
@@ -232,29 +234,29 @@ impl Identity {
                 }
             }
         };
-        let shaken = tokio::time::timeout(HANDSHAKE_TIMEOUT, shaking).await;
-        shaken.unwrap_or(Err(HandshakeError::TimedOut))
+        let result = tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await;
+        result.unwrap_or(Err(HandshakeError::TimedOut))
     }
 
-    /// Why other nodes will not believe this one, which they reach at `host`; empty: they will. `name` is what
-    /// the certificate of every node is valid for.
+    /// Returns the reasons why other nodes would reject this certificate when they connect to
+    /// `host`. `name` is a name for which every node's certificate must be valid.
     pub fn flaws_as_node(&self, host: &str, name: Option<&str>) -> Vec<String> {
         let current = self.0.current.load();
         let path = &self.0.files.certificate;
         let Ok(chain) = certificates(path, &current.pem.certificate) else {
             return Vec::new();
         };
-        let Some((own, between)) = chain.split_first() else {
+        let Some((own, intermediates)) = chain.split_first() else {
             return Vec::new();
         };
-        let shown = Shown::new(own, current.is_for_servers(own, between));
+        let presented = PeerCertificate::new(own, current.is_for_servers(own, intermediates));
         let mut flaws = Vec::new();
         for name in [host].into_iter().chain(name) {
-            if !shown.is_valid_for(name) {
+            if !presented.is_valid_for(name) {
                 flaws.push(format!("{} is not valid for {name}", path.display()));
             }
         }
-        if !shown.is_for_servers || !current.is_for_clients(own, between) {
+        if !presented.is_for_servers || !current.is_for_clients(own, intermediates) {
             flaws.push(format!(
                 "{} must be signed by the configured CA and allow both server and client \
                  authentication (extended key usage), because nodes both accept and open \
@@ -265,30 +267,34 @@ impl Identity {
         flaws
     }
 
-    /// What the other side of an encrypted connection showed, if it was asked to show something.
-    pub(crate) fn shown_by(&self, connection: &Connection) -> Option<Shown> {
+    /// Returns the peer's certificate, if it presented one.
+    pub(crate) fn peer_certificate(&self, connection: &Connection) -> Option<PeerCertificate> {
         let Connection::Encrypted(stream) = connection else {
             return None;
         };
-        let (shown, between) = stream.get_ref().1.peer_certificates()?.split_first()?;
-        let is_for_servers = self.0.current.load().is_for_servers(shown, between);
-        Some(Shown::new(shown, is_for_servers))
+        let (presented, intermediates) = stream.get_ref().1.peer_certificates()?.split_first()?;
+        let is_for_servers = self
+            .0
+            .current
+            .load()
+            .is_for_servers(presented, intermediates);
+        Some(PeerCertificate::new(presented, is_for_servers))
     }
 
-    /// Encrypts a connection to another node: shows this identity, believes its authority, and expects the name or
-    /// address that is connected to.
+    /// Performs the client side of the TLS handshake with another node. Presents this identity, and
+    /// verifies the peer against its CAs and against `host`.
     pub(crate) async fn connect(&self, socket: TcpStream, host: &str) -> io::Result<Connection> {
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
         let config = self.0.current.load().client_config(&self.0.files);
         let connector = TlsConnector::from(Arc::new(config.map_err(io::Error::other)?));
-        let shaking = tokio::time::timeout(HANDSHAKE_TIMEOUT, connector.connect(name, socket));
-        let shaken = shaking.await;
-        let stream = shaken.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
+        let handshake = tokio::time::timeout(HANDSHAKE_TIMEOUT, connector.connect(name, socket));
+        let result = handshake.await;
+        let stream = result.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
         Ok(Connection::Encrypted(Box::new(stream.into())))
     }
 
-    /// What to connect to another node with: shows this identity, believes its authority, and
-    /// expects the name or address that is connected to.
+    /// Returns a tonic client configuration that presents this identity, and verifies the peer
+    /// against its CAs and against the host that is connected to.
     pub fn client_config(&self) -> ClientTlsConfig {
         let current = self.0.current.load();
         let Pem {
@@ -296,8 +302,8 @@ impl Identity {
             key,
             authority,
         } = &current.pem;
-        let shown = tonic::transport::Identity::from_pem(certificate, key);
-        let config = ClientTlsConfig::new().identity(shown);
+        let presented = tonic::transport::Identity::from_pem(certificate, key);
+        let config = ClientTlsConfig::new().identity(presented);
         match authority {
             Some(authority) => config.ca_certificate(Certificate::from_pem(authority)),
             None => config,
@@ -330,12 +336,16 @@ fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
 }
 
 impl Loaded {
-    fn is_for_servers(&self, shown: &CertificateDer<'_>, between: &[CertificateDer<'_>]) -> bool {
-        ParsedCertificate::try_from(shown).is_ok_and(|parsed| {
+    fn is_for_servers(
+        &self,
+        presented: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+    ) -> bool {
+        ParsedCertificate::try_from(presented).is_ok_and(|parsed| {
             verify_server_cert_signed_by_trust_anchor(
                 &parsed,
                 &self.roots,
-                between,
+                intermediates,
                 UnixTime::now(),
                 default_provider().signature_verification_algorithms.all,
             )
@@ -343,19 +353,23 @@ impl Loaded {
         })
     }
 
-    fn is_for_clients(&self, shown: &CertificateDer<'_>, between: &[CertificateDer<'_>]) -> bool {
+    fn is_for_clients(
+        &self,
+        presented: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+    ) -> bool {
         let provider = Arc::new(default_provider());
         let verifier =
             WebPkiClientVerifier::builder_with_provider(Arc::clone(&self.roots), provider);
         verifier.build().is_ok_and(|verifier| {
-            let verified = verifier.verify_client_cert(shown, between, UnixTime::now());
+            let verified = verifier.verify_client_cert(presented, intermediates, UnixTime::now());
             verified.is_ok()
         })
     }
 
     fn client_config(&self, files: &TlsFiles) -> Result<ClientConfig, TlsError> {
         let unusable = |error| unusable(files, error);
-        let (chain, key) = shown(files, &self.pem)?;
+        let (chain, key) = chain_and_key(files, &self.pem)?;
         let provider = Arc::new(default_provider());
         ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
@@ -393,7 +407,7 @@ fn server_config(
     protocols: &[Vec<u8>],
 ) -> Result<Arc<ServerConfig>, TlsError> {
     let unusable = |error| unusable(files, error);
-    let (chain, key) = shown(files, pem)?;
+    let (chain, key) = chain_and_key(files, pem)?;
     let provider = Arc::new(default_provider());
     let config = ServerConfig::builder_with_provider(Arc::clone(&provider))
         .with_safe_default_protocol_versions()
@@ -418,10 +432,10 @@ fn unusable(files: &TlsFiles, error: rustls::Error) -> TlsError {
     }
 }
 
-/// The certificate with those behind it, and its key.
-fn shown(files: &TlsFiles, pem: &Pem) -> Result<Shows, TlsError> {
+/// Parses the certificate chain and the private key.
+fn chain_and_key(files: &TlsFiles, pem: &Pem) -> Result<ChainAndKey, TlsError> {
     let chain = certificates(&files.certificate, &pem.certificate)?;
-    // The reason is not shown: it might quote the file.
+    // Omit the parser's error, which might quote the key file.
     let key = PrivateKeyDer::from_pem_slice(&pem.key).map_err(|_| TlsError::NotPem {
         path: files.key.clone(),
         expected: "private key",
@@ -429,9 +443,9 @@ fn shown(files: &TlsFiles, pem: &Pem) -> Result<Shows, TlsError> {
     Ok((chain, key))
 }
 
-type Shows = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>);
+type ChainAndKey = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>);
 
-/// The certificates of a file: at least one.
+/// Parses the certificates of a file. Fails if there are none.
 fn certificates(path: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let not_pem = || TlsError::NotPem {
         path: path.to_owned(),

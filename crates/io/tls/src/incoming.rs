@@ -1,4 +1,4 @@
-//! Accepted sockets as a stream of connections, for servers that want them so.
+//! Turns a listener into streams of accepted connections, as tonic servers need them.
 
 use crate::Connection;
 use crate::Door;
@@ -17,30 +17,30 @@ use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-/// How long a client without TLS may take to ask something, and to hear that it must not.
+/// Time limit for a rejected client to send its calls and read the errors.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(5);
-/// And how often it may ask.
+/// Maximum number of calls answered on a rejected connection.
 const REFUSED_CALLS_MAX: usize = 16;
 /// gRPC's FAILED_PRECONDITION.
 const FAILED_PRECONDITION: &str = "9";
 
-/// The listener's connections, encrypted if there is an identity, as they are if there is none, each
-/// with what `keep` makes for it: a stream for each core of the door, to be served there. Slow handshakes hold up
-/// nobody else. Listening ends with the streams.
+/// Accepts connections, with TLS if `identity` is given, and returns one stream of them per worker.
+/// Each stream must be served on its worker. `keep` creates the per-connection state. A slow
+/// handshake does not delay others. The listener closes when all streams are dropped.
 pub fn incoming<T: Send + Sync + 'static>(
     listener: TcpListener,
     identity: Option<Identity>,
-    door: Door,
+    limiter: Door,
     keep: impl Fn() -> T + Send + Sync + 'static,
 ) -> Vec<impl Stream<Item = io::Result<Guest<T>>>> {
-    door.set_backlog(&listener);
-    let cores = door.cores().runtimes();
-    let (guests, accepted): (Vec<_>, Vec<_>) = cores.map(|_| mpsc::channel(16)).unzip();
+    limiter.set_backlog(&listener);
+    let cores = limiter.cores().runtimes();
+    let (senders, accepted): (Vec<_>, Vec<_>) = cores.map(|_| mpsc::channel(16)).unzip();
     tokio::spawn(async move {
-        let closed = join_all(guests.iter().map(mpsc::Sender::closed));
+        let closed = join_all(senders.iter().map(mpsc::Sender::closed));
         tokio::select! {
             _ = closed => {}
-            () = accept_all(listener, identity, &door, &keep, &guests) => {}
+            () = accept_all(listener, identity, &limiter, &keep, &senders) => {}
         }
     });
     let streams = accepted.into_iter();
@@ -52,40 +52,40 @@ pub fn incoming<T: Send + Sync + 'static>(
 async fn accept_all<T: Send + Sync + 'static>(
     listener: TcpListener,
     identity: Option<Identity>,
-    door: &Door,
+    limiter: &Door,
     keep: &impl Fn() -> T,
-    guests: &[mpsc::Sender<Guest<T>>],
+    senders: &[mpsc::Sender<Guest<T>>],
 ) {
     loop {
-        let (socket, _, visitor) = door.accept(&listener).await;
+        let (socket, _, visitor) = limiter.accept(&listener).await;
         let kept = keep();
         let identity = identity.clone();
-        let Some(guests) = guests.get(visitor.core()).cloned() else {
+        let Some(senders) = senders.get(visitor.core()).cloned() else {
             continue;
         };
         visitor.clone().serve(socket, async move |socket| {
-            let becoming = async {
+            let establishing = async {
                 let (connection, certificate) = match identity {
                     None => (Connection::Plain(socket), None),
                     Some(identity) => {
-                        let connection = shake_hands(&identity, socket, &visitor).await?;
-                        let certificate = identity.shown_by(&connection);
+                        let connection = handshake(&identity, socket, &visitor).await?;
+                        let certificate = identity.peer_certificate(&connection);
                         (connection, certificate)
                     }
                 };
                 let guest = Guest::new(connection, certificate, visitor.clone(), kept);
                 // An error means that the server has stopped.
-                guests.send(guest).await.ok()
+                senders.send(guest).await.ok()
             };
             tokio::select! {
                 () = visitor.sent_away() => {}
-                _ = becoming => {}
+                _ = establishing => {}
             }
         });
     }
 }
 
-async fn shake_hands(
+async fn handshake(
     identity: &Identity,
     socket: TcpStream,
     visitor: &Visitor,
@@ -105,16 +105,18 @@ async fn shake_hands(
     }
 }
 
-/// Answers gRPC calls that should not have come to this port, so that their client knows.
+/// Responds to gRPC calls with `FAILED_PRECONDITION` and `message`, so that the client learns why
+/// it cannot use this port.
 pub async fn refuse_calls(socket: TcpStream, message: &str) {
-    // Whoever has gone, or speaks something else, need not know.
-    let _ = tokio::time::timeout(REFUSAL_TIMEOUT, answer_calls(socket, message)).await;
+    // Ignore errors: the client has disconnected or does not use HTTP/2.
+    let _ = tokio::time::timeout(REFUSAL_TIMEOUT, reject_calls(socket, message)).await;
 }
 
-/// Until the client goes. It is not told to: one that hears so together with its answer may throw the answer away.
-async fn answer_calls(socket: TcpStream, message: &str) -> Result<(), h2::Error> {
+/// Rejects calls until the client disconnects. Sends no GOAWAY, because a client that receives one
+/// together with a response may discard the response.
+async fn reject_calls(socket: TcpStream, message: &str) -> Result<(), h2::Error> {
     let mut server = h2::server::Builder::new();
-    // Nobody knows who this is.
+    // The client is unauthenticated, so keep the limits small.
     server
         .max_header_list_size(8 << 10)
         .max_concurrent_streams(1)
@@ -147,11 +149,11 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn whoever_is_refused_is_not_sent_away_with_the_answer() {
+    async fn rejected_call_leaves_connection_open() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let client = TcpStream::connect(listener.local_addr().unwrap());
         let client = client.await.unwrap();
-        tokio::spawn(answer_calls(listener.accept().await.unwrap().0, "not here"));
+        tokio::spawn(reject_calls(listener.accept().await.unwrap().0, "not here"));
         let (mut calls, connection) = h2::client::handshake(client).await.unwrap();
         tokio::spawn(connection);
         for _ in 0..2 {

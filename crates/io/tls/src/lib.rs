@@ -1,49 +1,50 @@
-//! What all connections have in common, accepted ones and those to other nodes: who may be connected, which thread
-//! serves them, and TLS, by rustls with ring.
+//! Networking shared by inbound and outbound connections: connection limits, assignment to worker
+//! threads, and TLS (rustls with ring).
 //!
-//! An [`Identity`] is what a node shows of itself and whom it believes, read from PEM files and read
-//! again when they change; connections that are there stay as they are. A listener turns accepted
-//! sockets into a [`Connection`] with it, or passes them on as they are when it has none. Where TLS is
-//! wanted, plaintext is refused. A [`Door`] counts who is connected; strangers make room for one another.
+//! An [`Identity`] holds a node's certificate and trusted CAs. It is loaded from PEM files and
+//! reloaded when they change, without affecting existing connections. A listener turns each
+//! accepted socket into a [`Connection`], with TLS if it has an identity; plaintext is then
+//! rejected. A [`Door`] limits the connections of a port, and evicts unauthenticated ones when
+//! there are too many.
 //!
-//! It decides nothing about what is said over a connection, or who may say it. Start with
-//! [`Identity`], then [`incoming`].
+//! Application protocols and authorization belong to other crates. Start with [`Identity`], then
+//! [`incoming`].
 
+mod accepted;
 mod connect;
 mod connection;
 mod cores;
-mod door;
 mod error;
-mod guest;
+mod file;
 mod identity;
 mod incoming;
-mod named;
+mod limiter;
 mod socket;
 
 #[cfg(test)]
 mod tests;
 
+pub use accepted::Guest;
+pub use accepted::Peer;
+pub use accepted::Traffic;
 pub use connect::connect;
 pub use connection::Certificate;
 pub use connection::Connection;
 pub use cores::Cores;
-pub use door::Door;
-pub use door::INTRODUCED_WITHIN;
-pub use door::NEWCOMER_BYTES_MAX;
-pub use door::Proving;
-pub use door::Visitor;
-pub use door::WeakVisitor;
 pub use error::HandshakeError;
 pub use error::TlsError;
 pub use error::refusal_of;
-pub use guest::Guest;
-pub use guest::Peer;
-pub use guest::Traffic;
+pub use file::read_named;
 pub use identity::Identity;
 pub use identity::TlsFiles;
 pub use incoming::incoming;
 pub use incoming::refuse_calls;
-pub use named::read_named;
+pub use limiter::Door;
+pub use limiter::INTRODUCED_WITHIN;
+pub use limiter::NEWCOMER_BYTES_MAX;
+pub use limiter::Proving;
+pub use limiter::Visitor;
+pub use limiter::WeakVisitor;
 pub use socket::Sending;
 pub use socket::part;
 pub use socket::send;

@@ -1,4 +1,4 @@
-//! What every accepted socket is set to, and how it is parted with.
+//! Socket options, buffered sending and graceful close.
 
 use bytes::BytesMut;
 use socket2::SockRef;
@@ -10,51 +10,51 @@ use tokio::io::AsyncWrite;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
-/// A connection that is silent for so long is tried.
+/// Idle time before the first TCP keepalive probe.
 const PROBE_AFTER: Duration = Duration::from_mins(1);
-/// Between two tries.
+/// Interval between keepalive probes.
 const PROBE_INTERVAL: Duration = Duration::from_secs(10);
-/// Tries before it is given up.
+/// Number of unanswered probes after which the connection is closed.
 const PROBES: u32 = 3;
-/// How long the other side may take to receive something: one that is gone, or reads no more, does
-/// not hold what waits for it any longer.
-const RECEIVED_WITHIN: Duration = Duration::from_mins(1);
+/// The TCP user timeout. Stops a peer that is down or no longer reads from holding on to send
+/// buffers.
+const USER_TIMEOUT: Duration = Duration::from_mins(1);
 
-/// Between nodes both are shorter: a peer that is silent is asked, and one that takes nothing is given up.
-const CALL_PROBE_INTERVAL: Duration = Duration::from_secs(3);
-const CALL_TAKEN_WITHIN: Duration = Duration::from_secs(10);
+/// Outbound internode connections use a shorter keepalive interval and user timeout.
+const OUTBOUND_PROBE_INTERVAL: Duration = Duration::from_secs(3);
+const OUTBOUND_USER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long the other side may take to hear why it was refused.
-const PARTING_TIMEOUT: Duration = Duration::from_secs(1);
+/// Time limit for a rejected peer to read the final message.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Sets up an accepted socket: nothing waits for more to fill a packet, and the connection ends when
-/// the other side is gone without a word, or takes nothing any more.
-pub(crate) fn set_up(socket: &TcpStream) {
-    if let Err(error) = try_set_up(socket) {
+/// Configures an accepted socket: disables Nagle's algorithm, and enables keepalive and the user
+/// timeout to detect peers that are down or no longer read.
+pub(crate) fn configure_inbound(socket: &TcpStream) {
+    if let Err(error) = try_configure_inbound(socket) {
         tracing::debug!(%error, "failed to set socket options");
     }
 }
 
-/// Sets up a socket that calls another node: a way that is cut is given up soon, so that another one is found as soon as
-/// there is one.
-pub(crate) fn set_up_call(socket: &TcpStream) -> io::Result<()> {
+/// Configures an outbound internode socket. Short timeouts detect a broken route early, so that the
+/// node reconnects as soon as another route exists.
+pub(crate) fn configure_outbound(socket: &TcpStream) -> io::Result<()> {
     set(
         socket,
-        CALL_PROBE_INTERVAL,
-        CALL_PROBE_INTERVAL,
-        CALL_TAKEN_WITHIN,
+        OUTBOUND_PROBE_INTERVAL,
+        OUTBOUND_PROBE_INTERVAL,
+        OUTBOUND_USER_TIMEOUT,
     )
 }
 
-fn try_set_up(socket: &TcpStream) -> io::Result<()> {
-    set(socket, PROBE_AFTER, PROBE_INTERVAL, RECEIVED_WITHIN)
+fn try_configure_inbound(socket: &TcpStream) -> io::Result<()> {
+    set(socket, PROBE_AFTER, PROBE_INTERVAL, USER_TIMEOUT)
 }
 
 fn set(
     socket: &TcpStream,
     probe_after: Duration,
     probe_interval: Duration,
-    received_within: Duration,
+    user_timeout: Duration,
 ) -> io::Result<()> {
     socket.set_nodelay(true)?;
     let keepalive = TcpKeepalive::new()
@@ -64,42 +64,42 @@ fn set(
     let socket = SockRef::from(socket);
     socket.set_tcp_keepalive(&keepalive)?;
     #[cfg(any(target_os = "linux", target_os = "android"))]
-    socket.set_tcp_user_timeout(Some(received_within))?;
+    socket.set_tcp_user_timeout(Some(user_timeout))?;
     Ok(())
 }
 
-/// How far sending on a connection is, also when [`send`] was dropped half way.
+/// Progress of [`send`], kept outside the future to make it cancellation-safe.
 #[derive(Debug, Default)]
 pub struct Sending {
-    /// Some of what was taken is still on this side of the socket: TLS has a buffer of its own.
-    is_unsent: bool,
-    /// Others have had their turn since something was there to send.
-    has_waited: bool,
+    /// Whether written bytes may still be in the TLS buffer and need a flush.
+    needs_flush: bool,
+    /// Whether the task has yielded since there was something to send.
+    has_yielded: bool,
 }
 
 impl Sending {
-    /// Whether anything is left to send, be it of `ready`.
+    /// Returns whether `ready` has bytes to send or a flush is outstanding.
     pub fn owes(&self, ready: &BytesMut) -> bool {
-        self.is_unsent || !ready.is_empty()
+        self.needs_flush || !ready.is_empty()
     }
 }
 
-/// Sends what it can of `ready`; zero: the other side takes no more. Whatever has arrived by then has its turn first: what
-/// comes of it is sent along.
+/// Writes as much of `ready` as possible. Returns zero if the peer accepts no more. Yields once
+/// first, so that the output of other runnable tasks joins the same write.
 ///
 /// # Errors
-/// Those of the socket.
+/// Returns the socket's errors.
 pub async fn send(
     writer: &mut (impl AsyncWrite + Unpin),
     ready: &mut BytesMut,
     sending: &mut Sending,
 ) -> io::Result<usize> {
-    if !std::mem::replace(&mut sending.has_waited, true) {
+    if !std::mem::replace(&mut sending.has_yielded, true) {
         tokio::task::yield_now().await;
     }
     let mut sent = 1;
     if !ready.is_empty() {
-        sending.is_unsent = true;
+        sending.needs_flush = true;
         sent = writer.write_buf(ready).await?;
     }
     if ready.is_empty() {
@@ -109,15 +109,16 @@ pub async fn send(
     Ok(sent)
 }
 
-/// Says a last word and ends a connection so that the other side can read it: closing with something
-/// of its unread would take the word back. Whoever has gone, or does not listen, is not waited for.
-pub async fn part(mut socket: TcpStream, last_word: &[u8]) {
-    let parting = async {
-        socket.write_all(last_word).await?;
+/// Sends a final message and closes the connection gracefully. Drains the peer's input first,
+/// because closing with unread data resets the connection and can discard the message. Gives up
+/// after a second.
+pub async fn part(mut socket: TcpStream, message: &[u8]) {
+    let closing = async {
+        socket.write_all(message).await?;
         socket.shutdown().await?;
         let mut unread = [0; 1_024];
         while socket.read(&mut unread).await? > 0 {}
         Ok::<(), io::Error>(())
     };
-    let _ = tokio::time::timeout(PARTING_TIMEOUT, parting).await;
+    let _ = tokio::time::timeout(CLOSE_TIMEOUT, closing).await;
 }

@@ -1,4 +1,4 @@
-//! Whom an identity lets in, whom it believes, and what happens when its files change.
+//! Tests certificate verification on both sides of a connection, and certificate reloading.
 
 use crate::Connection;
 use crate::HandshakeError;
@@ -41,7 +41,8 @@ fn authority(name: &str) -> Authority {
     CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap()
 }
 
-/// Writes what an authority vouches for, in this name; `is_expired`: until the year 2001.
+/// Writes a certificate for `name`, its key and the CA. With `is_expired`, the certificate expired
+/// in 2001.
 fn issue(directory: &Path, authority: &Authority, name: &str, is_expired: bool) {
     let mut params = CertificateParams::new([name.to_owned()]).unwrap();
     if is_expired {
@@ -63,7 +64,7 @@ fn files(directory: &Path) -> TlsFiles {
     }
 }
 
-/// What an authority vouches for, and where it stands.
+/// Issues and loads an identity. Also returns the directory with its files.
 fn identity(authority: &Authority, name: &str, is_expired: bool) -> (TempDir, Identity) {
     let directory = TempDir::new().unwrap();
     issue(directory.path(), authority, name, is_expired);
@@ -71,8 +72,11 @@ fn identity(authority: &Authority, name: &str, is_expired: bool) -> (TempDir, Id
     (directory, identity)
 }
 
-/// What both sides say when one connects to the other.
-async fn meet(server: &Identity, client: &Identity) -> (Result<(), String>, Result<(), String>) {
+/// Connects `client` to `server` and returns the result on the server and on the client.
+async fn handshake(
+    server: &Identity,
+    client: &Identity,
+) -> (Result<(), String>, Result<(), String>) {
     let _clock = hold_clock();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -94,26 +98,26 @@ async fn meet(server: &Identity, client: &Identity) -> (Result<(), String>, Resu
 }
 
 #[tokio::test(start_paused = true)]
-async fn nodes_of_one_authority_meet() {
+async fn nodes_with_same_ca_complete_handshake() {
     let ours = authority("ours");
     let (_a, server) = identity(&ours, "127.0.0.1", false);
     let (_b, client) = identity(&ours, "127.0.0.9", false);
-    assert_eq!(meet(&server, &client).await, (Ok(()), Ok(())));
+    assert_eq!(handshake(&server, &client).await, (Ok(()), Ok(())));
 }
 
 #[tokio::test(start_paused = true)]
-async fn strangers_are_refused_and_told_why() {
+async fn invalid_certificates_are_rejected_with_reason() {
     let (ours, theirs) = (authority("ours"), authority("theirs"));
     let (_a, here) = identity(&ours, "127.0.0.1", false);
     let (_b, elsewhere) = identity(&ours, "127.0.0.2", false);
     let (expired_files, expired) = identity(&ours, "127.0.0.1", true);
-    let (strange_files, stranger) = identity(&theirs, "127.0.0.1", false);
+    let (untrusted_files, untrusted) = identity(&theirs, "127.0.0.1", false);
     for (server, client, reason) in [
-        (&stranger, &here, "UnknownIssuer"),
+        (&untrusted, &here, "UnknownIssuer"),
         (&expired, &here, "expired"),
         (&elsewhere, &here, "not valid for name \"127.0.0.1\""),
     ] {
-        let (_, refused) = meet(server, client).await;
+        let (_, refused) = handshake(server, client).await;
         let refused = refused.unwrap_err();
         assert!(
             refused.starts_with("TLS: ") && refused.contains(reason),
@@ -122,19 +126,19 @@ async fn strangers_are_refused_and_told_why() {
     }
     for (shown, reason) in [
         (&expired_files, "expired"),
-        (&strange_files, "UnknownIssuer"),
+        (&untrusted_files, "UnknownIssuer"),
     ] {
-        // The client has to believe the server before it shows anything.
+        // The client must trust the server before it presents its own certificate.
         std::fs::write(shown.path().join("authority.pem"), ours.pem()).unwrap();
         let client = Identity::load(files(shown.path()), &["h2"]).unwrap();
-        let (refused, _) = meet(&here, &client).await;
+        let (refused, _) = handshake(&here, &client).await;
         let refused = refused.unwrap_err();
         assert!(refused.contains(reason), "{refused}");
     }
 }
 
 #[test]
-fn it_is_known_when_a_certificate_ends() {
+fn certificate_expiry_time_is_reported() {
     let ours = authority("ours");
     let (_a, expired) = identity(&ours, "127.0.0.1", true);
     // 2001-01-01.
@@ -154,10 +158,10 @@ async fn plaintext_is_handed_back_unread() {
     let Err(HandshakeError::Plaintext(mut socket)) = server.accept(socket).await else {
         panic!("plaintext was taken for TLS");
     };
-    let mut said = [0; 5];
-    socket.read_exact(&mut said).await.unwrap();
-    assert_eq!(&said, b"hello");
-    // Whoever only looks whether somebody listens is no refusal worth a word.
+    let mut received = [0; 5];
+    socket.read_exact(&mut received).await.unwrap();
+    assert_eq!(&received, b"hello");
+    // A port probe is reported as a disconnect, which is not logged.
     drop(
         TcpStream::connect(listener.local_addr().unwrap())
             .await
@@ -175,12 +179,12 @@ async fn changed_files_are_used_by_new_connections_only() {
     let clock = hold_clock();
     let (ours, theirs) = (authority("ours"), authority("theirs"));
     let (directory, server) = identity(&ours, "127.0.0.1", false);
-    let (_b, friend) = identity(&ours, "127.0.0.1", false);
-    let (_c, stranger) = identity(&theirs, "127.0.0.1", false);
+    let (_b, trusted) = identity(&ours, "127.0.0.1", false);
+    let (_c, untrusted) = identity(&theirs, "127.0.0.1", false);
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let endpoint = Endpoint::from_shared(format!("https://{address}")).unwrap();
-    let endpoint = endpoint.tls_config(friend.client_config()).unwrap();
+    let endpoint = endpoint.tls_config(trusted.client_config()).unwrap();
     let connecting = tokio::spawn(async move { endpoint.connect().await });
     let (socket, _) = listener.accept().await.unwrap();
     let mut before: Connection = server.accept(socket).await.unwrap();
@@ -193,22 +197,22 @@ async fn changed_files_are_used_by_new_connections_only() {
     tokio::spawn(server.clone().keep_current());
     // Longer than the reload interval. The paused clock does not advance while files are being read.
     let reload = || tokio::time::sleep(Duration::from_millis(2_500));
-    // A change that is not whole is passed over.
+    // An invalid change is ignored.
     std::fs::write(directory.path().join("node.pem"), "nothing").unwrap();
     reload().await;
-    assert_eq!(meet(&server, &friend).await, (Ok(()), Ok(())));
+    assert_eq!(handshake(&server, &trusted).await, (Ok(()), Ok(())));
     issue(directory.path(), &theirs, "127.0.0.1", false);
     reload().await;
-    assert_eq!(meet(&server, &stranger).await, (Ok(()), Ok(())));
-    assert!(meet(&server, &friend).await.1.is_err());
-    // Who was connected still is: HTTP/2's first words arrive.
+    assert_eq!(handshake(&server, &untrusted).await, (Ok(()), Ok(())));
+    assert!(handshake(&server, &trusted).await.1.is_err());
+    // The existing connection still works: the HTTP/2 preface arrives.
     let mut preface = [0; 24];
     before.read_exact(&mut preface).await.unwrap();
     assert_eq!(&preface[..3], b"PRI");
 }
 
 #[test]
-fn files_that_make_no_identity_are_named() {
+fn load_errors_name_the_invalid_file() {
     let ours = authority("ours");
     let directory = TempDir::new().unwrap();
     let load = || Identity::load(files(directory.path()), &[]);

@@ -1,11 +1,11 @@
-//! A connection of a server that reads by itself: until it has introduced itself, it is given little
-//! time and few bytes.
+//! A connection wrapper for servers that do their own reading, such as tonic. Enforces eviction,
+//! and the time and size limits of a pending connection.
 
 use crate::Certificate;
 use crate::Connection;
 use crate::Visitor;
-use crate::door::INTRODUCED_WITHIN;
-use crate::door::NEWCOMER_BYTES_MAX;
+use crate::limiter::INTRODUCED_WITHIN;
+use crate::limiter::NEWCOMER_BYTES_MAX;
 use std::io;
 use std::io::IoSlice;
 use std::net::SocketAddr;
@@ -26,64 +26,66 @@ use tokio::time::Sleep;
 use tokio::time::sleep;
 use tonic::transport::server::Connected;
 
-/// Whoever asks after the node's health asks again within this time, or connects anew.
-const ASKS_AGAIN_WITHIN: Duration = Duration::from_secs(90);
-/// Between two looks whether a password is still being checked.
-const PROVING_PAUSE: Duration = Duration::from_secs(1);
+/// Time limit for a health check client's next request. After that, it has to reconnect.
+const HEALTH_CHECK_IDLE_TIMEOUT: Duration = Duration::from_secs(90);
+/// Interval at which an expired deadline is checked again while a password check is in progress.
+const PASSWORD_CHECK_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A connection that [`incoming`](crate::incoming) gives. `T` is what its server keeps for each.
+/// A connection accepted by [`incoming`](crate::incoming). `T` is the server's per-connection
+/// state.
 #[derive(Debug)]
 pub struct Guest<T> {
     connection: Connection,
     peer: Peer<T>,
     /// See [`Guest::first_byte`].
     first: Option<u8>,
-    /// Bytes read while it was a newcomer.
+    /// Bytes read while the connection was pending.
     read_bytes: usize,
-    /// When a newcomer's time is up; `None`: it is none any more.
-    leaves: Option<Pin<Box<Sleep>>>,
+    /// The handshake deadline, or `None` once the connection is established.
+    deadline: Option<Pin<Box<Sleep>>>,
 }
 
-fn had_to_go() -> io::Error {
+fn eviction_error() -> io::Error {
     let message =
         "the connection was evicted because too many connections are waiting to authenticate";
     io::Error::new(io::ErrorKind::ConnectionAborted, message)
 }
 
-/// What a connection and its server tell each other.
+/// State shared between a connection and its server.
 #[derive(Debug, Default)]
 pub struct Traffic {
-    /// All that was ever written, wrapping: by this the other side shows that it takes what it is sent.
+    /// Total bytes written, wrapping. Growth shows that the peer is reading.
     written: AtomicUsize,
-    may_begin_anew: AtomicBool,
+    should_reset_limits: AtomicBool,
 }
 
 impl Traffic {
-    /// All bytes that were ever written, wrapping.
+    /// Returns the total number of bytes written, wrapping.
     pub fn written(&self) -> usize {
         self.written.load(Ordering::Relaxed)
     }
 
-    /// It asked something that it need not say its name for: it may stay a newcomer for another while.
+    /// Resets the time and size limits of a pending connection, after a request that needs no
+    /// authentication.
     pub fn begin_anew(&self) {
-        self.may_begin_anew.store(true, Ordering::Relaxed);
+        self.should_reset_limits.store(true, Ordering::Relaxed);
     }
 }
 
-/// What each request over a connection can say of it.
+/// Connection information that is available to each request.
 #[derive(Debug, Clone)]
 pub struct Peer<T> {
-    /// Where the other side is.
+    /// The peer's address.
     pub address: Option<SocketAddr>,
     /// See [`Connection::encryption`].
     pub encryption: Option<(String, String)>,
-    /// What it showed of itself, where that is asked for.
+    /// The peer's certificate, if the port requires one.
     pub certificate: Option<Certificate>,
-    /// To be introduced when it is known who it is.
+    /// The connection's permit. The server marks it as established after authentication.
     pub visitor: Visitor,
-    /// What is written to it.
+    /// The connection's write counter.
     pub traffic: Arc<Traffic>,
-    /// What the server keeps for the connection.
+    /// The server's per-connection state.
     pub kept: T,
 }
 
@@ -107,14 +109,14 @@ impl<T> Guest<T> {
             peer,
             first: None,
             read_bytes: 0,
-            leaves: Some(Box::pin(sleep(INTRODUCED_WITHIN))),
+            deadline: Some(Box::pin(sleep(INTRODUCED_WITHIN))),
         }
     }
 
-    /// The first byte that the other side sends. It stays to be read.
+    /// Returns the first byte from the peer without consuming it.
     ///
     /// # Errors
-    /// When the other side goes without a word, or has to.
+    /// Fails if the connection is closed, evicted or timed out before a byte arrives.
     pub async fn first_byte(&mut self) -> io::Result<u8>
     where
         T: Unpin,
@@ -124,15 +126,15 @@ impl<T> Guest<T> {
         Ok(first)
     }
 
-    /// Whoever has to go writes nothing more either.
-    fn check(&self) -> io::Result<()> {
+    /// Fails if the connection has been evicted, so that writes stop too.
+    fn check_not_evicted(&self) -> io::Result<()> {
         if self.peer.visitor.is_sent_away() {
-            return Err(had_to_go());
+            return Err(eviction_error());
         }
         Ok(())
     }
 
-    fn note(&self, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
+    fn count_written(&self, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
         if let Poll::Ready(Ok(bytes)) = &written {
             self.peer
                 .traffic
@@ -142,34 +144,38 @@ impl<T> Guest<T> {
         written
     }
 
-    /// How many bytes may be read now: `None`, any number.
+    /// Returns the number of bytes that may be read now, or `None` if there is no limit.
     fn poll_allowance(&mut self, context: &mut Context<'_>) -> Poll<io::Result<Option<usize>>> {
         let visitor = &self.peer.visitor;
         if visitor.poll_sent_away(context).is_ready() {
-            return Poll::Ready(Err(had_to_go()));
+            return Poll::Ready(Err(eviction_error()));
         }
         if visitor.is_guest() {
-            self.leaves = None;
+            self.deadline = None;
         }
-        let Some(leaves) = &mut self.leaves else {
+        let Some(deadline) = &mut self.deadline else {
             return Poll::Ready(Ok(None));
         };
         if self
             .peer
             .traffic
-            .may_begin_anew
+            .should_reset_limits
             .swap(false, Ordering::Relaxed)
         {
             self.read_bytes = 0;
-            leaves.as_mut().reset(Instant::now() + ASKS_AGAIN_WITHIN);
+            deadline
+                .as_mut()
+                .reset(Instant::now() + HEALTH_CHECK_IDLE_TIMEOUT);
         }
-        while leaves.as_mut().poll(context).is_ready() {
+        while deadline.as_mut().poll(context).is_ready() {
             if !visitor.is_proving() {
                 let message = "the connection did not complete its handshake and login in time";
                 return Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, message)));
             }
-            // It waits for an answer, not the other way round.
-            leaves.as_mut().reset(Instant::now() + PROVING_PAUSE);
+            // The client is waiting for the server, so extend the deadline.
+            deadline
+                .as_mut()
+                .reset(Instant::now() + PASSWORD_CHECK_POLL_INTERVAL);
         }
         match NEWCOMER_BYTES_MAX.saturating_sub(self.read_bytes) {
             0 => Poll::Pending,
@@ -224,9 +230,9 @@ impl<T: Unpin> AsyncWrite for Guest<T> {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
-        this.check()?;
+        this.check_not_evicted()?;
         let written = Pin::new(&mut this.connection).poll_write(context, bytes);
-        this.note(written)
+        this.count_written(written)
     }
 
     fn poll_write_vectored(
@@ -235,9 +241,9 @@ impl<T: Unpin> AsyncWrite for Guest<T> {
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
-        this.check()?;
+        this.check_not_evicted()?;
         let written = Pin::new(&mut this.connection).poll_write_vectored(context, slices);
-        this.note(written)
+        this.count_written(written)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -246,7 +252,7 @@ impl<T: Unpin> AsyncWrite for Guest<T> {
 
     fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
-        this.check()?;
+        this.check_not_evicted()?;
         Pin::new(&mut this.connection).poll_flush(context)
     }
 

@@ -1,15 +1,15 @@
-//! Files that whoever runs a node names.
+//! Reads files that the operator names in the configuration, with a size limit.
 
 use std::fs::File;
 use std::io;
 use std::io::Read;
 use std::path::Path;
 
-/// Bytes that such a file may have.
+/// Maximum size of such a file.
 const FILE_BYTES_MAX: u64 = 4 << 20;
 
-/// Reads a configuration, a certificate or a key. A wrong path may name a file without an end: that is an error
-/// ([`io::ErrorKind::FileTooLarge`]) and not the end of the node's memory.
+/// Reads a configuration, certificate or key file. A wrong path may name an endless file, which
+/// fails with [`io::ErrorKind::FileTooLarge`] instead of exhausting memory.
 pub fn read_named(path: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     let file = File::open(path)?;
