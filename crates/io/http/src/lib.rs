@@ -1,8 +1,8 @@
-//! The port for probes and monitoring: pages by HTTP/1.1, from a thread of its own, which answers however much else the node
-//! has to do.
+//! The HTTP/1.1 server for health probes and metrics. It runs on its own thread, so it responds
+//! even when the node is overloaded.
 //!
-//! It decides nothing about what a page shows. Whoever asks stays a stranger: strangers make room for one another
-//! ([`Door`]), and have ten seconds for their whole request. Start with [`start`].
+//! The caller of [`start`] supplies the content of the pages. Connections stay pending for their
+//! whole life: new ones evict old ones ([`Door`]), and each has ten seconds for its request.
 
 use bytes::Bytes;
 use http::Method;
@@ -37,38 +37,39 @@ use tokio::net::TcpListener;
 use tokio::net::TcpStream;
 use tokio::runtime;
 
-/// How long a request and its answer may take together.
-const PATIENCE: Duration = Duration::from_secs(10);
-/// Of these a quarter may ask at once.
-const ASKING_MAX: usize = 256;
-/// Bytes of a request that are kept while it is read.
+/// Time limit for a request and its response together.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// The connection limit. A quarter of it applies to pending connections, which are the only kind
+/// here.
+const CONNECTIONS_MAX: usize = 256;
+/// Size limit of the read buffer for a request.
 const REQUEST_BYTES_MAX: usize = 16 << 10;
-/// What is said to whoever comes without TLS where it is wanted.
-const TLS_WANTED: &[u8] =
+/// The response to a plaintext client on a port that requires TLS.
+const TLS_REQUIRED: &[u8] =
     b"HTTP/1.1 400 Bad Request\r\nconnection: close\r\n\r\nTLS is required on this port\n";
 
-/// Where a node shows its pages.
+/// The socket and TLS configuration of the HTTP server.
 #[derive(Debug)]
 pub struct Listener {
     /// Bound already, so that its port is known.
     pub socket: net::TcpListener,
-    /// What is shown to whoever asks; `None`: connections are not encrypted.
+    /// The server's TLS identity, or `None` for plaintext.
     pub identity: Option<Identity>,
 }
 
-/// What a path shows.
+/// An HTTP response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Page {
-    /// Probes look at nothing else.
+    /// The status code, which is all that probes check.
     pub status: StatusCode,
-    /// What the text is, as browsers are told.
+    /// The value of the `Content-Type` header.
     pub content_type: &'static str,
-    /// What is shown.
+    /// The response body.
     pub text: String,
 }
 
 impl Page {
-    /// A text for people.
+    /// Creates a plain text response.
     pub fn plain(status: StatusCode, text: impl Into<String>) -> Self {
         Self {
             status,
@@ -78,20 +79,20 @@ impl Page {
     }
 }
 
-/// What somebody asks for.
+/// A `GET` or `HEAD` request.
 pub struct Asked {
-    /// Which page.
+    /// The path, without the query string.
     pub path: String,
-    /// The header with name and password, if there is one.
+    /// The value of the `Authorization` header, if present.
     pub authorization: Option<String>,
-    /// From where.
+    /// The client's address.
     pub from: IpAddr,
 }
 
-/// Answers with what `show` says, as long as the process lives. It must not hold the thread.
+/// Starts a thread that serves requests with `show` until the process exits. `show` must not block.
 ///
 /// # Errors
-/// When there can be no thread for it.
+/// Fails if the thread or its runtime cannot be created.
 pub fn start<P: Future<Output = Page> + Send>(
     listener: Listener,
     show: impl Fn(Asked) -> P + Send + Sync + 'static,
@@ -114,21 +115,21 @@ async fn serve<P: Future<Output = Page> + Send>(
 ) -> io::Result<()> {
     listener.socket.set_nonblocking(true)?;
     let socket = TcpListener::from_std(listener.socket)?;
-    let door = Door::new("http_port", ASKING_MAX, Cores::here());
+    let limiter = Door::new("http_port", CONNECTIONS_MAX, Cores::here());
     loop {
-        let (stream, from, visitor) = door.accept(&socket).await;
+        let (stream, from, visitor) = limiter.accept(&socket).await;
         let (identity, show) = (listener.identity.clone(), Arc::clone(&show));
         visitor.clone().serve(stream, async move |stream| {
             let answering = answer(stream, from.ip(), identity, &visitor, &*show);
             tokio::select! {
-                _ = tokio::time::timeout(PATIENCE, answering) => {}
+                _ = tokio::time::timeout(REQUEST_TIMEOUT, answering) => {}
                 () = visitor.sent_away() => {}
             }
         });
     }
 }
 
-/// One request of one connection.
+/// Serves the single request of a connection.
 async fn answer<P: Future<Output = Page> + Send>(
     stream: TcpStream,
     from: IpAddr,
@@ -146,7 +147,7 @@ async fn answer<P: Future<Output = Page> + Send>(
         Err(error) => {
             visitor.note_refusal(&error);
             if let HandshakeError::Plaintext(stream) = error {
-                part(stream, TLS_WANTED).await;
+                part(stream, TLS_REQUIRED).await;
             }
             return;
         }

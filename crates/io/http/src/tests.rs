@@ -1,11 +1,11 @@
-//! Whoever comes over a real socket: what it may ask, and that nobody keeps others out.
+//! Tests methods, size limits and eviction of idle connections over a real socket.
 
 use super::*;
 use std::io::Read;
 use std::io::Write;
 use std::net::SocketAddr;
 
-/// A port whose pages are the paths themselves.
+/// Starts a server that responds with the request's path.
 fn echo() -> SocketAddr {
     let socket = net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = socket.local_addr().unwrap();
@@ -24,20 +24,20 @@ fn ask(address: SocketAddr, request: &str) -> String {
     let mut stream = net::TcpStream::connect(address).unwrap();
     stream.write_all(request.as_bytes()).unwrap();
     let mut answer = String::new();
-    // Whoever is refused may find the connection reset.
+    // A rejected client may see a connection reset.
     let _ = stream.read_to_string(&mut answer);
     answer
 }
 
 #[test]
-fn a_page_is_shown_and_the_connection_closed() {
+fn get_returns_page_and_closes_connection() {
     let answer = ask(echo(), "GET /live?why HTTP/1.1\r\nhost: a\r\n\r\n");
     assert!(answer.starts_with("HTTP/1.1 200 OK\r\n"), "{answer}");
     assert!(answer.ends_with("\r\n\r\n/live"), "{answer}");
 }
 
 #[test]
-fn nothing_but_reading_is_allowed() {
+fn post_is_rejected_with_405() {
     let answer = ask(
         echo(),
         "POST / HTTP/1.1\r\nhost: a\r\ncontent-length: 0\r\n\r\n",
@@ -46,9 +46,9 @@ fn nothing_but_reading_is_allowed() {
 }
 
 #[test]
-fn whoever_says_nothing_keeps_nobody_out() {
+fn idle_connections_do_not_block_new_clients() {
     let address = echo();
-    let silent: Vec<_> = (0..ASKING_MAX / 4 + 50)
+    let silent: Vec<_> = (0..CONNECTIONS_MAX / 4 + 50)
         .map(|_| net::TcpStream::connect(address).unwrap())
         .collect();
     let answer = ask(address, "GET /live HTTP/1.1\r\nhost: a\r\n\r\n");
@@ -57,7 +57,7 @@ fn whoever_says_nothing_keeps_nobody_out() {
 }
 
 #[test]
-fn headers_without_end_are_refused() {
+fn oversized_headers_are_rejected() {
     let endless = format!("GET / HTTP/1.1\r\na: {}", "b".repeat(2 * REQUEST_BYTES_MAX));
     let answer = ask(echo(), &endless);
     assert!(!answer.contains("200 OK"), "{answer}");
