@@ -1,13 +1,17 @@
-//! The sandbox in which user functions run: `wasmi`, an interpreter of WebAssembly, and the limits that it is given.
+//! The sandbox for user-defined functions: the `wasmi` WebAssembly interpreter with resource
+//! limits.
 //!
-//! A module exports `memory`, `alloc(length) → address` and its function `(address, length) → address << 32 | length`.
-//! Knows nothing of what the bytes mean that go in and out, nor of threads: a call takes as long as its fuel lasts.
+//! A module exports `memory`, `alloc(length) → address` and its function `(address, length) →
+//! address << 32 | length`. Input and output are opaque bytes. A call runs on the caller's thread
+//! until it returns or runs out of fuel.
 //!
 //! # Invariants
 //!
-//! * **WA1** A module imports nothing: it reaches no clock, file, socket or chance, and no other instance.
-//! * **WA2** No instruction runs without fuel, those of a start function neither.
-//! * **WA3** Modules, their memories, tables and stacks are bounded, and so is what is kept of compiled ones.
+//! * **WA1** A module has no imports, so it cannot reach a clock, file, socket, source of
+//!   randomness or other instance.
+//! * **WA2** Every instruction consumes fuel, including those of a start function.
+//! * **WA3** Modules, their memories, tables and stacks, and the cache of compiled modules are
+//!   bounded.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -33,23 +37,24 @@ use wasmi::TypedFunc;
 const MODULE_BYTES_MAX: usize = 256 << 10;
 const MEMORY_BYTES_MAX: usize = 16 << 20;
 const TABLE_ELEMENTS_MAX: usize = 10_000;
-/// Of the interpreter's own stack, which lies on the heap.
+/// Size limit of the interpreter's value stack, which is on the heap.
 const STACK_BYTES_MAX: usize = 256 << 10;
 const CALL_DEPTH_MAX: usize = 1_000;
 /// Bytes of memory that are cleared for one unit of fuel.
 const CLEARED_BYTES_PER_FUEL: usize = 8;
-/// Of the compiled modules that are kept, and of their texts together.
-const KEPT_MAX: usize = 64;
-const KEPT_BYTES_MAX: usize = 2 << 20;
+/// Maximum number of cached modules. The next constant limits the total size of their source texts.
+const CACHED_MODULES_MAX: usize = 64;
+const CACHED_BYTES_MAX: usize = 2 << 20;
 
-/// Runs modules, and keeps those that it has compiled last.
+/// Runs modules, with an LRU cache of compiled ones.
 #[derive(Debug, Default)]
 pub struct Interpreter {
-    /// With their texts; what was used last comes first.
-    kept: Mutex<VecDeque<(Arc<str>, Compiled)>>,
+    /// Compiled modules with their source texts, most recently used first.
+    cache: Mutex<VecDeque<(Arc<str>, Compiled)>>,
 }
 
-/// Each module has an engine of its own: an engine lets go of no code before it ends.
+/// A compiled module. Each has its own engine, because an engine frees code only when it is
+/// dropped.
 #[derive(Debug, Clone)]
 struct Compiled {
     engine: Engine,
@@ -97,24 +102,24 @@ impl Sandbox for Interpreter {
 }
 
 impl Interpreter {
-    /// Nothing panics while it holds the lock.
-    fn kept(&self) -> MutexGuard<'_, VecDeque<(Arc<str>, Compiled)>> {
-        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Locks the cache. Nothing panics while the lock is held.
+    fn cache(&self) -> MutexGuard<'_, VecDeque<(Arc<str>, Compiled)>> {
+        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn compiled(&self, text: &Arc<str>) -> Result<Compiled, String> {
         let is_it = |(of, _): &(Arc<str>, Compiled)| Arc::ptr_eq(of, text) || of == text;
-        let known = self.kept().iter().find(|one| is_it(one)).cloned();
+        let known = self.cache().iter().find(|one| is_it(one)).cloned();
         let compiled = match known {
             Some((_, compiled)) => compiled,
             None => compile(text)?,
         };
-        let mut kept = self.kept();
-        kept.retain(|one| !is_it(one));
-        kept.push_front((Arc::clone(text), compiled.clone()));
-        kept.truncate(KEPT_MAX);
-        while kept.iter().map(|(of, _)| of.len()).sum::<usize>() > KEPT_BYTES_MAX {
-            kept.pop_back();
+        let mut cache = self.cache();
+        cache.retain(|one| !is_it(one));
+        cache.push_front((Arc::clone(text), compiled.clone()));
+        cache.truncate(CACHED_MODULES_MAX);
+        while cache.iter().map(|(of, _)| of.len()).sum::<usize>() > CACHED_BYTES_MAX {
+            cache.pop_back();
         }
         Ok(compiled)
     }
@@ -135,10 +140,10 @@ fn compile(text: &str) -> Result<Compiled, String> {
     let mut config = Config::default();
     config
         .consume_fuel(true)
-        // So a call costs the same, the first time too.
+        // Compile eagerly, so that the first call costs the same fuel as later ones.
         .compilation_mode(CompilationMode::Eager)
         .enforced_limits(EnforcedLimits::strict())
-        // With it, a few bytes of branches become any amount of code.
+        // With multi-value, a few bytes of branches can compile to any amount of code.
         .wasm_multi_value(false)
         .ignore_custom_sections(true)
         .set_max_recursion_depth(CALL_DEPTH_MAX)
@@ -149,7 +154,7 @@ fn compile(text: &str) -> Result<Compiled, String> {
     let module = module.map_err(|error| {
         format!(
             "the WebAssembly module is invalid or unsupported: {}",
-            said(&error)
+            message(&error)
         )
     })?;
     if module.imports().len() > 0 {
@@ -183,7 +188,7 @@ impl Instance for Running {
     }
 }
 
-/// Runs code of a module as long as the fuel lasts (**WA2**).
+/// Runs module code until it returns or runs out of fuel (**WA2**).
 fn metered<T>(
     store: &mut Store<StoreLimits>,
     fuel: &mut u64,
@@ -193,12 +198,12 @@ fn metered<T>(
     *fuel = store.get_fuel().unwrap_or(0);
     result.map_err(|error| match error.as_trap_code() {
         Some(TrapCode::OutOfFuel) => "it exceeded the instruction limit for one call".to_owned(),
-        _ => said(&error),
+        _ => message(&error),
     })
 }
 
-/// An error may quote names of any length.
-fn said(error: &wasmi::Error) -> String {
+/// Returns the error's text, truncated because it may quote names of any length.
+fn message(error: &wasmi::Error) -> String {
     error.to_string().chars().take(200).collect()
 }
 

@@ -1,4 +1,4 @@
-//! Modules that behave, and those that try everything else.
+//! Tests valid modules, invalid ones, and ones that exceed the sandbox's limits.
 
 use super::*;
 
@@ -11,7 +11,7 @@ fn body(fields: &str) -> Arc<str> {
     STANDARD.encode(binary).into()
 }
 
-/// With a page of memory and the function `f`.
+/// Builds a module with one page of memory and the function `f`.
 fn module(code: &str, more: &str) -> Arc<str> {
     body(&format!(
         r#"{more} (memory (export "memory") 1) {ALLOC} (func $f (export "f") (param i32 i32) (result i64) {code})"#
@@ -26,12 +26,12 @@ fn run(module: &Arc<str>, input: &[u8]) -> Result<Vec<u8>, String> {
 
 #[track_caller]
 fn fails(module: &Arc<str>, why: &str) {
-    let said = run(module, b"x").unwrap_err();
-    assert!(said.contains(why), "{said}");
+    let message = run(module, b"x").unwrap_err();
+    assert!(message.contains(why), "{message}");
 }
 
 #[test]
-fn a_function_gets_its_input_and_names_its_output() {
+fn function_receives_input_and_returns_output() {
     let echo = module(ECHO, "");
     assert_eq!(run(&echo, b"hello").unwrap(), b"hello");
     let (head, tail) = echo.split_at(10);
@@ -40,7 +40,7 @@ fn a_function_gets_its_input_and_names_its_output() {
 }
 
 #[test]
-fn what_is_no_module_of_ours_is_refused() {
+fn invalid_modules_are_rejected() {
     fails(&"return 1;".into(), "not valid base64");
     fails(&"AAAA".into(), "module is invalid");
     fails(&body(ALLOC), "does not export `memory`");
@@ -51,7 +51,7 @@ fn what_is_no_module_of_ours_is_refused() {
 }
 
 #[test]
-fn nothing_is_imported() {
+fn modules_with_imports_are_rejected() {
     let clock = r#"(import "wasi_snapshot_preview1" "clock_time_get" (func))"#;
     assert!(
         run(&module(ECHO, clock), b"")
@@ -73,7 +73,7 @@ fn instances_share_nothing() {
 }
 
 #[test]
-fn whatever_runs_for_ever_runs_out_of_fuel() {
+fn infinite_loops_run_out_of_fuel() {
     let endless = "(loop (br 0)) unreachable";
     let allocates = format!(
         r#"(memory (export "memory") 1) (func (export "alloc") (param i32) (result i32) {endless})
@@ -85,13 +85,13 @@ fn whatever_runs_for_ever_runs_out_of_fuel() {
         module(ECHO, &format!("(func $start {endless}) (start $start)")),
         body(&allocates),
     ] {
-        let said = run(&module, b"").unwrap_err();
-        assert!(said.contains("instruction limit"), "WA2: {said}");
+        let message = run(&module, b"").unwrap_err();
+        assert!(message.contains("instruction limit"), "WA2: {message}");
     }
 }
 
 #[test]
-fn clearing_memory_is_paid_for() {
+fn clearing_memory_consumes_fuel() {
     let fill = "(memory.fill (i32.const 0) (i32.const 0) (i32.const 65536)) ".repeat(200);
     fails(&module(&format!("{fill} {ECHO}"), ""), "instruction limit");
     let mut fuel = FUEL;
@@ -102,7 +102,7 @@ fn clearing_memory_is_paid_for() {
 }
 
 #[test]
-fn traps_and_lies_are_errors() {
+fn traps_and_invalid_addresses_are_errors() {
     fails(&module("unreachable", ""), "unreachable");
     fails(&module("(i64.load (i32.const 70000))", ""), "out of bounds");
     fails(
@@ -115,8 +115,8 @@ fn traps_and_lies_are_errors() {
             "outside of its memory",
         );
     }
-    let said = run(&module(ECHO, ""), &vec![0; 70_000]).unwrap_err();
-    assert!(said.contains("do not fit in memory"), "{said}");
+    let message = run(&module(ECHO, ""), &vec![0; 70_000]).unwrap_err();
+    assert!(message.contains("do not fit in memory"), "{message}");
 }
 
 #[test]
@@ -146,19 +146,19 @@ fn modules_memories_and_tables_are_bounded() {
 }
 
 #[test]
-fn few_compiled_modules_are_kept() {
+fn module_cache_is_bounded() {
     let sandbox = Interpreter::default();
     let start = |number: usize, bytes: usize| {
         let data = format!(r#"(data "{number}{}")"#, "x".repeat(bytes));
         sandbox
             .start(&module(ECHO, &data), "f", &mut FUEL.clone())
             .unwrap();
-        sandbox.kept().len()
+        sandbox.cache().len()
     };
     assert_eq!([start(0, 0), start(0, 0), start(1, 0)], [1, 1, 2]);
     assert_eq!(
         (0..100).map(|number| start(number, 0)).max(),
-        Some(KEPT_MAX),
+        Some(CACHED_MODULES_MAX),
         "WA3"
     );
     assert_eq!(
