@@ -1,21 +1,26 @@
-//! One connection, from the first byte to the last.
+//! Serves one native protocol connection: the handshake, login, request dispatch, backpressure and
+//! shutdown.
 //!
 //! ```text
 //!   socket ─▶ incoming ─▶ frames ─▶ requests in progress ─▶ outgoing ─▶ socket
-//!                            │         └─▶ lent to cores that sleep ─▶─┘
+//!                            │         └─▶ offloaded to idle cores ─▶─┘
 //!                            └─▶ OPTIONS, STARTUP, REGISTER: answered at once
 //! ```
 //!
 //! # Invariants
 //!
-//! * **NC1** Every request that was read is answered, unless the client has gone or the node dies.
-//! * **NC2** Answers come in any order; each carries the stream id of its request.
-//! * **NC3** A request ends when its work ends, whether its client takes the answer or not. So none is
-//!   begun that the connection's share of memory has no room for: a connection that owes too much is not
-//!   read, and what was read of it rests.
-//! * **NC4** Until a client is ready, it is given few bytes and little time.
+//! * **NC1** Every request that was read gets a response, unless the client disconnects or the node
+//!   dies.
+//! * **NC2** Responses may be sent in any order; each carries the stream id of its request.
+//! * **NC3** A request runs to completion whether or not the client reads the response. So a
+//!   request starts only if the connection's memory share has capacity for it. With too much unsent
+//!   output, the socket is not read and buffered requests wait.
+//! * **NC4** Until a client is ready, its time and bytes are limited.
 
 use crate::convert;
+use crate::decompression::Decompressor;
+use crate::decompression::PlainFrame;
+use crate::executor::Executor;
 use crate::incoming::Incoming;
 use crate::incoming::Received;
 use crate::login::AUTHENTICATOR;
@@ -23,12 +28,9 @@ use crate::operation;
 use crate::outgoing::Outgoing;
 use crate::receipt;
 use crate::requests::Answer;
-use crate::requests::Work;
+use crate::requests::RequestContext;
 use crate::server::Shared;
 use crate::session::Session;
-use crate::unpacking::Plain;
-use crate::unpacking::Unpacking;
-use crate::working::Working;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use quorate_frame::Compression;
@@ -71,34 +73,34 @@ use tokio::io::AsyncWriteExt;
 use tokio::sync::broadcast;
 use tokio::time::Instant;
 
-/// Requests of one connection that are worked on at once.
+/// Maximum number of concurrent requests on one connection.
 const IN_FLIGHT_MAX: usize = 2_048;
-/// How often the socket of a client that wants to be told of overload is read before its requests are worked on: what
-/// waits there is late when its turn comes.
+/// Maximum number of socket reads before requests are started, for a `THROW_ON_OVERLOAD` client.
+/// Requests left in the socket would be late by the time they are read.
 const READS_MAX: usize = 16;
-/// How long a frame may take to arrive, once it has begun.
-const ARRIVES_WITHIN: Duration = Duration::from_secs(30);
-/// A connection that has no quiet moment for so long after the stop is not read any more.
-const QUIET_WITHIN: Duration = Duration::from_secs(8);
-/// How long a client may take to notice the end.
+/// Time limit for receiving the rest of a frame after its first byte.
+const FRAME_TIMEOUT: Duration = Duration::from_secs(30);
+/// A connection that is still busy this long after shutdown began is no longer read.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(8);
+/// Time limit for a client to read the last response and notice the close.
 const GRACE: Duration = Duration::from_secs(1);
 
-/// How far the handshake is.
+/// The state of a connection's handshake.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Phase {
     /// Expects STARTUP or OPTIONS.
     Starting,
     /// Expects AUTH_RESPONSE or OPTIONS.
     Authenticating,
-    /// Waits until name and password are checked.
+    /// Waits for the password check.
     LoggingIn,
-    /// Takes requests.
+    /// Accepts requests.
     Ready,
-    /// Sends what it owes, then ends.
+    /// Sends the outstanding responses, then closes.
     Closing,
 }
 
-/// Carries a connection to its end.
+/// Serves a connection until it closes.
 pub(crate) async fn run<F: Frontend>(
     mut reader: impl AsyncRead + Unpin,
     mut writer: impl AsyncWrite + Unpin,
@@ -112,67 +114,67 @@ pub(crate) async fn run<F: Frontend>(
     let mut events = shared.events.subscribe();
     let mut stops = shared.stops.clone();
     let mut stops_later = stops.clone();
-    let mut ending = pin!(async {
-        // An error means that the listener has gone altogether.
+    let mut shutdown = pin!(async {
+        // An error means that the listener has been dropped.
         let _ = stops.wait_for(|stops| *stops).await;
     });
-    let mut cutting = pin!(async {
+    let mut drain_deadline = pin!(async {
         let _ = stops_later.wait_for(|stops| *stops).await;
-        tokio::time::sleep(QUIET_WITHIN).await;
+        tokio::time::sleep(DRAIN_TIMEOUT).await;
     });
-    let mut working = Working::new();
+    let mut executor = Executor::new();
     let mut arrived = VecDeque::new();
     let handshake = tokio::time::sleep(INTRODUCED_WITHIN);
-    let mut silence = pin!(handshake);
+    let mut deadline = pin!(handshake);
     let mut sending = Sending::default();
     let outcome: io::Result<()> = async {
         loop {
             let was_ready = connection.phase == Phase::Ready;
-            // What was sent makes room.
+            // Release the memory of the bytes that were sent.
             connection.outgoing.count();
-            if connection.has_due(working.len()) {
-                arrived.extend(connection.take_next(working.len()));
+            if connection.has_due(executor.len()) {
+                arrived.extend(connection.take_next(executor.len()));
             }
             for _ in 0..READS_MAX {
-                while connection.may_begin(working.len() + arrived.len())
-                    && let Some(request) = connection.take_next(working.len() + arrived.len())
+                while connection.may_begin(executor.len() + arrived.len())
+                    && let Some(request) = connection.take_next(executor.len() + arrived.len())
                 {
                     arrived.push_back(request);
                 }
-                let is_late = connection.throws_on_overload && connection.incoming.has_left_some;
-                if !is_late || !connection.may_begin(working.len() + arrived.len()) {
+                let is_late = connection.throws_on_overload && connection.incoming.may_have_more;
+                if !is_late || !connection.may_begin(executor.len() + arrived.len()) {
                     break;
                 }
-                connection.incoming.make_room(false);
+                connection.incoming.reserve(false);
                 let reading = reader.read_buf(&mut connection.incoming.received);
                 match reading.now_or_never() {
-                    // Its end is read again below.
+                    // End of file is detected again by the read below.
                     None | Some(Ok(0)) => break,
                     Some(received) => connection.note_received(received?),
                 }
             }
             let sleeping = || visitor.sleeping_cores();
-            working.begin(&mut arrived, sleeping, |done| {
-                connection.finish(done, &mut silence);
+            executor.begin(&mut arrived, sleeping, |done| {
+                connection.finish(done, &mut deadline);
             })?;
             if !was_ready {
                 // If STARTUP has completed the handshake, the idle timeout replaces its deadline.
-                connection.postpone_silence(&mut silence);
+                connection.reset_deadline(&mut deadline);
             }
-            connection.watch_arrival(working.len(), &mut silence);
+            connection.update_frame_deadline(executor.len(), &mut deadline);
             connection.outgoing.seal();
             let owes = sending.owes(&connection.outgoing.ready);
-            let is_unpacking = connection.unpacking.is_busy();
-            let is_idle = working.is_empty() && !is_unpacking;
+            let is_decompressing = connection.decompressor.is_busy();
+            let is_idle = executor.is_empty() && !is_decompressing;
             let is_over = connection.phase == Phase::Closing && is_idle;
             if is_over && !owes {
                 break;
             }
-            if connection.is_in_the_way() {
+            if connection.is_slow_consumer() {
                 break;
             }
-            let owes_much = owes && !connection.pace.share().is_modest();
-            connection.incoming.make_room(working.is_empty() && !owes);
+            let has_large_backlog = owes && !connection.pace.share().is_modest();
+            connection.incoming.reserve(executor.is_empty() && !owes);
             tokio::select! {
                 sent = send(&mut writer, &mut connection.outgoing.ready, &mut sending), if owes => {
                     let sent = sent?;
@@ -181,51 +183,52 @@ pub(crate) async fn run<F: Frontend>(
                     }
                     connection.sent_bytes = connection.sent_bytes.wrapping_add(sent);
                 }
-                Some(done) = working.next(), if !working.is_empty() => {
-                    connection.finish(done?, &mut silence);
-                    while let Some(done) = working.next_ready() {
-                        connection.finish(done?, &mut silence);
+                Some(done) = executor.next(), if !executor.is_empty() => {
+                    connection.finish(done?, &mut deadline);
+                    while let Some(done) = executor.next_ready() {
+                        connection.finish(done?, &mut deadline);
                     }
                 }
-                plain = connection.unpacking.done(), if is_unpacking => {
+                plain = connection.decompressor.done(), if is_decompressing => {
                     connection.due = Some(plain?);
                 }
                 received = reader.read_buf(&mut connection.incoming.received),
-                    if connection.may_begin(working.len()) =>
+                    if connection.may_begin(executor.len()) =>
                 {
                     let received = received?;
                     if received == 0 {
                         break;
                     }
                     connection.note_received(received);
-                    connection.postpone_silence(&mut silence);
-                    if connection.compression.is_some() && connection.incoming.has_left_some {
-                        // Segments of version 5 can say much in few bytes too.
+                    connection.reset_deadline(&mut deadline);
+                    if connection.compression.is_some() && connection.incoming.may_have_more {
+                        // Compressed version 5 segments can also expand to many requests.
                         tokio::task::yield_now().await;
                     }
                 }
-                event = events.recv(), if connection.phase == Phase::Ready => connection.tell(event),
-                () = &mut silence, if working.is_empty() && connection.may_be_cut_off(owes) => break,
-                () = tokio::time::sleep(SLOW_AFTER), if owes_much => {}
-                () = &mut ending,
+                event = events.recv(), if connection.phase == Phase::Ready => connection.send_event(event),
+                () = &mut deadline, if executor.is_empty() && connection.may_time_out(owes) => break,
+                () = tokio::time::sleep(SLOW_AFTER), if has_large_backlog => {}
+                () = &mut shutdown,
                     if is_idle && !owes && !connection.incoming.is_within_frame() => break,
-                () = &mut cutting, if connection.phase != Phase::Closing => {
+                () = &mut drain_deadline, if connection.phase != Phase::Closing => {
                     connection.phase = Phase::Closing;
                 }
             }
         }
-        // Whoever takes nothing does not take this either.
+        // A client that does not read would block the shutdown of the socket too.
         let ended = tokio::time::timeout(GRACE, writer.shutdown()).await;
         ended.unwrap_or(Ok(()))
     }
     .await;
-    // Whoever has gone: what was begun is carried through, so that late replicas get their hints.
-    while working.next().await.is_some() {}
+    // Finish started requests even if the client has disconnected, so that hints are stored for
+    // slow replicas.
+    while executor.next().await.is_some() {}
     outcome
 }
 
-/// Whether a frame asks for something that is not answered at once.
-fn is_work(header: &Header) -> bool {
+/// Returns whether a frame is a statement request, as opposed to a control message.
+fn is_statement(header: &Header) -> bool {
     let opcode = header.opcode();
     opcode.is_ok_and(|opcode| {
         matches!(
@@ -235,10 +238,10 @@ fn is_work(header: &Header) -> bool {
     })
 }
 
-/// A request that was carried out.
-struct Done {
+/// A completed request.
+struct Completed {
     answer: Answer,
-    /// As it was unpacked, to ask it again.
+    /// The decompressed request frame, kept for retrying a postponed read.
     frame: (Header, Bytes),
 }
 
@@ -246,29 +249,33 @@ struct Connection<F> {
     shared: Arc<Shared<F>>,
     session: Arc<Session>,
     visitor: Visitor,
-    /// While its password is checked.
-    proving: Option<Proving>,
-    /// What its requests and unsent answers hold, and how many more may be begun.
+    /// Held while the password is being checked.
+    password_check: Option<Proving>,
+    /// Tracks the memory of requests and unsent responses, and limits how many more may start.
     pace: Pace,
-    /// Reads whose answers had no room: they are made again when there is some.
-    postponed: VecDeque<Plain>,
-    unpacking: Unpacking,
-    /// What is taken next, whatever it holds, since nothing else would make room: another thread has unpacked it, or it was postponed.
-    due: Option<Plain>,
-    /// Bytes that came before it was ready.
-    newcomer_bytes: usize,
-    /// When the frame that is arriving must be whole.
-    arrives_by: Option<Instant>,
-    /// Whether a frame was taken since that was settled: the next one has a time of its own.
+    /// Reads whose responses did not fit in the memory share. They are run again when memory is
+    /// available.
+    postponed: VecDeque<PlainFrame>,
+    decompressor: Decompressor,
+    /// The next request to start regardless of memory, because waiting would free none. It was
+    /// either decompressed on another thread or postponed.
+    due: Option<PlainFrame>,
+    /// Bytes received before the connection was ready.
+    handshake_bytes: usize,
+    /// Deadline for the partially received frame.
+    frame_deadline: Option<Instant>,
+    /// Whether a frame was completed since the deadline was set, so that the next frame needs a new
+    /// one.
     has_taken: bool,
-    /// All that was ever sent, wrapping.
+    /// Total bytes sent, wrapping.
     sent_bytes: usize,
-    /// While it holds much: what had been sent at the last look, and when that was.
-    looked: Option<(usize, Instant)>,
+    /// The value of `sent_bytes` and the time at the last slow client check. Set while memory use
+    /// is high.
+    last_progress: Option<(usize, Instant)>,
     phase: Phase,
     version: Option<Version>,
     compression: Option<Compression>,
-    /// Whether the client wants to be told when there is too much to do.
+    /// Whether the client asked for errors instead of backpressure (`THROW_ON_OVERLOAD`).
     throws_on_overload: bool,
     registered: Vec<EventKind>,
     incoming: Incoming,
@@ -282,15 +289,15 @@ impl<F: Frontend> Connection<F> {
             shared,
             session,
             visitor,
-            proving: None,
+            password_check: None,
             postponed: VecDeque::new(),
-            unpacking: Unpacking::default(),
+            decompressor: Decompressor::default(),
             due: None,
-            newcomer_bytes: 0,
-            arrives_by: None,
+            handshake_bytes: 0,
+            frame_deadline: None,
             has_taken: false,
             sent_bytes: 0,
-            looked: None,
+            last_progress: None,
             phase: Phase::Starting,
             version: None,
             compression: None,
@@ -302,72 +309,75 @@ impl<F: Frontend> Connection<F> {
         }
     }
 
-    /// Whether another request may be begun (**NC3**), and so whether there is any use in reading.
-    fn may_begin(&self, working: usize) -> bool {
-        if self.unpacking.is_busy() {
+    /// Returns whether another request may start (**NC3**), and so whether the socket should be
+    /// read.
+    fn may_begin(&self, in_flight: usize) -> bool {
+        if self.decompressor.is_busy() {
             return false;
         }
         if self.phase != Phase::Ready {
             return self.phase != Phase::Closing && self.outgoing.waiting() < NEWCOMER_BYTES_MAX;
         }
-        let has_room = || working < IN_FLIGHT_MAX && self.pace.has_room_beside(working);
+        let has_room = || in_flight < IN_FLIGHT_MAX && self.pace.has_room_beside(in_flight);
         self.outgoing.waiting() <= self.pace.share().bytes_max()
             && (self.throws_on_overload || has_room())
     }
 
-    /// Whether there is a request that cannot wait for room (**NC1**).
-    fn has_due(&mut self, working: usize) -> bool {
-        if self.due.is_none() && working == 0 && self.outgoing.waiting() == 0 {
+    /// Returns whether a request must start without waiting for memory (**NC1**).
+    fn has_due(&mut self, in_flight: usize) -> bool {
+        if self.due.is_none() && in_flight == 0 && self.outgoing.waiting() == 0 {
             self.due = self.postponed.pop_front();
         }
         self.due.is_some()
     }
 
-    /// Whether silence is the client's own: a stranger's always is, a guest's when the node waits for
-    /// nothing but it to speak.
-    fn may_be_cut_off(&self, owes: bool) -> bool {
+    /// Returns whether the connection may be closed for inactivity: always if it is pending,
+    /// otherwise only if the node is waiting for nothing but the client's next request.
+    fn may_time_out(&self, owes: bool) -> bool {
         !self.visitor.is_guest() || (!owes && self.may_begin(0))
     }
 
-    /// Whether others find no room because of answers that this client does not take.
-    fn is_in_the_way(&mut self) -> bool {
+    /// Returns whether this client reads so slowly that its unsent responses deprive other
+    /// connections of memory.
+    fn is_slow_consumer(&mut self) -> bool {
         let share = self.pace.share();
         if share.is_modest() || self.outgoing.waiting() == 0 {
-            self.looked = None;
+            self.last_progress = None;
             return false;
         }
         let now = (self.sent_bytes, Instant::now());
-        let (sent_bytes, at) = *self.looked.get_or_insert(now);
+        let (sent_bytes, at) = *self.last_progress.get_or_insert(now);
         if now.1 - at < SLOW_AFTER {
             return false;
         }
-        self.looked = Some(now);
+        self.last_progress = Some(now);
         now.0.wrapping_sub(sent_bytes) < SLOW_BYTES && share.is_in_the_way()
     }
 
     fn note_received(&mut self, bytes: usize) {
         self.incoming.note_received();
         if self.phase != Phase::Ready {
-            self.newcomer_bytes += bytes;
-            if self.newcomer_bytes > NEWCOMER_BYTES_MAX {
+            self.handshake_bytes += bytes;
+            if self.handshake_bytes > NEWCOMER_BYTES_MAX {
                 let message =
                     "Too much data was sent before STARTUP and authentication completed".to_owned();
-                self.refuse_for_good(0, &RequestError::Protocol(message));
+                self.refuse_and_close(0, &RequestError::Protocol(message));
             }
         }
     }
 
-    /// Sends an answer, or has it made again: there is room for one at least.
-    fn finish(&mut self, done: Done, silence: &mut std::pin::Pin<&mut tokio::time::Sleep>) {
-        let Done { mut answer, frame } = done;
+    /// Queues a response, or postpones the read if its result does not fit. One response always
+    /// fits.
+    fn finish(&mut self, done: Completed, deadline: &mut std::pin::Pin<&mut tokio::time::Sleep>) {
+        let Completed { mut answer, frame } = done;
         let held = answer.take_held();
         self.pace.note(held.bytes());
         let share = self.pace.share();
         let has_room = share.used() <= share.bytes_max();
-        // Only reads hold anything, and a read can be made again.
+        // Only reads hold memory for their results, and a read is safe to run again.
         if held.bytes() > 0 && !has_room && self.outgoing.waiting() > 0 {
             let (header, body) = frame;
-            // There already, as a slice of what was received.
+            // The body is already allocated, as a slice of the receive buffer.
             let mut held = share.nothing();
             held.count(body.len());
             self.postponed.push_back((header, Ok(body), held));
@@ -375,42 +385,43 @@ impl<F: Frontend> Connection<F> {
             self.outgoing.push(&answer, held);
         }
         if self.phase == Phase::LoggingIn {
-            self.finish_login(silence);
+            self.finish_login(deadline);
         }
     }
 
-    /// The client was heard: it has its time again.
-    fn postpone_silence(&self, silence: &mut std::pin::Pin<&mut tokio::time::Sleep>) {
+    /// Restarts the idle timeout after activity from the client.
+    fn reset_deadline(&self, deadline: &mut std::pin::Pin<&mut tokio::time::Sleep>) {
         if self.phase != Phase::Ready {
             return;
         }
-        // A day that begins anew with each request is for ever.
+        // Without an idle timeout, use a year that restarts with each request.
         let idle_timeout = self.shared.config.idle_timeout;
         let idle_timeout = idle_timeout.unwrap_or(Duration::from_hours(24 * 365));
         let ends = Instant::now() + idle_timeout;
         let ends = self
-            .arrives_by
-            .map_or(ends, |arrives_by| arrives_by.min(ends));
-        silence.as_mut().reset(ends);
+            .frame_deadline
+            .map_or(ends, |frame_deadline| frame_deadline.min(ends));
+        deadline.as_mut().reset(ends);
     }
 
-    /// All whole frames were taken, unless they rest: whether something is left says whether one is
-    /// arriving.
-    fn watch_arrival(
+    /// Updates the frame deadline. Unless backpressure applies, all complete frames have been
+    /// consumed, so any remaining bytes are a partial frame.
+    fn update_frame_deadline(
         &mut self,
-        working: usize,
-        silence: &mut std::pin::Pin<&mut tokio::time::Sleep>,
+        in_flight: usize,
+        deadline: &mut std::pin::Pin<&mut tokio::time::Sleep>,
     ) {
-        let is_arriving = self.incoming.is_within_frame() && self.may_begin(working);
+        let is_arriving = self.incoming.is_within_frame() && self.may_begin(in_flight);
         let is_new = std::mem::take(&mut self.has_taken) && is_arriving;
-        if is_new || is_arriving != self.arrives_by.is_some() {
-            self.arrives_by = is_arriving.then(|| Instant::now() + ARRIVES_WITHIN);
-            self.postpone_silence(silence);
+        if is_new || is_arriving != self.frame_deadline.is_some() {
+            self.frame_deadline = is_arriving.then(|| Instant::now() + FRAME_TIMEOUT);
+            self.reset_deadline(deadline);
         }
     }
 
-    /// Begins the next request that has arrived whole, beside those that are worked on; `None` if there is none.
-    fn take_next(&mut self, working: usize) -> Option<impl Future<Output = Done> + use<F>> {
+    /// Starts the next completely received request, or returns `None`. `in_flight` is the number of
+    /// requests in progress.
+    fn take_next(&mut self, in_flight: usize) -> Option<impl Future<Output = Completed> + use<F>> {
         if let Some(plain) = self.due.take() {
             return self.take(plain);
         }
@@ -421,9 +432,10 @@ impl<F: Frontend> Connection<F> {
             let next = self.incoming.next();
             self.has_taken |= matches!(next, Ok(Some(_)));
             match next {
-                // Who wants to be told hears it at once: nothing else is done for what there is no room for.
+                // A `THROW_ON_OVERLOAD` client gets its error at once, before the request is
+                // decoded.
                 Ok(Some(Received::Frame(header, ..)))
-                    if working >= IN_FLIGHT_MAX && is_work(&header) =>
+                    if in_flight >= IN_FLIGHT_MAX && is_statement(&header) =>
                 {
                     let message = "Too many requests are in progress on this connection".to_owned();
                     self.refuse(header.stream, &RequestError::Overloaded(message));
@@ -431,7 +443,9 @@ impl<F: Frontend> Connection<F> {
                 Ok(Some(Received::Frame(header, body, held))) => {
                     let bytes_max = self.incoming.body_bytes_max() as usize;
                     let frame = (header, body, held);
-                    let plain = self.unpacking.begin(self.compression, frame, bytes_max)?;
+                    let plain = self
+                        .decompressor
+                        .begin(self.compression, frame, bytes_max)?;
                     let begun = self.take(plain);
                     if begun.is_some() {
                         return begun;
@@ -445,18 +459,22 @@ impl<F: Frontend> Connection<F> {
                     self.refuse(header.stream, &error);
                 }
                 Ok(None) => break,
-                Err(error) => self.refuse_for_good(0, &error),
+                Err(error) => self.refuse_and_close(0, &error),
             }
         }
         None
     }
 
-    /// One frame: answered at once, or begun.
-    fn take(&mut self, (header, body, held): Plain) -> Option<impl Future<Output = Done> + use<F>> {
+    /// Handles one frame. Responds to a control message at once, or returns the future of a
+    /// request.
+    fn take(
+        &mut self,
+        (header, body, held): PlainFrame,
+    ) -> Option<impl Future<Output = Completed> + use<F>> {
         let version = match self.version_of(&header) {
             Ok(version) => version,
             Err(error) => {
-                self.refuse_for_good(header.stream, &error);
+                self.refuse_and_close(header.stream, &error);
                 return None;
             }
         };
@@ -478,7 +496,7 @@ impl<F: Frontend> Connection<F> {
             }
             (Phase::Authenticating, Request::AuthResponse(_)) => {
                 self.phase = Phase::LoggingIn;
-                self.proving = Some(self.visitor.proves());
+                self.password_check = Some(self.visitor.proves());
                 return self.begin(version, frame, received, held);
             }
             (Phase::Authenticating | Phase::LoggingIn, other) => {
@@ -527,7 +545,7 @@ impl<F: Frontend> Connection<F> {
         frame: RequestFrame,
         received: (Header, Bytes),
         held: Held,
-    ) -> Option<impl Future<Output = Done> + use<F>> {
+    ) -> Option<impl Future<Output = Completed> + use<F>> {
         let stream = received.0.stream;
         let is_alone = self.pace.share().used() <= held.bytes();
         if self.throws_on_overload && !is_alone && !self.pace.has_room_beside(0) {
@@ -543,7 +561,7 @@ impl<F: Frontend> Connection<F> {
             }
         };
         self.session.count_request();
-        let work = Work {
+        let work = RequestContext {
             frontend: self.shared.frontend.clone(),
             session: Arc::clone(&self.session),
             share: self.pace.share().clone(),
@@ -555,7 +573,7 @@ impl<F: Frontend> Connection<F> {
         let answer = work.answer(stream, frame);
         Some(answer.map(move |answer| {
             drop(held);
-            Done {
+            Completed {
                 answer,
                 frame: received,
             }
@@ -572,8 +590,8 @@ impl<F: Frontend> Connection<F> {
 
     fn version_of(&mut self, header: &Header) -> Result<Version, RequestError> {
         let Some(version) = Version::from_byte(header.version) else {
-            // Drivers read from the text what they may try instead.
-            self.outgoing.speak(Version::HIGHEST);
+            // Drivers parse the error text to find a version to fall back to.
+            self.outgoing.set_version(Version::HIGHEST);
             return Err(ProtocolViolation::UnsupportedVersion(header.version).into());
         };
         match self.version {
@@ -584,7 +602,7 @@ impl<F: Frontend> Connection<F> {
             }
             Some(_) | None => {
                 self.version = Some(version);
-                self.outgoing.speak(version);
+                self.outgoing.set_version(version);
                 Ok(version)
             }
         }
@@ -617,29 +635,30 @@ impl<F: Frontend> Connection<F> {
         }
     }
 
-    /// The client is no stranger any more.
+    /// Marks the connection as established, or rejects it if the connection limit is reached.
     fn become_ready(&mut self) {
         if self.visitor.introduce() {
             self.incoming.allow(self.shared.config.frame_bytes_max);
             self.phase = Phase::Ready;
         } else {
             let message = "Too many clients are connected".to_owned();
-            self.refuse_for_good(0, &RequestError::Overloaded(message));
+            self.refuse_and_close(0, &RequestError::Overloaded(message));
         }
     }
 
-    /// Name and password were checked. Who failed has to connect again.
-    fn finish_login(&mut self, silence: &mut std::pin::Pin<&mut tokio::time::Sleep>) {
-        self.proving = None;
+    /// Handles the result of the password check. After a failure, the client has to reconnect.
+    fn finish_login(&mut self, deadline: &mut std::pin::Pin<&mut tokio::time::Sleep>) {
+        self.password_check = None;
         if self.session.login().is_some() {
             self.become_ready();
-            self.postpone_silence(silence);
+            self.reset_deadline(deadline);
         } else {
             self.phase = Phase::Closing;
         }
         if self.phase == Phase::Closing {
-            // It may have waited for longer than newcomers may stay: it shall hear the answer.
-            silence.as_mut().reset(Instant::now() + GRACE);
+            // The handshake deadline may have passed during the check, so allow time to send the
+            // response.
+            deadline.as_mut().reset(Instant::now() + GRACE);
         }
     }
 
@@ -652,22 +671,24 @@ impl<F: Frontend> Connection<F> {
         self.answer(stream, convert::error(error));
     }
 
-    /// What follows on the connection cannot be understood.
-    fn refuse_for_good(&mut self, stream: i16, error: &RequestError) {
+    /// Sends an error and closes the connection, for errors after which it cannot continue.
+    fn refuse_and_close(&mut self, stream: i16, error: &RequestError) {
         self.refuse(stream, error);
         self.phase = Phase::Closing;
     }
 
-    fn tell(&mut self, event: Result<Event, broadcast::error::RecvError>) {
+    fn send_event(&mut self, event: Result<Event, broadcast::error::RecvError>) {
         match event {
-            // Whoever takes nothing is not told for ever.
+            // Close the connection instead of buffering events without limit for a client that does
+            // not read.
             Ok(event) if self.registered.contains(&event.kind()) => {
                 if self.outgoing.waiting() > self.pace.share().bytes_max() {
                     self.phase = Phase::Closing;
                 }
                 self.answer(-1, Response::Event(event));
             }
-            // Drivers ask for everything when a connection is new: so it had better end.
+            // Events were lost. Close the connection, because drivers refresh all metadata when
+            // they reconnect.
             Err(broadcast::error::RecvError::Lagged(_)) if !self.registered.is_empty() => {
                 self.phase = Phase::Closing;
             }

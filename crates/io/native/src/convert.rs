@@ -1,4 +1,4 @@
-//! Between the protocol's words and the node's.
+//! Conversions between native protocol types and the node's request types.
 
 use bytes::Bytes;
 use quorate_cluster::RoutineKind;
@@ -19,7 +19,7 @@ use quorate_request::StatementId;
 use quorate_types::RequestError;
 use std::collections::BTreeMap;
 
-/// What this server offers (semantics 10.10).
+/// Returns the options of the SUPPORTED response (semantics 10.10).
 pub(crate) fn supported() -> BTreeMap<String, Vec<String>> {
     let versions = Version::EVERY.map(|version| version.label().to_owned());
     let entry = |name: &str, values: Vec<String>| (name.to_owned(), values);
@@ -30,7 +30,7 @@ pub(crate) fn supported() -> BTreeMap<String, Vec<String>> {
     ])
 }
 
-/// What a STARTUP asks for.
+/// Validates the options of a STARTUP message and returns the requested compression.
 pub(crate) fn startup(
     version: Version,
     options: &BTreeMap<String, String>,
@@ -39,7 +39,7 @@ pub(crate) fn startup(
     let Some(cql) = options.get("CQL_VERSION") else {
         return refuse("Missing value CQL_VERSION in STARTUP message".to_owned());
     };
-    // Scylla's drivers say 4.0.0.
+    // Scylla's drivers send 4.0.0.
     let major: Option<u32> = cql.split('.').next().and_then(|major| major.parse().ok());
     if major.is_none_or(|major| major < 3) {
         return refuse(format!(
@@ -59,7 +59,7 @@ pub(crate) fn startup(
 }
 
 pub(crate) fn statement_id(bytes: &[u8]) -> Result<StatementId, RequestError> {
-    // No statement of ours has an id of another length.
+    // An id of any other length cannot belong to a statement that this server prepared.
     StatementId::try_from(bytes)
         .map_err(|_| RequestError::Unprepared(Bytes::copy_from_slice(bytes)))
 }
@@ -141,7 +141,7 @@ fn spec(column: &ColumnSpec) -> quorate_frame::ColumnSpec {
     }
 }
 
-/// The message of an error.
+/// Converts an error to an ERROR response.
 pub(crate) fn error(error: &RequestError) -> Response {
     Response::Error(ErrorBody::from(error))
 }

@@ -1,7 +1,7 @@
-//! What drivers are told without asking: nodes that come, go, start and stop; schema changes.
+//! Server events for drivers: topology, status and schema changes.
 //!
-//! Decides which events a change of the cluster is, by comparing what was with what is. A node is
-//! announced when it serves clients, not before (semantics 10.10).
+//! Events are derived by comparing successive snapshots of the cluster. A node is reported as up
+//! only once it serves clients (semantics 10.10).
 
 use crate::convert::routine_target;
 use quorate_cluster::Metadata;
@@ -22,7 +22,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use tokio::sync::broadcast;
 
-/// Watches the cluster, for ever.
+/// Broadcasts the events of each cluster change. Never returns.
 pub(crate) async fn announce<F: Frontend>(frontend: F, events: broadcast::Sender<Event>) {
     let mut seen = frontend.changed(0).await;
     let mut known = View::of(&frontend);
@@ -30,20 +30,20 @@ pub(crate) async fn announce<F: Frontend>(frontend: F, events: broadcast::Sender
         seen = frontend.changed(seen).await;
         let now = View::of(&frontend);
         for event in now.since(&known) {
-            // An error means that nobody listens.
+            // An error means that there are no subscribers.
             let _ = events.send(event);
         }
         known = now;
     }
 }
 
-/// What events are about.
+/// A snapshot of the cluster state that events report on.
 #[derive(Debug, Default)]
 struct View {
     /// The other nodes that drivers can reach, and whether they are up.
     nodes: BTreeMap<HostId, (SocketAddr, bool)>,
-    /// Their racks and tokens.
-    places: BTreeMap<HostId, (String, BTreeSet<Token>)>,
+    /// The rack and tokens of each of those nodes.
+    placements: BTreeMap<HostId, (String, BTreeSet<Token>)>,
     keyspaces: BTreeMap<String, KeyspaceView>,
     routines: Routines,
 }
@@ -67,11 +67,12 @@ impl View {
                 Some((node.host_id, (address, frontend.is_ready(node.host_id))))
             });
         let nodes: BTreeMap<_, _> = nodes.collect();
-        let places = metadata.nodes.values();
-        let places = places.filter(|node| nodes.contains_key(&node.host_id));
-        let places = places.map(|node| (node.host_id, (node.rack.clone(), node.tokens.clone())));
+        let placements = metadata.nodes.values();
+        let placements = placements.filter(|node| nodes.contains_key(&node.host_id));
+        let placements =
+            placements.map(|node| (node.host_id, (node.rack.clone(), node.tokens.clone())));
         Self {
-            places: places.collect(),
+            placements: placements.collect(),
             nodes,
             keyspaces: keyspaces(&metadata),
             routines: metadata.routines.clone(),
@@ -92,7 +93,7 @@ impl View {
                 .filter(|(before, _)| before == address);
             if known.is_none() {
                 events.push(topology(TopologyChange::NewNode, *address));
-            } else if self.places.get(host) != before.places.get(host) {
+            } else if self.placements.get(host) != before.placements.get(host) {
                 events.push(topology(TopologyChange::MovedNode, *address));
             }
             let was_up = known.is_some_and(|(_, up)| *up);
@@ -170,7 +171,7 @@ impl View {
                 }
                 Some(_) => {}
             }
-            // Before the tables that use them.
+            // Report types before the tables that use them.
             for (other, now) in &keyspace.types {
                 match known.and_then(|known| known.types.get(other)) {
                     Some(before) if before == now => {}
@@ -247,7 +248,7 @@ mod tests {
                 .iter()
                 .map(|(number, last, up)| (host(*number), (address(*last), *up)))
                 .collect(),
-            places: BTreeMap::new(),
+            placements: BTreeMap::new(),
             keyspaces: BTreeMap::from([("shop".to_owned(), keyspace)]),
             routines: Routines::new(),
         }
@@ -269,14 +270,14 @@ mod tests {
         assert_eq!(none.since(&up), [removed]);
         assert_eq!(up.since(&up), []);
         let mut elsewhere = view(&[(1, 1, true)], &[]);
-        let place = ("r2".to_owned(), BTreeSet::from([Token::new(7)]));
-        elsewhere.places.insert(host(1), place);
+        let placement = ("r2".to_owned(), BTreeSet::from([Token::new(7)]));
+        elsewhere.placements.insert(host(1), placement);
         let moved = topology(TopologyChange::MovedNode, address(1));
         assert_eq!(elsewhere.since(&up), [moved]);
     }
 
     #[test]
-    fn a_table_of_another_id_is_another_table() {
+    fn recreated_table_emits_dropped_then_created() {
         let change = |kind, table: &str| {
             Event::Schema(SchemaChange {
                 change: kind,
@@ -316,7 +317,7 @@ mod tests {
                 ..view(&[], &[])
             }
         };
-        let told = |change| {
+        let expected = |change| {
             let target = SchemaTarget::Function {
                 keyspace: "shop".to_owned(),
                 name: "f".to_owned(),
@@ -325,9 +326,9 @@ mod tests {
             [Event::Schema(SchemaChange { change, target })]
         };
         let (none, first, second) = (view(&[], &[]), with("a"), with("b"));
-        assert_eq!(first.since(&none), told(SchemaChangeKind::Created));
-        assert_eq!(second.since(&first), told(SchemaChangeKind::Updated));
-        assert_eq!(none.since(&second), told(SchemaChangeKind::Dropped));
+        assert_eq!(first.since(&none), expected(SchemaChangeKind::Created));
+        assert_eq!(second.since(&first), expected(SchemaChangeKind::Updated));
+        assert_eq!(none.since(&second), expected(SchemaChangeKind::Dropped));
         assert_eq!(first.since(&with("a")), []);
     }
 }

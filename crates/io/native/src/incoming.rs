@@ -1,4 +1,4 @@
-//! From received bytes to frames.
+//! Splits received bytes into frames, enforcing the frame size and memory limits.
 
 use bytes::Buf;
 use bytes::Bytes;
@@ -16,47 +16,47 @@ use quorate_request::NoRoom;
 use quorate_request::Share;
 use quorate_types::RequestError;
 
-/// Bytes asked of the socket at a time: few when nothing much comes, for thousands of connections
-/// are idle; more when the last receive was full.
+/// Bounds of the socket read size. It starts small, because thousands of connections may be idle,
+/// and grows when a read fills the buffer.
 const RECEIVE_BYTES_MIN: usize = 1 << 10;
 const RECEIVE_BYTES_MAX: usize = 64 << 10;
-/// What an idle connection asks for at most.
+/// Maximum read size of an idle connection.
 const IDLE_BYTES_MAX: usize = 4 << 10;
-/// Until a client has said who it is, nobody holds much memory for it.
+/// Frame size limit until the client has completed its handshake and login.
 const HANDSHAKE_FRAME_BYTES_MAX: u32 = 64 << 10;
 
-/// What [`Incoming::next`] found.
+/// A result of [`Incoming::next`].
 #[derive(Debug)]
 pub(crate) enum Received {
-    /// A whole frame, and what it holds.
+    /// A complete frame with its memory reservation.
     Frame(Header, Bytes, Held),
-    /// The header of a frame that the node has no memory for now. It is thrown away as it comes.
+    /// The header of a frame for which no memory is available. The body is discarded as it arrives.
     NoRoom(Header, NoRoom),
-    /// The header of a frame whose body is too large. It is thrown away as it comes; the connection
-    /// goes on.
+    /// The header of a frame whose body is too large. The body is discarded as it arrives, and the
+    /// connection stays open.
     Oversized(Header),
 }
 
-/// What a connection has received and not yet taken apart.
+/// A connection's receive buffer and frame parser.
 #[derive(Debug)]
 pub(crate) struct Incoming {
-    /// As it came.
+    /// The raw bytes from the socket.
     pub(crate) received: BytesMut,
     /// Version 5 wraps everything after the handshake in segments.
     segments: Option<(SegmentReader, EnvelopeReader)>,
     body_bytes_max: u32,
-    /// For the frame that is arriving: held as soon as its length is known.
+    /// Memory for the partially received frame, reserved as soon as its length is known.
     arriving: Held,
     share: Share,
     /// The handshake is over.
     is_ready: bool,
-    /// Bytes that still belong to a frame that was too large.
+    /// Remaining bytes of a rejected frame to discard.
     skipping: usize,
-    /// Whether the last receive was full, so that more may wait in the socket.
-    pub(crate) has_left_some: bool,
-    /// What was asked of the socket last.
-    asked: usize,
-    had: usize,
+    /// Whether the last read filled the buffer, so that more may wait in the socket.
+    pub(crate) may_have_more: bool,
+    /// The current socket read size.
+    read_size: usize,
+    len_before_read: usize,
 }
 
 impl Incoming {
@@ -69,36 +69,37 @@ impl Incoming {
             body_bytes_max: HANDSHAKE_FRAME_BYTES_MAX,
             is_ready: false,
             skipping: 0,
-            has_left_some: false,
-            asked: RECEIVE_BYTES_MIN,
-            had: 0,
+            may_have_more: false,
+            read_size: RECEIVE_BYTES_MIN,
+            len_before_read: 0,
         }
     }
 
-    /// Makes room for the next receive. Little is kept for a client that says nothing and has nothing
-    /// under way.
-    pub(crate) fn make_room(&mut self, is_idle: bool) {
+    /// Reserves buffer space for the next read. Shrinks the buffers first if the connection is
+    /// idle.
+    pub(crate) fn reserve(&mut self, is_idle: bool) {
         if is_idle && self.received.is_empty() {
-            // What was taken of it may be a small part of what is behind it.
+            // An empty buffer may still pin a large allocation.
             self.received = BytesMut::new();
-            self.asked = self.asked.min(IDLE_BYTES_MAX);
+            self.read_size = self.read_size.min(IDLE_BYTES_MAX);
             if let Some((segments, envelopes)) = &mut self.segments {
                 segments.shrink();
                 envelopes.shrink();
             }
         }
-        self.had = self.received.len();
-        self.received.reserve(self.asked);
+        self.len_before_read = self.received.len();
+        self.received.reserve(self.read_size);
     }
 
-    /// Something was received.
+    /// Adapts the read size after a read, and passes the bytes to the segment reader if there is
+    /// one.
     pub(crate) fn note_received(&mut self) {
-        let received = self.received.len() - self.had;
-        self.has_left_some = received >= self.asked;
-        if self.has_left_some {
-            self.asked = (self.asked * 4).min(RECEIVE_BYTES_MAX);
-        } else if received < self.asked / 8 {
-            self.asked = (self.asked / 2).max(RECEIVE_BYTES_MIN);
+        let received = self.received.len() - self.len_before_read;
+        self.may_have_more = received >= self.read_size;
+        if self.may_have_more {
+            self.read_size = (self.read_size * 4).min(RECEIVE_BYTES_MAX);
+        } else if received < self.read_size / 8 {
+            self.read_size = (self.read_size / 2).max(RECEIVE_BYTES_MIN);
         }
         if let Some((segments, _)) = &mut self.segments {
             segments.push(&self.received);
@@ -106,17 +107,17 @@ impl Incoming {
         }
     }
 
-    /// STARTUP was answered: what follows comes in segments, in version 5.
+    /// Switches to segments after STARTUP, if the protocol version is 5.
     pub(crate) fn switch(&mut self, segments: Option<SegmentReader>) {
         self.segments = segments.map(|mut segments| {
-            // What follows the STARTUP in the same receive is in segments already.
+            // Bytes that arrived in the same read as STARTUP are already segments.
             segments.push(&self.received);
             self.received.clear();
             (segments, EnvelopeReader::new(HANDSHAKE_FRAME_BYTES_MAX))
         });
     }
 
-    /// The client is ready: frames of this size may come from now on.
+    /// Raises the frame size limit once the client is ready.
     pub(crate) fn allow(&mut self, body_bytes_max: u32) {
         self.is_ready = true;
         self.body_bytes_max = body_bytes_max;
@@ -125,12 +126,12 @@ impl Incoming {
         }
     }
 
-    /// Bytes of the largest body that may come now.
+    /// Returns the current limit on a frame's body size.
     pub(crate) const fn body_bytes_max(&self) -> u32 {
         self.body_bytes_max
     }
 
-    /// Whether a frame has begun to arrive and is not whole.
+    /// Returns whether a frame is partially received.
     pub(crate) fn is_within_frame(&self) -> bool {
         let in_segments = self.segments.as_ref();
         !self.received.is_empty()
@@ -138,14 +139,15 @@ impl Incoming {
                 .is_some_and(|(segments, envelopes)| !segments.is_empty() || envelopes.is_within())
     }
 
-    /// The next whole frame, or one that was too large; `None` when nothing is whole. After an error
-    /// there is none any more.
+    /// Returns the next complete or rejected frame, or `None` if more bytes are needed. Errors are
+    /// fatal for the connection.
     pub(crate) fn next(&mut self) -> Result<Option<Received>, RequestError> {
         if self.segments.is_some() {
             return self.next_in_segments();
         }
         self.skip();
-        // Headers of the oldest versions are shorter: nothing more may come.
+        // Check the version first: the oldest versions have shorter headers, so a full header may
+        // never arrive.
         let version = self.received.first().map(|first| first & 0x7f);
         if let Some(version) = version.filter(|version| Version::from_byte(*version).is_none()) {
             return Err(ProtocolViolation::UnsupportedVersion(version).into());
@@ -170,7 +172,7 @@ impl Incoming {
             }
             let segment = segments
                 .pop()
-                .map_err(|damage| RequestError::Protocol(damage.to_string()))?;
+                .map_err(|error| RequestError::Protocol(error.to_string()))?;
             let Some(segment) = segment else {
                 return Ok(None);
             };
@@ -182,7 +184,7 @@ impl Incoming {
                 let head = segment.payload.first_chunk().map(Header::decode);
                 let is_whole = segment.is_self_contained;
                 if head.is_none() && !is_whole {
-                    // What cannot be counted is not taken.
+                    // Without the header, the frame's memory cannot be accounted for.
                     return Err(RequestError::Protocol(
                         "the first segment of a frame is shorter than the frame header".to_owned(),
                     ));
@@ -197,7 +199,7 @@ impl Incoming {
             };
             envelopes.push(segment.payload);
             if segment.is_self_contained && envelopes.is_within() {
-                // Its first frame must at least end in it, or it is a part that pretends to be whole.
+                // The first frame must end in this segment, or the self-contained flag is false.
                 return match envelopes.pop()? {
                     Some((header, body)) => Ok(Some(self.whole(header, body))),
                     None => Err(RequestError::Protocol(
@@ -208,10 +210,10 @@ impl Incoming {
         }
     }
 
-    /// The frame that begins with this header, and its length, when it is not to be taken: it is too
-    /// large for a client that is ready, or for the memory that is left. From one that is not ready it
-    /// is an error that ends the connection. One that `is_whole` is judged when it is taken: others may be
-    /// in the same segment.
+    /// Returns the rejection and the frame's length if the frame exceeds the size limit or the
+    /// available memory. Before the client is ready, an oversized frame is a fatal error. With
+    /// `is_whole`, memory is checked only when the frame is consumed, because other frames may
+    /// share its segment.
     fn refused(
         &mut self,
         header: Option<Header>,
@@ -226,7 +228,7 @@ impl Incoming {
             Err(_) if self.is_ready => return Ok(Some((Received::Oversized(header), bytes))),
             fits => fits?,
         }
-        // What is small is counted when it is whole.
+        // Small frames are accounted for once they are complete.
         if body_bytes > FREE_BYTES
             && !is_whole
             && let Err(no_room) = self.arriving.resize(body_bytes)
@@ -246,7 +248,7 @@ impl Incoming {
         }
     }
 
-    /// Throws away what belongs to a frame that was too large.
+    /// Discards the received part of a rejected frame.
     fn skip(&mut self) {
         let now = self.skipping.min(self.received.len());
         self.received.advance(now);
@@ -275,11 +277,12 @@ mod tests {
         frame
     }
 
-    /// Everything that is found when the bytes come in pieces: streams, negative when too large.
+    /// Feeds `bytes` in pieces and returns the stream ids of the frames, negated for oversized
+    /// ones.
     fn found(incoming: &mut Incoming, bytes: &[u8], piece: usize) -> Vec<i16> {
         let mut found = Vec::new();
         for piece in bytes.chunks(piece) {
-            incoming.make_room(false);
+            incoming.reserve(false);
             incoming.received.put_slice(piece);
             incoming.note_received();
             while let Some(received) = incoming.next().unwrap() {
@@ -297,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_that_is_too_large_is_thrown_away_and_the_next_is_found() {
+    fn oversized_frame_is_skipped() {
         let bytes = [
             frame(1, 10),
             frame(7, 300_000),
@@ -313,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn in_segments_it_is_thrown_away_as_well() {
+    fn oversized_frame_in_segments_is_skipped() {
         for is_compressed in [false, true] {
             let mut bytes = BytesMut::new();
             for frame in [frame(1, 10), frame(7, 300_000), frame(2, 0)] {
@@ -329,9 +332,9 @@ mod tests {
     }
 
     #[test]
-    fn before_the_handshake_it_ends_the_connection() {
+    fn oversized_frame_before_handshake_is_fatal() {
         let mut incoming = Incoming::new(share());
-        incoming.make_room(false);
+        incoming.reserve(false);
         incoming.received.put_slice(&frame(1, 100_000));
         incoming.note_received();
         assert!(incoming.next().is_err());

@@ -1,13 +1,15 @@
-//! The listener around `quorate-frame`: connections of Cassandra's drivers, and what holds them in
-//! check.
+//! The server for Cassandra's native protocol: connection handling and resource limits around the
+//! `quorate-frame` codec.
 //!
-//! Each connection is one task. It reads many frames per receive, works on all of them side by side,
-//! and writes everything that is ready with one call. What a request means is the business of the
-//! [`Frontend`](quorate_request::Frontend) behind it. Start with [`serve`], then `connection.rs`.
+//! Each connection is one task. It parses many frames per read, runs the requests concurrently, and
+//! sends all finished responses in one write. A [`Frontend`](quorate_request::Frontend) executes
+//! the requests. Start with [`serve`], then `connection.rs`.
 
 mod connection;
 mod convert;
+mod decompression;
 mod events;
+mod executor;
 mod incoming;
 mod login;
 mod operation;
@@ -16,8 +18,6 @@ mod receipt;
 mod requests;
 mod server;
 mod session;
-mod unpacking;
-mod working;
 
 pub use server::Listener;
 pub use server::NativeConfig;

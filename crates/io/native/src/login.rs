@@ -1,14 +1,14 @@
-//! What a client says to log in: SASL PLAIN, a name and a password.
+//! Password authentication with SASL PLAIN.
 
 use quorate_request::Frontend;
 use quorate_request::Login;
 use quorate_types::RequestError;
 use std::net::IpAddr;
 
-/// What drivers are told to log in with.
+/// The authenticator class that is announced to drivers.
 pub(crate) const AUTHENTICATOR: &str = "org.apache.cassandra.auth.PasswordAuthenticator";
 
-/// As whom an AUTH_RESPONSE logs in, with name and password.
+/// Authenticates the user name and password in the token of an AUTH_RESPONSE.
 pub(crate) async fn log_in(
     frontend: &impl Frontend,
     token: Option<&[u8]>,
@@ -23,7 +23,7 @@ pub(crate) async fn log_in(
     frontend.authenticate(name, password, from).await
 }
 
-/// Name and password of `[authzid]\0name\0password`.
+/// Parses `[authzid]\0name\0password` into the name and the password.
 fn credentials(token: &[u8]) -> Option<(String, String)> {
     let mut parts = token.split(|byte| *byte == 0);
     let _acts_as = parts.next()?;
@@ -40,7 +40,7 @@ mod tests {
     use super::credentials;
 
     #[test]
-    fn a_token_is_a_name_and_a_password() {
+    fn sasl_plain_token_parses_to_name_and_password() {
         let both = Some(("ann".to_owned(), "s3cret".to_owned()));
         assert_eq!(credentials(b"\0ann\0s3cret"), both);
         assert_eq!(credentials(b"bob\0ann\0s3cret"), both);

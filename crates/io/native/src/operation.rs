@@ -1,4 +1,4 @@
-//! Names of operations in the protocol's custom payload, for increments and conditional statements that a client may ask for again.
+//! Idempotency keys in the custom payload, which make counter updates and LWTs safe to retry.
 
 use bytes::Bytes;
 use quorate_request::Operation;
@@ -6,13 +6,14 @@ use quorate_types::RequestError;
 use std::collections::BTreeMap;
 use uuid::Uuid;
 
-/// A request whose custom payload has this entry happens once, however often the client asks for it. The value is a time
-/// UUID, 16 bytes.
+/// Payload key of the operation id, a time UUID of 16 bytes. A request with an operation id is
+/// applied at most once, however often it is retried.
 const KEY: &str = "quorate-operation";
-/// Beside [`KEY`], whatever its value: the client has asked before and does not know what came of it.
+/// Payload key that accompanies [`KEY`] on a retry whose earlier outcome is unknown. The value is
+/// ignored.
 const REPEATED_KEY: &str = "quorate-operation-repeated";
 
-/// What a request's payload says.
+/// Parses the operation id from a request's custom payload, if present.
 pub(crate) fn of_payload(
     payload: &BTreeMap<String, Bytes>,
 ) -> Result<Option<Operation>, RequestError> {

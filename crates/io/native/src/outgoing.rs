@@ -1,4 +1,4 @@
-//! From answers to bytes to send: everything that is ready leaves with one write.
+//! Encodes responses into the send buffer, so that all finished ones are sent in one write.
 
 use crate::requests::Answer;
 use crate::requests::RowsAnswer;
@@ -13,10 +13,10 @@ use quorate_frame::encode_rows;
 use quorate_frame::segment;
 use quorate_request::Held;
 
-/// What an idle connection may keep for its next answers.
+/// Maximum buffer size that an idle connection retains.
 const IDLE_BYTES_MAX: usize = 16 << 10;
 
-/// What a connection has to send.
+/// A connection's send buffer and response encoder.
 #[derive(Debug)]
 pub(crate) struct Outgoing {
     /// Ready for the socket.
@@ -26,17 +26,17 @@ pub(crate) struct Outgoing {
     version: Version,
     compression: Option<Compression>,
     in_segments: bool,
-    /// Whether much was ready since `ready` was made.
+    /// Whether `ready` has grown large since it was allocated.
     was_large: bool,
-    /// What all of it takes.
+    /// The memory reservation for both buffers.
     held: Held,
 }
 
 impl Outgoing {
-    /// `nothing` is what the connection holds yet.
-    pub(crate) fn new(nothing: Held) -> Self {
+    /// Creates empty buffers. `held` is an empty reservation in the connection's memory share.
+    pub(crate) fn new(held: Held) -> Self {
         Self {
-            held: nothing,
+            held,
             ready: BytesMut::new(),
             unwrapped: BytesMut::new(),
             version: Version::V5,
@@ -46,17 +46,17 @@ impl Outgoing {
         }
     }
 
-    pub(crate) fn speak(&mut self, version: Version) {
+    pub(crate) fn set_version(&mut self, version: Version) {
         self.version = version;
     }
 
-    /// The handshake is over: what follows is compressed, and in version 5 comes in segments.
+    /// Enables the negotiated compression after STARTUP, and segments in version 5.
     pub(crate) fn switch(&mut self, compression: Option<Compression>) {
         self.compression = compression;
         self.in_segments = self.version == Version::V5;
     }
 
-    /// Adds an answer, and what was held for it.
+    /// Appends a response and takes over its memory reservation.
     pub(crate) fn push(&mut self, answer: &Answer, held: Held) {
         self.held.absorb(held);
         let (version, compression) = (self.version, self.compression);
@@ -77,15 +77,15 @@ impl Outgoing {
         }
     }
 
-    /// Bytes that wait to be sent.
+    /// Returns the number of unsent bytes.
     pub(crate) fn waiting(&self) -> usize {
         self.ready.len() + self.unwrapped.len()
     }
 
-    /// Makes everything ready for the socket.
+    /// Wraps the remaining frames in a segment, so that everything is ready for the socket.
     pub(crate) fn seal(&mut self) {
         if self.ready.is_empty() && self.was_large {
-            // Its capacity does not tell: what was sent of it is still behind it.
+            // The capacity is misleading: it excludes the sent bytes, which are still allocated.
             self.ready = BytesMut::new();
             self.was_large = false;
         }
@@ -104,7 +104,7 @@ impl Outgoing {
         }
     }
 
-    /// Counts what is still there.
+    /// Updates the memory reservation to the number of unsent bytes.
     pub(crate) fn count(&mut self) {
         self.held.count(self.waiting());
     }

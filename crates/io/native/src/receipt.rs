@@ -7,11 +7,11 @@ use serde_json::Value;
 use serde_json::json;
 use std::collections::BTreeMap;
 
-/// A request whose custom payload has this entry, whatever its value, wants a receipt; the answer's
-/// payload has it in an entry of the same name.
+/// Payload key with which a request asks for a receipt; its value is ignored. The response carries
+/// the receipt under the same key.
 pub(crate) const KEY: &str = "quorate-receipt";
 
-/// The payload of an answer.
+/// Returns the custom payload of a response that carries `receipt`.
 pub(crate) fn payload(receipt: &Receipt) -> BTreeMap<String, Bytes> {
     let json = to_json(receipt).to_string();
     BTreeMap::from([(KEY.to_owned(), Bytes::from(json))])

@@ -1,4 +1,4 @@
-//! Carries out what one connection asks: words of the protocol in, a message or rows out.
+//! Executes native protocol requests through the frontend, and converts the results to responses.
 
 use crate::convert::bound_value;
 use crate::convert::error;
@@ -37,15 +37,15 @@ use std::pin::Pin;
 use std::sync::Arc;
 use uuid::Uuid;
 
-/// What goes back to the client.
+/// A response to the client.
 pub(crate) enum Answer {
-    /// A message as it is.
+    /// A response other than rows.
     Frame(ResponseFrame),
-    /// Rows, which are written from where they are.
+    /// A result set, which is encoded without an intermediate copy.
     Rows(RowsAnswer),
 }
 
-/// Rows, and what the client knows of them.
+/// A result set, with the options for encoding it and its metadata.
 pub(crate) struct RowsAnswer {
     pub(crate) stream: i16,
     pub(crate) warnings: Vec<String>,
@@ -58,7 +58,7 @@ pub(crate) struct RowsAnswer {
 }
 
 impl Answer {
-    /// What was held for it.
+    /// Takes the response's memory reservation.
     pub(crate) fn take_held(&mut self) -> Held {
         match self {
             Self::Frame(_) => Held::default(),
@@ -67,22 +67,23 @@ impl Answer {
     }
 }
 
-/// Carries out requests of one connection.
-pub(crate) struct Work<F> {
+/// The context in which one request is executed.
+pub(crate) struct RequestContext<F> {
     pub(crate) frontend: F,
     pub(crate) session: Arc<Session>,
     pub(crate) share: Share,
     pub(crate) version: Version,
     /// Whether the client wants the request traced.
     pub(crate) tracing: bool,
-    /// Whether it wants a receipt.
+    /// Whether the client asked for a receipt.
     pub(crate) wants_receipt: bool,
-    /// The name that it gives what it adds to counters.
+    /// The idempotency key of a counter update or an LWT.
     pub(crate) operation: Option<Operation>,
 }
 
-impl<F: Frontend> Work<F> {
-    /// Carries out a request. Its state stays where it is put here: it is large, and handed on several times.
+impl<F: Frontend> RequestContext<F> {
+    /// Executes a request. The future is built in place on the heap, because it is large and would
+    /// otherwise be moved several times.
     pub(crate) fn answer(
         self,
         stream: i16,
@@ -101,7 +102,7 @@ impl<F: Frontend> Work<F> {
                 let statement = statement_id(&id).map(Statement::Prepared);
                 pin_in_place(|| self.execute(stream, statement, result_metadata_id, parameters))
             }
-            other => Box::pin(self.carry_out(stream, other)),
+            other => Box::pin(self.execute_other(stream, other)),
         };
         work.map(move |outcome| {
             outcome.unwrap_or_else(|failure| {
@@ -110,8 +111,8 @@ impl<F: Frontend> Work<F> {
         })
     }
 
-    /// What is rare.
-    async fn carry_out(self, stream: i16, request: Request) -> Result<Answer, RequestError> {
+    /// Executes the less frequent requests: PREPARE, BATCH and AUTH_RESPONSE.
+    async fn execute_other(self, stream: i16, request: Request) -> Result<Answer, RequestError> {
         match request {
             Request::Prepare { text, keyspace } => {
                 let options = Options {
@@ -171,7 +172,7 @@ impl<F: Frontend> Work<F> {
         parameters: QueryParameters,
     ) -> Result<Execute, RequestError> {
         let page_size = match parameters.page_size {
-            // Without a page size there are no pages.
+            // Without a page size, the result is not paged.
             None => u32::MAX,
             Some(0) => {
                 return Err(RequestError::Protocol(
@@ -274,7 +275,7 @@ impl<F: Frontend> Work<F> {
                 let new_metadata_id = columns
                     .filter(|_| self.version >= Version::V5 && !is_known)
                     .map(|columns| columns.id);
-                // A client of version 4 cannot be told that what it keeps is out of date.
+                // Version 4 cannot signal that the client's cached result metadata is stale.
                 let is_certain = columns.is_some_and(|columns| !columns.have_changed);
                 return Answer::Rows(RowsAnswer {
                     stream,

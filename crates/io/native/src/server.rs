@@ -1,4 +1,5 @@
-//! Accepts connections, and keeps what they share.
+//! The listener: accepts connections, performs TLS handshakes, and holds the state that connections
+//! share.
 
 use crate::connection;
 use crate::convert;
@@ -34,20 +35,20 @@ use tokio::sync::broadcast;
 use tokio::sync::mpsc;
 use tokio::sync::watch;
 
-/// Events that a slow connection may be behind; one that is further loses some.
+/// Number of events by which a slow connection may lag before it loses some.
 const EVENTS_MAX: usize = 1_024;
 
-/// How HTTP/2 begins (RFC 9113, 3.4), and no version of CQL's protocol.
+/// The first byte of the HTTP/2 preface (RFC 9113, 3.4), which is not a native protocol version.
 const HTTP_2: u8 = b'P';
 
-/// What connections may cost.
+/// Limits on native protocol connections.
 #[derive(Debug, Clone)]
 pub struct NativeConfig {
-    /// Bytes of the largest frame's body.
+    /// Maximum size of a frame's body, in bytes.
     pub frame_bytes_max: u32,
-    /// Connections of clients that are ready; further ones are refused.
+    /// Maximum number of established connections. Further ones are rejected.
     pub connections_max: usize,
-    /// A connection that is silent for longer is closed; `None`: never.
+    /// Idle time after which a connection is closed, or `None` for no limit.
     pub idle_timeout: Option<Duration>,
 }
 
@@ -61,22 +62,22 @@ impl Default for NativeConfig {
     }
 }
 
-/// Where a node listens, and with what limits.
+/// The socket, TLS configuration and limits of the native protocol server.
 #[derive(Debug)]
 pub struct Listener {
     /// Bound already, so that its port is known.
     pub socket: TcpListener,
-    /// What is shown to drivers; `None`: connections are not encrypted.
+    /// The server's TLS identity, or `None` for plaintext.
     pub identity: Option<Identity>,
-    /// What connections may cost.
+    /// The connection limits.
     pub config: NativeConfig,
-    /// What they may hold, together with those of other listeners.
+    /// The memory budget for requests and responses, shared with other listeners.
     pub memory: Arc<Memory>,
-    /// Where they are served.
+    /// The worker threads that serve the connections.
     pub cores: Cores,
 }
 
-/// What all connections share.
+/// State shared by all connections of a listener.
 pub(crate) struct Shared<F> {
     pub(crate) frontend: F,
     pub(crate) config: NativeConfig,
@@ -86,8 +87,8 @@ pub(crate) struct Shared<F> {
     pub(crate) stops: watch::Receiver<bool>,
 }
 
-/// Serves drivers until `stop` completes. Then what is in progress is finished, and each connection
-/// is closed as soon as it is quiet.
+/// Serves drivers until `stop` completes. Then finishes the requests in progress, and closes each
+/// connection as soon as it is idle.
 pub async fn serve<F: Frontend>(
     listener: Listener,
     frontend: F,
@@ -121,11 +122,11 @@ async fn accept_all<F: Frontend>(
     shared: &Arc<Shared<F>>,
     open: &mpsc::Sender<()>,
 ) {
-    let (guests_max, cores) = (listener.config.connections_max, listener.cores.clone());
-    let door = Door::new("native_port", guests_max, cores);
-    door.set_backlog(&listener.socket);
+    let (connections_max, cores) = (listener.config.connections_max, listener.cores.clone());
+    let limiter = Door::new("native_port", connections_max, cores);
+    limiter.set_backlog(&listener.socket);
     loop {
-        let (stream, peer, visitor) = door.accept(&listener.socket).await;
+        let (stream, peer, visitor) = limiter.accept(&listener.socket).await;
         let (shared, identity) = (Arc::clone(shared), listener.identity.clone());
         let open = open.clone();
         visitor.clone().serve(stream, async move |stream| {
@@ -139,7 +140,8 @@ async fn accept_all<F: Frontend>(
                             serve_one(halves, peer, None, visitor.clone(), &shared).await;
                         }
                     },
-                    // A connection of a driver without TLS has no room for this state, or that above.
+                    // Boxed, like the future above, to keep the task of a plaintext connection
+                    // small.
                     Some(identity) => {
                         let visitor = visitor.clone();
                         Box::pin(serve_encrypted(stream, peer, &identity, visitor, &shared)).await;
@@ -155,18 +157,18 @@ async fn accept_all<F: Frontend>(
     }
 }
 
-/// What a client says first, still to be read; `None` if it goes, or says nothing in time, or the node stops.
+/// Peeks at the client's first byte. Returns `None` on disconnect, timeout or shutdown.
 async fn first_byte(stream: &TcpStream, stops: &watch::Receiver<bool>) -> Option<u8> {
     let (mut first, mut stops) = ([0], stops.clone());
-    let looked = tokio::select! {
-        looked = stream.peek(&mut first) => looked.ok()?,
+    let peeked = tokio::select! {
+        peeked = stream.peek(&mut first) => peeked.ok()?,
         () = tokio::time::sleep(INTRODUCED_WITHIN) => return None,
         _ = stops.wait_for(|stops| *stops) => return None,
     };
-    (looked == 1).then_some(first[0])
+    (peeked == 1).then_some(first[0])
 }
 
-/// Tells a gRPC client, the shell for instance, which port is for it.
+/// Rejects a gRPC client, such as the shell, with an error that names the gRPC port.
 async fn refuse_grpc(stream: TcpStream, frontend: &impl Frontend) {
     let metadata = frontend.metadata();
     let me = metadata.nodes.get(&frontend.host_id());
@@ -215,15 +217,15 @@ async fn serve_encrypted<F: Frontend>(
     }
 }
 
-/// Tells a driver why, in the version that it speaks.
+/// Sends a plaintext driver an error that asks for TLS, in the driver's protocol version.
 async fn refuse_plaintext(socket: TcpStream) {
     let mut first = [0];
-    // It is there: that it begins no TLS was seen by it.
+    // This does not block: the TLS check has already peeked at the byte.
     let _ = socket.peek(&mut first).await;
     let version = Version::from_byte(first[0]).unwrap_or(Version::HIGHEST);
     let error = RequestError::Protocol("TLS is required on this port".to_owned());
     let mut outgoing = Outgoing::new(Held::default());
-    outgoing.speak(version);
+    outgoing.set_version(version);
     let refusal = ResponseFrame::new(0, convert::error(&error));
     outgoing.push(&Answer::Frame(refusal), Held::default());
     outgoing.seal();

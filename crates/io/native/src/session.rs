@@ -1,4 +1,4 @@
-//! What a client has said, once for the whole connection.
+//! Per-connection client state: STARTUP options, login and current keyspace.
 
 use quorate_frame::Version;
 use quorate_request::ClientView;
@@ -14,24 +14,24 @@ use std::sync::PoisonError;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering;
 
-/// What of STARTUP is kept for operators to see: so many options, each so long.
+/// Limits on the number and length of the STARTUP options that are kept for operators to inspect.
 const OPTIONS_MAX: usize = 32;
 const OPTION_BYTES_MAX: usize = 256;
 
-/// A client's side of its connection.
+/// The client state of one connection.
 #[derive(Debug)]
 pub(crate) struct Session {
-    /// Where the client is.
+    /// The client's address.
     pub(crate) address: SocketAddr,
-    /// How the connection is encrypted.
+    /// The TLS version and cipher suite, if encrypted.
     ssl: Option<SslView>,
-    /// Whether it must log in.
+    /// Whether the client must authenticate.
     must_log_in: bool,
-    /// What STARTUP said, and in which version.
+    /// The protocol version and options of STARTUP.
     startup: OnceLock<(Version, BTreeMap<String, String>)>,
-    /// The keyspace of names without one. USE changes it.
+    /// The keyspace for unqualified names, set by USE.
     keyspace: Mutex<Option<String>>,
-    /// As whom it has logged in.
+    /// The authenticated role.
     login: OnceLock<Login>,
     requests: AtomicU64,
 }
@@ -54,7 +54,7 @@ impl Session {
     }
 
     pub(crate) fn start_up(&self, version: Version, options: &BTreeMap<String, String>) {
-        // Nobody starts up twice: the phase says so.
+        // The connection's phase ensures that this is called only once.
         let kept = options.iter().filter(|(name, value)| {
             name.len() <= OPTION_BYTES_MAX && value.len() <= OPTION_BYTES_MAX
         });
@@ -72,7 +72,7 @@ impl Session {
     }
 
     fn in_use(&self) -> MutexGuard<'_, Option<String>> {
-        // Nothing that holds it panics.
+        // Nothing panics while the lock is held.
         self.keyspace.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -81,7 +81,7 @@ impl Session {
     }
 
     pub(crate) fn log_in(&self, login: Login) {
-        // Nobody logs in twice: the phase says so.
+        // The connection's phase ensures that this is called only once.
         self.login.get_or_init(|| login);
     }
 
@@ -122,13 +122,13 @@ mod tests {
     use quorate_types::Epoch;
 
     #[test]
-    fn a_connection_shows_how_far_it_has_come() {
+    fn client_view_reports_handshake_stage() {
         let address = SocketAddr::from(([127, 0, 0, 9], 4_711));
         let session = Session::new(address, None, true);
         assert_eq!(session.view().stage, "ESTABLISHED");
-        let said = [("DRIVER_NAME", "a driver"), ("DRIVER_VERSION", "1.2")];
-        let said = said.map(|(name, value)| (name.to_owned(), value.to_owned()));
-        session.start_up(Version::V4, &said.into());
+        let options = [("DRIVER_NAME", "a driver"), ("DRIVER_VERSION", "1.2")];
+        let options = options.map(|(name, value)| (name.to_owned(), value.to_owned()));
+        session.start_up(Version::V4, &options.into());
         assert_eq!(session.view().stage, "AUTHENTICATING");
         session.log_in(Login {
             role: "ann".into(),

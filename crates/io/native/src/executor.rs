@@ -1,7 +1,8 @@
-//! The requests of a connection that are worked on: on its own core, and on others that would sleep meanwhile.
+//! Runs a connection's requests on its own worker thread, and offloads some to idle workers.
 //!
-//! Decides when one core is not enough: when what has arrived together takes it longer than waking another one. That
-//! happens to clients which ask for much over one connection; with many connections no core sleeps.
+//! Requests are offloaded when a burst takes longer to process than waking another worker does.
+//! This helps clients that send many requests over one connection. With many connections, no worker
+//! is idle.
 
 use futures_util::FutureExt;
 use futures_util::StreamExt;
@@ -18,19 +19,21 @@ use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::RecvError;
 use tokio::task::yield_now;
 
-/// How long a core works alone on what has arrived. Waking another one takes a good part of it.
-const ALONE: Duration = Duration::from_micros(200);
-/// Answers of another core that are done within this time wake the connection once.
-const TOGETHER: Duration = Duration::from_micros(50);
+/// Time spent on a burst before requests are offloaded. Waking another worker costs a good part of
+/// it.
+const OFFLOAD_AFTER: Duration = Duration::from_micros(200);
+/// Offloaded requests that finish within this window wake the connection only once.
+const REPLY_BATCH_WINDOW: Duration = Duration::from_micros(50);
 
-type Here<R, T> = Map<R, fn(T) -> io::Result<T>>;
-type Begun<R, T> = Either<Here<R, T>, Lent<T>>;
-type Lent<T> = Map<oneshot::Receiver<T>, fn(Result<T, RecvError>) -> io::Result<T>>;
+type Local<R, T> = Map<R, fn(T) -> io::Result<T>>;
+type Started<R, T> = Either<Local<R, T>, Offloaded<T>>;
+type Offloaded<T> = Map<oneshot::Receiver<T>, fn(Result<T, RecvError>) -> io::Result<T>>;
 
-/// Requests in progress. An error says that the core which had one has ended.
-pub(crate) struct Working<R: Future>(FuturesUnordered<Begun<R, R::Output>>);
+/// The requests in progress on one connection. An error result means that the worker to which a
+/// request was offloaded has shut down.
+pub(crate) struct Executor<R: Future>(FuturesUnordered<Started<R, R::Output>>);
 
-impl<R> Working<R>
+impl<R> Executor<R>
 where
     R: Future<Output: Send> + Send + 'static,
 {
@@ -46,15 +49,15 @@ where
         self.0.is_empty()
     }
 
-    /// Begins all that has arrived, and has each finished that is done meanwhile: answers are large. Cores that sleep get
-    /// their share of what takes long.
+    /// Starts all requests in `arrived`. Calls `finish` as soon as one completes, because responses
+    /// can be large. If the burst takes long, idle workers get a share of the rest.
     pub(crate) fn begin<'c, C: Iterator<Item = &'c Handle>>(
         &mut self,
         arrived: &mut VecDeque<R>,
-        sleeping: impl Fn() -> C,
+        idle_workers: impl Fn() -> C,
         mut finish: impl FnMut(R::Output),
     ) -> io::Result<()> {
-        let mut alone_since = Instant::now();
+        let mut burst_start = Instant::now();
         while let Some(request) = arrived.pop_front() {
             self.0.push(Either::Left(request.map(Ok)));
             if arrived.is_empty() {
@@ -63,49 +66,49 @@ where
             while let Some(done) = self.next_ready() {
                 finish(done?);
             }
-            if alone_since.elapsed() >= ALONE {
-                let mut helpers = sleeping();
+            if burst_start.elapsed() >= OFFLOAD_AFTER {
+                let mut helpers = idle_workers();
                 if let Some(core) = helpers.next() {
-                    // Among it, the other helpers, and this core.
+                    // Divide the rest among that worker, the other idle ones and this one.
                     let share = arrived.len().div_ceil(helpers.count() + 2);
-                    self.lend(core, arrived.split_off(arrived.len() - share));
+                    self.offload(core, arrived.split_off(arrived.len() - share));
                 }
-                alone_since = Instant::now();
+                burst_start = Instant::now();
             }
         }
         Ok(())
     }
 
-    /// The next that is done; `None`: there is none any more.
+    /// Waits for the next completed request. Returns `None` if none is in progress.
     pub(crate) async fn next(&mut self) -> Option<io::Result<R::Output>> {
         self.0.next().await
     }
 
-    /// One that is done already.
+    /// Returns a request that has already completed, if any.
     pub(crate) fn next_ready(&mut self) -> Option<io::Result<R::Output>> {
         self.0.next().now_or_never().flatten()
     }
 
-    fn lend(&self, core: &Handle, requests: VecDeque<R>) {
-        let lent = FuturesUnordered::new();
+    fn offload(&self, core: &Handle, requests: VecDeque<R>) {
+        let offloaded = FuturesUnordered::new();
         for request in requests {
             let (answer, answered) = oneshot::channel();
-            lent.push(request.map(|done| (done, answer)));
-            let answered: Lent<_> = answered.map(|done| done.map_err(io::Error::other));
+            offloaded.push(request.map(|done| (done, answer)));
+            let answered: Offloaded<_> = answered.map(|done| done.map_err(io::Error::other));
             self.0.push(Either::Right(answered));
         }
-        core.spawn(answer_all(lent));
+        core.spawn(run_offloaded(offloaded));
     }
 }
 
-async fn answer_all<T, F>(mut lent: FuturesUnordered<F>)
+async fn run_offloaded<T, F>(mut offloaded: FuturesUnordered<F>)
 where
     F: Future<Output = (T, oneshot::Sender<T>)>,
 {
-    while let Some(first) = lent.next().await {
+    while let Some(first) = offloaded.next().await {
         let (since, mut all) = (Instant::now(), vec![first]);
-        while since.elapsed() < TOGETHER
-            && let Some(Some(next)) = lent.next().now_or_never()
+        while since.elapsed() < REPLY_BATCH_WINDOW
+            && let Some(Some(next)) = offloaded.next().now_or_never()
         {
             all.push(next);
         }
@@ -113,7 +116,7 @@ where
             // An error means that the connection has ended.
             let _ = answer.send(done);
         }
-        // This core's own connections have their turn.
+        // Let this worker's own connections run.
         yield_now().await;
     }
 }
@@ -131,7 +134,7 @@ mod tests {
     use tokio::runtime::Builder;
     use tokio::runtime::Runtime;
 
-    /// Works for a while; gives where.
+    /// Spins for `micros`, then returns the id of the thread.
     fn busy(micros: u64) -> impl Future<Output = ThreadId> {
         lazy(move |_| {
             let begun = Instant::now();
@@ -142,19 +145,19 @@ mod tests {
         })
     }
 
-    /// What requests come to that arrive together.
+    /// Runs a burst of requests and returns their results.
     async fn answers<R>(
-        sleeping: &[Handle],
+        idle_workers: &[Handle],
         requests: impl Iterator<Item = R>,
     ) -> io::Result<Vec<R::Output>>
     where
         R: Future<Output: Send> + Send + 'static,
     {
-        let (mut working, mut done) = (Working::new(), Vec::new());
+        let (mut executor, mut done) = (Executor::new(), Vec::new());
         let mut arrived = requests.collect();
         let finish = |answer| done.push(answer);
-        working.begin(&mut arrived, || sleeping.iter(), finish)?;
-        while let Some(next) = working.next().await {
+        executor.begin(&mut arrived, || idle_workers.iter(), finish)?;
+        while let Some(next) = executor.next().await {
             done.push(next?);
         }
         Ok(done)
@@ -166,7 +169,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_takes_long_is_shared_with_a_core_that_sleeps() {
+    async fn long_burst_is_offloaded_to_idle_worker() {
         let (here, other) = (HashSet::from([thread::current().id()]), one_core());
         let cores = [other.handle().clone()];
         let worked = async |cores, count, micros| {
@@ -182,7 +185,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_core_that_helps_goes_on_with_its_own_work() {
+    async fn offloading_does_not_starve_other_tasks() {
         let (here, other) = (thread::current().id(), one_core());
         let turns = Arc::new(AtomicUsize::new(0));
         let own = Arc::clone(&turns);
@@ -205,14 +208,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_answer_is_taken_before_the_next_request_is_worked_on() {
+    async fn response_is_released_before_next_request_starts() {
         let held = Arc::new(AtomicUsize::new(0));
         let request = |_| {
             let held = Arc::clone(&held);
             lazy(move |_| held.fetch_add(1, Relaxed))
         };
-        let (mut working, mut arrived) = (Working::new(), (0..20).map(request).collect());
-        let begun = working.begin(&mut arrived, std::iter::empty, |before| {
+        let (mut executor, mut arrived) = (Executor::new(), (0..20).map(request).collect());
+        let begun = executor.begin(&mut arrived, std::iter::empty, |before| {
             assert_eq!(before, 0);
             held.fetch_sub(1, Relaxed);
         });
@@ -220,7 +223,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_core_that_has_ended_is_an_error_and_no_endless_wait() {
+    async fn offloading_to_stopped_worker_returns_error() {
         let other = one_core();
         let cores = [other.handle().clone()];
         other.shutdown_background();
