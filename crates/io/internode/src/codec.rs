@@ -1,4 +1,5 @@
-//! Our words to proto messages and back. Whatever a peer sends is checked here, once.
+//! Converts internode requests and replies to and from protobuf. Messages from peers are validated
+//! here, once.
 
 use crate::message::PeerReply;
 use crate::message::PeerRequest;
@@ -44,7 +45,7 @@ use quorate_types::Token;
 use quorate_types::TokenRange;
 use uuid::Uuid;
 
-/// A message that a peer cannot have meant.
+/// A message with a missing or invalid field.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("malformed message from a peer: {0} is missing or invalid")]
 pub(crate) struct Malformed(&'static str);

@@ -1,32 +1,35 @@
-//! Data between nodes: mutations, reads and what comes of them, in plain frames over connections of their own.
+//! Data connections, which carry mutations, reads, Paxos messages and their replies in a simple
+//! binary framing.
 //!
 //! ```text
-//!   call ──▶ queue ──▶ lane: frames ──▶ peer: handler
+//!   call ──▶ queue ──▶ send: frames ──▶ peer: handler
 //!     ▲                                    │
 //!     └── waiting, by id ◀── frames ◀──────┘
 //! ```
 //!
-//! Everything else goes over tonic's streams. Both come to the same port; the first byte tells them apart. A lane
-//! belongs to one thread of this node, or to a few when there are more than four, and is answered on one thread of the
-//! peer, so that as few as possible are woken. Frames are described in `docs/formats/data-frames.md`.
+//! All other messages use tonic streams. Both kinds of connection share a port and differ in their
+//! first byte. A data connection is used by one thread of this node, or by a few if there are more
+//! than four, and is served by one thread of the peer, which minimizes wakeups. The frame format is
+//! described in `docs/formats/data-frames.md`.
 //!
 //! # Invariants
 //!
-//! * **ND1** A call ends: with a reply, when the lane breaks, or when its time is up.
-//! * **ND2** What a lane holds is bounded, in count and in bytes, on both sides.
-//! * **ND3** Nothing is handled, and nothing told, before each side has admitted the other.
+//! * **ND1** Every call completes: with a reply, a broken connection or a timeout.
+//! * **ND2** A connection's queues and buffers are bounded, in count and in bytes, on both sides.
+//! * **ND3** No request is sent or handled before each side has accepted the other in the
+//!   handshake.
 
-mod answering;
+mod client;
 mod frame;
-mod lane;
-mod opening;
+mod handshake;
+mod server;
 
-pub(crate) use answering::answer;
+pub(crate) use client::Completion;
+pub(crate) use client::PeerConnection;
 pub(crate) use frame::is_data;
-pub(crate) use lane::Lane;
-pub(crate) use lane::Reply;
+pub(crate) use server::answer;
 
-/// The first byte of a data connection; HTTP/2 begins with a P.
+/// The first byte of a data connection. HTTP/2 begins with `P`.
 pub(crate) const FIRST_BYTE: u8 = b'Q';
-/// Bytes of frames that wait for a socket, beyond which no more are made.
+/// Size of the send buffer beyond which no more frames are encoded.
 const UNSENT_BYTES_MAX: usize = 1 << 20;

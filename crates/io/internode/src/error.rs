@@ -1,18 +1,18 @@
-//! Why a call to a peer has no reply.
+//! Errors of calls to peers.
 
-/// A call without a reply. Whether the peer did what was asked is known only where it says so.
+/// A call that got no reply. Each variant states whether the peer may have executed the request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
-    /// No connection could be made: the peer got nothing.
+    /// No connection could be made. The request was not sent.
     #[error("the peer cannot be reached")]
     Unreachable,
-    /// The connection broke after the request left: the peer may have done it.
+    /// The connection broke. The peer may have executed the request.
     #[error("the connection to the peer broke")]
     Broken,
-    /// The time was up: the peer may have done it, or may still do it.
+    /// The call timed out. The peer may have executed the request, or may still do so.
     #[error("the peer did not answer in time")]
     TimedOut,
-    /// Too much is queued for this peer: it got nothing.
+    /// The queue for this peer is full. The request was not sent.
     #[error("too many requests are queued for the peer")]
     Overloaded,
 }

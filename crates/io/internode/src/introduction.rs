@@ -1,4 +1,4 @@
-//! How a caller introduces itself, in the metadata of the call that opens its stream.
+//! Encodes the caller's identity in the gRPC metadata of the call that opens a stream.
 
 use crate::message::Introduction;
 use quorate_cluster::is_legacy_cluster;
@@ -34,28 +34,28 @@ pub(crate) fn write(introduction: &Introduction, metadata: &mut MetadataMap) {
     put(ADDRESS_KEY, &introduction.address.to_string());
 }
 
-/// Whoever answers says where it is reached.
-pub(crate) fn write_answerer(address: &Endpoint, metadata: &mut MetadataMap) {
+/// Adds the server's advertised address to the response metadata.
+pub(crate) fn write_server_address(address: &Endpoint, metadata: &mut MetadataMap) {
     metadata.insert_bin(
         ADDRESS_KEY,
         MetadataValue::from_bytes(address.to_string().as_bytes()),
     );
 }
 
-/// Whether it has said another address than this one.
-pub(crate) fn answers_for_another(address: &Endpoint, metadata: &MetadataMap) -> bool {
-    let said = metadata
+/// Returns whether the server reported an address other than `address`.
+pub(crate) fn server_has_other_address(address: &Endpoint, metadata: &MetadataMap) -> bool {
+    let reported = metadata
         .get_bin(ADDRESS_KEY)
-        .and_then(|said| said.to_bytes().ok());
-    said.is_some_and(|said| said != address.to_string())
+        .and_then(|reported| reported.to_bytes().ok());
+    reported.is_some_and(|reported| reported != address.to_string())
 }
 
-/// Returns whether the answering node runs a build from before levels.
+/// Returns whether the server runs a build that predates format versions.
 ///
 /// Such a node admits any caller with the right cluster name, and would store metadata entries that it
 /// cannot read. It does not state its address. Neither does release 0.1.0, but that release cannot be
 /// in a cluster that was founded in the legacy format.
-pub(crate) fn answerer_is_legacy(introduction: &Introduction, metadata: &MetadataMap) -> bool {
+pub(crate) fn server_is_legacy(introduction: &Introduction, metadata: &MetadataMap) -> bool {
     is_legacy_cluster(introduction.cluster, &introduction.cluster_name)
         && metadata.get_bin(ADDRESS_KEY).is_none()
 }
@@ -95,7 +95,7 @@ mod tests {
     use quorate_types::Endpoint;
 
     #[test]
-    fn an_introduction_survives_its_metadata_and_a_garbled_one_is_refused() {
+    fn introduction_round_trips_and_invalid_target_is_rejected() {
         for host in [None, Some(HostId(Uuid::from_u128(2)))] {
             let introduction = Introduction {
                 from: HostId(Uuid::from_u128(1)),

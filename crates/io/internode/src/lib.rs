@@ -1,10 +1,11 @@
-//! What nodes say to one another, and what carries it: frames for data, tonic streams for everything else.
+//! Internode messages and their transport: framed data connections for reads and writes, and tonic
+//! streams for everything else.
 //!
-//! [`PeerRequest`] and [`PeerReply`] are the whole vocabulary between nodes; the node's drivers and
-//! the simulator speak it and never see a socket. [`Peers`] is the asking side: long-lived
-//! connections to each peer, requests sent in batches of whatever queued meanwhile. [`serve`] is the
-//! answering side, generic over a [`Handler`]. This is the only crate that knows the internode
-//! proto. It decides nothing about liveness, retries or consistency.
+//! [`PeerRequest`] and [`PeerReply`] are all the messages between nodes; the node's services and
+//! the simulator use them without seeing a socket. [`Peers`] is the client side: it keeps
+//! long-lived connections to each peer and sends queued requests in batches. [`serve`] is the
+//! server side, generic over a [`Handler`]. This is the only crate that knows the internode proto.
+//! Failure detection, retries and consistency belong to its callers.
 //!
 //! Start with [`PeerRequest`], then [`Peers`].
 

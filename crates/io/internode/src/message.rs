@@ -1,4 +1,4 @@
-//! The vocabulary between nodes.
+//! The requests and replies that nodes exchange, and the trait that handles them.
 
 use bytes::Bytes;
 use quorate_data::RowDigest;
@@ -18,182 +18,188 @@ use quorate_types::WriteTimestamp;
 use std::future::Future;
 use std::time::Duration;
 
-/// Whom a message is for. Addresses are dealt out anew; who answers there is checked, not assumed.
+/// The target of a message. Addresses can be reassigned, so the identity of the node at the address
+/// is verified.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Destination {
-    /// Where.
+    /// The address to connect to.
     pub address: Endpoint,
-    /// Who shall answer; `None`: whoever is there.
+    /// The expected host id, or `None` to accept any node at the address.
     pub host: Option<HostId>,
     /// The cluster of both; [`ClusterId::NONE`] for a sender that belongs to none yet.
     pub cluster: ClusterId,
 }
 
-/// What a caller says when it opens a stream.
+/// The identity that a caller presents in the handshake.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Introduction {
-    /// Who it is.
+    /// The caller's host id.
     pub from: HostId,
-    /// Where it is reached.
+    /// The caller's advertised address.
     pub address: Endpoint,
-    /// Its cluster's name.
+    /// The name of the caller's cluster.
     pub cluster_name: String,
-    /// Whom it wants.
+    /// The host id that the caller expects to reach, if any.
     pub host: Option<HostId>,
     /// See [`Destination::cluster`].
     pub cluster: ClusterId,
 }
 
-/// How far a node is, in the metadata log and in time. Told with every request and reply.
+/// The sender's metadata epoch and clock, sent with every request and reply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Standing {
-    /// Whoever is behind fetches the entries it lacks.
+    /// The sender's metadata epoch. A node that is behind fetches the missing entries.
     pub epoch: Epoch,
-    /// The latest write timestamp it gave or heard of.
+    /// The latest write timestamp that the sender has issued or observed.
     pub clock: WriteTimestamp,
 }
 
-/// What a node asks of a peer. Mutations, commands and rows are in their one encoding.
+/// A request to a peer. Mutations, commands and rows are passed in their encoded form.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PeerRequest {
-    /// Make this mutation durable.
+    /// Applies a mutation durably.
     Mutate(Bytes),
-    /// A mutation that the peer missed when it was written.
+    /// Delivers a hint: a mutation that the peer missed when it was written.
     Hint {
         /// The mutation.
         mutation: Bytes,
-        /// When it was written, milliseconds since 1970.
+        /// The time of the write, in milliseconds since 1970.
         created_millis: u64,
-        /// Of the metadata by which the peer gets it now.
+        /// The metadata epoch by which the peer was chosen as the recipient.
         epoch: Epoch,
     },
-    /// Make durable what a read found to be lacking.
+    /// Read repair: durably applies data that a read found to be missing.
     Repair {
-        /// A mutation by the plan of that read.
+        /// The mutation, routed by the plan of that read.
         mutation: Bytes,
-        /// When it was read, by the clock of whoever read it.
+        /// The time of the read, by the reader's clock.
         read_at: NowInSeconds,
     },
-    /// Answer this read command with rows.
+    /// Executes a read command and returns rows.
     Read(Bytes),
-    /// Answer this read command with a digest.
+    /// Executes a read command and returns a digest.
     ReadDigest(Bytes),
-    /// Answer this read command with the digest of a page, and where that ends.
+    /// Executes a read command for anti-entropy repair, and returns the digest and end position of
+    /// one page.
     Compare(Bytes),
-    /// About a token range of a table, of which all replicas are being compared.
+    /// Requests the repair state of a table's token range, during anti-entropy repair.
     Range {
         /// The table.
         table: TableId,
-        /// Of the plan by which they are compared.
+        /// The epoch of the repair's plan.
         epoch: Epoch,
         /// The range.
         range: TokenRange,
-        /// What is to be done first.
+        /// The command to execute before replying.
         errand: RangeErrand,
     },
-    /// A message of the gossip. Not answered; what follows comes as messages of its own.
+    /// A gossip message. It has no reply; responses are sent as separate messages.
     Gossip {
-        /// Where the sender is reached.
+        /// The sender's address.
         from: Endpoint,
-        /// What its wall clock shows, microseconds since 1970.
+        /// The sender's wall clock, in microseconds since 1970.
         wall_micros: i64,
-        /// What it says.
+        /// The gossip protocol message.
         message: quorate_gossip::Message,
         /// `None` if the sender runs a release that does not report progress.
         progress: Option<Box<quorate_gossip::ProgressExchange>>,
     },
     /// A message of the metadata log's Paxos.
     Metadata(quorate_paxos::Request),
-    /// Send the encoded metadata state: for a node that lacks entries nobody keeps any more, and
-    /// for one that does not belong to a cluster yet.
+    /// Requests the encoded metadata state. Used by a node that needs log entries that are no
+    /// longer kept, and by one that has not joined a cluster yet.
     MetadataSnapshot,
-    /// Lead an increment of counters: count it, once, and write the result to all replicas.
+    /// Asks the peer to lead a counter update: apply it once, and write the result to all replicas.
     Increment {
-        /// What is added, as [`quorate_data::counter::Increments`] has it.
+        /// The deltas, encoded as [`quorate_data::counter::Increments`].
         mutation: Bytes,
-        /// How many replicas must have the result before it is done.
+        /// The consistency level at which the result must be written.
         level: ConsistencyLevel,
-        /// Which attempt it is, if it must be counted once however often it is asked for.
+        /// Identifies the attempt, if the update must be applied only once despite retries.
         attempt: Option<Attempt>,
     },
-    /// Count no earlier attempt at this increment any more, or say that one was counted.
+    /// Asks the peer to reject earlier attempts at this counter update, or to report that one was
+    /// applied.
     PromiseIncrement {
         /// As in [`PeerRequest::Increment`].
         mutation: Bytes,
-        /// The attempt that asks.
+        /// The current attempt.
         attempt: Attempt,
     },
-    /// A [`Message`](quorate_data::register::Message) about the register of a partition.
+    /// An encoded Paxos [`Message`](quorate_data::register::Message) for a partition.
     Register(Bytes),
 }
 
-/// What a replica does before it says how far it is with a range.
+/// A command that a replica executes before it reports the repair state of a range.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RangeErrand {
-    /// Nothing.
+    /// Only reports the state.
     Look,
-    /// It writes whatever it has there to files: no damaged log can take that away.
+    /// Flushes the range's data to files, so that commit log corruption cannot lose it.
     Keep,
-    /// It takes note of a proof.
+    /// Records a repair watermark.
     Note(ProofMessage),
 }
 
-/// A [`Proof`](quorate_cluster::Proof) between nodes, whose clocks differ.
+/// A repair watermark ([`Proof`](quorate_cluster::Proof)) in a form that tolerates clock
+/// differences between nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct ProofMessage {
-    /// Deletions made before this second may be forgotten.
+    /// Tombstones created before this second may be purged.
     pub purge_before_secs: u32,
-    /// How long ago it came.
+    /// The watermark's age.
     pub age_secs: u32,
-    /// What the sender's clock shows.
+    /// The sender's current time.
     pub clock_secs: u32,
 }
 
-/// How far a replica is with a range.
+/// A replica's repair state for a range.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RangeState {
-    /// The newest proof that it knows of the whole range.
+    /// The newest repair watermark that covers the whole range.
     pub proof: ProofMessage,
-    /// What was written there.
+    /// Marks the writes that the replica has received for the range.
     pub mark: WriteMark,
 }
 
-/// What a peer answers.
+/// A peer's reply to a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PeerReply {
-    /// It is done, durably.
+    /// The request was applied durably.
     Done,
-    /// An attempt at the increment was counted before.
+    /// An earlier attempt at the counter update was applied.
     Counted,
-    /// The increment was not counted, and may not be by this peer.
+    /// The counter update was not applied, and this peer may not apply it.
     NotCounted,
     /// An encoded data reply.
     Data(Bytes),
-    /// A [`Reply`](quorate_data::register::Reply) about the register of a partition.
+    /// An encoded Paxos [`Reply`](quorate_data::register::Reply) for a partition.
     Register(Bytes),
-    /// To a digest read.
+    /// The result of a digest read.
     Digest(RowDigest),
-    /// To a compare: the digest, and the encoded position at which the page ends, unless nothing follows.
+    /// The digest of a compared page, and the encoded position at which it ends unless it is the
+    /// last.
     Compared(RowDigest, Option<Bytes>),
-    /// To what is said about a range.
+    /// The repair state of a range.
     Range(RangeState),
-    /// To a metadata message.
+    /// The reply to a metadata log message.
     Metadata(quorate_paxos::Reply),
     /// The encoded metadata state; `None` when the peer belongs to no cluster yet.
     MetadataSnapshot(Option<Bytes>),
-    /// Nothing was done: it knows of changes that the request's plan did not. It must be planned again.
+    /// The request was not executed, because the peer knows of metadata changes newer than its
+    /// plan. It must be planned again.
     Stale,
-    /// It could not.
+    /// The request failed.
     Failed {
-        /// Why, as clients see it.
+        /// The reason reported to clients.
         reason: FailureReason,
-        /// Why, for the log.
+        /// Details for the log.
         message: String,
     },
 }
 
 impl PeerRequest {
-    /// Tells the replies that can answer it from those that only a confused peer gives.
+    /// Returns a predicate that accepts only the kinds of reply that are valid for this request.
     pub const fn answered_by(&self) -> fn(&PeerReply) -> bool {
         match self {
             Self::Mutate(_) | Self::Repair { .. } | Self::Hint { .. } | Self::Gossip { .. } => {
@@ -216,34 +222,36 @@ impl PeerRequest {
     }
 }
 
-/// A reply, and how far the peer is that sent it.
+/// A reply with its message header.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Answered {
-    /// Of the peer, when it answered.
+    /// The peer's epoch and clock when it replied.
     pub standing: Standing,
     /// The reply.
     pub reply: PeerReply,
 }
 
-/// The node behind the answering side.
+/// Handles requests from peers. Implemented by the node.
 pub trait Handler: Clone + Send + Sync + 'static {
-    /// Whether this node is the one that the caller wants, and of its cluster, and the caller who it
-    /// says it is. Asked when a stream opens, and again when the cluster of this node has changed.
+    /// Checks that this node is the caller's target, that both are in the same cluster, and that
+    /// the caller's identity is genuine. Called when a connection opens, and again after this
+    /// node's cluster id changes.
     ///
     /// # Errors
-    /// Why not, in words for the caller's log.
+    /// Returns the rejection reason, for the caller's log.
     fn admit(&self, caller: &Introduction, certificate: Option<&Certificate>)
     -> Result<(), String>;
 
-    /// The cluster it belongs to now.
+    /// Returns the id of the cluster that this node currently belongs to.
     fn cluster(&self) -> ClusterId;
 
-    /// Where others are told to reach this node.
+    /// Returns this node's advertised address.
     fn address(&self) -> Option<&Endpoint> {
         None
     }
 
-    /// Answers a request of the admitted peer `from`, which waits for `timeout` more.
+    /// Handles a request from the admitted peer `from`. `timeout` is the time remaining until the
+    /// caller's deadline.
     fn handle(
         &self,
         from: HostId,
@@ -252,7 +260,7 @@ pub trait Handler: Clone + Send + Sync + 'static {
         request: PeerRequest,
     ) -> impl Future<Output = PeerReply> + Send;
 
-    /// What to put on replies.
+    /// Returns the epoch and clock to send with replies.
     fn standing(&self) -> Standing;
 }
 
@@ -261,7 +269,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_write_is_acknowledged_by_nothing_but_that_it_is_done() {
+    fn only_done_acknowledges_a_mutation() {
         let acknowledges = PeerRequest::Mutate(Bytes::new()).answered_by();
         assert!(acknowledges(&PeerReply::Done));
         assert!(!acknowledges(&PeerReply::Data(Bytes::new())));

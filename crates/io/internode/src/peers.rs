@@ -1,5 +1,5 @@
-//! The asking side: one stream per destination, requests in batches, replies by id. Mutations and reads go over
-//! [`data`] instead.
+//! The client side of internode messaging. Keeps one gRPC stream per destination, sends requests in
+//! batches, and matches replies by id. Mutations and reads use [`data`] connections instead.
 //!
 //! ```text
 //!   call ──▶ queue ──task: drain, send one batch──▶ peer
@@ -12,10 +12,10 @@
 //!
 //! # Invariants
 //!
-//! * **N1** A call ends: with a reply, when the stream breaks, or when its time is up.
-//! * **N2** What queues for a peer is bounded, in count and in bytes.
-//! * **N3** A stream to whoever has a name does not stay with a node of another name: for a while, that of a pod leads to its former
-//!   address.
+//! * **N1** Every call completes: with a reply, a broken stream or a timeout.
+//! * **N2** The queue for a peer is bounded, in count and in bytes.
+//! * **N3** A stream opened by DNS name does not stay connected to a node with a different name. A
+//!   pod's name can resolve to its former address for a while.
 
 use crate::codec;
 use crate::data;
@@ -32,7 +32,7 @@ use crate::secret;
 use crate::secret::Nonce;
 use crate::secret::Secret;
 use crate::secret::Side;
-use crate::secret::Stream;
+use crate::secret::Transcript;
 use prost::Message;
 use quorate_tls::Identity;
 use quorate_types::Endpoint;
@@ -60,8 +60,9 @@ use tonic::Code;
 use tonic::metadata::MetadataMap;
 use tonic::transport::Channel;
 
-/// Data connections to one peer at most: they are counted there, and so are this node's files.
-const LANES_MAX: usize = 4;
+/// Maximum number of data connections to one peer. They count against the peer's connection limit
+/// and this node's file limit.
+const DATA_CONNECTIONS_MAX: usize = 4;
 
 thread_local! {
     static NUMBER: usize = {
@@ -70,7 +71,7 @@ thread_local! {
     };
 }
 
-/// Which thread this is: they are counted as they first ask.
+/// Returns a sequential number for the current thread, assigned on first use.
 pub fn thread_number() -> usize {
     NUMBER.with(|number| *number)
 }
@@ -79,40 +80,41 @@ pub fn thread_number() -> usize {
 const BATCH_COUNT_MAX: usize = 512;
 /// Bytes after which a batch is sent even if more is queued.
 const BATCH_BYTES_MAX: usize = 1 << 20;
-/// Doubts that may wait to be heard.
-const DOUBTS_MAX: usize = 1_024;
-/// How often it is said that the same peer does not want this node.
-const COMPLAINT_INTERVAL: Duration = Duration::from_secs(10);
-/// After this a name that led to a node of another one is looked up again. It may be a seed's second name.
-const ASTRAY_MAX: Duration = Duration::from_secs(3);
+/// Capacity of the channel for reports of suspected peers.
+const SUSPICIONS_MAX: usize = 1_024;
+/// Minimum interval between warnings that the same peer rejects this node.
+const REJECTION_LOG_INTERVAL: Duration = Duration::from_secs(10);
+/// Lifetime of a stream whose DNS name led to a node with a different name; the name is then
+/// resolved again. The stream is used meanwhile, because the name may be an alias of a seed.
+const MISROUTED_STREAM_LIFETIME: Duration = Duration::from_secs(3);
 /// Largest message of a stream.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 64 << 20;
-/// Largest request or reply: with a full batch before it, it still fits a message.
+/// Maximum size of a request or reply. It still fits in a message behind a full batch.
 pub const PAYLOAD_BYTES_MAX: usize = MESSAGE_BYTES_MAX - 2 * BATCH_BYTES_MAX;
 
-/// How peers are asked.
+/// Configuration for connections to peers.
 #[derive(Debug, Clone)]
 pub struct PeersConfig {
-    /// Who asks.
+    /// This node's host id.
     pub me: HostId,
-    /// Where it is reached.
+    /// This node's advertised address.
     pub address: Endpoint,
-    /// The cluster both belong to.
+    /// The name of the cluster.
     pub cluster_name: String,
-    /// How long a connection may take to be made.
+    /// Time limit for establishing a connection.
     pub connect_timeout: Duration,
     /// Requests that may queue for one connection.
     pub queue_count_max: usize,
     /// Bytes that may queue for one peer's stream; its data connections may hold as much again.
     pub queue_bytes_max: usize,
-    /// What all nodes know and nobody else; `None`: nobody has to prove anything.
+    /// The cluster's shared secret, or `None` to skip authentication by secret.
     pub secret: Option<Secret>,
-    /// What to show to peers and whom to believe; `None`: streams are not encrypted.
+    /// This node's TLS identity, or `None` for plaintext.
     pub identity: Option<Identity>,
 }
 
 impl PeersConfig {
-    /// What this node says of itself to a peer.
+    /// Returns the identity that this node presents to `to`.
     pub(crate) fn introduction(&self, to: &Destination) -> Introduction {
         Introduction {
             from: self.me,
@@ -124,52 +126,54 @@ impl PeersConfig {
     }
 
     /// Bytes that may queue for one data connection.
-    pub(crate) const fn lane_bytes_max(&self) -> usize {
-        self.queue_bytes_max / LANES_MAX
+    pub(crate) const fn data_queue_bytes_max(&self) -> usize {
+        self.queue_bytes_max / DATA_CONNECTIONS_MAX
     }
 }
 
-/// For whom a request is: it is not sent once that has gone. Without it, it is always sent.
+/// A weak reference to the owner of a request. The request is not sent once its owner has been
+/// dropped. A request without an owner is always sent.
 pub type Wanted = Weak<dyn Send + Sync>;
 
-/// The connections to all peers. A clone is another handle to the same.
+/// The connections to all peers. Clones share the same state.
 #[derive(Debug, Clone)]
 pub struct Peers(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
     config: PeersConfig,
-    lanes: Mutex<HashMap<Destination, Lane>>,
-    /// Each thread has its own, as long as there are few: what it asks stays with it.
-    data: Mutex<BTreeMap<(usize, HostId), data::Lane>>,
+    streams: Mutex<HashMap<Destination, PeerStream>>,
+    /// Data connections by thread and peer. With few threads, each has its own, so its requests
+    /// need not change threads.
+    data: Mutex<BTreeMap<(usize, HostId), data::PeerConnection>>,
     outages: Arc<Outages>,
 }
 
-/// A peer may be gone: its stream broke, or no connection to it could be made.
+/// A report that a peer may be down: a connection to it broke or could not be made.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Doubt {
-    /// Where it is reached.
+    /// The peer's address.
     pub at: Endpoint,
-    /// Nobody listens there.
+    /// Whether the connection was refused, which means that nothing listens at the address.
     pub is_refused: bool,
 }
 
-/// The way to one peer, for as long as its stream lives.
+/// A handle to the gRPC stream to one peer.
 #[derive(Debug, Clone)]
-struct Lane {
+struct PeerStream {
     queue: mpsc::Sender<Queued>,
     queued_bytes: Arc<AtomicUsize>,
     next_id: Arc<AtomicU64>,
 }
 
-/// The bytes of a request that waits in a queue, until this is dropped.
+/// Counts a request towards the queued bytes until dropped.
 #[derive(Debug)]
-struct InQueue {
+struct QueuedBytes {
     all: Arc<AtomicUsize>,
     bytes: usize,
 }
 
-impl Drop for InQueue {
+impl Drop for QueuedBytes {
     fn drop(&mut self) {
         self.all.fetch_sub(self.bytes, Ordering::Relaxed);
     }
@@ -178,37 +182,37 @@ impl Drop for InQueue {
 #[derive(Debug)]
 struct Queued {
     request: proto::Request,
-    ends: Instant,
+    deadline: Instant,
     reply: Option<oneshot::Sender<Result<Answered, CallError>>>,
-    _in_queue: InQueue,
+    _in_queue: QueuedBytes,
 }
 
-type Waiting = Arc<Mutex<HashMap<u64, oneshot::Sender<Result<Answered, CallError>>>>>;
+type SentCalls = Arc<Mutex<HashMap<u64, oneshot::Sender<Result<Answered, CallError>>>>>;
 
-/// The maps behind these locks are whole between any two statements: poisoning is passed over.
+/// Locks `mutex`. Poisoning is ignored, because the data is consistent between any two statements.
 pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Peers {
-    /// No streams yet.
+    /// Creates the pool. Connections are opened on demand.
     pub fn new(config: PeersConfig) -> Self {
         Self(Arc::new(Inner {
             config,
-            lanes: Mutex::default(),
+            streams: Mutex::default(),
             data: Mutex::default(),
             outages: Arc::default(),
         }))
     }
 
-    /// Tells from now on which peers may be gone. For one listener.
+    /// Subscribes to reports of peers that may be down. Replaces any earlier subscriber.
     pub fn doubts(&self) -> mpsc::Receiver<Doubt> {
-        let (doubts, heard) = mpsc::channel(DOUBTS_MAX);
+        let (doubts, receiver) = mpsc::channel(SUSPICIONS_MAX);
         locked(&self.0.outages.watcher).replace(doubts);
-        heard
+        receiver
     }
 
-    /// Asks a peer and waits for its reply, at most `timeout` (**N1**).
+    /// Sends a request and waits up to `timeout` for the reply (**N1**).
     ///
     /// # Errors
     /// [`CallError`].
@@ -223,8 +227,11 @@ impl Peers {
         let data = to.host.filter(|_| data::is_data(&request));
         let queued = match data {
             Some(host) => {
-                let (lane, reply) = (self.data_lane(host, to), data::Reply::Waits(answer));
-                lane.call(&self.0.config, standing, timeout, request, reply);
+                let (connection, reply) = (
+                    self.data_connection(host, to),
+                    data::Completion::Channel(answer),
+                );
+                connection.call(&self.0.config, standing, timeout, request, reply);
                 Ok(())
             }
             None => self.enqueue(to, standing, timeout, request, Some(answer)),
@@ -232,7 +239,7 @@ impl Peers {
         async move {
             queued?;
             if data.is_some() {
-                // Its lane sees to it that it ends in time (ND1).
+                // The data connection enforces the timeout (ND1).
                 return answered.await.unwrap_or(Err(CallError::Broken));
             }
             match tokio::time::timeout(timeout, answered).await {
@@ -243,7 +250,8 @@ impl Peers {
         }
     }
 
-    /// As [`Peers::call`]; `told` hears of the end, once, on whatever thread that comes. It must not wait.
+    /// Like [`Peers::call`], but passes the result to `on_complete`. The callback runs once, on any
+    /// thread, and must not block.
     pub fn call_then(
         &self,
         to: &Destination,
@@ -251,20 +259,23 @@ impl Peers {
         timeout: Duration,
         request: PeerRequest,
         wanted: Option<Wanted>,
-        told: impl FnOnce(Result<Answered, CallError>) + Send + 'static,
+        on_complete: impl FnOnce(Result<Answered, CallError>) + Send + 'static,
     ) {
         if let Some(host) = to.host.filter(|_| data::is_data(&request)) {
-            let (lane, reply) = (self.data_lane(host, to), data::Reply::told(wanted, told));
-            lane.call(&self.0.config, standing, timeout, request, reply);
+            let (connection, reply) = (
+                self.data_connection(host, to),
+                data::Completion::callback(wanted, on_complete),
+            );
+            connection.call(&self.0.config, standing, timeout, request, reply);
         } else {
             let call = self.call(to, standing, timeout, request);
-            tokio::spawn(async move { told(call.await) });
+            tokio::spawn(async move { on_complete(call.await) });
         }
     }
 
-    /// Tells a peer something. Whether it arrives is not known.
+    /// Sends a one-way message, with no confirmation of delivery.
     pub fn send(&self, to: &Destination, standing: Standing, request: PeerRequest) {
-        // What is told without waiting is repeated by its protocol (gossip, the metadata log).
+        // The protocols that use one-way messages (gossip, the metadata log) retry on their own.
         let _ = self.enqueue(to, standing, Duration::from_secs(10), request, None);
     }
 
@@ -276,9 +287,9 @@ impl Peers {
         request: PeerRequest,
         reply: Option<oneshot::Sender<Result<Answered, CallError>>>,
     ) -> Result<(), CallError> {
-        let lane = self.lane(to);
+        let connection = self.stream(to);
         let id = if reply.is_some() {
-            lane.next_id.fetch_add(1, Ordering::Relaxed)
+            connection.next_id.fetch_add(1, Ordering::Relaxed)
         } else {
             0
         };
@@ -286,24 +297,25 @@ impl Peers {
             id,
             epoch: standing.epoch.0,
             clock: standing.clock.micros(),
-            timeout_micros: 0, // told when it leaves
+            timeout_micros: 0, // set when the request is sent
             body: Some(codec::request_to_proto(request)),
         };
         let bytes = payload_bytes(&request);
-        let all = Arc::clone(&lane.queued_bytes);
+        let all = Arc::clone(&connection.queued_bytes);
         let before = all.fetch_add(bytes, Ordering::Relaxed);
-        let in_queue = InQueue { all, bytes };
-        // One is always taken: it may be larger than all that may wait.
+        let in_queue = QueuedBytes { all, bytes };
+        // An empty queue accepts any request, because one request may exceed the limit by itself.
         if before > 0 && before + bytes > self.0.config.queue_bytes_max {
             return Err(CallError::Overloaded);
         }
         let queued = Queued {
             request,
-            ends: Instant::now() + timeout,
+            deadline: Instant::now() + timeout,
             reply,
             _in_queue: in_queue,
         };
-        lane.queue
+        connection
+            .queue
             .try_send(queued)
             .map_err(|refused| match refused {
                 mpsc::error::TrySendError::Full(_) => CallError::Overloaded,
@@ -311,66 +323,79 @@ impl Peers {
             })
     }
 
-    /// This thread's data connection to a peer; a new one when there is none, or the peer is elsewhere now.
-    fn data_lane(&self, host: HostId, to: &Destination) -> data::Lane {
-        let way = (thread_number() % LANES_MAX, host);
-        let mut lanes = locked(&self.0.data);
-        if let Some(lane) = lanes.get(&way).filter(|lane| lane.leads_to(to)) {
-            return lane.clone();
+    /// Returns this thread's data connection to a peer. Opens a new one if there is none or the
+    /// peer's address has changed.
+    fn data_connection(&self, host: HostId, to: &Destination) -> data::PeerConnection {
+        let key = (thread_number() % DATA_CONNECTIONS_MAX, host);
+        let mut connections = locked(&self.0.data);
+        if let Some(connection) = connections
+            .get(&key)
+            .filter(|connection| connection.is_open_to(to))
+        {
+            return connection.clone();
         }
-        let lane = data::Lane::open(&self.0.config, to, &self.0.outages);
-        if let Some(former) = lanes.insert(way, lane.clone()) {
+        let connection = data::PeerConnection::open(&self.0.config, to, &self.0.outages);
+        if let Some(former) = connections.insert(key, connection.clone()) {
             former.retire();
         }
-        lane
+        connection
     }
 
-    /// The lane to a peer; a new one with its task when there is none or the last one broke.
-    fn lane(&self, to: &Destination) -> Lane {
-        let mut lanes = locked(&self.0.lanes);
-        if let Some(lane) = lanes.get(to).filter(|lane| !lane.queue.is_closed()) {
-            return lane.clone();
+    /// Returns the stream to a peer. Opens a new one if there is none or the last one broke.
+    fn stream(&self, to: &Destination) -> PeerStream {
+        let mut connections = locked(&self.0.streams);
+        if let Some(connection) = connections
+            .get(to)
+            .filter(|connection| !connection.queue.is_closed())
+        {
+            return connection.clone();
         }
         let (queue, queued) = mpsc::channel(self.0.config.queue_count_max);
-        lanes.retain(|_, lane| !lane.queue.is_closed());
-        let lane = Lane {
+        connections.retain(|_, connection| !connection.queue.is_closed());
+        let connection = PeerStream {
             queue,
             queued_bytes: Arc::default(),
             next_id: Arc::new(AtomicU64::new(1)),
         };
-        lanes.insert(to.clone(), lane.clone());
+        connections.insert(to.clone(), connection.clone());
         let outages = Arc::clone(&self.0.outages);
-        tokio::spawn(run_lane(self.0.config.clone(), to.clone(), queued, outages));
-        lane
+        tokio::spawn(run_stream(
+            self.0.config.clone(),
+            to.clone(),
+            queued,
+            outages,
+        ));
+        connection
     }
 }
 
-/// Serves one lane until its stream breaks.
-async fn run_lane(
+/// Opens a stream and serves it until it breaks.
+async fn run_stream(
     config: PeersConfig,
     to: Destination,
     mut queued: mpsc::Receiver<Queued>,
     outages: Arc<Outages>,
 ) {
     let stream = open_stream(&config, &to).await;
-    let (requests, mut replies, is_astray) = match stream {
+    let (requests, mut replies, is_misrouted) = match stream {
         Ok(stream) => stream,
         Err(error) => {
             queued.close();
             while let Some(Queued { reply, .. }) = queued.recv().await {
                 reply.map(|reply| reply.send(Err(CallError::Unreachable)));
             }
-            // Last: whoever doubts the peer asks it at once, and this lane would lose that.
+            // Report last: the subscriber probes the peer at once, and this closing stream would
+            // lose the probe.
             return outages.note(&to.address, &error);
         }
     };
     outages.end(&to.address);
-    let waiting: Waiting = Arc::default();
-    let sending = send_batches(queued, requests, waiting.clone());
+    let sent_calls: SentCalls = Arc::default();
+    let sending = send_batches(queued, requests, sent_calls.clone());
     let receiving = async {
         loop {
             match replies.message().await {
-                Ok(Some(batch)) => deliver(&waiting, batch),
+                Ok(Some(batch)) => deliver(&sent_calls, batch),
                 Ok(None) => return Ok(()),
                 Err(status) => return Err(status),
             }
@@ -378,27 +403,28 @@ async fn run_lane(
     };
     let broken = tokio::select! {
         () = sending => None,
-        () = tokio::time::sleep(ASTRAY_MAX), if is_astray => None,
+        () = tokio::time::sleep(MISROUTED_STREAM_LIFETIME), if is_misrouted => None,
         broken = receiving => Some(broken),
     };
-    // Whoever still waits hears that the stream broke: the senders are dropped with the map.
-    locked(&waiting).clear();
-    // As above.
+    // Dropping the senders fails the outstanding calls.
+    locked(&sent_calls).clear();
+    // Report last, as above.
     match broken {
-        Some(Ok(())) => outages.doubt(&to.address, false),
+        Some(Ok(())) => outages.suspect(&to.address, false),
         Some(Err(status)) => outages.note(&to.address, &status.into()),
         None => {}
     }
 }
 
-/// Both directions, and whether the name has led to a node of another one.
+/// The request sender, the reply stream, and whether the DNS name led to a node with a different
+/// name.
 type Opened = (
     mpsc::Sender<proto::RequestBatch>,
     tonic::Streaming<proto::ReplyBatch>,
     bool,
 );
 
-async fn open_stream(config: &PeersConfig, to: &Destination) -> Result<Opened, Unopened> {
+async fn open_stream(config: &PeersConfig, to: &Destination) -> Result<Opened, ConnectError> {
     let scheme = if config.identity.is_some() {
         "https"
     } else {
@@ -423,20 +449,20 @@ async fn open_stream(config: &PeersConfig, to: &Destination) -> Result<Opened, U
     let mut call = tonic::Request::new(ReceiverStream::new(outgoing));
     let introduction = config.introduction(to);
     introduction::write(&introduction, call.metadata_mut());
-    let of_caller = secret::draw()
-        .ok_or_else(|| Unopened::unwanted("the system's random number generator failed"))?;
-    secret::put_nonce(call.metadata_mut(), &of_caller);
+    let client_nonce = secret::new_nonce()
+        .ok_or_else(|| ConnectError::rejected("the system's random number generator failed"))?;
+    secret::put_nonce(call.metadata_mut(), &client_nonce);
     let mut client = InternodeClient::new(channel)
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);
     let answer = client.exchange(call).await?;
-    if introduction::answerer_is_legacy(&introduction, answer.metadata()) {
-        return Err(Unopened::unwanted(
+    if introduction::server_is_legacy(&introduction, answer.metadata()) {
+        return Err(ConnectError::rejected(
             "the peer runs a legacy build, which supports only an offline upgrade: stop and upgrade every node",
         ));
     }
     if let Some(secret) = &config.secret {
-        let proof = prove(secret, &introduction, of_caller, answer.metadata())?;
+        let proof = authenticate(secret, &introduction, client_nonce, answer.metadata())?;
         let first = proto::RequestBatch {
             proof: proof.into(),
             ..proto::RequestBatch::default()
@@ -445,58 +471,59 @@ async fn open_stream(config: &PeersConfig, to: &Destination) -> Result<Opened, U
         let _ = requests.send(first).await;
     }
     let is_by_name = to.host.is_none() && to.address.socket_address().is_none();
-    let is_astray = is_by_name && introduction::answers_for_another(&to.address, answer.metadata());
-    Ok((requests, answer.into_inner(), is_astray))
+    let is_misrouted =
+        is_by_name && introduction::server_has_other_address(&to.address, answer.metadata());
+    Ok((requests, answer.into_inner(), is_misrouted))
 }
 
-/// Makes sure that the other side knows the secret; gives back the proof that this one does.
-fn prove(
+/// Verifies that the server knows the shared secret, and returns this side's MAC.
+fn authenticate(
     secret: &Secret,
     introduction: &Introduction,
-    of_caller: Nonce,
+    client_nonce: Nonce,
     answered: &MetadataMap,
-) -> Result<Vec<u8>, Unopened> {
-    let stranger =
-        || Unopened::unwanted("the peer does not have the same internode_secret as this node");
-    let stream = Stream {
+) -> Result<Vec<u8>, ConnectError> {
+    let secret_mismatch =
+        || ConnectError::rejected("the peer does not have the same internode_secret as this node");
+    let stream = Transcript {
         introduction,
-        of_caller,
-        of_answerer: secret::nonce_of(answered).ok_or_else(stranger)?,
+        client_nonce,
+        server_nonce: secret::nonce_of(answered).ok_or_else(secret_mismatch)?,
     };
     let proof = secret::proof_of(answered).unwrap_or_default();
-    if !secret.is_proved(Side::Answerer, &stream, &proof) {
-        return Err(stranger());
+    if !secret.verify(Side::Server, &stream, &proof) {
+        return Err(secret_mismatch());
     }
-    Ok(secret.proof(Side::Caller, &stream))
+    Ok(secret.proof(Side::Client, &stream))
 }
 
-/// Why there is no stream.
+/// An error in connecting to a peer, or on an open connection.
 #[derive(Debug, thiserror::Error)]
 #[error("{message}")]
-pub(crate) struct Unopened {
+pub(crate) struct ConnectError {
     message: String,
     cause: Cause,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Cause {
-    /// One of both nodes does not want the other: no silence, and no passing matter.
-    Unwanted,
-    /// Nobody listens there.
+    /// One node rejected the other. The peer is up, and the error is not transient.
+    Rejected,
+    /// Nothing listens at the address.
     Refused,
-    /// The way there is cut, or the peer is slow or has gone.
+    /// The network failed, or the peer is slow or down.
     Broken,
 }
 
-impl Unopened {
-    pub(crate) fn unwanted(message: &str) -> Self {
+impl ConnectError {
+    pub(crate) fn rejected(message: &str) -> Self {
         Self {
             message: message.to_owned(),
-            cause: Cause::Unwanted,
+            cause: Cause::Rejected,
         }
     }
 
-    /// By what lies behind an error.
+    /// Classifies a transport error by its source chain.
     fn broken(error: &(dyn Error + 'static)) -> Self {
         let behind = std::iter::successors(Some(error), |&error| error.source());
         let is_refused = behind.clone().any(|error| {
@@ -514,28 +541,28 @@ impl Unopened {
     }
 }
 
-impl From<io::Error> for Unopened {
+impl From<io::Error> for ConnectError {
     fn from(error: io::Error) -> Self {
         quorate_tls::refusal_of(&error)
-            .map_or_else(|| Self::broken(&error), |refusal| Self::unwanted(&refusal))
+            .map_or_else(|| Self::broken(&error), |refusal| Self::rejected(&refusal))
     }
 }
 
-impl From<tonic::transport::Error> for Unopened {
+impl From<tonic::transport::Error> for ConnectError {
     fn from(error: tonic::transport::Error) -> Self {
         quorate_tls::refusal_of(&error)
-            .map_or_else(|| Self::broken(&error), |refusal| Self::unwanted(&refusal))
+            .map_or_else(|| Self::broken(&error), |refusal| Self::rejected(&refusal))
     }
 }
 
-impl From<tonic::Status> for Unopened {
+impl From<tonic::Status> for ConnectError {
     fn from(status: tonic::Status) -> Self {
         if let Some(refusal) = quorate_tls::refusal_of(&status) {
-            return Self::unwanted(&refusal);
+            return Self::rejected(&refusal);
         }
-        let unwanted = [Code::PermissionDenied, Code::FailedPrecondition];
-        if unwanted.contains(&status.code()) {
-            return Self::unwanted(&format!(
+        let rejected = [Code::PermissionDenied, Code::FailedPrecondition];
+        if rejected.contains(&status.code()) {
+            return Self::rejected(&format!(
                 "the peer rejected this node: {}",
                 status.message()
             ));
@@ -544,54 +571,57 @@ impl From<tonic::Status> for Unopened {
     }
 }
 
-/// Which peers there is no stream to: says so in the log, and to whoever wants to know.
+/// Tracks connection failures: logs them with rate limiting, and reports suspected peers to the
+/// subscriber.
 #[derive(Debug, Default)]
 pub(crate) struct Outages {
-    /// When each was said last, and whether that was that the peer does not want this node.
-    said: Mutex<HashMap<Endpoint, (Instant, bool)>>,
+    /// For each peer, when its last failure was logged and whether it was a rejection.
+    logged: Mutex<HashMap<Endpoint, (Instant, bool)>>,
     watcher: Mutex<Option<mpsc::Sender<Doubt>>>,
 }
 
 impl Outages {
-    /// An outage is said when it begins; that a peer does not want this node, now and then.
-    pub(crate) fn note(&self, peer: &Endpoint, error: &Unopened) {
-        let is_unwanted = error.cause == Cause::Unwanted;
-        let mut said = locked(&self.said);
-        let is_said = said.get(peer).is_some_and(|(at, unwanted)| {
-            *unwanted == is_unwanted && (!is_unwanted || at.elapsed() < COMPLAINT_INTERVAL)
+    /// Records a failure. An outage is logged once, when it begins; a rejection is logged
+    /// periodically.
+    pub(crate) fn note(&self, peer: &Endpoint, error: &ConnectError) {
+        let is_rejected = error.cause == Cause::Rejected;
+        let mut logged = locked(&self.logged);
+        let is_logged = logged.get(peer).is_some_and(|(at, rejected)| {
+            *rejected == is_rejected && (!is_rejected || at.elapsed() < REJECTION_LOG_INTERVAL)
         });
-        if is_said {
+        if is_logged {
             tracing::debug!(%peer, %error, "failed to connect to a peer");
         } else {
-            said.insert(peer.clone(), (Instant::now(), is_unwanted));
+            logged.insert(peer.clone(), (Instant::now(), is_rejected));
             tracing::warn!(%peer, %error, "failed to connect to a peer");
         }
-        drop(said);
-        if !is_unwanted {
-            self.doubt(peer, error.cause == Cause::Refused);
+        drop(logged);
+        if !is_rejected {
+            self.suspect(peer, error.cause == Cause::Refused);
         }
     }
 
-    /// There is a stream again. Whether the peer wants it may show later.
+    /// Ends an outage after a connection was made. Keeps a rejection, because the peer may still
+    /// reject the new connection.
     pub(crate) fn end(&self, peer: &Endpoint) {
-        locked(&self.said).retain(|one, (_, is_unwanted)| one != peer || *is_unwanted);
+        locked(&self.logged).retain(|one, (_, is_rejected)| one != peer || *is_rejected);
     }
 
-    pub(crate) fn doubt(&self, at: &Endpoint, is_refused: bool) {
+    pub(crate) fn suspect(&self, at: &Endpoint, is_refused: bool) {
         let at = at.clone();
         if let Some(watcher) = &*locked(&self.watcher) {
-            // Who has so many doubts will hear of this one again.
+            // If the channel is full, drop the report: the next failure repeats it.
             let _ = watcher.try_send(Doubt { at, is_refused });
         }
     }
 }
 
-/// Drains the queue and sends what it held, again and again: the longer a send takes, the more the
-/// next one carries.
+/// Sends queued requests in batches. The longer a send takes, the more requests the next batch
+/// carries.
 async fn send_batches(
     mut queued: mpsc::Receiver<Queued>,
     requests: mpsc::Sender<proto::RequestBatch>,
-    waiting: Waiting,
+    sent_calls: SentCalls,
 ) {
     let mut drained = Vec::with_capacity(BATCH_COUNT_MAX);
     while queued.recv_many(&mut drained, BATCH_COUNT_MAX).await > 0 {
@@ -601,16 +631,17 @@ async fn send_batches(
         for queued in drained.drain(..) {
             let Queued {
                 mut request,
-                ends,
+                deadline,
                 reply,
                 _in_queue,
             } = queued;
-            if ends <= now || reply.as_ref().is_some_and(oneshot::Sender::is_closed) {
-                continue; // Whoever asked has given up, and acts as if the peer had not answered.
+            if deadline <= now || reply.as_ref().is_some_and(oneshot::Sender::is_closed) {
+                continue; // The caller has given up and treats the call as unanswered.
             }
-            request.timeout_micros = u64::try_from((ends - now).as_micros()).unwrap_or(u64::MAX);
+            request.timeout_micros =
+                u64::try_from((deadline - now).as_micros()).unwrap_or(u64::MAX);
             if let Some(reply) = reply {
-                locked(&waiting).insert(request.id, reply);
+                locked(&sent_calls).insert(request.id, reply);
             }
             bytes += payload_bytes(&request);
             batch.requests.push(request);
@@ -624,15 +655,15 @@ async fn send_batches(
         if !batch.requests.is_empty() && requests.send(batch).await.is_err() {
             return;
         }
-        forget_abandoned(&waiting);
+        remove_abandoned(&sent_calls);
     }
 }
 
-/// Calls whose time was up left their place behind.
-fn forget_abandoned(waiting: &Waiting) {
-    let mut waiting = locked(waiting);
-    if waiting.len() > 4 * BATCH_COUNT_MAX {
-        waiting.retain(|_, reply| !reply.is_closed());
+/// Removes the entries of calls that have timed out, once there are many entries.
+fn remove_abandoned(sent_calls: &SentCalls) {
+    let mut sent_calls = locked(sent_calls);
+    if sent_calls.len() > 4 * BATCH_COUNT_MAX {
+        sent_calls.retain(|_, reply| !reply.is_closed());
     }
 }
 
@@ -644,9 +675,9 @@ fn payload_bytes(request: &proto::Request) -> usize {
     }
 }
 
-fn deliver(waiting: &Waiting, batch: proto::ReplyBatch) {
+fn deliver(sent_calls: &SentCalls, batch: proto::ReplyBatch) {
     for reply in batch.replies {
-        let Some(waiter) = locked(waiting).remove(&reply.id) else {
+        let Some(waiter) = locked(sent_calls).remove(&reply.id) else {
             continue;
         };
         let outcome = match codec::reply_from_proto(reply.body) {

@@ -1,4 +1,5 @@
-//! The secret that the nodes of a cluster share: proved when a stream opens, never sent.
+//! Mutual authentication by the cluster's shared secret. Each side sends an HMAC when a connection
+//! opens; the secret itself is never sent.
 //!
 //! ```text
 //!   caller   ── nonce ───────────────────────────▶ answerer
@@ -6,8 +7,8 @@
 //!   caller   ── proof of both nonces ────────────▶ answerer      requests follow
 //! ```
 //!
-//! Each side draws its nonce anew, so that nothing of an earlier stream proves anything. What follows is
-//! neither encrypted nor signed: whoever can change packets on their way is kept out by TLS only.
+//! Both nonces are fresh, so a MAC from an earlier connection cannot be replayed. Later traffic is
+//! neither encrypted nor signed: only TLS protects against an attacker who can modify packets.
 
 use crate::message::Introduction;
 use quorate_types::HostId;
@@ -21,32 +22,35 @@ use tonic::metadata::MetadataValue;
 const NONCE_KEY: &str = "quorate-nonce-bin";
 const PROOF_KEY: &str = "quorate-proof-bin";
 
-/// What only nodes of the cluster know. It does not show itself.
+/// The cluster's shared secret. Its `Debug` output omits the value.
 #[derive(Clone)]
 pub struct Secret(hmac::Key);
 
-/// Drawn for one stream.
+/// A random value generated for one connection.
 pub(crate) type Nonce = [u8; 32];
 
-/// Who proves that it knows the secret. What one side says is worth nothing from the other.
+/// The side that computes a MAC. It is part of the input, so one side's MAC is invalid for the
+/// other.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Side {
-    Caller = 1,
-    Answerer = 2,
+    Client = 1,
+    Server = 2,
 }
 
 impl Secret {
-    /// Takes the secret as it is configured.
+    /// Creates the key from the configured text.
     pub fn new(text: &str) -> Self {
         Self(hmac::Key::new(hmac::HMAC_SHA256, text.as_bytes()))
     }
 
-    pub(crate) fn proof(&self, side: Side, stream: &Stream<'_>) -> Vec<u8> {
-        hmac::sign(&self.0, &stream.said_by(side)).as_ref().to_vec()
+    pub(crate) fn proof(&self, side: Side, transcript: &Transcript<'_>) -> Vec<u8> {
+        hmac::sign(&self.0, &transcript.mac_input(side))
+            .as_ref()
+            .to_vec()
     }
 
-    pub(crate) fn is_proved(&self, side: Side, stream: &Stream<'_>, proof: &[u8]) -> bool {
-        hmac::verify(&self.0, &stream.said_by(side), proof).is_ok()
+    pub(crate) fn verify(&self, side: Side, transcript: &Transcript<'_>, proof: &[u8]) -> bool {
+        hmac::verify(&self.0, &transcript.mac_input(side), proof).is_ok()
     }
 }
 
@@ -56,22 +60,22 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// What a proof is about: this stream, between these two.
+/// The handshake data that a MAC covers: both nonces and both host ids.
 #[derive(Debug)]
-pub(crate) struct Stream<'a> {
+pub(crate) struct Transcript<'a> {
     pub(crate) introduction: &'a Introduction,
-    pub(crate) of_caller: Nonce,
-    pub(crate) of_answerer: Nonce,
+    pub(crate) client_nonce: Nonce,
+    pub(crate) server_nonce: Nonce,
 }
 
-impl Stream<'_> {
-    fn said_by(&self, side: Side) -> Vec<u8> {
+impl Transcript<'_> {
+    fn mac_input(&self, side: Side) -> Vec<u8> {
         let id = |host: HostId| host.0.into_bytes();
         let wanted = self.introduction.host.map(id).unwrap_or_default();
         let parts: [&[u8]; 5] = [
             &[side as u8],
-            &self.of_caller,
-            &self.of_answerer,
+            &self.client_nonce,
+            &self.server_nonce,
             &id(self.introduction.from),
             &wanted,
         ];
@@ -79,8 +83,8 @@ impl Stream<'_> {
     }
 }
 
-/// A nonce that nobody had before.
-pub(crate) fn draw() -> Option<Nonce> {
+/// Generates a random nonce. Returns `None` if the system's generator fails.
+pub(crate) fn new_nonce() -> Option<Nonce> {
     let mut nonce = Nonce::default();
     SystemRandom::new().fill(&mut nonce).ok()?;
     Some(nonce)
@@ -112,7 +116,7 @@ mod tests {
     use uuid::Uuid;
 
     #[test]
-    fn a_proof_is_of_one_side_one_stream_and_one_secret() {
+    fn mac_is_bound_to_side_nonces_and_secret() {
         let introduction = Introduction {
             from: HostId(Uuid::from_u128(1)),
             address: Endpoint {
@@ -123,19 +127,19 @@ mod tests {
             host: None,
             cluster: ClusterId::NONE,
         };
-        let stream = |of_caller: u8, of_answerer: u8| Stream {
+        let transcript = |client_nonce: u8, server_nonce: u8| Transcript {
             introduction: &introduction,
-            of_caller: [of_caller; 32],
-            of_answerer: [of_answerer; 32],
+            client_nonce: [client_nonce; 32],
+            server_nonce: [server_nonce; 32],
         };
         let secret = Secret::new("open sesame");
-        let proof = secret.proof(Side::Caller, &stream(1, 2));
-        assert!(secret.is_proved(Side::Caller, &stream(1, 2), &proof));
-        assert!(!secret.is_proved(Side::Answerer, &stream(1, 2), &proof));
-        assert!(!secret.is_proved(Side::Caller, &stream(2, 1), &proof));
-        assert!(!secret.is_proved(Side::Caller, &stream(1, 3), &proof));
-        assert!(!Secret::new("open barley").is_proved(Side::Caller, &stream(1, 2), &proof));
-        assert!(!secret.is_proved(Side::Caller, &stream(1, 2), &[]));
+        let proof = secret.proof(Side::Client, &transcript(1, 2));
+        assert!(secret.verify(Side::Client, &transcript(1, 2), &proof));
+        assert!(!secret.verify(Side::Server, &transcript(1, 2), &proof));
+        assert!(!secret.verify(Side::Client, &transcript(2, 1), &proof));
+        assert!(!secret.verify(Side::Client, &transcript(1, 3), &proof));
+        assert!(!Secret::new("open barley").verify(Side::Client, &transcript(1, 2), &proof));
+        assert!(!secret.verify(Side::Client, &transcript(1, 2), &[]));
         assert_eq!(format!("{secret:?}"), "Secret");
     }
 }

@@ -1,4 +1,5 @@
-//! The answering side: tells data connections from streams; one task per stream, its requests answered side by side,
+//! The server side of internode messaging. Separates data connections from gRPC connections by
+//! their first byte. Each stream has one task, which runs its requests concurrently and sends the
 //! replies in batches.
 
 use crate::codec;
@@ -17,7 +18,7 @@ use crate::secret;
 use crate::secret::Nonce;
 use crate::secret::Secret;
 use crate::secret::Side;
-use crate::secret::Stream;
+use crate::secret::Transcript;
 use futures_util::FutureExt;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
@@ -47,40 +48,41 @@ use tonic::Status;
 use tonic::Streaming;
 use tonic::metadata::MetadataMap;
 
-/// Requests of one stream that are worked on at once; the next ones wait in the stream.
+/// Maximum number of concurrent requests per stream. Further ones wait unread in the stream.
 pub(crate) const IN_FLIGHT_MAX: usize = 4_096;
 /// Replies sent in one message.
 const BATCH_COUNT_MAX: usize = 512;
 /// Bytes after which a message is sent even if more replies are there.
 const BATCH_BYTES_MAX: usize = 1 << 20;
 
-/// Streams of one connection: one is enough.
+/// Maximum number of streams per connection. A peer needs only one.
 const STREAMS_MAX: u32 = 8;
 
-/// How long after the stop streams end: peers were told before, what was under way has arrived.
+/// Delay between shutdown and closing the streams. Peers were notified earlier, so requests in
+/// transit arrive within it.
 const STREAM_GRACE: Duration = Duration::from_millis(100);
 
-/// The listener broke.
+/// The listener failed.
 #[derive(Debug, thiserror::Error)]
 #[error("the internode listener stopped: {0}")]
 pub struct ServeError(#[from] tonic::transport::Error);
 
-/// Where a node answers, and whom.
+/// The socket, authentication and limits of the internode server.
 #[derive(Debug)]
 pub struct Listener {
     /// Bound already, so that its port is known.
     pub socket: TcpListener,
-    /// With it, peers are those whose certificates its authority vouches for.
+    /// If set, peers must present a certificate issued by this identity's CA.
     pub identity: Option<Identity>,
-    /// With it, peers are those that know it too.
+    /// If set, peers must authenticate with this secret.
     pub secret: Option<Secret>,
-    /// Connections of peers; further ones are refused.
+    /// Maximum number of established connections. Further ones are rejected.
     pub connections_max: usize,
-    /// Where they are served.
+    /// The worker threads that serve the connections.
     pub cores: Cores,
 }
 
-/// Answers peers until `stop` completes; their streams end a moment later.
+/// Serves peers until `stop` completes, then closes their connections after a short grace period.
 ///
 /// # Errors
 /// [`ServeError`].
@@ -97,8 +99,8 @@ pub async fn serve<H: Handler>(
         stops: stops.clone(),
     };
     let cores = listener.cores;
-    let door = Door::new("internode_port", listener.connections_max, cores.clone());
-    let connections = incoming(listener.socket, listener.identity, door, || ());
+    let limiter = Door::new("internode_port", listener.connections_max, cores.clone());
+    let connections = incoming(listener.socket, listener.identity, limiter, || ());
     let service = InternodeServer::new(service)
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);
@@ -113,7 +115,7 @@ pub async fn serve<H: Handler>(
         let (mut server, service) = (server.clone(), service.clone());
         let stopped = until(stops.clone());
         let (handler, secret, open) = (handler.clone(), secret.clone(), open.clone());
-        let ending = Ending(stops.clone());
+        let shutdown = Shutdown(stops.clone());
         async move {
             let (streams, incoming) = mpsc::channel(16);
             tokio::spawn(async move {
@@ -121,14 +123,14 @@ pub async fn serve<H: Handler>(
                 loop {
                     let next = tokio::select! {
                         next = connections.next() => next,
-                        // The server takes no more, and neither does anybody else.
+                        // The gRPC server has stopped, so stop accepting data connections too.
                         () = streams.closed() => None,
                     };
-                    let Some(Ok(guest)) = next else { break };
+                    let Some(Ok(connection)) = next else { break };
                     let (handler, secret, open) = (handler.clone(), secret.clone(), open.clone());
-                    let (streams, ending) = (streams.clone(), ending.clone());
+                    let (streams, shutdown) = (streams.clone(), shutdown.clone());
                     tokio::spawn(async move {
-                        receive(guest, &streams, handler, secret, ending).await;
+                        receive(connection, &streams, handler, secret, shutdown).await;
                         drop(open);
                     });
                 }
@@ -153,33 +155,33 @@ pub async fn serve<H: Handler>(
     Ok(())
 }
 
-/// Gives a new connection to whoever speaks its language.
+/// Dispatches a new connection by its first byte, to the data server or the gRPC server.
 async fn receive<H: Handler>(
-    mut guest: Guest<()>,
+    mut connection: Guest<()>,
     streams: &mpsc::Sender<Guest<()>>,
     handler: H,
     secret: Option<Secret>,
-    ending: Ending,
+    shutdown: Shutdown,
 ) {
     let first = tokio::select! {
-        first = guest.first_byte() => first,
-        () = until(ending.0.clone()) => return,
+        first = connection.first_byte() => first,
+        () = until(shutdown.0.clone()) => return,
     };
     match first {
-        Ok(data::FIRST_BYTE) => data::answer(guest, handler, secret, ending).await,
+        Ok(data::FIRST_BYTE) => data::answer(connection, handler, secret, shutdown).await,
         // An error means that the server has stopped.
-        Ok(_) => drop(streams.send(guest).await),
-        // Whoever went without a word, or was sent away.
+        Ok(_) => drop(streams.send(connection).await),
+        // The peer disconnected without sending anything, or was evicted.
         Err(error) => tracing::debug!(%error, "an internode connection ended before its handshake"),
     }
 }
 
-/// Tells connections when they are to end.
+/// Signals shutdown to connections.
 #[derive(Debug, Clone)]
-pub(crate) struct Ending(watch::Receiver<bool>);
+pub(crate) struct Shutdown(watch::Receiver<bool>);
 
-impl Ending {
-    /// Completes a moment after the listener stops: peers were told before, what was under way has arrived.
+impl Shutdown {
+    /// Completes a grace period after the listener stops, so that requests in transit can arrive.
     pub(crate) async fn grace(self) {
         until(self.0).await;
         tokio::time::sleep(STREAM_GRACE).await;
@@ -211,14 +213,15 @@ impl<H: Handler> Internode for Service<H> {
         let (replies, outgoing) = mpsc::channel(4);
         let mut response = Response::new(ReceiverStream::new(outgoing));
         if let Some(address) = self.handler.address() {
-            introduction::write_answerer(address, response.metadata_mut());
+            introduction::write_server_address(address, response.metadata_mut());
         }
         let mut nonces = None;
         match &self.secret {
-            // Whoever has to prove something is told nothing else before.
+            // Run no admission checks before the caller has authenticated, so that they reveal
+            // nothing.
             Some(secret) => {
-                let both = draw_nonces(request.metadata())?;
-                let proof = secret.proof(Side::Answerer, &caller.stream(both));
+                let both = exchange_nonces(request.metadata())?;
+                let proof = secret.proof(Side::Server, &caller.transcript(both));
                 secret::put_nonce(response.metadata_mut(), &both.1);
                 secret::put_proof(response.metadata_mut(), &proof);
                 nonces = Some((secret.clone(), both));
@@ -232,12 +235,12 @@ impl<H: Handler> Internode for Service<H> {
         tokio::spawn(async move {
             let mut admitted = Ok(());
             if let Some((secret, nonces)) = nonces {
-                let proved = prove(&secret, &caller.stream(nonces), &mut requests).await;
+                let proved = authenticate(&secret, &caller.transcript(nonces), &mut requests).await;
                 admitted = proved.and_then(|()| caller.admit_to(&handler));
             }
             if let Err(refusal) = admitted {
                 peer.visitor.note_refusal(refusal.message());
-                // Nothing more can be said when the caller has gone.
+                // An error means that the caller has disconnected.
                 let _ = replies.send(Err(refusal)).await;
             } else if peer.visitor.introduce() {
                 answer_stream(handler, caller, requests, replies, stops).await;
@@ -247,35 +250,35 @@ impl<H: Handler> Internode for Service<H> {
     }
 }
 
-/// Completes when the listener stops; an error means that it has gone altogether.
+/// Completes when the listener stops or is dropped.
 async fn until(mut stops: watch::Receiver<bool>) {
     let _ = stops.wait_for(|stops| *stops).await;
 }
 
-/// Who opened a stream.
+/// The identity of the node that opened a stream.
 struct Caller {
     introduction: Introduction,
     certificate: Option<Certificate>,
 }
 
-/// The caller's nonce, and one of this side.
-fn draw_nonces(metadata: &MetadataMap) -> Result<(Nonce, Nonce), Status> {
-    let of_caller = secret::nonce_of(metadata);
-    let of_caller = of_caller.ok_or_else(|| Status::invalid_argument("expected a nonce"))?;
-    let of_answerer = secret::draw();
-    let of_answerer = of_answerer
+/// Returns the caller's nonce and a new one for this side.
+fn exchange_nonces(metadata: &MetadataMap) -> Result<(Nonce, Nonce), Status> {
+    let client_nonce = secret::nonce_of(metadata);
+    let client_nonce = client_nonce.ok_or_else(|| Status::invalid_argument("expected a nonce"))?;
+    let server_nonce = secret::new_nonce();
+    let server_nonce = server_nonce
         .ok_or_else(|| Status::internal("the system's random number generator failed"))?;
-    Ok((of_caller, of_answerer))
+    Ok((client_nonce, server_nonce))
 }
 
 /// Waits for the caller's first message, which must prove that it knows the secret.
-async fn prove(
+async fn authenticate(
     secret: &Secret,
-    stream: &Stream<'_>,
+    stream: &Transcript<'_>,
     requests: &mut Streaming<proto::RequestBatch>,
 ) -> Result<(), Status> {
     let first = requests.message().await?.unwrap_or_default();
-    if secret.is_proved(Side::Caller, stream, &first.proof) {
+    if secret.verify(Side::Client, stream, &first.proof) {
         return Ok(());
     }
     let message = "the connecting node does not have the same internode_secret";
@@ -283,12 +286,12 @@ async fn prove(
 }
 
 impl Caller {
-    /// What both sides prove something about.
-    const fn stream(&self, (of_caller, of_answerer): (Nonce, Nonce)) -> Stream<'_> {
-        Stream {
+    /// Returns the handshake data that both MACs cover.
+    const fn transcript(&self, (client_nonce, server_nonce): (Nonce, Nonce)) -> Transcript<'_> {
+        Transcript {
             introduction: &self.introduction,
-            of_caller,
-            of_answerer,
+            client_nonce,
+            server_nonce,
         }
     }
 
@@ -299,8 +302,8 @@ impl Caller {
     }
 }
 
-/// Answers the requests of one stream. All of them live in this one task: a group of writes that
-/// becomes durable together wakes it once, and its replies leave in one message.
+/// Serves the requests of one stream. All run in this one task, so a group commit of several writes
+/// wakes it once, and their replies are sent in one message.
 async fn answer_stream<H: Handler>(
     handler: H,
     caller: Caller,
@@ -308,32 +311,32 @@ async fn answer_stream<H: Handler>(
     replies: mpsc::Sender<Result<proto::ReplyBatch, Status>>,
     stops: watch::Receiver<bool>,
 ) {
-    let mut ending = pin!(Ending(stops).grace());
-    let mut working = FuturesUnordered::new();
+    let mut shutdown = pin!(Shutdown(stops).grace());
+    let mut in_flight = FuturesUnordered::new();
     let mut cluster = handler.cluster();
     loop {
         let (mut batch, mut bytes) = (proto::ReplyBatch::default(), 0);
         tokio::select! {
-            received = requests.message(), if working.len() < IN_FLIGHT_MAX => {
+            received = requests.message(), if in_flight.len() < IN_FLIGHT_MAX => {
                 let Ok(Some(received)) = received else { return };
                 if cluster != handler.cluster() {
                     cluster = handler.cluster();
                     if let Err(refusal) = caller.admit_to(&handler) {
-                        // Nothing more can be said when the caller has gone.
+                        // An error means that the caller has disconnected.
                         let _ = replies.send(Err(refusal)).await;
                         return;
                     }
                 }
                 for request in received.requests {
-                    working.push(answer(&handler, caller.introduction.from, request));
+                    in_flight.push(answer(&handler, caller.introduction.from, request));
                 }
             }
-            Some(reply) = working.next() => bytes += add(&mut batch, reply),
-            () = &mut ending, if working.is_empty() => return,
+            Some(reply) = in_flight.next() => bytes += add(&mut batch, reply),
+            () = &mut shutdown, if in_flight.is_empty() => return,
         }
         while batch.replies.len() < BATCH_COUNT_MAX
             && bytes < BATCH_BYTES_MAX
-            && let Some(Some(reply)) = working.next().now_or_never()
+            && let Some(Some(reply)) = in_flight.next().now_or_never()
         {
             bytes += add(&mut batch, reply);
         }
@@ -386,7 +389,7 @@ async fn answer<H: Handler>(
     if bytes <= PAYLOAD_BYTES_MAX {
         return Some(answer);
     }
-    // One message too large would end the stream, and with it every other call.
+    // An oversized message would break the stream, and with it every other call.
     Some(reply(PeerReply::Failed {
         reason: FailureReason::Unknown,
         message: format!(

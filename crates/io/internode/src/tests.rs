@@ -1,4 +1,4 @@
-//! Streams between two ends on the loopback address: who is answered, and what a large message does.
+//! Tests authentication, large messages, timeouts and shutdown over loopback connections.
 
 use crate::Answered;
 use crate::CallError;
@@ -40,13 +40,13 @@ use tokio::time::Instant;
 use tokio::time::advance;
 use uuid::Uuid;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const STANDING: Standing = Standing {
     epoch: Epoch(1),
     clock: WriteTimestamp::MIN,
 };
 
-/// A mutation that is never done.
+/// A mutation that never completes.
 const NEVER: Bytes = Bytes::from_static(b"never");
 
 /// Stops the paused clock from advancing while the test waits for a socket, until the result is
@@ -111,18 +111,18 @@ impl Handler for Node {
     }
 }
 
-/// A node that listens, the way to it, and somebody who calls.
+/// Starts a server. Returns its handler, its destination and a client.
 async fn start() -> (Node, Destination, Peers) {
     start_with([None, None]).await
 }
 
-/// As [`start`]: what the one who listens knows, and the one who calls.
+/// Like [`start`], with the secrets of the server and of the client.
 async fn start_with(secrets: [Option<&str>; 2]) -> (Node, Destination, Peers) {
     let (node, to, peers, _) = start_until(&reserve_port(), secrets, std::future::pending()).await;
     (node, to, peers)
 }
 
-/// As [`start_with`], until `stop` completes; the last one is the listener's task.
+/// Like [`start_with`], but the server runs until `stop` completes. Also returns the server's task.
 async fn start_until(
     port: &TcpSocket,
     secrets: [Option<&str>; 2],
@@ -155,7 +155,7 @@ async fn start_until(
             port: 7_000,
         },
         cluster_name: "test".to_owned(),
-        connect_timeout: PATIENCE,
+        connect_timeout: TIMEOUT,
         queue_count_max: 1_000,
         queue_bytes_max: 256 << 20,
         secret: theirs,
@@ -170,7 +170,7 @@ fn read(
     bytes: usize,
 ) -> impl Future<Output = Result<PeerReply, CallError>> + use<> {
     let command = Bytes::copy_from_slice(&(bytes as u32).to_be_bytes());
-    let asked = peers.call(to, STANDING, PATIENCE, PeerRequest::Read(command));
+    let asked = peers.call(to, STANDING, TIMEOUT, PeerRequest::Read(command));
     async move { asked.await.map(|Answered { reply, .. }| reply) }
 }
 
@@ -197,7 +197,7 @@ async fn a_reply_may_be_larger_than_any_request() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_request_that_nobody_waits_for_any_more_is_not_sent() {
+async fn cancelled_request_is_not_sent() {
     let _clock = hold_clock();
     let (node, to, peers) = start().await;
     drop(read(&peers, &to, 1));
@@ -206,29 +206,29 @@ async fn a_request_that_nobody_waits_for_any_more_is_not_sent() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_request_for_somebody_who_has_gone_is_not_sent() {
+async fn request_with_dropped_owner_is_not_sent() {
     let _clock = hold_clock();
     let (node, to, peers) = start().await;
     let gone: Wanted = Weak::<()>::new();
-    let (tell, told) = oneshot::channel();
+    let (sender, receiver) = oneshot::channel();
     let request = PeerRequest::Read(Bytes::from_static(&[0; 4]));
-    peers.call_then(&to, STANDING, PATIENCE, request, Some(gone), |outcome| {
-        drop(tell.send(outcome));
+    peers.call_then(&to, STANDING, TIMEOUT, request, Some(gone), |outcome| {
+        drop(sender.send(outcome));
     });
-    assert_eq!(told.await, Ok(Err(CallError::TimedOut)));
+    assert_eq!(receiver.await, Ok(Err(CallError::TimedOut)));
     assert_eq!(read(&peers, &to, 2).await, Ok(data(2)));
     assert_eq!(node.handled.load(Ordering::Relaxed), 1);
 }
 
 #[tokio::test(start_paused = true)]
-async fn nobody_is_answered_who_does_not_know_the_secret() {
+async fn mismatched_secret_is_rejected() {
     let _clock = hold_clock();
     let (_, to, peers) = start_with([Some("open sesame"), Some("open sesame")]).await;
     assert_eq!(read(&peers, &to, 5).await, Ok(data(5)));
     for secrets in [
         [Some("open sesame"), Some("open barley")],
         [Some("open sesame"), None],
-        // A node that has a secret tells nothing to those that have none.
+        // A client with a secret sends nothing to a server that has none.
         [None, Some("open sesame")],
     ] {
         let (node, to, peers) = start_with(secrets).await;
@@ -251,7 +251,7 @@ async fn another_node_at_the_address_does_not_answer() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stream_ends_when_its_node_comes_to_belong_to_another_cluster() {
+async fn connection_closes_when_node_joins_another_cluster() {
     let _clock = hold_clock();
     let (node, to, peers) = start().await;
     assert_eq!(read(&peers, &to, 1).await, Ok(data(1)));
@@ -263,7 +263,7 @@ async fn a_stream_ends_when_its_node_comes_to_belong_to_another_cluster() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_listener_ends_soon_whoever_is_connected() {
+async fn open_connections_do_not_delay_shutdown() {
     let _clock = hold_clock();
     let (stop, stops) = oneshot::channel::<()>();
     let stopped = async move { drop(stops.await) };
@@ -273,7 +273,7 @@ async fn the_listener_ends_soon_whoever_is_connected() {
     let address = (to.address.host.as_str(), to.address.port);
     let _silent = TcpStream::connect(address).await.unwrap();
     assert_eq!(read(&peers, &to, 1).await, Ok(data(1)));
-    let snapshot = peers.call(&to, STANDING, PATIENCE, PeerRequest::MetadataSnapshot);
+    let snapshot = peers.call(&to, STANDING, TIMEOUT, PeerRequest::MetadataSnapshot);
     assert!(snapshot.await.is_ok(), "by a stream");
     drop(stop);
     let (begun, limit) = (Instant::now(), Duration::from_secs(3));
@@ -291,15 +291,15 @@ async fn the_listener_ends_soon_whoever_is_connected() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_call_ends_in_time_although_its_lane_is_busy() {
+async fn call_times_out_on_busy_connection() {
     let _clock = hold_clock();
     let (_, to, peers) = start().await;
     let soon = Duration::from_millis(300);
-    // The answer to this one takes longer than it may.
+    // This call is never answered, so it must time out.
     let mut late = pin!(peers.call(&to, STANDING, soon, PeerRequest::Mutate(NEVER)));
     let begun = Instant::now();
     let outcome = loop {
-        // The lane has traffic much more often than it checks for expired calls.
+        // The connection has traffic much more often than it checks for expired calls.
         let reads = join_all((0..64).map(|_| read(&peers, &to, 10_000)));
         advance(Duration::from_millis(20)).await;
         assert!(reads.await.iter().all(Result::is_ok));

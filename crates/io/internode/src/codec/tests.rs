@@ -1,4 +1,4 @@
-//! Every word survives the wire; whatever else arrives is refused.
+//! Tests that every message round-trips through protobuf, and that malformed ones are rejected.
 
 use super::*;
 use prost::Message as _;

@@ -1,4 +1,5 @@
-//! The frames: a length, what it is, whose it is, how far the sender is, and the payload as it is.
+//! Encodes and decodes the frames of data connections. A frame consists of its length, kind and
+//! request id, the sender's epoch and clock, and the payload.
 
 use crate::message::Answered;
 use crate::message::PeerReply;
@@ -32,30 +33,30 @@ const STALE: u8 = 6;
 /// The limit for a reply. It exceeds that for requests because a row is read as a whole, and can grow beyond the
 /// size of any one write.
 pub(crate) const REPLY_BYTES_MAX: usize = 1 << 30;
-/// Kind, id, epoch and clock.
+/// Size of the frame header: kind, id, epoch and clock.
 const HEAD_BYTES: usize = 1 + 8 + 8 + 8;
 const LENGTH_BYTES: usize = 4;
-/// Room that is made at once for a frame that is not there in whole,
-const ROOM_BYTES_MAX: usize = 256 << 10;
-/// and for what comes next: many frames, so that they are read together.
-const ROOM_BYTES: usize = 32 << 10;
+/// Buffer space reserved for a partial frame on the strength of its declared length alone.
+const RESERVE_BYTES_MAX: usize = 256 << 10;
+/// Minimum growth of the receive buffer, so that one read can return many frames.
+const READ_BUFFER_BYTES: usize = 32 << 10;
 
-/// A frame that a peer cannot have meant. What follows it cannot be understood.
+/// An invalid frame. The rest of the stream cannot be parsed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("malformed frame from a peer: expected {0}")]
 pub(crate) struct Malformed(&'static str);
 
-/// A request as it came.
+/// A decoded request frame.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Asked {
+pub(crate) struct RequestFrame {
     pub(crate) id: u64,
     pub(crate) standing: Standing,
-    /// What remains of its time.
+    /// The time remaining until the caller's deadline.
     pub(crate) timeout: Duration,
     pub(crate) request: PeerRequest,
 }
 
-/// Whether frames can carry it.
+/// Returns whether `request` can be sent on a data connection.
 pub(crate) const fn is_data(request: &PeerRequest) -> bool {
     payload_of(request).is_some()
 }
@@ -71,12 +72,12 @@ const fn payload_of(request: &PeerRequest) -> Option<(u8, &Bytes)> {
     }
 }
 
-/// Bytes that a request takes in a queue.
+/// Returns the size of a request for queue accounting.
 pub(crate) fn payload_bytes(request: &PeerRequest) -> usize {
     payload_of(request).map_or(0, |(_, payload)| payload.len())
 }
 
-/// Appends a request; nothing if it is none of data.
+/// Appends a request frame. Does nothing if the request is not a data request.
 pub(crate) fn put_request(
     id: u64,
     standing: Standing,
@@ -159,10 +160,11 @@ fn put_head(kind: u8, id: u64, standing: Standing, more_bytes: usize, out: &mut 
     out.put_i64(standing.clock.micros());
 }
 
-/// Takes the next frame off what was received, if it is there in whole; else makes some room for it.
+/// Splits the next complete frame off `received`. If there is none, reserves buffer space and
+/// returns `None`.
 pub(crate) fn take(received: &mut BytesMut, bytes_max: usize) -> Result<Option<Bytes>, Malformed> {
     let Some(length) = received.first_chunk() else {
-        make_room(ROOM_BYTES / 4, received);
+        ensure_capacity(READ_BUFFER_BYTES / 4, received);
         return Ok(None);
     };
     let bytes = u32::from_be_bytes(*length) as usize;
@@ -172,8 +174,8 @@ pub(crate) fn take(received: &mut BytesMut, bytes_max: usize) -> Result<Option<B
     if let Some(missing) = (LENGTH_BYTES + bytes).checked_sub(received.len())
         && missing > 0
     {
-        // Not for what the length merely says.
-        make_room(missing.min(ROOM_BYTES_MAX.max(received.len())), received);
+        // Do not trust the declared length: grow only in proportion to the bytes received.
+        ensure_capacity(missing.min(RESERVE_BYTES_MAX.max(received.len())), received);
         return Ok(None);
     }
     received.advance(LENGTH_BYTES);
@@ -185,15 +187,15 @@ pub(crate) fn take(received: &mut BytesMut, bytes_max: usize) -> Result<Option<B
     Ok(Some(frame))
 }
 
-/// Where frames are received.
-pub(crate) fn room() -> BytesMut {
-    BytesMut::with_capacity(ROOM_BYTES)
+/// Allocates a receive buffer.
+pub(crate) fn read_buffer() -> BytesMut {
+    BytesMut::with_capacity(READ_BUFFER_BYTES)
 }
 
-/// Makes sure of so many free bytes; when there are fewer, of more than that.
-fn make_room(bytes: usize, received: &mut BytesMut) {
+/// Ensures that `bytes` of spare capacity are available, growing by at least `READ_BUFFER_BYTES`.
+fn ensure_capacity(bytes: usize, received: &mut BytesMut) {
     if received.capacity() - received.len() < bytes {
-        received.reserve(bytes.max(ROOM_BYTES));
+        received.reserve(bytes.max(READ_BUFFER_BYTES));
     }
 }
 
@@ -217,8 +219,8 @@ fn read_head(frame: &mut Bytes) -> Result<Head, Malformed> {
     })
 }
 
-/// Reads what [`put_request`] wrote.
-pub(crate) fn read_request(mut frame: Bytes) -> Result<Asked, Malformed> {
+/// Decodes a frame written by [`put_request`].
+pub(crate) fn read_request(mut frame: Bytes) -> Result<RequestFrame, Malformed> {
     let Head { kind, id, standing } = read_head(&mut frame)?;
     if frame.len() < 8 {
         return Err(Malformed("a timeout"));
@@ -235,7 +237,7 @@ pub(crate) fn read_request(mut frame: Bytes) -> Result<Asked, Malformed> {
         REGISTER => PeerRequest::Register(frame),
         _ => return Err(Malformed("a request")),
     };
-    Ok(Asked {
+    Ok(RequestFrame {
         id,
         standing,
         timeout,
@@ -243,7 +245,7 @@ pub(crate) fn read_request(mut frame: Bytes) -> Result<Asked, Malformed> {
     })
 }
 
-/// Reads what [`put_reply`] wrote.
+/// Decodes a frame written by [`put_reply`].
 pub(crate) fn read_reply(mut frame: Bytes) -> Result<(u64, Answered), Malformed> {
     let Head { kind, id, standing } = read_head(&mut frame)?;
     let reply = match kind {
@@ -278,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_and_replies_are_read_as_they_were_written() {
+    fn request_and_reply_frames_round_trip() {
         let payload = Bytes::from_static(b"payload");
         for request in [
             PeerRequest::Mutate(payload.clone()),
@@ -291,13 +293,13 @@ mod tests {
         ] {
             let mut out = BytesMut::new();
             put_request(7, STANDING, TIMEOUT, &request, &mut out);
-            let asked = Asked {
+            let decoded = RequestFrame {
                 id: 7,
                 standing: STANDING,
                 timeout: TIMEOUT,
                 request,
             };
-            assert_eq!(read_request(taken(out)), Ok(asked));
+            assert_eq!(read_request(taken(out)), Ok(decoded));
         }
         for reply in [
             PeerReply::Done,
@@ -329,7 +331,7 @@ mod tests {
 
     /// The worked example of `docs/formats/data-frames.md`.
     #[test]
-    fn the_documents_example_is_what_is_written() {
+    fn encoding_matches_documented_example() {
         let clock = WriteTimestamp::saturating(1_000);
         let standing = Standing { clock, ..STANDING };
         let mut out = BytesMut::new();
@@ -350,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_comes_in_pieces_and_claims_no_memory_before_it_is_there() {
+    fn partial_frame_does_not_reserve_its_declared_length() {
         let mut out = BytesMut::new();
         let request = PeerRequest::Read(vec![7; 100].into());
         put_request(7, STANDING, TIMEOUT, &request, &mut out);
@@ -362,13 +364,13 @@ mod tests {
         assert!(take(&mut received, MESSAGE_BYTES_MAX).unwrap().is_some());
         let mut large = BytesMut::from(&(MESSAGE_BYTES_MAX as u32).to_be_bytes()[..]);
         assert_eq!(take(&mut large, MESSAGE_BYTES_MAX), Ok(None));
-        assert!(large.capacity() <= 2 * ROOM_BYTES_MAX);
+        assert!(large.capacity() <= 2 * RESERVE_BYTES_MAX);
         let mut too_large = BytesMut::from(&u32::MAX.to_be_bytes()[..]);
         assert!(take(&mut too_large, MESSAGE_BYTES_MAX).is_err());
     }
 
     #[test]
-    fn what_is_no_frame_is_refused() {
+    fn malformed_frames_are_rejected() {
         let mut out = BytesMut::new();
         put_request(
             7,

@@ -1,4 +1,5 @@
-//! How a data connection begins: both sides say who they are and, where they share a secret, prove that they know it.
+//! The handshake of a data connection. The caller identifies itself, and if a shared secret is
+//! configured, both sides authenticate by challenge and response.
 //!
 //! ```text
 //!   caller   ── first byte, hello with a nonce ──▶ answerer
@@ -10,15 +11,15 @@
 use super::FIRST_BYTE;
 use super::frame::REPLY_BYTES_MAX;
 use crate::message::Introduction;
+use crate::peers::ConnectError;
 use crate::peers::MESSAGE_BYTES_MAX;
 use crate::peers::PeersConfig;
-use crate::peers::Unopened;
 use crate::proto;
 use crate::secret;
 use crate::secret::Nonce;
 use crate::secret::Secret;
 use crate::secret::Side;
-use crate::secret::Stream;
+use crate::secret::Transcript;
 use prost::Message;
 use quorate_types::ClusterId;
 use quorate_types::HostId;
@@ -29,56 +30,58 @@ use tokio::io::AsyncWrite;
 use tokio::io::AsyncWriteExt;
 use uuid::Uuid;
 
-/// Larger than any message of the opening.
-const OPENING_BYTES_MAX: u32 = 4 << 10;
+/// Size limit for a handshake message.
+const HANDSHAKE_BYTES_MAX: u32 = 4 << 10;
 
-/// Introduces this node on a new connection.
-pub(super) async fn introduce(
+/// Performs the client side of the handshake.
+pub(super) async fn initiate(
     connection: &mut (impl AsyncRead + AsyncWrite + Unpin),
     config: &PeersConfig,
     introduction: &Introduction,
-) -> Result<(), Unopened> {
-    let of_caller = secret::draw()
-        .ok_or_else(|| Unopened::unwanted("the system's random number generator failed"))?;
+) -> Result<(), ConnectError> {
+    let client_nonce = secret::new_nonce()
+        .ok_or_else(|| ConnectError::rejected("the system's random number generator failed"))?;
     connection.write_all(&[FIRST_BYTE]).await?;
-    send(connection, &hello(introduction, &of_caller)).await?;
+    send(connection, &hello(introduction, &client_nonce)).await?;
     let challenge: proto::DataChallenge = receive(connection).await.map_err(|error| match error
         .kind()
     {
-        // As a node does that wants TLS.
-        io::ErrorKind::InvalidData => Unopened::unwanted(
+        // This happens when the peer requires TLS.
+        io::ErrorKind::InvalidData => ConnectError::rejected(
             "the peer replied in an unknown protocol; check whether it requires TLS",
         ),
         _ => error.into(),
     })?;
     let mut proof = Vec::new();
     if let Some(secret) = &config.secret {
-        let stranger =
-            || Unopened::unwanted("the peer does not have the same internode_secret as this node");
-        let stream = Stream {
-            introduction,
-            of_caller,
-            of_answerer: Nonce::try_from(&challenge.nonce[..]).map_err(|_| stranger())?,
+        let secret_mismatch = || {
+            ConnectError::rejected("the peer does not have the same internode_secret as this node")
         };
-        if !secret.is_proved(Side::Answerer, &stream, &challenge.proof) {
-            return Err(stranger());
+        let transcript = Transcript {
+            introduction,
+            client_nonce,
+            server_nonce: Nonce::try_from(&challenge.nonce[..]).map_err(|_| secret_mismatch())?,
+        };
+        if !secret.verify(Side::Server, &transcript, &challenge.proof) {
+            return Err(secret_mismatch());
         }
-        proof = secret.proof(Side::Caller, &stream);
+        proof = secret.proof(Side::Client, &transcript);
     }
     let proof = proof.into();
     send(connection, &proto::DataAnswer { proof }).await?;
     let verdict: proto::DataVerdict = receive(connection).await?;
     match verdict.refusal {
         None => Ok(()),
-        Some(refusal) => Err(Unopened::unwanted(&format!(
+        Some(refusal) => Err(ConnectError::rejected(&format!(
             "the peer rejected this node: {refusal}"
         ))),
     }
 }
 
-/// Hears who calls, and makes sure that it knows the secret. `admit` says what else speaks against it. Whoever is refused is
-/// told why, in the words that are given back. Also returns the size of the largest reply that the caller accepts.
-pub(super) async fn hear(
+/// Performs the server side of the handshake: verifies the shared secret, then calls `admit` for
+/// further checks. Returns the caller's identity and the size of the largest reply that it accepts,
+/// or the rejection reason, which is also sent to the caller.
+pub(super) async fn accept(
     connection: &mut (impl AsyncRead + AsyncWrite + Unpin),
     secret: Option<&Secret>,
     admit: impl FnOnce(&Introduction) -> Result<(), String>,
@@ -88,23 +91,23 @@ pub(super) async fn hear(
     let hello: proto::DataHello = receive(connection).await?;
     let garbled = || io::Error::new(io::ErrorKind::InvalidData, "invalid handshake message");
     let introduction = introduction_of(&hello).ok_or_else(garbled)?;
-    let of_caller = Nonce::try_from(&hello.nonce[..]).map_err(|_| garbled())?;
-    let of_answerer = secret::draw()
+    let client_nonce = Nonce::try_from(&hello.nonce[..]).map_err(|_| garbled())?;
+    let server_nonce = secret::new_nonce()
         .ok_or_else(|| io::Error::other("the system's random number generator failed"))?;
-    let stream = Stream {
+    let transcript = Transcript {
         introduction: &introduction,
-        of_caller,
-        of_answerer,
+        client_nonce,
+        server_nonce,
     };
-    let proof = secret.map(|secret| secret.proof(Side::Answerer, &stream));
+    let proof = secret.map(|secret| secret.proof(Side::Server, &transcript));
     let challenge = proto::DataChallenge {
-        nonce: of_answerer.to_vec().into(),
+        nonce: server_nonce.to_vec().into(),
         proof: proof.unwrap_or_default().into(),
     };
     send(connection, &challenge).await?;
     let answer: proto::DataAnswer = receive(connection).await?;
     let is_known =
-        secret.is_none_or(|secret| secret.is_proved(Side::Caller, &stream, &answer.proof));
+        secret.is_none_or(|secret| secret.verify(Side::Client, &transcript, &answer.proof));
     let admitted = if is_known {
         admit(&introduction)
     } else {
@@ -134,7 +137,7 @@ fn introduction_of(hello: &proto::DataHello) -> Option<Introduction> {
     let id = |bytes: &[u8]| Uuid::from_slice(bytes).ok();
     let host = match &hello.wanted {
         None => None,
-        // A wish that cannot be read is no wish for anybody.
+        // An invalid target id is an error. It must not be taken to mean "any node".
         Some(wanted) => Some(HostId(id(wanted)?)),
     };
     Some(Introduction {
@@ -160,7 +163,7 @@ async fn send(
 
 async fn receive<M: Message + Default>(connection: &mut (impl AsyncRead + Unpin)) -> io::Result<M> {
     let length = connection.read_u32().await?;
-    if length > OPENING_BYTES_MAX {
+    if length > HANDSHAKE_BYTES_MAX {
         return Err(io::Error::new(
             io::ErrorKind::InvalidData,
             "the handshake message is too long",

@@ -1,14 +1,15 @@
-//! The answering side of a data connection: one task, in which all of its requests are worked on.
+//! The server side of a data connection. One task runs all of the connection's requests
+//! concurrently.
 
 use super::UNSENT_BYTES_MAX;
 use super::frame;
-use super::opening;
+use super::handshake;
 use crate::message::Handler;
 use crate::message::PeerReply;
 use crate::peers::MESSAGE_BYTES_MAX;
 use crate::secret::Secret;
-use crate::server::Ending;
 use crate::server::IN_FLIGHT_MAX;
+use crate::server::Shutdown;
 use bytes::BytesMut;
 use futures_util::FutureExt;
 use futures_util::StreamExt;
@@ -22,19 +23,19 @@ use tokio::io::AsyncReadExt;
 use tokio::io::AsyncWriteExt;
 use tonic::transport::server::Connected;
 
-/// Replies that are gathered before something else has its turn.
+/// Maximum number of replies encoded in one iteration of the connection's loop.
 const REPLIES_AT_ONCE_MAX: usize = 512;
 
-/// Answers whoever is connected, until the connection or the listener ends.
+/// Performs the handshake, then serves requests until the connection closes or the listener stops.
 pub(crate) async fn answer<H: Handler>(
-    mut guest: Guest<()>,
+    mut connection: Guest<()>,
     handler: H,
     secret: Option<Secret>,
-    ending: Ending,
+    shutdown: Shutdown,
 ) {
-    let peer = guest.connect_info();
+    let peer = connection.connect_info();
     let certificate = peer.certificate.as_ref();
-    let opened = opening::hear(&mut guest, secret.as_ref(), |caller| {
+    let opened = handshake::accept(&mut connection, secret.as_ref(), |caller| {
         handler.admit(caller, certificate)?;
         let has_room = peer.visitor.introduce();
         has_room
@@ -43,7 +44,7 @@ pub(crate) async fn answer<H: Handler>(
     });
     let opened = tokio::select! {
         opened = opened => opened,
-        () = ending.clone().grace() => return,
+        () = shutdown.clone().grace() => return,
     };
     let (caller, reply_bytes_max) = match opened {
         Ok(Ok(opened)) => opened,
@@ -52,12 +53,12 @@ pub(crate) async fn answer<H: Handler>(
     };
     let still_admitted = || handler.admit(&caller, certificate);
     let served = serve(
-        guest,
+        connection,
         &handler,
         caller.from,
         reply_bytes_max,
         still_admitted,
-        ending,
+        shutdown,
     );
     if let Err(error) = served.await {
         tracing::debug!(from = %caller.from, %error, "a data connection broke");
@@ -65,24 +66,24 @@ pub(crate) async fn answer<H: Handler>(
 }
 
 async fn serve<H: Handler>(
-    guest: Guest<()>,
+    connection: Guest<()>,
     handler: &H,
     from: quorate_types::HostId,
     reply_bytes_max: usize,
     still_admitted: impl Fn() -> Result<(), String>,
-    ending: Ending,
+    shutdown: Shutdown,
 ) -> io::Result<()> {
-    let (mut reader, mut writer) = tokio::io::split(guest);
-    let (mut received, mut ready) = (frame::room(), BytesMut::new());
+    let (mut reader, mut writer) = tokio::io::split(connection);
+    let (mut received, mut ready) = (frame::read_buffer(), BytesMut::new());
     let mut sending = Sending::default();
-    let mut ending = pin!(ending.grace());
-    let mut working = FuturesUnordered::new();
+    let mut shutdown = pin!(shutdown.grace());
+    let mut in_flight = FuturesUnordered::new();
     let mut cluster = handler.cluster();
     loop {
         let owes = sending.owes(&ready);
         tokio::select! {
             biased;
-            Some(answered) = working.next(), if ready.len() < UNSENT_BYTES_MAX => {
+            Some(answered) = in_flight.next(), if ready.len() < UNSENT_BYTES_MAX => {
                 let standing = handler.standing();
                 let put = |(id, reply): (u64, PeerReply), ready: &mut BytesMut| {
                     frame::put_reply(id, standing, &reply, reply_bytes_max, ready);
@@ -91,7 +92,7 @@ async fn serve<H: Handler>(
                 let mut count = 1;
                 while count < REPLIES_AT_ONCE_MAX
                     && ready.len() < UNSENT_BYTES_MAX
-                    && let Some(Some(answered)) = working.next().now_or_never()
+                    && let Some(Some(answered)) = in_flight.next().now_or_never()
                 {
                     put(answered, &mut ready);
                     count += 1;
@@ -106,7 +107,7 @@ async fn serve<H: Handler>(
                 }
             }
             read = reader.read_buf(&mut received),
-                if working.len() < IN_FLIGHT_MAX && ready.len() < UNSENT_BYTES_MAX =>
+                if in_flight.len() < IN_FLIGHT_MAX && ready.len() < UNSENT_BYTES_MAX =>
             {
                 if read? == 0 {
                     return Ok(());
@@ -116,15 +117,15 @@ async fn serve<H: Handler>(
                     still_admitted().map_err(io::Error::other)?;
                 }
                 while let Some(frame) = frame::take(&mut received, MESSAGE_BYTES_MAX).map_err(io::Error::other)? {
-                    let asked = frame::read_request(frame).map_err(io::Error::other)?;
-                    working.push(async move {
-                        let (standing, timeout) = (asked.standing, asked.timeout);
-                        let reply = handler.handle(from, standing, timeout, asked.request);
-                        (asked.id, reply.await)
+                    let decoded = frame::read_request(frame).map_err(io::Error::other)?;
+                    in_flight.push(async move {
+                        let (standing, timeout) = (decoded.standing, decoded.timeout);
+                        let reply = handler.handle(from, standing, timeout, decoded.request);
+                        (decoded.id, reply.await)
                     });
                 }
             }
-            () = &mut ending, if working.is_empty() && !owes => return writer.shutdown().await,
+            () = &mut shutdown, if in_flight.is_empty() && !owes => return writer.shutdown().await,
         }
     }
 }

@@ -1,0 +1,431 @@
+//! The client side of a data connection.
+//!
+//! Callers append to a bounded queue. The connection's task encodes queued calls into frames,
+//! matches replies to sent calls by id, and fails the calls that time out.
+
+use super::UNSENT_BYTES_MAX;
+use super::frame;
+use super::handshake;
+use crate::error::CallError;
+use crate::message::Answered;
+use crate::message::Destination;
+use crate::message::PeerRequest;
+use crate::message::Standing;
+use crate::peers::ConnectError;
+use crate::peers::Outages;
+use crate::peers::PeersConfig;
+use crate::peers::Wanted;
+use crate::peers::locked;
+use bytes::BytesMut;
+use quorate_tls::Connection;
+use quorate_tls::Sending;
+use quorate_tls::connect;
+use quorate_tls::send;
+use std::collections::VecDeque;
+use std::fmt;
+use std::io;
+use std::sync::Arc;
+use std::sync::Mutex;
+use std::time::Duration;
+use tokio::io::AsyncReadExt;
+use tokio::sync::Notify;
+use tokio::sync::oneshot;
+use tokio::time::Instant;
+use tokio::time::MissedTickBehavior;
+
+/// Interval at which outstanding calls are checked for timeouts.
+const EXPIRY_INTERVAL: Duration = Duration::from_millis(100);
+/// Time limit for the handshake.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Delivers the result of a call exactly once, through a channel or a callback (**ND1**).
+pub(crate) enum Completion {
+    Channel(oneshot::Sender<Result<Answered, CallError>>),
+    Callback(Option<Wanted>, Callback),
+}
+
+type CallbackFn = Box<dyn FnOnce(Result<Answered, CallError>) + Send>;
+
+/// A completion callback, `None` once it has run. If dropped before that, it runs with
+/// `CallError::Broken`.
+pub(crate) struct Callback(Option<CallbackFn>);
+
+impl Completion {
+    pub(crate) fn callback(
+        wanted: Option<Wanted>,
+        on_complete: impl FnOnce(Result<Answered, CallError>) + Send + 'static,
+    ) -> Self {
+        Self::Callback(wanted, Callback(Some(Box::new(on_complete))))
+    }
+
+    fn is_wanted(&self) -> bool {
+        match self {
+            Self::Channel(answer) => !answer.is_closed(),
+            Self::Callback(wanted, _) => {
+                let mut wanted = wanted.iter();
+                wanted.all(|wanted| wanted.strong_count() > 0)
+            }
+        }
+    }
+
+    /// Delivers the result. The callback may make another call, so none of the locks for that may
+    /// be held.
+    fn complete(self, outcome: Result<Answered, CallError>) {
+        match self {
+            // The caller may have given up already.
+            Self::Channel(answer) => drop(answer.send(outcome)),
+            Self::Callback(_, mut callback) => {
+                if let Some(on_complete) = callback.0.take() {
+                    on_complete(outcome);
+                }
+            }
+        }
+    }
+}
+
+impl Drop for Callback {
+    fn drop(&mut self) {
+        if let Some(on_complete) = self.0.take() {
+            on_complete(Err(CallError::Broken));
+        }
+    }
+}
+
+impl fmt::Debug for Completion {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Reply")
+    }
+}
+
+/// A data connection to one peer. Clones share the same state.
+#[derive(Debug, Clone)]
+pub(crate) struct PeerConnection(Arc<Inner>);
+
+#[derive(Debug)]
+struct Inner {
+    to: Destination,
+    queue: Mutex<Queue>,
+    /// Notified when a call is queued.
+    filled: Notify,
+}
+
+#[derive(Debug, Default)]
+struct Queue {
+    calls: VecDeque<Call>,
+    bytes: usize,
+    /// Set when the connection has failed, closed or been retired.
+    is_closed: bool,
+}
+
+#[derive(Debug)]
+struct Call {
+    standing: Standing,
+    request: PeerRequest,
+    deadline: Instant,
+    reply: Completion,
+}
+
+impl Call {
+    /// Returns whether the call has neither expired nor been abandoned by its caller.
+    fn is_wanted(&self, now: Instant) -> bool {
+        self.deadline > now && self.reply.is_wanted()
+    }
+}
+
+impl PeerConnection {
+    /// Creates a connection and spawns the task that connects and serves it.
+    pub(crate) fn open(config: &PeersConfig, to: &Destination, outages: &Arc<Outages>) -> Self {
+        let peer = Self(Arc::new(Inner {
+            to: to.clone(),
+            queue: Mutex::default(),
+            filled: Notify::new(),
+        }));
+        tokio::spawn(run(peer.clone(), config.clone(), Arc::clone(outages)));
+        peer
+    }
+
+    /// Returns whether this is an open connection to `to`.
+    pub(crate) fn is_open_to(&self, to: &Destination) -> bool {
+        self.0.to == *to && !locked(&self.0.queue).is_closed
+    }
+
+    /// Queues a call. `reply` receives its result (**ND1**).
+    pub(crate) fn call(
+        &self,
+        config: &PeersConfig,
+        standing: Standing,
+        timeout: Duration,
+        request: PeerRequest,
+        reply: Completion,
+    ) {
+        let bytes = frame::payload_bytes(&request);
+        let call = Call {
+            standing,
+            request,
+            deadline: Instant::now() + timeout,
+            reply,
+        };
+        let mut queue = locked(&self.0.queue);
+        let is_full = queue.calls.len() >= config.queue_count_max
+            || (queue.bytes > 0 && queue.bytes + bytes > config.data_queue_bytes_max());
+        let refused = if queue.is_closed {
+            Some(CallError::Broken)
+        } else {
+            is_full.then_some(CallError::Overloaded)
+        };
+        if let Some(refused) = refused {
+            drop(queue);
+            return call.reply.complete(Err(refused));
+        }
+        queue.bytes += bytes;
+        queue.calls.push_back(call);
+        let is_first = queue.calls.len() == 1;
+        drop(queue);
+        if is_first {
+            self.0.filled.notify_one();
+        }
+    }
+
+    /// Encodes queued calls until the send buffer is full. Returns whether more calls may follow.
+    fn take(&self, sent_calls: &mut SentCalls, ready: &mut BytesMut) -> bool {
+        let now = Instant::now();
+        let mut late = Vec::new();
+        let mut queue = locked(&self.0.queue);
+        while ready.len() < UNSENT_BYTES_MAX
+            && let Some(call) = queue.calls.pop_front()
+        {
+            queue.bytes -= frame::payload_bytes(&call.request);
+            if !call.is_wanted(now) {
+                late.push(call.reply);
+                continue;
+            }
+            let id = sent_calls.add(call.deadline, call.reply);
+            frame::put_request(id, call.standing, call.deadline - now, &call.request, ready);
+        }
+        if !queue.calls.is_empty() {
+            self.0.filled.notify_one();
+        }
+        let may_have_more = !queue.is_closed || !queue.calls.is_empty();
+        drop(queue);
+        time_out(late);
+        may_have_more
+    }
+
+    /// Fails queued calls that have expired or been abandoned.
+    fn expire(&self) {
+        let now = Instant::now();
+        let mut late = Vec::new();
+        let mut queue = locked(&self.0.queue);
+        if queue.calls.iter().all(|call| call.is_wanted(now)) {
+            return;
+        }
+        for call in std::mem::take(&mut queue.calls) {
+            if call.is_wanted(now) {
+                queue.calls.push_back(call);
+            } else {
+                queue.bytes -= frame::payload_bytes(&call.request);
+                late.push(call.reply);
+            }
+        }
+        drop(queue);
+        time_out(late);
+    }
+
+    /// Stops accepting calls, because another connection replaces this one. It closes once its
+    /// outstanding calls complete.
+    pub(crate) fn retire(&self) {
+        locked(&self.0.queue).is_closed = true;
+        self.0.filled.notify_one();
+    }
+
+    /// Stops accepting calls and fails the queued ones.
+    fn close(&self, why: CallError) {
+        let mut queue = locked(&self.0.queue);
+        queue.is_closed = true;
+        queue.bytes = 0;
+        let calls = std::mem::take(&mut queue.calls);
+        drop(queue);
+        for call in calls {
+            call.reply.complete(Err(why));
+        }
+    }
+}
+
+/// Fails calls with a timeout, as if the peer had not replied.
+fn time_out(replies: Vec<Completion>) {
+    for reply in replies {
+        reply.complete(Err(CallError::TimedOut));
+    }
+}
+
+/// Calls that were sent and await a reply, indexed by their consecutive ids.
+#[derive(Debug, Default)]
+struct SentCalls {
+    /// The id of the first entry in `calls`.
+    first: u64,
+    calls: VecDeque<Option<(Instant, Completion)>>,
+}
+
+impl SentCalls {
+    fn add(&mut self, deadline: Instant, reply: Completion) -> u64 {
+        self.calls.push_back(Some((deadline, reply)));
+        self.first + self.calls.len() as u64 - 1
+    }
+
+    fn take(&mut self, id: u64) -> Option<Completion> {
+        let index = usize::try_from(id.checked_sub(self.first)?).ok()?;
+        let (_, reply) = self.calls.get_mut(index)?.take()?;
+        self.pop_completed();
+        Some(reply)
+    }
+
+    fn expire(&mut self) {
+        let now = Instant::now();
+        for call in &mut self.calls {
+            if let Some((_, reply)) = call.take_if(|(deadline, _)| *deadline <= now) {
+                reply.complete(Err(CallError::TimedOut));
+            }
+        }
+        self.pop_completed();
+    }
+
+    fn pop_completed(&mut self) {
+        while self.calls.pop_front_if(|call| call.is_none()).is_some() {
+            self.first += 1;
+        }
+    }
+}
+
+/// Connects, then serves the connection until it closes or breaks.
+async fn run(peer: PeerConnection, config: PeersConfig, outages: Arc<Outages>) {
+    let _closing = CloseOnDrop(peer.clone());
+    let address = peer.0.to.address.clone();
+    let mut connecting = Box::pin(open(&config, &peer.0.to));
+    let opened = loop {
+        tokio::select! {
+            opened = &mut connecting => break opened,
+            () = tokio::time::sleep(EXPIRY_INTERVAL) => peer.expire(),
+        }
+    };
+    drop(connecting);
+    let connection = match opened {
+        Ok(connection) => connection,
+        Err(error) => {
+            outages.note(&address, &error);
+            return peer.close(CallError::Unreachable);
+        }
+    };
+    outages.end(&address);
+    match exchange(&peer, connection).await {
+        Ok(Ended::ByPeer) => outages.suspect(&address, false),
+        Ok(Ended::Retired) => {}
+        // The peer closed without a TLS shutdown, as happens when its process exits.
+        Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
+            outages.suspect(&address, false);
+        }
+        Err(error) => outages.note(&address, &error.into()),
+    }
+}
+
+/// Fails the queued calls however the connection's task ends. Calls already sent fail when their
+/// completions are dropped.
+struct CloseOnDrop(PeerConnection);
+
+impl Drop for CloseOnDrop {
+    fn drop(&mut self) {
+        self.0.close(CallError::Broken);
+    }
+}
+
+async fn open(config: &PeersConfig, to: &Destination) -> Result<Connection, ConnectError> {
+    let address = (to.address.host.as_str(), to.address.port);
+    let identity = config.identity.as_ref();
+    let mut connection = connect(address, identity, config.connect_timeout).await?;
+    let introduction = config.introduction(to);
+    let introducing = handshake::initiate(&mut connection, config, &introduction);
+    let introduced = tokio::time::timeout(HANDSHAKE_TIMEOUT, introducing).await;
+    introduced.unwrap_or_else(|_| Err(io::Error::from(io::ErrorKind::TimedOut).into()))?;
+    Ok(connection)
+}
+
+enum Ended {
+    ByPeer,
+    Retired,
+}
+
+async fn exchange(peer: &PeerConnection, connection: Connection) -> io::Result<Ended> {
+    let (mut reader, mut writer) = tokio::io::split(connection);
+    let (mut received, mut ready) = (frame::read_buffer(), BytesMut::new());
+    let mut sent_calls = SentCalls::default();
+    let mut expiry_ticks = tokio::time::interval(EXPIRY_INTERVAL);
+    expiry_ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let (mut sending, mut may_have_more) = (Sending::default(), true);
+    loop {
+        let owes = sending.owes(&ready);
+        let has_calls = owes || !sent_calls.calls.is_empty();
+        if !has_calls && !may_have_more {
+            return Ok(Ended::Retired);
+        }
+        tokio::select! {
+            biased;
+            // Check for timeouts first, or a busy connection would starve this branch.
+            _ = expiry_ticks.tick(), if has_calls => {
+                peer.expire();
+                sent_calls.expire();
+            }
+            () = peer.0.filled.notified(), if ready.len() < UNSENT_BYTES_MAX => {
+                may_have_more = peer.take(&mut sent_calls, &mut ready);
+            }
+            sent = send(&mut writer, &mut ready, &mut sending), if owes => {
+                if sent? == 0 {
+                    return Ok(Ended::ByPeer);
+                }
+            }
+            read = reader.read_buf(&mut received) => {
+                if read? == 0 {
+                    return Ok(Ended::ByPeer);
+                }
+                while let Some(frame) = frame::take(&mut received, frame::REPLY_BYTES_MAX).map_err(io::Error::other)? {
+                    let (id, answered) = frame::read_reply(frame).map_err(io::Error::other)?;
+                    if let Some(reply) = sent_calls.take(id) {
+                        reply.complete(Ok(answered));
+                    }
+                }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn reply() -> (Completion, oneshot::Receiver<Result<Answered, CallError>>) {
+        let (sender, receiver) = oneshot::channel();
+        (Completion::Channel(sender), receiver)
+    }
+
+    #[test]
+    fn sent_calls_match_replies_in_any_order_and_expire() {
+        let mut sent_calls = SentCalls::default();
+        let (now, later) = (Instant::now(), Instant::now() + Duration::from_hours(1));
+        let mut results = Vec::new();
+        for number in 0..5 {
+            let (reply, answer) = reply();
+            let deadline = if number == 3 { now } else { later };
+            assert_eq!(sent_calls.add(deadline, reply), number);
+            results.push(answer);
+        }
+        assert!(sent_calls.take(1).is_some() && sent_calls.take(1).is_none());
+        assert!(sent_calls.take(5).is_none());
+        assert_eq!(sent_calls.calls.len(), 5, "the first still waits");
+        sent_calls.expire();
+        assert_eq!(results[3].try_recv(), Ok(Err(CallError::TimedOut)));
+        assert!(sent_calls.take(0).is_some());
+        assert_eq!((sent_calls.first, sent_calls.calls.len()), (2, 3));
+        assert!(sent_calls.take(2).is_some() && sent_calls.take(4).is_some());
+        assert_eq!((sent_calls.first, sent_calls.calls.len()), (5, 0));
+        assert!(sent_calls.take(0).is_none());
+        assert_eq!(sent_calls.add(later, reply().0), 5);
+    }
+}
