@@ -1,8 +1,8 @@
-//! The `Admin` service. Its answers are shaped for operators, not for other code, so the node's
-//! wiring makes them as proto messages.
+//! The `Admin` gRPC service. Its responses are meant for operators, not for other code, so the node
+//! builds them directly as proto messages.
 
+use crate::admission::Caller;
 use crate::errors;
-use crate::gate::Caller;
 use crate::proto;
 use crate::proto::admin_server::Admin;
 use futures_util::Stream;
@@ -15,22 +15,22 @@ use tonic::Request;
 use tonic::Response;
 use tonic::Status;
 
-/// The node behind the operator's verbs.
+/// The node's implementation of the admin commands.
 pub trait Operator: Clone + Send + Sync + 'static {
-    /// Every node, up or down, with its share of the ring.
+    /// Returns every node, up or down, with its share of the ring.
     fn status(&self, keyspace: &str) -> Result<proto::StatusResponse, Status>;
-    /// Every token.
+    /// Returns every token of the ring.
     fn ring(&self) -> proto::RingResponse;
-    /// The cluster in a few lines.
+    /// Returns a summary of the cluster.
     fn describe_cluster(&self) -> proto::DescribeClusterResponse;
-    /// What gossip knows.
+    /// Returns the gossip state.
     fn gossip_info(&self) -> proto::GossipInfoResponse;
-    /// The replicas of a partition.
+    /// Returns the replicas of a partition.
     fn endpoints(
         &self,
         request: &proto::GetEndpointsRequest,
     ) -> Result<proto::GetEndpointsResponse, Status>;
-    /// Numbers of tables.
+    /// Returns table statistics.
     fn table_stats(
         &self,
         request: proto::TableStatsRequest,
@@ -40,49 +40,49 @@ pub trait Operator: Clone + Send + Sync + 'static {
         &self,
         request: proto::FlushRequest,
     ) -> impl Future<Output = Result<proto::FlushResponse, Status>> + Send;
-    /// Sweeps and compacts.
+    /// Runs tombstone GC and compaction.
     fn compact(
         &self,
         request: proto::CompactRequest,
     ) -> impl Future<Output = Result<proto::CompactResponse, Status>> + Send;
     /// Makes the node ready to be stopped.
     fn drain(&self) -> impl Future<Output = Result<proto::DrainResponse, Status>> + Send;
-    /// Has the process end soon.
+    /// Makes the process exit shortly.
     fn restart(&self) -> Result<proto::RestartResponse, Status>;
-    /// Raises the cluster's level to that of this build.
+    /// Raises the cluster's format version to that of this build.
     fn finalize(&self) -> impl Future<Output = Result<proto::FinalizeResponse, Status>> + Send;
-    /// Hints that wait here.
+    /// Returns the hints that are pending on this node.
     fn pending_hints(&self) -> proto::ListPendingHintsResponse;
-    /// Compares replicas, and says how far it is.
+    /// Starts an anti-entropy repair and streams its progress.
     fn repair(
         &self,
         request: &proto::RepairRequest,
     ) -> Result<impl Stream<Item = proto::RepairResponse> + Send + 'static, Status>;
-    /// Since when replicas are equal.
+    /// Returns when the replicas were last known to be consistent.
     fn repair_status(
         &self,
         request: &proto::RepairRequest,
     ) -> Result<proto::RepairStatusResponse, Status>;
-    /// What moves.
+    /// Returns the state of the current range movement.
     fn movement(&self) -> proto::MovementResponse;
-    /// What a change of who replicates what would move.
+    /// Returns the data movement that a layout change would cause.
     fn plan(&self, change: proto::LayoutChange) -> Result<proto::PlanResponse, Status>;
-    /// Begins such a change.
+    /// Starts a layout change.
     fn apply(
         &self,
         request: proto::ApplyRequest,
     ) -> impl Future<Output = Result<proto::MovementResponse, Status>> + Send;
-    /// Has others decide about the metadata.
+    /// Forces metadata recovery, removing lost nodes from the metadata replicas.
     fn recover(
         &self,
         request: proto::RecoverRequest,
     ) -> impl Future<Output = Result<proto::DescribeClusterResponse, Status>> + Send;
-    /// Has a movement wait, or go on.
+    /// Pauses or resumes the current movement.
     fn pause_movement(
         &self,
         is_paused: bool,
     ) -> impl Future<Output = Result<proto::MovementResponse, Status>> + Send;
-    /// Takes a movement back.
+    /// Aborts the current movement.
     fn abort_movement(
         &self,
     ) -> impl Future<Output = Result<proto::MovementResponse, Status>> + Send;
@@ -94,7 +94,7 @@ pub(crate) struct AdminService<F, O> {
 }
 
 impl<F: Frontend, O> AdminService<F, O> {
-    /// Lets superusers in; everybody if nobody has to log in.
+    /// Checks that the caller is a superuser. Admits all callers if authentication is disabled.
     fn admit<T>(&self, request: &Request<T>) -> Result<(), Status> {
         match Caller::of(request)?.login {
             Some(login) if !self.frontend.metadata().is_superuser(&login.role) => {
@@ -224,8 +224,8 @@ impl<F: Frontend, O: Operator> Admin for AdminService<F, O> {
         request: Request<proto::RepairRequest>,
     ) -> Result<Response<Self::RepairStream>, Status> {
         self.admit(&request)?;
-        let told = self.operator.repair(request.get_ref())?;
-        Ok(Response::new(told.map(Ok).boxed()))
+        let progress = self.operator.repair(request.get_ref())?;
+        Ok(Response::new(progress.map(Ok).boxed()))
     }
 
     async fn repair_status(

@@ -1,4 +1,4 @@
-//! Proto messages to the words of requests, and results back.
+//! Converts proto messages to the node's request types, and results back to proto messages.
 
 use crate::page_limit::PAGE_LIMIT;
 use crate::proto;
@@ -123,7 +123,7 @@ fn options(
         timeout: timeout.into_iter().chain(own_timeout).min(),
         serial_consistency: serial.level(),
         now: None,
-        // Rows always say their columns here.
+        // gRPC results always include their column metadata.
         keeps_columns: false,
         trace: false,
         client: None,
@@ -143,7 +143,7 @@ pub(crate) fn response(
         Outcome::Rows(rows) => ResultKind::Rows(rows_to_proto(rows, format)),
         Outcome::SetKeyspace(keyspace) => ResultKind::Keyspace(keyspace),
         Outcome::SchemaChange(change) => {
-            let mut told = proto::SchemaChange {
+            let mut message = proto::SchemaChange {
                 change: change.change.name().to_owned(),
                 keyspace: change.keyspace,
                 epoch: change.epoch.0,
@@ -151,16 +151,16 @@ pub(crate) fn response(
             };
             match change.target {
                 SchemaTarget::Keyspace => {}
-                SchemaTarget::Table(name) => told.table = name,
-                SchemaTarget::Type(name) => told.user_type = name,
+                SchemaTarget::Table(name) => message.table = name,
+                SchemaTarget::Type(name) => message.user_type = name,
                 SchemaTarget::Routine(RoutineKind::Function, name) => {
-                    told.function = name.signature();
+                    message.function = name.signature();
                 }
                 SchemaTarget::Routine(RoutineKind::Aggregate, name) => {
-                    told.aggregate = name.signature();
+                    message.aggregate = name.signature();
                 }
             }
-            ResultKind::SchemaChange(told)
+            ResultKind::SchemaChange(message)
         }
     };
     let receipt = response.receipt.filter(|_| receipt_wanted);
@@ -197,7 +197,8 @@ fn column(spec: &ColumnSpec) -> proto::Column {
     }
 }
 
-/// What the names of user types in a type mean: each after those that it is made of.
+/// Returns the definitions of the user types within `cql_type`, each after those that it depends
+/// on.
 fn user_types(cql_type: &CqlType) -> Vec<proto::UserType> {
     let mut found = Vec::new();
     cql_type.collect_user_types(&mut found);

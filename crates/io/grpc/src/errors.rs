@@ -1,4 +1,4 @@
-//! Request errors to gRPC statuses, with what they carry as details.
+//! Converts request errors to gRPC statuses, with the error's fields as details.
 
 use crate::proto;
 use bytes::Bytes;
@@ -10,8 +10,8 @@ use tonic::Status;
 /// The type of the detail, as `google.protobuf.Any` names it.
 const ERROR_TYPE_URL: &str = "type.googleapis.com/quorate.v1.Error";
 
-/// Bytes of a text at most. A status travels in headers, of which clients take 16 KiB; a message
-/// that repeats a statement of megabytes would break the connection for all that is on it.
+/// Maximum length of an error text. A status is sent in headers, which clients limit to 16 KiB; a
+/// message that quotes a huge statement would break the connection for all of its calls.
 const TEXT_BYTES_MAX: usize = 1_000;
 
 pub(crate) fn status(error: &RequestError) -> Status {
@@ -53,7 +53,7 @@ const fn code(error: &RequestError) -> Code {
     }
 }
 
-/// The error with all that it carries; of very long texts the beginning.
+/// Converts an error with all of its fields, truncating long texts.
 pub(crate) fn detail(error: &RequestError) -> proto::Error {
     let mut detail = proto::Error::from(error);
     for text in [&mut detail.message, &mut detail.cause] {
@@ -71,7 +71,7 @@ mod tests {
     use quorate_types::ConsistencyLevel;
 
     #[test]
-    fn a_message_that_repeats_megabytes_is_cut() {
+    fn long_error_message_is_truncated() {
         let error = RequestError::Invalid("ö".repeat(1 << 20));
         let status = status(&error);
         assert!(status.message().len() <= TEXT_BYTES_MAX + 3);
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unavailable_error_travels_with_its_numbers() {
+    fn unavailable_status_includes_replica_counts() {
         let error = RequestError::Unavailable {
             level: ConsistencyLevel::All,
             required: 3,

@@ -1,19 +1,19 @@
 //! The gRPC services that clients and operators use: `quorate.v1`, health and reflection.
 //!
-//! Turns proto messages into the words of `quorate-request`, hands them to a
-//! [`Frontend`](quorate_request::Frontend) or [`Operator`], and turns answers and errors back. It
-//! decides nothing about statements or consistency. Start with [`serve`].
+//! Converts proto messages to the types of `quorate-request`, passes them to a
+//! [`Frontend`](quorate_request::Frontend) or [`Operator`], and converts results and errors back.
+//! Statements and consistency belong to other crates. Start with [`serve`].
 
 mod admin;
-mod connected;
+mod admission;
 mod convert;
 mod errors;
-mod gate;
 mod login;
 mod page_limit;
 mod receipt;
 mod server;
 mod service;
+mod session;
 mod snapshot;
 mod values;
 

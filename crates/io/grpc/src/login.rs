@@ -1,4 +1,4 @@
-//! Who makes a call: `authorization: Basic …` of its headers (RFC 7617), a name and a password.
+//! Authenticates calls by their `authorization: Basic …` header (RFC 7617).
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -10,7 +10,7 @@ use std::net::IpAddr;
 use std::net::Ipv4Addr;
 use std::net::SocketAddr;
 
-/// As whom a call is made; `None` if nobody has to log in.
+/// Authenticates a call. Returns `None` if authentication is disabled.
 pub(crate) async fn login_of(
     frontend: &impl Frontend,
     headers: &HeaderMap,
@@ -32,7 +32,7 @@ pub(crate) async fn login_of(
     frontend.authenticate(name, password, from).await.map(Some)
 }
 
-/// Name and password of `Basic base64(name:password)`.
+/// Parses `Basic base64(name:password)` into the name and the password.
 pub fn credentials(value: &str) -> Option<(String, String)> {
     let (scheme, encoded) = value.split_once(' ')?;
     if !scheme.eq_ignore_ascii_case("basic") {
@@ -48,7 +48,7 @@ mod tests {
     use super::credentials;
 
     #[test]
-    fn credentials_are_a_name_and_a_password() {
+    fn basic_credentials_parse_to_name_and_password() {
         let both = |name: &str, password: &str| Some((name.to_owned(), password.to_owned()));
         let given = [
             ("Basic YW5uOm9wZW4gc2VzYW1l", both("ann", "open sesame")),

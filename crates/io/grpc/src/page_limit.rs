@@ -18,7 +18,7 @@ pub(crate) const PAGE_LIMIT: MessageLimit = MessageLimit {
 
 /// The tags and lengths around a value. Also covers the growth of a number in its protobuf form.
 const FRAMING_BYTES: usize = 10;
-/// What the typed form of a value adds to its wire bytes, apart from the digits of large numbers.
+/// Overhead of a typed value over its wire bytes, apart from the digits of large numbers.
 const TYPED_BYTES: usize = 32;
 
 /// Returns an upper bound of the encoded size of a row, with or without typed values.

@@ -1,4 +1,4 @@
-//! Receipts as clients get them.
+//! Converts receipts to proto messages.
 
 use crate::proto;
 use bytes::Bytes;

@@ -1,9 +1,9 @@
-//! The listener: all services on one port.
+//! The gRPC listener, which serves all services on one port.
 
 use crate::admin::AdminService;
 use crate::admin::Operator;
-use crate::gate::Gate;
-use crate::gate::Kept;
+use crate::admission::AdmissionLayer;
+use crate::admission::ConnectionState;
 use crate::proto::admin_server::AdminServer;
 use crate::proto::quorate_server::QuorateServer;
 use crate::service::Service;
@@ -23,53 +23,55 @@ use tonic::service::RoutesBuilder;
 use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
-/// Largest answer.
-const ANSWER_BYTES_MAX: usize = 64 << 20;
-/// Calls of one connection at once. Whoever asks much has a session, which is one call.
+/// Maximum size of a response message.
+const RESPONSE_BYTES_MAX: usize = 64 << 20;
+/// Maximum number of concurrent calls per connection. Busy clients use a session, which is a single
+/// call.
 const CALLS_MAX: u32 = 256;
-/// What a client may send of one call's body, and of all on its connection, before somebody reads it.
+/// HTTP/2 flow control windows, for one call and for the whole connection.
 const CALL_WINDOW_BYTES: u32 = 1 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 2 << 20;
-/// Bytes of the headers of one call.
+/// Maximum size of a call's headers.
 const HEADER_BYTES_MAX: u32 = 8 << 10;
 
-/// Where and as what a node serves gRPC.
+/// The socket, TLS configuration and limits of the gRPC server.
 #[derive(Debug)]
 pub struct Listener {
     /// Bound already, so that its port is known.
     pub socket: TcpListener,
-    /// What is shown to clients; `None`: connections are not encrypted.
+    /// The server's TLS identity, or `None` for plaintext.
     pub identity: Option<Identity>,
-    /// The build that clients are told.
+    /// The build version reported to clients.
     pub build: String,
-    /// Connections of clients that have said who they are; further ones are refused.
+    /// Maximum number of established connections. Further ones are rejected.
     pub connections_max: usize,
-    /// What they may hold, together with those of other listeners.
+    /// The memory budget for requests and responses, shared with other listeners.
     pub memory: Arc<Memory>,
-    /// Where they are served.
+    /// The worker threads that serve the connections.
     pub cores: Cores,
 }
 
-/// The services stopped, or never started.
+/// The server failed or could not start.
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
-    /// The listener broke.
+    /// The listener failed.
     #[error("the gRPC listener stopped: {0}")]
     Transport(#[from] tonic::transport::Error),
-    /// The descriptors are damaged: the build is broken.
+    /// The embedded descriptors are invalid, which indicates a broken build.
     #[error("failed to start gRPC reflection: {0}")]
     Reflection(#[from] tonic_reflection::server::Error),
 }
 
-/// Of the node, which probes ask for without a name, and of its service.
+/// Sets the health status of the node (the empty service name, which probes use) and of the
+/// `Quorate` service.
 async fn set_health(reporter: &HealthReporter, status: ServingStatus) {
     for name in ["", "quorate.v1.Quorate"] {
         reporter.set_service_status(name, status).await;
     }
 }
 
-/// Serves clients and operators until `stop` completes; calls in progress are finished, sessions end
-/// a moment later.
+/// Serves clients and operators until `stop` completes. Calls in progress are finished, and
+/// sessions end after a short grace period.
 ///
 /// # Errors
 /// [`ServeError`].
@@ -81,17 +83,17 @@ pub async fn serve<F: Frontend, O: Operator>(
 ) -> Result<(), ServeError> {
     let (health_reporter, health) = tonic_health::server::health_reporter();
     set_health(&health_reporter, ServingStatus::NotServing).await;
-    let (told, reporter) = (frontend.clone(), health_reporter.clone());
-    let telling = async move {
+    let (node, reporter) = (frontend.clone(), health_reporter.clone());
+    let health_updates = async move {
         let mut seen = 0;
         loop {
-            let status = if told.waits_for().is_none() && told.is_ready(told.host_id()) {
+            let status = if node.waits_for().is_none() && node.is_ready(node.host_id()) {
                 ServingStatus::Serving
             } else {
                 ServingStatus::NotServing
             };
             set_health(&reporter, status).await;
-            seen = told.changed(seen).await;
+            seen = node.changed(seen).await;
         }
     };
     let described = || {
@@ -108,16 +110,16 @@ pub async fn serve<F: Frontend, O: Operator>(
         stops: stops.clone(),
     })
     .max_decoding_message_size(REQUEST_BYTES_MAX)
-    .max_encoding_message_size(ANSWER_BYTES_MAX);
+    .max_encoding_message_size(RESPONSE_BYTES_MAX);
     let (cores, memory) = (listener.cores, listener.memory);
-    let door = Door::new("client_port", listener.connections_max, cores.clone());
-    let connections = incoming(listener.socket, listener.identity, door, move || {
-        Kept::new(memory.share())
+    let limiter = Door::new("client_port", listener.connections_max, cores.clone());
+    let connections = incoming(listener.socket, listener.identity, limiter, move || {
+        ConnectionState::new(memory.share())
     });
     let draining = async move {
         tokio::select! {
             () = stop => {}
-            () = telling => {}
+            () = health_updates => {}
         }
         set_health(&health_reporter, ServingStatus::NotServing).await;
         stopping.send_replace(true);
@@ -140,13 +142,13 @@ pub async fn serve<F: Frontend, O: Operator>(
         .initial_connection_window_size(Some(CONNECTION_WINDOW_BYTES))
         .max_concurrent_streams(Some(CALLS_MAX))
         .http2_max_header_list_size(Some(HEADER_BYTES_MAX))
-        .layer(Gate(frontend));
+        .layer(AdmissionLayer(frontend));
     let servers = connections.into_iter().map(|connections| {
         let (mut server, services, mut stops) = (server.clone(), services.clone(), stops.clone());
         async move {
             let server = server.add_routes(services);
             let stopped = async move {
-                // An error means that the listener has gone altogether.
+                // An error means that the listener has been dropped.
                 let _ = stops.wait_for(|stops| *stops).await;
             };
             let served = server.serve_with_incoming_shutdown(connections, stopped);

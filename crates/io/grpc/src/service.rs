@@ -1,13 +1,13 @@
-//! The `Quorate` service: each call to its frontend and back.
+//! The `Quorate` gRPC service: passes statements, sessions and cluster watches to the frontend.
 
-use crate::connected::Session;
+use crate::admission::Caller;
+use crate::admission::Reservations;
+use crate::admission::Unsent;
 use crate::convert;
 use crate::errors;
-use crate::gate::Caller;
-use crate::gate::Sending;
-use crate::gate::Unsent;
 use crate::proto;
 use crate::proto::quorate_server::Quorate;
+use crate::session::Session;
 use crate::snapshot;
 use crate::values::ValueFormat;
 use futures_util::FutureExt;
@@ -37,15 +37,16 @@ use tonic::Status;
 use tonic::Streaming;
 use tonic::metadata::MetadataMap;
 
-/// Requests of one session stream that are worked on at once.
+/// Maximum number of concurrent requests per session stream.
 const SESSION_IN_FLIGHT_MAX: usize = 1_024;
-/// Its answers that may wait to be sent: more than there is ever room for.
-const SESSION_ANSWERS_MAX: usize = 1 << 20;
-/// What an answer takes beside what it says.
-const ANSWER_BYTES: usize = 256;
-/// Between two looks whether a client has taken its answers.
-const ROOM_PAUSE: Duration = Duration::from_millis(5);
-/// How long after the stop sessions end: clients were told before, what was under way has arrived.
+/// Capacity of a session's response channel. The memory limit is always reached first.
+const SESSION_RESPONSES_MAX: usize = 1 << 20;
+/// Memory overhead of a response, in addition to its encoded size.
+const RESPONSE_OVERHEAD_BYTES: usize = 256;
+/// Interval at which a session under backpressure checks for free memory.
+const MEMORY_POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// Delay between shutdown and closing the sessions. Clients were notified earlier, so requests in
+/// transit arrive within it.
 const SESSION_GRACE: Duration = Duration::from_millis(250);
 
 pub(crate) struct Service<F> {
@@ -55,16 +56,16 @@ pub(crate) struct Service<F> {
     pub(crate) stops: watch::Receiver<bool>,
 }
 
-/// An answer on its way, with what it holds until it is sent.
+/// A response with its memory reservation, which is kept until it is sent.
 type Outgoing<T> = (Result<T, Status>, Unsent);
 
-/// Answers one after another.
-pub(crate) struct Answers<T> {
+/// A stream of responses.
+pub(crate) struct ResponseStream<T> {
     outgoing: mpsc::Receiver<Outgoing<T>>,
-    sending: Sending,
+    reservations: Reservations,
 }
 
-impl<T> Stream for Answers<T> {
+impl<T> Stream for ResponseStream<T> {
     type Item = Result<T, Status>;
 
     fn poll_next(
@@ -74,37 +75,38 @@ impl<T> Stream for Answers<T> {
         let next = self.outgoing.poll_recv(context);
         next.map(|next| {
             let (answer, unsent) = next?;
-            self.sending.add(unsent);
+            self.reservations.add(unsent);
             Some(answer)
         })
     }
 }
 
-/// The answer to a call that has many.
-fn answers<T>(outgoing: mpsc::Receiver<Outgoing<T>>) -> Response<Answers<T>> {
-    let sending = Sending::default();
-    let mut response = Response::new(Answers {
+/// Builds the response of a streaming call.
+fn streaming_response<T>(outgoing: mpsc::Receiver<Outgoing<T>>) -> Response<ResponseStream<T>> {
+    let reservations = Reservations::default();
+    let mut response = Response::new(ResponseStream {
         outgoing,
-        sending: sending.clone(),
+        reservations: reservations.clone(),
     });
-    response.extensions_mut().insert(sending);
+    response.extensions_mut().insert(reservations);
     response
 }
 
-/// The answer to a call that has one.
-fn answered<T>(outcome: Outcome<T>, caller: &Caller) -> Result<Response<T>, Status> {
+/// Builds the response of a unary call.
+fn unary_response<T>(outcome: Outcome<T>, caller: &Caller) -> Result<Response<T>, Status> {
     let (answer, held) = outcome.map_err(|error| errors::status(&error))?;
     let mut response = Response::new(answer);
     if held.bytes() > 0 {
-        let sending = Sending::default();
-        sending.add(caller.unsent(held));
-        response.extensions_mut().insert(sending);
+        let reservations = Reservations::default();
+        reservations.add(caller.unsent(held));
+        response.extensions_mut().insert(reservations);
     }
     Ok(response)
 }
 
-/// As [`answered`]; the work goes on when the client has gone, so that late replicas get their hints.
-async fn carried_through<T: Send + 'static>(
+/// Runs `work` in its own task, so that it finishes even if the client disconnects and hints are
+/// stored for slow replicas.
+async fn run_detached<T: Send + 'static>(
     work: impl Future<Output = Result<Response<T>, Status>> + Send + 'static,
 ) -> Result<Response<T>, Status> {
     let broken = |_| {
@@ -117,9 +119,9 @@ async fn carried_through<T: Send + 'static>(
 
 #[tonic::async_trait]
 impl<F: Frontend> Quorate for Service<F> {
-    type ExecuteStreamStream = Answers<proto::ExecuteResponse>;
-    type SessionStream = Answers<proto::SessionResponse>;
-    type WatchStream = Answers<proto::ClusterSnapshot>;
+    type ExecuteStreamStream = ResponseStream<proto::ExecuteResponse>;
+    type SessionStream = ResponseStream<proto::SessionResponse>;
+    type WatchStream = ResponseStream<proto::ClusterSnapshot>;
 
     // W1 receive.
     // R1 receive.
@@ -132,9 +134,9 @@ impl<F: Frontend> Quorate for Service<F> {
         let frontend = self.frontend.clone();
         let work = async move {
             let outcome = execute(&frontend, request.into_inner(), &caller, timeout).await;
-            answered(beside_others(outcome, &caller), &caller)
+            unary_response(check_response_memory(outcome, &caller), &caller)
         };
-        carried_through(work).await
+        run_detached(work).await
     }
 
     async fn execute_stream(
@@ -145,7 +147,7 @@ impl<F: Frontend> Quorate for Service<F> {
         let frontend = self.frontend.clone();
         let (pages, outgoing) = mpsc::channel(1);
         tokio::spawn(send_pages(frontend, request.into_inner(), caller, pages));
-        Ok(answers(outgoing))
+        Ok(streaming_response(outgoing))
     }
 
     async fn prepare(
@@ -154,7 +156,7 @@ impl<F: Frontend> Quorate for Service<F> {
     ) -> Result<Response<proto::PrepareResponse>, Status> {
         let caller = Caller::of(&request)?;
         let outcome = prepare(&self.frontend, request.into_inner(), &caller).await;
-        answered(outcome, &caller)
+        unary_response(outcome, &caller)
     }
 
     async fn execute_batch(
@@ -166,9 +168,9 @@ impl<F: Frontend> Quorate for Service<F> {
         let frontend = self.frontend.clone();
         let work = async move {
             let outcome = batch(&frontend, request.into_inner(), &caller, timeout).await;
-            answered(outcome, &caller)
+            unary_response(outcome, &caller)
         };
-        carried_through(work).await
+        run_detached(work).await
     }
 
     async fn session(
@@ -179,7 +181,7 @@ impl<F: Frontend> Quorate for Service<F> {
         let session = Arc::new(Session::of(&request, caller.login.clone()));
         let known: Weak<Session> = Arc::downgrade(&session);
         self.frontend.note_connection(known);
-        let (responses, outgoing) = mpsc::channel(SESSION_ANSWERS_MAX);
+        let (responses, outgoing) = mpsc::channel(SESSION_RESPONSES_MAX);
         tokio::spawn(serve_session(
             self.frontend.clone(),
             (caller, session),
@@ -187,7 +189,7 @@ impl<F: Frontend> Quorate for Service<F> {
             responses,
             self.stops.clone(),
         ));
-        Ok(answers(outgoing))
+        Ok(streaming_response(outgoing))
     }
 
     async fn watch(
@@ -201,11 +203,11 @@ impl<F: Frontend> Quorate for Service<F> {
         tokio::spawn(async move {
             let mut seen = 0;
             loop {
-                let place = tokio::select! {
-                    place = snapshots.reserve() => place,
+                let permit = tokio::select! {
+                    permit = snapshots.reserve() => permit,
                     _ = stops.wait_for(|stops| *stops) => return,
                 };
-                let Ok(place) = place else {
+                let Ok(permit) = permit else {
                     return;
                 };
                 seen = tokio::select! {
@@ -216,14 +218,14 @@ impl<F: Frontend> Quorate for Service<F> {
                 let snapshot = snapshot::of(&frontend, &build);
                 let mut held = caller.share.nothing();
                 held.count(snapshot.encoded_len());
-                place.send((Ok(snapshot), caller.unsent(held)));
+                permit.send((Ok(snapshot), caller.unsent(held)));
             }
         });
-        Ok(answers(outgoing))
+        Ok(streaming_response(outgoing))
     }
 }
 
-/// What gRPC's own deadline leaves.
+/// Parses the `grpc-timeout` header.
 fn deadline_of(metadata: &MetadataMap) -> Option<Duration> {
     let text = metadata.get("grpc-timeout")?.to_str().ok()?;
     let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
@@ -239,7 +241,7 @@ fn deadline_of(metadata: &MetadataMap) -> Option<Duration> {
     }
 }
 
-/// An answer, and what it holds.
+/// A response with its memory reservation, or an error.
 type Outcome<T> = Result<(T, Held), RequestError>;
 
 async fn execute<F: Frontend>(
@@ -266,12 +268,12 @@ fn finish(
     (convert::response(response, wanted, format), held)
 }
 
-/// The outcome, if there is room for it beside the answers that the client has not taken. What is small
-/// always has room: a slow stream does not keep other calls of its connection waiting.
-fn beside_others<T>(outcome: Outcome<T>, caller: &Caller) -> Outcome<T> {
+/// Fails a large result if it does not fit beside the connection's unread responses. Small results
+/// always pass, so that a slow stream does not block other calls on the connection.
+fn check_response_memory<T>(outcome: Outcome<T>, caller: &Caller) -> Outcome<T> {
     let (answer, held) = outcome?;
     let (used, bytes_max) = (caller.share.used(), caller.share.bytes_max());
-    // Only reads hold much: whatever else was done is said to be done.
+    // Only reads have large results, so a write that was applied is never reported as failed.
     if held.bytes() > FREE_BYTES && used > bytes_max && used > 2 * held.bytes() {
         return Err(RequestError::Overloaded(format!(
             "Unread responses on this connection hold {used} bytes of memory; read them before sending more requests"
@@ -280,7 +282,8 @@ fn beside_others<T>(outcome: Outcome<T>, caller: &Caller) -> Outcome<T> {
     Ok((answer, held))
 }
 
-/// A receipt is sent when asked for, and always for EXPLAIN CONSISTENCY, which is about nothing else.
+/// Returns whether to send a receipt: on request, and always for EXPLAIN CONSISTENCY, whose result
+/// is the receipt.
 fn wants_receipt(request: &proto::ExecuteRequest) -> bool {
     let explains = match &request.statement {
         Some(proto::execute_request::Statement::Cql(text)) => {
@@ -340,8 +343,9 @@ async fn send_pages<F: Frontend>(
     caller: Caller,
     pages: mpsc::Sender<Outgoing<proto::ExecuteResponse>>,
 ) {
-    // One page ahead of the client: a stream that is read is never refused for what another one holds.
-    while let Ok(place) = pages.reserve().await {
+    // Fetch only one page ahead, so that a stream that is being read is never rejected for another
+    // stream's memory.
+    while let Ok(permit) = pages.reserve().await {
         let outcome = execute(&frontend, request.clone(), &caller, None).await;
         let (page, held) = match outcome {
             Ok((page, held)) => (Ok(page), held),
@@ -354,7 +358,7 @@ async fn send_pages<F: Frontend>(
             }) => rows.paging_state.clone(),
             Ok(_) | Err(_) => bytes::Bytes::new(),
         };
-        place.send((page, caller.unsent(held)));
+        permit.send((page, caller.unsent(held)));
         if next.is_empty() {
             return;
         }
@@ -362,7 +366,7 @@ async fn send_pages<F: Frontend>(
     }
 }
 
-/// Answers the requests of one session side by side, in one task.
+/// Runs the requests of one session concurrently, in one task.
 async fn serve_session<F: Frontend>(
     frontend: F,
     (caller, session): (Caller, Arc<Session>),
@@ -370,26 +374,26 @@ async fn serve_session<F: Frontend>(
     responses: mpsc::Sender<Outgoing<proto::SessionResponse>>,
     mut stops: watch::Receiver<bool>,
 ) {
-    let mut ending = pin!(async {
-        // An error means that the listener has gone altogether.
+    let mut shutdown = pin!(async {
+        // An error means that the listener has been dropped.
         let _ = stops.wait_for(|stops| *stops).await;
         sleep(SESSION_GRACE).await;
     });
     let mut pace = Pace::new(caller.share.clone());
-    let mut working = FuturesUnordered::new();
+    let mut in_flight = FuturesUnordered::new();
     let mut open = true;
     let mut broken = None;
-    while open || !working.is_empty() {
-        // What other calls of the connection hold does not stop a session that holds nothing itself.
-        let is_free = working.is_empty() && responses.capacity() == SESSION_ANSWERS_MAX;
-        let has_room = is_free
-            || (working.len() < SESSION_IN_FLIGHT_MAX && pace.has_room_beside(working.len()));
+    while open || !in_flight.is_empty() {
+        // A session that holds no memory itself is not blocked by other calls on the connection.
+        let is_free = in_flight.is_empty() && responses.capacity() == SESSION_RESPONSES_MAX;
+        let has_capacity = is_free
+            || (in_flight.len() < SESSION_IN_FLIGHT_MAX && pace.has_room_beside(in_flight.len()));
         let ready = tokio::select! {
-            received = requests.message(), if open && has_room => {
+            received = requests.message(), if open && has_capacity => {
                 match received {
                     Ok(Some(request)) => {
                         session.count_request();
-                        working.push(answer(&frontend, &caller, request));
+                        in_flight.push(answer(&frontend, &caller, request));
                     }
                     Ok(None) => open = false,
                     Err(status) => {
@@ -400,22 +404,23 @@ async fn serve_session<F: Frontend>(
                 None
             }
             // An empty set would be ready at once, again and again.
-            response = working.next(), if !working.is_empty() => response,
-            // Nobody tells when the client has taken something.
-            () = sleep(ROOM_PAUSE), if open && !has_room => None,
-            // Whoever has gone: what was begun is carried through, so that late replicas get their hints.
+            response = in_flight.next(), if !in_flight.is_empty() => response,
+            // There is no notification when the client reads a response, so poll.
+            () = sleep(MEMORY_POLL_INTERVAL), if open && !has_capacity => None,
+            // Finish started requests even if the client has disconnected, so that hints are stored
+            // for slow replicas.
             () = responses.closed(), if open => {
                 open = false;
                 None
             }
-            () = &mut ending, if working.is_empty() => return,
+            () = &mut shutdown, if in_flight.is_empty() => return,
         };
         let mut next = ready;
         while let Some((response, held)) = next {
             pace.note(held.bytes());
-            // An error means that the client has gone.
+            // An error means that the client has disconnected.
             let _ = responses.try_send((Ok(response), caller.unsent(held)));
-            next = working.next().now_or_never().flatten();
+            next = in_flight.next().now_or_never().flatten();
         }
     }
     if let Some(status) = broken {
@@ -444,7 +449,7 @@ async fn answer<F: Frontend>(
             "the session message contains no request".to_owned(),
         )),
     };
-    let outcome = beside_others(outcome, caller);
+    let outcome = check_response_memory(outcome, caller);
     let (response, held) = outcome.unwrap_or_else(|error| {
         let error = Answer::Error(errors::detail(&error));
         (error, Held::default())
@@ -456,8 +461,8 @@ async fn answer<F: Frontend>(
     if held.bytes() > 0 {
         return (response, held);
     }
-    // What is small counts too: there can be very many.
+    // Account for small responses too, because there can be very many.
     let mut small = caller.share.nothing();
-    small.count(ANSWER_BYTES + response.encoded_len());
+    small.count(RESPONSE_OVERHEAD_BYTES + response.encoded_len());
     (response, small)
 }

@@ -1,6 +1,6 @@
 //! The sessions of gRPC clients, as operators see them in `system_views.clients`.
 
-use crate::gate::Kept;
+use crate::admission::ConnectionState;
 use quorate_request::ClientView;
 use quorate_request::Connected;
 use quorate_request::Login;
@@ -16,7 +16,7 @@ use tonic::Request;
 /// The version of `quorate.v1`.
 const PROTOCOL_VERSION: u8 = 1;
 
-/// A longer text is not kept.
+/// A longer user agent is not kept.
 const USER_AGENT_BYTES_MAX: usize = 256;
 
 /// One session stream.
@@ -24,16 +24,16 @@ const USER_AGENT_BYTES_MAX: usize = 256;
 pub(crate) struct Session {
     address: SocketAddr,
     ssl: Option<SslView>,
-    /// `quorate-client/0.1.0 tonic/0.14.9`
+    /// For example, `quorate-client/0.1.0 tonic/0.14.9`.
     user_agent: Option<String>,
     login: Option<Login>,
     requests: AtomicU64,
 }
 
 impl Session {
-    /// What the call that opens a session tells of its client.
+    /// Collects the client's details from the call that opens the session.
     pub(crate) fn of<T>(call: &Request<T>, login: Option<Login>) -> Self {
-        let peer = call.extensions().get::<Peer<Kept>>();
+        let peer = call.extensions().get::<Peer<ConnectionState>>();
         let address = peer.and_then(|peer| peer.address);
         let encryption = peer.and_then(|peer| peer.encryption.clone());
         let user_agent = call.metadata().get("user-agent");

@@ -1,15 +1,17 @@
-//! What every call passes before its service sees it, and before anything of its body is read.
+//! Admission control for gRPC: a tower layer that authenticates each call before its body is read,
+//! and accounts for the memory of requests and responses.
 //!
 //! ```text
-//!   headers ──▶ who is it? ──▶ body, message by message ──▶ service ──▶ answer
-//!                   └── nobody: refused, and its body is never read
+//!   headers ──▶ identify ────▶ body, message by message ──▶ service ──▶ answer
+//!                   └── unauthenticated: rejected, and its body is never read
 //! ```
 //!
 //! # Invariants
 //!
-//! * **K1** No service but health is reached by a caller that has not logged in, where one must.
-//! * **K2** A message is held against the connection's share of memory as soon as its length is known,
-//!   an answer until its last byte is written to the connection.
+//! * **K1** If authentication is enabled, an unauthenticated caller reaches only the health
+//!   service.
+//! * **K2** A request message counts against the connection's memory share as soon as its length is
+//!   known, and a response until its last byte is written to the connection.
 
 use crate::errors;
 use crate::login;
@@ -55,9 +57,9 @@ use tonic::body::Body;
 use tower_layer::Layer;
 use tower_service::Service;
 
-/// Whoever asks only whether the node is well need not say who asks.
+/// Path prefix of the health service, which needs no authentication.
 const HEALTH: &str = "/grpc.health.v1.Health/";
-/// What is read of a call's headers, by us or by tonic.
+/// The headers that this crate or tonic reads.
 const HEADERS: [&str; 7] = [
     "authorization",
     "content-type",
@@ -67,32 +69,33 @@ const HEADERS: [&str; 7] = [
     "te",
     "user-agent",
 ];
-/// Longer values are nobody's.
+/// Longer header values are dropped.
 const VALUE_BYTES_MAX: usize = 1 << 10;
-/// Before each message: whether it is compressed, and its length.
+/// Size of the prefix of each gRPC message: the compression flag and the length.
 const PREFIX_BYTES: usize = 5;
-/// How many seconds a message may take to arrive, once it has begun, and to find room.
-const ARRIVES_WITHIN: u32 = 30;
-/// Between two looks whether a client has taken its answers.
-const OWES_PAUSE: Duration = Duration::from_secs(1);
-/// Between two looks whether there is room for a message.
-const ROOM_PAUSE: Duration = Duration::from_millis(20);
+/// Time limit in seconds for receiving a message after its first byte, including any wait for
+/// memory.
+const RECEIVE_TIMEOUT_SECONDS: u32 = 30;
+/// Interval between slow client checks while responses are unsent.
+const SLOW_CLIENT_POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval between attempts to reserve memory for a message.
+const MEMORY_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Questions after the node's health that a connection may have unanswered: each takes some memory.
+/// Maximum number of concurrent health checks per connection, since each uses some memory.
 const HEALTH_CALLS_MAX: usize = 8;
 
-/// What is kept for each connection.
+/// Per-connection state.
 #[derive(Debug, Clone)]
-pub(crate) struct Kept {
+pub(crate) struct ConnectionState {
     share: Share,
     unsent: Arc<AtomicUsize>,
     health_calls: Arc<Semaphore>,
-    /// Of the message that may wait for room. What has come of it fills much of what the client may send
-    /// on: others that waited beside it would stop the connection.
+    /// Lets only one message wait for memory. Its received part fills much of the HTTP/2 flow
+    /// control window, so several waiting messages would stall the connection.
     waits: Arc<Semaphore>,
 }
 
-impl Kept {
+impl ConnectionState {
     pub(crate) fn new(share: Share) -> Self {
         Self {
             share,
@@ -103,19 +106,19 @@ impl Kept {
     }
 }
 
-/// Who makes a call. Each call of a service has one in its extensions.
+/// The authenticated context of a call, stored in the request's extensions.
 #[derive(Debug, Clone)]
 pub(crate) struct Caller {
-    /// `None`: nobody has to log in.
+    /// The caller's role, or `None` if authentication is disabled.
     pub(crate) login: Option<Login>,
-    /// What the connection may hold.
+    /// The connection's memory share.
     pub(crate) share: Share,
-    /// Bytes of the answers that it has not taken.
+    /// Bytes of responses that the client has not read.
     unsent: Arc<AtomicUsize>,
 }
 
 impl Caller {
-    /// An answer that holds so much, on its way to the client.
+    /// Counts `held` as an unsent response until the result is dropped.
     pub(crate) fn unsent(&self, held: Held) -> Unsent {
         self.unsent.fetch_add(held.bytes(), Ordering::Relaxed);
         Unsent {
@@ -124,7 +127,7 @@ impl Caller {
         }
     }
 
-    /// Of a call that came through the gate.
+    /// Returns the context that the admission layer attached to `call`.
     pub(crate) fn of<T>(call: &tonic::Request<T>) -> Result<Self, Status> {
         let caller = call.extensions().get::<Self>().cloned();
         caller.ok_or_else(|| {
@@ -133,11 +136,12 @@ impl Caller {
     }
 }
 
-/// What an answer holds until it is written to its connection. The default holds nothing.
+/// A response's memory reservation, kept until it is written to the connection. The default is
+/// empty.
 #[derive(Debug, Default)]
 pub(crate) struct Unsent {
     held: Held,
-    /// Bytes of all answers that the client has not taken.
+    /// The connection's total of unsent response bytes.
     all: Option<Arc<AtomicUsize>>,
 }
 
@@ -149,16 +153,17 @@ impl Drop for Unsent {
     }
 }
 
-/// What the messages hold that an answer gives to the transport next. It is in the answer's extensions.
+/// The reservations of the messages that a response passes to the transport next. Stored in the
+/// response's extensions.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Sending(Arc<Mutex<Vec<Unsent>>>);
+pub(crate) struct Reservations(Arc<Mutex<Vec<Unsent>>>);
 
-impl Sending {
+impl Reservations {
     fn messages(&self) -> MutexGuard<'_, Vec<Unsent>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// One more message.
+    /// Adds the reservation of a message.
     pub(crate) fn add(&self, message: Unsent) {
         if message.held.bytes() > 0 {
             self.messages().push(message);
@@ -170,29 +175,29 @@ impl Sending {
     }
 }
 
-/// Puts the gate before services.
+/// The layer that applies admission control to services.
 #[derive(Clone)]
-pub(crate) struct Gate<F>(pub(crate) F);
+pub(crate) struct AdmissionLayer<F>(pub(crate) F);
 
-impl<F: Clone, S> Layer<S> for Gate<F> {
-    type Service = Gated<F, S>;
+impl<F: Clone, S> Layer<S> for AdmissionLayer<F> {
+    type Service = Admission<F, S>;
 
-    fn layer(&self, service: S) -> Gated<F, S> {
-        Gated {
+    fn layer(&self, service: S) -> Admission<F, S> {
+        Admission {
             frontend: self.0.clone(),
             service,
         }
     }
 }
 
-/// Services behind the gate.
+/// A service wrapped in admission control.
 #[derive(Clone)]
-pub(crate) struct Gated<F, S> {
+pub(crate) struct Admission<F, S> {
     frontend: F,
     service: S,
 }
 
-impl<F, S> Service<Request<Body>> for Gated<F, S>
+impl<F, S> Service<Request<Body>> for Admission<F, S>
 where
     F: Frontend,
     S: Service<Request<Body>, Response = Response<Body>> + Clone + Send + 'static,
@@ -207,11 +212,11 @@ where
     }
 
     fn call(&mut self, call: Request<Body>) -> Self::Future {
-        // The one that is ready must be the one that is called.
+        // Call the instance that was polled ready, and keep the clone.
         let waiting = self.service.clone();
         let mut service = std::mem::replace(&mut self.service, waiting);
         let frontend = self.frontend.clone();
-        let call = without_ballast(call);
+        let call = strip_unused_headers(call);
         Box::pin(async move {
             let (call, health_call) = match admit(&frontend, call).await {
                 Ok(admitted) => admitted,
@@ -221,13 +226,16 @@ where
             if let Some(health_call) = &health_call {
                 health_call.traffic.begin_anew();
             }
-            let sending = answer.extensions_mut().remove::<Sending>();
-            if sending.is_none() && health_call.is_none() {
+            let reservations = answer.extensions_mut().remove::<Reservations>();
+            if reservations.is_none() && health_call.is_none() {
                 return Ok(answer);
             }
             let counted = move |frame: Frame<Bytes>| {
                 let _until_the_last = &health_call;
-                let unsent = sending.as_ref().map(Sending::take).unwrap_or_default();
+                let unsent = reservations
+                    .as_ref()
+                    .map(Reservations::take)
+                    .unwrap_or_default();
                 if unsent.is_empty() {
                     return frame;
                 }
@@ -243,13 +251,14 @@ where
     }
 }
 
-/// A call with the headers that somebody reads. Many calls may wait, and short headers can make large maps.
-fn without_ballast(mut call: Request<Body>) -> Request<Body> {
+/// Removes the headers that are not used. Many calls may be waiting, and even short headers can
+/// make large maps.
+fn strip_unused_headers(mut call: Request<Body>) -> Request<Body> {
     let mut kept = HeaderMap::with_capacity(HEADERS.len());
     for name in HEADERS {
         let value = call.headers_mut().remove(name);
         if let Some(value) = value.filter(|value| value.len() <= VALUE_BYTES_MAX) {
-            // The value may be a slice of much more.
+            // Copy the value, which may be a slice of a much larger buffer.
             let value = HeaderValue::from_bytes(value.as_bytes());
             kept.extend(
                 value
@@ -262,37 +271,37 @@ fn without_ballast(mut call: Request<Body>) -> Request<Body> {
     call
 }
 
-/// Ends a connection whose client does not take its answers while others find no room.
-async fn watch(
+/// Evicts a connection whose client reads responses too slowly while other connections lack memory.
+async fn evict_slow_client(
     share: Share,
     unsent: Arc<AtomicUsize>,
     visitor: WeakVisitor,
     traffic: Arc<Traffic>,
 ) {
-    // While there are answers that it has not taken: what had been written when that began, and when that was.
-    let mut owes: Option<(usize, Instant)> = None;
+    // While responses are unsent: the bytes written and the time at the start of the measurement.
+    let mut backlog: Option<(usize, Instant)> = None;
     loop {
-        sleep(owes.map_or(SLOW_AFTER, |_| OWES_PAUSE)).await;
+        sleep(backlog.map_or(SLOW_AFTER, |_| SLOW_CLIENT_POLL_INTERVAL)).await;
         let Some(visitor) = visitor.upgrade() else {
             return;
         };
         if unsent.load(Ordering::Relaxed) <= FREE_BYTES {
-            owes = None;
+            backlog = None;
             continue;
         }
         let now = traffic.written();
-        let (written, since) = *owes.get_or_insert_with(|| (now, Instant::now()));
+        let (written, since) = *backlog.get_or_insert_with(|| (now, Instant::now()));
         if since.elapsed() < SLOW_AFTER {
             continue;
         }
-        owes = None;
+        backlog = None;
         if now.wrapping_sub(written) < SLOW_BYTES && share.is_in_the_way() {
             visitor.send_away();
         }
     }
 }
 
-/// A question after the node's health, until its answer is taken.
+/// A health check in progress, until its response is sent.
 struct HealthCall {
     traffic: Arc<Traffic>,
     _permit: OwnedSemaphorePermit,
@@ -302,10 +311,10 @@ async fn admit<F: Frontend>(
     frontend: &F,
     mut call: Request<Body>,
 ) -> Result<(Request<Body>, Option<HealthCall>), Status> {
-    let peer = call.extensions().get::<Peer<Kept>>().cloned();
+    let peer = call.extensions().get::<Peer<ConnectionState>>().cloned();
     let peer =
         peer.ok_or_else(|| Status::internal("internal error: the call has no connection"))?;
-    let Kept {
+    let ConnectionState {
         share,
         unsent,
         health_calls,
@@ -322,14 +331,14 @@ async fn admit<F: Frontend>(
             _permit: allowed.map_err(refused)?,
         });
     } else if let Some(what) = frontend.waits_for() {
-        // Before that nobody can tell who may do what.
+        // Until the node is ready, it cannot check roles and permissions.
         return Err(Status::unavailable(format!(
             "this node cannot serve requests yet: {what}"
         )));
     } else {
-        let proving = peer.visitor.proves();
+        let password_check = peer.visitor.proves();
         let login = login::login_of(frontend, call.headers(), peer.address).await;
-        drop(proving);
+        drop(password_check);
         let login = login.map_err(|error| errors::status(&error))?;
         let is_new = !peer.visitor.is_guest();
         if !peer.visitor.introduce() {
@@ -337,7 +346,7 @@ async fn admit<F: Frontend>(
             return Err(errors::status(&RequestError::Overloaded(message)));
         }
         if is_new {
-            tokio::spawn(watch(
+            tokio::spawn(evict_slow_client(
                 share.clone(),
                 Arc::clone(&unsent),
                 peer.visitor.downgrade(),
@@ -350,34 +359,34 @@ async fn admit<F: Frontend>(
             unsent,
         });
     }
-    let call = call.map(|body| Body::new(Measured::new(body, share.arriving(), waits)));
+    let call = call.map(|body| Body::new(MeteredBody::new(body, share.arriving(), waits)));
     Ok((call, health_call))
 }
 
-/// A body whose messages are counted as they arrive.
-struct Measured {
+/// A request body that reserves memory for each message as it arrives.
+struct MeteredBody {
     body: Body,
-    /// For the message that is arriving.
+    /// The reservation for the message being received.
     arriving: Held,
     waits: Arc<Semaphore>,
-    /// The right to wait for room.
+    /// The connection's permit to wait for memory.
     wait: Option<OwnedSemaphorePermit>,
     prefix: [u8; PREFIX_BYTES],
-    /// How much of the prefix is there.
+    /// Number of prefix bytes received.
     prefix_bytes: usize,
     /// Bytes of the message that are still to come.
     left: usize,
-    /// What has arrived and is not measured, because there is no room for its message.
+    /// Received data that is held back until memory is available for its message.
     waiting: Option<Bytes>,
-    /// Seconds that passed while the message was waited for, and the one that passes now.
+    /// Whole seconds spent waiting for the current message.
     waited: u32,
     second: Option<Pin<Box<Sleep>>>,
-    /// Until the next look whether there is room.
+    /// Timer for the next attempt to reserve memory.
     pause: Option<Pin<Box<Sleep>>>,
 }
 
-impl Measured {
-    /// `arriving` holds nothing yet; `waits` is the connection's.
+impl MeteredBody {
+    /// Wraps `body`. `arriving` is an empty reservation, and `waits` belongs to the connection.
     fn new(body: Body, arriving: Held, waits: Arc<Semaphore>) -> Self {
         Self {
             body,
@@ -398,8 +407,8 @@ impl Measured {
         self.left == 0 && self.prefix_bytes == 0
     }
 
-    /// Follows the messages through a part of the body. Gives back how much of it may pass: less than all
-    /// when a message begins that there is no room for.
+    /// Tracks message boundaries in `data`. Returns how many bytes may be passed on, which is less
+    /// than all if no memory is available for a new message.
     fn measure(&mut self, data: &[u8]) -> Result<usize, Status> {
         let mut passed = 0;
         while let Some(rest) = data.get(passed..).filter(|rest| !rest.is_empty()) {
@@ -420,9 +429,9 @@ impl Measured {
             if self.prefix_bytes + 1 == PREFIX_BYTES {
                 let [_, length @ ..] = self.prefix;
                 let length = u32::from_be_bytes(length) as usize;
-                match self.has_room_for(length) {
+                match self.try_reserve(length) {
                     Ok(true) => {}
-                    // What came before it passes first.
+                    // Pass on the preceding bytes before reporting the error.
                     Err(refusal) if passed == 0 => return Err(refusal),
                     Ok(false) | Err(_) => return Ok(passed),
                 }
@@ -436,8 +445,9 @@ impl Measured {
         Ok(passed)
     }
 
-    /// Holds the message that begins, in the place of the one before it: that one is its service's now.
-    fn has_room_for(&mut self, length: usize) -> Result<bool, Status> {
+    /// Reserves memory for a new message, replacing the reservation of the previous one, which its
+    /// service now owns. Returns `false` if the message must wait.
+    fn try_reserve(&mut self, length: usize) -> Result<bool, Status> {
         if length > REQUEST_BYTES_MAX {
             return Err(errors::status(&RequestError::Invalid(format!(
                 "Request is too big: length {length} exceeds maximum allowed length {REQUEST_BYTES_MAX}."
@@ -452,7 +462,7 @@ impl Measured {
                 if self.wait.is_none() {
                     self.wait = Arc::clone(&self.waits).try_acquire_owned().ok();
                 }
-                if self.wait.is_none() || self.waited >= ARRIVES_WITHIN {
+                if self.wait.is_none() || self.waited >= RECEIVE_TIMEOUT_SECONDS {
                     return Err(errors::status(&no_room.into()));
                 }
                 Ok(false)
@@ -460,8 +470,9 @@ impl Measured {
         }
     }
 
-    /// Counts the seconds in which a message was waited for, not those in which its service did not ask.
-    fn poll_late(&mut self, context: &mut Context<'_>) -> bool {
+    /// Returns whether the message has timed out. Only time in which the service was polling
+    /// counts.
+    fn poll_timeout(&mut self, context: &mut Context<'_>) -> bool {
         let second = || Box::pin(sleep(Duration::from_secs(1)));
         while self
             .second
@@ -473,10 +484,10 @@ impl Measured {
             self.second = None;
             self.waited += 1;
         }
-        self.waited >= ARRIVES_WITHIN
+        self.waited >= RECEIVE_TIMEOUT_SECONDS
     }
 
-    /// What has arrived, as far as there is room.
+    /// Passes on as much of `data` as memory allows.
     fn poll_data(
         &mut self,
         mut data: Bytes,
@@ -492,8 +503,8 @@ impl Measured {
             if passed > 0 || data.is_empty() {
                 return Poll::Ready(Some(Ok(Frame::data(now))));
             }
-            self.poll_late(context);
-            let mut pause = Box::pin(sleep(ROOM_PAUSE));
+            self.poll_timeout(context);
+            let mut pause = Box::pin(sleep(MEMORY_POLL_INTERVAL));
             if pause.as_mut().poll(context).is_pending() {
                 self.pause = Some(pause);
                 return Poll::Pending;
@@ -502,7 +513,7 @@ impl Measured {
     }
 }
 
-impl http_body::Body for Measured {
+impl http_body::Body for MeteredBody {
     type Data = Bytes;
     type Error = Status;
 
@@ -521,7 +532,7 @@ impl http_body::Body for Measured {
             return this.poll_data(data, context);
         }
         if this.is_between_messages() {
-            // Whoever asks for more has taken the last one.
+            // A poll for more data means that the service has consumed the last message.
             this.arriving.count(0);
             this.second = None;
         }
@@ -530,7 +541,7 @@ impl http_body::Body for Measured {
                 Ok(data) => this.poll_data(data, context),
                 Err(frame) => Poll::Ready(Some(Ok(frame))),
             },
-            Poll::Pending if !this.is_between_messages() && this.poll_late(context) => {
+            Poll::Pending if !this.is_between_messages() && this.poll_timeout(context) => {
                 let message = "timed out while receiving the request message";
                 Poll::Ready(Some(Err(Status::deadline_exceeded(message))))
             }
@@ -547,7 +558,7 @@ impl http_body::Body for Measured {
     }
 }
 
-/// A part of an answer, with what it holds until it is written.
+/// A chunk of a response, which keeps its reservations until it is written.
 struct Part {
     data: Bytes,
     _unsent: Vec<Unsent>,
@@ -576,11 +587,11 @@ mod tests {
     }
 
     #[test]
-    fn messages_are_found_however_they_are_cut() {
+    fn message_boundaries_are_tracked_across_chunks() {
         let bytes = [message(0), message(3), message(40_000), message(7)].concat();
         for piece in [1, 2, 7, 16_384, 1 << 20] {
             let share = Memory::new(64 << 20).share();
-            let mut body = Measured::new(Body::empty(), share.nothing(), one());
+            let mut body = MeteredBody::new(Body::empty(), share.nothing(), one());
             let mut most = 0;
             for piece in bytes.chunks(piece) {
                 assert_eq!(body.measure(piece).unwrap(), piece.len());
@@ -593,11 +604,11 @@ mod tests {
     }
 
     #[test]
-    fn what_is_too_large_is_refused_by_its_length() {
+    fn oversized_message_is_rejected_by_its_prefix() {
         let share = Memory::new(1 << 20).share();
-        let mut body = Measured::new(Body::empty(), share.nothing(), one());
+        let mut body = MeteredBody::new(Body::empty(), share.nothing(), one());
         let message = message(18 << 20);
-        // What comes before the length says nothing yet, and passes.
+        // The bytes before the length is complete are passed on.
         let passed = body.measure(&message).unwrap();
         assert_eq!(passed, PREFIX_BYTES - 1);
         let refusal = body.measure(&message[passed..]).unwrap_err();
@@ -606,21 +617,21 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_message_that_there_is_no_room_for_waits_and_is_refused_in_the_end() {
+    async fn message_waits_for_memory_until_timeout() {
         let memory = Memory::new(1 << 20);
         let (greedy, share) = (memory.share(), memory.share());
         let bytes = [message(3), message(100_000)].concat();
         let waits = one();
         let body = || {
             let body = Body::new(http_body_util::Full::new(Bytes::from(bytes.clone())));
-            Box::pin(Measured::new(body, share.nothing(), Arc::clone(&waits)))
+            Box::pin(MeteredBody::new(body, share.nothing(), Arc::clone(&waits)))
         };
         let held = greedy.hold(1 << 20).unwrap();
         let mut waits = body();
-        // The first message passes, and what of the second's prefix says nothing yet.
+        // The first message is passed on, with the incomplete prefix of the second.
         let first = waits.frame().await.unwrap().unwrap();
         assert_eq!(first.data_ref().unwrap().len(), 8 + 4);
-        let soon = tokio::time::timeout(3 * ROOM_PAUSE, waits.frame());
+        let soon = tokio::time::timeout(3 * MEMORY_POLL_INTERVAL, waits.frame());
         assert!(soon.await.is_err());
         let mut second = body();
         assert!(second.frame().await.unwrap().is_ok());
@@ -633,27 +644,27 @@ mod tests {
         let _held = greedy.hold(1 << 20).unwrap();
         let mut refused = body();
         assert!(refused.frame().await.unwrap().is_ok());
-        refused.waited = ARRIVES_WITHIN;
+        refused.waited = RECEIVE_TIMEOUT_SECONDS;
         let refusal = refused.frame().await.unwrap().unwrap_err();
         assert_eq!(refusal.code(), tonic::Code::ResourceExhausted);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_message_has_its_time_but_only_while_somebody_waits_for_it() {
+    async fn receive_timeout_runs_only_while_polled() {
         let share = Memory::new(1 << 20).share();
         let (mut sender, channel) = http_body_util::channel::Channel::<Bytes, Status>::new(8);
-        let mut body = Box::pin(Measured::new(Body::new(channel), share.nothing(), one()));
+        let mut body = Box::pin(MeteredBody::new(Body::new(channel), share.nothing(), one()));
         sender.send_data(Bytes::from(message(7))).await.unwrap();
         assert!(body.frame().await.unwrap().is_ok());
-        // Nothing has begun: there is no hurry.
-        body.waited = ARRIVES_WITHIN - 1;
+        // No timeout applies between messages.
+        body.waited = RECEIVE_TIMEOUT_SECONDS - 1;
         let more_than_a_second = Duration::from_millis(1_200);
         let soon = tokio::time::timeout(more_than_a_second, body.frame());
         assert!(soon.await.is_err());
         let half = Bytes::from(message(7)).split_to(9);
         sender.send_data(half).await.unwrap();
         assert!(body.frame().await.unwrap().is_ok());
-        body.waited = ARRIVES_WITHIN - 1;
+        body.waited = RECEIVE_TIMEOUT_SECONDS - 1;
         sleep(more_than_a_second).await;
         assert!(futures_util::FutureExt::now_or_never(body.frame()).is_none());
         let refusal = body.frame().await.unwrap().unwrap_err();
