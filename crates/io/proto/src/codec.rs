@@ -1,7 +1,7 @@
-//! Reading messages without letting a short one take much memory.
+//! A protobuf codec that bounds the memory of decoded requests.
 //!
-//! An empty value is two bytes on the wire and forty in memory. So the elements of a large request are
-//! counted before any of it is read.
+//! An empty value takes two bytes on the wire and forty in memory, so the elements of a large
+//! request are counted before it is decoded.
 
 use crate::v1;
 use bytes::Buf;
@@ -21,11 +21,11 @@ use tonic_prost::ProstCodec;
 use tonic_prost::ProstDecoder;
 use tonic_prost::ProstEncoder;
 
-/// Largest request: the largest frame of the native protocol, and what it takes to say the same here.
+/// Maximum size of a request: the largest native protocol frame plus protobuf overhead.
 pub const REQUEST_BYTES_MAX: usize = 17 << 20;
-/// Statements, values and names of one request.
+/// Maximum number of statements, values and names in one request.
 const ELEMENTS_MAX: usize = 1 << 18;
-/// Shorter messages have not enough elements to be looked at.
+/// Shorter messages cannot exceed the element limit and are not counted.
 const COUNTED_BYTES_MIN: usize = 64 << 10;
 
 /// The codec of all our services.
@@ -57,7 +57,7 @@ where
     }
 }
 
-/// Counts, then decodes.
+/// A decoder that checks the element limit first.
 #[derive(Debug)]
 pub(crate) struct CountingDecoder<U>(ProstDecoder<U>);
 
@@ -67,7 +67,7 @@ impl<U: Message + Default + 'static> Decoder for CountingDecoder<U> {
 
     fn decode(&mut self, source: &mut DecodeBuf<'_>) -> Result<Option<U>, Status> {
         let repeated = repeated_in(TypeId::of::<U>());
-        // A message is in one piece when it is decoded.
+        // The message is contiguous in the buffer when it is decoded.
         if source.remaining() >= COUNTED_BYTES_MIN && count(source.chunk(), repeated) > ELEMENTS_MAX
         {
             return Err(Status::invalid_argument(format!(
@@ -94,7 +94,8 @@ const EXECUTE: &[Field] = &[field(3, &[]), field(4, &[])];
 const BATCH: &[Field] = &[field(2, &[field(3, &[])])];
 const SESSION: &[Field] = &[field(2, EXECUTE), field(4, BATCH)];
 
-/// What is counted of a message. Answers are believed: whoever reads them has asked for them.
+/// Returns the fields to count in a message type. Responses are trusted, because the client
+/// requested them.
 fn repeated_in(message: TypeId) -> &'static [Field] {
     if message == TypeId::of::<v1::SessionRequest>() {
         SESSION
@@ -107,7 +108,8 @@ fn repeated_in(message: TypeId) -> &'static [Field] {
     }
 }
 
-/// How many of these fields a message has, as far as it can be read: what cannot, the decoder refuses.
+/// Counts the occurrences of `fields`, recursively. Stops at malformed input, which the decoder
+/// then rejects.
 fn count(mut message: &[u8], fields: &[Field]) -> usize {
     let mut found = 0;
     while !message.is_empty() && !fields.is_empty() {
@@ -148,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn what_repeats_is_counted_wherever_it_is() {
+    fn nested_repeated_fields_are_counted() {
         let statement = Statement {
             values: vec![v1::Value::default(); 5],
             ..Statement::default()
@@ -171,7 +173,7 @@ mod tests {
 
     #[test]
     fn the_tables_name_repeated_fields() {
-        // One more of each is one more.
+        // Each additional element adds one to the count.
         let one = count(&execute(1).encode_to_vec(), EXECUTE);
         assert_eq!(count(&execute(2).encode_to_vec(), EXECUTE), one + 1);
         assert_eq!(count(&[0xff; 20], EXECUTE), 0);

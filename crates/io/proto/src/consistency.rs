@@ -1,4 +1,4 @@
-//! Consistency levels, there and back.
+//! Converts consistency levels to and from protobuf.
 
 use crate::v1::Consistency;
 use quorate_types::ConsistencyLevel;
@@ -22,7 +22,7 @@ impl From<ConsistencyLevel> for Consistency {
 }
 
 impl Consistency {
-    /// The level; `None`: the node's default.
+    /// Returns the level, or `None` for the node's default.
     pub const fn level(self) -> Option<ConsistencyLevel> {
         Some(match self {
             Self::Unspecified => return None,
@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_level_comes_back() {
+    fn consistency_levels_round_trip() {
         for level in ConsistencyLevel::EVERY {
             assert_eq!(Consistency::from(level).level(), Some(level));
         }

@@ -1,7 +1,8 @@
-//! Request errors, there and back: what a node refuses with is what the driver's caller gets.
+//! Converts request errors to and from protobuf, so that the driver's caller gets the same error
+//! that the node returned.
 //!
-//! The text of a message is for people. Whatever an error carries beside it has a field of its own,
-//! so that nobody has to cut it out of a sentence.
+//! The message text is for people. Every other detail has its own field, so that clients need not
+//! parse the text.
 
 use crate::v1;
 use quorate_types::ConsistencyLevel;
@@ -149,7 +150,7 @@ impl From<&RequestError> for v1::Error {
 
 impl From<v1::Error> for RequestError {
     fn from(error: v1::Error) -> Self {
-        // What a newer server says and this build does not know becomes the nearest thing it does.
+        // Unknown values from a newer server fall back to defaults.
         let level = error.consistency().level();
         let level = level.unwrap_or(ConsistencyLevel::One);
         let write_type = WriteType::from_name(&error.write_type).unwrap_or(WriteType::Simple);
@@ -222,7 +223,7 @@ impl From<v1::Error> for RequestError {
                 table: error.table,
             },
             0x2500 => Self::Unprepared(error.prepared_id),
-            // 0 is a server error; of codes that a newer server has, at least the message remains.
+            // 0 is a server error. Unknown codes from a newer server keep at least their message.
             _ => Self::Server(error.message),
         }
     }
@@ -245,7 +246,7 @@ mod tests {
     use super::*;
     use bytes::Bytes;
 
-    /// One error of each variant, after another. A new variant stops the build here.
+    /// Returns an error of the next variant. Adding a variant breaks the build here.
     fn after(error: &RequestError) -> Option<RequestError> {
         let text = || "line 1:0 no viable alternative".to_owned();
         let (received, block_for) = (1, 3);
@@ -328,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn every_error_comes_back_as_it_was() {
+    fn errors_round_trip() {
         let first = RequestError::Server("broken".to_owned());
         let every = std::iter::successors(Some(first), after);
         let mut codes: Vec<u32> = Vec::new();
@@ -343,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_there_stays_away() {
+    fn absent_error_fields_stay_absent() {
         for error in [
             RequestError::Unavailable {
                 level: ConsistencyLevel::One,

@@ -1,8 +1,8 @@
-//! What clients and nodes say to each other over gRPC: the messages and services of
-//! `proto/quorate/v1`, and the words of `quorate-types` that travel in them.
+//! The gRPC API between clients and nodes: the messages and services of `proto/quorate/v1`, and
+//! conversions for the types of `quorate-types`.
 //!
-//! Server and driver share this crate, so that for errors and consistency levels there and back
-//! stand side by side. Start with `error`.
+//! The server and the driver share this crate, so that both directions of each conversion are
+//! defined together. Start with `error`.
 
 mod codec;
 mod consistency;
@@ -25,5 +25,5 @@ pub mod v1 {
 
 pub use codec::REQUEST_BYTES_MAX;
 
-/// What reflection serves.
+/// The encoded file descriptors, for gRPC reflection.
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
