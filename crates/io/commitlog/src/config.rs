@@ -1,15 +1,15 @@
-//! What the operator decides about the log. Knows nothing of files' contents.
+//! Commit log configuration: sync mode, corruption policy and segment sizes.
 
 use crate::LogError;
 use crate::frame;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// When an acknowledgement may be given.
+/// Determines when a write may be acknowledged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SyncMode {
-    /// After the sync that covers the write. One sync at a time; the next one takes whatever
-    /// queued meanwhile. No timer.
+    /// After the sync that covers the write. One sync runs at a time, and the next covers all
+    /// writes that queued meanwhile.
     Group,
     /// After the append; the log is synced every `interval`. A power cut on every replica at once
     /// loses up to one and a half intervals of acknowledged writes.
@@ -21,35 +21,36 @@ pub enum SyncMode {
     Batch,
 }
 
-/// What opening does when it finds damage that no crash explains.
+/// The action to take when opening finds corruption that a crash cannot explain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum DamagePolicy {
-    /// Opening fails and names segment and offset. Nothing in the directory was changed.
+    /// Opening fails with the segment and offset, and leaves the directory unchanged.
     #[default]
     Refuse,
-    /// The rest of the damaged segment is left out of the replay and reported in the summary.
-    /// The segment's bytes stay as they are until it is discarded.
+    /// The rest of the corrupt segment is left out of the replay and reported in the summary. The
+    /// segment's bytes stay unchanged until it is discarded.
     Skip,
 }
 
-/// Where the log lives and how it behaves.
+/// The location and behaviour of a commit log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogConfig {
-    /// The log's own directory; created when absent. Nobody else may write in it.
+    /// The log's directory, created if absent. Nothing else may write to it.
     pub directory: PathBuf,
     /// Size of a segment's file. A record may take half of it.
     pub segment_bytes: u32,
-    /// When an acknowledgement may be given. [`CommitLog`](crate::CommitLog) itself syncs only when
-    /// told to; the writer thread follows this.
+    /// Determines when a write may be acknowledged. Applied by the writer;
+    /// [`CommitLog`](crate::CommitLog) itself syncs only on request.
     pub sync_mode: SyncMode,
-    /// What to do about damage.
+    /// The action to take on corruption.
     pub damage_policy: DamagePolicy,
-    /// How many discarded segments are kept to be overwritten; more are deleted.
+    /// Maximum number of discarded segments kept for reuse. Further ones are deleted.
     pub spare_segments_max: usize,
 }
 
 impl LogConfig {
-    /// Segments of 32 MiB, group commit, damage refuses the start, up to four spare segments.
+    /// Returns the defaults: segments of 32 MiB, group commit, refusal to start on corruption, and
+    /// up to four spare segments.
     pub fn new(directory: impl Into<PathBuf>) -> Self {
         Self {
             directory: directory.into(),
@@ -60,7 +61,7 @@ impl LogConfig {
         }
     }
 
-    /// The longest payload a record may have.
+    /// Returns the maximum size of a record's payload.
     pub fn record_bytes_max(&self) -> u32 {
         (self.segment_bytes / 2).saturating_sub(frame::RECORD_OVERHEAD)
     }

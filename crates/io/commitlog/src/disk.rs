@@ -1,7 +1,6 @@
-//! The log's directory, as few verbs as the log needs.
+//! The file system operations that the log needs, as traits.
 //!
-//! Decides nothing. It exists so that tests can put a disk below the log that loses what was not
-//! synced and fails where it is told to.
+//! The abstraction lets tests substitute a disk that loses unsynced writes and fails on demand.
 
 use crate::LogError;
 use std::fmt::Debug;
@@ -12,23 +11,23 @@ use std::path::{Path, PathBuf};
 
 /// One directory without subdirectories.
 pub(crate) trait Disk: Debug + Send + Sync {
-    /// Names and sizes.
+    /// Returns the name and size of each file.
     fn list(&self) -> io::Result<Vec<(String, u64)>>;
-    /// A new file; fails when it exists.
+    /// Creates a file. Fails if it exists.
     fn create(&self, name: &str) -> io::Result<Box<dyn DiskFile>>;
-    /// An existing file.
+    /// Opens an existing file.
     fn open(&self, name: &str) -> io::Result<Box<dyn DiskFile>>;
-    /// Gives a file another name, durable after [`Disk::sync_directory`].
+    /// Renames a file. Durable after [`Disk::sync_directory`].
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
     /// Removes a file, durable after [`Disk::sync_directory`].
     fn remove(&self, name: &str) -> io::Result<()>;
-    /// Makes names durable.
+    /// Makes directory changes durable.
     fn sync_directory(&self) -> io::Result<()>;
 }
 
 /// One open file.
 pub(crate) trait DiskFile: Debug + Send + Sync {
-    /// The whole content.
+    /// Reads the whole file.
     fn read(&self) -> io::Result<Vec<u8>>;
     /// Writes, extending the file when needed.
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()>;

@@ -1,32 +1,33 @@
-//! What can go wrong with the log, variant by variant, and what state each leaves behind.
+//! Commit log errors. Each variant documents the state that it leaves behind.
 
 use crate::LogPosition;
 use std::fmt;
 use std::io;
 use std::path::PathBuf;
 
-/// Why the log refused or failed.
+/// An error from a commit log operation.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum LogError {
-    /// The record is larger than half a segment. Nothing was appended; the log goes on.
+    /// The record is larger than half a segment. Nothing was appended, and the log remains usable.
     #[error("the record is {bytes} bytes, which exceeds the limit of {bytes_max} bytes")]
     Oversized {
         /// Bytes of the payload.
         bytes: usize,
-        /// The longest payload there may be.
+        /// The maximum payload size.
         bytes_max: usize,
     },
-    /// A record must have at least one byte. Nothing was appended; the log goes on.
+    /// A record must have at least one byte. Nothing was appended, and the log remains usable.
     #[error("the record is empty")]
     EmptyRecord,
-    /// Another segment cannot be made for now: the disk is full, or the process is out of files or
-    /// memory. Nothing was appended; the log goes on, and a later append tries again.
+    /// A new segment cannot be created for now: the disk is full, or the process is out of file
+    /// descriptors or memory. Nothing was appended; the log remains usable, and a later append
+    /// tries again.
     #[error("cannot create commit log segment {segment}: {source}")]
     NoSegment {
-        /// The segment that could not be made.
+        /// The id of the segment.
         segment: u64,
-        /// What the operating system said.
+        /// The operating system's error.
         source: io::Error,
     },
     /// An earlier write or sync failed, so what is on disk is unknown. Every later append and sync
@@ -40,14 +41,14 @@ pub enum LogError {
     /// poisoned.
     #[error("failed to {action} {path}: {source}")]
     Io {
-        /// What was being done.
+        /// The operation that failed.
         action: &'static str,
-        /// To which file or directory.
+        /// The file or directory.
         path: PathBuf,
-        /// What the operating system said.
+        /// The operating system's error.
         source: io::Error,
     },
-    /// The log holds damage that no crash explains. Nothing was changed.
+    /// The log has corruption that a crash cannot explain. Nothing was changed.
     #[error("the commit log is corrupt at {0}")]
     Damaged(Damage),
     /// A file is of another format version. Nothing was changed.
@@ -55,9 +56,9 @@ pub enum LogError {
     FormatVersion {
         /// The file.
         path: PathBuf,
-        /// The version it names.
+        /// The version in the file.
         found: u32,
-        /// The version we read.
+        /// The supported version.
         expected: u32,
     },
     /// Another process (or another log in this one) has the directory open. Nothing was changed.
@@ -71,23 +72,23 @@ pub enum LogError {
         "the commit log segment size is {bytes} bytes, but must be between {bytes_min} and {bytes_max} bytes"
     )]
     SegmentBytes {
-        /// The size asked for.
+        /// The configured size.
         bytes: u32,
-        /// The least possible.
+        /// The minimum size.
         bytes_min: u32,
-        /// The most possible.
+        /// The maximum size.
         bytes_max: u32,
     },
 }
 
-/// Bytes that are not what was written, and that no crash explains.
+/// Corruption in the log that a crash cannot explain.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Damage {
-    /// Where the first unreadable record begins.
+    /// The position of the first unreadable record.
     pub position: LogPosition,
-    /// What is wrong there.
+    /// The kind of corruption.
     pub kind: DamageKind,
-    /// Readable records after it, in the same segment, that are left out with it.
+    /// Number of readable records after it in the same segment, which are skipped with it.
     pub records_after: u64,
 }
 

@@ -1,4 +1,4 @@
-//! The examples of `docs/formats/commitlog.md` are what this program writes.
+//! Checks the examples of `docs/formats/commitlog.md` against the implementation.
 
 use crate::disk::simulated::SimulatedDisk;
 use crate::{CommitLog, LogConfig, RecordFileReader, RecordFileWriter};
@@ -7,7 +7,7 @@ use std::time::Duration;
 
 const DOCUMENT: &str = include_str!("../../../../docs/formats/commitlog.md");
 
-/// The bytes of the fenced block that is marked `hex <name>`. What follows `;` is remark.
+/// Returns the bytes of the fenced block that is marked `hex <name>`. Text after `;` is a comment.
 fn example(name: &str) -> Vec<u8> {
     let fence = format!("```hex {name}\n");
     let (_, rest) = DOCUMENT
@@ -34,7 +34,7 @@ fn config() -> LogConfig {
 }
 
 #[test]
-fn the_segment_of_the_document_is_what_the_log_writes() {
+fn written_segment_matches_documented_example() {
     let disk = SimulatedDisk::default();
     let (mut log, _) =
         CommitLog::open_on(Arc::new(disk.clone()), config(), false, Duration::ZERO).unwrap();
@@ -75,7 +75,7 @@ fn the_segment_of_the_document_is_replayed() {
 }
 
 #[test]
-fn the_record_file_of_the_document_is_what_is_written_and_read() {
+fn record_file_matches_documented_example() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("hints");
     let mut writer = RecordFileWriter::create(&path, 9).unwrap();

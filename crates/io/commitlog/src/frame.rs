@@ -1,8 +1,8 @@
-//! The bytes of headers, records and marks, and how to find the next whole one among garbage.
+//! Encodes and decodes headers, records and marks, and finds valid frames after corrupt bytes.
 //!
-//! Pure functions over byte slices; knows nothing of files. All numbers are big endian. Every
-//! checksum but the header's is salted with the file's id, so bytes that a recycled file keeps from
-//! an earlier life never check.
+//! These are pure functions over byte slices. All numbers are big endian. Every checksum but the
+//! header's is salted with the file's id, so stale bytes in a recycled file never pass their
+//! checksums.
 //!
 //! ```text
 //! header  magic 8 | version u32 | id u64 | crc32(all before) u32                        24 bytes
@@ -19,11 +19,11 @@ use std::ops::Range;
 pub(crate) const HEADER_BYTES: u32 = 24;
 /// Bytes a record takes beyond its payload.
 pub(crate) const RECORD_OVERHEAD: u32 = 12;
-/// Bytes of the mark that says "everything before me was synced before I was written".
+/// Size of a sync mark, which states that all preceding bytes were synced before it was written.
 pub(crate) const SYNCED_BYTES: u32 = 16;
 /// Bytes of the mark that ends a segment and names the next one.
 pub(crate) const CLOSED_BYTES: u32 = 24;
-/// What follows the last record until the next one overwrites it.
+/// Follows the last record until the next one overwrites it.
 pub(crate) const TERMINATOR: [u8; 8] = [0; 8];
 /// The smallest segment.
 pub(crate) const SEGMENT_BYTES_MIN: u32 = 256;
@@ -42,7 +42,7 @@ pub(crate) const RECORD_FILE_MAGIC: [u8; 8] = *b"QUORRECS";
 const SYNCED: u32 = 0xffff_ffff;
 const CLOSED: u32 = 0xffff_fffe;
 
-/// What a segment keeps free behind its last record, for one mark of each kind.
+/// Space that a segment keeps free after its last record, for one mark of each kind.
 pub(crate) const RESERVE_BYTES: u32 = SYNCED_BYTES + CLOSED_BYTES;
 
 const _: () = assert!(
@@ -58,7 +58,7 @@ const _: () = assert!(
     "the end fits where a mark fits"
 );
 
-/// Checksums of one file.
+/// Computes checksums salted with a file's id.
 #[derive(Debug, Clone)]
 pub(crate) struct Salt(Hasher);
 
@@ -76,12 +76,12 @@ impl Salt {
     }
 }
 
-/// Why a header is not ours.
+/// The reason why a header is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum HeaderFault {
-    /// Too short, another magic, or a wrong checksum.
+    /// Too short, wrong magic or wrong checksum.
     Unreadable,
-    /// Whole, but of this version.
+    /// Intact, but of this unsupported version.
     Version(u32),
 }
 
@@ -95,7 +95,7 @@ pub(crate) fn encode_header(magic: [u8; 8], id: u64) -> Vec<u8> {
     bytes
 }
 
-/// The id in a header.
+/// Validates a header and returns the file's id.
 pub(crate) fn decode_header(magic: [u8; 8], bytes: &[u8]) -> Result<u64, HeaderFault> {
     let fields = bytes.get(..20).ok_or(HeaderFault::Unreadable)?;
     let crc = u32_at(bytes, 20).ok_or(HeaderFault::Unreadable)?;
@@ -144,26 +144,26 @@ fn encode_mark(salt: &Salt, kind: u32, body: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(&salt.of(body));
 }
 
-/// What stands at an offset of a file.
+/// The result of parsing the bytes at an offset of a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Frame {
     /// A whole record.
     Record { payload: Range<usize>, next: usize },
-    /// Everything before was synced before this was written.
+    /// A sync mark: all preceding bytes were synced before it was written.
     Synced { next: usize },
-    /// The segment takes no more records; `successor` does.
+    /// A closing mark: the log continues in segment `successor`.
     Closed { successor: u64 },
-    /// The end of what was written.
+    /// The end of the written data.
     End,
-    /// Anything else.
+    /// Bytes that are not a valid frame.
     Bad,
 }
 
-/// How many bytes stand between the two checksums, if the first eight bytes of a frame check.
+/// Returns the length of a frame's body, if the frame's first eight bytes are valid.
 pub(crate) fn body_bytes(head: [u8; 8], salt: &Salt) -> Option<u32> {
     let [a, b, c, d, crc @ ..] = head;
     let length = u32::from_be_bytes([a, b, c, d]);
-    // The cheap question first: looking for a frame among garbage asks it for every byte.
+    // Check the range before the checksum: a scan for frames calls this at every offset.
     let body = match length {
         SYNCED => SYNCED_BYTES - RECORD_OVERHEAD,
         CLOSED => CLOSED_BYTES - RECORD_OVERHEAD,
@@ -173,7 +173,7 @@ pub(crate) fn body_bytes(head: [u8; 8], salt: &Salt) -> Option<u32> {
     (salt.of(&[a, b, c, d]) == crc).then_some(body)
 }
 
-/// The same for records only: files without marks have none.
+/// Like `body_bytes`, but accepts only records, for files without marks.
 pub(crate) fn record_bytes(head: [u8; 8], salt: &Salt) -> Option<u32> {
     let [a, b, c, d, ..] = head;
     let length = u32::from_be_bytes([a, b, c, d]);
@@ -184,12 +184,12 @@ pub(crate) fn record_bytes(head: [u8; 8], salt: &Salt) -> Option<u32> {
     }
 }
 
-/// Whether the bytes between the checksums check.
-pub(crate) fn body_checks(body: &[u8], crc: [u8; 4], salt: &Salt) -> bool {
+/// Returns whether a frame's body matches its checksum.
+pub(crate) fn body_is_valid(body: &[u8], crc: [u8; 4], salt: &Salt) -> bool {
     salt.of(body) == crc
 }
 
-/// What stands at `offset`.
+/// Parses the frame at `offset`.
 pub(crate) fn frame_at(bytes: &[u8], offset: usize, salt: &Salt) -> Frame {
     let rest = bytes.get(offset..).unwrap_or_default();
     let Some(head) = rest.first_chunk::<8>() else {
@@ -209,7 +209,7 @@ fn whole_frame(rest: &[u8], head: [u8; 8], offset: usize, salt: &Salt) -> Option
     let length = body_bytes(head, salt)? as usize;
     let body = rest.get(8..8 + length)?;
     let crc = rest.get(8 + length..)?.first_chunk::<4>()?;
-    if !body_checks(body, *crc, salt) {
+    if !body_is_valid(body, *crc, salt) {
         return None;
     }
     let next = offset + 12 + length;
@@ -220,7 +220,7 @@ fn whole_frame(rest: &[u8], head: [u8; 8], offset: usize, salt: &Salt) -> Option
             next,
         });
     }
-    // A mark names its own place, so that one inside a payload says nothing.
+    // A mark contains its own offset, so a copy of one inside a payload is not valid.
     if u32_at(body, 0)? as usize != offset {
         return None;
     }
@@ -232,21 +232,22 @@ fn whole_frame(rest: &[u8], head: [u8; 8], offset: usize, salt: &Salt) -> Option
     }
 }
 
-/// What can still be read behind a frame that cannot.
+/// The valid frames found after an unreadable one.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Survey {
-    /// Whole records.
+pub(crate) struct ScanResult {
+    /// Number of intact records.
     pub(crate) records: u64,
     /// Whether a mark proves that the unreadable bytes had been synced.
     pub(crate) synced: bool,
 }
 
-/// Most of a segment is zeros, and a length begins with at most three.
+/// Used to skip runs of zeros, which make up most of a segment. A length begins with at most three
+/// zero bytes.
 const ZEROS: [u8; 128] = [0; 128];
 
-/// Looks through everything behind `offset` for frames of this file.
-pub(crate) fn survey(bytes: &[u8], offset: usize, salt: &Salt) -> Survey {
-    let mut found = Survey::default();
+/// Scans all bytes after `offset` for valid frames of this file.
+pub(crate) fn scan(bytes: &[u8], offset: usize, salt: &Salt) -> ScanResult {
+    let mut found = ScanResult::default();
     let mut at = offset + 1;
     while let Some(head) = bytes.get(at..).and_then(<[u8]>::first_chunk::<8>) {
         at += match u64::from_be_bytes(*head) {
@@ -310,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_of_another_segment_never_checks() {
+    fn record_of_another_segment_fails_its_checksum() {
         let bytes = record(7, b"hello");
         for other in (0..5000).filter(|id| *id != 7) {
             assert_eq!(frame_at(&bytes, 0, &Salt::new(other)), Frame::Bad);
@@ -318,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mark_out_of_its_place_says_nothing() {
+    fn mark_at_wrong_offset_is_invalid() {
         let salt = Salt::new(3);
         let mut bytes = vec![0; 10];
         encode_synced(&salt, 10, &mut bytes);
@@ -343,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn a_whole_header_of_another_version_is_named() {
+    fn header_of_another_version_reports_that_version() {
         let mut header = encode_header(SEGMENT_MAGIC, 9);
         header[11] = 2;
         let crc = crc32fast::hash(&header[..20]);
@@ -362,11 +363,11 @@ mod tests {
         ) {
             let frame = frame_at(&bytes, offset, &Salt::new(1));
             prop_assert!(matches!(frame, Frame::End | Frame::Bad));
-            prop_assert_eq!(survey(&bytes, offset, &Salt::new(1)), Survey::default());
+            prop_assert_eq!(scan(&bytes, offset, &Salt::new(1)), ScanResult::default());
         }
 
         #[test]
-        fn a_survey_finds_records_wherever_they_stand(
+        fn scan_finds_records_at_any_offset(
             gaps in proptest::collection::vec(0usize..40, 1..6),
             payload in proptest::collection::vec(any::<u8>(), 1..60),
         ) {
@@ -375,8 +376,8 @@ mod tests {
                 bytes.extend(std::iter::repeat_n(0, *gap));
                 bytes.extend(record(5, &payload));
             }
-            let found = survey(&bytes, 0, &Salt::new(5));
-            prop_assert_eq!(found, Survey { records: gaps.len() as u64, synced: false });
+            let found = scan(&bytes, 0, &Salt::new(5));
+            prop_assert_eq!(found, ScanResult { records: gaps.len() as u64, synced: false });
         }
     }
 }

@@ -1,11 +1,11 @@
-//! The segmented, checksummed, group-committed log.
+//! The commit log: segmented, checksummed and group-committed.
 //!
-//! Decides how a write becomes durable and how it is found again: records in preallocated,
-//! overwritten segments, turns in which a batch is appended, synced once and then applied, and a replay that tells a torn tail (normal after a crash) from damage (never). It is
-//! also the file format of hints ([`RecordFileWriter`]). It knows nothing of what a payload means,
-//! of tables or of RocksDB.
+//! Records are appended to preallocated, recycled segments. The writer commits them in batches: it
+//! appends a batch, syncs once, and then applies it. Replay distinguishes a torn tail, which is
+//! normal after a crash, from corruption, which never is. The crate also provides the file format
+//! of hints ([`RecordFileWriter`]). Payloads are opaque: it knows nothing of tables or RocksDB.
 //!
-//! Start reading at [`CommitLog`], then [`spawn_writer`]; the bytes are in
+//! Start reading at [`CommitLog`], then [`spawn_writer`]. The format is described in
 //! `docs/formats/commitlog.md`.
 
 mod config;
@@ -16,7 +16,7 @@ mod format_tests;
 mod frame;
 mod log;
 mod position;
-mod prepare_ahead;
+mod preallocator;
 mod record_file;
 mod recovery;
 mod replay;

@@ -1,7 +1,7 @@
-//! The log with one owner: append, sync, roll to the next segment, discard.
+//! The single-owner log: appends, syncs, rolls to the next segment and discards old ones.
 //!
-//! Decides where a record goes and in which order files are written and synced. Knows nothing of
-//! queues and acknowledgements ([`crate::writer`]).
+//! This module assigns record positions and orders the writes and syncs of files. Queueing and
+//! acknowledgements are in [`crate::writer`].
 //!
 //! # Invariants
 //!
@@ -9,7 +9,7 @@
 
 use crate::disk::{Directory, Disk, DiskFile};
 use crate::frame::{self, HEADER_BYTES, RECORD_OVERHEAD, RESERVE_BYTES, Salt, TERMINATOR};
-use crate::prepare_ahead::{PrepareAhead, RETRY_PAUSE};
+use crate::preallocator::{Preallocator, RETRY_DELAY};
 use crate::recovery::{ClosedSegment, Recovered, prepare_failed, recover};
 use crate::segment::{FileName, PreparedSegment};
 use crate::{LogConfig, LogError, LogPosition, Replay};
@@ -18,22 +18,23 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Appends are handed to the operating system when this much is buffered, synced or not.
+/// Appends are written to the operating system once this many bytes are buffered, even without a
+/// sync.
 const BUFFER_BYTES_MAX: usize = 256 << 10;
 
-/// The log, with one owner at a time: whoever has the turn.
+/// The commit log. It has one owner at a time: the thread that holds the writer lock.
 #[derive(Debug)]
 pub struct CommitLog {
     config: LogConfig,
     disk: Arc<dyn Disk>,
     closed: VecDeque<ClosedSegment>,
     active: ActiveSegment,
-    /// What stands behind `active.written`.
+    /// Appended bytes after `active.written`.
     buffer: Vec<u8>,
-    prepare_ahead: PrepareAhead,
+    preallocator: Preallocator,
     spares: Vec<u64>,
     next_id: u64,
-    /// The failure after which nothing is written.
+    /// The error that poisoned the log, after which nothing is written.
     poison: Option<String>,
 }
 
@@ -44,9 +45,9 @@ struct ActiveSegment {
     file: Box<dyn DiskFile>,
     /// Bytes handed to the operating system.
     written: u32,
-    /// Bytes with what is buffered.
+    /// The end offset, including buffered bytes.
     end: u32,
-    /// Everything before this is durable; what is between this and `end` needs a sync.
+    /// Bytes before this offset are durable; those from here to `end` need a sync.
     synced: u32,
 }
 
@@ -78,19 +79,19 @@ pub struct SegmentInfo {
 }
 
 impl CommitLog {
-    /// Opens a directory, validates every segment, and returns the log ready to append plus what
-    /// must be replayed. What is replayed is durable, whether it had been synced or not.
+    /// Opens a directory and validates every segment. Returns the log, ready for appends, and the
+    /// records to replay. All replayed records are made durable, even if they had not been synced.
     pub fn open(config: LogConfig) -> Result<(Self, Replay), LogError> {
         config.check()?;
         let disk = Arc::new(Directory::open(&config.directory)?);
-        Self::open_on(disk, config, true, RETRY_PAUSE)
+        Self::open_on(disk, config, true, RETRY_DELAY)
     }
 
     pub(crate) fn open_on(
         disk: Arc<dyn Disk>,
         config: LogConfig,
         own_thread: bool,
-        retry_pause: Duration,
+        retry_delay: Duration,
     ) -> Result<(Self, Replay), LogError> {
         config.check()?;
         let recovered = recover(disk.as_ref(), &config)?;
@@ -103,11 +104,11 @@ impl CommitLog {
             spares,
             next_id,
         } = recovered;
-        let prepare_ahead = PrepareAhead::new(
+        let preallocator = Preallocator::new(
             Arc::clone(&disk),
             config.segment_bytes,
             own_thread,
-            retry_pause,
+            retry_delay,
             prepared,
         );
         let log = Self {
@@ -116,7 +117,7 @@ impl CommitLog {
             closed,
             active: ActiveSegment::new(active),
             buffer: Vec::new(),
-            prepare_ahead,
+            preallocator,
             spares,
             next_id,
             poison: None,
@@ -124,7 +125,7 @@ impl CommitLog {
         Ok((log, Replay::new(summary, replay)))
     }
 
-    /// The configuration it was opened with.
+    /// Returns the log's configuration.
     pub fn config(&self) -> &LogConfig {
         &self.config
     }
@@ -157,13 +158,13 @@ impl CommitLog {
             self.write_buffered()?;
         }
         if self.active.end > self.config.segment_bytes / 4 {
-            self.prepare_ahead
+            self.preallocator
                 .request(&mut self.next_id, &mut self.spares);
         }
         Ok(position)
     }
 
-    /// Hands what is buffered to the operating system, without a sync.
+    /// Writes buffered bytes to the operating system, without a sync.
     pub fn write_buffered(&mut self) -> Result<(), LogError> {
         self.check_poison()?;
         if self.buffer.is_empty() {
@@ -186,14 +187,14 @@ impl CommitLog {
         Ok(())
     }
 
-    /// Writes what is buffered and syncs it. Does nothing when nothing was appended since the last
+    /// Writes buffered bytes and syncs them. Does not sync if nothing was appended since the last
     /// sync.
     pub fn sync(&mut self) -> Result<(), LogError> {
         self.sync_and_mark_later()?;
         self.write_buffered()
     }
 
-    /// As [`Self::sync`], but the mark of the sync leaves with whatever is written next.
+    /// Like [`Self::sync`], but leaves the sync mark in the buffer for the next write.
     pub(crate) fn sync_and_mark_later(&mut self) -> Result<(), LogError> {
         self.check_poison()?;
         if !self.has_unsynced() {
@@ -202,8 +203,8 @@ impl CommitLog {
         self.write_buffered()?;
         let synced = self.active.file.sync();
         self.poison_on(synced, "sync", self.active.id)?;
-        // The mark lets a later opening tell damage before it from a torn write (L2). It needs no
-        // sync of its own: when it is lost, only the last sync cannot be proven.
+        // The mark lets recovery distinguish corruption before it from a torn write (L2). It needs
+        // no sync of its own: if it is lost, only the last sync cannot be proven.
         frame::encode_synced(&self.active.salt, self.active.end, &mut self.buffer);
         self.active.end += frame::SYNCED_BYTES;
         self.active.synced = self.active.end;
@@ -214,19 +215,19 @@ impl CommitLog {
         self.active.end > self.active.synced
     }
 
-    /// Whether something has not been handed to the operating system; the mark of a sync, as a rule.
+    /// Returns whether bytes are buffered, which is usually just a sync mark.
     pub(crate) const fn has_unwritten(&self) -> bool {
         !self.buffer.is_empty()
     }
 
-    /// Whether frames of so many bytes can be appended without another segment.
+    /// Returns whether `bytes` of frames fit in the active segment.
     pub(crate) fn has_room(&self, bytes: usize) -> bool {
         let end = self.active.end as usize + bytes + RESERVE_BYTES as usize;
         end <= self.config.segment_bytes as usize
     }
 
-    /// The position the next record would get; when it does not fit in this segment it gets a
-    /// later one.
+    /// Returns the position of the next record, provided that it fits in the active segment.
+    /// Otherwise it gets a later one.
     pub fn end(&self) -> LogPosition {
         LogPosition {
             segment: self.active.id,
@@ -234,19 +235,19 @@ impl CommitLog {
         }
     }
 
-    /// Gives every later record a position that is not before `known`: for an owner who remembers
+    /// Ensures that later records get positions at or after `known`. For callers that remember
     /// positions of a log that was lost, or whose end never reached the disk.
     pub fn go_on_after(&mut self, known: LogPosition) -> Result<(), LogError> {
         self.check_poison()?;
         self.next_id = self.next_id.max(known.segment.saturating_add(1));
-        // More than once when segments with smaller ids are prepared already.
+        // Rolls more than once if segments with smaller ids are already prepared.
         while self.end() < known {
             self.roll()?;
         }
         Ok(())
     }
 
-    /// The segments that hold records, oldest first, then the current one.
+    /// Returns the closed segments, oldest first, and then the active one.
     pub fn segments(&self) -> Vec<SegmentInfo> {
         let closed = self.closed.iter().map(|segment| SegmentInfo {
             id: segment.id,
@@ -263,7 +264,7 @@ impl CommitLog {
         closed.chain([active]).collect()
     }
 
-    /// Whether an earlier failure stopped the log.
+    /// Returns whether an earlier failure has stopped the log.
     pub fn is_poisoned(&self) -> bool {
         self.poison.is_some()
     }
@@ -272,8 +273,8 @@ impl CommitLog {
         self.poison.as_deref()
     }
 
-    /// Says that every record before `position` is no longer needed. Closed segments wholly before
-    /// it are kept for reuse or deleted, oldest first; returns how many.
+    /// Discards the closed segments that lie wholly before `position`, oldest first, and returns
+    /// their number. They are kept for reuse or deleted.
     pub fn discard_before(&mut self, position: LogPosition) -> Result<usize, LogError> {
         self.check_poison()?;
         let mut count = 0;
@@ -292,7 +293,7 @@ impl CommitLog {
         Ok(count)
     }
 
-    /// Syncs and lets go of the directory.
+    /// Syncs the log and releases the directory.
     pub fn close(mut self) -> Result<(), LogError> {
         self.sync()
     }
@@ -307,7 +308,8 @@ impl CommitLog {
             self.disk.remove(&name)
         };
         self.poison_on(gone, "discard", segment.id)?;
-        // Before the next one goes: a gap between two segments that are left would be damage.
+        // Sync before the next discard: a gap between two remaining segments would count as
+        // corruption.
         let synced = self.disk.sync_directory();
         self.poison_on(synced, "sync directory of", segment.id)?;
         if spare {
@@ -316,9 +318,9 @@ impl CommitLog {
         Ok(())
     }
 
-    /// Closes the active segment and goes on in the next (L2).
+    /// Closes the active segment and continues in the next (L2).
     fn roll(&mut self) -> Result<(), LogError> {
-        let next = match self.prepare_ahead.take(&mut self.next_id, &mut self.spares) {
+        let next = match self.preallocator.take(&mut self.next_id, &mut self.spares) {
             Ok(next) => next,
             Err(error) => {
                 let error = prepare_failed(&self.config, error);
@@ -330,8 +332,8 @@ impl CommitLog {
         };
         self.write_buffered()?;
         let id = self.active.id;
-        // Also when only the last mark is unsynced: were it lost and the closing mark kept, the
-        // gap would read as damage.
+        // Sync even if only the last sync mark is unsynced: if it were lost and the closing mark
+        // kept, the gap would count as corruption.
         let synced = self.active.file.sync();
         self.poison_on(synced, "sync", id)?;
         let mut mark = Vec::new();
@@ -360,7 +362,7 @@ impl CommitLog {
         }
     }
 
-    /// Turns a failed write or sync into the end of this log (L6).
+    /// Poisons the log if a write or sync has failed (L6).
     fn poison_on(
         &mut self,
         result: io::Result<()>,

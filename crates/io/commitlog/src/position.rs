@@ -1,16 +1,16 @@
-//! A place in the log.
+//! Positions in the log.
 //!
-//! Decides how two places compare and how one is written in twelve bytes. Knows nothing of files.
+//! Defines their order and their twelve-byte encoding.
 
 use std::fmt;
 
-/// A place in the log: the segment's id, then the offset of a record's start within it.
+/// A position in the log: the segment's id, then the offset of a record's start within it.
 ///
 /// Ordered as the log is: a record appended later has a greater position. The bytes of
 /// [`LogPosition::to_bytes`] sort the same way.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LogPosition {
-    /// Which segment.
+    /// The segment's id.
     pub segment: u64,
     /// Offset in bytes of a record's start within the segment's file.
     pub offset: u32,
@@ -23,7 +23,7 @@ impl LogPosition {
         offset: 0,
     };
 
-    /// Segment, then offset, big endian.
+    /// Encodes the segment id and then the offset, big endian.
     pub fn to_bytes(self) -> [u8; 12] {
         let mut bytes = [0; 12];
         let (segment, offset) = bytes.split_at_mut(8);

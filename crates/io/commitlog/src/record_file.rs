@@ -1,13 +1,12 @@
-//! A file of records outside the log: hints.
+//! Record files outside the commit log, used for hints.
 //!
-//! Decides how a growing file of records is written and read back past a torn tail and past
-//! damage. The framing is the log's ([`crate::frame`]) without marks: hints are sent more than
-//! once without harm and a lost one is repaired, so the reader skips what it cannot read, names it
-//! and goes on.
+//! A record file is append-only and uses the log's framing ([`crate::frame`]) without marks.
+//! Sending a hint twice is harmless and repair covers a lost one, so the reader tolerates a torn
+//! tail, and reports and skips corrupt records.
 //!
 //! # Invariants
 //!
-//! * **L10** No byte is answered that was not checked; every unreadable stretch is named once.
+//! * **L10** Only checksummed bytes are returned, and every unreadable range is reported once.
 
 use crate::frame::{
     self, HEADER_BYTES, HeaderFault, PAYLOAD_BYTES_MAX, RECORD_FILE_MAGIC, RECORD_OVERHEAD, Salt,
@@ -18,23 +17,23 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-/// Appends are handed to the operating system when this much is buffered.
+/// Appends are written to the operating system once this many bytes are buffered.
 const BUFFER_BYTES_MAX: usize = 256 << 10;
-/// What a reader takes from the file at once.
+/// Size of the reader's buffer.
 const WINDOW_BYTES: usize = 256 << 10;
 
-/// Why a record file could not be written or read.
+/// An error in writing or reading a record file.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RecordFileError {
     /// The file could not be read, written or synced. A writer is poisoned by it, a reader ends.
     #[error("failed to {action} {path}: {source}")]
     Io {
-        /// What was being done.
+        /// The operation that failed.
         action: &'static str,
-        /// To which file.
+        /// The file.
         path: PathBuf,
-        /// What the operating system said.
+        /// The operating system's error.
         source: io::Error,
     },
     /// The file's header is unreadable or of another kind or version. Nothing was read.
@@ -42,10 +41,10 @@ pub enum RecordFileError {
     Header {
         /// The file.
         path: PathBuf,
-        /// What is wrong with it.
+        /// The defect in the header.
         reason: String,
     },
-    /// A record is unreadable. The reader goes on at `resumes_at`.
+    /// A record is unreadable. The reader continues at `resumes_at`.
     #[error("{path} is corrupt from offset {offset} to offset {resumes_at}")]
     Damaged {
         /// The file.
@@ -60,10 +59,10 @@ pub enum RecordFileError {
     RecordBytes {
         /// Bytes of the payload.
         bytes: usize,
-        /// The longest payload there may be.
+        /// The maximum payload size.
         bytes_max: usize,
     },
-    /// An earlier write or sync failed; what is on disk is unknown.
+    /// An earlier write or sync failed, so the state on disk is unknown.
     #[error("cannot append to {path}: an earlier write failed")]
     Poisoned {
         /// The file.
@@ -77,7 +76,7 @@ pub struct RecordFileWriter {
     path: PathBuf,
     file: File,
     salt: Salt,
-    /// What stands behind `written`.
+    /// Appended bytes after `written`.
     buffer: Vec<u8>,
     written: u64,
     synced: u64,
@@ -140,7 +139,7 @@ impl RecordFileWriter {
         Ok(end)
     }
 
-    /// Hands what is buffered to the operating system, so that readers see it.
+    /// Writes buffered bytes to the operating system, so that readers see them.
     pub fn write_buffered(&mut self) -> Result<(), RecordFileError> {
         self.check_poison()?;
         if self.buffer.is_empty() {
@@ -154,7 +153,7 @@ impl RecordFileWriter {
         Ok(())
     }
 
-    /// Writes what is buffered and syncs it.
+    /// Writes buffered bytes and syncs them.
     pub fn sync(&mut self) -> Result<(), RecordFileError> {
         self.write_buffered()?;
         if self.written > self.synced {
@@ -165,12 +164,12 @@ impl RecordFileWriter {
         Ok(())
     }
 
-    /// Bytes of the file so far, with what is buffered.
+    /// Returns the file's size, including buffered bytes.
     pub fn bytes(&self) -> u64 {
         self.written + self.buffer.len() as u64
     }
 
-    /// The file.
+    /// Returns the file's path.
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -218,7 +217,7 @@ pub struct RecordFileReader {
 }
 
 impl RecordFileReader {
-    /// Opens a file and stands before its first record.
+    /// Opens a file, positioned before its first record.
     pub fn open(path: impl AsRef<Path>) -> Result<Self, RecordFileError> {
         let path = path.as_ref().to_path_buf();
         let failed = |action| {
@@ -258,24 +257,24 @@ impl RecordFileReader {
         })
     }
 
-    /// Goes to an offset that an earlier read returned (of this file, by any reader). An offset
-    /// that is none reads as damage up to the next record.
+    /// Seeks to an offset that any reader of this file returned earlier. Any other offset is
+    /// reported as corruption up to the next record.
     pub fn seek(&mut self, offset: u64) {
         self.at = offset.max(u64::from(HEADER_BYTES));
         self.torn_tail = None;
     }
 
-    /// The id the file was created with.
+    /// Returns the id that the file was created with.
     pub fn id(&self) -> u64 {
         self.id
     }
 
-    /// Where the next record begins: the offset to [`seek`](RecordFileReader::seek) to.
+    /// Returns the offset of the next record, for use with [`seek`](RecordFileReader::seek).
     pub fn offset(&self) -> u64 {
         self.at
     }
 
-    /// Where the file stops in the middle of a record, once the end was reached.
+    /// Returns the offset of an incomplete last record, once the reader has reached the end.
     pub fn torn_tail(&self) -> Option<u64> {
         self.torn_tail
     }
@@ -303,10 +302,10 @@ impl RecordFileReader {
         Ok(None)
     }
 
-    /// The record at `offset` and the offset after it, if there is a whole one.
+    /// Returns the offset after the record at `offset`, and its payload, if the record is intact.
     fn record_at(&mut self, offset: u64) -> io::Result<Option<(u64, Bytes)>> {
         let Some(head) = self
-            .look(offset, 8)?
+            .peek(offset, 8)?
             .and_then(|bytes| bytes.first_chunk().copied())
         else {
             return Ok(None);
@@ -316,18 +315,18 @@ impl RecordFileReader {
             return Ok(None);
         };
         let frame_bytes = (body_bytes + RECORD_OVERHEAD) as usize;
-        let Some(frame) = self.look(offset, frame_bytes)? else {
+        let Some(frame) = self.peek(offset, frame_bytes)? else {
             return Ok(None);
         };
         let body = frame.get(8..8 + body_bytes as usize).unwrap_or_default();
         let checks = frame
             .last_chunk()
-            .is_some_and(|crc| frame::body_checks(body, *crc, &salt));
+            .is_some_and(|crc| frame::body_is_valid(body, *crc, &salt));
         Ok(checks.then(|| (offset + frame_bytes as u64, Bytes::copy_from_slice(body))))
     }
 
-    /// `bytes` bytes at `offset`, or `None` when the file ends before.
-    fn look(&mut self, offset: u64, bytes: usize) -> io::Result<Option<&[u8]>> {
+    /// Returns `bytes` bytes at `offset`, or `None` if the file is too short.
+    fn peek(&mut self, offset: u64, bytes: usize) -> io::Result<Option<&[u8]>> {
         let held = |window: &[u8], start: u64| {
             let from = usize::try_from(offset.checked_sub(start)?).ok()?;
             (from.checked_add(bytes)? <= window.len()).then_some(from)

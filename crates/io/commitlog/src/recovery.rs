@@ -1,15 +1,15 @@
-//! Opening a directory: looks through every segment, judges what it finds, and only then changes
+//! Recovery on opening a log directory. Scans and validates every segment before it changes
 //! anything.
 //!
-//! A crash may leave, and nothing else counts as normal: the last segment torn behind its last
-//! mark; behind it segments that were prepared and never written; spares in any state. Everything
-//! else is damage.
+//! A crash can leave only these states: a last segment that is torn after its last mark, prepared
+//! but unwritten segments after it, and spares in any state. Everything else is corruption.
 //!
 //! # Invariants
 //!
-//! * **L4** What is replayed is a prefix of what was appended, or the gap is reported as damage.
-//! * **L5** Opening never appends to a segment that holds anything: unsynced bytes of the earlier
-//!   run may stand behind its end, and have the same salt.
+//! * **L4** The replayed records are a prefix of those appended, or the gap is reported as
+//!   corruption.
+//! * **L5** Opening never appends to a non-empty segment: unsynced bytes of the previous run may
+//!   lie beyond its end, and they have the same salt.
 
 use crate::disk::{Disk, DiskFile};
 use crate::frame::{self, HEADER_BYTES, HeaderFault, Salt};
@@ -22,7 +22,7 @@ use std::io;
 /// The size of a page of the operating system's cache.
 const PAGE_BYTES: usize = 4 << 10;
 
-/// A directory that is ready for a log.
+/// The state of a directory after recovery.
 #[derive(Debug)]
 pub(crate) struct Recovered {
     pub(crate) summary: ReplaySummary,
@@ -43,21 +43,21 @@ pub(crate) struct ClosedSegment {
     pub(crate) bytes_on_disk: u64,
 }
 
-/// A segment's file and what is in it.
+/// A segment file and the result of scanning it.
 #[derive(Debug)]
-struct Found {
+struct ScannedSegment {
     id: u64,
     file: Box<dyn DiskFile>,
     bytes_on_disk: u64,
     content: Content,
 }
 
-/// What the directory holds, before anything was changed.
+/// The directory's files, classified before anything is changed.
 #[derive(Debug)]
 struct Inventory {
-    written: Vec<Found>,
-    pristine: VecDeque<Found>,
-    blank: Vec<Found>,
+    written: Vec<ScannedSegment>,
+    pristine: VecDeque<ScannedSegment>,
+    blank: Vec<ScannedSegment>,
     spares: Vec<u64>,
     stale_spares: Vec<u64>,
     next_id: u64,
@@ -72,13 +72,13 @@ pub(crate) fn recover(disk: &dyn Disk, config: &LogConfig) -> Result<Recovered, 
         stale_spares,
         mut next_id,
     } = take_inventory(disk, config)?;
-    let judgement = judge(&written, pristine.front());
+    let validation = validate(&written, pristine.front());
     if config.damage_policy == DamagePolicy::Refuse
-        && let Some(damage) = judgement.damage.first()
+        && let Some(damage) = validation.damage.first()
     {
         return Err(LogError::Damaged(damage.clone()));
     }
-    report(&judgement);
+    report(&validation);
 
     let io = |action, name: String| {
         let path = config.directory.join(name);
@@ -100,11 +100,11 @@ pub(crate) fn recover(disk: &dyn Disk, config: &LogConfig) -> Result<Recovered, 
     for name in needless.iter().map(|name| name.text()) {
         disk.remove(&name).map_err(io("remove", name))?;
     }
-    // A killed process leaves names that are visible and not yet durable: of the segment that is
-    // written next, of spares that are overwritten next. And what was just removed must not come
-    // back between segments that hold records.
+    // A killed process can leave names that are visible but not durable, such as those of the next
+    // segment and of spares. Also, the files just removed must not reappear between segments that
+    // hold records.
     disk.sync_directory().map_err(io("sync", String::new()))?;
-    let active = if let Some(Found { id, file, .. }) = first_pristine {
+    let active = if let Some(ScannedSegment { id, file, .. }) = first_pristine {
         PreparedSegment { id, file }
     } else {
         next_id += 1;
@@ -112,14 +112,14 @@ pub(crate) fn recover(disk: &dyn Disk, config: &LogConfig) -> Result<Recovered, 
             .map_err(|error| prepare_failed(config, error))?
     };
     if let Some(last) = written.last()
-        && !judgement.last_is_damaged
+        && !validation.last_is_damaged
     {
         let name = FileName::Segment(last.id).text();
         close_last(last, active.id).map_err(io("close", name))?;
     }
-    let prepared = prepared.map(|Found { id, file, .. }| PreparedSegment { id, file });
+    let prepared = prepared.map(|ScannedSegment { id, file, .. }| PreparedSegment { id, file });
     let mut recovered = assemble(
-        config, written, judgement, active, prepared, spares, next_id,
+        config, written, validation, active, prepared, spares, next_id,
     );
     recovered.summary.first_segment = first_segment;
     Ok(recovered)
@@ -127,8 +127,8 @@ pub(crate) fn recover(disk: &dyn Disk, config: &LogConfig) -> Result<Recovered, 
 
 fn assemble(
     config: &LogConfig,
-    written: Vec<Found>,
-    judgement: Judgement,
+    written: Vec<ScannedSegment>,
+    validation: Validation,
     active: PreparedSegment,
     prepared: Option<PreparedSegment>,
     spares: Vec<u64>,
@@ -142,13 +142,13 @@ fn assemble(
             .iter()
             .map(|found| found.content.payload_bytes)
             .sum(),
-        torn_tail: judgement.torn_tail,
-        damage: judgement.damage,
+        torn_tail: validation.torn_tail,
+        damage: validation.damage,
     };
     let closed = written
         .iter()
         .map(
-            |Found {
+            |ScannedSegment {
                  id,
                  bytes_on_disk,
                  content,
@@ -164,7 +164,7 @@ fn assemble(
         .into_iter()
         .filter(|found| found.content.records > 0)
         .map(
-            |Found {
+            |ScannedSegment {
                  id, file, content, ..
              }| ReplaySegment {
                 id,
@@ -185,9 +185,10 @@ fn assemble(
     }
 }
 
-/// What an attempt to make a segment failed with: what passes is no reason to stop for good.
+/// Converts a failure to prepare a segment. A transient one becomes `LogError::NoSegment`, which
+/// does not poison the log.
 pub(crate) fn prepare_failed(config: &LogConfig, error: PrepareError) -> LogError {
-    if error.passes {
+    if error.is_transient {
         return LogError::NoSegment {
             segment: error.id,
             source: error.source,
@@ -257,14 +258,14 @@ fn take_inventory(disk: &dyn Disk, config: &LogConfig) -> Result<Inventory, LogE
         if let Ending::Closed { successor } = content.ending {
             last_id = last_id.max(successor);
         }
-        written.push(Found {
+        written.push(ScannedSegment {
             id,
             file,
             bytes_on_disk,
             content,
         });
     }
-    let (written, pristine, blank) = sort_out(written, config.segment_bytes);
+    let (written, pristine, blank) = split_off_empty(written, config.segment_bytes);
     Ok(Inventory {
         written,
         pristine,
@@ -275,24 +276,28 @@ fn take_inventory(disk: &dyn Disk, config: &LogConfig) -> Result<Inventory, LogE
     })
 }
 
-/// Splits off the segments at the end that hold nothing: those that can take records, and those
-/// that cannot (another size, an unreadable header).
-fn sort_out(
-    mut written: Vec<Found>,
+/// Splits off the empty segments at the end. Returns the written segments, the empty ones that can
+/// take records, and the empty ones that cannot (wrong size or unreadable header).
+fn split_off_empty(
+    mut written: Vec<ScannedSegment>,
     segment_bytes: u32,
-) -> (Vec<Found>, VecDeque<Found>, Vec<Found>) {
-    let usable = |found: &Found| {
+) -> (
+    Vec<ScannedSegment>,
+    VecDeque<ScannedSegment>,
+    Vec<ScannedSegment>,
+) {
+    let usable = |found: &ScannedSegment| {
         found.content.is_pristine() && found.bytes_on_disk == u64::from(segment_bytes)
     };
     let count = written
         .iter()
         .rposition(|found| !found.content.is_blank())
         .map_or(0, |i| i + 1);
-    let mut empty: VecDeque<Found> = written.split_off(count).into();
+    let mut empty: VecDeque<ScannedSegment> = written.split_off(count).into();
     if let Some(first) = empty.front()
         && !usable(first)
     {
-        // The one the log went on in cannot be taken away: it is the end of the log.
+        // Keep the segment in which the log continued: it marks the end of the log.
         let is_the_end = match written.last().map(|last| last.content.ending) {
             Some(Ending::Closed { successor }) => successor == first.id,
             Some(Ending::Clean | Ending::Torn { .. }) => false,
@@ -307,15 +312,15 @@ fn sort_out(
 }
 
 #[derive(Debug, Default)]
-struct Judgement {
+struct Validation {
     damage: Vec<Damage>,
     torn_tail: Option<TornTail>,
     last_is_damaged: bool,
 }
 
-/// Tells what a crash explains from what it does not.
-fn judge(written: &[Found], first_pristine: Option<&Found>) -> Judgement {
-    let mut judgement = Judgement::default();
+/// Classifies each segment's ending as normal, a torn tail or corruption.
+fn validate(written: &[ScannedSegment], first_pristine: Option<&ScannedSegment>) -> Validation {
+    let mut validation = Validation::default();
     for (index, found) in written.iter().enumerate() {
         let position = LogPosition {
             segment: found.id,
@@ -343,7 +348,7 @@ fn judge(written: &[Found], first_pristine: Option<&Found>) -> Judgement {
                 })
             }
             Ending::Torn { records_after } if is_last => {
-                judgement.torn_tail = Some(TornTail {
+                validation.torn_tail = Some(TornTail {
                     position,
                     records_after,
                 });
@@ -361,32 +366,32 @@ fn judge(written: &[Found], first_pristine: Option<&Found>) -> Judgement {
                 records_after: 0,
             }),
         };
-        judgement.last_is_damaged = damage.is_some();
-        judgement.damage.extend(damage);
+        validation.last_is_damaged = damage.is_some();
+        validation.damage.extend(damage);
     }
-    judgement
+    validation
 }
 
-fn report(judgement: &Judgement) {
-    for damage in &judgement.damage {
+fn report(validation: &Validation) {
+    for damage in &validation.damage {
         tracing::error!(%damage, "the commit log is corrupt; skipping the rest of the segment");
     }
     if let Some(TornTail {
         position,
         records_after,
-    }) = judgement.torn_tail
+    }) = validation.torn_tail
     {
         tracing::info!(%position, records_after, "commit log ends in an incomplete write");
     }
 }
 
-/// Makes durable what a killed process left to the operating system: it is about to be replayed,
-/// and the next segment relies on the closing marks before it (L2). Whatever comes before a segment
-/// with a record or a mark is durable already.
+/// Syncs the data that a killed process left in the page cache: it is about to be replayed, and the
+/// next segment relies on the closing marks before it (L2). Segments before one that has a record
+/// or a mark are already durable.
 ///
 /// After a failed fsync, Linux keeps the pages in its cache but marks them clean, so another fsync would
 /// not write them. The content is therefore written again first.
-fn sync_last(written: &[Found], config: &LogConfig) -> Result<(), LogError> {
+fn sync_last(written: &[ScannedSegment], config: &LogConfig) -> Result<(), LogError> {
     for found in written.iter().rev() {
         rewrite(found)
             .and_then(|()| found.file.sync())
@@ -406,7 +411,7 @@ fn sync_last(written: &[Found], config: &LogConfig) -> Result<(), LogError> {
 }
 
 /// Writes the used part of a segment over itself.
-fn rewrite(found: &Found) -> io::Result<()> {
+fn rewrite(found: &ScannedSegment) -> io::Result<()> {
     let bytes = found.file.read()?;
     let is_used = |page: &[u8]| page.iter().any(|byte| *byte != 0);
     let Some(last) = bytes.chunks(PAGE_BYTES).rposition(is_used) else {
@@ -421,7 +426,7 @@ fn rewrite(found: &Found) -> io::Result<()> {
 }
 
 /// Gives the last written segment its closing mark (L2).
-fn close_last(last: &Found, successor: u64) -> io::Result<()> {
+fn close_last(last: &ScannedSegment, successor: u64) -> io::Result<()> {
     if matches!(last.content.ending, Ending::Closed { .. }) {
         return Ok(());
     }

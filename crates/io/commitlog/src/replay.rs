@@ -1,7 +1,8 @@
-//! What must be replayed after opening: an iterator over segments that were already judged.
+//! Iterates over the records to replay, from segments that recovery has validated.
 //!
-//! Decides nothing about damage; [`crate::recovery`] did. It reads one segment at a time and
-//! checks every record again, so bytes that changed since opening are an error, never a payload.
+//! Corruption is classified by [`crate::recovery`]. The iterator reads one segment at a time and
+//! verifies every checksum again, so bytes that changed since opening yield an error, never a
+//! payload.
 
 use crate::disk::DiskFile;
 use crate::frame::{self, Frame, HEADER_BYTES, Salt};
@@ -12,8 +13,8 @@ use std::path::PathBuf;
 
 /// Every record of the log in order, as it stood when the log was opened.
 ///
-/// It holds the files open, so discarding segments while it runs does not take them away, but a
-/// segment that is discarded *and* used again makes the rest of it an error.
+/// The iterator holds the files open, so segments may be discarded meanwhile. If a discarded
+/// segment is also reused, the rest of the replay is an error.
 #[derive(Debug)]
 pub struct Replay {
     summary: ReplaySummary,
@@ -24,14 +25,13 @@ pub struct Replay {
 /// One record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReplayRecord {
-    /// Where it starts.
+    /// The position of the record's start.
     pub position: LogPosition,
-    /// What was appended. A view into the segment's bytes: keeping it keeps the whole segment in
-    /// memory.
+    /// The payload. It is a slice of the segment's bytes, and keeps the whole segment in memory.
     pub payload: Bytes,
 }
 
-/// What opening found.
+/// A summary of the log's state when it was opened.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ReplaySummary {
     /// Segments on disk, without prepared ones.
@@ -42,9 +42,9 @@ pub struct ReplaySummary {
     pub records: u64,
     /// Bytes of their payloads.
     pub bytes: u64,
-    /// Where the last segment stops in the middle of a write, if it does. Normal after a crash.
+    /// The incomplete write at the end of the last segment, if any. Normal after a crash.
     pub torn_tail: Option<TornTail>,
-    /// What was left out, with [`DamagePolicy::Skip`](crate::DamagePolicy::Skip).
+    /// The corruption that was skipped under [`DamagePolicy::Skip`](crate::DamagePolicy::Skip).
     pub damage: Vec<Damage>,
 }
 
@@ -53,12 +53,12 @@ pub struct ReplaySummary {
 pub struct TornTail {
     /// Where the incomplete write begins.
     pub position: LogPosition,
-    /// Readable records of the same write after the gap. They were never synced and are left out:
-    /// what is replayed is a prefix of what was appended.
+    /// Number of readable records of the same write after the gap. They were never synced and are
+    /// skipped, so that the replayed records are a prefix of those appended.
     pub records_after: u64,
 }
 
-/// A segment to read, up to where it was judged readable.
+/// A segment to replay, up to the end that recovery validated.
 #[derive(Debug)]
 pub(crate) struct ReplaySegment {
     pub(crate) id: u64,
@@ -84,7 +84,7 @@ impl Replay {
         }
     }
 
-    /// What opening found; complete before the first record is taken.
+    /// Returns the summary, which is complete before the first record is read.
     pub fn summary(&self) -> &ReplaySummary {
         &self.summary
     }

@@ -1,4 +1,4 @@
-//! One segment's file: its name, how it is made ready, and what a look through it finds.
+//! Segment files: their names, their preparation, and the scan of their contents.
 //!
 //! ```text
 //!            prepare                 roll                discard_before
@@ -10,16 +10,16 @@
 //!
 //! # Invariants
 //!
-//! * **L1** A file is called a segment only after a header with the same id is durable in it.
+//! * **L1** A file gets a segment name only after a header with the same id is durable in it.
 //! * **L2** A record is written into a segment only after its predecessor's closing mark, which
 //!   names it, is durable; and a mark only after everything before it is.
-//! * **L3** An id is never used for two lives of a file.
+//! * **L3** An id is never reused: a recycled file gets a new one.
 
 use crate::disk::{Disk, DiskFile};
 use crate::frame::{self, Frame, HEADER_BYTES, HeaderFault, Salt};
 use std::io;
 
-/// What a file of the directory is called.
+/// The name of a file in the log directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum FileName {
     /// A segment of the log.
@@ -65,14 +65,14 @@ pub(crate) struct PrepareError {
     pub(crate) action: &'static str,
     pub(crate) name: String,
     pub(crate) source: io::Error,
-    /// Whether it may work a moment later. Nothing is left of the attempt.
-    pub(crate) passes: bool,
-    /// The spare that was to be overwritten, when it was not touched.
+    /// Whether a retry may succeed. The failed attempt leaves nothing behind.
+    pub(crate) is_transient: bool,
+    /// The spare that was to be reused, if it is still untouched.
     pub(crate) spare_left: Option<u64>,
 }
 
 impl PrepareError {
-    /// The same, for whoever asks before the next try.
+    /// Copies the error, for callers that ask before the next retry.
     pub(crate) fn again(&self) -> Self {
         let code = self.source.raw_os_error();
         Self {
@@ -83,8 +83,9 @@ impl PrepareError {
     }
 }
 
-/// Whether the machine lacks something (room, files, memory) that it may have a moment later.
-fn passes(error: &io::Error) -> bool {
+/// Returns whether `error` is transient, such as a shortage of disk space, file descriptors or
+/// memory.
+fn is_transient(error: &io::Error) -> bool {
     let out_of_files = [libc::EMFILE, libc::ENFILE].map(Some);
     out_of_files.contains(&error.raw_os_error())
         || matches!(
@@ -97,7 +98,7 @@ fn passes(error: &io::Error) -> bool {
         )
 }
 
-/// Makes segment `id` out of `spare`, or out of a new file.
+/// Creates segment `id` from `spare`, or from a new file.
 pub(crate) fn prepare(
     disk: &dyn Disk,
     id: u64,
@@ -111,7 +112,7 @@ pub(crate) fn prepare(
             id,
             action,
             name,
-            passes: passes(&source),
+            is_transient: is_transient(&source),
             source,
             spare_left: None,
         }
@@ -135,14 +136,14 @@ pub(crate) fn prepare(
             .map_err(failed("rename"))
     })();
     if let Err(error) = made {
-        // Half-made and perhaps unsynced: not worth keeping. When this fails too, the next
-        // opening finds a spare, whose content does not matter.
+        // Remove the incomplete, possibly unsynced file. If that fails too, recovery finds a spare,
+        // whose content does not matter.
         let _ = disk.remove(&name);
         return Err(error);
     }
-    // The segment has its name, and nobody knows whether it keeps it: that does not pass.
+    // The file is renamed, but the new name may not be durable, so this failure is permanent.
     disk.sync_directory().map_err(|source| PrepareError {
-        passes: false,
+        is_transient: false,
         ..failed("sync directory of")(source)
     })?;
     Ok(PreparedSegment { id, file })
@@ -160,20 +161,20 @@ fn zero(file: &dyn DiskFile, segment_bytes: u32) -> io::Result<()> {
     Ok(())
 }
 
-/// How a segment ends.
+/// The way in which a segment ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Ending {
     /// With its closing mark.
     Closed { successor: u64 },
-    /// With nothing behind its last record.
+    /// With no data after its last record.
     Clean,
     /// In the middle of a write that had not been synced.
     Torn { records_after: u64 },
-    /// With something unreadable that had been synced.
+    /// With unreadable bytes that had been synced.
     Damaged { records_after: u64 },
 }
 
-/// What a look through a segment finds.
+/// The result of scanning a segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Content {
     /// Whether the header is whole and names this segment.
@@ -186,12 +187,13 @@ pub(crate) struct Content {
 }
 
 impl Content {
-    /// Whether nothing was ever written into this life of the file.
+    /// Returns whether the segment has a valid header and has not been written since it was
+    /// prepared.
     pub(crate) fn is_pristine(&self) -> bool {
         self.header.is_ok() && self.end == HEADER_BYTES && self.ending == Ending::Clean
     }
 
-    /// Whether nothing of this life can be read. Nothing is lost with such a segment, unless its
+    /// Returns whether the segment has no readable frames. Removing it loses nothing, unless its
     /// predecessor names it.
     pub(crate) fn is_blank(&self) -> bool {
         self.end <= HEADER_BYTES
@@ -201,7 +203,7 @@ impl Content {
             )
     }
 
-    /// Reads through the bytes of segment `id`.
+    /// Scans the bytes of segment `id`.
     pub(crate) fn of(bytes: &[u8], id: u64) -> Self {
         let header = match frame::decode_header(frame::SEGMENT_MAGIC, bytes) {
             Ok(found) if found == id => Ok(()),
@@ -217,7 +219,8 @@ impl Content {
             ending: Ending::Clean,
         };
         if header.is_err() {
-            // The header was durable before the first record: records behind a bad one are damage.
+            // The header was durable before the first record, so records after a bad header mean
+            // corruption.
             content.ending = match ending_at(bytes, 0, true, &salt) {
                 Ending::Torn { records_after } if records_after > 0 => {
                     Ending::Damaged { records_after }
@@ -250,9 +253,9 @@ impl Content {
     }
 }
 
-/// Tells a torn write from damage: only what had been synced has a mark behind it (L2).
+/// Distinguishes a torn write from corruption: only synced bytes have a mark after them (L2).
 fn ending_at(bytes: &[u8], at: usize, bad: bool, salt: &Salt) -> Ending {
-    let behind = frame::survey(bytes, at, salt);
+    let behind = frame::scan(bytes, at, salt);
     let records_after = behind.records;
     match (behind.synced, bad || records_after > 0) {
         (true, _) => Ending::Damaged { records_after },

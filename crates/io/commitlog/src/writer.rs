@@ -1,28 +1,30 @@
-//! Group commit: everybody submits items to one queue, and whoever has the turn takes all of them.
+//! Group commit. All threads submit items to one queue, and the thread that holds the writer lock
+//! commits them as a batch.
 //!
 //! ```text
 //!  submit ─▶ queue ─▶ append all ─▶ one sync ─▶ apply all (the sink answers) ─┐
 //!              ▲                                                              │
-//!              └────────── what queued meanwhile is the next batch ◀──────────┘
+//!              └────────── items queued meanwhile: the next batch ◀───────────┘
 //! ```
 //!
-//! The log has a thread of its own, which sleeps while others take turns: threads that have run out of other
-//! work ([`LogWriter::share_turns`]), so that nobody has to be woken for a write. They never wait for long. What may
-//! take long is left to the log's thread: items that say so, a new segment, a sink that would have to wait, and
-//! everything as long as syncs are slow.
+//! The log has its own thread, which sleeps while other threads commit inline when they run out of
+//! work ([`LogWriter::share_turns`]), so that a write wakes no thread. An inline commit never
+//! blocks for long. Slow work is left to the log's thread: items marked as long, rolling to a new
+//! segment, a sink that would block, and all batches while syncs are slow.
 //!
-//! Decides what a batch is, who carries it out and when it is synced. Knows nothing of what items mean.
+//! This module forms batches, and decides which thread commits them and when they are synced. The
+//! `Sink` interprets the items.
 //!
 //! # Invariants
 //!
 //! * **L7** In group and batch mode an item is applied only after its record was synced.
 //! * **L8** Items are applied in the order in which they were submitted, except that one that was
-//!   refused on its own comes after its batch.
-//! * **L9** Every item that was taken in is applied, or, after a panic of the sink, dropped.
+//!   rejected individually comes after its batch.
+//! * **L9** Every accepted item is applied or, after a panic of the sink, dropped.
 
 mod batches;
 mod clock;
-mod company;
+mod delay;
 
 use crate::{CommitLog, LogError, LogPosition};
 use batches::Batches;
@@ -34,12 +36,12 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError, TryLockE
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-/// Whoever has so much company waits for no more.
-const COMPANY_MAX: usize = 64;
+/// The group commit delay is skipped once this many items are queued.
+const DELAY_ITEMS_MAX: usize = 64;
 
-/// What happens to logged items.
+/// Applies items after they have been logged.
 pub trait Sink: Send + 'static {
-    /// What is submitted: bytes to log, and how to answer whoever submitted them.
+    /// A submitted item: the bytes to log, and the means to reply to the submitter.
     type Item: Send + 'static;
 
     /// Bytes to log for this item; `None` when there is nothing to log and only its place in the
@@ -52,29 +54,30 @@ pub trait Sink: Send + 'static {
         size_of_val(item)
     }
 
-    /// Whether applying it may take long: only the log's own thread does it then.
+    /// Returns whether applying the item may take long. Only the log's own thread applies such
+    /// items.
     fn is_long(item: &Self::Item) -> bool {
         let _ = item;
         false
     }
 
-    /// Whether it must be on disk before it is acknowledged, in periodic mode too.
+    /// Returns whether the item must be synced before it is acknowledged, even in periodic mode.
     fn must_sync(item: &Self::Item) -> bool {
         let _ = item;
         false
     }
 
-    /// Called once per drained batch, after the append and, in group and batch mode, after the
-    /// sync. `positions` has one entry per item: where its record starts, or, for an item without a
-    /// record, where the next record would start. Must answer each item itself.
+    /// Called once per batch, after the append and, in group and batch mode, after the sync.
+    /// `positions` has one entry per item: the start of its record or, for an item without a
+    /// record, of the next record. The sink must reply to each item itself.
     ///
-    /// On `Err` nothing of the batch may be acknowledged. A record that was refused on its own
-    /// (oversized, empty, no segment for it now) comes alone, with its error, and the log goes on; any other
-    /// error means that the log is poisoned and every later submit is refused. The batch may be
-    /// empty when a sync between batches failed.
+    /// On `Err`, no item of the batch may be acknowledged. A record that was rejected individually
+    /// (oversized, empty, or no segment available) is passed alone with its error, and the log
+    /// remains usable. Any other error means that the log is poisoned and rejects all later
+    /// submissions. The batch is empty if a sync between batches failed.
     ///
-    /// Unless it `may_wait`, a sink that would have to wait keeps what it was given and says
-    /// [`Applied::Later`]: [`Sink::go_on`] comes next, on a thread that may.
+    /// If `may_wait` is false, a sink that would block keeps the items and returns
+    /// [`Applied::Later`]. [`Sink::go_on`] is then called next, on a thread that may block.
     ///
     /// Must not wait for [`LogWriter::join`].
     fn apply(
@@ -91,12 +94,12 @@ pub trait Sink: Send + 'static {
         let _ = now;
     }
 
-    /// Hears how long the disk took for a sync.
+    /// Called with the duration of each sync.
     fn synced(&self, took: Duration) {
         let _ = took;
     }
 
-    /// Applies what [`Sink::apply`] kept for later. May wait.
+    /// Applies the items that [`Sink::apply`] deferred. May block.
     fn go_on(&mut self, log: &mut CommitLog) {
         let _ = log;
     }
@@ -105,21 +108,21 @@ pub trait Sink: Send + 'static {
 /// Whether a batch was applied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Applied {
-    /// It was, and every item is answered.
+    /// The batch was applied, and every item has been replied to.
     Now,
-    /// The sink would have had to wait.
+    /// The batch was deferred, because the sink would have blocked.
     Later,
 }
 
-/// How much may wait for a turn.
+/// Limits of the writer's queue and batches.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WriterConfig {
-    /// Items that may wait; one more is refused.
+    /// Maximum number of queued items. Further ones are rejected.
     pub queue_items_max: usize,
-    /// Bytes that may wait, by [`Sink::queued_bytes`]; an item that would exceed it is refused,
-    /// unless nothing waits.
+    /// Maximum queued bytes, by [`Sink::queued_bytes`]. An item that would exceed it is rejected,
+    /// unless the queue is empty.
     pub queue_bytes_max: usize,
-    /// Items taken per batch.
+    /// Maximum number of items per batch.
     pub batch_items_max: usize,
     /// Name of the thread.
     pub thread_name: String,
@@ -137,7 +140,7 @@ impl Default for WriterConfig {
 }
 
 /// A cheap handle to the writer. After [`LogWriter::shutdown`], or when the last handle is dropped,
-/// its thread writes what is queued, closes the log and ends.
+/// the log's thread writes the queued items, closes the log and exits.
 pub struct LogWriter<S: Sink> {
     shared: Arc<Shared<S>>,
 }
@@ -146,13 +149,14 @@ struct Shared<S: Sink> {
     config: WriterConfig,
     clock: Clock,
     queue: Mutex<Queue<S::Item>>,
-    /// Whoever holds this has the turn. Taken before `queue`, never after. `None`: closed.
+    /// The writer lock, whose holder commits batches. Acquired before `queue`, never after. `None`
+    /// once the log is closed.
     writer: Mutex<Option<Box<Batches<S>>>>,
     /// See [`LogWriter::share_turns`].
     will_take_turn: OnceLock<fn() -> bool>,
-    /// Something to do for the log's thread.
+    /// Wakes the log's thread.
     wake: Condvar,
-    /// The log is closed and the sink dropped.
+    /// Signalled when the log is closed and the sink dropped.
     ended: Condvar,
     thread: Mutex<Option<JoinHandle<()>>>,
 }
@@ -164,22 +168,23 @@ struct Shared<S: Sink> {
 struct Queue<I> {
     items: VecDeque<(I, usize)>,
     bytes: usize,
-    /// How many of `items` may take long.
+    /// Number of long items in `items`.
     long: usize,
-    /// Syncs take long at the moment.
+    /// Whether syncs are currently slow.
     is_slow: bool,
-    /// A turn left something that only the log's thread may do.
-    has_left: bool,
+    /// Whether an inline commit deferred work to the log's thread.
+    has_deferred: bool,
     handles: usize,
-    /// The log's thread sleeps,
+    /// Whether the log's thread is asleep.
     idle: bool,
-    /// and wakes at this time, since something is due then.
+    /// The deadline at which the log's thread wakes for periodic work.
     wakes_at: Option<Instant>,
-    /// Before this, a turn had better wait for more to be written.
+    /// The end of the group commit delay, before which an inline commit should wait for more
+    /// writes.
     not_before: Option<Instant>,
-    /// It is to look what there is to do.
-    called: bool,
-    /// No more submits.
+    /// Whether the log's thread has been asked to check for work.
+    is_notified: bool,
+    /// Whether submissions are rejected because of shutdown.
     closing: bool,
     stopped: bool,
     /// The failure that poisoned the log.
@@ -187,27 +192,28 @@ struct Queue<I> {
 }
 
 impl<I> Queue<I> {
-    /// Whether there is a turn to take for a thread that must not wait.
-    fn has_quick_turn(&self) -> bool {
-        !self.items.is_empty() && !self.is_slow && !self.has_left && self.long == 0
+    /// Returns whether there are items that can be committed inline, by a thread that must not
+    /// block.
+    fn can_commit_inline(&self) -> bool {
+        !self.items.is_empty() && !self.is_slow && !self.has_deferred && self.long == 0
     }
 }
 
 impl<S: Sink> Shared<S> {
-    /// A panic while the lock is held cannot leave the queue half changed.
+    /// Locks the queue. Poisoning is ignored, because a panic cannot leave the queue inconsistent.
     fn lock(&self) -> MutexGuard<'_, Queue<S::Item>> {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Has the log's thread look what there is to do.
-    fn call(&self, queue: &mut Queue<S::Item>) {
-        queue.called = true;
+    /// Asks the log's thread to check for work.
+    fn notify(&self, queue: &mut Queue<S::Item>) {
+        queue.is_notified = true;
         if queue.idle {
             self.wake.notify_one();
         }
     }
 
-    /// Nobody has the log any more.
+    /// Marks the writer as stopped, drops the queued items and wakes the threads that wait for it.
     fn end(&self) {
         let mut queue = self.lock();
         queue.stopped = true;
@@ -220,38 +226,39 @@ impl<S: Sink> Shared<S> {
     }
 }
 
-/// The turn: log and sink, until this is dropped. After a panic in it both are gone.
-struct Turn<'a, S: Sink> {
+/// Exclusive access to the log and the sink. If the holder panics, both are dropped and the writer
+/// stops.
+struct WriterGuard<'a, S: Sink> {
     shared: &'a Shared<S>,
-    place: MutexGuard<'a, Option<Box<Batches<S>>>>,
+    slot: MutexGuard<'a, Option<Box<Batches<S>>>>,
     writer: Option<Box<Batches<S>>>,
 }
 
-impl<'a, S: Sink> Turn<'a, S> {
-    /// `None` when the log is closed.
+impl<'a, S: Sink> WriterGuard<'a, S> {
+    /// Returns `None` if the log is closed.
     fn new(
         shared: &'a Shared<S>,
-        mut place: MutexGuard<'a, Option<Box<Batches<S>>>>,
+        mut slot: MutexGuard<'a, Option<Box<Batches<S>>>>,
     ) -> Option<Self> {
-        let writer = Some(place.take()?);
+        let writer = Some(slot.take()?);
         Some(Self {
             shared,
-            place,
+            slot,
             writer,
         })
     }
 }
 
-impl<S: Sink> Drop for Turn<'_, S> {
+impl<S: Sink> Drop for WriterGuard<'_, S> {
     fn drop(&mut self) {
         if !thread::panicking() {
-            *self.place = self.writer.take();
+            *self.slot = self.writer.take();
             return;
         }
         let mut queue = self.shared.lock();
         let reason = || "the thread that applies commit log records panicked".to_owned();
         queue.failure.get_or_insert_with(reason);
-        self.shared.call(&mut queue);
+        self.shared.notify(&mut queue);
         drop(queue);
         self.writer = None;
         self.shared.end();
@@ -273,7 +280,7 @@ impl<S: Sink> Drop for LogWriter<S> {
         queue.handles -= 1;
         if queue.handles == 0 {
             queue.closing = true;
-            self.shared.call(&mut queue);
+            self.shared.notify(&mut queue);
         }
     }
 }
@@ -290,43 +297,48 @@ impl<S: Sink> fmt::Debug for LogWriter<S> {
 }
 
 impl<S: Sink> LogWriter<S> {
-    /// Lets other threads take turns. Whoever submits something is asked with `will_take_turn` whether it calls
-    /// [`LogWriter::take_turn`] before it waits for anything; if not, the log's thread is woken as before.
+    /// Enables inline commits. On each submission, `will_take_turn` reports whether the submitting
+    /// thread will call [`LogWriter::take_turn`] before it blocks. If not, the log's thread is
+    /// woken.
     pub fn share_turns(&self, will_take_turn: fn() -> bool) {
-        // A second one would say the same: it is the program that decides it.
+        // A second call would pass the same function, so it is ignored.
         let _ = self.shared.will_take_turn.set(will_take_turn);
     }
 
-    /// How long the next turn had better wait, so that more is written with one sync; zero when enough is there.
+    /// Returns the remaining group commit delay, which lets more writes share a sync. Zero if
+    /// enough items are queued.
     pub fn waits_for_company(&self) -> Duration {
         let queue = self.shared.lock();
-        let Some(not_before) = queue.not_before.filter(|_| queue.items.len() < COMPANY_MAX) else {
+        let Some(not_before) = queue
+            .not_before
+            .filter(|_| queue.items.len() < DELAY_ITEMS_MAX)
+        else {
             return Duration::ZERO;
         };
         not_before.saturating_duration_since(self.shared.clock.now())
     }
 
-    /// Logs, syncs and applies what is queued, without waiting for anything but one quick sync. Gives back
-    /// whether there is more: the caller takes another turn soon.
+    /// Commits one batch inline, blocking for at most one fast sync. Returns whether more items are
+    /// queued, in which case the caller must call again soon.
     pub fn take_turn(&self) -> bool {
         let shared = &*self.shared;
-        if !shared.lock().has_quick_turn() {
+        if !shared.lock().can_commit_inline() {
             return false;
         }
-        let place = match shared.writer.try_lock() {
-            Ok(place) => place,
-            Err(TryLockError::Poisoned(place)) => place.into_inner(),
-            // Whoever has the turn looks again after it.
+        let slot = match shared.writer.try_lock() {
+            Ok(slot) => slot,
+            Err(TryLockError::Poisoned(slot)) => slot.into_inner(),
+            // The lock holder checks the queue again after its commit.
             Err(TryLockError::WouldBlock) => return false,
         };
-        let Some(mut turn) = Turn::new(shared, place) else {
+        let Some(mut guard) = WriterGuard::new(shared, slot) else {
             return false;
         };
-        let taken = turn.writer.as_mut().map(|writer| {
-            let not_before = writer.take_quick_turn(shared);
+        let taken = guard.writer.as_mut().map(|writer| {
+            let not_before = writer.commit_inline(shared);
             (not_before, writer.due())
         });
-        drop(turn);
+        drop(guard);
         let (not_before, due) = taken.unwrap_or_default();
         let mut queue = shared.lock();
         queue.not_before = not_before;
@@ -334,12 +346,12 @@ impl<S: Sink> LogWriter<S> {
             && queue.wakes_at.is_none_or(|wakes_at| wakes_at > due)
         {
             queue.wakes_at = Some(due);
-            shared.call(&mut queue);
+            shared.notify(&mut queue);
         }
-        queue.has_quick_turn()
+        queue.can_commit_inline()
     }
 
-    /// Queues an item, or gives it back when the queue is full or the writer has stopped.
+    /// Queues an item. Returns the item if the queue is full or the writer has stopped.
     pub fn submit(&self, item: S::Item) -> Result<(), S::Item> {
         let WriterConfig {
             queue_items_max,
@@ -352,14 +364,15 @@ impl<S: Sink> LogWriter<S> {
             || (queue.items.len() < queue_items_max
                 && queue.bytes.saturating_add(bytes) <= queue_bytes_max);
         if queue.closing || queue.stopped || queue.failure.is_some() || !fits {
-            // Whoever was to take a turn may be the one that waits for room.
-            self.shared.call(&mut queue);
+            // The thread that was to commit inline may be the one that is waiting for queue
+            // capacity.
+            self.shared.notify(&mut queue);
             return Err(item);
         }
         queue.bytes = queue.bytes.saturating_add(bytes);
         queue.long += usize::from(is_long);
         queue.items.push_back((item, bytes));
-        if queue.has_quick_turn()
+        if queue.can_commit_inline()
             && let Some(will_take_turn) = self.shared.will_take_turn.get()
         {
             drop(queue);
@@ -368,26 +381,26 @@ impl<S: Sink> LogWriter<S> {
             }
             queue = self.shared.lock();
         }
-        self.shared.call(&mut queue);
+        self.shared.notify(&mut queue);
         Ok(())
     }
 
-    /// Items and bytes that wait for a turn.
+    /// Returns the number and bytes of queued items.
     pub fn queued(&self) -> (usize, usize) {
         let queue = self.shared.lock();
         (queue.items.len(), queue.bytes)
     }
 
-    /// Whether a write or a sync has failed, so that nothing more can be logged.
+    /// Returns whether a write or sync has failed, so that nothing more can be logged.
     pub fn is_poisoned(&self) -> bool {
         self.shared.lock().failure.is_some()
     }
 
-    /// Refuses further submits; what is queued is still written.
+    /// Rejects further submissions. Queued items are still written.
     pub fn shutdown(&self) {
         let mut queue = self.shared.lock();
         queue.closing = true;
-        self.shared.call(&mut queue);
+        self.shared.notify(&mut queue);
     }
 
     /// Waits until the thread has ended: after [`LogWriter::shutdown`] or a failure. The log is
@@ -412,7 +425,7 @@ impl<S: Sink> LogWriter<S> {
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .take();
-        // How it ended is in the failure already.
+        // A panic of the thread is already recorded in `failure`.
         let _ = thread.map(JoinHandle::join);
         match failure {
             Some(reason) => Err(LogError::Poisoned { reason }),
@@ -421,10 +434,10 @@ impl<S: Sink> LogWriter<S> {
     }
 }
 
-/// Starts the thread of `log` and `sink`.
+/// Starts the log's thread and returns a handle to the writer.
 ///
 /// # Panics
-/// When the operating system gives no thread.
+/// Panics if the thread cannot be created.
 pub fn spawn_writer<S: Sink>(log: CommitLog, sink: S, config: WriterConfig) -> LogWriter<S> {
     spawn_with_clock(log, sink, config, Clock::default())
 }
@@ -440,12 +453,12 @@ fn spawn_with_clock<S: Sink>(
         bytes: 0,
         long: 0,
         is_slow: false,
-        has_left: false,
+        has_deferred: false,
         handles: 1,
         idle: false,
         wakes_at: None,
         not_before: None,
-        called: false,
+        is_notified: false,
         closing: false,
         stopped: false,
         failure: None,
@@ -471,48 +484,48 @@ fn spawn_with_clock<S: Sink>(
 }
 
 impl<S: Sink> Shared<S> {
-    /// What the log's thread does.
+    /// The main loop of the log's thread.
     fn run(&self) {
         loop {
-            // Whoever takes a turn from here on calls again if that leaves something for later.
+            // From here on, an inline commit that leaves periodic work notifies this thread again.
             self.lock().wakes_at = None;
-            let place = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
-            // Without a log, a panic has ended everything.
-            let Some(mut turn) = Turn::new(self, place) else {
+            let slot = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
+            // If the log is gone, a panic has stopped the writer.
+            let Some(mut guard) = WriterGuard::new(self, slot) else {
                 return;
             };
-            let Some(writer) = &mut turn.writer else {
+            let Some(writer) = &mut guard.writer else {
                 return;
             };
-            writer.work_off(self);
+            writer.drain(self);
             let due = writer.due();
-            drop(turn);
+            drop(guard);
             if !self.wait_for_work(due) {
                 break;
             }
         }
-        let place = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
-        let Some(mut turn) = Turn::new(self, place) else {
+        let slot = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
+        let Some(mut guard) = WriterGuard::new(self, slot) else {
             return;
         };
-        if let Some(writer) = &mut turn.writer {
-            // The last turn may have left something.
-            writer.work_off(self);
+        if let Some(writer) = &mut guard.writer {
+            // The last inline commit may have deferred work.
+            writer.drain(self);
         }
-        if let Some(writer) = turn.writer.take()
+        if let Some(writer) = guard.writer.take()
             && let Err(error) = writer.close()
         {
             self.lock().failure.get_or_insert(error.to_string());
         }
-        drop(turn);
+        drop(guard);
         self.end();
     }
 
-    /// Sleeps until there is something to do; whether there will be more.
+    /// Sleeps until there is work. Returns `false` when the writer should stop.
     fn wait_for_work(&self, due: Option<Instant>) -> bool {
         let mut queue = self.lock();
         loop {
-            // Also what others were asked to do: they found the turn taken.
+            // This includes items left for an inline commit that found the writer lock taken.
             if !queue.items.is_empty() {
                 return true;
             }
@@ -520,7 +533,7 @@ impl<S: Sink> Shared<S> {
                 return false;
             }
             let left = due.map(|due| due.saturating_duration_since(self.clock.now()));
-            if std::mem::take(&mut queue.called) || left == Some(Duration::ZERO) {
+            if std::mem::take(&mut queue.is_notified) || left == Some(Duration::ZERO) {
                 return true;
             }
             queue.wakes_at = due;

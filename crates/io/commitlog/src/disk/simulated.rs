@@ -1,15 +1,15 @@
-//! A disk in memory that keeps apart what is visible and what is durable.
+//! An in-memory disk that distinguishes visible from durable state.
 //!
-//! [`SimulatedDisk::power_cut`] gives the disk a machine finds after a power cut: synced bytes and
-//! names, and of the rest each sector and each directory change kept or lost on its own.
-//! [`SimulatedDisk::killed`] gives the one a new process finds after `kill -9`: all of it.
+//! [`SimulatedDisk::power_cut`] returns the state after a power cut: synced bytes and names
+//! survive, and each other sector and directory change is kept or lost independently.
+//! [`SimulatedDisk::killed`] returns the state after `kill -9`, in which nothing is lost.
 
 use super::{Disk, DiskFile};
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 
-/// Small, so that small segments have many.
+/// Sector size. It is small so that the small segments of tests span many sectors.
 const SECTOR_BYTES: usize = 32;
 
 #[derive(Debug, Clone, Default)]
@@ -30,8 +30,8 @@ struct State {
     hold_syncs: bool,
     /// Syncs that are held right now.
     held_syncs: u64,
-    /// The error number of what the machine has none of.
-    lacking: Option<i32>,
+    /// The error number of a simulated resource shortage.
+    shortage: Option<i32>,
 }
 
 #[derive(Debug, Default, Clone)]
@@ -52,16 +52,16 @@ enum NameChange {
 struct Fault {
     at: u64,
     /// Whether everything later fails too.
-    for_good: bool,
+    is_permanent: bool,
     /// The error's number, if it has one.
     code: Option<i32>,
 }
 
-/// A small deterministic source of choices.
+/// A small deterministic random number generator.
 #[derive(Debug, Clone)]
-pub(crate) struct Choices(pub(crate) u64);
+pub(crate) struct Rng(pub(crate) u64);
 
-impl Choices {
+impl Rng {
     pub(crate) fn below(&mut self, bound: u64) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.0;
@@ -75,14 +75,15 @@ impl State {
     fn change(&mut self) -> io::Result<()> {
         self.operations += 1;
         match self.fault {
-            Some(Fault { at, for_good, code })
-                if self.operations == at || (for_good && self.operations > at) =>
-            {
-                Err(code.map_or_else(
+            Some(Fault {
+                at,
+                is_permanent,
+                code,
+            }) if self.operations == at || (is_permanent && self.operations > at) => Err(code
+                .map_or_else(
                     || io::Error::other("injected"),
                     io::Error::from_raw_os_error,
-                ))
-            }
+                )),
             _ => Ok(()),
         }
     }
@@ -131,30 +132,34 @@ impl SimulatedDisk {
         self.lock().operations
     }
 
-    /// Syncs of files, so far.
+    /// Returns the number of file syncs so far.
     pub(crate) fn syncs(&self) -> u64 {
         self.lock().syncs
     }
 
-    /// Lets the change number `at` fail, and everything after it if `for_good`.
-    pub(crate) fn fail_at(&self, at: u64, for_good: bool) {
+    /// Fails operation number `at`, and all later ones if `is_permanent`.
+    pub(crate) fn fail_at(&self, at: u64, is_permanent: bool) {
         let code = None;
-        self.lock().fault = Some(Fault { at, for_good, code });
+        self.lock().fault = Some(Fault {
+            at,
+            is_permanent,
+            code,
+        });
     }
 
-    /// Lets the change number `at` alone fail, with the error of this number.
+    /// Fails only operation number `at`, with the error number `code`.
     pub(crate) fn fail_once_with(&self, at: u64, code: i32) {
         self.lock().fault = Some(Fault {
             at,
-            for_good: false,
+            is_permanent: false,
             code: Some(code),
         });
     }
 
-    /// While something is lacking, which the error's number says, no file can be created, nor, when
-    /// it is not room, opened.
-    pub(crate) fn set_lacking(&self, code: Option<i32>) {
-        self.lock().lacking = code;
+    /// Simulates a resource shortage with the error number `code`. Creating files fails, and so
+    /// does opening them unless the error is `ENOSPC`.
+    pub(crate) fn set_shortage(&self, code: Option<i32>) {
+        self.lock().shortage = code;
     }
 
     /// While held, no sync of a file returns.
@@ -163,7 +168,7 @@ impl SimulatedDisk {
         self.shared.1.notify_all();
     }
 
-    /// Waits until someone is held in a sync.
+    /// Waits until a thread is blocked in a sync.
     pub(crate) fn wait_for_held_sync(&self) {
         let mut state = self.lock();
         while state.held_syncs == 0 {
@@ -171,7 +176,7 @@ impl SimulatedDisk {
         }
     }
 
-    /// Waits until so many syncs of files were made.
+    /// Waits until `count` file syncs have completed.
     pub(crate) fn wait_for_syncs(&self, count: u64) {
         let mut state = self.lock();
         while state.syncs < count {
@@ -179,19 +184,19 @@ impl SimulatedDisk {
         }
     }
 
-    /// Visible names.
+    /// Returns the visible file names.
     pub(crate) fn names(&self) -> Vec<String> {
         self.lock().names.keys().cloned().collect()
     }
 
-    /// Visible content.
+    /// Returns a file's visible content.
     pub(crate) fn content(&self, name: &str) -> Vec<u8> {
         let state = self.lock();
         let inode = state.inode(name).unwrap();
         state.inodes[inode].live.clone()
     }
 
-    /// Replaces content behind the log's back.
+    /// Replaces a file's content, bypassing the log.
     pub(crate) fn set_content(&self, name: &str, bytes: &[u8]) {
         let mut state = self.lock();
         let inode = state.inode(name).unwrap();
@@ -200,30 +205,31 @@ impl SimulatedDisk {
         state.inodes[inode].unsynced.clear();
     }
 
-    /// Takes a file away behind the log's back.
-    pub(crate) fn take_away(&self, name: &str) {
+    /// Removes a file, bypassing the log.
+    pub(crate) fn remove_file(&self, name: &str) {
         let mut state = self.lock();
         state.names.remove(name).unwrap();
         state.durable_names.remove(name);
     }
 
-    /// The disk after the process was killed.
+    /// Returns the disk's state after the process is killed.
     pub(crate) fn killed(&self) -> Self {
         let mut state = self.lock().clone();
         (state.operations, state.syncs, state.fault) = (0, 0, None);
-        (state.hold_syncs, state.lacking) = (false, None);
+        (state.hold_syncs, state.shortage) = (false, None);
         Self::from_state(state)
     }
 
-    /// The disk after a power cut. Of unsynced sectors and names `kept_in_4` of 4 survive.
-    pub(crate) fn power_cut(&self, choices: &mut Choices, kept_in_4: u64) -> Self {
+    /// Returns the disk's state after a power cut. Each unsynced sector and name survives with
+    /// probability `kept_in_4` / 4.
+    pub(crate) fn power_cut(&self, rng: &mut Rng, kept_in_4: u64) -> Self {
         let state = self.lock();
         let mut after = State {
             durable_names: state.durable_names.clone(),
             ..State::default()
         };
         for change in &state.name_changes {
-            if choices.below(4) < kept_in_4 {
+            if rng.below(4) < kept_in_4 {
                 State::apply(&mut after.durable_names, change);
             }
         }
@@ -234,7 +240,7 @@ impl SimulatedDisk {
                 while at < written.len() {
                     let sector_end = ((offset + at) / SECTOR_BYTES + 1) * SECTOR_BYTES - offset;
                     let end = sector_end.min(written.len());
-                    if choices.below(4) < kept_in_4 {
+                    if rng.below(4) < kept_in_4 {
                         put(&mut bytes, offset + at, &written[at..end]);
                     }
                     at = end;
@@ -279,7 +285,7 @@ impl Disk for SimulatedDisk {
     fn create(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
         let mut state = self.lock();
         state.change()?;
-        if let Some(code) = state.lacking {
+        if let Some(code) = state.shortage {
             return Err(io::Error::from_raw_os_error(code));
         }
         if state.names.contains_key(name) {
@@ -296,7 +302,7 @@ impl Disk for SimulatedDisk {
 
     fn open(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
         let state = self.lock();
-        if let Some(code) = state.lacking.filter(|code| *code != libc::ENOSPC) {
+        if let Some(code) = state.shortage.filter(|code| *code != libc::ENOSPC) {
             return Err(io::Error::from_raw_os_error(code));
         }
         let inode = state.inode(name)?;

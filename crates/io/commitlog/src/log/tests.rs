@@ -1,7 +1,8 @@
-//! The log on a simulated disk: torn, flipped, recycled, cut off at every step.
+//! Tests the log on a simulated disk: torn writes, flipped bits, recycled segments, and power cuts
+//! at every step.
 
 use super::*;
-use crate::disk::simulated::{Choices, SimulatedDisk};
+use crate::disk::simulated::{Rng, SimulatedDisk};
 use crate::{Damage, DamageKind, DamagePolicy, ReplaySummary, TornTail};
 use proptest::prelude::*;
 use std::ops::Range;
@@ -47,7 +48,7 @@ fn open(disk: &SimulatedDisk) -> Opened {
     open_with(disk, config(512, DamagePolicy::Refuse)).unwrap()
 }
 
-/// Appends payloads of `sizes` bytes, told apart by their first bytes.
+/// Appends payloads of `sizes` bytes, each starting with a distinct number.
 fn append(log: &mut CommitLog, from: u32, sizes: &[usize]) -> Records {
     let payloads = sizes.iter().zip(from..).map(|(size, number)| {
         let mut payload = number.to_be_bytes().to_vec();
@@ -112,7 +113,7 @@ fn refused(disk: &SimulatedDisk) -> Damage {
 }
 
 #[test]
-fn what_was_appended_is_replayed_in_order_with_its_positions() {
+fn records_replay_in_order_with_their_positions() {
     let directory = tempfile::tempdir().unwrap();
     let real = LogConfig {
         segment_bytes: 4096,
@@ -206,7 +207,7 @@ fn a_log_cut_at_every_byte_of_its_last_two_records_replays_the_exact_prefix() {
     }
 }
 
-/// The log holds exactly `prefix`, and goes on in another segment as if nothing had happened.
+/// Checks that the log holds exactly `prefix`, and continues normally in a new segment.
 fn check_prefix_and_go_on(disk: &SimulatedDisk, prefix: &[(LogPosition, Vec<u8>)]) {
     let Opened {
         mut log, records, ..
@@ -247,24 +248,21 @@ fn a_log_cut_in_its_first_record_or_its_header_starts_empty() {
 }
 
 #[test]
-fn a_power_cut_while_a_ruined_header_is_mended_is_no_damage() {
+fn power_cut_during_header_rewrite_is_not_corruption() {
     for case in 0..400u64 {
-        let mut choices = Choices(case);
+        let mut rng = Rng(case);
         let (disk, _) = five_records();
         disk.set_content(&segment_name(1), &[7; 10]);
         // Opening takes fourteen operations, the last ones at the old segment.
         disk.fail_at(1 + case % 14, true);
         let opened = open_with(&disk, config(512, DamagePolicy::Refuse));
         assert_eq!(opened.is_ok(), case % 14 == 13);
-        assert_eq!(
-            open(&disk.power_cut(&mut choices, case / 14 % 5)).records,
-            []
-        );
+        assert_eq!(open(&disk.power_cut(&mut rng, case / 14 % 5)).records, []);
     }
 }
 
 #[test]
-fn every_flipped_bit_is_found_and_named() {
+fn every_flipped_bit_is_reported() {
     let (disk, records) = five_records();
     let whole = disk.content(&segment_name(1));
     let used = bytes_of(&records[4]).end + frame::SYNCED_BYTES as usize;
@@ -314,7 +312,7 @@ fn every_flipped_bit_is_found_and_named() {
 }
 
 #[test]
-fn every_flipped_bit_of_a_closed_segment_is_found_and_named() {
+fn every_flipped_bit_of_a_closed_segment_is_reported() {
     let (disk, records) = three_segments();
     let whole = disk.content(&segment_name(2));
     let in_segment = |id: u64| records.iter().filter(move |record| record.0.segment == id);
@@ -353,14 +351,14 @@ fn every_flipped_bit_of_a_closed_segment_is_found_and_named() {
 }
 
 #[test]
-fn a_segment_that_is_missing_is_damage() {
+fn missing_segment_is_corruption() {
     for (id, offset) in [(2, 0), (3, 0)] {
         let (disk, _) = three_segments();
-        disk.take_away(&segment_name(id));
+        disk.remove_file(&segment_name(id));
         assert_eq!(refused(&disk), damage(id, offset, DamageKind::Missing, 0));
     }
     let (disk, records) = three_segments();
-    disk.take_away(&segment_name(3));
+    disk.remove_file(&segment_name(3));
     let Opened {
         mut log,
         records: replayed,
@@ -375,7 +373,7 @@ fn a_segment_that_is_missing_is_damage() {
 }
 
 #[test]
-fn a_closed_segment_that_was_cut_short_is_damage() {
+fn truncated_closed_segment_is_corruption() {
     let (disk, records) = three_segments();
     let end = bytes_of(
         records
@@ -393,7 +391,7 @@ fn a_closed_segment_that_was_cut_short_is_damage() {
 }
 
 #[test]
-fn a_zeroed_stretch_that_had_been_synced_is_damage() {
+fn zeroed_synced_record_is_corruption() {
     let (disk, records) = five_records();
     let mut bytes = disk.content(&segment_name(1));
     bytes[bytes_of(&records[1])].fill(0);
@@ -455,7 +453,7 @@ fn a_segment_of_another_format_version_is_refused_whatever_the_policy() {
 }
 
 #[test]
-fn a_recycled_segment_never_replays_records_of_its_earlier_life() {
+fn recycled_segment_never_replays_stale_records() {
     let disk = SimulatedDisk::default();
     let mut log = open(&disk).log;
     let mut number = 0;
@@ -472,7 +470,7 @@ fn a_recycled_segment_never_replays_records_of_its_earlier_life() {
         } = open(&disk.killed());
         assert_eq!(kept, records[9 - kept.len()..]);
         assert_eq!(summary.torn_tail, None, "the end is marked");
-        // Even when what ends the segment is lost.
+        // The same holds if the terminator is lost.
         let current = segment_name(log.end().segment);
         let mut bytes = disk.content(&current);
         let end = log.end().offset as usize;
@@ -516,7 +514,7 @@ fn only_closed_segments_wholly_before_the_position_are_discarded() {
 }
 
 #[test]
-fn a_segment_size_that_changed_is_no_trouble() {
+fn segment_size_can_change_between_runs() {
     let disk = SimulatedDisk::default();
     let mut expected = Vec::new();
     for (round, segment_bytes) in [512, 1024, 256, 512].into_iter().enumerate() {
@@ -534,13 +532,13 @@ fn a_segment_size_that_changed_is_no_trouble() {
 }
 
 #[test]
-fn what_is_lacking_for_a_while_refuses_records_and_ends_nothing() {
+fn resource_shortage_rejects_appends_without_poisoning() {
     use libc::{EAGAIN, EDQUOT, EINTR, EMFILE, ENFILE, ENOMEM, ENOSPC};
     for code in [EAGAIN, EDQUOT, EINTR, EMFILE, ENFILE, ENOMEM, ENOSPC] {
         let disk = SimulatedDisk::default();
         let mut log = open(&disk).log;
         let mut records = append(&mut log, 0, &[100; 4]);
-        disk.set_lacking(Some(code));
+        disk.set_shortage(Some(code));
         for _ in 0..3 {
             let refused = log.append(&[1; 100]);
             assert!(
@@ -550,7 +548,7 @@ fn what_is_lacking_for_a_while_refuses_records_and_ends_nothing() {
         }
         log.sync().unwrap();
         assert_eq!(open(&disk.killed()).records, records);
-        disk.set_lacking(None);
+        disk.set_shortage(None);
         records.extend(append(&mut log, 4, &[100]));
         log.sync().unwrap();
         assert_eq!(open(&disk.killed()).records, records);
@@ -564,9 +562,9 @@ fn a_spare_that_could_not_be_opened_is_not_lost() {
     append(&mut log, 0, &[100; 8]);
     log.discard_before(log.end()).unwrap();
     let names = disk.names().len();
-    disk.set_lacking(Some(libc::EMFILE));
+    disk.set_shortage(Some(libc::EMFILE));
     assert!(log.append(&[1; 100]).is_err());
-    disk.set_lacking(None);
+    disk.set_shortage(None);
     append(&mut log, 8, &[100]);
     assert_eq!(disk.names().len(), names);
 }
@@ -579,10 +577,10 @@ fn a_segment_that_cannot_be_made_is_tried_again_after_a_pause() {
     let opened = CommitLog::open_on(Arc::new(disk.clone()), config, false, pause);
     let (mut log, _) = opened.unwrap();
     append(&mut log, 0, &[100; 4]);
-    disk.set_lacking(Some(libc::ENOSPC));
+    disk.set_shortage(Some(libc::ENOSPC));
     assert!(log.append(&[1; 100]).is_err());
     let operations = disk.operations();
-    disk.set_lacking(None);
+    disk.set_shortage(None);
     for _ in 0..3 {
         let refused = log.append(&[1; 100]).unwrap_err().to_string();
         assert!(refused.contains("No space left"), "{refused}");
@@ -590,10 +588,10 @@ fn a_segment_that_cannot_be_made_is_tried_again_after_a_pause() {
     assert_eq!(disk.operations(), operations);
 }
 
-/// Whichever step of making a segment fails for a moment, the log goes on or stops, and what it
-/// holds is found again.
+/// Whichever step of preparing a segment fails transiently, the log continues or stops, and its
+/// records are recovered.
 #[test]
-fn a_failure_that_passes_leaves_no_half_made_segment_behind() {
+fn transient_failure_leaves_no_partial_segment() {
     let mut refused = 0;
     for (code, at) in [libc::ENOSPC, libc::EMFILE]
         .into_iter()
@@ -613,7 +611,7 @@ fn a_failure_that_passes_leaves_no_half_made_segment_behind() {
                 break;
             }
         }
-        let power_cut = disk.power_cut(&mut Choices(at), 2);
+        let power_cut = disk.power_cut(&mut Rng(at), 2);
         run.clone().check(&open(&power_cut), at);
         run.check(&open(&disk.killed()), at);
     }
@@ -621,7 +619,7 @@ fn a_failure_that_passes_leaves_no_half_made_segment_behind() {
 }
 
 #[test]
-fn positions_go_on_after_what_the_owner_remembers() {
+fn positions_continue_after_a_known_position() {
     let disk = SimulatedDisk::default();
     let mut log = open(&disk).log;
     let known = LogPosition {
@@ -638,24 +636,24 @@ fn positions_go_on_after_what_the_owner_remembers() {
 }
 
 #[test]
-fn a_segment_that_could_not_be_made_ahead_is_made_when_it_is_needed() {
+fn failed_preallocation_is_retried_on_demand() {
     let disk = SimulatedDisk::default();
     let config = config(512, DamagePolicy::Refuse);
     let (mut log, _) =
         CommitLog::open_on(Arc::new(disk.clone()), config, true, Duration::ZERO).unwrap();
     let before = disk.operations();
-    disk.set_lacking(Some(libc::ENOSPC));
+    disk.set_shortage(Some(libc::ENOSPC));
     append(&mut log, 0, &[100; 2]);
     while disk.operations() == before {
         std::thread::yield_now();
     }
-    disk.set_lacking(None);
+    disk.set_shortage(None);
     append(&mut log, 2, &[100; 4]);
     assert_eq!(log.segments().len(), 2);
 }
 
 #[test]
-fn a_segment_under_another_name_is_damage() {
+fn segment_id_mismatch_is_corruption() {
     let (disk, records) = five_records();
     let mut bytes = disk.content(&segment_name(1));
     bytes.splice(
@@ -714,17 +712,17 @@ fn records_replayed_after_a_failed_sync_survive_a_power_cut() {
     let restarted = disk.killed();
     let opened = open(&restarted);
     assert_eq!(opened.records, records);
-    let after_power_cut = restarted.power_cut(&mut Choices(0), 0);
+    let after_power_cut = restarted.power_cut(&mut Rng(0), 0);
     assert_eq!(open(&after_power_cut).records, records);
 }
 
-/// What a run appended, and what of it must and may be found again.
+/// A model of the log: the appended records, and which of them must or may be recovered.
 #[derive(Clone)]
 struct Run {
     records: Records,
-    /// So many of them are synced.
+    /// Number of records that are synced.
     synced: usize,
-    /// So many of them may be gone.
+    /// Number of records that may have been discarded.
     discarded: usize,
     number: u32,
 }
@@ -734,7 +732,7 @@ enum Step {
     Append(usize),
     Write,
     Sync,
-    /// Everything before the record that is this many from the end.
+    /// Discards everything before the record that is this far from the end.
     Discard(usize),
 }
 
@@ -763,7 +761,8 @@ impl Run {
                     match appended {
                         Ok(position) => self.records.push((position, payload)),
                         Err(error) => {
-                            // Perhaps written, perhaps not; where, is known.
+                            // The record may or may not have been written, but its position is
+                            // known.
                             self.records.push((log.end(), payload));
                             return Err(error);
                         }
@@ -786,7 +785,8 @@ impl Run {
         Ok(())
     }
 
-    /// What was found is one stretch of what was appended, with all that was promised (L4).
+    /// Checks that the recovered records are a contiguous range of those appended, including all
+    /// synced ones (L4).
     fn check(&mut self, opened: &Opened, hint: u64) {
         let found = &opened.records;
         assert_eq!(opened.summary.damage, []);
@@ -830,13 +830,13 @@ impl Run {
 
 /// A varied run: batches, rolls, discards, recycling.
 fn script(seed: u64) -> Vec<Step> {
-    let mut choices = Choices(seed);
+    let mut rng = Rng(seed);
     (0..60)
-        .map(|_| match choices.below(10) {
-            0..6 => Step::Append(4 + choices.below(150) as usize),
+        .map(|_| match rng.below(10) {
+            0..6 => Step::Append(4 + rng.below(150) as usize),
             6 => Step::Write,
             7..9 => Step::Sync,
-            _ => Step::Discard(choices.below(6) as usize),
+            _ => Step::Discard(rng.below(6) as usize),
         })
         .collect()
 }
@@ -844,24 +844,24 @@ fn script(seed: u64) -> Vec<Step> {
 #[test]
 fn a_power_cut_at_any_operation_loses_nothing_that_was_synced() {
     for case in 0..4_000u64 {
-        let mut choices = Choices(case);
+        let mut rng = Rng(case);
         let mut disk = SimulatedDisk::default();
         let mut run = Run::new();
-        for _life in 0..4 {
-            // Also while opening, until one succeeds.
-            disk.fail_at(1 + choices.below(110), true);
-            let segment_bytes = if choices.below(8) == 0 { 640 } else { 512 };
+        for _run in 0..4 {
+            // The fault may also occur during opening.
+            disk.fail_at(1 + rng.below(110), true);
+            let segment_bytes = if rng.below(8) == 0 { 640 } else { 512 };
             if let Ok(opened) = open_with(&disk, config(segment_bytes, DamagePolicy::Refuse)) {
                 run.check(&opened, case);
                 let mut log = opened.log;
-                let _ = run.play(&mut log, &script(choices.below(1 << 40)));
+                let _ = run.play(&mut log, &script(rng.below(1 << 40)));
             }
-            // Killed: what was not synced is still there, and may go with the next power cut.
-            disk = if choices.below(4) == 0 {
+            // After a kill, unsynced data is still there, and may be lost in the next power cut.
+            disk = if rng.below(4) == 0 {
                 disk.killed()
             } else {
-                let kept_in_4 = choices.below(5);
-                disk.power_cut(&mut choices, kept_in_4)
+                let kept_in_4 = rng.below(5);
+                disk.power_cut(&mut rng, kept_in_4)
             };
         }
         run.check(&open(&disk), case);
@@ -882,9 +882,9 @@ fn a_power_cut_at_each_operation_of_one_run_loses_nothing_that_was_synced() {
                 assert!(at > 60, "the run has that many operations");
                 return;
             }
-            let mut choices = Choices(at * 8 + kept_in_4);
+            let mut rng = Rng(at * 8 + kept_in_4);
             run.clone()
-                .check(&open(&disk.power_cut(&mut choices, kept_in_4)), at);
+                .check(&open(&disk.power_cut(&mut rng, kept_in_4)), at);
             run.check(&open(&disk.killed()), at);
         }
     }
@@ -902,13 +902,13 @@ fn any_step() -> impl Strategy<Value = Step> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(200))]
     #[test]
-    fn a_log_is_the_list_of_what_was_appended(
-        lives in proptest::collection::vec(
+    fn replay_matches_appended_records_across_restarts(
+        runs in proptest::collection::vec(
             (proptest::collection::vec(any_step(), 0..40), any::<bool>()), 1..5),
     ) {
         let mut disk = SimulatedDisk::default();
         let mut run = Run::new();
-        for (index, (steps, closed)) in lives.iter().enumerate() {
+        for (index, (steps, closed)) in runs.iter().enumerate() {
             let opened = open(&disk);
             run.check(&opened, index as u64);
             let mut log = opened.log;

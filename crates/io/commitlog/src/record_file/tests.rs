@@ -34,7 +34,7 @@ impl Scratch {
         ends
     }
 
-    /// Everything a reader says, and the torn tail.
+    /// Returns all of a reader's results, and the torn tail.
     fn read(&self) -> (Read, Option<u64>) {
         let mut reader = RecordFileReader::open(self.path()).unwrap();
         let read = reader
@@ -119,7 +119,7 @@ fn a_file_cut_at_every_byte_reads_as_the_exact_prefix() {
 }
 
 #[test]
-fn every_flipped_bit_costs_one_record_which_is_named() {
+fn flipped_bit_skips_and_reports_one_record() {
     let scratch = Scratch::new();
     let ends = scratch.write(&PAYLOADS);
     let whole = fs::read(scratch.path()).unwrap();
@@ -147,7 +147,7 @@ fn every_flipped_bit_costs_one_record_which_is_named() {
 }
 
 #[test]
-fn a_reader_sees_what_is_written_after_it_reached_the_end() {
+fn reader_sees_appends_after_reaching_the_end() {
     let scratch = Scratch::new();
     let mut writer = RecordFileWriter::create(scratch.path(), 1).unwrap();
     let mut reader = RecordFileReader::open(scratch.path()).unwrap();

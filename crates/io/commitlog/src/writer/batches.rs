@@ -1,28 +1,31 @@
-//! What is done in a turn: a batch is appended, synced and applied; on the log's own thread, one after another.
+//! Commits batches: appends the items, syncs once and applies them. An inline commit handles one
+//! batch, and the log's thread drains the queue.
 //!
-//! Decides how much a batch takes, and when syncs are too slow for threads that must not wait.
+//! This module limits the size of a batch, and detects when syncs are too slow for threads that
+//! must not block.
 
 use super::clock::Clock;
-use super::company::Company;
+use super::delay::GroupCommitDelay;
 use super::{Applied, Queue, Shared, Sink};
 use crate::frame::{RECORD_OVERHEAD, SYNCED_BYTES};
 use crate::{CommitLog, LogError, LogPosition, SyncMode};
 use std::time::{Duration, Instant};
 
-/// When syncs take longer than this, turns are left to the log's thread,
+/// Sync latency above which all commits are left to the log's thread.
 pub(super) const SLOW_SYNC: Duration = Duration::from_millis(1);
-/// until they take less than this.
+/// Sync latency below which inline commits resume.
 pub(super) const QUICK_SYNC: Duration = Duration::from_micros(500);
-/// The quickest of so many syncs says how quick the disk is: the others may have waited for a processor,
-pub(super) const SYNCS_JUDGED: u32 = 8;
-/// but none for so long.
+/// Number of syncs whose minimum is taken as the disk's latency. The slower ones may have waited
+/// for a CPU.
+pub(super) const SYNC_SAMPLES: u32 = 8;
+/// A single sync that takes longer than this marks the disk as slow at once.
 pub(super) const STALLED_SYNC: Duration = Duration::from_millis(10);
-/// What a turn that must not take long may take of the queue, by [`Sink::queued_bytes`].
-pub(super) const QUICK_BYTES: usize = 512 << 10;
-/// The mark of the last sync is written after so long at the latest, should no other write take it along.
-pub(super) const MARKED_WITHIN: Duration = Duration::from_secs(1);
+/// Size limit of an inline batch, by [`Sink::queued_bytes`].
+pub(super) const INLINE_BATCH_BYTES: usize = 512 << 10;
+/// Time after which the last sync mark is written if no other write has carried it.
+pub(super) const SYNC_MARK_DELAY: Duration = Duration::from_secs(1);
 
-/// The log and its sink, for whoever has the turn.
+/// The log and its sink, protected by the writer lock.
 pub(super) struct Batches<S: Sink> {
     mode: SyncMode,
     items_max: usize,
@@ -31,12 +34,12 @@ pub(super) struct Batches<S: Sink> {
     clock: Clock,
     /// When everything appended was last known to be synced.
     last_sync: Instant,
-    syncs: Syncs,
-    company: Company,
-    /// Items taken by somebody who could not have carried them out without waiting.
-    left: Vec<S::Item>,
-    /// The sink kept a batch for later.
-    is_behind: bool,
+    syncs: SyncLatency,
+    delay: GroupCommitDelay,
+    /// Items that an inline commit dequeued but could not commit without blocking.
+    deferred: Vec<S::Item>,
+    /// Whether the sink has deferred a batch.
+    sink_has_deferred: bool,
 }
 
 impl<S: Sink> Batches<S> {
@@ -48,16 +51,19 @@ impl<S: Sink> Batches<S> {
             sink,
             last_sync: clock.now(),
             clock,
-            syncs: Syncs::default(),
-            company: Company::new(),
-            left: Vec::new(),
-            is_behind: false,
+            syncs: SyncLatency::default(),
+            delay: GroupCommitDelay::new(),
+            deferred: Vec::new(),
+            sink_has_deferred: false,
         }
     }
 
-    /// One batch, on a thread that must not wait. Gives back when the next one had better begin, if not at once.
-    pub(super) fn take_quick_turn(&mut self, shared: &Shared<S>) -> Option<Instant> {
-        let items = self.next_batch(shared, QUICK_BYTES, |queue| queue.has_quick_turn());
+    /// Commits one batch on a thread that must not block. Returns the end of the group commit
+    /// delay, if one applies.
+    pub(super) fn commit_inline(&mut self, shared: &Shared<S>) -> Option<Instant> {
+        let items = self.next_batch(shared, INLINE_BATCH_BYTES, |queue| {
+            queue.can_commit_inline()
+        });
         if items.is_empty() {
             return None;
         }
@@ -67,66 +73,66 @@ impl<S: Sink> Batches<S> {
             .map(|payload| payload.len() + RECORD_OVERHEAD as usize)
             .sum();
         if self.log.has_room(bytes + SYNCED_BYTES as usize) {
-            self.is_behind = self.carry_out(items, false, shared) == Applied::Later;
+            self.sink_has_deferred = self.commit(items, false, shared) == Applied::Later;
         } else {
-            self.left = items;
+            self.deferred = items;
         }
-        let has_left = self.is_behind || !self.left.is_empty();
-        let is_slow = self.syncs.takes > SLOW_SYNC;
-        if has_left || is_slow {
+        let has_deferred = self.sink_has_deferred || !self.deferred.is_empty();
+        let is_slow = self.syncs.estimate > SLOW_SYNC;
+        if has_deferred || is_slow {
             let mut queue = shared.lock();
-            queue.has_left |= has_left;
+            queue.has_deferred |= has_deferred;
             queue.is_slow |= is_slow;
-            shared.call(&mut queue);
+            shared.notify(&mut queue);
         }
         let wait = match self.mode {
-            SyncMode::Group => self.company.note(begun, count),
+            SyncMode::Group => self.delay.note(begun, count),
             SyncMode::Batch | SyncMode::Periodic { .. } => Duration::ZERO,
         };
         (!wait.is_zero()).then(|| begun + wait)
     }
 
-    /// Everything that is there to do, on the log's own thread.
-    pub(super) fn work_off(&mut self, shared: &Shared<S>) {
+    /// Commits all deferred and queued items and does the periodic work, on the log's own thread.
+    pub(super) fn drain(&mut self, shared: &Shared<S>) {
         loop {
-            if std::mem::take(&mut self.is_behind) {
+            if std::mem::take(&mut self.sink_has_deferred) {
                 self.sink.go_on(&mut self.log);
                 self.note_poison(shared);
             }
-            let mut items = std::mem::take(&mut self.left);
+            let mut items = std::mem::take(&mut self.deferred);
             if items.is_empty() {
                 items = self.next_batch(shared, usize::MAX, |queue| {
-                    queue.has_left = false;
+                    queue.has_deferred = false;
                     true
                 });
             }
             if items.is_empty() {
                 break;
             }
-            self.carry_out(items, true, shared);
-            self.share_turns_when_quick(shared);
-            self.do_what_is_due(shared);
+            self.commit(items, true, shared);
+            self.update_slow_flag(shared);
+            self.run_periodic_work(shared);
         }
-        self.do_what_is_due(shared);
+        self.run_periodic_work(shared);
     }
 
-    fn share_turns_when_quick(&self, shared: &Shared<S>) {
-        if self.syncs.takes > SLOW_SYNC {
+    fn update_slow_flag(&self, shared: &Shared<S>) {
+        if self.syncs.estimate > SLOW_SYNC {
             shared.lock().is_slow = true;
-        } else if self.syncs.takes < QUICK_SYNC {
+        } else if self.syncs.estimate < QUICK_SYNC {
             shared.lock().is_slow = false;
         }
     }
 
-    /// What is next, if that is for the caller.
+    /// Dequeues the next batch if `may_take` allows it.
     fn next_batch(
         &self,
         shared: &Shared<S>,
         bytes_max: usize,
-        is_for_me: impl FnOnce(&mut Queue<S::Item>) -> bool,
+        may_take: impl FnOnce(&mut Queue<S::Item>) -> bool,
     ) -> Vec<S::Item> {
         let mut queue = shared.lock();
-        if !is_for_me(&mut queue) {
+        if !may_take(&mut queue) {
             return Vec::new();
         }
         let count = match self.mode {
@@ -148,17 +154,17 @@ impl<S: Sink> Batches<S> {
         batch
     }
 
-    /// When something is to be done although nobody submits anything.
+    /// Returns the time at which a periodic sync or the write of a sync mark is due.
     pub(super) fn due(&self) -> Option<Instant> {
         let after = match self.mode {
             SyncMode::Periodic { interval } if self.log.has_unsynced() => interval,
-            _ if self.log.has_unwritten() => MARKED_WITHIN,
+            _ if self.log.has_unwritten() => SYNC_MARK_DELAY,
             _ => return None,
         };
         self.last_sync.checked_add(after)
     }
 
-    fn do_what_is_due(&mut self, shared: &Shared<S>) {
+    fn run_periodic_work(&mut self, shared: &Shared<S>) {
         if self.log.is_poisoned() || self.due().is_none_or(|due| due > self.clock.now()) {
             return;
         }
@@ -175,7 +181,7 @@ impl<S: Sink> Batches<S> {
         }
     }
 
-    fn carry_out(&mut self, items: Vec<S::Item>, may_wait: bool, shared: &Shared<S>) -> Applied {
+    fn commit(&mut self, items: Vec<S::Item>, may_wait: bool, shared: &Shared<S>) -> Applied {
         let must_sync = items.iter().any(S::must_sync);
         let Appended {
             items,
@@ -197,7 +203,7 @@ impl<S: Sink> Batches<S> {
             self.sink
                 .apply(&mut self.log, vec![item], &[position], refusal, may_wait);
         }
-        // The sink has the log too.
+        // The sink can use the log too, and may have poisoned it.
         self.note_poison(shared);
         applied
     }
@@ -234,7 +240,7 @@ impl<S: Sink> Batches<S> {
         appended
     }
 
-    /// Does for what was appended what the mode promises before an acknowledgement.
+    /// Makes the appended records as durable as the sync mode requires before an acknowledgement.
     fn make_durable(&mut self, must_sync: bool) -> Result<(), LogError> {
         match self.mode {
             SyncMode::Group | SyncMode::Batch => self.sync(),
@@ -265,12 +271,13 @@ impl<S: Sink> Batches<S> {
         Ok(())
     }
 
-    /// From here on submits are refused; what is queued is still taken out and answered.
+    /// If the log is poisoned, rejects further submissions. Queued items are still dequeued and
+    /// replied to.
     fn note_poison(&self, shared: &Shared<S>) {
         if let Some(reason) = self.log.poison_reason() {
             let mut queue = shared.lock();
             queue.failure.get_or_insert_with(|| reason.to_owned());
-            shared.call(&mut queue);
+            shared.notify(&mut queue);
         }
     }
 
@@ -279,16 +286,16 @@ impl<S: Sink> Batches<S> {
     }
 }
 
-/// How long the disk takes for a sync.
+/// Estimates the disk's sync latency.
 #[derive(Debug, Default)]
-pub(super) struct Syncs {
-    pub(super) takes: Duration,
-    /// Of those that are being judged: how many, and the quickest.
+pub(super) struct SyncLatency {
+    pub(super) estimate: Duration,
+    /// Number of syncs in the current sample, whose minimum latency is in `least`.
     count: u32,
     least: Duration,
 }
 
-impl Syncs {
+impl SyncLatency {
     pub(super) fn note(&mut self, took: Duration) {
         self.least = if self.count == 0 {
             took
@@ -297,9 +304,9 @@ impl Syncs {
         };
         self.count += 1;
         if took > STALLED_SYNC {
-            (self.takes, self.count) = (took, 0);
-        } else if self.count == SYNCS_JUDGED {
-            self.takes = self.least;
+            (self.estimate, self.count) = (took, 0);
+        } else if self.count == SYNC_SAMPLES {
+            self.estimate = self.least;
             self.count = 0;
         }
     }

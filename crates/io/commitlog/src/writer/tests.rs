@@ -1,6 +1,8 @@
 //! Tests of the writer on a simulated disk whose syncs can be held, with a manual clock.
 
-use super::batches::{MARKED_WITHIN, QUICK_SYNC, SLOW_SYNC, STALLED_SYNC, SYNCS_JUDGED, Syncs};
+use super::batches::{
+    QUICK_SYNC, SLOW_SYNC, STALLED_SYNC, SYNC_MARK_DELAY, SYNC_SAMPLES, SyncLatency,
+};
 use super::*;
 use crate::disk::simulated::SimulatedDisk;
 use crate::{LogConfig, ReplayRecord, SyncMode};
@@ -20,12 +22,12 @@ enum Item {
     Panic,
 }
 
-/// What the sink was told about one item: its name, its position, whether it may be acknowledged.
+/// The result for one item: its name, its position, and whether it may be acknowledged.
 type Answer = (String, LogPosition, Result<(), String>);
 
 struct Answers {
-    tell: Sender<Answer>,
-    /// It would have to wait.
+    sender: Sender<Answer>,
+    /// Whether the sink would block.
     is_stalled: Arc<AtomicBool>,
     kept: Vec<(String, LogPosition)>,
 }
@@ -59,7 +61,7 @@ impl Sink for Answers {
         assert!(self.kept.is_empty(), "L8");
         let outcome = outcome.map_err(ToString::to_string);
         if items.is_empty() {
-            self.tell
+            self.sender
                 .send(("nobody".to_owned(), log.end(), outcome.clone()))
                 .unwrap();
         }
@@ -76,7 +78,9 @@ impl Sink for Answers {
                 self.kept.push((name, *position));
                 continue;
             }
-            self.tell.send((name, *position, outcome.clone())).unwrap();
+            self.sender
+                .send((name, *position, outcome.clone()))
+                .unwrap();
         }
         if self.kept.is_empty() {
             Applied::Now
@@ -95,7 +99,7 @@ impl Sink for Answers {
 
     fn go_on(&mut self, _: &mut CommitLog) {
         for (name, position) in self.kept.drain(..) {
-            self.tell.send((name, position, Ok(()))).unwrap();
+            self.sender.send((name, position, Ok(()))).unwrap();
         }
     }
 }
@@ -126,7 +130,7 @@ fn rig_with_clock(sync_mode: SyncMode, config: WriterConfig, clock: Clock) -> Ri
     let syncs_before = disk.syncs();
     let is_stalled = Arc::new(AtomicBool::new(false));
     let sink = Answers {
-        tell: sender,
+        sender,
         is_stalled: Arc::clone(&is_stalled),
         kept: Vec::new(),
     };
@@ -156,9 +160,9 @@ impl Rig {
         self.writer.join()
     }
 
-    /// Waits until the log's thread sleeps, and nobody has called it.
+    /// Waits until the log's thread is asleep and has no pending notification.
     fn wait_until_idle(&self) {
-        let is_idle = |queue: &Queue<Item>| queue.idle && !queue.called;
+        let is_idle = |queue: &Queue<Item>| queue.idle && !queue.is_notified;
         wait_until("the log's thread is idle", || {
             is_idle(&self.writer.shared.lock())
         });
@@ -172,7 +176,8 @@ impl Rig {
         shared.wake.notify_one();
     }
 
-    /// Everything the sink was told since the last call; only after the end.
+    /// Returns the names of the items applied since the last call. Complete only after the writer
+    /// has stopped.
     fn names(&self) -> Vec<String> {
         self.answers.try_iter().map(|answer| answer.0).collect()
     }
@@ -200,7 +205,7 @@ fn replayed(disk: &SimulatedDisk) -> Vec<ReplayRecord> {
 }
 
 #[test]
-fn nothing_is_answered_before_its_sync_and_what_queued_meanwhile_shares_the_next() {
+fn group_commit_acknowledges_after_sync_and_batches_queued_items() {
     let rig = rig(SyncMode::Group, WriterConfig::default());
     rig.disk.hold_syncs(true);
     rig.submit("first");
@@ -264,7 +269,7 @@ fn periodic_mode_answers_without_a_sync_and_leaves_nothing_in_memory() {
 
 /// Uses the system clock to cover the timed wait of the log's thread. Any delay is acceptable.
 #[test]
-fn periodic_mode_syncs_when_nothing_comes() {
+fn periodic_mode_syncs_while_idle() {
     let interval = Duration::from_millis(5);
     let mode = SyncMode::Periodic { interval };
     let rig = rig_with_clock(mode, WriterConfig::default(), Clock::default());
@@ -294,7 +299,7 @@ fn periodic_mode_answers_wait_when_the_last_sync_is_too_old() {
 }
 
 #[test]
-fn periodic_mode_syncs_what_must_be_before_it_answers() {
+fn periodic_mode_syncs_must_sync_items_before_acknowledging() {
     let rig = rig(
         SyncMode::Periodic { interval: LONG },
         WriterConfig::default(),
@@ -339,7 +344,7 @@ fn a_full_queue_gives_the_item_back() {
 }
 
 #[test]
-fn after_a_failed_sync_every_item_is_told_and_nothing_is_taken() {
+fn failed_sync_fails_all_items_and_rejects_new_ones() {
     let rig = rig(SyncMode::Group, WriterConfig::default());
     rig.disk.hold_syncs(true);
     rig.submit("a");
@@ -371,7 +376,7 @@ fn after_a_failed_sync_every_item_is_told_and_nothing_is_taken() {
 }
 
 #[test]
-fn a_sync_that_fails_between_batches_is_told_to_the_sink() {
+fn failed_periodic_sync_is_reported_to_the_sink() {
     let interval = Duration::from_millis(5);
     let rig = rig(SyncMode::Periodic { interval }, WriterConfig::default());
     rig.disk.hold_syncs(true);
@@ -381,8 +386,8 @@ fn a_sync_that_fails_between_batches_is_told_to_the_sink() {
     rig.disk.wait_for_held_sync();
     rig.disk.fail_at(rig.disk.operations() + 1, false);
     rig.disk.hold_syncs(false);
-    let told = rig.answers.recv().unwrap();
-    assert_eq!((told.0.as_str(), told.2.is_err()), ("nobody", true));
+    let result = rig.answers.recv().unwrap();
+    assert_eq!((result.0.as_str(), result.2.is_err()), ("nobody", true));
     assert!(rig.writer.join().is_err());
 }
 
@@ -489,7 +494,8 @@ fn a_sink_that_panics_ends_the_writer_and_not_the_program() {
     assert!(!rig.submit("a"));
 }
 
-/// A rig whose turns are taken by the test, as by a thread that has run out of other work.
+/// Returns a rig in which the test commits inline, like a worker thread that has run out of other
+/// work.
 fn shared_rig(sync_mode: SyncMode) -> Rig {
     let rig = rig(sync_mode, WriterConfig::default());
     rig.writer.share_turns(|| true);
@@ -498,7 +504,7 @@ fn shared_rig(sync_mode: SyncMode) -> Rig {
 }
 
 #[test]
-fn a_turn_takes_all_that_waits_and_nothing_is_answered_before_its_sync() {
+fn inline_commit_drains_queue_and_acknowledges_after_sync() {
     let rig = shared_rig(SyncMode::Group);
     for name in ["a", "b", "c"] {
         assert!(rig.submit(name));
@@ -523,7 +529,7 @@ fn a_turn_takes_all_that_waits_and_nothing_is_answered_before_its_sync() {
 }
 
 #[test]
-fn whoever_has_the_turn_hears_of_what_came_meanwhile() {
+fn inline_commit_reports_items_queued_meanwhile() {
     let rig = shared_rig(SyncMode::Group);
     rig.submit("a");
     rig.disk.hold_syncs(true);
@@ -542,7 +548,7 @@ fn whoever_has_the_turn_hears_of_what_came_meanwhile() {
 }
 
 #[test]
-fn what_may_take_long_is_left_to_the_logs_thread_and_keeps_its_place() {
+fn long_items_run_on_the_log_thread_in_order() {
     let rig = shared_rig(SyncMode::Group);
     rig.submit("a");
     let (sender, threads) = channel();
@@ -558,7 +564,7 @@ fn what_may_take_long_is_left_to_the_logs_thread_and_keeps_its_place() {
 }
 
 #[test]
-fn while_syncs_are_slow_the_logs_thread_takes_all_turns() {
+fn slow_syncs_disable_inline_commits() {
     let rig = shared_rig(SyncMode::Group);
     let is_slow = || rig.writer.shared.lock().is_slow;
     let answer = || {
@@ -566,7 +572,7 @@ fn while_syncs_are_slow_the_logs_thread_takes_all_turns() {
         rig.wait_until_idle();
         answer.unwrap().0
     };
-    for _ in 0..SYNCS_JUDGED {
+    for _ in 0..SYNC_SAMPLES {
         rig.disk.hold_syncs(true);
         rig.submit("slow");
         thread::scope(|scope| {
@@ -578,23 +584,23 @@ fn while_syncs_are_slow_the_logs_thread_takes_all_turns() {
         });
         assert_eq!(answer(), "slow");
     }
-    // Answered although nobody here takes a turn, until syncs are quick again.
+    // The log's thread commits these, until syncs are fast again.
     let mut answered = 0;
     while is_slow() && answered < 10_000 {
         rig.submit("quick");
         assert_eq!(answer(), "quick");
         answered += 1;
     }
-    assert!((SYNCS_JUDGED..10_000).contains(&answered), "{answered}");
+    assert!((SYNC_SAMPLES..10_000).contains(&answered), "{answered}");
     rig.submit("ours");
-    assert!(!rig.writer.shared.lock().called);
+    assert!(!rig.writer.shared.lock().is_notified);
     rig.writer.take_turn();
     assert_eq!(answer(), "ours");
     rig.end().unwrap();
 }
 
 #[test]
-fn a_sink_that_would_have_to_wait_goes_on_before_anything_else() {
+fn deferred_batch_is_applied_before_later_ones() {
     let rig = shared_rig(SyncMode::Group);
     rig.is_stalled.store(true, Ordering::Relaxed);
     rig.submit("a");
@@ -607,7 +613,7 @@ fn a_sink_that_would_have_to_wait_goes_on_before_anything_else() {
 }
 
 #[test]
-fn another_segment_is_begun_by_the_logs_thread() {
+fn inline_commits_keep_order_across_segment_rolls() {
     let rig = shared_rig(SyncMode::Group);
     let payload = "x".repeat(1 << 12);
     for number in 0..40 {
@@ -622,7 +628,7 @@ fn another_segment_is_begun_by_the_logs_thread() {
 }
 
 #[test]
-fn many_threads_share_the_turns_and_nothing_is_left_behind() {
+fn concurrent_inline_commits_apply_every_item() {
     for sync_mode in [SyncMode::Group, SyncMode::Batch] {
         let rig = shared_rig(sync_mode);
         thread::scope(|scope| {
@@ -637,7 +643,8 @@ fn many_threads_share_the_turns_and_nothing_is_left_behind() {
                 });
             }
         });
-        // Without another turn and before the end: each found the log free, or was looked after.
+        // No further commit or shutdown is needed: each item was committed by its submitter or by
+        // the lock holder.
         let mut answered: Vec<String> = Vec::new();
         while answered.len() < 2_000 {
             answered.push(rig.answers.recv_timeout(HANG_LIMIT).unwrap().0);
@@ -660,20 +667,20 @@ fn the_mark_of_the_last_sync_is_written_although_nothing_follows() {
     let before = rig.disk.operations();
     rig.wait_until_idle();
     let shared = &rig.writer.shared;
-    let due = shared.clock.now() + MARKED_WITHIN;
+    let due = shared.clock.now() + SYNC_MARK_DELAY;
     assert_eq!(shared.lock().wakes_at, Some(due));
     // The thread does not write the mark early, even if it is woken.
-    rig.advance(MARKED_WITHIN * 9 / 10);
-    shared.call(&mut shared.lock());
+    rig.advance(SYNC_MARK_DELAY * 9 / 10);
+    shared.notify(&mut shared.lock());
     rig.wait_until_idle();
     assert_eq!(rig.disk.operations(), before);
-    rig.advance(MARKED_WITHIN / 10);
+    rig.advance(SYNC_MARK_DELAY / 10);
     wait_until("the mark is written", || rig.disk.operations() > before);
     rig.end().unwrap();
 }
 
 #[test]
-fn periodic_syncs_go_on_when_others_take_the_turns() {
+fn periodic_syncs_continue_with_inline_commits() {
     let interval = Duration::from_millis(5);
     let rig = shared_rig(SyncMode::Periodic { interval });
     let shared = &rig.writer.shared;
@@ -693,14 +700,14 @@ fn periodic_syncs_go_on_when_others_take_the_turns() {
 }
 
 #[test]
-fn whoever_finds_no_room_has_the_queue_taken() {
+fn full_queue_wakes_the_log_thread() {
     let few = WriterConfig {
         queue_items_max: 2,
         ..WriterConfig::default()
     };
     let rig = rig(SyncMode::Group, few);
     rig.writer.share_turns(|| true);
-    // Nobody here takes a turn, as if this thread did nothing but try again.
+    // The test never commits inline, like a thread that only retries its submission.
     for number in 0..20 {
         while !rig.submit(&number.to_string()) {
             thread::yield_now();
@@ -712,19 +719,19 @@ fn whoever_finds_no_room_has_the_queue_taken() {
 
 #[test]
 fn one_sync_that_stalls_is_enough_to_call_the_disk_slow() {
-    let mut syncs = Syncs::default();
+    let mut syncs = SyncLatency::default();
     syncs.note(9 * STALLED_SYNC / 10);
-    assert_eq!(syncs.takes, Duration::ZERO);
+    assert_eq!(syncs.estimate, Duration::ZERO);
     syncs.note(2 * STALLED_SYNC);
-    assert!(syncs.takes > SLOW_SYNC);
-    for _ in 0..SYNCS_JUDGED {
+    assert!(syncs.estimate > SLOW_SYNC);
+    for _ in 0..SYNC_SAMPLES {
         syncs.note(QUICK_SYNC / 2);
     }
-    assert!(syncs.takes < QUICK_SYNC);
+    assert!(syncs.estimate < QUICK_SYNC);
 }
 
 #[test]
-fn a_panic_in_somebody_elses_turn_ends_the_writer() {
+fn panic_in_inline_commit_stops_the_writer() {
     let rig = shared_rig(SyncMode::Group);
     assert!(rig.writer.submit(Item::Panic).is_ok());
     let writer = rig.writer.clone();

@@ -1,9 +1,8 @@
-//! Makes the next segment while the current one fills, so that an append rarely waits.
+//! Preallocates the next segment while the current one fills, so that an append rarely waits.
 //!
-//! At most one segment is made ahead. Decides when it is asked for twice and what happens to a
-//! failure: it is kept until the segment is needed, and given to whoever needs it. One that passes
-//! (no room, no files) is tried again, with a pause: until then whoever needs the segment is told
-//! at once.
+//! At most one segment is prepared ahead. A failure is reported when the segment is needed. A
+//! transient failure (no disk space or file descriptors) is retried after a delay, during which
+//! requests for the segment fail at once.
 
 use crate::disk::Disk;
 use crate::segment::{PrepareError, PreparedSegment, prepare};
@@ -13,43 +12,43 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-/// Between two tries to make a segment that is needed.
-pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(500);
+/// Delay between attempts to create a segment that is needed.
+pub(crate) const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 type Outcome = Result<PreparedSegment, PrepareError>;
 
-struct Order {
+struct Request {
     id: u64,
     spare: Option<u64>,
 }
 
 #[derive(Debug)]
-pub(crate) struct PrepareAhead {
+pub(crate) struct Preallocator {
     disk: Arc<dyn Disk>,
     segment_bytes: u32,
     ready: Option<PreparedSegment>,
-    ordered: bool,
-    retry_pause: Duration,
-    /// The last try, when it failed in a way that passes.
+    is_requested: bool,
+    retry_delay: Duration,
+    /// The time and error of the last attempt, if it failed transiently.
     failed: Option<(Instant, PrepareError)>,
     worker: Option<Worker>,
 }
 
 #[derive(Debug)]
 struct Worker {
-    /// `None` only while dropping: the thread ends when its orders do.
-    orders: Option<Sender<Order>>,
+    /// `None` only during drop: closing the channel ends the thread.
+    requests: Option<Sender<Request>>,
     outcomes: Receiver<Outcome>,
     thread: Option<JoinHandle<()>>,
 }
 
-impl PrepareAhead {
-    /// Without a thread of its own, segments are made when they are taken.
+impl Preallocator {
+    /// Creates the preallocator. Without `own_thread`, segments are created on demand.
     pub(crate) fn new(
         disk: Arc<dyn Disk>,
         segment_bytes: u32,
         own_thread: bool,
-        retry_pause: Duration,
+        retry_delay: Duration,
         ready: Option<PreparedSegment>,
     ) -> Self {
         let worker = own_thread
@@ -59,53 +58,53 @@ impl PrepareAhead {
             disk,
             segment_bytes,
             ready,
-            ordered: false,
-            retry_pause,
+            is_requested: false,
+            retry_delay,
             failed: None,
             worker,
         }
     }
 
-    /// Asks for the next segment, unless it is there or asked for.
+    /// Starts preparing the next segment, unless it is ready or already requested.
     pub(crate) fn request(&mut self, next_id: &mut u64, spares: &mut Vec<u64>) {
-        if self.ready.is_some() || self.ordered {
+        if self.ready.is_some() || self.is_requested {
             return;
         }
-        if let Some(orders) = self
+        if let Some(requests) = self
             .worker
             .as_ref()
-            .and_then(|worker| worker.orders.as_ref())
+            .and_then(|worker| worker.requests.as_ref())
         {
-            let order = next_order(next_id, spares);
-            self.ordered = orders.send(order).is_ok();
+            let request = next_request(next_id, spares);
+            self.is_requested = requests.send(request).is_ok();
         }
     }
 
-    /// The next segment; waits until it is made.
+    /// Returns the next segment, waiting until it is ready.
     pub(crate) fn take(&mut self, next_id: &mut u64, spares: &mut Vec<u64>) -> Outcome {
         if let Some(ready) = self.ready.take() {
             return Ok(ready);
         }
         if let Some((at, error)) = &self.failed
-            && at.elapsed() < self.retry_pause
+            && at.elapsed() < self.retry_delay
         {
             return Err(error.again());
         }
-        if std::mem::take(&mut self.ordered)
+        if std::mem::take(&mut self.is_requested)
             && let Some(worker) = &self.worker
             && let Ok(outcome) = worker.outcomes.recv()
         {
             match outcome {
-                // That may have been long ago.
-                Err(error) if error.passes => spares.extend(error.spare_left),
+                // The failure may be old, so try again.
+                Err(error) if error.is_transient => spares.extend(error.spare_left),
                 Ok(_) | Err(_) => return outcome,
             }
         }
-        let Order { id, spare } = next_order(next_id, spares);
+        let Request { id, spare } = next_request(next_id, spares);
         let outcome = prepare(self.disk.as_ref(), id, self.segment_bytes, spare);
         self.failed = None;
         if let Err(error) = &outcome
-            && error.passes
+            && error.is_transient
         {
             spares.extend(error.spare_left);
             self.failed = Some((Instant::now(), error.again()));
@@ -114,22 +113,22 @@ impl PrepareAhead {
     }
 }
 
-fn next_order(next_id: &mut u64, spares: &mut Vec<u64>) -> Order {
+fn next_request(next_id: &mut u64, spares: &mut Vec<u64>) -> Request {
     let id = *next_id;
     *next_id += 1;
-    Order {
+    Request {
         id,
         spare: spares.pop(),
     }
 }
 
 impl Worker {
-    /// `None` when the operating system gives no thread; the log then makes segments itself.
+    /// Starts the thread. Returns `None` if that fails; segments are then created on demand.
     fn start(disk: Arc<dyn Disk>, segment_bytes: u32) -> Option<Self> {
-        let (orders, inbox) = channel::<Order>();
+        let (requests, inbox) = channel::<Request>();
         let (outbox, outcomes) = channel();
         let make = move || {
-            for Order { id, spare } in inbox {
+            for Request { id, spare } in inbox {
                 if outbox
                     .send(prepare(disk.as_ref(), id, segment_bytes, spare))
                     .is_err()
@@ -143,7 +142,7 @@ impl Worker {
             .spawn(make);
         match started {
             Ok(thread) => Some(Self {
-                orders: Some(orders),
+                requests: Some(requests),
                 outcomes,
                 thread: Some(thread),
             }),
@@ -157,7 +156,7 @@ impl Worker {
 
 impl Drop for Worker {
     fn drop(&mut self) {
-        self.orders = None;
+        self.requests = None;
         if let Some(thread) = self.thread.take()
             && thread.join().is_err()
         {

@@ -1,29 +1,31 @@
-//! Whether a turn waits for company: for writes that would otherwise need a sync of their own.
+//! The adaptive group commit delay, which lets writes share a sync that would otherwise each need
+//! their own.
 //!
-//! Some clients write at their own pace: waiting saves syncs and costs them a moment. Others write again only when they
-//! were answered: waiting only makes them slower. So it is tried now and then, and goes on as long as at least four
-//! fifths as much is written as before. It ends when nobody comes, or when writes pause.
+//! For clients that write at their own pace, a delay saves syncs and costs a little latency. For
+//! clients that wait for each reply before the next write, it only lowers throughput. So the delay
+//! is tried periodically, and kept while throughput stays at four fifths or more of its previous
+//! level. It also ends when batches contain only single items, or when writes pause.
 //!
 //! ```text
 //!   resting ──▶ measuring ──▶ trying ──as much as before──▶ waiting ──┐
-//!      ▲            ▲            └──less, or nobody came──┐            │
+//!      ▲            ▲            └──less, or no batching──┐            │
 //!      └────────────┼─────────────────────────────────────┘            │
 //!                   └───────────────────after a while─────────────────┘
 //! ```
 
 use std::time::{Duration, Instant};
 
-/// From the beginning of one turn to the next, when it waits.
-pub(super) const WAIT: Duration = Duration::from_millis(2);
-/// How long is measured what is written, with and without waiting.
+/// Minimum time between the starts of two commits while the delay applies.
+pub(super) const DELAY: Duration = Duration::from_millis(2);
+/// Duration of each throughput measurement, with and without the delay.
 const TRIAL: Duration = Duration::from_millis(100);
-/// How long waiting that pays goes on before that is looked at again.
+/// Time for which a successful delay is kept before it is measured again.
 const HOLD: Duration = Duration::from_secs(2);
-/// How long it rests at first; after each trial that failed, twice as long as before.
+/// Initial time between trials. It doubles after each failed trial.
 const REST: Duration = Duration::from_secs(1);
 const REST_MAX: Duration = Duration::from_mins(1);
-/// Turns in a row that waited for nobody: enough to see that nobody comes.
-const ALONE_MAX: u32 = 8;
+/// Number of consecutive single-item batches after which the delay is abandoned.
+const SINGLE_ITEM_BATCHES_MAX: u32 = 8;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Phase {
@@ -34,56 +36,63 @@ enum Phase {
 }
 
 #[derive(Debug)]
-pub(super) struct Company {
+pub(super) struct GroupCommitDelay {
     phase: Phase,
-    /// When it began, and what was written since.
+    /// The start of the current phase. `items` counts the items since then.
     since: Option<Instant>,
     items: usize,
-    /// When the last turn began.
+    /// The start of the last commit.
     last: Option<Instant>,
-    /// Turns in a row with one item.
-    alone: u32,
-    /// Items per second when turns do not wait.
-    usual: f64,
+    /// Number of consecutive single-item batches.
+    single_item_batches: u32,
+    /// Items per second without the delay.
+    baseline_rate: f64,
     rest: Duration,
 }
 
-impl Company {
+impl GroupCommitDelay {
     pub(super) const fn new() -> Self {
         Self {
             phase: Phase::Resting,
             since: None,
             items: 0,
             last: None,
-            alone: 0,
-            usual: 0.0,
+            single_item_batches: 0,
+            baseline_rate: 0.0,
             rest: REST,
         }
     }
 
-    /// Notes a turn with so many items, at least one. Gives back how long after its beginning the next one may begin.
+    /// Records a commit of at least one item. Returns how long after its start the next commit may
+    /// begin.
     pub(super) fn note(&mut self, begun: Instant, items: usize) -> Duration {
         let pause = self.last.map_or(Duration::ZERO, |last| begun - last);
         self.last = Some(begun);
-        self.alone = if items == 1 { self.alone + 1 } else { 0 };
+        self.single_item_batches = if items == 1 {
+            self.single_item_batches + 1
+        } else {
+            0
+        };
         let since = *self.since.get_or_insert(begun);
         let lasted = begun - since;
         let rate = self.items as f64 / lasted.as_secs_f64();
         self.items += items;
         let waits = matches!(self.phase, Phase::Trying | Phase::Waiting);
         if pause > TRIAL / 2 {
-            // What was measured says nothing about now.
+            // After a pause, earlier measurements no longer apply.
             self.enter(Phase::Resting, begun);
-        } else if waits && self.alone >= ALONE_MAX {
+        } else if waits && self.single_item_batches >= SINGLE_ITEM_BATCHES_MAX {
             self.fail(begun);
         } else {
             match self.phase {
                 Phase::Resting if lasted >= self.rest => self.enter(Phase::Measuring, begun),
                 Phase::Measuring if lasted >= TRIAL => {
-                    self.usual = rate;
+                    self.baseline_rate = rate;
                     self.enter(Phase::Trying, begun);
                 }
-                Phase::Trying if lasted >= TRIAL && rate < self.usual * 0.8 => self.fail(begun),
+                Phase::Trying if lasted >= TRIAL && rate < self.baseline_rate * 0.8 => {
+                    self.fail(begun);
+                }
                 Phase::Trying if lasted >= TRIAL => {
                     self.rest = REST;
                     self.enter(Phase::Waiting, begun);
@@ -94,7 +103,7 @@ impl Company {
         }
         match self.phase {
             Phase::Resting | Phase::Measuring => Duration::ZERO,
-            Phase::Trying | Phase::Waiting => WAIT,
+            Phase::Trying | Phase::Waiting => DELAY,
         }
     }
 
@@ -102,7 +111,7 @@ impl Company {
         self.phase = phase;
         self.since = Some(now);
         self.items = 0;
-        self.alone = 0;
+        self.single_item_batches = 0;
     }
 
     fn fail(&mut self, now: Instant) {
@@ -117,7 +126,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     const SYNC: Duration = Duration::from_micros(150);
-    /// From an answer to the client's next write.
+    /// Time from a reply to the client's next write.
     const CLIENT: Duration = Duration::from_micros(150);
     const MINUTE: Duration = Duration::from_mins(1);
 
@@ -129,10 +138,11 @@ mod tests {
         slow: usize,
     }
 
-    /// A minute of writes: `arrivals` come whatever happens, `clients` wait for their answers.
+    /// Simulates a minute of writes. `arrivals` are open-loop, and `clients` each wait for their
+    /// replies.
     fn simulate(arrivals: impl Iterator<Item = Duration>, clients: u64, waits: bool) -> Seen {
         let begun = Instant::now();
-        let mut company = Company::new();
+        let mut delay = GroupCommitDelay::new();
         let mut coming: BTreeSet<(Duration, Option<u64>, u64)> = BTreeSet::new();
         let arrivals = arrivals.take_while(|at| *at < MINUTE);
         coming.extend(arrivals.zip(0..).map(|(at, number)| (at, None, number)));
@@ -145,7 +155,7 @@ mod tests {
             let at = first.max(free).max(may_begin);
             let later = coming.split_off(&(at + Duration::from_nanos(1), None, 0));
             let taken = std::mem::replace(&mut coming, later);
-            let wait = company.note(begun + at, taken.len());
+            let wait = delay.note(begun + at, taken.len());
             may_begin = if waits { at + wait } else { at };
             free = at + SYNC;
             seen.turns += 1;
@@ -161,11 +171,11 @@ mod tests {
     }
 
     #[test]
-    fn writes_that_come_by_themselves_share_their_syncs() {
+    fn open_loop_writes_share_syncs() {
         let steady = (1..).map(|number| Duration::from_micros(667) * number);
         let seen = simulate(steady, 0, true);
         assert!(seen.items > 5 * seen.turns / 2, "{seen:?}");
-        // As unsteady as it gets, from a generator without a state worth the name.
+        // Poisson arrivals, from a simple linear congruential generator.
         let mut random = 1_u32;
         let unsteady = std::iter::repeat_with(move || {
             random = random.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
@@ -181,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_that_wait_for_their_answers_do_not_wait_for_others() {
+    fn closed_loop_clients_are_not_delayed() {
         for clients in [1, 2, 3, 5, 8] {
             let (seen, before) = (
                 simulate(std::iter::empty(), clients, true),
@@ -199,11 +209,12 @@ mod tests {
     fn a_lone_client_after_many_is_not_kept_waiting() {
         let steady = (1..30_000).map(|number| Duration::from_micros(667) * number);
         let after = Duration::from_secs(21);
-        let alone = (0..3_000).map(move |number| after + Duration::from_millis(10) * number);
-        let seen = simulate(steady.chain(alone), 0, true);
+        let single_item_batches =
+            (0..3_000).map(move |number| after + Duration::from_millis(10) * number);
+        let seen = simulate(steady.chain(single_item_batches), 0, true);
         let before = simulate((1..30_000).map(|n| Duration::from_micros(667) * n), 0, true);
         assert!(
-            seen.slow - before.slow <= 2 * ALONE_MAX as usize,
+            seen.slow - before.slow <= 2 * SINGLE_ITEM_BATCHES_MAX as usize,
             "{seen:?}, {before:?}"
         );
     }
