@@ -1,8 +1,8 @@
-//! Links the libraries of C++ and of unwinding into the program: of the machine it runs on, it
-//! needs nothing but glibc.
+//! Links the C++ and unwinding libraries statically, so that the program needs only glibc at run
+//! time.
 //!
-//! RocksDB's crate asks the linker for `stdc++`, Rust's standard library for `gcc_s`. Both are found
-//! in the folder made here, which is searched before the system's, and there they are archives.
+//! RocksDB's crate asks the linker for `stdc++`, and Rust's standard library for `gcc_s`. This
+//! script copies their static archives into a folder that is searched before the system's.
 //!
 //! Also links jemalloc's options into the program. `.cargo/config.toml` cannot supply them, because
 //! `cargo install --git` does not read that file. A check of the processor is linked in the same way.
@@ -54,7 +54,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     link_c(&linker, &folder.join("malloc_conf.c"), &malloc_conf)?;
     link_c(&linker, &folder.join("processor_check.c"), PROCESSOR_CHECK)?;
     if std::env::var("PROFILE")? == "release" {
-        // A megabyte less; glibc understands it since 2.36.
+        // Saves a megabyte. Requires glibc 2.36 or later.
         println!("cargo::rustc-link-arg-bins=-Wl,-z,pack-relative-relocs");
     }
     Ok(())

@@ -1,14 +1,14 @@
 //! `quorate dev N`: a cluster of N nodes on this machine, each a process of its own, on
 //! 127.0.0.1, 127.0.0.2 and so on.
 //!
-//! Somebody else may have such an address already, perhaps a cluster of the same name. So nobody is
-//! asked over the network: a node is ready when its own process says so, on its standard output.
+//! Another process may already use such an address, perhaps a cluster of the same name. So
+//! readiness is not checked over the network: each node reports it on its standard output.
 
 mod control;
 mod node;
 
 use crate::serve::LISTENING;
-use crate::serve::told_to_stop;
+use crate::serve::stop_signal;
 use anyhow::Context;
 use anyhow::ensure;
 use clap::Args;
@@ -76,14 +76,15 @@ pub(crate) async fn run(args: DevArgs) -> anyhow::Result<ExitCode> {
             "a cluster is running in {}, so nothing was removed; stop it before using --fresh",
             args.data_directory.display()
         );
-        forget(&args.data_directory)?;
+        remove_data(&args.data_directory)?;
     }
     check_first_node(&args.data_directory)?;
     let mut nodes = Vec::new();
     let outcome = tokio::select! {
-        // Ctrl-C in a terminal reaches the nodes too: their end is no news then.
+        // Ctrl-C in a terminal also reaches the nodes, so check for it first and do not report
+        // their exits.
         biased;
-        () = told_to_stop() => Ok(ExitCode::SUCCESS),
+        () = stop_signal() => Ok(ExitCode::SUCCESS),
         () = terminal_closed() => Ok(ExitCode::SUCCESS),
         outcome = run_nodes(&args, &mut nodes) => outcome,
     };
@@ -91,8 +92,8 @@ pub(crate) async fn run(args: DevArgs) -> anyhow::Result<ExitCode> {
     outcome
 }
 
-/// Removes what an earlier cluster left, unless it still runs.
-fn forget(directory: &Path) -> anyhow::Result<()> {
+/// Deletes an earlier cluster's data, unless one of its nodes still runs.
+fn remove_data(directory: &Path) -> anyhow::Result<()> {
     let cannot = || format!("cannot remove {}", directory.display());
     for node in std::fs::read_dir(directory).with_context(cannot)? {
         let lock = node.with_context(cannot)?.path().join("commitlog/lock");
@@ -106,7 +107,8 @@ fn forget(directory: &Path) -> anyhow::Result<()> {
     std::fs::remove_dir_all(directory).with_context(cannot)
 }
 
-/// The first node is the only seed: without what it knew it would found a second cluster.
+/// Fails if other nodes have data but the first does not. It is the only seed, and would create a
+/// second cluster.
 fn check_first_node(directory: &Path) -> anyhow::Result<()> {
     let has_data = |number: u8| {
         let node = directory.join(format!("node{number}"));
@@ -124,15 +126,16 @@ async fn run_nodes(args: &DevArgs, nodes: &mut Vec<Node>) -> anyhow::Result<Exit
     for number in 1..=args.nodes() {
         nodes.push(Node::start(args, number)?);
         if let [seed] = nodes.as_mut_slice() {
-            // The others will ask at its address for the cluster, and join whichever answers.
-            seed.hear(LISTENING).await?;
+            // Wait until the seed has bound its ports: the others join whichever cluster answers at
+            // its address.
+            seed.wait_for_stage(LISTENING).await?;
         }
     }
-    let places = try_join_all(nodes.iter_mut().map(Node::ready)).await?;
+    let addresses = try_join_all(nodes.iter_mut().map(Node::ready)).await?;
     let listener = Listener::bind(&args.data_directory)?;
-    let client = places
+    let client = addresses
         .first()
-        .and_then(|place| place.split(' ').next_back());
+        .and_then(|address| address.split(' ').next_back());
     eprintln!(
         "open a shell with: quorate shell --host {}    stop with Ctrl-C",
         client.unwrap_or_default()
@@ -192,7 +195,8 @@ async fn supervise(
     }
 }
 
-/// What node `number` is told: what suits a local cluster, what the user wants, what is its own.
+/// Returns the settings of node `number`: defaults for a local cluster, then the user's overrides,
+/// then the node's own directory and address.
 fn settings(args: &DevArgs, number: u8) -> anyhow::Result<Vec<String>> {
     let mut wanted = args.settings.iter().rev();
     let first = wanted.find_map(|setting| setting.strip_prefix(ADDRESS));
@@ -213,11 +217,11 @@ fn settings(args: &DevArgs, number: u8) -> anyhow::Result<Vec<String>> {
             "worker_threads={}",
             (cores / usize::from(args.nodes())).max(1)
         ),
-        // A disk that is full of other things has room for a try.
+        // Allow a trial on a nearly full disk.
         "disk_free_bytes_min=268435456".to_owned(),
-        // Nobody sends clients to them but by hand.
+        // There is no load balancer to wait for.
         "stop_delay_ms=0".to_owned(),
-        // Nobody else reaches these addresses.
+        // Loopback addresses are not reachable from other machines.
         "authentication=false".to_owned(),
     ];
     settings.extend_from_slice(&args.settings);

@@ -1,7 +1,8 @@
-//! What the machine gives: files and memory, and how they are dealt out.
+//! Operating system limits: divides file descriptors between their uses, and reads memory limits
+//! and usage.
 //!
-//! Descriptors are kept back for the node's own files, so that no number of connections can keep it from
-//! writing.
+//! Descriptors are reserved for the node's own files, so that no number of connections can keep it
+//! from writing.
 
 use nix::sys::resource::Resource;
 use nix::sys::resource::getrlimit;
@@ -10,16 +11,18 @@ use std::fs;
 use std::path::Path;
 use std::path::PathBuf;
 
-/// Files of tables that are open at once.
+/// Maximum number of open table files.
 const TABLE_FILES_MAX: u64 = 512;
-/// Log, hints, small files, streams to other nodes, and one for each table.
+/// Descriptors reserved for the commit log, hints, small files, streams to other nodes, and one for
+/// each table.
 const OTHER_FILES: u64 = 1_500;
-/// Connections of other nodes, up to five of each: four for data, one for the rest.
+/// Maximum number of inbound internode connections. Each peer opens up to five: four for data, one
+/// for the rest.
 const PEERS_MAX: u64 = 1_024;
 
-/// Who may have how many files.
+/// The file descriptor budget.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Files {
+pub(crate) struct FileBudget {
     pub(crate) tables: u64,
     /// Connections of drivers.
     pub(crate) native: u64,
@@ -29,10 +32,10 @@ pub(crate) struct Files {
     pub(crate) internode: u64,
 }
 
-impl Files {
-    /// Raises the limit as far as the system allows, and deals it out: as many connections of drivers and of
-    /// gRPC clients as are wanted, if there are enough.
-    pub(crate) fn deal_out(drivers: usize, clients: usize) -> Self {
+impl FileBudget {
+    /// Raises the open file limit as far as the system allows, and divides it. Drivers and gRPC
+    /// clients get the requested numbers of connections if the limit permits.
+    pub(crate) fn allocate(drivers: usize, clients: usize) -> Self {
         let limit = raise_files().unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot raise the open file limit; assuming a limit of 1024");
             1_024
@@ -50,20 +53,25 @@ impl Files {
         files
     }
 
-    /// Each door has room for a quarter more than its guests: for those who have not said who they are.
+    /// Divides `limit`. Each port needs a quarter more than its connection limit, for pending
+    /// connections.
     fn of(limit: u64, wanted: [u64; 3]) -> Self {
         let tables = (limit / 4).clamp(16, TABLE_FILES_MAX);
-        let room = limit.saturating_sub(tables + OTHER_FILES.min(limit / 4));
-        let fits = wanted.iter().map(|guests| guests + guests / 4).sum::<u64>() <= room;
+        let available = limit.saturating_sub(tables + OTHER_FILES.min(limit / 4));
+        let fits = wanted
+            .iter()
+            .map(|connections| connections + connections / 4)
+            .sum::<u64>()
+            <= available;
         let [native, client, internode] = if fits {
             wanted
         } else {
             let [native, client, internode] = wanted;
-            let guests = room * 4 / 5;
+            let connections = available * 4 / 5;
             [
-                native.min(guests / 2),
-                client.min(guests / 4),
-                internode.min(guests / 4),
+                native.min(connections / 2),
+                client.min(connections / 4),
+                internode.min(connections / 4),
             ]
         };
         Self {
@@ -75,7 +83,7 @@ impl Files {
     }
 }
 
-/// Raises the limit of open files as far as the system allows, and gives it.
+/// Raises the open file limit to its hard limit, and returns it.
 fn raise_files() -> nix::Result<u64> {
     let (now, most) = getrlimit(Resource::RLIMIT_NOFILE)?;
     if now < most {
@@ -84,7 +92,7 @@ fn raise_files() -> nix::Result<u64> {
     Ok(most)
 }
 
-/// Bytes of memory that the machine has, or that this process may address.
+/// Returns the machine's memory or the process's address space limit, whichever is less.
 pub(crate) fn machine_bytes() -> usize {
     let own = getrlimit(Resource::RLIMIT_AS).map_or(u64::MAX, |(own, _)| own);
     let machine = fs::read_to_string("/proc/meminfo").ok();
@@ -92,29 +100,31 @@ pub(crate) fn machine_bytes() -> usize {
     usize::try_from(own.min(machine.unwrap_or(u64::MAX))).unwrap_or(usize::MAX)
 }
 
-/// The least limit of the control groups that this process is in, if it is less than the machine has.
-pub(crate) fn group_bytes() -> Option<usize> {
+/// Returns the lowest memory limit of this process's control groups, if it is below the machine's
+/// memory.
+pub(crate) fn cgroup_limit_bytes() -> Option<usize> {
     let groups = fs::read_to_string("/proc/self/cgroup").ok()?;
     let groups = groups.lines().filter_map(limits_of).flatten();
     let groups = groups.filter_map(|file| fs::read_to_string(file).ok()?.trim().parse().ok());
     groups.min().filter(|bytes| *bytes < machine_bytes())
 }
 
-/// Bytes of this process that the kernel cannot take back: all but the pages of files.
-pub(crate) fn own_bytes() -> Option<usize> {
+/// Returns the process's anonymous resident memory, which the kernel cannot reclaim like file
+/// pages.
+pub(crate) fn anonymous_rss_bytes() -> Option<usize> {
     let status = fs::read_to_string("/proc/self/status").ok()?;
     usize::try_from(bytes_in(&status, "RssAnon:")?).ok()
 }
 
-/// What a file of `/proc` says in a line as `MemTotal:  24684544 kB`, in bytes.
+/// Parses a `/proc` line such as `MemTotal:  24684544 kB`, and returns the value in bytes.
 pub(crate) fn bytes_in(text: &str, name: &str) -> Option<u64> {
     let line = text.lines().find(|line| line.starts_with(name))?;
     let kibibytes: u64 = line.split_whitespace().nth(1)?.parse().ok()?;
     Some(kibibytes << 10)
 }
 
-/// The files with the limits of a group and of those that it is in: `0::/a/b` in version 2,
-/// `4:memory:/a/b` in version 1.
+/// Returns the memory limit files of a control group and its ancestors. `line` is like `0::/a/b` in
+/// version 2, and `4:memory:/a/b` in version 1.
 fn limits_of(line: &str) -> Option<Vec<PathBuf>> {
     let mut parts = line.splitn(3, ':');
     let (_, controllers, path) = (parts.next()?, parts.next()?, parts.next()?);
@@ -146,9 +156,9 @@ mod tests {
     #[test]
     fn connections_leave_files_for_the_node_itself() {
         for limit in [256, 1_024, 4_096, 20_000, 1_048_576] {
-            let files = Files::of(limit, WANTED);
-            let guests = files.native + files.client + files.internode;
-            let own = limit - guests - guests / 4;
+            let files = FileBudget::of(limit, WANTED);
+            let connections = files.native + files.client + files.internode;
+            let own = limit - connections - connections / 4;
             assert!(
                 own >= files.tables + OTHER_FILES.min(limit / 4),
                 "{limit}: {files:?}"
@@ -158,12 +168,12 @@ mod tests {
                 "{limit}: {files:?}"
             );
         }
-        let plenty = Files::of(1_048_576, WANTED);
+        let plenty = FileBudget::of(1_048_576, WANTED);
         assert_eq!([plenty.native, plenty.client, plenty.internode], WANTED);
     }
 
     #[test]
-    fn a_groups_limit_is_looked_for_in_all_that_it_is_in() {
+    fn cgroup_limit_files_include_all_ancestors() {
         let files = |line: &str| {
             let files = limits_of(line).unwrap_or_default();
             let files: Vec<_> = files
@@ -185,6 +195,6 @@ mod tests {
             bytes_in("MemFree: 1 kB\nMemTotal:  24 kB\n", "MemTotal:"),
             Some(24 << 10)
         );
-        assert!((1..machine_bytes()).contains(&own_bytes().unwrap()));
+        assert!((1..machine_bytes()).contains(&anonymous_rss_bytes().unwrap()));
     }
 }

@@ -1,21 +1,21 @@
 //! Quorate: a leaderless, replicated, wide-column database. One binary for everything.
 
+mod addresses;
 mod budget;
 mod dev;
+mod first_start;
 mod limits;
 mod manual;
-mod missing;
+mod metadata_renewal;
 mod monitor;
 mod monitoring;
-mod names;
-mod notify;
 mod operator;
-mod private;
+mod permissions;
 #[cfg(test)]
 mod reference;
-mod renew;
 mod serve;
 mod settings;
+mod systemd;
 mod telemetry;
 mod threads;
 mod world;
@@ -60,7 +60,7 @@ enum Command {
     },
 }
 
-/// How the line begins that says why the program failed; clap's begins so too.
+/// Prefix of the line that reports a fatal error. It matches clap's.
 const FAILURE: &str = "error: ";
 
 fn main() -> ExitCode {

@@ -1,10 +1,11 @@
-//! What the HTTP port shows: probes for whatever runs this process, numbers for whoever watches it.
+//! The pages of the HTTP port: liveness and readiness probes, the version, and metrics. Also
+//! reports the node's status to systemd.
 
 use crate::limits::bytes_in;
 use crate::monitoring;
-use crate::notify;
 use crate::settings::Identities;
 use crate::settings::Settings;
+use crate::systemd;
 use crate::telemetry;
 use crate::world::RealWorld;
 use nix::sys::resource::Resource;
@@ -41,14 +42,14 @@ use std::time::UNIX_EPOCH;
 use tokio::runtime::Handle;
 use tokio::runtime::RuntimeMetrics;
 
-/// A thread that serves requests and did nothing for so long will do nothing more. Waiting for the disk may take minutes, and no
-/// new start would mend that.
-const STOOD_STILL_AFTER: Duration = Duration::from_mins(10);
-/// For so long everybody gets the same numbers.
-const NUMBERS_KEPT: Duration = Duration::from_secs(1);
-/// Between two looks whether there is something new to tell systemd.
+/// Time after which a stalled worker thread, or low memory, fails the liveness probe. It is long
+/// because waiting for the disk may take minutes, and a restart would not fix that.
+const STALL_TIMEOUT: Duration = Duration::from_mins(10);
+/// Time for which the rendered metrics are cached.
+const METRICS_CACHE_TTL: Duration = Duration::from_secs(1);
+/// Interval between checks for a status change to report to systemd.
 const STATE_INTERVAL: Duration = Duration::from_secs(1);
-/// What there is to see.
+/// The index page.
 const PAGES: &str = "\
 /live                       liveness check: 503 if the process needs a restart
 /ready                      readiness check: 200 if the node is serving and the next node may be restarted
@@ -58,44 +59,44 @@ const PAGES: &str = "\
 /monitoring/dashboard.json  Grafana dashboard
 ";
 
-/// What is known of this process: little at first.
+/// The process state behind the probes and metrics. Filled in as startup proceeds.
 pub(crate) struct Monitor {
     data_directory: PathBuf,
     memory_limit: usize,
-    /// For how many seconds memory has been short.
-    pub(crate) short_for: AtomicU64,
-    wants_login: bool,
-    /// With what each is for.
+    /// Number of seconds for which memory has been low.
+    pub(crate) low_memory_seconds: AtomicU64,
+    requires_login: bool,
+    /// The TLS identities, each with its metric label.
     certificates: OnceLock<[(&'static str, Option<Identity>); 2]>,
     workers: OnceLock<Vec<RuntimeMetrics>>,
     started: Instant,
     started_at: SystemTime,
     stage: Mutex<Stage>,
     memory: OnceLock<Arc<Memory>>,
-    /// When each thread that serves requests last did something, in seconds since the start.
-    beats: OnceLock<Vec<Arc<AtomicU64>>>,
-    numbers: Mutex<Option<(Instant, String)>>,
+    /// The last heartbeat of each worker thread, in seconds since startup.
+    heartbeats: OnceLock<Vec<Arc<AtomicU64>>>,
+    metrics_text: Mutex<Option<(Instant, String)>>,
 }
 
-/// How far the process is.
+/// The lifecycle stage of the process.
 enum Stage {
-    /// What it does for that.
+    /// Starting, with a description of the current step.
     Opening(&'static str),
     Open(Node<RealWorld>),
     Over,
 }
 
-/// The monitor holds the node as long as this lives: its files are closed when nobody does.
-pub(crate) struct Watching(Arc<Monitor>);
+/// Makes the monitor release the node when dropped, so that the node's files can be closed.
+pub(crate) struct NodeGuard(Arc<Monitor>);
 
-impl Drop for Watching {
+impl Drop for NodeGuard {
     fn drop(&mut self) {
         *self.0.stage() = Stage::Over;
     }
 }
 
 impl Monitor {
-    /// Nothing panics while it holds the lock.
+    /// Locks the stage. Nothing panics while the lock is held.
     fn stage(&self) -> MutexGuard<'_, Stage> {
         self.stage.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -104,28 +105,28 @@ impl Monitor {
         Self {
             data_directory: settings.data_directory.clone(),
             memory_limit: settings.budget().limit,
-            short_for: AtomicU64::new(0),
-            wants_login: settings.metrics_login,
+            low_memory_seconds: AtomicU64::new(0),
+            requires_login: settings.metrics_login,
             certificates: OnceLock::new(),
             workers: OnceLock::new(),
             started: Instant::now(),
             started_at: SystemTime::now(),
             stage: Mutex::new(Stage::Opening("starting: resolving this node's address")),
             memory: OnceLock::new(),
-            beats: OnceLock::new(),
-            numbers: Mutex::default(),
+            heartbeats: OnceLock::new(),
+            metrics_text: Mutex::default(),
         }
     }
 
     pub(crate) fn opens_files(&self) {
         let what = "starting: opening data files and replaying the commit log";
         *self.stage() = Stage::Opening(what);
-        notify::tell(&format!("STATUS={what}"));
+        systemd::notify(&format!("STATUS={what}"));
     }
 
-    pub(crate) fn watch_node(self: &Arc<Self>, node: &Node<RealWorld>) -> Watching {
+    pub(crate) fn watch_node(self: &Arc<Self>, node: &Node<RealWorld>) -> NodeGuard {
         *self.stage() = Stage::Open(node.clone());
-        Watching(Arc::clone(self))
+        NodeGuard(Arc::clone(self))
     }
 
     pub(crate) fn node(&self) -> Result<Node<RealWorld>, String> {
@@ -147,10 +148,10 @@ impl Monitor {
         ]);
     }
 
-    /// From now on these threads are to go on.
+    /// Starts a heartbeat task on each worker thread.
     pub(crate) fn watch(&self, cores: &Cores) {
         let started = self.started;
-        let beats = cores.runtimes().map(|runtime| {
+        let heartbeats = cores.runtimes().map(|runtime| {
             let beat = Arc::new(AtomicU64::new(started.elapsed().as_secs()));
             let beating = Arc::clone(&beat);
             runtime.spawn(async move {
@@ -161,16 +162,16 @@ impl Monitor {
             });
             beat
         });
-        let _ = self.beats.set(beats.collect());
+        let _ = self.heartbeats.set(heartbeats.collect());
         let _ = self
             .workers
             .set(cores.runtimes().map(Handle::metrics).collect());
     }
 
-    /// What a path shows.
+    /// Returns the page for a request.
     pub(crate) async fn show(self: Arc<Self>, asked: Asked) -> Page {
-        let told = |said: Result<(), String>, well: &str| match said {
-            Ok(()) => Page::plain(StatusCode::OK, format!("{well}\n")),
+        let probe = |result: Result<(), String>, ok: &str| match result {
+            Ok(()) => Page::plain(StatusCode::OK, format!("{ok}\n")),
             Err(why) => Page::plain(StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")),
         };
         let file = |content_type, text| Page {
@@ -180,8 +181,8 @@ impl Monitor {
         };
         match asked.path.as_str() {
             "/" => Page::plain(StatusCode::OK, PAGES),
-            "/live" => told(self.is_live(), "live"),
-            "/ready" => told(self.is_ready(), &self.condition()),
+            "/live" => probe(self.is_live(), "live"),
+            "/ready" => probe(self.is_ready(), &self.condition()),
             "/version" => {
                 let version = env!("CARGO_PKG_VERSION");
                 file(
@@ -196,9 +197,11 @@ impl Monitor {
                 if let Err(refusal) = self.admit(&asked).await {
                     return refusal;
                 }
-                // It may wait for the disk: probes are answered meanwhile.
-                match tokio::task::spawn_blocking(move || self.numbers()).await {
-                    Ok(numbers) => file("text/plain; version=0.0.4; charset=utf-8", numbers),
+                // Collecting metrics may block on the disk, and must not delay probes.
+                match tokio::task::spawn_blocking(move || self.metrics_text()).await {
+                    Ok(metrics_text) => {
+                        file("text/plain; version=0.0.4; charset=utf-8", metrics_text)
+                    }
                     Err(error) => {
                         Page::plain(StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n"))
                     }
@@ -213,9 +216,9 @@ impl Monitor {
         }
     }
 
-    /// Any role may read the numbers, where they are not for everybody.
+    /// Authenticates a request for metrics if `metrics_login` is set. Any role may read them.
     async fn admit(&self, asked: &Asked) -> Result<(), Page> {
-        if !self.wants_login {
+        if !self.requires_login {
             return Ok(());
         }
         let given = asked
@@ -239,17 +242,18 @@ impl Monitor {
         Err(Page::plain(status, format!("{why}\n")))
     }
 
-    /// What a node says that is ready. It stays so in trouble: sending everybody away would make a partial failure whole.
+    /// Returns the status text of a ready node, with any problems. The node stays ready despite
+    /// them, because turning all clients away would make a partial failure total.
     fn condition(&self) -> String {
-        let mut said = "ready".to_owned();
+        let mut status = "ready".to_owned();
         let Ok(node) = self.node() else {
-            return said;
+            return status;
         };
         let metadata = node.current_metadata();
         let mut nodes = metadata.present_nodes();
         let me = node.identity().host_id;
         if let Some(problem) = node.disk_problem(me) {
-            said = format!("{said}; {problem}");
+            status = format!("{status}; {problem}");
         }
         for (is_so, what) in [
             (
@@ -266,42 +270,46 @@ impl Monitor {
             ),
         ] {
             if is_so {
-                said.push_str(what);
+                status.push_str(what);
             }
         }
-        said
+        status
     }
 
-    /// Only what a new start would mend counts: neither a full disk nor a lost quorum does.
+    /// The liveness check. Fails only for problems that a restart would fix, which excludes a full
+    /// disk and a lost quorum.
     fn is_live(&self) -> Result<(), String> {
         let now = self.started.elapsed().as_secs();
-        let beats = self.beats.get().into_iter().flatten();
-        let last = beats.map(|beat| beat.load(Relaxed)).min().unwrap_or(now);
-        let still = Duration::from_secs(now.saturating_sub(last));
-        let short = self.short_for.load(Relaxed);
-        if short >= STOOD_STILL_AFTER.as_secs() {
+        let heartbeats = self.heartbeats.get().into_iter().flatten();
+        let last = heartbeats
+            .map(|beat| beat.load(Relaxed))
+            .min()
+            .unwrap_or(now);
+        let stalled_for = Duration::from_secs(now.saturating_sub(last));
+        let short = self.low_memory_seconds.load(Relaxed);
+        if short >= STALL_TIMEOUT.as_secs() {
             return Err(format!(
                 "memory has been low for {short} s; restart the node"
             ));
         }
-        if still >= STOOD_STILL_AFTER {
+        if stalled_for >= STALL_TIMEOUT {
             return Err(format!(
                 "a worker thread has been stuck for {} s; restart the node",
-                still.as_secs()
+                stalled_for.as_secs()
             ));
         }
         Ok(())
     }
 
-    /// Tells systemd what this node waits for, whenever that changes.
-    pub(crate) async fn tell_state(self: Arc<Self>) {
-        let mut told = String::new();
+    /// Sends the node's status to systemd whenever it changes.
+    pub(crate) async fn report_status(self: Arc<Self>) {
+        let mut reported = String::new();
         loop {
             let state = self.is_ready().err();
             let state = state.map_or_else(|| self.condition(), |why| why.replace('\n', " "));
-            if state != told {
-                notify::tell(&format!("STATUS={state}"));
-                told = state;
+            if state != reported {
+                systemd::notify(&format!("STATUS={state}"));
+                reported = state;
             }
             tokio::time::sleep(STATE_INTERVAL).await;
         }
@@ -311,11 +319,11 @@ impl Monitor {
         self.node()?.readiness()
     }
 
-    fn numbers(&self) -> String {
-        let numbers = self.numbers.lock();
-        let mut numbers = numbers.unwrap_or_else(PoisonError::into_inner);
-        let known = numbers.as_ref();
-        if let Some((_, text)) = known.filter(|(read, _)| read.elapsed() < NUMBERS_KEPT) {
+    fn metrics_text(&self) -> String {
+        let metrics_text = self.metrics_text.lock();
+        let mut metrics_text = metrics_text.unwrap_or_else(PoisonError::into_inner);
+        let known = metrics_text.as_ref();
+        if let Some((_, text)) = known.filter(|(read, _)| read.elapsed() < METRICS_CACHE_TTL) {
             return text.clone();
         }
         let mut samples = Samples::default();
@@ -325,7 +333,7 @@ impl Monitor {
             read_engine(&node, &mut samples);
         }
         let text = samples.text();
-        *numbers = Some((Instant::now(), text.clone()));
+        *metrics_text = Some((Instant::now(), text.clone()));
         text
     }
 

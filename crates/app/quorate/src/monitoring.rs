@@ -1,5 +1,5 @@
-//! What follows from the catalogue of metrics: rules for Prometheus, a dashboard for Grafana, the list for readers. All are
-//! committed too; a test compares them.
+//! Generates Prometheus alert rules, a Grafana dashboard and the metrics reference from the metrics
+//! catalogue. A test checks that the committed copies are current.
 
 use quorate_node::metrics::catalogue::ALERTS;
 use quorate_node::metrics::catalogue::CATALOGUE;
@@ -14,17 +14,17 @@ use std::fmt::Write;
 const PANEL_WIDTH: usize = 8;
 const PANEL_HEIGHT: usize = 7;
 
-/// A text as YAML takes it: JSON's are among them.
+/// Quotes a string for YAML, which accepts JSON strings.
 fn quoted(text: &str) -> String {
     Value::from(text).to_string()
 }
 
-/// The alerts, as a file of rules.
+/// Returns the Prometheus rules file.
 pub(crate) fn alerts() -> String {
     let mut rules = "groups:\n  - name: quorate\n    rules:\n".to_owned();
     for alert in ALERTS {
         let severity = if alert.pages { "page" } else { "ticket" };
-        // Writing to a text does not fail.
+        // Writing to a `String` cannot fail.
         let _ = write!(
             rules,
             "      - alert: Quorate{}\n        expr: {}\n        for: {}\n        labels:\n          severity: {severity}\n        annotations:\n          summary: {}\n          description: {}\n",
@@ -38,7 +38,7 @@ pub(crate) fn alerts() -> String {
     rules
 }
 
-/// What is worth seeing of a metric, in PromQL, and what each line is called.
+/// Returns the PromQL query and the legend for a metric's panel.
 fn query_of(metric: &Metric) -> (String, String) {
     let name = metric.name;
     // Other programs export the process metrics under the same names.
@@ -79,7 +79,7 @@ fn query_of(metric: &Metric) -> (String, String) {
     }
 }
 
-/// Grafana's word for a metric's unit.
+/// Returns Grafana's name for a metric's unit.
 fn unit_of(metric: &Metric) -> &'static str {
     let name = metric.name;
     if metric.kind == Kind::Counter {
@@ -93,7 +93,7 @@ fn unit_of(metric: &Metric) -> &'static str {
     }
 }
 
-/// A dashboard with a row for each question.
+/// Returns the Grafana dashboard, with a row for each question of the catalogue.
 pub(crate) fn dashboard() -> String {
     let mut panels = Vec::new();
     let mut asked: Option<Question> = None;
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_committed_follows_from_the_catalogue() {
+    fn committed_monitoring_files_match_the_catalogue() {
         assert_current("docs/reference/metrics.md", &documentation());
         assert_current("deploy/monitoring/alerts.yaml", &alerts());
         assert_current("deploy/monitoring/dashboard.json", &dashboard());

@@ -1,4 +1,4 @@
-//! The operator's verbs, answered from the node.
+//! Implements the admin RPCs on top of the node.
 
 use crate::world::RealWorld;
 use bytes::Bytes;
@@ -31,19 +31,20 @@ use tokio::sync::oneshot;
 use tonic::Status;
 use uuid::Uuid;
 
-/// What an operator wants of the process.
-pub(crate) enum Order {
-    /// To take no more requests, and to say when everything is durable.
+/// An admin command that the main task must carry out.
+pub(crate) enum ProcessCommand {
+    /// Stops accepting requests, and replies once all data is durable.
     Drain(oneshot::Sender<Result<(), EngineError>>),
-    /// To end.
+    /// Exits the process.
     End,
 }
 
-/// The node, as operators speak to it, and whom to tell what is more than the node's own affair.
+/// The admin API of a node: the node itself, and a channel for commands that affect the whole
+/// process.
 #[derive(Clone)]
 pub(crate) struct NodeOperator(
     pub(crate) Node<RealWorld>,
-    pub(crate) mpsc::UnboundedSender<Order>,
+    pub(crate) mpsc::UnboundedSender<ProcessCommand>,
 );
 
 fn id_bytes(host: HostId) -> Bytes {
@@ -63,7 +64,7 @@ impl NodeOperator {
         Ok(tables)
     }
 
-    /// Each gossiped epoch with the addresses of the nodes that have it.
+    /// Returns each gossiped epoch with the addresses of the live nodes that have it.
     fn epochs(&self) -> Vec<proto::describe_cluster_response::EpochNodes> {
         let mut epochs: BTreeMap<u64, Vec<String>> = BTreeMap::new();
         for (_, state, verdict) in self.0.gossip_states() {
@@ -89,8 +90,8 @@ impl NodeOperator {
 }
 
 impl NodeOperator {
-    fn order(&self, order: Order) -> Result<(), Status> {
-        self.1.send(order).map_err(|_| ends())
+    fn send_command(&self, command: ProcessCommand) -> Result<(), Status> {
+        self.1.send(command).map_err(|_| shutting_down())
     }
 
     fn status_node(&self, status: NodeStatus) -> proto::status_response::Node {
@@ -153,7 +154,7 @@ impl NodeOperator {
     }
 }
 
-fn ends() -> Status {
+fn shutting_down() -> Status {
     Status::unavailable("the node is already shutting down")
 }
 
@@ -362,17 +363,17 @@ impl Operator for NodeOperator {
     }
 
     async fn drain(&self) -> Result<proto::DrainResponse, Status> {
-        let (done, told) = oneshot::channel();
-        self.order(Order::Drain(done))?;
-        let drained = told.await.map_err(|_| ends())?;
+        let (done, reply) = oneshot::channel();
+        self.send_command(ProcessCommand::Drain(done))?;
+        let drained = reply.await.map_err(|_| shutting_down())?;
         drained.map_err(|failure| Status::internal(failure.to_string()))?;
         Ok(proto::DrainResponse {})
     }
 
     fn restart(&self) -> Result<proto::RestartResponse, Status> {
-        // Whoever asks from now on whether it is ready hears that it is not.
+        // Announce first, so that readiness checks fail from now on.
         self.0.announce_end();
-        self.order(Order::End)?;
+        self.send_command(ProcessCommand::End)?;
         Ok(proto::RestartResponse {})
     }
 
@@ -450,9 +451,9 @@ impl Operator for NodeOperator {
             nodes.map(|node| node.internode.to_string()).collect()
         };
         let movement = metadata.movement.as_ref();
-        let told = self.0.gossip_states().into_iter();
-        let progress = told.filter_map(|(host, state, _)| {
-            // What a node said that has died since may be of another step.
+        let states = self.0.gossip_states().into_iter();
+        let progress = states.filter_map(|(host, state, _)| {
+            // Progress from a node that is down may belong to an earlier step.
             movement.filter(|_| self.0.is_peer_up(host))?;
             let copied = state.states.get(&ApplicationState::Copying)?;
             let copied = CopyProgress::of_text(&copied.value)?;
@@ -558,7 +559,7 @@ fn state_name(state: ApplicationState) -> String {
     }
 }
 
-/// The bytes of a partition key given as text, components separated by `:`.
+/// Encodes a partition key that is given as text, with components separated by `:`.
 fn key_of_text(table: &TableSchema, text: &str) -> Result<Bytes, Status> {
     let columns = table.partition_key();
     let parts: Vec<&str> = if columns.len() == 1 {

@@ -101,7 +101,7 @@ fn argument_row(argument: &Arg) -> String {
         None => argument.to_string(),
     };
     let mut parts = vec![sentence(argument.get_long_help().or(argument.get_help()))];
-    // A flag without a value has the default "false", which says nothing.
+    // A flag without a value has the default "false", which is not worth listing.
     if argument.get_action().takes_values() {
         let mut plain = Vec::new();
         for value in argument.get_possible_values() {

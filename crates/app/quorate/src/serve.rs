@@ -1,19 +1,20 @@
-//! `quorate serve`: one node, from its settings to a clean end.
+//! `quorate serve`: starts a node from its settings, runs its servers, and shuts it down
+//! gracefully.
 
-use crate::limits::Files;
-use crate::missing;
+use crate::addresses::own_address;
+use crate::addresses::own_aliases;
+use crate::first_start;
+use crate::limits::FileBudget;
+use crate::metadata_renewal::renew_metadata;
 use crate::monitor::Monitor;
-use crate::monitor::Watching;
-use crate::names::own_address;
-use crate::names::own_names;
-use crate::notify;
+use crate::monitor::NodeGuard;
 use crate::operator::NodeOperator;
-use crate::operator::Order;
-use crate::private::keep_new_files_private;
-use crate::private::make_private;
-use crate::renew::renew_metadata;
+use crate::operator::ProcessCommand;
+use crate::permissions::keep_new_files_private;
+use crate::permissions::make_private;
 use crate::settings::Identities;
 use crate::settings::Settings;
+use crate::systemd;
 use crate::telemetry;
 use crate::threads;
 use crate::threads::Threads;
@@ -59,19 +60,19 @@ use uuid::Uuid;
 
 /// The blob with this node's host id.
 const HOST_ID_BLOB: &str = "host-id";
-/// What a node says on standard output when nobody else can have its ports any more.
+/// Prefix of the line on standard output that reports that all ports are bound.
 pub(crate) const LISTENING: &str = "listening at ";
-/// What it says there when it serves clients.
+/// Prefix of the line on standard output that reports that the node serves clients.
 pub(crate) const SERVING: &str = "serving ";
-/// Between two looks whether a seed is this node itself.
-const LOOK_INTERVAL: Duration = Duration::from_secs(2);
-/// How long it may take until a pod's name leads to it, and how often that is looked up.
-const NAMED_WITHIN: Duration = Duration::from_mins(2);
-const NAME_INTERVAL: Duration = Duration::from_millis(250);
-/// How long peers and clients may take to notice the end of their calls.
-const GOODBYE: Duration = Duration::from_secs(5);
-/// How long connections of drivers may take to have a quiet moment.
-const QUIET_WITHIN: Duration = Duration::from_secs(10);
+/// Interval between checks whether a seed resolves to this node.
+const SEED_CHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// Time limit for a pod's DNS name to resolve to it. The next constant is the lookup interval.
+const DNS_TIMEOUT: Duration = Duration::from_mins(2);
+const DNS_INTERVAL: Duration = Duration::from_millis(250);
+/// Time limit for requests to finish, and for peers and clients to disconnect, at shutdown.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time limit for driver connections to become idle and close at shutdown.
+const DRIVER_DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// What a node is started with.
 #[derive(Args)]
@@ -100,13 +101,13 @@ pub(crate) struct ServeArgs {
     accept_data_loss: Vec<Uuid>,
 }
 
-/// Runs a node until it is told to stop.
+/// Runs a node until it receives a signal or an admin command to stop.
 pub(crate) fn run(args: &ServeArgs) -> anyhow::Result<ExitCode> {
     let started = Instant::now();
     let settings = Settings::load(args.config.as_deref(), std::env::vars(), &args.settings)?;
     telemetry::start(&settings.log_format, &settings.log_filter)?;
     keep_new_files_private();
-    let files = Files::deal_out(
+    let files = FileBudget::allocate(
         settings.native_connections_max,
         settings.client_connections_max,
     );
@@ -119,30 +120,30 @@ pub(crate) fn run(args: &ServeArgs) -> anyhow::Result<ExitCode> {
 
 async fn serve(
     settings: &Settings,
-    files: Files,
+    files: FileBudget,
     args: &ServeArgs,
     threads: &Threads,
     started: Instant,
 ) -> anyhow::Result<()> {
     let monitor = Arc::new(Monitor::new(settings));
-    // One listener for the node's whole life: a signal between two would be lost, and to the first process of a container also
-    // one that comes before.
-    let mut told_to_stop = pin!(told_to_stop());
+    // Use one signal listener for the node's whole run. A signal between two listeners would be
+    // lost, and so would one before the first if this is a container's init process.
+    let mut stop_signal = pin!(stop_signal());
     let Opened {
         lock: _lock,
         node,
-        watching: _watching,
+        node_guard: _node_guard,
         sockets,
         identities,
     } = tokio::select! {
         biased;
-        () = &mut told_to_stop => return Ok(()),
+        () = &mut stop_signal => return Ok(()),
         opened = open(settings, files, args, &monitor) => opened?,
     };
-    threads.take_turns(node.engine());
+    threads.enable_inline_commits(node.engine());
     monitor.watch(&threads.cores);
-    if notify::is_wanted() {
-        tokio::spawn(Arc::clone(&monitor).tell_state());
+    if systemd::is_enabled() {
+        tokio::spawn(Arc::clone(&monitor).report_status());
     }
     let (stop, stopped) = watch::channel(false);
     let listener = quorate_internode::Listener {
@@ -157,7 +158,7 @@ async fn serve(
         node.clone(),
         until(stopped.clone()),
     ));
-    let memory = deal_out_memory(settings, &monitor)?;
+    let memory = allocate_memory(settings, &monitor)?;
     let listener = quorate_grpc::Listener {
         socket: sockets.client,
         identity: identities.client,
@@ -166,17 +167,18 @@ async fn serve(
         memory: Arc::clone(&memory),
         cores: threads.cores.clone(),
     };
-    let (orders, mut ordered) = mpsc::unbounded_channel();
-    // Until the node serves, whoever asks is told what it waits for.
+    let (commands, mut command_rx) = mpsc::unbounded_channel();
+    // Start gRPC early: until the node serves, callers get an error that states what it is waiting
+    // for.
     let client = tokio::spawn(quorate_grpc::serve(
         listener,
         node.clone(),
-        NodeOperator(node.clone(), orders),
+        NodeOperator(node.clone(), commands),
         until(stopped),
     ));
     tokio::select! {
         up = node.bring_up() => up?,
-        () = &mut told_to_stop => {
+        () = &mut stop_signal => {
             tracing::info!("stopped before startup was complete");
             return Ok(());
         }
@@ -199,10 +201,10 @@ async fn serve(
         until(drivers_stopped),
     ));
     log_serving(&node, started);
-    let (leaving, farewell) = (node.clone(), stop_drivers.clone());
+    let (leaving, stop_on_leave) = (node.clone(), stop_drivers.clone());
     tokio::spawn(async move {
         leaving.left().await;
-        let _ = farewell.send(true);
+        let _ = stop_on_leave.send(true);
     });
     let mut servers = Servers {
         stop,
@@ -213,28 +215,29 @@ async fn serve(
     };
     let delay = settings.stop_delay();
     let ended = loop {
-        let order = tokio::select! {
-            () = &mut told_to_stop => break Ok(()),
-            // Without operators it goes on.
-            Some(order) = ordered.recv() => order,
+        let command = tokio::select! {
+            () = &mut stop_signal => break Ok(()),
+            // A closed command channel does not stop the node.
+            Some(command) = command_rx.recv() => command,
             reason = node.out_of_service() => break Err(cannot_write(&reason)),
         };
-        let Order::Drain(done) = order else {
+        let ProcessCommand::Drain(done) = command else {
             break Ok(());
         };
-        // Whoever wanted it may have gone.
-        let _ = done.send(servers.quiet(&node, delay).await);
+        // The requester may have disconnected.
+        let _ = done.send(servers.drain(&node, delay).await);
     };
-    notify::tell("STOPPING=1");
-    if let Err(failure) = servers.quiet(&node, delay).await {
+    systemd::notify("STOPPING=1");
+    if let Err(failure) = servers.drain(&node, delay).await {
         tracing::error!(%failure, "the storage engine did not shut down cleanly; the next start will replay the commit log");
     }
     servers.close().await;
     ended
 }
 
-/// Gives what clients may hold; the limit is guarded from now on.
-fn deal_out_memory(settings: &Settings, monitor: &Arc<Monitor>) -> anyhow::Result<Arc<Memory>> {
+/// Creates the memory budget for clients, and starts the thread that enforces the process's memory
+/// limit.
+fn allocate_memory(settings: &Settings, monitor: &Arc<Monitor>) -> anyhow::Result<Arc<Memory>> {
     let budget = settings.budget();
     tracing::info!(
         threads = settings.worker_threads(),
@@ -251,30 +254,31 @@ fn deal_out_memory(settings: &Settings, monitor: &Arc<Monitor>) -> anyhow::Resul
     Ok(memory)
 }
 
-/// Only a start tells what the disk holds: whoever runs this process starts it again.
+/// Returns the error for a storage failure. Only recovery can determine the state on disk, so the
+/// process exits and its supervisor restarts it.
 fn cannot_write(reason: &str) -> anyhow::Error {
     anyhow::anyhow!("the node stopped because it can no longer write: {reason}")
 }
 
-/// A node that is open, and what it will serve with.
+/// An opened node, with its sockets and TLS identities.
 struct Opened {
     node: Node<RealWorld>,
-    watching: Watching,
+    node_guard: NodeGuard,
     sockets: Sockets,
     identities: Identities,
     lock: File,
 }
 
-/// Opens the node, with its ports taken: others may be told of them.
+/// Opens the node. Binds its ports first, so that they can be advertised.
 async fn open(
     settings: &Settings,
-    files: Files,
+    files: FileBudget,
     args: &ServeArgs,
     monitor: &Arc<Monitor>,
 ) -> anyhow::Result<Opened> {
     let (blobs, is_new, lock) = open_blobs(settings, args)?;
     let host_id = host_id(&blobs).await?;
-    // It would count for quorums with rows that it has acknowledged and does not have.
+    // Otherwise the node would count towards quorums without the rows that it has acknowledged.
     anyhow::ensure!(
         is_new || settings.engine()?.has_tables(),
         "this node's table files are missing from {}/rocksdb; restore the whole data directory from a single backup, or empty it and start with --replace {host_id} \
@@ -286,10 +290,10 @@ async fn open(
         .keep_current()
         .context("cannot install the SIGHUP handler")?;
     monitor.watch_certificates(&identities);
-    settings.warn_of_open_doors();
+    settings.warn_of_insecure_settings();
     settings.warn_of_own_certificate(identities.internode.as_ref());
     let (sockets, http) = Sockets::bind(settings).await?;
-    // From here on somebody says how far this node is, whatever it waits for.
+    // Start HTTP now, so that probes report progress during the rest of startup.
     let listener = quorate_http::Listener {
         socket: http.into_std()?,
         identity: identities.http.clone(),
@@ -297,7 +301,7 @@ async fn open(
     let pages = Arc::clone(monitor);
     quorate_http::start(listener, move |asked| Arc::clone(&pages).show(asked))
         .context("cannot start the HTTP server thread")?;
-    notify::tell("READY=1");
+    systemd::notify("READY=1");
     let identity = Identity {
         host_id,
         internode: advertised(settings, &sockets.internode)?,
@@ -333,23 +337,23 @@ async fn open(
     let world = RealWorld::new(engine, blobs, peers, sandbox);
     let seeds = config.seeds.clone();
     let node = Node::open(world, identity, config).await?;
-    let watching = monitor.watch_node(&node);
-    // Where names are dealt out, that of another seed may still lead to this node's address.
+    let node_guard = monitor.watch_node(&node);
+    // Where DNS names are reassigned, another seed's name may still resolve to this node's address.
     if is_new
         && !settings.replace_same_name
         && let Ok(listens) = sockets.internode.local_addr()
     {
-        tokio::spawn(tell_own_names(node.clone(), seeds, listens));
+        tokio::spawn(report_own_aliases(node.clone(), seeds, listens));
     }
-    let doubting = node.clone();
+    let detector = node.clone();
     tokio::spawn(async move {
         while let Some(Doubt { at, is_refused }) = doubts.recv().await {
-            doubting.doubt(&at, is_refused);
+            detector.doubt(&at, is_refused);
         }
     });
     Ok(Opened {
         node,
-        watching,
+        node_guard,
         sockets,
         identities,
         lock,
@@ -373,13 +377,13 @@ fn lock_directory(directory: &Path) -> anyhow::Result<File> {
 fn open_blobs(settings: &Settings, args: &ServeArgs) -> anyhow::Result<(BlobStore, bool, File)> {
     let directory = &settings.data_directory;
     if !directory.exists() {
-        let unmade = std::fs::create_dir_all(directory).err();
-        missing::check(settings, unmade, args.found_cluster, std::env::args()).inspect_err(
-            |_| {
-                // Whoever starts it somewhere else finds nothing of this try.
+        let mkdir_error = std::fs::create_dir_all(directory).err();
+        first_start::check(settings, mkdir_error, args.found_cluster, std::env::args())
+            .inspect_err(|_| {
+                // Remove the directory just created, so that the failed attempt leaves nothing
+                // behind.
                 let _ = std::fs::remove_dir(directory);
-            },
-        )?;
+            })?;
     }
     let lock = lock_directory(directory)?;
     make_private(&settings.data_directory).with_context(|| {
@@ -407,12 +411,12 @@ fn open_blobs(settings: &Settings, args: &ServeArgs) -> anyhow::Result<(BlobStor
     }
     let is_new = !quorate_node::knows_cluster(|name| load_blob(&blobs, name));
     if is_new {
-        missing::check(settings, None, args.found_cluster, std::env::args())?;
+        first_start::check(settings, None, args.found_cluster, std::env::args())?;
     }
     Ok((blobs, is_new, lock))
 }
 
-/// The ports of a node.
+/// The listening sockets of a node.
 struct Sockets {
     internode: TcpListener,
     client: TcpListener,
@@ -420,7 +424,7 @@ struct Sockets {
 }
 
 impl Sockets {
-    /// These, and the one for monitoring, which answers from now on.
+    /// Binds all ports. The HTTP socket is returned separately, because its server starts first.
     async fn bind(settings: &Settings) -> anyhow::Result<(Self, TcpListener)> {
         let host = &settings.listen_address;
         let sockets = Self {
@@ -429,7 +433,7 @@ impl Sockets {
             native: listen(host, settings.native_port).await?,
         };
         let http = listen(host, settings.http_port).await?;
-        say(LISTENING, host);
+        print_stage(LISTENING, host);
         Ok((sockets, http))
     }
 }
@@ -446,78 +450,82 @@ fn log_serving(node: &Node<RealWorld>, started: Instant) {
     );
     let drivers = identity.native.as_ref();
     let drivers = drivers.map_or_else(String::new, |at| format!("drivers at {at}, "));
-    say(
+    print_stage(
         SERVING,
         format_args!("{drivers}gRPC at {}", identity.client),
     );
 }
 
-/// Tells whoever started this process how far it is. Logs are no place for it: they can be filtered,
-/// and have more than one format.
-fn say(stage: &str, place: impl Display) {
-    // There may be nobody to hear it.
-    let _ = writeln!(std::io::stdout(), "{stage}{place}");
+/// Reports a startup stage to the parent process on standard output. Logs are unsuitable, because
+/// they can be filtered and have more than one format.
+fn print_stage(stage: &str, detail: impl Display) {
+    // Standard output may be closed.
+    let _ = writeln!(std::io::stdout(), "{stage}{detail}");
 }
 
-/// What a node answers with, and how each is told to end.
+/// The node's server tasks and their shutdown signals.
 struct Servers {
-    /// Ends `internode` and `client`.
+    /// Stops `internode` and `client`.
     stop: watch::Sender<bool>,
     internode: JoinHandle<Result<(), quorate_internode::ServeError>>,
     client: JoinHandle<Result<(), quorate_grpc::ServeError>>,
-    /// Ends `native`.
+    /// Stops `native`.
     stop_drivers: watch::Sender<bool>,
-    /// `None` once it has ended, and everything is durable.
+    /// `None` once the node has been drained.
     native: Option<JoinHandle<()>>,
 }
 
 impl Servers {
-    /// Ends everything but the connections of operators and peers, so that no request fails. Whoever tells the node to stop once
-    /// more has no patience with clients.
-    async fn quiet(&mut self, node: &Node<RealWorld>, delay: Duration) -> Result<(), EngineError> {
+    /// Drains the node without failing requests. Only the connections of operators and peers stay
+    /// open. A second stop signal skips the waits for clients.
+    async fn drain(&mut self, node: &Node<RealWorld>, delay: Duration) -> Result<(), EngineError> {
         let Some(native) = self.native.take() else {
             return Ok(());
         };
         tracing::info!("stopping");
-        let (hurry, hurried) = watch::channel(false);
+        let (skip_waits, should_skip_waits) = watch::channel(false);
         tokio::spawn(async move {
-            told_to_stop().await;
-            hurry.send_replace(true);
+            stop_signal().await;
+            skip_waits.send_replace(true);
         });
-        // 1. Nobody new is to come: peers tell their drivers, /ready tells whoever distributes clients.
+        // 1. Announce the shutdown: peers notify their drivers, and /ready fails for load
+        // balancers.
         node.announce_end();
-        // 2. They need a while to hear of it. What comes even so is served.
+        // 2. Give clients time to react. Requests that still arrive are served.
         if node.is_serving() {
-            within(delay, node.out_of_service(), &hurried).await;
+            within(delay, node.out_of_service(), &should_skip_waits).await;
         }
-        // 3. CQL has no word for "go elsewhere": connections are closed, each in a quiet moment, while
-        // the node still answers.
+        // 3. CQL has no redirect message, so close each connection when it is idle, while the node
+        // still serves requests.
         let _ = self.stop_drivers.send(true);
-        within(QUIET_WITHIN, native, &hurried).await;
+        within(DRIVER_DRAIN_TIMEOUT, native, &should_skip_waits).await;
         node.stop_serving();
-        // Clients are told first, then peers: what clients have begun still reaches its replicas.
+        // Stop clients first, then peers, so that requests in progress still reach their replicas.
         tokio::time::sleep(Duration::from_millis(50)).await;
-        node.wait_for_requests(GOODBYE).await;
-        // 4. Peers keep hints from now on, and what is in memory goes to files. Whoever cannot wait for that may kill the process:
-        // the log has it.
+        node.wait_for_requests(SHUTDOWN_TIMEOUT).await;
+        // 4. Peers store hints from now on, and memtables are flushed. Killing the process during
+        // the flush is safe, because the commit log has the data.
         node.drain().await
     }
 
-    /// 5. Ends what is left: connections on which nothing is said any more.
+    /// 5. Closes the remaining connections, which are idle by now.
     async fn close(self) {
         let _ = self.stop.send(true);
-        let goodbye = async {
+        let closed = async {
             let _ = self.client.await;
             let _ = self.internode.await;
         };
-        if tokio::time::timeout(GOODBYE, goodbye).await.is_err() {
+        if tokio::time::timeout(SHUTDOWN_TIMEOUT, closed)
+            .await
+            .is_err()
+        {
             tracing::debug!("closing connections that were still open at shutdown");
         }
         tracing::info!("stopped");
     }
 }
 
-/// This node's identity: made at its first start, kept for ever.
+/// Returns this node's host id, which is generated and persisted at its first start.
 async fn host_id(blobs: &BlobStore) -> anyhow::Result<HostId> {
     if let Some(bytes) = blobs
         .load(HOST_ID_BLOB)
@@ -540,16 +548,17 @@ async fn listen(host: &str, port: u16) -> anyhow::Result<TcpListener> {
         .with_context(|| format!("cannot listen on {host}:{port}"))
 }
 
-/// Tells a node that looks for its cluster which of the seeds are itself. Names may lead nowhere at first.
-async fn tell_own_names(node: Node<RealWorld>, seeds: Vec<Endpoint>, listens: SocketAddr) {
+/// Until the node serves, keeps telling it which seeds are its own aliases. Names may not resolve
+/// at first.
+async fn report_own_aliases(node: Node<RealWorld>, seeds: Vec<Endpoint>, listens: SocketAddr) {
     while !node.is_serving() {
-        let own = own_names(&seeds, &node.identity().internode, listens).await;
+        let own = own_aliases(&seeds, &node.identity().internode, listens).await;
         node.is_also_called(own);
-        tokio::time::sleep(LOOK_INTERVAL).await;
+        tokio::time::sleep(SEED_CHECK_INTERVAL).await;
     }
 }
 
-/// What others are told: the configured host with the port that was really taken.
+/// Returns the advertised endpoint: the configured host with the port that was actually bound.
 fn advertised(settings: &Settings, listener: &TcpListener) -> anyhow::Result<Endpoint> {
     let port = listener
         .local_addr()
@@ -561,7 +570,7 @@ fn advertised(settings: &Settings, listener: &TcpListener) -> anyhow::Result<End
     })
 }
 
-/// Drivers are told addresses, not names.
+/// Returns the endpoint advertised to drivers, which need an IP address instead of a name.
 async fn advertised_to_drivers(
     settings: &Settings,
     listener: &TcpListener,
@@ -571,7 +580,8 @@ async fn advertised_to_drivers(
         return Ok(named);
     }
     if settings.replace_same_name {
-        // Whoever deals out names does so after the start; until then this one may lead to where it was before.
+        // The DNS record is updated only after the pod starts. Until then, the name may resolve to
+        // the former address.
         let (listens, begun) = (listener.local_addr()?.ip(), Instant::now());
         tracing::info!(
             name = named.host,
@@ -585,11 +595,11 @@ async fn advertised_to_drivers(
                 });
             }
             anyhow::ensure!(
-                begun.elapsed() < NAMED_WITHIN,
+                begun.elapsed() < DNS_TIMEOUT,
                 "timed out waiting for advertise_address {} to resolve to this node; check its DNS record",
                 named.host
             );
-            tokio::time::sleep(NAME_INTERVAL).await;
+            tokio::time::sleep(DNS_INTERVAL).await;
         }
     }
     let mut addresses = tokio::net::lookup_host((named.host.as_str(), named.port))
@@ -606,7 +616,7 @@ async fn advertised_to_drivers(
 
 fn open_engine(
     settings: &Settings,
-    files: Files,
+    files: FileBudget,
     blobs: &BlobStore,
     host_id: HostId,
 ) -> anyhow::Result<DiskEngine> {
@@ -651,12 +661,12 @@ fn log_report(report: &OpenReport) {
     }
 }
 
-/// Waits for something at most so long, and no longer once somebody is in a hurry.
-async fn within(most: Duration, done: impl Future, hurried: &watch::Receiver<bool>) {
+/// Waits for `done`, but at most for `limit`, and only until a second stop signal.
+async fn within(limit: Duration, done: impl Future, should_skip_waits: &watch::Receiver<bool>) {
     tokio::select! {
         _ = done => {}
-        () = tokio::time::sleep(most) => {}
-        () = until(hurried.clone()) => {}
+        () = tokio::time::sleep(limit) => {}
+        () = until(should_skip_waits.clone()) => {}
     }
 }
 
@@ -666,7 +676,7 @@ async fn until(mut stopped: watch::Receiver<bool>) {
 }
 
 /// Completes at SIGTERM or SIGINT.
-pub(crate) async fn told_to_stop() {
+pub(crate) async fn stop_signal() {
     let (Ok(mut terminate), Ok(mut interrupt)) = (
         signal(SignalKind::terminate()),
         signal(SignalKind::interrupt()),

@@ -1,21 +1,22 @@
-//! A node's settings: defaults, then the file, then `QUORATE_…` of the environment, then flags.
+//! A node's settings. Each source overrides the previous one: defaults, the file, `QUORATE_…`
+//! environment variables, and flags.
 //!
-//! Every name is known and every value is checked before anything starts: an unknown or
-//! contradictory setting refuses the start and is named.
+//! All names and values are validated before anything starts. An unknown or contradictory setting
+//! prevents startup, with an error that names it.
 
-mod doors;
 mod input;
+mod security;
 mod tls;
 
 #[cfg(test)]
 pub(crate) use input::DOCUMENTED;
 pub(crate) use tls::Identities;
 
+use crate::addresses::address_of_interface;
 use crate::budget::Budget;
 use crate::budget::CLIENT_BYTES_MIN;
-use crate::limits::group_bytes;
+use crate::limits::cgroup_limit_bytes;
 use crate::limits::machine_bytes;
-use crate::names::address_of_interface;
 use anyhow::Context;
 use anyhow::bail;
 use anyhow::ensure;
@@ -41,15 +42,16 @@ use std::time::Duration;
 use toml::Table;
 use toml::Value;
 
-/// What precedes a setting's name in the environment.
+/// Prefix of a setting's name in the environment.
 const ENVIRONMENT_PREFIX: &str = "QUORATE_";
-/// Where the password of `initial_superuser` is given: in no file, in no table of settings.
+/// The environment variable with the password of `initial_superuser`. It is not a setting, so it
+/// appears in no file and no settings table.
 pub(crate) const PASSWORD_VARIABLE: &str = "QUORATE_INITIAL_SUPERUSER_PASSWORD";
-/// Bytes of a password at most.
+/// Maximum length of a password, in bytes.
 const PASSWORD_BYTES_MAX: usize = 72;
-/// With less a node would refuse all the time.
+/// Minimum of `memory_bytes`. With less, a node would constantly reject requests.
 const MEMORY_BYTES_MIN: usize = 256 << 20;
-/// Names of the environment that are not settings of a node.
+/// Environment variables with the prefix that are not node settings.
 const ENVIRONMENT_OTHERS: [&str; 9] = [
     "QUORATE_CONFIG",
     "QUORATE_HOST",
@@ -62,7 +64,7 @@ const ENVIRONMENT_OTHERS: [&str; 9] = [
     "QUORATE_TLS_KEY",
 ];
 
-/// Everything of `config/quorate.toml`; the defaults are the file's.
+/// All settings of `config/quorate.toml`, with the defaults that it documents.
 #[derive(Debug, Clone, PartialEq, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
 #[expect(
@@ -138,7 +140,7 @@ pub(crate) struct Settings {
     pub(crate) worker_threads: usize,
 }
 
-/// A text that does not show itself.
+/// A string that is redacted when it is serialized or printed.
 #[derive(Clone, Default, PartialEq, Deserialize)]
 struct Secret(String);
 
@@ -390,7 +392,8 @@ impl Settings {
         Ok(())
     }
 
-    /// Without a password there is none: a cluster that has roles needs neither.
+    /// Returns the initial superuser if both name and password are set. A cluster that has roles
+    /// needs neither.
     pub(crate) fn superuser(&self) -> Option<InitialSuperuser> {
         let is_whole =
             !self.initial_superuser.is_empty() && !self.initial_superuser_password.0.is_empty();
@@ -400,7 +403,7 @@ impl Settings {
         })
     }
 
-    /// Whether this node is the only one that could found the cluster, or none is named.
+    /// Returns whether the seed list is empty or contains only this node.
     pub(crate) fn is_only_seed(&self) -> bool {
         let me = self.advertised();
         let is_me = |seed: Endpoint| seed.host == me && seed.port == self.internode_port;
@@ -408,7 +411,7 @@ impl Settings {
         seeds.is_ok_and(|seeds| seeds.into_iter().all(is_me))
     }
 
-    /// The address that others are told.
+    /// Returns the address that is advertised to clients and other nodes.
     pub(crate) fn advertised(&self) -> &str {
         if self.advertise_address.is_empty() {
             &self.listen_address
@@ -455,7 +458,7 @@ impl Settings {
         seeds.collect()
     }
 
-    /// What the node's drivers are told.
+    /// Returns the configuration of the node's services.
     pub(crate) fn node(&self) -> anyhow::Result<NodeConfig> {
         Ok(NodeConfig {
             cluster_name: self.cluster_name.clone(),
@@ -503,7 +506,7 @@ impl Settings {
         })
     }
 
-    /// Names and values as text.
+    /// Returns each setting's name and value as text, with secrets redacted.
     fn shown(&self) -> anyhow::Result<Vec<(String, String)>> {
         let table = Table::try_from(self).context("cannot list the settings")?;
         let text = |value: &Value| {
@@ -517,10 +520,10 @@ impl Settings {
             .collect())
     }
 
-    /// How memory is dealt out.
+    /// Returns the memory budget.
     pub(crate) fn budget(&self) -> Budget {
-        let said = Some(self.memory_bytes).filter(|bytes| *bytes > 0);
-        let given = said.into_iter().chain(group_bytes()).min();
+        let configured = Some(self.memory_bytes).filter(|bytes| *bytes > 0);
+        let given = configured.into_iter().chain(cgroup_limit_bytes()).min();
         let set = [
             self.client_memory_bytes,
             self.write_buffer_bytes,
@@ -529,12 +532,12 @@ impl Settings {
         Budget::new(machine_bytes(), given, set)
     }
 
-    /// How long a node that is told to stop serves on.
+    /// Returns how long the node keeps serving after a stop signal.
     pub(crate) const fn stop_delay(&self) -> Duration {
         Duration::from_millis(self.stop_delay_ms)
     }
 
-    /// What connections of drivers may cost.
+    /// Returns the limits on native protocol connections.
     pub(crate) fn native(&self) -> NativeConfig {
         let idle = self.native_idle_timeout_ms;
         NativeConfig {
@@ -544,7 +547,7 @@ impl Settings {
         }
     }
 
-    /// How many threads run requests. The standard library knows the quota of a control group.
+    /// Returns the number of worker threads. The default respects the CPU quota of a control group.
     pub(crate) fn worker_threads(&self) -> usize {
         match self.worker_threads {
             0 => thread::available_parallelism().map_or(1, usize::from),
@@ -552,7 +555,7 @@ impl Settings {
         }
     }
 
-    /// What the engine is told.
+    /// Returns the configuration of the storage engine.
     pub(crate) fn engine(&self) -> anyhow::Result<EngineConfig> {
         let mut engine = EngineConfig::new(&self.data_directory);
         engine.log.sync_mode = self.sync_mode()?;
@@ -569,7 +572,7 @@ impl Settings {
     }
 }
 
-/// Whether Kubernetes put a variable into the environment for a Service whose name begins with "quorate":
+/// Returns whether Kubernetes set this variable for a Service whose name begins with "quorate":
 /// `…_SERVICE_HOST`, `…_SERVICE_PORT_cql`, `…_PORT=tcp://…`, `…_PORT_9042_TCP_ADDR`.
 fn is_of_kubernetes(name: &str, value: &str) -> bool {
     let is_of_one_port = name.split("_PORT_").nth(1).is_some_and(|rest| {
@@ -596,7 +599,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_without_an_end_is_no_configuration() {
+    fn endless_configuration_file_is_rejected() {
         let zeros = Path::new("/dev/zero");
         let error = Settings::load(Some(zeros), std::iter::empty(), &[]).unwrap_err();
         let error = format!("{error:#}");
@@ -630,13 +633,13 @@ mod tests {
     }
 
     #[test]
-    fn a_first_superuser_without_a_password_is_passed_over() {
+    fn initial_superuser_without_password_is_ignored() {
         let settings = load(&["initial_superuser=ada"]).unwrap();
         assert!(settings.node().unwrap().initial_superuser.is_none());
     }
 
     #[test]
-    fn variables_of_kubernetes_are_no_settings() {
+    fn kubernetes_service_variables_are_ignored() {
         let of_services = [
             ("QUORATE_SERVICE_HOST", "10.0.0.1"),
             ("QUORATE_SERVICE_PORT", "9042"),
@@ -673,7 +676,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_settings_refuse_the_start_and_are_named() {
+    fn invalid_settings_are_rejected_by_name() {
         let refusals = [
             ("page_sice=3", "'page_sice'; did you mean page_size?"),
             ("page_size=many", "page_size"),

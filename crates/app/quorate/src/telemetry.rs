@@ -1,4 +1,5 @@
-//! Logs: text for people, JSON for machines, both to standard error. What is worth watching is counted.
+//! Sets up logging to standard error, as text or JSON, and counts warnings, errors and panics for
+//! the metrics.
 
 use anyhow::Context;
 use std::panic;
@@ -20,7 +21,7 @@ pub(crate) static ERRORS: AtomicU64 = AtomicU64::new(0);
 /// Panics since the start.
 pub(crate) static PANICS: AtomicU64 = AtomicU64::new(0);
 
-/// Counts what is logged.
+/// A tracing layer that counts warnings and errors.
 struct Counting;
 
 impl<S: Subscriber> Layer<S> for Counting {
@@ -49,10 +50,10 @@ pub(crate) fn start(format: &str, filter: &str) -> anyhow::Result<()> {
     all.with(lines)
         .try_init()
         .context("cannot initialize logging")?;
-    let said = panic::take_hook();
+    let previous_hook = panic::take_hook();
     panic::set_hook(Box::new(move |panicked| {
         PANICS.fetch_add(1, Relaxed);
-        said(panicked);
+        previous_hook(panicked);
     }));
     Ok(())
 }

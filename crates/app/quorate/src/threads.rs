@@ -1,12 +1,12 @@
 //! The threads that run requests, one runtime each: a request stays on the thread that received it.
 //!
 //! ```text
-//!   ready sockets ──▶ requests ──▶ what they send to peers ──▶ a turn of the log ──▶ answers ──▶ sleep
+//!   ready sockets ──▶ requests ──▶ messages to peers ──▶ group commit ──▶ responses ──▶ sleep
 //! ```
 //!
-//! Decides when a thread takes a turn of the log: when everything that was ready to run has run, and about two
-//! milliseconds later if the log waits for company. What peers are to write is on its way by then, so that they sync while
-//! this node does.
+//! A thread commits a batch to the commit log once all of its runnable tasks have run, or about two
+//! milliseconds later if the group commit delay applies. Writes to peers have been sent by then, so
+//! the peers sync in parallel with this node.
 
 use anyhow::Context;
 use quorate_storage::DiskEngine;
@@ -23,23 +23,23 @@ use tokio::runtime::Runtime;
 use tokio::sync::Notify;
 use tokio::sync::watch;
 
-/// How long tasks that are left may take to end.
-const GOODBYE: Duration = Duration::from_secs(1);
+/// Time limit for the remaining tasks to end at shutdown.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
 thread_local! {
-    /// Reminds this thread of the log, if it takes turns.
-    static REMINDER: OnceCell<Arc<Notify>> = const { OnceCell::new() };
+    /// Wakes this thread's commit task. Unset on threads that do not commit inline.
+    static COMMIT_SIGNAL: OnceCell<Arc<Notify>> = const { OnceCell::new() };
 }
 
-/// All threads but the first, which is the program's own.
+/// The worker threads. The first one is the main thread.
 pub(crate) struct Threads {
     pub(crate) cores: Cores,
     stop: watch::Sender<bool>,
-    /// Ends when all others have.
+    /// Disconnects when all spawned threads have exited.
     ended: mpsc::Receiver<()>,
 }
 
-/// The runtime of one thread.
+/// Creates the runtime of one worker thread.
 pub(crate) fn runtime() -> anyhow::Result<Runtime> {
     Builder::new_current_thread()
         .enable_all()
@@ -48,7 +48,7 @@ pub(crate) fn runtime() -> anyhow::Result<Runtime> {
 }
 
 impl Threads {
-    /// Starts as many as are wanted; `first` is one of them.
+    /// Starts worker threads until there are `count`, including the one that runs `first`.
     pub(crate) fn start(first: &Runtime, count: usize) -> anyhow::Result<Self> {
         let (stop, stops) = watch::channel(false);
         let mut runtimes = vec![first.handle().clone()];
@@ -57,7 +57,7 @@ impl Threads {
             let (runtime, mut stops, ending) = (runtime()?, stops.clone(), ending.clone());
             runtimes.push(runtime.handle().clone());
             let run = move || {
-                // An error means that the program ends anyway.
+                // An error means that the program is exiting anyway.
                 let _ = runtime.block_on(stops.wait_for(|stops| *stops));
                 drop(runtime);
                 drop(ending);
@@ -72,16 +72,16 @@ impl Threads {
         })
     }
 
-    /// From now on each thread takes turns of the engine's log.
-    pub(crate) fn take_turns(&self, engine: &DiskEngine) {
+    /// Makes each worker thread commit inline to the engine's commit log.
+    pub(crate) fn enable_inline_commits(&self, engine: &DiskEngine) {
         for runtime in self.cores.runtimes() {
-            runtime.spawn(take_turns(engine.clone()));
+            runtime.spawn(commit_loop(engine.clone()));
         }
-        engine.share_turns(remind);
+        engine.share_turns(wake_commit_task);
     }
 
-    /// Ends all threads, and with them what still runs there. A disk that does not answer may hold one of them:
-    /// it is left behind, the program ends anyway.
+    /// Stops all threads and their tasks. A thread that is stuck on an unresponsive disk is
+    /// abandoned, so that the program still exits.
     pub(crate) fn stop(self, first: Runtime) {
         self.stop.send_replace(true);
         let (ending, ended) = mpsc::channel::<()>();
@@ -90,34 +90,34 @@ impl Threads {
             drop(ending);
         });
         if dropping.is_ok() {
-            // Nothing is ever sent: both say how long it took the senders to go.
-            let _ = ended.recv_timeout(GOODBYE);
-            let _ = self.ended.recv_timeout(GOODBYE);
+            // Nothing is ever sent: both calls wait for the senders to be dropped.
+            let _ = ended.recv_timeout(SHUTDOWN_TIMEOUT);
+            let _ = self.ended.recv_timeout(SHUTDOWN_TIMEOUT);
         }
     }
 }
 
-/// Reminds this thread that something waits for a turn; whether it will take one.
-fn remind() -> bool {
-    REMINDER.with(|reminder| {
-        let reminder = reminder.get();
-        reminder.inspect(|reminder| reminder.notify_one()).is_some()
+/// Wakes this thread's commit task. Returns `false` if the thread has none.
+fn wake_commit_task() -> bool {
+    COMMIT_SIGNAL.with(|signal| {
+        let signal = signal.get();
+        signal.inspect(|signal| signal.notify_one()).is_some()
     })
 }
 
-async fn take_turns(engine: DiskEngine) {
-    let reminder = REMINDER.with(|reminder| Arc::clone(reminder.get_or_init(Arc::default)));
+async fn commit_loop(engine: DiskEngine) {
+    let signal = COMMIT_SIGNAL.with(|signal| Arc::clone(signal.get_or_init(Arc::default)));
     loop {
-        reminder.notified().await;
+        signal.notified().await;
         loop {
-            // What has arrived by now shares the turn,
+            // Let requests that have already arrived join the batch,
             tokio::task::yield_now().await;
-            // and what it asks of peers is on its way before.
-            go_last().await;
-            let company = engine.waits_for_company();
-            if !company.is_zero() {
-                tokio::time::sleep(company).await;
-                go_last().await;
+            // and let their messages to peers be sent first.
+            yield_to_ready_tasks().await;
+            let delay = engine.waits_for_company();
+            if !delay.is_zero() {
+                tokio::time::sleep(delay).await;
+                yield_to_ready_tasks().await;
             }
             if !engine.take_turn() {
                 break;
@@ -126,8 +126,8 @@ async fn take_turns(engine: DiskEngine) {
     }
 }
 
-/// Lets everything go first that is ready to run.
-async fn go_last() {
+/// Yields to all tasks that are ready to run.
+async fn yield_to_ready_tasks() {
     let mut has_waited = false;
     poll_fn(|context| {
         if has_waited {

@@ -1,4 +1,5 @@
-//! The real outside of a node: tokio's clock and tasks, peers over tonic, the engine on disk.
+//! The production implementation of `World`: tokio's clock and tasks, network connections to peers,
+//! and the disk engine.
 
 use bytes::Bytes;
 use quorate_data::EncodedMutation;
@@ -24,7 +25,7 @@ use std::time::SystemTime;
 use std::time::UNIX_EPOCH;
 use tokio::runtime::Handle;
 
-/// The outside of the one node of this process.
+/// The environment of this process's node.
 #[derive(Clone)]
 pub(crate) struct RealWorld {
     started: Instant,
@@ -36,7 +37,7 @@ pub(crate) struct RealWorld {
 }
 
 impl RealWorld {
-    /// In the runtime of the program's own thread.
+    /// Creates the environment. Must be called in the main thread's runtime.
     pub(crate) fn new(
         engine: DiskEngine,
         blobs: BlobStore,
@@ -54,7 +55,7 @@ impl RealWorld {
     }
 }
 
-/// Reads a blob in the node's words.
+/// Reads a blob, with the result type that the node expects.
 pub(crate) fn load_blob(blobs: &BlobStore, name: &str) -> Result<Option<Bytes>, String> {
     match blobs.load(name) {
         Ok(bytes) => Ok(bytes.map(Bytes::from)),
@@ -111,18 +112,18 @@ impl World for RealWorld {
         timeout: Duration,
         request: PeerRequest,
         wanted: Option<Wanted>,
-        told: impl FnOnce(Result<Answered, CallError>) + Send + 'static,
+        on_complete: impl FnOnce(Result<Answered, CallError>) + Send + 'static,
     ) {
         self.peers
-            .call_then(to, standing, timeout, request, wanted, told);
+            .call_then(to, standing, timeout, request, wanted, on_complete);
     }
 
     fn apply_then(
         &self,
         mutation: EncodedMutation,
-        told: impl FnOnce(Result<(), EngineError>) + Send + 'static,
+        on_complete: impl FnOnce(Result<(), EngineError>) + Send + 'static,
     ) {
-        self.engine.apply_then(mutation, told);
+        self.engine.apply_then(mutation, on_complete);
     }
 
     fn send(&self, to: &Destination, standing: Standing, request: PeerRequest) {

@@ -1,5 +1,5 @@
-//! The program as it is called. (That there is a test here also makes cargo build the program with the
-//! tests, once, for all who need it.)
+//! Tests the program's command line. Having a test here also makes cargo build the program with the
+//! tests, once, for all tests that need it.
 
 use std::process::Command;
 use std::process::Output;
@@ -12,10 +12,10 @@ fn quorate(arguments: &[&str]) -> Output {
 }
 
 #[test]
-fn it_says_its_version() {
+fn version_flag_prints_version() {
     let output = quorate(&["--version"]);
-    let said = String::from_utf8(output.stdout).unwrap();
-    assert_eq!(said, format!("quorate {}\n", env!("CARGO_PKG_VERSION")));
+    let text = String::from_utf8(output.stdout).unwrap();
+    assert_eq!(text, format!("quorate {}\n", env!("CARGO_PKG_VERSION")));
 }
 
 #[test]
@@ -27,13 +27,13 @@ fn a_missing_nodetool_command_prints_its_equivalent() {
 }
 
 #[test]
-fn what_it_does_not_know_is_named() {
+fn unknown_command_is_named_with_suggestion() {
     let output = quorate(&["server"]);
-    let said = String::from_utf8(output.stderr).unwrap();
+    let text = String::from_utf8(output.stderr).unwrap();
     assert_eq!(output.status.code(), Some(2));
     assert!(
-        said.starts_with("error: ") && said.contains("'server'"),
-        "{said}"
+        text.starts_with("error: ") && text.contains("'server'"),
+        "{text}"
     );
-    assert!(said.contains("'serve'"), "{said}");
+    assert!(text.contains("'serve'"), "{text}");
 }

@@ -23,18 +23,19 @@ use tokio::io::BufReader;
 use tokio::io::Lines;
 use tokio::net::unix::pipe;
 
-/// How much of a log's end is searched for the reason of a failure.
+/// Number of bytes at the end of a log that are searched for the cause of a failure.
 const LOG_END_BYTES: u64 = 65_536;
 
-/// One node: a process that was started here.
+/// A node that runs as a child process.
 pub(super) struct Node {
     number: u8,
     process: Child,
-    /// How far it is, by its own account; ends with the process.
-    said: Lines<BufReader<pipe::Receiver>>,
+    /// The process's standard output, on which it reports startup stages. Ends when the process
+    /// exits.
+    stdout: Lines<BufReader<pipe::Receiver>>,
     log: PathBuf,
-    /// Where in the log this life begins.
-    life_begins: u64,
+    /// The offset in the log at which this run begins.
+    log_start: u64,
 }
 
 impl Node {
@@ -45,7 +46,7 @@ impl Node {
         let log = directory.join("log");
         let log_file = File::options().create(true).append(true).open(&log);
         let log_file = log_file.with_context(|| format!("cannot open {}", log.display()))?;
-        let life_begins = log_file.metadata()?.len();
+        let log_start = log_file.metadata()?.len();
         let mut command =
             Command::new(std::env::current_exe().context("cannot locate the quorate executable")?);
         command.arg("serve").stdout(Stdio::piped()).stderr(log_file);
@@ -61,42 +62,42 @@ impl Node {
         Ok(Self {
             number,
             process,
-            said: BufReader::new(output).lines(),
+            stdout: BufReader::new(output).lines(),
             log,
-            life_begins,
+            log_start,
         })
     }
 
-    /// Waits until the node says that it has come so far, and gives what else it says.
-    pub(super) async fn hear(&mut self, stage: &str) -> anyhow::Result<String> {
-        while let Some(line) = self.said.next_line().await? {
+    /// Waits for an output line that starts with `stage`, and returns the rest of it.
+    pub(super) async fn wait_for_stage(&mut self, stage: &str) -> anyhow::Result<String> {
+        while let Some(line) = self.stdout.next_line().await? {
             if let Some(rest) = line.strip_prefix(stage) {
                 return Ok(rest.to_owned());
             }
         }
-        let (number, why) = (self.number, self.why_it_ended());
+        let (number, why) = (self.number, self.exit_reason());
         Err(anyhow!("node {number} did not start: {why}"))
     }
 
-    /// Waits until the node serves, and says where.
+    /// Waits until the node serves clients, then prints and returns its addresses.
     pub(super) async fn ready(&mut self) -> anyhow::Result<String> {
-        let place = self.hear(SERVING).await?;
+        let address = self.wait_for_stage(SERVING).await?;
         let (number, log) = (self.number, self.log.display());
-        eprintln!("node {number}: {place}, log in {log}");
-        Ok(place)
+        eprintln!("node {number}: {address}, log in {log}");
+        Ok(address)
     }
 
-    /// Waits until the node has ended, and says why.
+    /// Waits until the node has exited, and prints the reason.
     pub(super) async fn report_exit(&mut self) {
-        while let Ok(Some(_)) = self.said.next_line().await {}
-        let (number, why) = (self.number, self.why_it_ended());
+        while let Ok(Some(_)) = self.stdout.next_line().await {}
+        let (number, why) = (self.number, self.exit_reason());
         eprintln!("node {number} exited: {why}");
     }
 
     /// Stops the node gracefully, and waits until it has exited.
     pub(super) async fn stop(&mut self) {
         self.terminate();
-        while let Ok(Some(_)) = self.said.next_line().await {}
+        while let Ok(Some(_)) = self.stdout.next_line().await {}
         self.wait();
         eprintln!("node {} stopped", self.number);
     }
@@ -125,8 +126,9 @@ impl Node {
         }
     }
 
-    /// The error that the process ended with, or its status. Its output has ended already.
-    fn why_it_ended(&mut self) -> String {
+    /// Returns the error that the process logged, or else its exit status. Its output must have
+    /// ended.
+    fn exit_reason(&mut self) -> String {
         let status = match self.process.wait() {
             Ok(status) => status.to_string(),
             Err(error) => error.to_string(),
@@ -138,7 +140,7 @@ impl Node {
     fn logged_failure(&self) -> Option<String> {
         let mut log = File::open(&self.log).ok()?;
         let end = log.metadata().ok()?.len();
-        let from = end.saturating_sub(LOG_END_BYTES).max(self.life_begins);
+        let from = end.saturating_sub(LOG_END_BYTES).max(self.log_start);
         log.seek(SeekFrom::Start(from)).ok()?;
         let mut bytes = Vec::new();
         log.take(LOG_END_BYTES).read_to_end(&mut bytes).ok()?;

@@ -1,4 +1,4 @@
-//! Which files make listeners and streams encrypted.
+//! The TLS settings: validates them and loads the identity of each port.
 
 use super::Settings;
 use anyhow::Context;
@@ -9,21 +9,21 @@ use std::path::PathBuf;
 use tokio::signal::unix::SignalKind;
 use tokio::signal::unix::signal;
 
-/// What gRPC clients may ask for by name (RFC 7301).
+/// The ALPN protocol of gRPC (RFC 7301).
 const HTTP_2: &[&str] = &["h2"];
 /// The context of an error in the files for clients.
 const CLIENT_FILES: &str = "cannot load the files in the client_tls_* settings";
 
-/// What a node shows of itself, to whom.
+/// The TLS identity of each port, or `None` for plaintext.
 #[derive(Debug)]
 pub(crate) struct Identities {
-    /// To gRPC clients.
+    /// For gRPC clients.
     pub(crate) client: Option<Identity>,
-    /// To drivers of the native protocol: the same files.
+    /// For native protocol drivers. Uses the same files.
     pub(crate) native: Option<Identity>,
-    /// To whoever asks for pages: the same files, and nobody is asked for a certificate, since probes have none.
+    /// For HTTP. Uses the same files, but requires no client certificate, since probes have none.
     pub(crate) http: Option<Identity>,
-    /// To other nodes.
+    /// For other nodes.
     pub(crate) internode: Option<Identity>,
 }
 
@@ -84,7 +84,7 @@ impl Settings {
             ("internode_tls_key", &self.internode_tls_key),
             ("internode_tls_authority", &self.internode_tls_authority),
         ])?;
-        // A node that believed anybody would be no better than one without TLS.
+        // Without a CA, any host could connect as a node, as it can without TLS.
         ensure!(
             files.as_ref().is_none_or(|files| files.authority.is_some()),
             "internode_tls_certificate is set, but internode_tls_authority is not; set it to the CA bundle that verifies other nodes"
@@ -92,7 +92,7 @@ impl Settings {
         Ok(files)
     }
 
-    /// Says in the log why other nodes will refuse this one.
+    /// Logs the reasons why other nodes would reject this node's certificate.
     pub(crate) fn warn_of_own_certificate(&self, internode: Option<&Identity>) {
         let name = Some(self.internode_tls_name.as_str()).filter(|name| !name.is_empty());
         let flaws = internode.map(|own| own.flaws_as_node(self.advertised(), name));
@@ -104,7 +104,7 @@ impl Settings {
         }
     }
 
-    /// Whether the settings for TLS make sense together.
+    /// Checks that the TLS settings are consistent with each other.
     pub(super) fn check_tls(&self) -> anyhow::Result<()> {
         self.client_tls()?;
         let internode = self.internode_tls()?;
@@ -116,7 +116,7 @@ impl Settings {
     }
 }
 
-/// Certificate, key and authority; `None` if nothing is set.
+/// Returns the paths of the certificate, key and CA, or `None` if none is set.
 fn files(named: [(&str, &PathBuf); 3]) -> anyhow::Result<Option<TlsFiles>> {
     let [
         (certificate_name, certificate),

@@ -1,11 +1,12 @@
-//! What a node lacks for its first start, said all at once, with a command that has it.
+//! Checks the settings that a first start requires. Reports all missing ones at once, with an
+//! example command that supplies them.
 
 use crate::settings::PASSWORD_VARIABLE;
 use crate::settings::Settings;
 use anyhow::anyhow;
 use std::io;
 
-/// One thing that is missing: its setting, why it is needed, and what to add to the command.
+/// A missing setting, the reason why it is needed, and the additions to the example command.
 struct Missing {
     setting: &'static str,
     why: String,
@@ -24,16 +25,17 @@ impl Missing {
     }
 }
 
-/// Refuses a first start that cannot succeed. `unmade`: why there is no data directory; `founds_cluster`:
-/// whether this node was told to found one; `command`: what it was started with.
+/// Fails if a first start cannot succeed. `mkdir_error` is the error from creating the data
+/// directory, `founds_cluster` is whether `--found-cluster` was given, and `command` is the
+/// process's command line.
 pub(crate) fn check(
     settings: &Settings,
-    unmade: Option<io::Error>,
+    mkdir_error: Option<io::Error>,
     founds_cluster: bool,
     command: impl Iterator<Item = String>,
 ) -> anyhow::Result<()> {
     let mut missing = Vec::new();
-    if let Some(error) = unmade {
+    if let Some(error) = mkdir_error {
         let directory = settings.data_directory.display();
         let why = format!("cannot create {directory}: {error}");
         missing.push(Missing::new("data_directory", why, "quorate-data"));
@@ -77,7 +79,7 @@ pub(crate) fn check(
     ))
 }
 
-/// What is said may stay in a log.
+/// Redacts the internode secret, because the error may end up in a log.
 fn without_secret(word: String) -> String {
     match word.split_once("internode_secret=") {
         Some((before, _)) => format!("{before}internode_secret=…"),
@@ -85,7 +87,7 @@ fn without_secret(word: String) -> String {
     }
 }
 
-/// As a shell takes it for one word.
+/// Quotes `word` for a shell if necessary.
 fn quoted(word: &str) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./:=,@%+".contains(c);
     if !word.is_empty() && word.chars().all(is_plain) {
@@ -98,17 +100,17 @@ fn quoted(word: &str) -> String {
 mod tests {
     use super::*;
 
-    fn refusal(flags: &[&str], unmade: Option<io::Error>) -> Option<String> {
+    fn refusal(flags: &[&str], mkdir_error: Option<io::Error>) -> Option<String> {
         let flags: Vec<String> = flags.iter().map(|flag| (*flag).to_owned()).collect();
         let settings = Settings::load(None, std::iter::empty(), &flags).unwrap();
         let command = ["quorate", "serve", "--set", "internode_secret=sesame"];
         let command = command.map(str::to_owned).into_iter();
-        let checked = check(&settings, unmade, false, command);
+        let checked = check(&settings, mkdir_error, false, command);
         checked.err().map(|error| error.to_string())
     }
 
     #[test]
-    fn all_that_is_missing_is_said_at_once_with_the_command_that_has_it() {
+    fn error_lists_all_missing_settings_with_example_command() {
         let all = refusal(&[], Some(io::ErrorKind::PermissionDenied.into())).unwrap();
         for setting in ["data_directory: ", "seeds: ", "initial_superuser: "] {
             assert!(all.contains(&format!("\n  {setting}")), "{all}");
@@ -119,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_there_is_not_missed() {
+    fn provided_settings_are_not_reported_missing() {
         let one = refusal(&["seeds=127.0.0.1"], None).unwrap();
         assert!(
             one.contains("initial_superuser") && !one.contains("seeds: "),

@@ -1,5 +1,6 @@
-//! This node's own addresses, and which seeds are this node itself, under another name: `localhost`, or the address at which it listens
-//! while others are told another one. Whoever asks itself for the cluster waits for ever.
+//! Finds this node's own addresses, and the seeds that are aliases of this node, such as
+//! `localhost` or a listen address that differs from the advertised one. A node that asked itself
+//! for the cluster would wait forever.
 
 use anyhow::Context;
 use futures_util::future::join;
@@ -11,26 +12,28 @@ use std::net::SocketAddr;
 use std::net::UdpSocket;
 use std::time::Duration;
 
-/// How long looking up a name may take.
-const LOOKUP_MAX: Duration = Duration::from_secs(5);
+/// Time limit for a DNS lookup.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The seeds that lead to this node and to no other. `me` is what others are told of it, `listens` where it is.
-pub(crate) async fn own_names(
+/// Returns the seeds that resolve only to this node. `me` is its advertised endpoint, and `listens`
+/// its bound address.
+pub(crate) async fn own_aliases(
     seeds: &[Endpoint],
     me: &Endpoint,
     listens: SocketAddr,
 ) -> Vec<Endpoint> {
     let others = seeds.iter().filter(|seed| *seed != me);
     let others = others.map(async |seed| (seed.clone(), addresses(seed).await));
-    let (told, others) = join(addresses(me), join_all(others)).await;
+    let (advertised, others) = join(addresses(me), join_all(others)).await;
     let here = addresses_here(listens.ip());
     let is_mine = |at: &IpAddr| {
         let is_loopback = listens.ip().is_unspecified() && at.is_loopback();
-        told.contains(at) || here.contains(at) || is_loopback
+        advertised.contains(at) || here.contains(at) || is_loopback
     };
-    // Of the kind that this node has: `localhost` often leads to ::1 as well.
+    // Compare only this node's address families: `localhost` often resolves to ::1 as well.
     let is_comparable = |at: &&IpAddr| {
-        told.iter()
+        advertised
+            .iter()
             .chain(&here)
             .any(|own| own.is_ipv4() == at.is_ipv4())
     };
@@ -43,13 +46,14 @@ pub(crate) async fn own_names(
 
 async fn addresses(endpoint: &Endpoint) -> Vec<IpAddr> {
     let looking = tokio::net::lookup_host((endpoint.host.as_str(), endpoint.port));
-    match tokio::time::timeout(LOOKUP_MAX, looking).await {
+    match tokio::time::timeout(LOOKUP_TIMEOUT, looking).await {
         Ok(Ok(found)) => found.map(|at| at.ip()).collect(),
         Ok(Err(_)) | Err(_) => Vec::new(),
     }
 }
 
-/// What a listener answers at: its address, or all of this machine.
+/// Returns the addresses on which a listener accepts: its own, or all of this machine's for a
+/// wildcard.
 fn addresses_here(listens: IpAddr) -> Vec<IpAddr> {
     if !listens.is_unspecified() {
         return vec![listens];
@@ -57,10 +61,12 @@ fn addresses_here(listens: IpAddr) -> Vec<IpAddr> {
     addresses_of(|_| true)
 }
 
-/// The address of a network interface, or of the one with the `default` route: of IPv4 if it has one.
+/// Returns the address of a network interface, preferring IPv4. The name `default` selects the
+/// interface of the default route.
 pub(crate) fn address_of_interface(name: &str) -> anyhow::Result<IpAddr> {
     if name == "default" {
-        // These addresses are for examples, so no other route leads there. Nothing is sent.
+        // These addresses are reserved for documentation, so only the default route matches.
+        // Nothing is sent.
         let far = [
             ("0.0.0.0:0", "198.51.100.1:9"),
             ("[::]:0", "[2001:db8::1]:9"),
@@ -72,15 +78,16 @@ pub(crate) fn address_of_interface(name: &str) -> anyhow::Result<IpAddr> {
         });
         return own.context("this machine has no default route");
     }
-    let is_near_only = |at: &IpAddr| matches!(at, IpAddr::V6(at) if at.is_unicast_link_local());
+    let is_link_local = |at: &IpAddr| matches!(at, IpAddr::V6(at) if at.is_unicast_link_local());
     let own = addresses_of(|interface| interface == name)
         .into_iter()
-        .filter(|at| !is_near_only(at));
+        .filter(|at| !is_link_local(at));
     own.min_by_key(IpAddr::is_ipv6)
         .with_context(|| format!("network interface {name} does not exist or has no address"))
 }
 
-/// The address at which a listener answers and to which its name leads, if there is one by now.
+/// Returns an address to which `me` resolves and on which the listener accepts, if there is one
+/// yet.
 pub(crate) async fn own_address(me: &Endpoint, listens: IpAddr) -> Option<IpAddr> {
     let here = addresses_here(listens);
     let is_served = |at: &IpAddr| here.contains(at) && (at.is_ipv4() || listens.is_ipv6());
@@ -104,17 +111,17 @@ mod tests {
 
     async fn own(seeds: &[&str], me: &str, listens: &str) -> Vec<String> {
         let seeds: Vec<Endpoint> = seeds.iter().map(|seed| seed.parse().unwrap()).collect();
-        let own = own_names(&seeds, &me.parse().unwrap(), listens.parse().unwrap()).await;
+        let own = own_aliases(&seeds, &me.parse().unwrap(), listens.parse().unwrap()).await;
         own.iter().map(ToString::to_string).collect()
     }
 
     #[test]
-    fn an_interface_is_asked_for_its_address() {
+    fn interface_name_resolves_to_its_address() {
         assert_eq!(address_of_interface("lo").unwrap().to_string(), "127.0.0.1");
     }
 
     #[tokio::test]
-    async fn a_seed_is_this_node_if_it_leads_here_and_nowhere_else() {
+    async fn seed_is_an_alias_if_it_resolves_only_to_this_node() {
         let seeds = [
             "localhost:7000",
             "127.0.0.2:7000",

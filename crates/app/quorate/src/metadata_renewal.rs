@@ -21,11 +21,12 @@ use std::time::Duration;
 
 /// How long a node may take to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
-/// Between two rounds of questions.
+/// Delay between two rounds of requests.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
-/// Replaces this node's metadata log by what the others know, unless it is whole: an order that is left in
-/// a unit file does no harm. Waits until all have answered who must.
+/// Replaces this node's metadata log with the other nodes' state. Does nothing if the log is
+/// intact, so the flag is harmless if left in a unit file. Waits until all required nodes have
+/// replied.
 pub(crate) async fn renew_metadata(
     identity: &Identity,
     config: &NodeConfig,
@@ -77,8 +78,8 @@ pub(crate) async fn renew_metadata(
         tokio::time::sleep(RETRY_PAUSE).await;
     }
     let mut silent = 0;
-    for (host, address, question) in renewal.voters() {
-        let answer = ask(peers, Some(host), &address, question).await;
+    for (host, address, request) in renewal.voters() {
+        let answer = ask(peers, Some(host), &address, request).await;
         let answer = answer.with_context(|| format!("{address} stopped responding while the metadata log was fetched; retry when it is up"))?;
         silent += usize::from(matches!(answer, PeerReply::Failed { .. }));
     }
@@ -94,7 +95,7 @@ async fn ask(
     peers: &Peers,
     host: Option<HostId>,
     address: &Endpoint,
-    question: PeerRequest,
+    request: PeerRequest,
 ) -> Option<PeerReply> {
     let to = Destination {
         address: address.clone(),
@@ -105,6 +106,6 @@ async fn ask(
         epoch: Epoch::NONE,
         clock: WriteTimestamp::saturating(0),
     };
-    let asked = peers.call(&to, standing, ANSWER_TIMEOUT, question);
+    let asked = peers.call(&to, standing, ANSWER_TIMEOUT, request);
     Some(asked.await.ok()?.reply)
 }

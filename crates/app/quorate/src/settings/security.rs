@@ -1,15 +1,15 @@
-//! Who can reach this node, and what keeps strangers out.
+//! The internode secret, and warnings about insecure network settings.
 
 use super::Settings;
 use anyhow::ensure;
 use quorate_internode::Secret;
 use std::net::IpAddr;
 
-/// Shorter secrets can be guessed from what is proved with them.
+/// Minimum length of the secret. A shorter one could be guessed from the MACs of a handshake.
 const SECRET_BYTES_MIN: usize = 16;
 
 impl Settings {
-    /// What nodes prove to one another that they know; `None`: nothing.
+    /// Returns the shared secret with which nodes authenticate each other, if one is set.
     pub(crate) fn secret(&self) -> Option<Secret> {
         let secret = &self.internode_secret.0;
         (!secret.is_empty()).then(|| Secret::new(secret))
@@ -24,14 +24,15 @@ impl Settings {
         Ok(())
     }
 
-    /// Says in the log what strangers could do who reach this node.
-    pub(crate) fn warn_of_open_doors(&self) {
-        for warning in self.open_doors() {
+    /// Logs a warning for each way in which this node is exposed to the network without
+    /// authentication or encryption.
+    pub(crate) fn warn_of_insecure_settings(&self) {
+        for warning in self.security_warnings() {
             tracing::warn!("{warning}");
         }
     }
 
-    fn open_doors(&self) -> Vec<String> {
+    fn security_warnings(&self) -> Vec<String> {
         let mut open = Vec::new();
         let host = &self.listen_address;
         if is_loopback(host) {
@@ -63,7 +64,8 @@ impl Settings {
     }
 }
 
-/// Whether only this machine reaches an address. A name is taken for one that others reach.
+/// Returns whether `host` is a loopback address. Any name other than `localhost` is assumed to be
+/// reachable by others.
 fn is_loopback(host: &str) -> bool {
     host == "localhost"
         || host
@@ -76,25 +78,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn open_doors_are_said_and_closed_ones_are_not() {
-        let doors = |flags: &[&str]| {
+    fn only_insecure_settings_produce_warnings() {
+        let warnings = |flags: &[&str]| {
             let flags: Vec<String> = flags.iter().map(|flag| (*flag).to_owned()).collect();
             let settings = Settings::load(None, std::iter::empty(), &flags).unwrap();
-            settings.open_doors().join("\n")
+            settings.security_warnings().join("\n")
         };
-        assert_eq!(doors(&[]), "");
+        assert_eq!(warnings(&[]), "");
         assert_eq!(
-            doors(&["listen_address=127.0.7.1", "authentication=false"]),
+            warnings(&["listen_address=127.0.7.1", "authentication=false"]),
             ""
         );
-        let open = doors(&["listen_address=10.0.0.1"]);
+        let open = warnings(&["listen_address=10.0.0.1"]);
         assert!(open.contains("10.0.0.1:7000 can read and modify all data"));
         assert!(open.contains("client passwords"));
         let secret = "internode_secret=0123456789abcdef";
-        let guarded = doors(&["listen_address=10.0.0.1", secret, "authentication=false"]);
+        let guarded = warnings(&["listen_address=10.0.0.1", secret, "authentication=false"]);
         assert!(guarded.contains("not encrypted") && guarded.contains("authentication is off"));
         assert!(!guarded.contains("0123456789"));
-        let encrypted = doors(&[
+        let encrypted = warnings(&[
             "listen_address=10.0.0.1",
             "internode_tls_certificate=a",
             "internode_tls_key=a",

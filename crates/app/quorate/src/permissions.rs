@@ -1,4 +1,5 @@
-//! Files that nobody but the node's own user may read: rows, and the hashes of passwords.
+//! Restricts file permissions to the node's own user, because the files contain rows and password
+//! hashes.
 
 use nix::sys::stat::Mode;
 use nix::sys::stat::umask;
@@ -8,21 +9,21 @@ use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-/// What others than the user may do.
+/// The permission bits of the group and of other users.
 const OTHERS: u32 = 0o077;
 
-/// Keeps others out of every file that this process makes from now on.
+/// Sets the umask, so that files created from now on are private.
 pub(crate) fn keep_new_files_private() {
     umask(Mode::S_IRWXG | Mode::S_IRWXO);
 }
 
-/// Takes from others what they may do with what is in a directory. What belongs to somebody else stays
-/// as it is, and is said.
+/// Recursively removes the permissions of the group and of other users. Logs a warning for each
+/// path that cannot be changed, such as one that belongs to another user.
 pub(crate) fn make_private(directory: &Path) -> io::Result<()> {
     let mut left = vec![directory.to_owned()];
     while let Some(path) = left.pop() {
         let found = fs::symlink_metadata(&path)?;
-        // A disk of its own has this folder, which only root may look into.
+        // A dedicated file system has this folder, which only root may read.
         if found.is_symlink() || path.ends_with("lost+found") {
             continue;
         }
@@ -48,7 +49,7 @@ mod tests {
     use tempfile::TempDir;
 
     #[test]
-    fn what_others_could_read_they_cannot_any_more() {
+    fn make_private_removes_group_and_other_permissions() {
         let directory = TempDir::new().unwrap();
         let inside = directory.path().join("a/b");
         fs::create_dir_all(&inside).unwrap();
