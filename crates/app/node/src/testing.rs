@@ -142,7 +142,7 @@ pub(crate) fn with_config<T>(
         }
         town.tell(&metadata);
         for number in 1..=count {
-            town.node(number).set_serving(true);
+            town.node(number).context().set_serving(true);
             town.set_up(number, true);
         }
         test(&town).await
@@ -226,9 +226,10 @@ impl Town {
     pub(crate) fn set_up(&self, number: u32, up: bool) {
         for node in self.nodes() {
             if node.me() != host(number) {
-                let liveness = &node.inner().liveness;
+                let liveness = node.context().liveness();
                 liveness.set(host(number), up, node.now());
-                node.follow_clock(host(number), up.then(|| node.world().unix_micros()));
+                node.context()
+                    .follow_clock(host(number), up.then(|| node.world().unix_micros()));
             }
         }
     }
@@ -242,7 +243,10 @@ impl Town {
 
     /// A node takes over this state.
     pub(crate) fn tell_one(node: &Node<TestWorld>, metadata: &Metadata) {
-        let published = node.publish(metadata.clone()).now_or_never();
+        let published = node
+            .metadata_service()
+            .publish(metadata.clone())
+            .now_or_never();
         published.expect("this engine waits for nothing");
     }
 
@@ -347,7 +351,7 @@ impl Town {
         let answer = Box::pin(async move {
             let reply = called.handle(from, standing, timeout, request).await;
             delay.await;
-            let standing = called.standing();
+            let standing = called.context().standing();
             drop(tell.send(Answered { standing, reply }));
         });
         lock(&self.0.time).spawned.push(answer);

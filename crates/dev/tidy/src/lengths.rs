@@ -41,7 +41,7 @@ pub fn functions(text: &str) -> Vec<(usize, String, usize)> {
 }
 
 /// The name of the function that this line starts, if it does.
-fn function_name(line: &str) -> Option<String> {
+pub(crate) fn function_name(line: &str) -> Option<String> {
     let mut rest = line.trim_start();
     for word in [
         "pub(crate) ",

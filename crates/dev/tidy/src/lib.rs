@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`arrows`] | a dependency that points upwards, RocksDB outside its crate, a crate without the shared lints |
 //! | [`rooms`] | a folder of a large crate that uses one above it |
+//! | [`methods`] | too many methods on `Node` |
 //! | [`sources`] | a file without `//!`, leftovers, tasks without an issue, one machine's paths |
 //! | [`invariants`] | an invariant without an id of its own, an id without an invariant |
 //! | [`documents`] | dead relative links, accidental blobs |
@@ -19,6 +20,7 @@ pub mod arrows;
 pub mod documents;
 pub mod invariants;
 pub mod lengths;
+pub mod methods;
 pub mod repository;
 pub mod rooms;
 pub mod sources;

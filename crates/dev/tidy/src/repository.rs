@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::invariants::Invariants;
-use crate::{Finding, arrows, documents, lengths, rooms, sources, steps};
+use crate::{Finding, arrows, documents, lengths, methods, rooms, sources, steps};
 
 /// How many of the longest functions and files are named.
 const LONGEST_COUNT: usize = 5;
@@ -40,6 +40,7 @@ pub fn check(top: &Path) -> Result<Report, String> {
     let mut in_document = BTreeSet::new();
     let mut invariants = Invariants::default();
     let mut lengths = Lengths::default();
+    let mut node_methods = 0;
     for place in tracked_files(top)? {
         let path = top.join(&place);
         let Ok(metadata) = path.metadata() else {
@@ -64,9 +65,11 @@ pub fn check(top: &Path) -> Result<Report, String> {
             }
             invariants.add(&place, &text);
             lengths.add(&place, &text);
+            node_methods += methods::count(&place, &text);
         }
     }
     report.findings.extend(invariants.check());
+    report.findings.extend(methods::check(node_methods));
     report.notes.extend(steps::compare(&in_code, &in_document));
     report.notes.extend(lengths.notes());
     report.findings.sort();

@@ -1,55 +1,98 @@
-//! Which folder of a crate may use which: the rooms of large crates, in the order of their table.
+//! Checks the module layers inside large crates.
 //!
-//! A crate of one purpose can still be a house. [`ROOMS`] names its folders from the foundation up; a
-//! file may use the rooms before its own, and what belongs to no room. Rooms of one line do not know
-//! one another.
+//! [`ROOMS`] lists the top-level modules of a crate from the lowest layer up. A file may import from
+//! its own module, from lower layers, and from modules that are in no layer. Modules of the same
+//! layer may not import from each other.
 
 use crate::Finding;
 
-/// Crate, and its rooms.
-pub const ROOMS: &[(&str, &[&[&str]])] = &[(
-    "crates/core/query",
-    &[
-        &["names"],
-        &["term"],
-        &["function"],
-        &["expr"],
-        &["typing"],
-        &["restrict"],
-        &["read"],
-        &["write", "schema"],
-    ],
-)];
+/// The layered crates, each with its layers from the lowest up.
+pub const ROOMS: &[(&str, &[&[&str]])] = &[
+    (
+        "crates/core/query",
+        &[
+            &["names"],
+            &["term"],
+            &["function"],
+            &["expr"],
+            &["typing"],
+            &["restrict"],
+            &["read"],
+            &["write", "schema"],
+        ],
+    ),
+    (
+        NODE,
+        &[
+            &["metrics"],
+            &["context"],
+            &["membership"],
+            &["replica"],
+            &["coordinator"],
+            &["services"],
+            &["statements"],
+            &["admin"],
+            &["node"],
+        ],
+    ),
+];
 
-/// Refuses a file's imports from rooms that its own must not know.
+const NODE: &str = "crates/app/node";
+
+/// The re-exports of the node crate's root that are defined in `context`. Importing any other one,
+/// `Node` above all, would bypass the layers.
+const CONTEXT_EXPORTS: &[&str] = &[
+    "Condition",
+    "Identity",
+    "InitialSuperuser",
+    "Liveness",
+    "NodeConfig",
+    "World",
+];
+
+/// Reports the imports of a file that violate the layers of its crate.
 pub fn check(place: &str, text: &str) -> Vec<Finding> {
-    let Some((rooms, own)) = room_of(place) else {
+    let Some((layers, own)) = layers_of(place) else {
         return Vec::new();
     };
-    let floor = |name: &str| rooms.iter().position(|floor| floor.contains(&name));
+    let level = |name: &str| layers.iter().position(|layer| layer.contains(&name));
+    let is_service = place.starts_with(NODE) && own != "node" && !is_test_file(place);
     let mut findings = Vec::new();
     for (index, line) in text.lines().enumerate() {
         let imported = line.trim_start().strip_prefix("use crate::");
         let Some(used) = imported.and_then(|path| path.split([':', ';']).next()) else {
             continue;
         };
-        if used != own && floor(used) >= floor(own) {
+        if used != own && level(used) >= level(own) {
             let message = format!("the room `{own}` must not know `{used}`");
+            findings.push(Finding::at(place, index + 1, message));
+        }
+        // Indented imports belong to inline test modules, which may construct a `Node`.
+        let is_reexport = line.starts_with("use") && used.starts_with(char::is_uppercase);
+        if is_service && is_reexport && !CONTEXT_EXPORTS.contains(&used) {
+            let message = format!("`{own}` must not import `{used}` from the crate root");
             findings.push(Finding::at(place, index + 1, message));
         }
     }
     findings
 }
 
-/// The rooms of a file's crate, and the one that it is in.
-fn room_of(place: &str) -> Option<(&'static [&'static [&'static str]], &str)> {
-    let (rooms, path) = ROOMS.iter().find_map(|(house, rooms)| {
-        let path = place.strip_prefix(house)?.strip_prefix("/src/")?;
-        Some((*rooms, path))
+/// Returns whether a file is compiled only for tests, judging by its path.
+pub(crate) fn is_test_file(place: &str) -> bool {
+    place
+        .split(['/', '.'])
+        .any(|part| ["tests", "testing", "test_access"].contains(&part))
+}
+
+/// Returns the layers of a file's crate and the file's top-level module, if that is in a layer.
+fn layers_of(place: &str) -> Option<(&'static [&'static [&'static str]], &str)> {
+    let (layers, path) = ROOMS.iter().find_map(|(folder, layers)| {
+        let path = place.strip_prefix(folder)?.strip_prefix("/src/")?;
+        Some((*layers, path))
     })?;
-    let room = path.split(['/', '.']).next()?;
-    let is_room = rooms.iter().any(|floor| floor.contains(&room));
-    is_room.then_some((rooms, room))
+    let module = path.split(['/', '.']).next()?;
+    let is_layered = layers.iter().any(|layer| layer.contains(&module));
+    is_layered.then_some((layers, module))
 }
 
 #[cfg(test)]
@@ -61,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn rooms_use_only_those_before_them() {
+    fn modules_import_only_from_lower_layers() {
         let query = |file: &str| format!("crates/core/query/src/{file}");
         assert!(!refused(&query("expr/slots.rs"), "function::Function"));
         assert!(!refused(&query("expr.rs"), "expr::Slots"));
@@ -69,5 +112,24 @@ mod tests {
         assert!(refused(&query("expr.rs"), "typing::Compiler"));
         assert!(refused(&query("read/execution.rs"), "write::ModifyPlan"));
         assert!(!refused("crates/core/cql/src/expr.rs", "typing::X"));
+    }
+
+    #[test]
+    fn node_services_import_neither_higher_layers_nor_node() {
+        let node = |file: &str| format!("crates/app/node/src/{file}");
+        assert!(!refused(
+            &node("services/lwt.rs"),
+            "coordinator::write_path::Writer"
+        ));
+        assert!(!refused(&node("services/lwt.rs"), "World"));
+        assert!(!refused(&node("services/lwt/tests.rs"), "Node"));
+        assert!(!refused(&node("node/startup.rs"), "Node"));
+        assert!(refused(
+            &node("replica.rs"),
+            "coordinator::write_path::Writer"
+        ));
+        assert!(refused(&node("services/lwt.rs"), "Node"));
+        assert!(refused(&node("admin/operations.rs"), "node::Node"));
+        assert!(refused(&node("context.rs"), "LayoutChange"));
     }
 }

@@ -1,7 +1,7 @@
 //! What is read of all metrics at once, as the text that Prometheus and its kin take (format 0.0.4).
 
-use super::catalogue::CATALOGUE;
-use super::catalogue::Metric;
+use crate::metrics::catalogue::CATALOGUE;
+use crate::metrics::catalogue::Metric;
 use quorate_engine::Distribution;
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -99,8 +99,8 @@ impl Samples {
 
 #[cfg(test)]
 mod tests {
-    use super::super::catalogue;
     use super::*;
+    use crate::metrics::catalogue;
     use std::time::Duration;
 
     #[test]

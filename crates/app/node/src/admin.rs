@@ -1,0 +1,4 @@
+//! The admin layer: operator commands and the sampling of metrics.
+
+pub(crate) mod metrics;
+pub(crate) mod operations;

@@ -1,0 +1,255 @@
+//! Samples the gauges of the node for the metrics endpoint. The counters are in [`crate::metrics`].
+
+use crate::Condition;
+use crate::World;
+use crate::context::NodeContext;
+use crate::membership::readiness::ReadinessProbe;
+use crate::metrics::NAMED_MAX;
+use crate::metrics::OTHERS;
+use crate::metrics::catalogue;
+use crate::metrics::samples::Samples;
+use crate::services::movement_progress::CopyProgress;
+use crate::services::repair::RepairService;
+use crate::statements::system_tables::SystemTables;
+use quorate_cluster::Keyspace;
+use quorate_cluster::Level;
+use quorate_cluster::ReplicaSet;
+use quorate_coordinator::BlockFor;
+use quorate_engine::Engine;
+use quorate_gossip::ApplicationState;
+use quorate_types::ConsistencyLevel;
+use std::ops::Deref;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+/// Samples the node's state for the metrics endpoint.
+#[derive(Clone)]
+pub(crate) struct MetricsReader<W: World>(Arc<MetricsReaderInner<W>>);
+
+struct MetricsReaderInner<W: World> {
+    context: NodeContext<W>,
+    readiness_probe: ReadinessProbe<W>,
+    repairer: RepairService<W>,
+    system_tables: SystemTables<W>,
+}
+
+impl<W: World> Deref for MetricsReader<W> {
+    type Target = NodeContext<W>;
+
+    fn deref(&self) -> &NodeContext<W> {
+        &self.0.context
+    }
+}
+
+impl<W: World> MetricsReader<W> {
+    pub(crate) fn new(
+        context: &NodeContext<W>,
+        readiness_probe: &ReadinessProbe<W>,
+        repairer: &RepairService<W>,
+        system_tables: &SystemTables<W>,
+    ) -> Self {
+        Self(Arc::new(MetricsReaderInner {
+            context: context.clone(),
+            readiness_probe: readiness_probe.clone(),
+            repairer: repairer.clone(),
+            system_tables: system_tables.clone(),
+        }))
+    }
+
+    fn readiness_probe(&self) -> &ReadinessProbe<W> {
+        &self.0.readiness_probe
+    }
+
+    fn repairer(&self) -> &RepairService<W> {
+        &self.0.repairer
+    }
+
+    fn system_tables(&self) -> &SystemTables<W> {
+        &self.0.system_tables
+    }
+
+    /// Everything that this node knows and has counted.
+    pub(crate) fn read_metrics(&self, samples: &mut Samples) {
+        self.metrics().read_all(samples);
+        let metadata = self.current_metadata();
+        self.metrics().read_tables(&metadata, samples);
+        self.metrics().read_peers(&metadata, samples);
+        let is_full = self.is_full(self.me());
+        samples.put(&catalogue::DISK_REFUSES, &[], f64::from(is_full));
+        for condition in Condition::ALL {
+            let is_present = self.has_condition(self.me(), condition);
+            samples.put(
+                &catalogue::CONDITION,
+                &[condition.name()],
+                f64::from(is_present),
+            );
+        }
+        self.read_cluster(samples);
+        self.read_keyspaces(samples);
+        let in_flight = self.in_flight().load(Relaxed) as f64;
+        samples.put(&catalogue::IN_FLIGHT, &[], in_flight);
+        let clients = self.system_tables().clients().views();
+        // The native protocol begins with version 3.
+        let drivers = clients
+            .iter()
+            .filter(|one| one.protocol_version >= 3)
+            .count();
+        samples.put(&catalogue::CONNECTIONS, &["cql"], drivers as f64);
+        samples.put(
+            &catalogue::CONNECTIONS,
+            &["grpc"],
+            (clients.len() - drivers) as f64,
+        );
+        let hints = self.engine().hint_summary();
+        let bytes = hints.iter().map(|backlog| backlog.bytes).sum::<u64>();
+        samples.put(&catalogue::HINTS_WAITING, &[], bytes as f64);
+        let waiting = hints.iter().filter(|backlog| backlog.hints > 0);
+        let oldest = waiting.filter_map(|backlog| backlog.oldest_millis).min();
+        let oldest = oldest.map_or(0, |oldest| self.unix_millis().saturating_sub(oldest));
+        samples.put(&catalogue::HINTS_OLDEST, &[], oldest as f64 / 1e3);
+    }
+
+    fn read_cluster(&self, samples: &mut Samples) {
+        let metadata = self.current_metadata();
+        let is_up = self.who_is_up();
+        samples.put(&catalogue::BUILD_INFO, &[&self.identity().build], 1.0);
+        if let Some(me) = metadata.nodes.get(&self.me()) {
+            samples.put(&catalogue::NODE_STATE, &[me.state.name()], 1.0);
+            samples.put(&catalogue::LEVEL, &["cluster"], f64::from(metadata.level.0));
+            samples.put(&catalogue::LEVEL, &["build"], f64::from(Level::NEWEST.0));
+        }
+        let is_ready = self.readiness_probe().readiness().is_ok();
+        samples.put(&catalogue::READY, &[], f64::from(is_ready));
+        let others = metadata.present_nodes();
+        let others = others.filter(|node| node.host_id != self.me());
+        let (up, down): (Vec<_>, Vec<_>) = others.partition(|node| is_up(node.host_id));
+        samples.put(&catalogue::PEERS, &["up"], up.len() as f64);
+        samples.put(&catalogue::PEERS, &["down"], down.len() as f64);
+        samples.put(&catalogue::METADATA_EPOCH, &[], metadata.epoch.0 as f64);
+        if let Some(interval) = self.config().repair_interval {
+            let interval = interval.as_secs_f64();
+            samples.put(&catalogue::REPAIR_INTERVAL, &[], interval);
+        }
+        let deciders = &metadata.metadata_replicas;
+        if !deciders.is_empty() {
+            let there = deciders.iter().filter(|host| is_up(**host)).count();
+            let has_majority = f64::from(there > deciders.len() / 2);
+            samples.put(&catalogue::METADATA_MAJORITY, &[], has_majority);
+        }
+        let skew = self.peer_clocks().farthest().as_secs_f64();
+        samples.put(&catalogue::CLOCK_SKEW, &[], skew);
+        if let Some(movement) = &metadata.movement {
+            samples.put(&catalogue::MOVEMENT_STEP, &[movement.step.name()], 1.0);
+            let waits_for = movement.waits_for.len() as f64;
+            samples.put(&catalogue::MOVEMENT_WAITS, &[], waits_for);
+            let gossip = self.gossip();
+            let mine = gossip.endpoint(self.me());
+            let told = mine.and_then(|mine| mine.value(ApplicationState::Copying));
+            let copied = told.and_then(CopyProgress::of_text).unwrap_or_default();
+            let left = copied.bytes_total.saturating_sub(copied.bytes);
+            samples.put(&catalogue::MOVEMENT_BYTES, &["done"], copied.bytes as f64);
+            samples.put(&catalogue::MOVEMENT_BYTES, &["left"], left as f64);
+        }
+    }
+
+    fn read_keyspaces(&self, samples: &mut Samples) {
+        let metadata = self.current_metadata();
+        let (mut without, mut near) = (Named::default(), Named::default());
+        let mut tombstones = Named::default();
+        let (mut bytes, mut ages, mut unproved) =
+            (Named::default(), Named::default(), Named::default());
+        for keyspace in metadata.keyspaces.values() {
+            let (mut lost, mut next) = (0, 0);
+            for (_, replicas) in metadata.replica_ranges(keyspace) {
+                match self.spare_of(keyspace, &replicas) {
+                    Some(Spare::Short) => lost += 1,
+                    Some(Spare::None) => next += 1,
+                    Some(Spare::Some) | None => {}
+                }
+            }
+            let name = [keyspace.name.as_str()];
+            without.put(name, f64::from(lost), |sum, one| sum + one);
+            near.put(name, f64::from(next), |sum, one| sum + one);
+            for table in keyspace.tables.values() {
+                let name = [keyspace.name.as_str(), table.name.as_str()];
+                let stats = self.engine().table_stats(table.id);
+                bytes.put(name, stats.bytes_on_disk as f64, |sum, one| sum + one);
+                tombstones.put(name, stats.tombstones_read as f64, |sum, one| sum + one);
+                let equality = self.repairer().equality(table);
+                let never = equality.unproved as f64;
+                unproved.put(name, never, |sum, one| sum + one);
+                if let Some(age) = equality.oldest_secs {
+                    ages.put(name, f64::from(age), f64::max);
+                }
+            }
+        }
+        without.read(samples, &catalogue::WITHOUT_QUORUM);
+        near.read(samples, &catalogue::AT_RISK);
+        near.read(samples, &catalogue::ONE_FAILURE_AWAY);
+        bytes.read(samples, &catalogue::TABLE_BYTES);
+        tombstones.read(samples, &catalogue::TOMBSTONES);
+        ages.read(samples, &catalogue::REPAIR_AGE);
+        unproved.read(samples, &catalogue::UNPROVED);
+    }
+
+    /// How many replicas too many are up for LOCAL_QUORUM; `None`: there are none in this datacenter.
+    fn spare_of(&self, keyspace: &Keyspace, replicas: &ReplicaSet) -> Option<Spare> {
+        let datacenter = &self.identity().datacenter;
+        let strategy = &keyspace.replication;
+        let level = ConsistencyLevel::LocalQuorum;
+        let block_for = BlockFor::read(level, strategy, replicas, datacenter).ok()?;
+        let natural = replicas.natural.iter().map(Arc::as_ref);
+        let here: Vec<_> = natural.filter(|one| block_for.counts(one)).collect();
+        let is_up = self.who_is_up();
+        let up = || here.iter().copied().filter(|one| is_up(one.host_id));
+        Some(if here.is_empty() {
+            return None;
+        } else if block_for.check_available(up()).is_err() {
+            Spare::Short
+        } else if here.len() > 2 && block_for.check_available(up().skip(1)).is_err() {
+            Spare::None
+        } else {
+            Spare::Some
+        })
+    }
+}
+
+/// Replicas of a range that are up and not needed.
+enum Spare {
+    /// Too few are up.
+    Short,
+    None,
+    Some,
+}
+
+/// Numbers by name, the first [`NAMED_MAX`] each, the others together.
+struct Named<'a, const N: usize> {
+    each: Vec<([&'a str; N], f64)>,
+    others: Option<f64>,
+}
+
+impl<const N: usize> Default for Named<'_, N> {
+    fn default() -> Self {
+        Self {
+            each: Vec::new(),
+            others: None,
+        }
+    }
+}
+
+impl<'a, const N: usize> Named<'a, N> {
+    fn put(&mut self, name: [&'a str; N], value: f64, join: fn(f64, f64) -> f64) {
+        if self.each.len() < NAMED_MAX {
+            self.each.push((name, value));
+        } else {
+            self.others = Some(self.others.map_or(value, |others| join(others, value)));
+        }
+    }
+
+    fn read(&self, samples: &mut Samples, metric: &catalogue::Metric) {
+        let others = self.others.map(|value| ([OTHERS; N], value));
+        for (labels, value) in self.each.iter().copied().chain(others) {
+            samples.put(metric, &labels, value);
+        }
+    }
+}

@@ -1,0 +1,126 @@
+//! Publishes the problems of this node's disk, data and clock, and tracks those of its peers.
+
+use super::NodeContext;
+use super::lock;
+use crate::World;
+use arc_swap::ArcSwap;
+use quorate_engine::Engine;
+use quorate_engine::Room;
+use quorate_gossip::ApplicationState;
+use quorate_gossip::EndpointState;
+use quorate_types::HostId;
+use quorate_types::Monotonic;
+use std::sync::Arc;
+use std::sync::Mutex;
+
+/// A problem that makes a node hold itself back.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Condition {
+    /// It may have lost acknowledged writes, and counts towards no quorum.
+    Fenced,
+    /// Its commit log has made no progress for longer than the write timeout.
+    DiskStalled,
+    /// A table has a corrupt file.
+    CorruptFile,
+    /// Its clock is far ahead of its peers', so it purges and expires nothing.
+    ClockAhead,
+}
+
+impl Condition {
+    /// All conditions.
+    pub const ALL: [Self; 4] = [
+        Self::Fenced,
+        Self::DiskStalled,
+        Self::CorruptFile,
+        Self::ClockAhead,
+    ];
+
+    /// Returns the name used in gossip, metrics and the admin API.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Fenced => "fenced",
+            Self::DiskStalled => "disk_stalled",
+            Self::CorruptFile => "corrupt_file",
+            Self::ClockAhead => "clock_ahead",
+        }
+    }
+
+    /// Returns whether a node has published this condition.
+    pub(crate) fn is_in(self, state: &EndpointState) -> bool {
+        let names = state
+            .value(ApplicationState::Conditions)
+            .unwrap_or_default();
+        names.split(' ').any(|name| name == self.name())
+    }
+}
+
+/// The state needed to detect and route around conditions.
+#[derive(Debug, Default)]
+pub(crate) struct Conditions {
+    /// The commit batch count while writes were waiting, and when it was first seen.
+    waiting_since: Mutex<Option<(u64, Monotonic)>>,
+    /// The nodes whose disk is stalled, and the peers whose disk is full.
+    impaired: ArcSwap<Vec<HostId>>,
+}
+
+impl<W: World> NodeContext<W> {
+    /// Returns the conditions of this node, or those that a peer has published.
+    pub(crate) fn conditions_of(&self, host: HostId) -> Vec<Condition> {
+        let all = Condition::ALL.into_iter();
+        all.filter(|condition| self.has_condition(host, *condition))
+            .collect()
+    }
+
+    pub(crate) fn has_condition(&self, host: HostId, condition: Condition) -> bool {
+        if host != self.me() {
+            return self
+                .gossip()
+                .endpoint(host)
+                .is_some_and(|state| condition.is_in(state));
+        }
+        match condition {
+            Condition::Fenced => self.fence().is_raised(),
+            Condition::DiskStalled => self.is_disk_stalled(),
+            Condition::CorruptFile => !self.engine().corrupt_tables().is_empty(),
+            Condition::ClockAhead => self.is_clock_ahead(),
+        }
+    }
+
+    pub(crate) fn is_fenced(&self, host: HostId) -> bool {
+        self.has_condition(host, Condition::Fenced)
+    }
+
+    /// Returns whether a node's disk is full or stalled. Such a node is the last choice for reads, for leading
+    /// LWTs and increments, and is no choice for the batch log.
+    pub(crate) fn is_impaired(&self, host: HostId) -> bool {
+        host == self.me() && self.engine().room() < Room::Everything
+            || self.inner().conditions.impaired.load().contains(&host)
+    }
+
+    fn is_disk_stalled(&self) -> bool {
+        // The stalled sync may have blocked the thread that polls, so this must not depend on earlier calls.
+        if self.engine().current_sync_duration() >= self.config().write_timeout {
+            return true;
+        }
+        let mut waiting_since = lock(&self.inner().conditions.waiting_since);
+        let (batches, now) = (self.engine().batches_if_waiting(), self.now());
+        if waiting_since.map(|(batches, _)| batches) != batches {
+            *waiting_since = batches.map(|batches| (batches, now));
+        }
+        waiting_since.is_some_and(|(_, since)| now.since(since) >= self.config().write_timeout)
+    }
+
+    /// Updates the result of [`Self::is_impaired`] from gossip.
+    pub(crate) fn refresh_impaired(&self) {
+        let metadata = self.current_metadata();
+        let gossip = self.gossip();
+        let stalled = metadata.nodes.keys().copied().filter(|host| {
+            gossip
+                .endpoint(*host)
+                .is_some_and(|state| Condition::DiskStalled.is_in(state))
+        });
+        let mut impaired = Vec::clone(&self.inner().full_peers.load());
+        impaired.extend(stalled);
+        self.inner().conditions.impaired.store(Arc::new(impaired));
+    }
+}

@@ -1,0 +1,299 @@
+//! Keeps a replica that may have lost acknowledged writes out of all quorums.
+//!
+//! A fenced node refuses replica requests, and all coordinators, including itself, treat it as down.
+//! `services/recovery.rs` repairs it and lifts the fence.
+//!
+//! # Invariants
+//!
+//! * **FN1** A fenced node answers no client read, write, increment or Paxos round as a replica.
+//! * **FN2** After a restart, a node answers a peer's reads and Paxos rounds only once it has checked its
+//!   [`Lineage`] against the progress that this peer remembers.
+
+use super::NodeContext;
+use super::lock;
+use crate::World;
+use crate::context::peer_calls::PeerFailure;
+use arc_swap::ArcSwapOption;
+use bytes::Bytes;
+use quorate_data::ReadCommand;
+use quorate_data::ReadTarget;
+use quorate_engine::Engine;
+use quorate_gossip::Generation;
+use quorate_gossip::Lineage;
+use quorate_gossip::Progress;
+use quorate_internode::PeerRequest;
+use quorate_paxos::Request;
+use quorate_types::Ballot;
+use quorate_types::Epoch;
+use quorate_types::FailureReason;
+use quorate_types::HostId;
+use std::sync::Mutex;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering;
+use tokio::sync::Notify;
+
+/// The blob with the encoded [`Lineage`].
+const LINEAGE_BLOB: &str = "lineage";
+/// The blob with the reason for the fence. It is empty if there is none.
+const FENCE_BLOB: &str = "fence";
+
+/// The state of the fence.
+#[derive(Debug)]
+pub(crate) struct Fence {
+    /// Identifies this run in the lineage.
+    pub(crate) incarnation: u64,
+    /// Copies `State::cause.is_some()` for the request paths.
+    is_raised: AtomicBool,
+    /// The peers that **FN2** admits; `None` in the node's first run.
+    checked_peers: ArcSwapOption<Vec<HostId>>,
+    state: Mutex<State>,
+    /// Wakes the recovery service.
+    pub(crate) work: Notify,
+}
+
+#[derive(Debug)]
+struct State {
+    cause: Option<Cause>,
+    /// Counts the events that invalidate a recovery in progress.
+    attempt: u64,
+    withholds_votes: bool,
+    lineage: Lineage,
+    /// The newest generation of a report that contradicted the lineage.
+    contradicted: Generation,
+}
+
+/// The reason for a fence, with a description for operators.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Cause {
+    /// Any write or vote may be missing.
+    LostWrites(String),
+    /// One corrupt table is being fetched again.
+    Rebuild(String),
+}
+
+impl Cause {
+    pub(crate) fn description(&self) -> &str {
+        let (Self::LostWrites(description) | Self::Rebuild(description)) = self;
+        description
+    }
+}
+
+impl Fence {
+    /// Adds this run to the lineage, and restores the fence of an unfinished recovery.
+    pub(crate) async fn open<W: World>(
+        world: &W,
+        generation: Generation,
+        epoch: Epoch,
+        is_restart: bool,
+    ) -> Result<Self, String> {
+        // An unreadable lineage contradicts every report, so the peers will fence this node.
+        let stored = world.load_blob(LINEAGE_BLOB).ok().flatten();
+        let mut lineage = stored
+            .and_then(|bytes| Lineage::decode(&bytes))
+            .unwrap_or_default();
+        let incarnation = world.random();
+        lineage.begin(Progress {
+            incarnation,
+            generation,
+            log_position: world.engine().log_position(),
+            epoch,
+        });
+        world
+            .persist_blob(LINEAGE_BLOB, lineage.encode().into())
+            .await?;
+        let stored = world
+            .load_blob(FENCE_BLOB)
+            .unwrap_or_else(|error| Some(error.into()))
+            .filter(|reason| !reason.is_empty());
+        let stored = stored.map(|reason| String::from_utf8_lossy(&reason).into_owned());
+        // A node that belongs to no cluster has acknowledged nothing.
+        let reason = world
+            .engine()
+            .lost_writes()
+            .or(stored)
+            .filter(|_| epoch != Epoch::NONE);
+        if let Some(reason) = &reason {
+            log_fence(reason);
+        }
+        Ok(Self {
+            incarnation,
+            is_raised: AtomicBool::new(reason.is_some()),
+            checked_peers: ArcSwapOption::from_pointee(is_restart.then(Vec::new)),
+            state: Mutex::new(State {
+                attempt: 0,
+                withholds_votes: reason.is_some(),
+                cause: reason.map(Cause::LostWrites),
+                lineage,
+                contradicted: Generation::NONE,
+            }),
+            work: Notify::new(),
+        })
+    }
+
+    pub(crate) fn is_raised(&self) -> bool {
+        self.is_raised.load(Ordering::Acquire)
+    }
+
+    /// Returns the cause of the fence, and the number of the recovery attempt that may lift it.
+    pub(crate) fn cause(&self) -> Option<(Cause, u64)> {
+        let state = lock(&self.state);
+        Some((state.cause.clone()?, state.attempt))
+    }
+
+    /// Raises the fence and starts recovery over. A rebuild does not replace an existing fence.
+    pub(crate) fn raise(&self, cause: Cause) {
+        let mut state = lock(&self.state);
+        let has_lost_writes = matches!(cause, Cause::LostWrites(_));
+        if has_lost_writes || state.cause.is_none() {
+            log_fence(cause.description());
+            state.cause = Some(cause);
+            state.attempt += 1;
+            state.withholds_votes |= has_lost_writes;
+            self.is_raised.store(true, Ordering::Release);
+            self.work.notify_one();
+        }
+    }
+
+    /// Returns whether a peer's report reveals a loss that is not known yet.
+    pub(crate) fn reveals_loss(&self, report: Progress) -> bool {
+        let mut state = lock(&self.state);
+        if state.lineage.contains(report) {
+            return false;
+        }
+        state.contradicted = state.contradicted.max(report.generation);
+        !matches!(state.cause, Some(Cause::LostWrites(_)))
+    }
+
+    /// Returns whether the lineage has been checked against what `peer` remembers (**FN2**).
+    pub(crate) fn has_checked(&self, peer: HostId) -> bool {
+        let checked = self.checked_peers.load();
+        checked
+            .as_ref()
+            .is_none_or(|checked| checked.binary_search(&peer).is_ok())
+    }
+
+    pub(crate) fn mark_checked(&self, peer: HostId) {
+        if !self.has_checked(peer) {
+            self.checked_peers.rcu(|checked| {
+                let mut checked = checked.as_deref().cloned()?;
+                checked.insert(checked.partition_point(|other| *other < peer), peer);
+                Some(checked.into())
+            });
+        }
+    }
+
+    /// Returns whether this node may have forgotten a vote in the metadata log.
+    pub(crate) fn withholds_votes(&self) -> bool {
+        lock(&self.state).withholds_votes
+    }
+
+    pub(crate) fn restore_votes(&self, attempt: u64) {
+        let mut state = lock(&self.state);
+        state.withholds_votes &= state.attempt != attempt;
+    }
+
+    /// Makes the fence survive a restart.
+    pub(crate) async fn persist<W: World>(&self, world: &W) -> Result<(), String> {
+        let reason = self
+            .cause()
+            .map(|(cause, _)| cause.description().to_owned());
+        world
+            .persist_blob(FENCE_BLOB, reason.unwrap_or_default().into())
+            .await
+    }
+
+    /// Durably records that recovery is complete. `generation` is that of this run.
+    pub(crate) async fn persist_recovery<W: World>(
+        &self,
+        world: &W,
+        generation: Generation,
+        attempt: u64,
+    ) -> Result<(), String> {
+        let lineage = {
+            let mut state = lock(&self.state);
+            if state.attempt != attempt {
+                return Ok(());
+            }
+            // A rebuild has repaired only one table.
+            if matches!(state.cause, Some(Cause::LostWrites(_))) {
+                let after_loss = Generation(state.contradicted.0.saturating_add(1));
+                state.lineage.mark_repaired(generation.max(after_loss));
+            }
+            state.lineage.encode()
+        };
+        world.persist_blob(LINEAGE_BLOB, lineage.into()).await?;
+        let cleared = world.engine().clear_lost_writes().await;
+        cleared.map_err(|error| error.to_string())?;
+        world.persist_blob(FENCE_BLOB, Bytes::new()).await
+    }
+
+    /// Lifts the fence, unless it was raised again since `attempt` began.
+    pub(crate) fn lift(&self, attempt: u64) {
+        let mut state = lock(&self.state);
+        if state.attempt == attempt {
+            state.cause = None;
+            self.is_raised.store(false, Ordering::Release);
+            tracing::info!("this node is no longer fenced and counts towards quorums again");
+        }
+    }
+}
+
+fn log_fence(reason: &str) {
+    tracing::warn!(
+        reason,
+        "this node is fenced: it counts towards no quorum until it has repaired itself"
+    );
+}
+
+impl<W: World> NodeContext<W> {
+    pub(crate) fn fence(&self) -> &Fence {
+        &self.inner().fence
+    }
+
+    /// Fails if **FN1** or **FN2** forbids answering a peer's request.
+    pub(crate) fn check_fence(
+        &self,
+        from: HostId,
+        request: &PeerRequest,
+    ) -> Result<(), PeerFailure> {
+        let fence = self.fence();
+        let is_allowed = match request {
+            PeerRequest::Gossip { .. }
+            | PeerRequest::MetadataSnapshot
+            | PeerRequest::Metadata(Request::Learn { .. } | Request::Fetch { .. }) => true,
+            // `--renew-metadata` asks with this ballot, which binds nobody, before it gossips.
+            PeerRequest::Metadata(Request::Prepare { ballot, .. }) if *ballot == Ballot::NONE => {
+                !fence.withholds_votes()
+            }
+            PeerRequest::Metadata(_) => !fence.withholds_votes() && fence.has_checked(from),
+            // If several replicas are fenced, they must repair each other.
+            _ if fence.is_raised() => self.is_fenced(from) && is_repair(request),
+            PeerRequest::Mutate(_) | PeerRequest::Hint { .. } => true,
+            _ => fence.has_checked(from),
+        };
+        if is_allowed {
+            return Ok(());
+        }
+        let message = if fence.is_raised() {
+            "the replica is fenced until it has repaired itself"
+        } else {
+            "the replica has just restarted"
+        };
+        Err(PeerFailure::new(FailureReason::NodeDown, message))
+    }
+}
+
+/// Returns whether a request is part of anti-entropy repair.
+fn is_repair(request: &PeerRequest) -> bool {
+    match request {
+        PeerRequest::Range { .. } | PeerRequest::Compare(_) | PeerRequest::Repair { .. } => true,
+        // Clients' reads always limit the number of tombstones.
+        PeerRequest::Read(command) => ReadCommand::decode(command.clone()).is_ok_and(|command| {
+            matches!(
+                command.target,
+                ReadTarget::Range(_) | ReadTarget::Registers(_)
+            ) && command.limits.tombstones == u32::MAX
+        }),
+        _ => false,
+    }
+}

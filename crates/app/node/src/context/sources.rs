@@ -1,0 +1,44 @@
+//! Classifies peers as sources from which a fenced node can recover data or metadata votes.
+
+use super::NodeContext;
+use crate::Condition;
+use crate::World;
+use quorate_coordinator::Source;
+use quorate_types::HostId;
+
+/// Classifies a peer as a source for repair.
+pub(crate) fn source_of<W: World>(node: &NodeContext<W>, host: HostId) -> Source {
+    let is_dead = node
+        .peek()
+        .movement
+        .as_ref()
+        .is_some_and(|movement| movement.dead.contains(&host));
+    if !is_reachable(node, host) {
+        // The operator has given the node up, so there is no point in waiting for it.
+        if is_dead || node.config().lost_for_good.contains(&host) {
+            Source::Incomplete
+        } else {
+            Source::Unreachable
+        }
+    } else if node.is_fenced(host) {
+        Source::Incomplete
+    } else {
+        Source::Healthy
+    }
+}
+
+pub(crate) fn is_reachable<W: World>(node: &NodeContext<W>, host: HostId) -> bool {
+    let is_up = node.gossip().is_up(host);
+    is_up && !node.has_condition(host, Condition::DiskStalled)
+}
+
+impl<W: World> NodeContext<W> {
+    /// Returns the message that tells operators which nodes recovery is waiting for.
+    pub(crate) fn waiting_for_sources(&self, hosts: impl Iterator<Item = HostId>) -> String {
+        let names: Vec<String> = hosts.map(|host| self.named(host)).collect();
+        format!(
+            "waiting for {}; if a node is lost for good, restart this one with --accept-data-loss HOST_ID",
+            names.join(" and ")
+        )
+    }
+}

@@ -1,0 +1,8 @@
+//! The coordinator layer: replicated reads and writes, hinted handoff and the batch log.
+
+pub(crate) mod batch_log;
+pub(crate) mod hints;
+mod late_writes;
+pub(crate) mod read_path;
+pub(crate) mod view_entries;
+pub(crate) mod write_path;

@@ -1,0 +1,412 @@
+//! Logged batches: all of their mutations happen in the end, even when the coordinator dies
+//! half way (semantics 3.8).
+//!
+//! The batch is written, whole, to the batch log of two other nodes; only when they hold it durably are
+//! its mutations sent. A batch that is still in a log after a while is replayed by the node that holds
+//! it, as hints are: timestamps are kept, and each replica judges whether a mutation comes too late.
+//!
+//! # Invariants
+//!
+//! * **BL1** What is refused is in no log: everything that can refuse a batch is asked before.
+//! * **BL2** A batch is forgotten when each of its mutations is settled (**CW4** of the coordinator's
+//!   writes) or gc_grace of its table is over, and not before. View entries have no such limit.
+//! * **BL3** A mutation is sent by the plan under which its batch was logged: what a TRUNCATE voids of the one it voids of the other.
+
+use crate::World;
+use crate::context::NodeContext;
+use crate::context::in_progress::Unanswered;
+use crate::coordinator::view_entries::is_pointer;
+use crate::coordinator::write_path::Planned;
+use crate::coordinator::write_path::WriteRequest;
+use crate::coordinator::write_path::Writer;
+use crate::coordinator::write_path::sum_up;
+use bytes::Buf;
+use bytes::BufMut;
+use bytes::Bytes;
+use bytes::BytesMut;
+use futures_util::future::join_all;
+use quorate_cluster::BATCHES_VALUE;
+use quorate_cluster::NodeState;
+use quorate_cluster::batches_table_id;
+use quorate_coordinator::Receipt;
+use quorate_coordinator::batch_keepers;
+use quorate_data::Cell;
+use quorate_data::CellState;
+use quorate_data::EncodedMutation;
+use quorate_data::Limits;
+use quorate_data::Mutation;
+use quorate_data::ReadCommand;
+use quorate_data::ReadTarget;
+use quorate_data::Row;
+use quorate_data::Slice;
+use quorate_data::Tombstone;
+use quorate_data::key::header_suffix;
+use quorate_data::key::row_suffix;
+use quorate_data::read::live_rows;
+use quorate_engine::Engine;
+use quorate_internode::PeerRequest;
+use quorate_types::ConsistencyLevel;
+use quorate_types::Deadline;
+use quorate_types::Epoch;
+use quorate_types::HostId;
+use quorate_types::NowInSeconds;
+use quorate_types::RequestError;
+use quorate_types::TokenRange;
+use quorate_types::WriteType;
+use std::ops::Deref;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How often a node looks for batches whose coordinator did not finish.
+const REPLAY_INTERVAL: Duration = Duration::from_secs(10);
+/// Batches read at once.
+const PAGE_COUNT_MAX: u32 = 128;
+
+/// Replays the logged batches that their coordinators did not finish.
+#[derive(Clone)]
+pub(crate) struct BatchReplayer<W: World>(Arc<BatchReplayerInner<W>>);
+
+struct BatchReplayerInner<W: World> {
+    context: NodeContext<W>,
+    writer: Writer<W>,
+}
+
+impl<W: World> Deref for BatchReplayer<W> {
+    type Target = NodeContext<W>;
+
+    fn deref(&self) -> &NodeContext<W> {
+        &self.0.context
+    }
+}
+
+impl<W: World> BatchReplayer<W> {
+    pub(crate) fn new(context: &NodeContext<W>, writer: &Writer<W>) -> Self {
+        Self(Arc::new(BatchReplayerInner {
+            context: context.clone(),
+            writer: writer.clone(),
+        }))
+    }
+
+    fn writer(&self) -> &Writer<W> {
+        &self.0.writer
+    }
+}
+
+impl<W: World> Writer<W> {
+    /// Writes a logged batch of several mutations.
+    pub(crate) async fn write_logged(
+        &self,
+        request: &WriteRequest,
+        mutations: Vec<Mutation>,
+    ) -> Result<Option<Receipt>, RequestError> {
+        let planned = self.plan_writes(request, mutations)?; // BL1
+        let mut written = self.write_logged_as_planned(request, planned.clone()).await;
+        let (first, mut request) = (&request.metadata, request.clone());
+        loop {
+            let (host, too_late) = match written {
+                Ok(receipt) => return Ok(receipt),
+                Err(Unanswered::Failed(error)) => {
+                    if !self.has_lost_view(&request.metadata, &error).await {
+                        return Err(error);
+                    }
+                    (self.me(), error)
+                }
+                Err(Unanswered::Outdated(host, too_late)) => (host, too_late),
+            };
+            if !self.replan(&mut request, host).await {
+                return Err(too_late);
+            }
+            // BL3
+            let mutations = planned.iter().map(|one| Mutation::clone(&one.mutation));
+            // Pointers are made anew: views may have come and gone.
+            let mut mutations = mutations.filter(|one| !is_pointer(first, one)).collect();
+            if self
+                .add_pointers(&request.metadata, &mut mutations)
+                .is_err()
+            {
+                return Err(too_late);
+            }
+            let planned = match self.plan_writes(&request, mutations) {
+                Ok(planned) => planned,
+                Err(gone @ RequestError::Invalid(_)) => return Err(gone),
+                // Something was sent before: nobody can say that nothing was done.
+                Err(_) => return Err(too_late),
+            };
+            written = match self.write_logged_as_planned(&request, planned).await {
+                Err(Unanswered::Failed(RequestError::Unavailable { .. })) => return Err(too_late),
+                written => written,
+            };
+        }
+    }
+
+    async fn write_logged_as_planned(
+        &self,
+        request: &WriteRequest,
+        planned: Vec<Planned>,
+    ) -> Result<Option<Receipt>, Unanswered> {
+        let keepers = self.batch_keepers(request)?;
+        let key = Bytes::copy_from_slice(&self.world().random().to_be_bytes());
+        let timestamp = request.timestamp.micros();
+        let encoded = planned.iter().map(|planned| &planned.work.mutation);
+        let stored = batch_record(&key, self.write_millis(), timestamp, encoded);
+        self.store_batch(request, &keepers, stored.into()).await?;
+        let writes = planned
+            .into_iter()
+            .map(|planned| self.write_as_planned(request, planned));
+        let (outcomes, writes): (Vec<_>, Vec<_>) = join_all(writes).await.into_iter().unzip();
+        let outcomes = outcomes.into_iter().map(|outcome| match outcome {
+            Ok(receipt) => Ok(Ok(receipt)),
+            Err(Unanswered::Failed(error)) => Ok(Err(error)),
+            // It stays in the logs, whatever becomes of the next plan.
+            Err(outdated) => Err(outdated),
+        });
+        let outcomes: Vec<_> = outcomes.collect::<Result<_, _>>()?;
+        let node = self.clone();
+        let forgotten = batch_tombstone(&key, timestamp, self.now_in_seconds().0);
+        self.world().spawn(async move {
+            let settled = join_all(writes.iter().map(|write| write.settled())).await;
+            if !settled.contains(&false) {
+                node.forget_batch(keepers, forgotten).await; // BL2
+            }
+        });
+        Ok(sum_up(request, outcomes)?)
+    }
+
+    fn batch_keepers(&self, request: &WriteRequest) -> Result<Vec<HostId>, RequestError> {
+        let metadata = &request.metadata;
+        let me = metadata.nodes.get(&self.me());
+        let me = me.ok_or_else(|| {
+            RequestError::Server("this node is not a member of the cluster".to_owned())
+        })?;
+        let others = metadata
+            .present_nodes()
+            // Who comes or goes need not be there when it matters.
+            .filter(|node| node.host_id != me.host_id && node.state == NodeState::Normal);
+        let is_up = |host| self.is_peer_up(host) && !self.is_impaired(host);
+        batch_keepers(me, others, request.level, is_up, || self.world().random())
+    }
+
+    async fn store_batch(
+        &self,
+        request: &WriteRequest,
+        keepers: &[HostId],
+        stored: EncodedMutation,
+    ) -> Result<(), RequestError> {
+        self.refuse_oversized(request, &stored)?;
+        let sends = keepers
+            .iter()
+            .map(|host| self.send_batch(*host, &stored, request.deadline));
+        let received = join_all(sends)
+            .await
+            .into_iter()
+            .filter(|kept| *kept)
+            .count();
+        if received == keepers.len() {
+            return Ok(());
+        }
+        Err(RequestError::WriteTimeout {
+            level: if keepers.len() == 2 {
+                ConsistencyLevel::Two
+            } else {
+                ConsistencyLevel::One
+            },
+            received: received as u32,
+            block_for: keepers.len() as u32,
+            write_type: WriteType::BatchLog,
+        })
+    }
+
+    pub(crate) async fn send_batch(
+        &self,
+        host: HostId,
+        stored: &EncodedMutation,
+        deadline: Deadline,
+    ) -> bool {
+        if host == self.me() {
+            return self.replica().apply_here(stored.clone()).await.is_ok();
+        }
+        self.ask_peer(host, PeerRequest::Mutate(stored.bytes().clone()), deadline)
+            .await
+            .is_ok()
+    }
+
+    async fn forget_batch(&self, keepers: Vec<HostId>, forgotten: Mutation) {
+        let forgotten = EncodedMutation::from(forgotten);
+        let deadline = Deadline(self.now().after(self.config().write_timeout));
+        join_all(
+            keepers
+                .into_iter()
+                .map(|host| self.send_batch(host, &forgotten, deadline)),
+        )
+        .await;
+    }
+}
+
+impl<W: World> BatchReplayer<W> {
+    /// Replays what this node holds of batches that nobody finished, until the node stops.
+    pub(crate) async fn replay_batches(self) {
+        loop {
+            self.world().sleep(REPLAY_INTERVAL).await;
+            if self.requests().is_stopping() {
+                return;
+            }
+            if let Err(message) = self.replay_once().await {
+                tracing::warn!(
+                    error = message,
+                    "failed to replay the batch log; will retry"
+                );
+            }
+        }
+    }
+
+    /// Looks at every batch once.
+    async fn replay_once(&self) -> Result<(), String> {
+        let now = self.now_in_seconds();
+        let mut command = every_batch(now);
+        loop {
+            let reply = self
+                .engine()
+                .read(command.clone())
+                .await
+                .map_err(|error| error.to_string())?;
+            for partition in &reply.partitions {
+                let live = live_rows(partition, now).map_err(|damage| damage.to_string())?;
+                for (_, row) in &live.rows {
+                    if let Err(message) = self.replay_batch(&live.key, row).await {
+                        tracing::error!(
+                            key = format!("{:x}", live.key),
+                            error = message,
+                            "failed to remove a batch from the batch log; it will be replayed again"
+                        );
+                    }
+                }
+            }
+            // Those that cannot be finished now must not hide the ones behind them.
+            if reply.stopped_at.is_none() {
+                return Ok(());
+            }
+            command.after = reply.stopped_at;
+        }
+    }
+
+    async fn replay_batch(&self, key: &Bytes, row: &Row) -> Result<(), String> {
+        let Some(cell) = row.cells.first() else {
+            return Ok(());
+        };
+        if let Some((created_millis, mutations)) = read_batch(cell) {
+            let patience = self.config().write_timeout.as_millis() as u64 * 2;
+            if created_millis.saturating_add(patience) > self.unix_millis() {
+                return Ok(());
+            }
+            let replays = mutations
+                .into_iter()
+                .map(|mutation| self.writer().write_late(mutation, created_millis));
+            let outcomes = join_all(replays).await;
+            if outcomes.contains(&false) {
+                return Ok(()); // BL2
+            }
+        } else {
+            tracing::error!(
+                key = format!("{key:x}"),
+                "discarding a corrupt batch log entry; the batch may remain partly applied"
+            );
+        }
+        let forgotten = batch_tombstone(key, cell.timestamp, self.now_in_seconds().0);
+        let applied = self.engine().apply(forgotten.into()).await;
+        applied.map_err(|error| error.to_string())
+    }
+
+    /// Whether this node still holds batches that nobody finished.
+    pub(crate) async fn keeps_batches(&self) -> Result<bool, String> {
+        let now = self.now_in_seconds();
+        let reply = self.engine().read(every_batch(now)).await;
+        let reply = reply.map_err(|error| error.to_string())?;
+        let has_rows = |partition| live_rows(partition, now).map(|live| !live.rows.is_empty());
+        let has_rows = reply.partitions.iter().map(has_rows);
+        let has_rows = has_rows.collect::<Result<Vec<_>, _>>();
+        has_rows
+            .map(|has_rows| has_rows.contains(&true))
+            .map_err(|damage| damage.to_string())
+    }
+}
+
+/// Reads the batch log, a page at a time.
+fn every_batch(now: NowInSeconds) -> ReadCommand {
+    ReadCommand {
+        choice: None,
+        table: batches_table_id(),
+        epoch: Epoch::NONE,
+        now,
+        purge_before_secs: now.0,
+        target: ReadTarget::Range(TokenRange::FULL),
+        slices: vec![Slice::everything()],
+        reversed: false,
+        limits: Limits {
+            rows: PAGE_COUNT_MAX,
+            rows_per_partition: 1,
+            reply_bytes: 16 << 20,
+            tombstones: u32::MAX,
+        },
+        after: None,
+    }
+}
+
+fn batch_record<'a>(
+    key: &Bytes,
+    created_millis: u64,
+    timestamp: i64,
+    mutations: impl Iterator<Item = &'a Bytes>,
+) -> Mutation {
+    let mut value = BytesMut::new();
+    value.put_u64(created_millis);
+    for encoded in mutations {
+        value.put_u32(encoded.len() as u32);
+        value.put_slice(encoded);
+    }
+    let row = Row {
+        cells: vec![Cell {
+            column: BATCHES_VALUE,
+            path: None,
+            timestamp,
+            state: CellState::Live(value.freeze()),
+        }],
+        ..Row::default()
+    };
+    let mut record = Mutation::new(batches_table_id(), Epoch::NONE, key.clone());
+    record.insert(row_suffix(&[0x38]), &row);
+    record
+}
+
+pub(crate) fn batch_tombstone(key: &Bytes, timestamp: i64, now_secs: u32) -> Mutation {
+    let deletion = Tombstone {
+        deleted_at: timestamp,
+        local_deletion_secs: now_secs,
+    };
+    let row = Row {
+        deletion: Some(deletion),
+        ..Row::default()
+    };
+    let mut gone = Mutation::new(batches_table_id(), Epoch::NONE, key.clone());
+    gone.insert(header_suffix(), &row);
+    gone
+}
+
+fn read_batch(cell: &Cell) -> Option<(u64, Vec<Mutation>)> {
+    let CellState::Live(value) = &cell.state else {
+        return None;
+    };
+    let mut value = value.clone();
+    let created_millis = value.try_get_u64().ok()?;
+    let mut mutations = Vec::new();
+    while value.has_remaining() {
+        let length = value.try_get_u32().ok()? as usize;
+        if length > value.len() {
+            return None;
+        }
+        mutations.push(Mutation::decode(value.split_to(length)).ok()?);
+    }
+    Some((created_millis, mutations))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,467 @@
+//! Hints: writes kept for replicas that missed them, and their delivery.
+//!
+//! Each target is served by a task of its own, in rounds that offer every hint once. What the target
+//! does not take is written again behind the others, so that nothing stands in their way, and dies
+//! with its table's gc_grace at the latest.
+
+use crate::World;
+use crate::context::NodeContext;
+use crate::context::lock;
+use crate::context::peer_calls::PeerFailure;
+use crate::coordinator::view_entries::accepts_late_writes;
+use crate::coordinator::write_path::Writer;
+use crate::metrics::HintFate;
+use crate::replica::LocalReplica;
+use bytes::Bytes;
+use futures_util::future::join_all;
+use quorate_coordinator::HintRefusal;
+use quorate_coordinator::comes_too_late;
+use quorate_coordinator::write::Input;
+use quorate_coordinator::write::WritePlan;
+use quorate_data::Mutation;
+use quorate_engine::Engine;
+use quorate_engine::EngineError;
+use quorate_engine::Hint;
+use quorate_types::Deadline;
+use quorate_types::Epoch;
+use quorate_types::HostId;
+use quorate_types::RequestError;
+use quorate_types::TableId;
+use std::collections::BTreeMap;
+use std::collections::BTreeSet;
+use std::future::Future;
+use std::ops::Deref;
+use std::sync::Arc;
+use std::sync::Mutex;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::sync::Notify;
+
+/// Bytes of hints sent before their acknowledgements are waited for.
+const PAGE_BYTES_MAX: usize = 1 << 20;
+/// After the engine could take no more hints for the moment.
+const STORE_RETRY_PAUSE: Duration = Duration::from_millis(20);
+/// Bytes of hints written again in one round: a target that takes none costs no more.
+const REWRITTEN_BYTES_MAX: u64 = 16 << 20;
+/// Hints written again at once: fewer than may wait for the disk.
+const REWRITTEN_AT_ONCE: usize = 512;
+
+/// What a write leaves behind for the replicas that miss it.
+#[derive(Debug, Clone)]
+pub(crate) struct HintWork {
+    /// The encoded mutation.
+    pub(crate) mutation: Bytes,
+    pub(crate) created_millis: u64,
+    pub(crate) gc_grace_secs: u32,
+}
+
+/// What is known of kept hints without asking the engine on each write.
+#[derive(Debug, Default)]
+pub(crate) struct HintBook {
+    /// Bytes kept for each target.
+    bytes: Mutex<BTreeMap<HostId, u64>>,
+    /// Who is being served.
+    served: Mutex<BTreeSet<HostId>>,
+    in_flight: AtomicUsize,
+    wanted: Notify,
+}
+
+// What these locks hold is whole between any two statements: a poisoned one is passed over.
+impl HintBook {
+    /// Someone is back: look for hints now.
+    pub(crate) fn dispatch_soon(&self) {
+        self.wanted.notify_one();
+    }
+}
+
+/// Counts a hint that is being stored, also when nobody waits for it to the end.
+struct InFlight<'a>(&'a AtomicUsize);
+
+impl<'a> InFlight<'a> {
+    fn new(count: &'a AtomicUsize) -> Self {
+        count.fetch_add(1, Ordering::Relaxed);
+        Self(count)
+    }
+}
+
+impl Drop for InFlight<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+/// Who is to get a hint.
+enum Way {
+    /// Whom it is for, by the plan of this epoch.
+    ToTarget(Epoch),
+    /// Those who replicate the row now.
+    ToOthers,
+    /// Nobody before it is settled who that is: what one replica alone gets now may go with it.
+    Later,
+}
+
+/// Returns whether a hint or logged batch was written before a `TRUNCATE` by a legacy build.
+///
+/// The time of such a truncation is not in the metadata. Only nodes that were members then know it, so
+/// the sender must check it as well as the replica, which may have joined later.
+pub(crate) fn predates_legacy_truncation(
+    engine: &impl Engine,
+    table: TableId,
+    created_millis: u64,
+) -> bool {
+    let truncated_at = engine.legacy_truncation_millis(table);
+    truncated_at.is_some_and(|at| created_millis <= at)
+}
+
+/// Stores hints for replicas that missed a write.
+#[derive(Clone)]
+pub(crate) struct HintStore<W: World>(Arc<HintStoreInner<W>>);
+
+struct HintStoreInner<W: World> {
+    context: NodeContext<W>,
+    hints: HintBook,
+}
+
+impl<W: World> Deref for HintStore<W> {
+    type Target = NodeContext<W>;
+
+    fn deref(&self) -> &NodeContext<W> {
+        &self.0.context
+    }
+}
+
+impl<W: World> HintStore<W> {
+    pub(crate) fn new(context: &NodeContext<W>) -> Self {
+        Self(Arc::new(HintStoreInner {
+            context: context.clone(),
+            hints: HintBook::default(),
+        }))
+    }
+
+    fn inner(&self) -> &HintStoreInner<W> {
+        &self.0
+    }
+
+    /// Returns the bookkeeping for stored hints.
+    pub(crate) fn hints(&self) -> &HintBook {
+        &self.0.hints
+    }
+}
+
+/// Delivers stored hints in the background.
+#[derive(Clone)]
+pub(crate) struct HintDispatcher<W: World>(Arc<HintDispatcherInner<W>>);
+
+struct HintDispatcherInner<W: World> {
+    context: NodeContext<W>,
+    replica: LocalReplica<W>,
+    hint_store: HintStore<W>,
+    writer: Writer<W>,
+}
+
+impl<W: World> Deref for HintDispatcher<W> {
+    type Target = NodeContext<W>;
+
+    fn deref(&self) -> &NodeContext<W> {
+        &self.0.context
+    }
+}
+
+impl<W: World> HintDispatcher<W> {
+    pub(crate) fn new(
+        context: &NodeContext<W>,
+        replica: &LocalReplica<W>,
+        hint_store: &HintStore<W>,
+        writer: &Writer<W>,
+    ) -> Self {
+        Self(Arc::new(HintDispatcherInner {
+            context: context.clone(),
+            replica: replica.clone(),
+            hint_store: hint_store.clone(),
+            writer: writer.clone(),
+        }))
+    }
+
+    fn replica(&self) -> &LocalReplica<W> {
+        &self.0.replica
+    }
+
+    fn hint_store(&self) -> &HintStore<W> {
+        &self.0.hint_store
+    }
+
+    fn writer(&self) -> &Writer<W> {
+        &self.0.writer
+    }
+}
+
+impl<W: World> HintStore<W> {
+    /// Refuses a write that would need hints while too many are being written (semantics 3.2).
+    pub(crate) fn refuse_when_hints_overflow(&self, plan: &WritePlan) -> Result<(), RequestError> {
+        let in_flight = self.inner().hints.in_flight.load(Ordering::Relaxed);
+        match plan.down.first() {
+            Some(replica) if in_flight > self.config().hints_in_flight_max => {
+                Err(RequestError::Overloaded(format!(
+                    "Too many in flight hints: {in_flight} destination: {}",
+                    replica.host_id
+                )))
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// Stores a hint durably, if the policy says so. Completes with what the write's machine is told.
+    pub(crate) fn keep_hint(
+        &self,
+        target: HostId,
+        work: HintWork,
+    ) -> impl Future<Output = Input> + Send + 'static {
+        let node = self.clone();
+        async move {
+            if let Err(refusal) = node.may_hint(target) {
+                tracing::debug!(%target, ?refusal, "not storing a hint for this replica");
+                node.metrics().hints(HintFate::Refused, 1);
+                return Input::HintRefused(target);
+            }
+            if node.is_full(node.me()) {
+                node.metrics().hints(HintFate::Refused, 1);
+                return Input::HintFailed(target);
+            }
+            let bytes = work.mutation.len() as u64;
+            let hint = Hint {
+                created_millis: work.created_millis,
+                gc_grace_secs: work.gc_grace_secs,
+                mutation: work.mutation,
+            };
+            let book = &node.inner().hints;
+            let counted = InFlight::new(&book.in_flight);
+            let stored = loop {
+                match node.engine().store_hint(target, hint.clone()).await {
+                    // Many replicas' writes may be late at once: each waits for its turn.
+                    Err(error) if error.is_overloaded() => {
+                        node.world().sleep(STORE_RETRY_PAUSE).await;
+                    }
+                    stored => break stored,
+                }
+            };
+            drop(counted);
+            match stored {
+                Ok(()) => {
+                    *lock(&book.bytes).entry(target).or_default() += bytes;
+                    node.metrics().hints(HintFate::Stored, 1);
+                    Input::HintStored(target)
+                }
+                Err(failure) => {
+                    tracing::error!(target = node.named(target), %failure, "failed to store a hint; the replica will miss the write until it is repaired");
+                    Input::HintFailed(target)
+                }
+            }
+        }
+    }
+
+    fn may_hint(&self, target: HostId) -> Result<(), HintRefusal> {
+        let down_for = if target == self.me() {
+            Duration::ZERO
+        } else {
+            self.liveness().down_for(target, self.now())
+        };
+        let bytes = lock(&self.inner().hints.bytes).get(&target).copied();
+        self.config().hints.check(down_for, bytes.unwrap_or(0))
+    }
+}
+
+impl<W: World> HintDispatcher<W> {
+    /// Delivers hints to whoever is up, until the node stops.
+    pub(crate) async fn dispatch_hints(self) {
+        while !self.requests().is_stopping() {
+            for (target, count) in self.refresh_hint_book() {
+                let is_due = self.is_peer_up(target) || self.has_left(target);
+                if is_due && lock(&self.hint_store().inner().hints.served).insert(target) {
+                    let node = self.clone();
+                    self.world().spawn(async move {
+                        node.deliver_round(target, count).await;
+                        node.refresh_hint_book();
+                        lock(&node.hint_store().inner().hints.served).remove(&target);
+                    });
+                }
+            }
+            let wait = Box::pin(self.world().sleep(self.config().hint_dispatch_interval));
+            let wanted = Box::pin(self.hint_store().inner().hints.wanted.notified());
+            futures_util::future::select(wait, wanted).await;
+        }
+    }
+
+    /// Reads the engine's backlog and returns the targets that have one, with the number of hints.
+    fn refresh_hint_book(&self) -> Vec<(HostId, u64)> {
+        let backlogs = self.engine().hint_summary();
+        let bytes = backlogs
+            .iter()
+            .map(|backlog| (backlog.target, backlog.bytes));
+        *lock(&self.hint_store().inner().hints.bytes) = bytes.collect();
+        backlogs
+            .into_iter()
+            .filter(|backlog| backlog.hints > 0)
+            .map(|backlog| (backlog.target, backlog.hints))
+            .collect()
+    }
+
+    /// Offers each of a target's `count` hints once, page after page.
+    async fn deliver_round(&self, target: HostId, count: u64) {
+        let (mut offered, mut refused, mut rewritten_bytes) = (0, 0, 0);
+        while offered < count && rewritten_bytes < REWRITTEN_BYTES_MAX {
+            let page = match self.engine().hints(target, PAGE_BYTES_MAX).await {
+                Ok(page) => page,
+                Err(failure) => {
+                    tracing::error!(target = self.named(target), %failure, "failed to read hints; delivery will be retried");
+                    return;
+                }
+            };
+            let Some((end, _)) = page.last() else {
+                break;
+            };
+            let end = *end;
+            let page: Vec<Hint> = page.into_iter().map(|(_, hint)| hint).collect();
+            let count = page.len() as u64;
+            offered += count;
+            let expired = page.iter().filter(|hint| self.has_expired(hint));
+            let expired = expired.count() as u64;
+            let bytes = bytes_of(&page);
+            let left = self.offer_page(target, page).await;
+            let is_gone = !self.is_peer_up(target) && !self.has_left(target);
+            let is_moving = self.current_metadata().movement.is_some();
+            if !left.is_empty() && (is_gone || is_moving) {
+                // Nobody refused anything: the page waits where it is.
+                return;
+            }
+            let delivered = count.saturating_sub(expired + left.len() as u64);
+            refused += left.len() as u64;
+            rewritten_bytes += bytes_of(&left);
+            // Behind the others first, then forgotten in front: after a crash in between they are
+            // there twice.
+            let moved = match self.rewrite_hints(target, left).await {
+                Ok(()) => self.engine().hints_delivered(target, end).await,
+                Err(failure) => Err(failure),
+            };
+            if let Err(failure) = moved {
+                tracing::error!(target = self.named(target), %failure, "failed to delete delivered hints; they will be delivered again");
+                return;
+            }
+            self.metrics().hints(HintFate::Expired, expired);
+            self.metrics().hints(HintFate::Delivered, delivered);
+            let pace = bytes as f64 / self.config().hint_bytes_per_second.max(1) as f64;
+            self.world().sleep(Duration::from_secs_f64(pace)).await;
+        }
+        let delivered = offered - refused;
+        if delivered > 0 {
+            tracing::info!(
+                target = self.named(target),
+                delivered,
+                "hints were delivered"
+            );
+        }
+    }
+
+    /// Sends one page; returns the hints that were not taken and may still be.
+    async fn offer_page(&self, target: HostId, page: Vec<Hint>) -> Vec<Hint> {
+        let deadline = Deadline(self.now().after(self.config().write_timeout));
+        let live = page.into_iter().filter(|hint| !self.has_expired(hint));
+        let sends = live.map(|hint| async move {
+            let mutation = hint.mutation.clone();
+            let failure = match self.way_of(target, &hint) {
+                Way::ToTarget(epoch) => {
+                    let sent = self.writer().send_late(
+                        target,
+                        mutation,
+                        (hint.created_millis, epoch),
+                        deadline,
+                    );
+                    sent.await.err()?
+                }
+                Way::ToOthers if self.write_elsewhere(&hint).await => return None,
+                Way::ToOthers => PeerFailure::stale(),
+                Way::Later => return Some((hint, None)),
+            };
+            Some((hint, Some(failure)))
+        });
+        let left: Vec<_> = join_all(sends).await.into_iter().flatten().collect();
+        let mut failures = left.iter().filter_map(|(_, failure)| failure.as_ref());
+        if let Some(PeerFailure { message, .. }) = failures.next() {
+            tracing::warn!(
+                target = self.named(target),
+                count = left.len(),
+                error = message,
+                "failed to deliver hints; will retry"
+            );
+        }
+        left.into_iter().map(|(hint, _)| hint).collect()
+    }
+
+    fn way_of(&self, target: HostId, hint: &Hint) -> Way {
+        let metadata = self.current_metadata();
+        let replicas = Mutation::peek(&hint.mutation)
+            .ok()
+            .and_then(|(table, _, token)| metadata.replicas_in(table, token));
+        match replicas {
+            _ if self.has_left(target) => Way::ToOthers,
+            Some(set) if set.next.is_some() => Way::Later,
+            Some(set) if !set.is_natural(target) => Way::ToOthers,
+            // Whoever has a damaged hint, or one for a table that is gone, says so.
+            Some(_) | None => Way::ToTarget(metadata.epoch),
+        }
+    }
+
+    /// Whether nobody need try again.
+    async fn write_elsewhere(&self, hint: &Hint) -> bool {
+        match Mutation::decode(hint.mutation.clone()) {
+            Ok(mutation) => {
+                self.writer()
+                    .write_late(mutation, hint.created_millis)
+                    .await
+            }
+            Err(damage) => {
+                tracing::error!(%damage, "discarding a corrupt hint; the replica will miss the write until it is repaired");
+                true
+            }
+        }
+    }
+
+    async fn rewrite_hints(&self, target: HostId, hints: Vec<Hint>) -> Result<(), EngineError> {
+        let mut stores = hints
+            .into_iter()
+            .map(|hint| self.engine().store_hint(target, hint));
+        loop {
+            let some: Vec<_> = stores.by_ref().take(REWRITTEN_AT_ONCE).collect();
+            if some.is_empty() {
+                return Ok(());
+            }
+            join_all(some)
+                .await
+                .into_iter()
+                .collect::<Result<(), _>>()?;
+        }
+    }
+
+    /// Whether a hint must not be delivered any more, by the smaller of the table's gc_grace then and
+    /// now.
+    fn has_expired(&self, hint: &Hint) -> bool {
+        let table = Mutation::peek(&hint.mutation)
+            .ok()
+            .map(|(table, _, _)| table);
+        let metadata = self.current_metadata();
+        let table = table.and_then(|table| metadata.table_by_id(table));
+        if table.is_some_and(|table| accepts_late_writes(table)) {
+            return false;
+        }
+        let current = table.map_or(hint.gc_grace_secs, |table| self.replica().grace_secs(table));
+        let grace_secs = current.min(hint.gc_grace_secs);
+        comes_too_late(hint.created_millis, grace_secs, self.expiry_millis())
+    }
+}
+
+fn bytes_of(hints: &[Hint]) -> u64 {
+    hints.iter().map(|hint| hint.mutation.len() as u64).sum()
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,104 @@
+//! Late writes: hints, replayed batches and LWT commits that reach a replica after they were planned.
+
+use crate::World;
+use crate::context::peer_calls::PeerFailure;
+use crate::coordinator::hints::predates_legacy_truncation;
+use crate::coordinator::view_entries::accepts_late_writes;
+use crate::coordinator::write_path::Writer;
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use quorate_cluster::Access;
+use quorate_coordinator::comes_too_late;
+use quorate_data::EncodedMutation;
+use quorate_engine::EngineError;
+use quorate_internode::PeerRequest;
+use quorate_types::Deadline;
+use quorate_types::Epoch;
+use quorate_types::FailureReason;
+use quorate_types::HostId;
+use quorate_types::TokenRange;
+
+impl<W: World> Writer<W> {
+    /// Brings a write that was made a while ago to a replica by the plan of an epoch. The replica judges whether it comes too late.
+    pub(crate) fn send_late(
+        &self,
+        host: HostId,
+        mutation: Bytes,
+        (created_millis, epoch): (u64, Epoch),
+        deadline: Deadline,
+    ) -> BoxFuture<'static, Result<(), PeerFailure>> {
+        if host == self.me() {
+            let node = self.clone();
+            return Box::pin(async move {
+                node.apply_late(host, mutation, created_millis, epoch).await
+            });
+        }
+        let request = PeerRequest::Hint {
+            mutation,
+            created_millis,
+            epoch,
+        };
+        let call = self.ask_peer(host, request, deadline);
+        Box::pin(async move { call.await.map(drop) })
+    }
+
+    /// Applies a write that was made a while ago: a hint, or a part of a batch that nobody finished.
+    /// When its table is gone or was truncated since, there is nothing left to do. After gc_grace it is
+    /// refused, since it could bring deleted rows back; its keeper gives it up by a clock of its own, so
+    /// that one wrong clock loses nothing. It is planned anew each time that it is brought, in `epoch`, and judged by that as any write.
+    pub(crate) async fn apply_late(
+        &self,
+        from: HostId,
+        mutation: Bytes,
+        created_millis: u64,
+        epoch: Epoch,
+    ) -> Result<(), PeerFailure> {
+        let mutation = EncodedMutation::decode(mutation)?;
+        self.metadata_service()
+            .know_plan(from, epoch.max(mutation.epoch))
+            .await?;
+        let metadata = self.current_metadata();
+        let Some(schema) = metadata.table_by_id(mutation.table) else {
+            return Ok(());
+        };
+        if predates_legacy_truncation(self.engine(), mutation.table, created_millis) {
+            return Ok(());
+        }
+        if self.lacks_pointers(&mutation) {
+            self.point_to_late(&metadata, &mutation).await?;
+        }
+        let range = || TokenRange::only(mutation.token());
+        let admitted = self
+            .replica()
+            .admit_planned(Access::Write, (mutation.table, epoch), range);
+        let admitted = admitted.ok_or_else(PeerFailure::stale)?;
+        let token = mutation.token();
+        let replicas = metadata.replicas_in(mutation.table, token);
+        let late_after = if replicas.is_some_and(|set| set.is_natural(self.me())) {
+            self.replica().grace_secs(schema)
+        } else {
+            // Nobody has told a replica to come what the others have forgotten.
+            schema.options.gc_grace_secs()
+        };
+        let can_resurrect = !accepts_late_writes(schema);
+        if can_resurrect && comes_too_late(created_millis, late_after, self.unix_millis()) {
+            let message =
+                "the write was rejected because it is older than the table's gc_grace_seconds";
+            return Err(PeerFailure::new(FailureReason::Unknown, message));
+        }
+        let proof = self
+            .replica()
+            .newest_proof(mutation.table, TokenRange::only(token));
+        if can_resurrect && created_millis / 1_000 < u64::from(proof.purge_before_secs) {
+            // All replicas were equal long after it was made; what deleted its rows may be forgotten.
+            return Ok(());
+        }
+        match self.replica().apply_here(mutation).await {
+            Ok(()) | Err(EngineError::Stale(_)) if !self.replica().is_still(admitted) => {
+                Err(PeerFailure::stale())
+            }
+            Ok(()) | Err(EngineError::Stale(_)) => Ok(()),
+            Err(failure) => Err(failure.into()),
+        }
+    }
+}

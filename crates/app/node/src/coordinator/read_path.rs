@@ -1,0 +1,728 @@
+//! The read path, from a read command to merged rows. The machine in `quorate_coordinator::read`
+//! decides; this file asks, waits and repairs.
+//!
+//! R1 receive and R2 compile lie behind (`io/grpc`, `core/query`); R6 happens on each replica
+//! (`io/storage`), R7 resolve in the machine (`core/data`).
+
+mod nearest;
+
+use crate::World;
+use crate::context::NodeContext;
+use crate::context::in_progress::InProgress;
+use crate::context::in_progress::Unanswered;
+use crate::context::peer_calls::PeerFailure;
+use crate::membership::metadata_log::MetadataService;
+use crate::replica::LocalReplica;
+use bytes::Bytes;
+use futures_util::FutureExt;
+use futures_util::StreamExt;
+use futures_util::future::BoxFuture;
+use futures_util::future::OptionFuture;
+use futures_util::future::try_join_all;
+use futures_util::stream::FuturesOrdered;
+use quorate_cluster::Keyspace;
+use quorate_cluster::Metadata;
+use quorate_cluster::ReadRepair;
+use quorate_cluster::ReplicaSet;
+use quorate_cluster::SpeculativeRetryPolicy;
+use quorate_cluster::TableSchema;
+use quorate_coordinator::Answer;
+use quorate_coordinator::Receipt;
+use quorate_coordinator::RingRead;
+use quorate_coordinator::Step;
+use quorate_coordinator::read::Effect;
+use quorate_coordinator::read::Input;
+use quorate_coordinator::read::Read;
+use quorate_coordinator::read::ReadPlan;
+use quorate_data::DataReply;
+use quorate_data::Mutation;
+use quorate_data::ReadCommand;
+use quorate_data::ReadTarget;
+use quorate_data::read::Choice;
+use quorate_engine::Engine;
+use quorate_internode::PeerReply;
+use quorate_internode::PeerRequest;
+use quorate_internode::Wanted;
+use quorate_query::Filters;
+use quorate_request::Share;
+use quorate_types::ConsistencyLevel;
+use quorate_types::Deadline;
+use quorate_types::FailureReason;
+use quorate_types::HostId;
+use quorate_types::Monotonic;
+use quorate_types::RequestError;
+use quorate_types::Token;
+use quorate_types::TokenRange;
+use smallvec::SmallVec;
+use std::future::poll_fn;
+use std::ops::Deref;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::Mutex;
+use std::sync::MutexGuard;
+use std::sync::PoisonError;
+use std::sync::Weak;
+use std::task::Poll;
+use std::task::Waker;
+use std::time::Duration;
+
+/// What all reads of one request share.
+#[derive(Debug, Clone)]
+pub(crate) struct ReadRequest {
+    pub(crate) metadata: Arc<Metadata>,
+    pub(crate) table: Arc<TableSchema>,
+    pub(crate) level: ConsistencyLevel,
+    pub(crate) started: Monotonic,
+    pub(crate) deadline: Deadline,
+    pub(crate) wants_receipt: bool,
+    /// If the nearest rows are looked for.
+    pub(crate) nearest: Option<NearestRequest>,
+}
+
+/// What a search for the nearest rows needs besides.
+#[derive(Debug, Clone)]
+pub(crate) struct NearestRequest {
+    /// What the rows must pass.
+    pub(crate) filters: Arc<Filters>,
+    /// Whose memory they take while the search goes on.
+    pub(crate) share: Option<Share>,
+}
+
+/// Executes reads at `SERIAL` and `LOCAL_SERIAL`, which need a Paxos round.
+pub(crate) trait SerialReader: Send + Sync {
+    /// Reads one partition, including the effect of every LWT that has been decided.
+    fn read<'a>(
+        &'a self,
+        request: &'a ReadRequest,
+        command: ReadCommand,
+    ) -> BoxFuture<'a, Result<(DataReply, Option<Receipt>), RequestError>>;
+}
+
+/// Coordinates reads.
+#[derive(Clone)]
+pub(crate) struct Reader<W: World>(Arc<ReaderInner<W>>);
+
+struct ReaderInner<W: World> {
+    context: NodeContext<W>,
+    metadata_service: MetadataService<W>,
+    replica: LocalReplica<W>,
+    serial_reader: Box<dyn SerialReader>,
+}
+
+impl<W: World> Deref for Reader<W> {
+    type Target = NodeContext<W>;
+
+    fn deref(&self) -> &NodeContext<W> {
+        &self.0.context
+    }
+}
+
+impl<W: World> Reader<W> {
+    pub(crate) fn new(
+        context: &NodeContext<W>,
+        metadata_service: &MetadataService<W>,
+        replica: &LocalReplica<W>,
+        serial_reader: Box<dyn SerialReader>,
+    ) -> Self {
+        Self(Arc::new(ReaderInner {
+            context: context.clone(),
+            metadata_service: metadata_service.clone(),
+            replica: replica.clone(),
+            serial_reader,
+        }))
+    }
+
+    fn inner(&self) -> &ReaderInner<W> {
+        &self.0
+    }
+
+    fn metadata_service(&self) -> &MetadataService<W> {
+        &self.0.metadata_service
+    }
+
+    fn replica(&self) -> &LocalReplica<W> {
+        &self.0.replica
+    }
+
+    /// Reads what the command asks for, at the request's level.
+    pub(crate) async fn read(
+        &self,
+        request: &ReadRequest,
+        command: ReadCommand,
+    ) -> Result<(DataReply, Option<Receipt>), RequestError> {
+        if request.level.is_serial() {
+            return self.inner().serial_reader.read(request, command).await;
+        }
+        match self.read_as_planned(request, command).await {
+            Ok(read) => Ok(read),
+            Err(NotRead::Failed(error)) => Err(error),
+            Err(NotRead::Outdated(outdated)) => Box::pin(self.read_again(request, outdated)).await,
+        }
+    }
+
+    /// Lets the test lead that has the fewest entries in this node's indexes: its ranges are a fair sample. Any other finds the same
+    /// rows, so a failure here is none of the read's.
+    pub(crate) async fn choose_lead(&self, table: &TableSchema, choice: &mut Choice) {
+        let everything = ReadTarget::Range(TokenRange::FULL);
+        let now = self.now_in_seconds();
+        let mut command = ReadCommand::all_of((table.id, table.epoch), everything, now, 0);
+        command.limits.tombstones = 0;
+        command.choice = Some(Choice {
+            wanted: quorate_data::read::Wanted::Lead,
+            ..choice.clone()
+        });
+        let reply = self.engine().read(command).await;
+        if let Some(chosen) = reply.ok().and_then(|reply| reply.chosen) {
+            choice.let_lead(chosen.count as usize);
+        }
+    }
+
+    /// Plans a read anew until the replicas answer it as it was planned.
+    async fn read_again(
+        &self,
+        request: &ReadRequest,
+        mut outdated: Box<Outdated>,
+    ) -> Result<(DataReply, Option<Receipt>), RequestError> {
+        let mut request = request.clone();
+        loop {
+            self.metrics().replanned();
+            let next = request.metadata.epoch.next();
+            self.metadata_service().follow_to(outdated.host, next).await;
+            request.metadata = self.current_metadata();
+            if request.deadline.has_passed(self.now()) {
+                return Err(outdated.too_late);
+            }
+            match self.read_as_planned(&request, outdated.command).await {
+                Ok(read) => return Ok(read),
+                Err(NotRead::Failed(error)) => return Err(error),
+                Err(NotRead::Outdated(again)) => outdated = again,
+            }
+        }
+    }
+
+    async fn read_as_planned(
+        &self,
+        request: &ReadRequest,
+        mut command: ReadCommand,
+    ) -> Result<(DataReply, Option<Receipt>), NotRead> {
+        command.epoch = request.metadata.epoch;
+        let keyspace = request
+            .metadata
+            .keyspace(&request.table.keyspace)
+            .map_err(|missing| RequestError::Invalid(missing.to_string()))?
+            .clone();
+        match &command.target {
+            _ if looks_for_nearest(&command) => {
+                Box::pin(self.read_nearest(request, &keyspace, command)).await
+            }
+            ReadTarget::Partition(key) => {
+                let replicas = request.metadata.replicas(&keyspace, Token::of_key(key));
+                self.read_part(request, &keyspace, &replicas, command).await
+            }
+            ReadTarget::Range(range) => {
+                let range = *range;
+                Box::pin(self.read_ranges(request, &keyspace, range, command)).await
+            }
+            ReadTarget::Entries(..)
+            | ReadTarget::Copy(_)
+            | ReadTarget::Registers(_)
+            | ReadTarget::Points(..) => {
+                let message =
+                    "internal error: this kind of read cannot be coordinated across replicas"
+                        .to_owned();
+                Err(RequestError::Server(message).into())
+            }
+        }
+    }
+
+    /// Reads a token range piece by piece, each piece having one replica set, until the command's
+    /// limit is reached.
+    async fn read_ranges(
+        &self,
+        request: &ReadRequest,
+        keyspace: &Keyspace,
+        range: TokenRange,
+        command: ReadCommand,
+    ) -> Result<(DataReply, Option<Receipt>), NotRead> {
+        let mut ring = RingRead::new(&request.metadata, keyspace, range, command);
+        let (mut summed, mut is_empty) = (None, true);
+        loop {
+            let pieces = ring.next_pieces();
+            if pieces.is_empty() {
+                break;
+            }
+            let reads = pieces.into_iter().map(async |(replicas, piece)| {
+                self.read_part(request, keyspace, &replicas, piece).await
+            });
+            let mut reads: FuturesOrdered<_> = reads.collect();
+            while ring.wants_more()
+                && let Some(read) = reads.next().await
+            {
+                let (reply, receipt) = match read {
+                    Ok(read) => read,
+                    Err(NotRead::Failed(error)) => return Err(error.into()),
+                    // All pieces are to be of one plan.
+                    Err(NotRead::Outdated(mut outdated)) => {
+                        outdated.command = ring.into_command();
+                        return Err(NotRead::Outdated(outdated));
+                    }
+                };
+                ring.take(reply)?;
+                summed = Receipt::sum(summed, receipt);
+                is_empty = false;
+            }
+        }
+        if is_empty {
+            return Err(RequestError::Server("no node owns any token range".to_owned()).into());
+        }
+        Ok((ring.finish(), summed))
+    }
+
+    /// Plans a read of one replica set and sends it to the remote replicas.
+    ///
+    /// This is not part of [`Self::read_part`], so that its large local variables stay out of each request's future.
+    fn start_read(
+        &self,
+        request: &ReadRequest,
+        keyspace: &Keyspace,
+        replicas: &ReplicaSet,
+        command: ReadCommand,
+    ) -> Result<StartedRead<W>, RequestError> {
+        // R3 plan: data from one, digests from the rest.
+        let plan = self.plan_read(request, keyspace, replicas, self.who_is_up())?;
+        let is_range = matches!(command.target, ReadTarget::Range(_));
+        let repair = request.table.options.read_repair == ReadRepair::Blocking;
+        let planned_after = self.now().since(request.started);
+        let (machine, effects) = if is_range && command.choice.is_none() {
+            Read::range(plan, command, repair)
+        } else {
+            Read::compared(plan, command, repair)
+        };
+        let speculation_delay = if machine.has_spare() && !is_range {
+            self.speculate_after(&request.table)
+        } else {
+            None
+        };
+        let (running, own) = Running::begin(self, request, machine, effects);
+        Ok(StartedRead {
+            running,
+            own,
+            speculation_delay,
+            planned_after,
+        })
+    }
+
+    async fn read_part(
+        &self,
+        request: &ReadRequest,
+        keyspace: &Keyspace,
+        replicas: &ReplicaSet,
+        command: ReadCommand,
+    ) -> Result<(DataReply, Option<Receipt>), NotRead> {
+        let StartedRead {
+            running,
+            own,
+            speculation_delay,
+            planned_after,
+        } = self.start_read(request, keyspace, replicas, command)?;
+        // R4 coordinate, speculate.
+        let reply = match running.answered(own, speculation_delay).await {
+            Ok(reply) => reply,
+            Err(Unanswered::Failed(error)) => return Err(error.into()),
+            Err(Unanswered::Outdated(host, too_late)) => {
+                return Err(NotRead::Outdated(Box::new(Outdated {
+                    host,
+                    too_late,
+                    command: running.lock().machine.first_command().clone(),
+                })));
+            }
+        };
+        if !request.wants_receipt {
+            return Ok((reply, None));
+        }
+        // R8 answer + receipt.
+        let step = |name, done_after| Step { name, done_after };
+        let answered_after = self.now().since(request.started);
+        let machine = &running.lock().machine;
+        let receipt = Receipt {
+            epoch: request.metadata.epoch,
+            level: request.level,
+            replication_factor: replicas.natural.len() as u32,
+            block_for: machine.block_for().total(),
+            answered: machine.received(),
+            replicas: machine.replica_receipts(),
+            digests: Some(machine.verdict()),
+            timestamp: None,
+            steps: vec![
+                step("R3 plan", planned_after),
+                step("R8 answer", answered_after),
+            ],
+            parts: 1,
+            decision: None,
+        };
+        Ok((reply, Some(receipt)))
+    }
+
+    fn plan_read(
+        &self,
+        request: &ReadRequest,
+        keyspace: &Keyspace,
+        replicas: &ReplicaSet,
+        is_up: impl Fn(HostId) -> bool,
+    ) -> Result<ReadPlan, RequestError> {
+        let identity = self.identity();
+        let latencies = self.latencies();
+        ReadPlan::new(
+            request.level,
+            &keyspace.replication,
+            replicas,
+            &identity.datacenter,
+            is_up,
+            |replica| {
+                // This node, its rack, its datacenter, others; among equals the faster.
+                let place = if self.is_impaired(replica.host_id) {
+                    // It lacks what is new.
+                    4
+                } else if replica.host_id == identity.host_id {
+                    0
+                } else if replica.datacenter != identity.datacenter {
+                    3
+                } else if replica.rack != identity.rack {
+                    2
+                } else {
+                    1
+                };
+                let micros = latencies.mean_micros(replica.host_id) as u64;
+                (place << 56) | micros.min((1 << 56) - 1)
+            },
+        )
+    }
+
+    /// After how long another replica is asked too; `None`: never.
+    fn speculate_after(&self, table: &TableSchema) -> Option<Duration> {
+        let percentile = |share: f64| self.latencies().percentile(share);
+        match table.options.speculative_retry.policy() {
+            SpeculativeRetryPolicy::Never => None,
+            SpeculativeRetryPolicy::Always => Some(Duration::ZERO),
+            SpeculativeRetryPolicy::Percentile(share) => percentile(share),
+            SpeculativeRetryPolicy::Fixed(fixed) => Some(fixed),
+            SpeculativeRetryPolicy::Min {
+                percentile: share,
+                fixed,
+            } => Some(percentile(share).map_or(fixed, |measured| measured.min(fixed))),
+            SpeculativeRetryPolicy::Max {
+                percentile: share,
+                fixed,
+            } => Some(percentile(share).map_or(fixed, |measured| measured.max(fixed))),
+        }
+    }
+}
+
+fn looks_for_nearest(command: &ReadCommand) -> bool {
+    let choice = command.choice.as_ref();
+    choice.is_some_and(|choice| choice.nearest().is_some())
+}
+
+/// Why there are no rows.
+enum NotRead {
+    Failed(RequestError),
+    /// It has to be planned again.
+    Outdated(Box<Outdated>),
+}
+
+struct Outdated {
+    /// Who knows more than the plan did.
+    host: HostId,
+    /// What the client hears when there is no time left.
+    too_late: RequestError,
+    /// What to read.
+    command: ReadCommand,
+}
+
+impl From<RequestError> for NotRead {
+    fn from(error: RequestError) -> Self {
+        Self::Failed(error)
+    }
+}
+
+/// A read whose requests to remote replicas have been sent.
+struct StartedRead<W: World> {
+    running: Arc<Running<W>>,
+    /// The read of the local replica, if the plan includes it.
+    own: Option<OwnRead>,
+    speculation_delay: Option<Duration>,
+    /// The time from the start of the request until the plan was made.
+    planned_after: Duration,
+}
+
+/// One read in progress. Whoever waits for its answer keeps it; the connections to its replicas tell it what came over them.
+struct Running<W: World> {
+    node: Reader<W>,
+    started: Monotonic,
+    deadline: Deadline,
+    progress: Mutex<Progress>,
+}
+
+struct Progress {
+    machine: Read,
+    /// What peers are asked, once one is.
+    encoded: Option<Bytes>,
+    /// Of which round of the machine `encoded` is.
+    round: u8,
+    /// Who was asked since the others were slow.
+    speculated: Option<HostId>,
+    /// For the client, until it is taken.
+    answer: Option<Result<DataReply, Unanswered>>,
+    /// Who waits for the answer.
+    waiting: Option<Waker>,
+}
+
+impl Progress {
+    fn has_reply_of(&self, host: HostId) -> bool {
+        let mut receipts = self.machine.replica_receipts().into_iter();
+        receipts.any(|one| {
+            one.replica.host_id == host && !matches!(one.answer, None | Some(Answer::Failed(_)))
+        })
+    }
+
+    fn encoded(&mut self) -> Bytes {
+        let command = self.machine.command();
+        if self.round != self.machine.round() {
+            (self.round, self.encoded) = (self.machine.round(), None);
+        }
+        self.encoded.get_or_insert_with(|| command.encode()).clone()
+    }
+}
+
+impl<W: World> Running<W> {
+    /// Begins a read; gives what this node has to read itself.
+    fn begin(
+        node: &Reader<W>,
+        request: &ReadRequest,
+        machine: Read,
+        effects: Vec<Effect>,
+    ) -> (Arc<Self>, Option<OwnRead>) {
+        let running = Arc::new(Self {
+            node: node.clone(),
+            started: request.started,
+            deadline: request.deadline,
+            progress: Mutex::new(Progress {
+                machine,
+                encoded: None,
+                round: 0,
+                speculated: None,
+                answer: None,
+                waiting: None,
+            }),
+        });
+        let noted: Weak<Self> = Arc::downgrade(&running);
+        node.add_in_progress(noted);
+        let own = running.carry_out(running.lock(), effects);
+        (running, own)
+    }
+
+    /// Whoever panicked with it has answered nobody: going on is better.
+    fn lock(&self) -> MutexGuard<'_, Progress> {
+        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Waits until the client can be answered. After `patience` another replica is asked too.
+    async fn answered(
+        self: &Arc<Self>,
+        own: Option<OwnRead>,
+        patience: Option<Duration>,
+    ) -> Result<DataReply, Unanswered> {
+        let slow = patience.map(|patience| self.node.world().sleep(patience));
+        let own = own.map(|own| own.carry_out(&self.node));
+        let mut own = pin!(OptionFuture::from(own).fuse());
+        let mut slow = pin!(OptionFuture::from(slow).fuse());
+        poll_fn(|context| {
+            if let Poll::Ready(Some(input)) = own.as_mut().poll(context) {
+                self.hear(input);
+            }
+            if let Poll::Ready(Some(())) = slow.as_mut().poll(context) {
+                self.hear(Input::SpeculationDue);
+            }
+            let mut progress = self.lock();
+            if let Some(answer) = progress.answer.take() {
+                return Poll::Ready(answer);
+            }
+            progress.waiting = Some(context.waker().clone());
+            Poll::Pending
+        })
+        .await
+    }
+
+    fn hear(self: &Arc<Self>, input: Input) {
+        let elapsed = self.node.now().since(self.started);
+        let mut progress = self.lock();
+        let is_slow = matches!(input, Input::SpeculationDue);
+        let effects = progress.machine.on(elapsed, input);
+        if is_slow && let [Effect::AskData(host) | Effect::AskDigest(host)] = effects[..] {
+            progress.speculated = Some(host);
+        }
+        if let Some(own) = self.carry_out(progress, effects) {
+            let running = Arc::clone(self);
+            self.node
+                .world()
+                .spawn(async move { running.hear(own.carry_out(&running.node).await) });
+        }
+    }
+
+    // R5 carry out.
+    /// Does what the machine decided, all but what this node has to read itself.
+    fn carry_out(
+        self: &Arc<Self>,
+        mut progress: MutexGuard<'_, Progress>,
+        effects: Vec<Effect>,
+    ) -> Option<OwnRead> {
+        let me = self.node.me();
+        let mut own = None;
+        let mut asked = SmallVec::<[(HostId, PeerRequest); 3]>::new();
+        let mut repairs = Vec::new();
+        let mut waiting = None;
+        for effect in effects {
+            let is_digest = matches!(effect, Effect::AskDigest(_));
+            match effect {
+                Effect::AskData(host) | Effect::AskDigest(host) if host == me => {
+                    let command = progress.machine.command().clone();
+                    own = Some(OwnRead { command, is_digest });
+                }
+                Effect::AskData(host) => asked.push((host, PeerRequest::Read(progress.encoded()))),
+                Effect::AskDigest(host) => {
+                    asked.push((host, PeerRequest::ReadDigest(progress.encoded())));
+                }
+                Effect::Repair(host, mutations) => repairs.push((host, mutations)),
+                Effect::Answer(outcome) => {
+                    if outcome.is_ok() {
+                        let machine = &progress.machine;
+                        let metrics = self.node.metrics();
+                        metrics.read(machine.coverage(), machine.verdict());
+                    }
+                    if let Some(host) = progress.speculated {
+                        self.node
+                            .metrics()
+                            .speculated(outcome.is_ok() && progress.has_reply_of(host));
+                    }
+                    progress.answer = Some(outcome.map_err(Unanswered::Failed));
+                    waiting = progress.waiting.take();
+                }
+                Effect::PlanAgain(host) => {
+                    let too_late = progress.machine.timeout();
+                    progress.answer = Some(Err(Unanswered::Outdated(host, too_late)));
+                    waiting = progress.waiting.take();
+                }
+            }
+        }
+        // Whoever is asked may answer at once.
+        drop(progress);
+        if let Some(waiting) = waiting {
+            waiting.wake();
+        }
+        for (host, request) in asked {
+            self.ask(host, request);
+        }
+        for (host, mutations) in repairs {
+            let running = Arc::clone(self);
+            self.node.world().spawn(async move {
+                let repaired = running.repair(host, mutations).await;
+                running.hear(match repaired {
+                    Ok(()) => Input::Repaired(host),
+                    Err(failure) => failed(host, &failure),
+                });
+            });
+        }
+        own
+    }
+
+    fn ask(self: &Arc<Self>, host: HostId, request: PeerRequest) {
+        let (asked, running) = (self.node.now(), Arc::downgrade(self));
+        let wanted: Wanted = running.clone();
+        let told = move |answered| {
+            // A read that was answered without this replica is over.
+            let Some(running) = running.upgrade() else {
+                return;
+            };
+            let input = match answered {
+                Ok(PeerReply::Data(bytes)) => match DataReply::decode(bytes) {
+                    Ok(reply) => Input::Data(host, reply),
+                    Err(damage) => {
+                        tracing::error!(%host, %damage, "a replica sent corrupt rows; its reply counts as a failure");
+                        Input::Failed(host, FailureReason::Unknown)
+                    }
+                },
+                Ok(PeerReply::Digest(digest)) => Input::Digest(host, digest),
+                Ok(_) => Input::Failed(host, FailureReason::Unknown),
+                Err(failure) => failed(host, &failure),
+            };
+            if !matches!(input, Input::Failed(..) | Input::Stale(_)) {
+                let now = running.node.now();
+                let took = now.since(asked);
+                running.node.latencies().record(now, host, took);
+                running.node.metrics().heard_peer(host, took);
+            }
+            running.hear(input);
+        };
+        self.node
+            .ask_peer_then(host, request, self.deadline, Some(wanted), told);
+    }
+
+    /// Sends a replica what it lacks, also when nobody waits for that any more. Repairs are not hinted: the next read
+    /// repairs again.
+    async fn repair(&self, host: HostId, mutations: Vec<Mutation>) -> Result<(), PeerFailure> {
+        let node = &self.node;
+        let read_at = self.lock().machine.command().now;
+        let send = |mutation| {
+            node.replica()
+                .send_repair(host, mutation, read_at, self.deadline)
+        };
+        let sends = mutations.into_iter().map(send);
+        try_join_all(sends).await.map(drop)
+    }
+}
+
+fn failed(host: HostId, failure: &PeerFailure) -> Input {
+    if failure.is_stale {
+        Input::Stale(host)
+    } else {
+        Input::Failed(host, failure.reason)
+    }
+}
+
+/// What is asked of this node's own rows.
+struct OwnRead {
+    command: ReadCommand,
+    is_digest: bool,
+}
+
+impl OwnRead {
+    async fn carry_out<W: World>(self, node: &Reader<W>) -> Input {
+        let host = node.me();
+        let digested = self.is_digest.then(|| self.command.clone());
+        match (node.replica().read_here(self.command).await, digested) {
+            (Ok(reply), Some(command)) => Input::Digest(host, reply.digest(&command)),
+            (Ok(reply), None) => Input::Data(host, reply),
+            (Err(failure), _) => {
+                if !failure.is_stale {
+                    tracing::warn!(
+                        error = failure.message,
+                        "a read failed on the local replica"
+                    );
+                }
+                failed(host, &failure)
+            }
+        }
+    }
+}
+
+impl<W: World> InProgress for Running<W> {
+    fn look_at_time(self: Arc<Self>, now: Monotonic, _: bool) -> bool {
+        if self.deadline.0 <= now {
+            self.hear(Input::DeadlinePassed);
+        }
+        false
+    }
+}
+
+#[cfg(test)]
+mod tests;

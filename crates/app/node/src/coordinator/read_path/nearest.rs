@@ -1,0 +1,269 @@
+//! The search for the nearest rows. `quorate_coordinator::NearestRead` decides; this file asks nodes and reads rows.
+
+use super::NotRead;
+use super::Outdated;
+use super::ReadRequest;
+use super::Reader;
+use crate::World;
+use crate::context::peer_calls::PeerFailure;
+use futures_util::StreamExt;
+use futures_util::future::Either;
+use futures_util::future::join_all;
+use futures_util::future::select;
+use futures_util::stream;
+use quorate_cluster::Keyspace;
+use quorate_cluster::ReplicaSet;
+use quorate_coordinator::NearestRead;
+use quorate_coordinator::NearestStep;
+use quorate_coordinator::Receipt;
+use quorate_coordinator::ring_pieces;
+use quorate_data::DataReply;
+use quorate_data::ReadCommand;
+use quorate_data::ReadTarget;
+use quorate_query::Filters;
+use quorate_request::Held;
+use quorate_request::Share;
+use quorate_types::FailureReason;
+use quorate_types::HostId;
+use quorate_types::RequestError;
+use quorate_types::Token;
+use quorate_types::TokenRange;
+use std::collections::BTreeMap;
+use std::collections::BTreeSet;
+use std::pin::pin;
+use std::sync::Mutex;
+use std::sync::MutexGuard;
+use std::sync::PoisonError;
+
+/// Pieces of the ring whose rows are read side by side.
+const AT_ONCE: usize = 16;
+
+/// One search.
+struct Search<'a, W: World> {
+    node: &'a Reader<W>,
+    request: &'a ReadRequest,
+    keyspace: &'a Keyspace,
+    command: &'a ReadCommand,
+    filters: &'a Filters,
+    pieces: Vec<(TokenRange, ReplicaSet)>,
+    /// How many replicas of a range the level waits for.
+    block_for: u32,
+    /// With the memory that its rows take.
+    found: Mutex<(NearestRead, Option<Receipt>, Held)>,
+}
+
+impl<W: World> Reader<W> {
+    /// The rows that are nearest at the request's level, the nearest first.
+    pub(super) async fn read_nearest(
+        &self,
+        request: &ReadRequest,
+        keyspace: &Keyspace,
+        command: ReadCommand,
+    ) -> Result<(DataReply, Option<Receipt>), NotRead> {
+        let tokens = command.target.tokens();
+        let pieces = Vec::from(ring_pieces(&request.metadata, keyspace, tokens, None));
+        let mut block_for = 0;
+        for (_, replicas) in &pieces {
+            let plan = self.plan_read(request, keyspace, replicas, self.who_is_up())?;
+            block_for = block_for.max(plan.contacts.len() as u32);
+        }
+        let read = NearestRead::new(&command, block_for > 1);
+        let (read, nearest) = read.zip(request.nearest.as_ref()).ok_or_else(|| {
+            RequestError::Server("internal error: the ANN query has no search vector".to_owned())
+        })?;
+        let held = nearest.share.as_ref().map(Share::nothing);
+        let search = Search {
+            node: self,
+            request,
+            keyspace,
+            command: &command,
+            filters: &nearest.filters,
+            pieces,
+            block_for,
+            found: Mutex::new((read, None, held.unwrap_or_default())),
+        };
+        match search.run().await {
+            Ok(()) => {
+                let found = search.found.into_inner();
+                let (read, receipt, _) = found.unwrap_or_else(PoisonError::into_inner);
+                Ok((read.finish(), receipt))
+            }
+            Err(NotRead::Outdated(mut outdated)) => {
+                outdated.command = command.clone();
+                Err(NotRead::Outdated(outdated))
+            }
+            Err(failed) => Err(failed),
+        }
+    }
+}
+
+impl<W: World> Search<'_, W> {
+    fn found(&self) -> MutexGuard<'_, (NearestRead, Option<Receipt>, Held)> {
+        self.found.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    async fn run(&self) -> Result<(), NotRead> {
+        let mut failures = BTreeMap::new();
+        loop {
+            let step = self.found().0.next_step();
+            let reads: Vec<(&ReplicaSet, ReadCommand)> = match step {
+                NearestStep::Done if self.request.wants_receipt && self.found().1.is_none() => {
+                    // There was no row to read: the level vouches for that.
+                    let nothing = |(piece, _): &(_, _)| self.command.of_points(*piece, []);
+                    let first = self.pieces.first().map(|piece| (&piece.1, nothing(piece)));
+                    return self.read_all(first.into_iter().collect()).await;
+                }
+                NearestStep::Done => return Ok(()),
+                NearestStep::Ask(command) => {
+                    self.ask_all(&command, &mut failures).await?;
+                    continue;
+                }
+                NearestStep::Read(keys) => {
+                    let mut by_piece = BTreeMap::<usize, Vec<_>>::new();
+                    for (key, suffix) in keys {
+                        let token = Token::of_key(&key);
+                        let at = self.pieces.partition_point(|(one, _)| one.end() < token);
+                        by_piece.entry(at).or_default().push((key, suffix));
+                    }
+                    let reads = by_piece.into_iter().filter_map(|(at, keys)| {
+                        let (piece, replicas) = self.pieces.get(at)?;
+                        Some((replicas, self.command.of_points(*piece, keys)))
+                    });
+                    reads.collect()
+                }
+                NearestStep::Scan(command) => {
+                    let reads = self.pieces.iter().map(|(piece, replicas)| {
+                        let mut command = command.clone();
+                        if let ReadTarget::Range(range) = &mut command.target {
+                            *range = *piece;
+                        }
+                        (replicas, command)
+                    });
+                    reads.collect()
+                }
+            };
+            self.read_all(reads).await?;
+        }
+    }
+
+    /// Asks each node once that some range needs for its level; for one that fails, others.
+    async fn ask_all(
+        &self,
+        command: &ReadCommand,
+        failures: &mut BTreeMap<HostId, FailureReason>,
+    ) -> Result<(), NotRead> {
+        let mut answered = BTreeSet::new();
+        loop {
+            let mut hosts = BTreeSet::new();
+            for (_, replicas) in &self.pieces {
+                let is_up = self.node.who_is_up();
+                let is_there = |host| is_up(host) && !failures.contains_key(&host);
+                match self
+                    .node
+                    .plan_read(self.request, self.keyspace, replicas, is_there)
+                {
+                    Ok(plan) => hosts.extend(plan.contacts.iter().map(|one| one.host_id)),
+                    Err(unavailable) if failures.is_empty() => return Err(unavailable.into()),
+                    Err(_) => return Err(self.failure(failures).into()),
+                }
+            }
+            let hosts: Vec<HostId> = hosts.difference(&answered).copied().collect();
+            if hosts.is_empty() {
+                return Ok(());
+            }
+            let asked = join_all(hosts.iter().map(|host| self.ask(*host, command.clone())));
+            let left = self.request.deadline.remaining(self.node.now());
+            let time_is_up = pin!(self.node.world().sleep(left));
+            let Either::Left((outcomes, _)) = select(pin!(asked), time_is_up).await else {
+                return Err(self.timeout().into());
+            };
+            for (host, outcome) in hosts.iter().copied().zip(outcomes) {
+                match outcome {
+                    Ok(()) => drop(answered.insert(host)),
+                    Err(failure) if failure.is_stale => {
+                        return Err(NotRead::Outdated(Box::new(Outdated {
+                            host,
+                            too_late: self.timeout(),
+                            command: command.clone(),
+                        })));
+                    }
+                    Err(failure) => drop(failures.insert(host, failure.reason)),
+                }
+            }
+        }
+    }
+
+    /// A node that scans stops now and then.
+    async fn ask(&self, host: HostId, mut command: ReadCommand) -> Result<(), PeerFailure> {
+        loop {
+            let deadline = self.request.deadline;
+            let reply = self
+                .node
+                .replica()
+                .read_from(host, &command, deadline)
+                .await?;
+            self.found().0.take_keys(&reply);
+            command.after = reply.stopped_at;
+            if command.after.is_none() {
+                return Ok(());
+            }
+        }
+    }
+
+    async fn read_all(&self, reads: Vec<(&ReplicaSet, ReadCommand)>) -> Result<(), NotRead> {
+        let reads = reads.into_iter();
+        let reads: Vec<_> = reads.map(|(from, read)| self.read(from, read)).collect();
+        let mut reads = stream::iter(reads).buffer_unordered(AT_ONCE);
+        while let Some(read) = reads.next().await {
+            read?;
+        }
+        Ok(())
+    }
+
+    /// Reads at the level, to the end.
+    async fn read(&self, replicas: &ReplicaSet, mut command: ReadCommand) -> Result<(), NotRead> {
+        loop {
+            if self.request.deadline.has_passed(self.node.now()) {
+                return Err(self.timeout().into());
+            }
+            let read = self
+                .node
+                .read_part(self.request, self.keyspace, replicas, command.clone());
+            let (reply, part) = read.await?;
+            let (found, receipt, held) = &mut *self.found();
+            found.take_rows(&reply, |rows| self.filters.failing(rows))?;
+            held.resize(found.bytes()).map_err(RequestError::from)?;
+            *receipt = Receipt::sum(receipt.take(), part);
+            command.after = reply.stopped_at;
+            if command.after.is_none() {
+                return Ok(());
+            }
+        }
+    }
+
+    fn timeout(&self) -> RequestError {
+        RequestError::ReadTimeout {
+            level: self.request.level,
+            received: self.block_for.saturating_sub(1),
+            block_for: self.block_for,
+            data_present: false,
+        }
+    }
+
+    fn failure(&self, failures: &BTreeMap<HostId, FailureReason>) -> RequestError {
+        if failures.values().all(|why| *why == FailureReason::Timeout) {
+            return self.timeout();
+        }
+        let named = failures.iter().filter_map(|(host, reason)| {
+            let node = self.request.metadata.nodes.get(host)?;
+            Some((node.internode.to_string(), *reason))
+        });
+        RequestError::ReadFailure {
+            level: self.request.level,
+            received: self.block_for.saturating_sub(1),
+            block_for: self.block_for,
+            data_present: false,
+            failures: named.collect(),
+        }
+    }
+}

@@ -1,0 +1,199 @@
+//! Derives the materialized view entries of a base table write, and writes them.
+//!
+//! The invariants are in `services/views.rs`.
+
+use crate::World;
+use crate::context::peer_calls::PeerFailure;
+use crate::coordinator::write_path::WriteRequest;
+use crate::coordinator::write_path::Writer;
+use quorate_cluster::Metadata;
+use quorate_cluster::TableSchema;
+use quorate_data::Mutation;
+use quorate_data::register::Place;
+use quorate_query::view;
+use quorate_query::view::Pointer;
+use quorate_query::view::Pointing;
+use quorate_types::ConsistencyLevel;
+use quorate_types::Deadline;
+use quorate_types::Epoch;
+use quorate_types::FailureReason;
+use quorate_types::RequestError;
+use quorate_types::WriteTimestamp;
+use quorate_types::WriteType;
+use std::sync::Arc;
+
+/// Pointers that the node writes side by side when no client has chosen their number.
+pub(crate) const POINTERS_AT_ONCE: usize = 128;
+
+impl<W: World> Writer<W> {
+    /// Adds the pointers that a request's mutations need; gives whether there are any.
+    #[inline]
+    pub(crate) fn add_pointers(
+        &self,
+        metadata: &Metadata,
+        mutations: &mut Vec<Mutation>,
+    ) -> Result<bool, RequestError> {
+        if !metadata.has_views() {
+            return Ok(false);
+        }
+        let pointers = self.pointers_of(metadata, mutations)?;
+        let has_some = !pointers.is_empty();
+        mutations.extend(view::mutations(metadata, pointers));
+        Ok(has_some)
+    }
+
+    /// The pointers that a client's mutations need, or why those are refused.
+    pub(crate) fn pointers_of(
+        &self,
+        metadata: &Metadata,
+        mutations: &[Mutation],
+    ) -> Result<Vec<Pointer>, RequestError> {
+        let (mut pointers, mut bytes) = (Vec::new(), 0);
+        let bytes_max = self.config().mutation_bytes_max;
+        for mutation in mutations {
+            for pointer in self.pointers_since(metadata, mutation, Epoch::NONE) {
+                let pointer = pointer?;
+                // Each repeats keys that its mutation has once.
+                bytes += pointer.bytes();
+                if bytes > bytes_max {
+                    return Err(RequestError::Invalid(format!(
+                        "Rejected an oversized mutation: its materialized view updates exceed {bytes_max} bytes"
+                    )));
+                }
+                pointers.push(pointer);
+            }
+        }
+        Ok(pointers)
+    }
+
+    /// Those of a mutation in the views that were made after `epoch`.
+    fn pointers_since<'a>(
+        &'a self,
+        metadata: &'a Metadata,
+        mutation: &'a Mutation,
+        epoch: Epoch,
+    ) -> impl Iterator<Item = Result<Pointer, RequestError>> + 'a {
+        let views = metadata.views_since(mutation.table, epoch);
+        let views = views.filter_map(|table| Pointing::of(metadata, table.id));
+        views.flat_map(|view| view.pointers(mutation, self.next_timestamp().micros()))
+    }
+
+    /// Whether a mutation was planned before a view of its table was made.
+    pub(crate) fn lacks_pointers(&self, mutation: &Mutation) -> bool {
+        let metadata = self.peek();
+        let mut later = metadata.views_since(mutation.table, mutation.epoch);
+        later.next().is_some()
+    }
+
+    /// Writes the pointers that a late mutation lacks, before this replica applies it: the build may have passed its rows.
+    pub(crate) async fn point_to_late(
+        &self,
+        metadata: &Arc<Metadata>,
+        late: &Mutation,
+    ) -> Result<(), PeerFailure> {
+        let written = self.point_to(metadata, late, late.epoch, ConsistencyLevel::Quorum);
+        let failed = |error: RequestError| {
+            let message =
+                format!("failed to write the materialized view entries for the mutation: {error}");
+            PeerFailure::new(FailureReason::Unknown, &message)
+        };
+        written.await.map_err(failed)
+    }
+
+    /// Writes the pointers of rows that a round is about to propose: from then on anybody may find them decided. Gives whether they
+    /// have reached `level` too, which the round's clients wait for.
+    pub(crate) async fn point_to_proposed(
+        &self,
+        metadata: &Arc<Metadata>,
+        place: &Place,
+        rows: &Mutation,
+        level: ConsistencyLevel,
+    ) -> Result<bool, RequestError> {
+        use ConsistencyLevel::Any;
+        use ConsistencyLevel::One;
+        let quorum = match place.datacenter {
+            Some(_) => ConsistencyLevel::LocalQuorum,
+            None => ConsistencyLevel::Quorum,
+        };
+        self.point_to(metadata, rows, Epoch::NONE, quorum).await?;
+        if [Any, One, quorum].contains(&level) {
+            return Ok(true);
+        }
+        let written = self.point_to(metadata, rows, Epoch::NONE, level).await;
+        Ok(written.is_ok())
+    }
+
+    /// Writes the pointers of rows that nobody can refuse any more, in views made after `epoch`. What is too long for a key has none.
+    async fn point_to(
+        &self,
+        metadata: &Arc<Metadata>,
+        rows: &Mutation,
+        epoch: Epoch,
+        level: ConsistencyLevel,
+    ) -> Result<(), RequestError> {
+        let mut pointers = self.pointers_since(metadata, rows, epoch).flatten();
+        loop {
+            let some: Vec<Pointer> = pointers.by_ref().take(POINTERS_AT_ONCE).collect();
+            if some.is_empty() {
+                return Ok(());
+            }
+            self.write_pointers(metadata, some, level).await?;
+        }
+    }
+
+    pub(crate) async fn write_pointers(
+        &self,
+        metadata: &Arc<Metadata>,
+        pointers: Vec<Pointer>,
+        level: ConsistencyLevel,
+    ) -> Result<(), RequestError> {
+        let mutations = view::mutations(metadata, pointers).into_iter();
+        let pieces = mutations.flat_map(|one| self.in_pieces(one)).collect();
+        let request = self.own_write(metadata, level);
+        self.write(&request, pieces).await.map(drop)
+    }
+
+    /// A write that begins now, and is no client's.
+    pub(crate) fn own_write(
+        &self,
+        metadata: &Arc<Metadata>,
+        level: ConsistencyLevel,
+    ) -> WriteRequest {
+        let started = self.now();
+        WriteRequest {
+            metadata: Arc::clone(metadata),
+            level,
+            write_type: WriteType::Simple,
+            timestamp: WriteTimestamp::MIN,
+            started,
+            deadline: Deadline(started.after(self.config().write_timeout)),
+            wants_receipt: false,
+        }
+    }
+
+    /// Whether a write failed because a view was dropped that its plan knew: that is no reason to fail a write of the base.
+    pub(crate) async fn has_lost_view(&self, planned: &Metadata, error: &RequestError) -> bool {
+        let RequestError::WriteFailure { failures, .. } = error else {
+            return false;
+        };
+        let mut reasons = failures.iter().map(|(_, reason)| *reason);
+        if !planned.has_views() || !reasons.any(|one| one == FailureReason::IncompatibleSchema) {
+            return false;
+        }
+        self.metadata_service().catch_up().await;
+        let (now, mut views) = (self.current_metadata(), planned.views());
+        views.any(|(table, _)| now.table_by_id(table.id).is_none())
+    }
+}
+
+/// Returns whether writes to a table are delivered however late they are. A view entry cannot resurrect a row,
+/// because the base row decides, whereas a dropped entry would hide its row (**VN1**).
+pub(crate) const fn accepts_late_writes(table: &TableSchema) -> bool {
+    table.view.is_some()
+}
+
+/// Whether a mutation is one of a view.
+pub(crate) fn is_pointer(metadata: &Metadata, mutation: &Mutation) -> bool {
+    let table = metadata.table_by_id(mutation.table);
+    table.is_some_and(|table| table.view.is_some())
+}

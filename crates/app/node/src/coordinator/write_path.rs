@@ -1,0 +1,769 @@
+//! The write path, from an encoded mutation to the client's answer. The machine in
+//! `quorate_coordinator::write` decides; this file sends, waits and hints.
+//!
+//! W1 receive and W2 compile lie behind (`io/grpc`, `core/query`); W6 log and W7 apply happen on
+//! each replica (`io/commitlog`, `io/storage`).
+
+use crate::World;
+use crate::context::NodeContext;
+use crate::context::in_progress::InProgress;
+use crate::context::in_progress::Unanswered;
+use crate::context::peer_calls::PeerFailure;
+use crate::coordinator::hints::HintStore;
+use crate::coordinator::hints::HintWork;
+use crate::coordinator::hints::predates_legacy_truncation;
+use crate::coordinator::view_entries::accepts_late_writes;
+use crate::membership::metadata_log::MetadataService;
+use crate::replica::LocalReplica;
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use futures_util::future::Shared;
+use futures_util::future::join_all;
+use quorate_cluster::Access;
+use quorate_cluster::Metadata;
+use quorate_cluster::TableSchema;
+use quorate_coordinator::Answer;
+use quorate_coordinator::Receipt;
+use quorate_coordinator::ReplicaReceipt;
+use quorate_coordinator::Step;
+use quorate_coordinator::comes_too_late;
+use quorate_coordinator::write::Effect;
+use quorate_coordinator::write::Input;
+use quorate_coordinator::write::Write;
+use quorate_coordinator::write::WritePlan;
+use quorate_data::EncodedMutation;
+use quorate_data::Mutation;
+use quorate_engine::EngineError;
+use quorate_engine::Room;
+use quorate_internode::PeerRequest;
+use quorate_paxos::ProposeReply;
+use quorate_types::ConsistencyLevel;
+use quorate_types::Deadline;
+use quorate_types::Epoch;
+use quorate_types::HostId;
+use quorate_types::Monotonic;
+use quorate_types::RequestError;
+use quorate_types::Token;
+use quorate_types::TokenRange;
+use quorate_types::WriteTimestamp;
+use quorate_types::WriteType;
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::ops::Deref;
+use std::sync::Arc;
+use std::sync::Mutex;
+use std::sync::MutexGuard;
+use std::sync::PoisonError;
+use std::sync::Weak;
+use std::task::Poll;
+use std::task::Waker;
+use std::time::Duration;
+
+/// What all mutations of one request share.
+#[derive(Debug, Clone)]
+pub(crate) struct WriteRequest {
+    pub(crate) metadata: Arc<Metadata>,
+    pub(crate) level: ConsistencyLevel,
+    pub(crate) write_type: WriteType,
+    pub(crate) timestamp: WriteTimestamp,
+    pub(crate) started: Monotonic,
+    pub(crate) deadline: Deadline,
+    pub(crate) wants_receipt: bool,
+}
+
+/// A mutation that may be sent: nothing can refuse the request any more.
+#[derive(Clone)]
+pub(crate) struct Planned {
+    pub(crate) work: HintWork,
+    pub(crate) mutation: EncodedMutation,
+    pub(crate) plan: WritePlan,
+    errand: Errand,
+}
+
+/// Coordinates writes, including logged batches and the view entries that a write requires.
+#[derive(Clone)]
+pub(crate) struct Writer<W: World>(Arc<WriterInner<W>>);
+
+struct WriterInner<W: World> {
+    context: NodeContext<W>,
+    metadata_service: MetadataService<W>,
+    replica: LocalReplica<W>,
+    hint_store: HintStore<W>,
+}
+
+impl<W: World> Deref for Writer<W> {
+    type Target = NodeContext<W>;
+
+    fn deref(&self) -> &NodeContext<W> {
+        &self.0.context
+    }
+}
+
+impl<W: World> Writer<W> {
+    pub(crate) fn new(
+        context: &NodeContext<W>,
+        metadata_service: &MetadataService<W>,
+        replica: &LocalReplica<W>,
+        hint_store: &HintStore<W>,
+    ) -> Self {
+        Self(Arc::new(WriterInner {
+            context: context.clone(),
+            metadata_service: metadata_service.clone(),
+            replica: replica.clone(),
+            hint_store: hint_store.clone(),
+        }))
+    }
+
+    pub(super) fn metadata_service(&self) -> &MetadataService<W> {
+        &self.0.metadata_service
+    }
+
+    pub(super) fn replica(&self) -> &LocalReplica<W> {
+        &self.0.replica
+    }
+
+    fn hint_store(&self) -> &HintStore<W> {
+        &self.0.hint_store
+    }
+
+    /// Writes every mutation at the request's level; the receipt sums them up.
+    pub(crate) async fn write(
+        &self,
+        request: &WriteRequest,
+        mutations: Vec<Mutation>,
+    ) -> Result<Option<Receipt>, RequestError> {
+        let mut planned = self.plan_writes(request, mutations)?;
+        if planned.len() <= 1 {
+            return match planned.pop() {
+                Some(planned) => self.write_one(request, planned).await,
+                None => Ok(request.wants_receipt.then(|| empty_receipt(request))),
+            };
+        }
+        let writes = planned
+            .into_iter()
+            .map(async |planned| self.write_one(request, planned).await);
+        sum_up(request, join_all(writes).await)
+    }
+
+    // W3 plan: size, replicas, block-for, `Unavailable`.
+    /// Plans all mutations before any is sent: a request that is refused is refused whole.
+    pub(crate) fn plan_writes(
+        &self,
+        request: &WriteRequest,
+        mutations: Vec<Mutation>,
+    ) -> Result<Vec<Planned>, RequestError> {
+        let created_millis = self.write_millis();
+        let epoch = request.metadata.epoch;
+        mutations
+            .into_iter()
+            .map(|mutation| Mutation { epoch, ..mutation })
+            .map(|mutation| self.plan_write(request, mutation.into(), created_millis))
+            .collect()
+    }
+
+    /// Sends a mutation to its replicas and waits until the client can be answered. What is still owed then goes on by itself.
+    async fn write_one(
+        &self,
+        request: &WriteRequest,
+        planned: Planned,
+    ) -> Result<Option<Receipt>, RequestError> {
+        let (written, running) = self.write_as_planned(request, planned).await;
+        match written {
+            Ok(receipt) => Ok(receipt),
+            Err(Unanswered::Failed(error)) => Err(error),
+            Err(Unanswered::Outdated(host, too_late)) => {
+                Box::pin(self.write_again(request, running, host, too_late)).await
+            }
+        }
+    }
+
+    /// Plans a write anew, with the same timestamp, until the replicas take it as it was planned. What they did by earlier plans
+    /// does not count.
+    async fn write_again(
+        &self,
+        request: &WriteRequest,
+        mut running: Arc<Running<W>>,
+        mut host: HostId,
+        mut too_late: RequestError,
+    ) -> Result<Option<Receipt>, RequestError> {
+        let mut request = request.clone();
+        loop {
+            if !self.replan(&mut request, host).await {
+                return Err(too_late);
+            }
+            let Ok(mut mutations) = running.mutation().map(|mutation| vec![mutation]) else {
+                return Err(too_late);
+            };
+            match self.add_pointers(&request.metadata, &mut mutations) {
+                Ok(false) => {}
+                // Its table has got a view meanwhile.
+                Ok(true) => {
+                    return match self.write_logged(&request, mutations).await {
+                        Ok(receipt) => Ok(receipt),
+                        Err(_) => Err(too_late),
+                    };
+                }
+                Err(_) => return Err(too_late),
+            }
+            let planned = self.plan_writes(&request, mutations);
+            let planned =
+                planned.and_then(|mut planned| planned.pop().ok_or_else(|| too_late.clone()));
+            let planned = match planned {
+                Ok(planned) => planned,
+                Err(gone @ RequestError::Invalid(_)) => return Err(gone),
+                // Something was sent before: nobody can say that nothing was done.
+                Err(_) => return Err(too_late),
+            };
+            let written;
+            (written, running) = self.write_as_planned(&request, planned).await;
+            match written {
+                Ok(receipt) => return Ok(receipt),
+                Err(Unanswered::Failed(error)) => return Err(error),
+                Err(Unanswered::Outdated(next, late)) => (host, too_late) = (next, late),
+            }
+        }
+    }
+
+    /// Takes over what `host` knows and the request's plan did not; `false`: its time is up.
+    pub(crate) async fn replan(&self, request: &mut WriteRequest, host: HostId) -> bool {
+        self.metrics().replanned();
+        self.metadata_service()
+            .follow_to(host, request.metadata.epoch.next())
+            .await;
+        request.metadata = self.current_metadata();
+        !request.deadline.has_passed(self.now())
+    }
+
+    pub(crate) async fn write_as_planned(
+        &self,
+        request: &WriteRequest,
+        planned: Planned,
+    ) -> (Result<Option<Receipt>, Unanswered>, Arc<Running<W>>) {
+        let planned_after = self.since(request);
+        let replication_factor = (planned.plan.contacts.len() + planned.plan.down.len()) as u32;
+        let running = Running::begin(self, request, planned);
+        let sent_after = self.since(request);
+        let outcome = running.answered().await;
+        if outcome.is_err() || !request.wants_receipt {
+            return (outcome.map(|()| None), running);
+        }
+        // W8 answer + receipt.
+        let step = |name, done_after| Step { name, done_after };
+        let steps = vec![
+            step("W3 plan", planned_after),
+            step("W5 carry out", sent_after),
+            step("W4 coordinate", self.since(request)),
+            step("W8 answer", self.since(request)),
+        ];
+        let mut progress = running.lock();
+        let (answered, replicas) = std::mem::take(&mut progress.when_answered);
+        let receipt = Receipt {
+            epoch: request.metadata.epoch,
+            level: request.level,
+            replication_factor,
+            block_for: progress.machine.block_for().total(),
+            answered,
+            replicas,
+            digests: None,
+            timestamp: Some(request.timestamp),
+            steps,
+            parts: 1,
+            decision: None,
+        };
+        drop(progress);
+        (Ok(Some(receipt)), running)
+    }
+
+    /// Brings a mutation that was made a while ago to those who replicate it now, directly or as a hint. Completes
+    /// with whether nobody need try again.
+    pub(crate) async fn write_late(&self, mutation: Mutation, created_millis: u64) -> bool {
+        let metadata = self.current_metadata();
+        let Some(table) = metadata.table_by_id(mutation.table) else {
+            // The table is gone, unless this node has not heard of it yet.
+            return metadata.epoch >= mutation.epoch;
+        };
+        if predates_legacy_truncation(self.engine(), mutation.table, created_millis) {
+            return true;
+        }
+        let late_after = self.replica().grace_secs(table);
+        if !accepts_late_writes(table)
+            && comes_too_late(created_millis, late_after, self.expiry_millis())
+        {
+            return true;
+        }
+        let started = self.now();
+        let request = &WriteRequest {
+            metadata,
+            // Whoever is down gets a hint.
+            level: ConsistencyLevel::Any,
+            write_type: WriteType::Batch,
+            timestamp: WriteTimestamp::MIN,
+            started,
+            deadline: Deadline(started.after(self.config().write_timeout)),
+            wants_receipt: false,
+        };
+        let planned = self.plan_write(request, mutation.into(), created_millis);
+        let Ok(planned) = planned else {
+            return false;
+        };
+        let planned = Planned {
+            errand: Errand::Late,
+            ..planned
+        };
+        Running::begin(self, request, planned).settled().await
+    }
+
+    /// A mutation that no commit log has room for must not reach one: neither it nor its hints could
+    /// ever be applied.
+    pub(crate) fn refuse_oversized(
+        &self,
+        request: &WriteRequest,
+        mutation: &EncodedMutation,
+    ) -> Result<(), RequestError> {
+        let (bytes, bytes_max) = (mutation.bytes().len(), self.config().mutation_bytes_max);
+        if bytes <= bytes_max {
+            return Ok(());
+        }
+        let table = request.metadata.table_by_id(mutation.table);
+        let (keyspace, table) = table.map_or(("system", "batches"), |table| {
+            (table.keyspace.as_str(), table.name.as_str())
+        });
+        let token = mutation.token();
+        Err(RequestError::Invalid(format!(
+            "Rejected an oversized mutation ({bytes}/{bytes_max}) for keyspace: {keyspace}. Top keys are: {table} at token {token}"
+        )))
+    }
+
+    /// Plans one mutation, which was made at `created_millis`.
+    pub(crate) fn plan_write(
+        &self,
+        request: &WriteRequest,
+        mutation: EncodedMutation,
+        created_millis: u64,
+    ) -> Result<Planned, RequestError> {
+        self.refuse_oversized(request, &mutation)?;
+        let metadata = &request.metadata;
+        let table = metadata
+            .table_by_id(mutation.table)
+            .ok_or_else(|| RequestError::Invalid("the table has been dropped".to_owned()))?;
+        let keyspace = metadata
+            .keyspace(&table.keyspace)
+            .map_err(|missing| RequestError::Invalid(missing.to_string()))?;
+        let replicas = metadata.replicas(keyspace, mutation.token());
+        let plan = WritePlan::new(
+            request.level,
+            &keyspace.replication,
+            &replicas,
+            &self.identity().datacenter,
+            self.who_is_up(),
+        )?;
+        self.hint_store().refuse_when_hints_overflow(&plan)?;
+        let work = HintWork {
+            mutation: mutation.bytes().clone(),
+            created_millis,
+            gc_grace_secs: self.replica().grace_secs(table),
+        };
+        Ok(Planned {
+            work,
+            mutation,
+            plan,
+            errand: Errand::New,
+        })
+    }
+
+    /// Which replicas a decided change goes to, and how many its client waits for.
+    pub(crate) fn plan_commit(
+        &self,
+        metadata: &Metadata,
+        table: &TableSchema,
+        key: &Bytes,
+        level: ConsistencyLevel,
+        datacenter: &Arc<str>,
+    ) -> Result<WritePlan, RequestError> {
+        let keyspace = metadata
+            .keyspace(&table.keyspace)
+            .map_err(|missing| RequestError::Invalid(missing.to_string()))?;
+        let replicas = metadata.replicas(keyspace, Token::of_key(key));
+        let (strategy, is_up) = (&keyspace.replication, self.who_is_up());
+        WritePlan::new(level, strategy, &replicas, datacenter, is_up)
+    }
+
+    /// Brings a decided change to all replicas, those that are down as a hint; its rows were read at `since_millis`. Nothing can
+    /// refuse it any more; gives whether its level can still be reached.
+    pub(crate) fn write_decided(
+        &self,
+        request: &WriteRequest,
+        table: &TableSchema,
+        decided: EncodedMutation,
+        since_millis: u64,
+        datacenter: &Arc<str>,
+        accepting: Accepting,
+    ) -> Result<(Arc<Running<W>>, bool), RequestError> {
+        let (metadata, key) = (&request.metadata, decided.key.clone());
+        let plan_at = |level| self.plan_commit(metadata, table, &key, level, datacenter);
+        let plan = plan_at(request.level);
+        let is_level_up = plan.is_ok();
+        let planned = Planned {
+            work: HintWork {
+                mutation: decided.bytes().clone(),
+                created_millis: since_millis,
+                gc_grace_secs: self.replica().grace_secs(table),
+            },
+            mutation: decided,
+            plan: plan.or_else(|_| plan_at(ConsistencyLevel::Any))?,
+            errand: Errand::Decided(Arc::new(accepting)),
+        };
+        Ok((Running::begin(self, request, planned), is_level_up))
+    }
+
+    /// Brings what came of a planned increment, which this node has counted, to the other replicas. It is too late
+    /// to refuse it: whoever is refused asks again.
+    pub(crate) async fn write_counted(
+        &self,
+        request: &WriteRequest,
+        planned: &Planned,
+        counted: EncodedMutation,
+    ) -> Result<Option<Receipt>, Unanswered> {
+        let planned = Planned {
+            work: HintWork {
+                mutation: counted.bytes().clone(),
+                ..planned.work
+            },
+            mutation: counted,
+            plan: planned.plan.clone(),
+            errand: Errand::Counted,
+        };
+        self.write_as_planned(request, planned).await.0
+    }
+
+    /// When a step is done, for the receipt.
+    fn since(&self, request: &WriteRequest) -> Duration {
+        if request.wants_receipt {
+            self.now().since(request.started)
+        } else {
+            Duration::ZERO
+        }
+    }
+}
+
+/// Who was proposed a change that is decided by now, and what each answers.
+pub(crate) type Accepting = BTreeMap<HostId, Shared<BoxFuture<'static, Option<ProposeReply>>>>;
+
+/// How a write comes to its replicas.
+#[derive(Clone)]
+enum Errand {
+    /// It is decided: whoever accepts it has it.
+    Decided(Arc<Accepting>),
+    /// From a client.
+    New,
+    /// It was made a while ago: each replica judges whether it comes too late.
+    Late,
+    /// This node has it already.
+    Counted,
+}
+
+/// One write in progress. Those who carry it out refer to it, and tell it what became of that: it goes on until each replica
+/// has the write or a hint, whether somebody waits or not.
+pub(crate) struct Running<W: World> {
+    node: Writer<W>,
+    work: HintWork,
+    errand: Errand,
+    /// Of its plan.
+    epoch: Epoch,
+    started: Monotonic,
+    deadline: Deadline,
+    wants_receipt: bool,
+    progress: Mutex<Progress>,
+}
+
+struct Progress {
+    machine: Write,
+    /// For the client, until it is taken.
+    answer: Option<Result<(), Unanswered>>,
+    /// For the receipt: how many replicas had acknowledged by then, and what each had done.
+    when_answered: (u32, Vec<ReplicaReceipt>),
+    /// Who waits for the answer, or later for the end.
+    waiting: Option<Waker>,
+}
+
+impl<W: World> Running<W> {
+    // W5 carry out: every live replica gets the same bytes.
+    fn begin(node: &Writer<W>, request: &WriteRequest, planned: Planned) -> Arc<Self> {
+        let (machine, effects) = Write::new(planned.plan, request.write_type);
+        let running = Arc::new(Self {
+            node: node.clone(),
+            work: planned.work,
+            errand: planned.errand,
+            epoch: request.metadata.epoch,
+            started: request.started,
+            deadline: request.deadline,
+            wants_receipt: request.wants_receipt,
+            progress: Mutex::new(Progress {
+                machine,
+                answer: None,
+                when_answered: (0, Vec::new()),
+                waiting: None,
+            }),
+        });
+        let noted: Weak<Self> = Arc::downgrade(&running);
+        node.add_in_progress(noted);
+        running.carry_out(running.lock(), effects, Some(planned.mutation));
+        running
+    }
+
+    /// Whoever panicked with it has answered nobody: going on is better.
+    fn lock(&self) -> MutexGuard<'_, Progress> {
+        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    // W4 coordinate: count, time out, decide hints.
+    fn hear(self: &Arc<Self>, input: Input) {
+        let elapsed = self.node.now().since(self.started);
+        let mut progress = self.lock();
+        let effects = progress.machine.on(elapsed, input);
+        self.carry_out(progress, effects, None);
+    }
+
+    /// Does what the machine decided. `own` is for this node's engine.
+    fn carry_out(
+        self: &Arc<Self>,
+        mut progress: MutexGuard<'_, Progress>,
+        mut effects: Vec<Effect>,
+        mut own: Option<EncodedMutation>,
+    ) {
+        let ends = |effect: &mut Effect| matches!(effect, Effect::Answer(_) | Effect::PlanAgain(_));
+        for effect in effects.extract_if(.., ends) {
+            let machine = &progress.machine;
+            if effect == Effect::Answer(Ok(())) && !matches!(self.errand, Errand::Late) {
+                self.node.metrics().wrote(machine.coverage());
+            }
+            progress.answer = Some(match effect {
+                Effect::Answer(outcome) => outcome.map_err(Unanswered::Failed),
+                Effect::PlanAgain(host) => Err(Unanswered::Outdated(host, machine.timeout())),
+                Effect::Send(_) | Effect::Hint(_) => continue,
+            });
+            if self.wants_receipt {
+                let machine = &progress.machine;
+                progress.when_answered = (machine.received(), machine.replica_receipts());
+            }
+        }
+        let machine = &progress.machine;
+        let is_over = machine.is_over();
+        if is_over && !machine.is_answered() {
+            // ANY, and not even a hint was stored.
+            progress.answer = Some(Err(Unanswered::Failed(machine.timeout())));
+        }
+        // Whoever looks for something else looks again.
+        let is_news =
+            is_over || progress.answer.is_some() || matches!(self.errand, Errand::Decided(_));
+        let waiting = is_news.then(|| progress.waiting.take()).flatten();
+        // Whoever is asked may answer at once.
+        drop(progress);
+        if let Some(waiting) = waiting {
+            waiting.wake();
+        }
+        for effect in effects {
+            match effect {
+                Effect::Send(host) => self.send(host, own.take_if(|_| host == self.node.me())),
+                Effect::Hint(host) => self.keep_hint(host),
+                Effect::Answer(_) | Effect::PlanAgain(_) => {}
+            }
+        }
+    }
+
+    fn send(self: &Arc<Self>, host: HostId, own: Option<EncodedMutation>) {
+        let (node, running) = (&self.node, Arc::clone(self));
+        let sent = move |sent: Result<(), PeerFailure>| running.hear(became(host, sent));
+        if let Errand::Decided(accepting) = &self.errand
+            && let Some(reply) = accepting.get(&host)
+        {
+            if reply.peek() == Some(&Some(ProposeReply::Accept)) {
+                return sent(Ok(()));
+            }
+            let (running, reply) = (Arc::clone(self), reply.clone());
+            return node.world().spawn(async move {
+                if reply.await == Some(ProposeReply::Accept) {
+                    running.hear(Input::Acknowledged(host));
+                } else {
+                    // What is decided is applied, whatever else was promised.
+                    running.send_late(host);
+                }
+            });
+        }
+        match (&self.errand, own) {
+            (Errand::New, Some(own)) => {
+                node.replica().apply_planned_then(Access::Write, own, sent);
+            }
+            (Errand::Decided(_), Some(own)) if !node.lacks_pointers(&own) => {
+                node.replica()
+                    .apply_here_then(own, Room::Everything, move |applied| {
+                        sent(match applied {
+                            // It was decided before its table was truncated: nothing is left of it.
+                            Ok(()) | Err(EngineError::Stale(_)) => Ok(()),
+                            Err(failure) => Err(failure.into()),
+                        });
+                    });
+            }
+            (Errand::Counted, Some(own)) => {
+                let plan = (own.table, own.epoch);
+                let range = || TokenRange::only(own.token());
+                let admitted = node.replica().admit_planned(Access::Write, plan, range);
+                sent(admitted.map(drop).ok_or_else(PeerFailure::stale));
+            }
+            (Errand::New | Errand::Counted, None) => self.mutate(host),
+            (Errand::Late | Errand::Decided(_), _) => self.send_late(host),
+        }
+    }
+
+    /// Has the replica judge whether it comes too late, or after a truncation.
+    fn send_late(self: &Arc<Self>, host: HostId) {
+        let (running, work) = (Arc::clone(self), &self.work);
+        let mutation = work.mutation.clone();
+        let sent = self.node.send_late(
+            host,
+            mutation,
+            (work.created_millis, self.epoch),
+            self.deadline,
+        );
+        self.node.world().spawn(async move {
+            let mut outcome = sent.await;
+            if let (Errand::Decided(_), Err(failure)) = (&running.errand, &mut outcome) {
+                // It is not planned again: the others may be enough, and this replica's hint goes wherever it must.
+                failure.is_stale = false;
+            }
+            running.hear(became(host, outcome));
+        });
+    }
+
+    fn mutate(self: &Arc<Self>, host: HostId) {
+        let running = Arc::clone(self);
+        let told = move |answered: Result<_, PeerFailure>| {
+            running.hear(became(host, answered.map(drop)));
+        };
+        let request = PeerRequest::Mutate(self.work.mutation.clone());
+        self.node
+            .ask_peer_then(host, request, self.deadline, None, told);
+    }
+
+    fn keep_hint(self: &Arc<Self>, host: HostId) {
+        let running = Arc::clone(self);
+        let kept = self.node.hint_store().keep_hint(host, self.work.clone());
+        self.node
+            .world()
+            .spawn(async move { running.hear(kept.await) });
+    }
+
+    /// What is written.
+    fn mutation(&self) -> Result<Mutation, RequestError> {
+        Mutation::decode(self.work.mutation.clone())
+            .map_err(|damage| RequestError::Server(damage.to_string()))
+    }
+
+    /// Waits until the client can be answered.
+    pub(crate) async fn answered(&self) -> Result<(), Unanswered> {
+        self.until(|progress| progress.answer.take()).await
+    }
+
+    /// Waits until this node has it, or has failed.
+    pub(crate) async fn done_here(&self) {
+        let me = self.node.me();
+        self.until(|progress| progress.machine.is_done_with(me).then_some(()))
+            .await;
+    }
+
+    /// The replicas that have it by now.
+    pub(crate) fn holders(&self) -> Vec<HostId> {
+        let receipts = self.lock().machine.replica_receipts().into_iter();
+        let holders = receipts.filter(|one| one.answer == Some(Answer::Acknowledged));
+        holders.map(|one| one.replica.host_id).collect()
+    }
+
+    /// How many its client waits for.
+    pub(crate) fn block_for(&self) -> u32 {
+        self.lock().machine.block_for().total()
+    }
+
+    /// Waits until each replica has acknowledged or its hint is stored. Gives whether the write is settled.
+    pub(crate) async fn settled(&self) -> bool {
+        let settled = |progress: &mut Progress| {
+            let machine = &progress.machine;
+            machine.is_over().then(|| machine.is_settled())
+        };
+        self.until(settled).await
+    }
+
+    /// For one at a time.
+    fn until<T>(
+        &self,
+        mut look: impl FnMut(&mut Progress) -> Option<T>,
+    ) -> impl Future<Output = T> {
+        poll_fn(move |context| {
+            let mut progress = self.lock();
+            if let Some(found) = look(&mut progress) {
+                return Poll::Ready(found);
+            }
+            progress.waiting = Some(context.waker().clone());
+            Poll::Pending
+        })
+    }
+}
+
+impl<W: World> InProgress for Running<W> {
+    fn look_at_time(self: Arc<Self>, now: Monotonic, is_stopping: bool) -> bool {
+        let (is_over, is_answered) = {
+            let machine = &self.lock().machine;
+            (machine.is_over(), machine.is_answered())
+        };
+        let has_client = !is_answered && !matches!(self.errand, Errand::Late);
+        // Late replicas have their time from whoever asks them, and this node's own log takes as long as it takes. When the
+        // node stops, whoever still owes an answer gets its hint at once.
+        let is_due = if has_client {
+            self.deadline.0 <= now
+        } else {
+            is_stopping
+        };
+        if !is_over && is_due {
+            self.hear(Input::DeadlinePassed);
+        }
+        !is_over
+    }
+}
+
+/// What became of a write at one replica.
+fn became(host: HostId, outcome: Result<(), PeerFailure>) -> Input {
+    match outcome {
+        Ok(()) => Input::Acknowledged(host),
+        Err(failure) if failure.is_stale => Input::Stale(host),
+        Err(failure) => Input::Failed(host, failure.reason),
+    }
+}
+
+/// The receipt of all writes of a request, or the first error.
+pub(crate) fn sum_up(
+    request: &WriteRequest,
+    outcomes: Vec<Result<Option<Receipt>, RequestError>>,
+) -> Result<Option<Receipt>, RequestError> {
+    let receipts = outcomes.into_iter().collect::<Result<Vec<_>, _>>()?;
+    let summed = receipts.into_iter().reduce(Receipt::sum).flatten();
+    Ok(summed.or_else(|| request.wants_receipt.then(|| empty_receipt(request))))
+}
+
+/// A batch that changes nothing.
+fn empty_receipt(request: &WriteRequest) -> Receipt {
+    Receipt {
+        epoch: request.metadata.epoch,
+        level: request.level,
+        replication_factor: 0,
+        block_for: 0,
+        answered: 0,
+        replicas: Vec::new(),
+        digests: None,
+        timestamp: Some(request.timestamp),
+        steps: Vec::new(),
+        parts: 0,
+        decision: None,
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,214 @@
+//! Nodes whose names outlive their disks, as pods' do: whose place an empty one takes, and when one that has left may be emptied.
+//!
+//! # Invariants
+//!
+//! * **NS1** A node may start anew only when the others have all that it had: it has left by itself or never owned a range, and
+//!   its hints and batches are delivered. A node that was taken for dead, or that was cut off while it left and may have
+//!   been given up, can hold the only copy of a write.
+//! * **NS2** Nobody is replaced unasked whose disk may hold the only copy of what a quorum has acknowledged.
+
+use crate::World;
+use crate::context::NodeContext;
+use crate::context::liveness::PATIENCE;
+use crate::context::lock;
+use bytes::Bytes;
+use quorate_cluster::Metadata;
+use quorate_cluster::NodeState;
+use quorate_types::HostId;
+use quorate_types::Monotonic;
+use std::ops::Deref;
+use std::sync::Arc;
+use std::sync::Mutex;
+
+/// The blob that says how far a node is on its way out:
+const LEAVING_BLOB: &str = "leaving";
+/// others have its ranges,
+const HANDED_OVER: &[u8] = b"handed over";
+/// and it owes them nothing.
+const RETIRED: &[u8] = b"retired";
+
+/// Tracks whether a leaving node was out of contact for so long that the movement may have ended without it.
+#[derive(Debug, Default)]
+pub(crate) struct Departure {
+    last_contact: Option<Monotonic>,
+    was_cut_off: bool,
+}
+
+impl Departure {
+    fn observe(&mut self, now: Monotonic, is_in_contact: bool) {
+        let last_contact = *self.last_contact.get_or_insert(now);
+        self.was_cut_off |= now.since(last_contact) > PATIENCE / 2;
+        if is_in_contact {
+            self.last_contact = Some(now);
+        }
+    }
+}
+
+/// Whether a node's small files say that nothing in its data directory is needed any more (**NS1**).
+pub fn may_start_anew(load_blob: impl Fn(&str) -> Result<Option<Bytes>, String>) -> bool {
+    load_blob(LEAVING_BLOB).is_ok_and(|said| said.as_deref() == Some(RETIRED))
+}
+
+/// Whether one entry ends the movement with which a node leaves, alive, or gives up its join.
+fn has_handed_over(host: HostId, before: &Metadata, after: &Metadata) -> bool {
+    let state = |metadata: &Metadata| metadata.nodes.get(&host).map(|node| node.state);
+    let is_alive = || match &before.movement {
+        Some(movement) => !movement.dead.contains(&host),
+        // Where nothing has to move, a movement ends with the entry that begins it.
+        None => before.keyspaces.values().all(|keyspace| {
+            let mut ranges = before.replica_ranges(keyspace).into_iter();
+            keyspace.tables.is_empty() || !ranges.any(|(_, set)| set.contains(host))
+        }),
+    };
+    after.epoch == before.epoch.next()
+        && state(after) == Some(NodeState::Left)
+        && state(before)
+            .is_some_and(|was| was == NodeState::Joining || was.owns_ranges() && is_alive())
+}
+
+/// Records how far this node has got in leaving the cluster.
+#[derive(Clone)]
+pub(crate) struct DepartureTracker<W: World>(Arc<DepartureTrackerInner<W>>);
+
+struct DepartureTrackerInner<W: World> {
+    context: NodeContext<W>,
+    departure: Mutex<Departure>,
+}
+
+impl<W: World> Deref for DepartureTracker<W> {
+    type Target = NodeContext<W>;
+
+    fn deref(&self) -> &NodeContext<W> {
+        &self.0.context
+    }
+}
+
+impl<W: World> DepartureTracker<W> {
+    pub(crate) fn new(context: &NodeContext<W>) -> Self {
+        Self(Arc::new(DepartureTrackerInner {
+            context: context.clone(),
+            departure: Mutex::default(),
+        }))
+    }
+
+    fn inner(&self) -> &DepartureTrackerInner<W> {
+        &self.0
+    }
+
+    /// Before a state is taken into use: writes down if this node has left by itself with it.
+    pub(crate) async fn note_handing_over(&self, before: &Metadata, after: &Metadata) {
+        // Who hears of it while it starts was not there.
+        let owned = before
+            .nodes
+            .get(&self.me())
+            .is_some_and(|me| me.state.owns_ranges());
+        let was_cut_off = self.track_departure();
+        if (self.is_serving() && !was_cut_off || !owned)
+            && has_handed_over(self.me(), before, after)
+        {
+            self.note_leaving(HANDED_OVER).await;
+        }
+    }
+
+    /// Records whether this node is in contact with its peers while it leaves. Returns whether it was cut off.
+    pub(crate) fn track_departure(&self) -> bool {
+        let metadata = self.current_metadata();
+        let me = metadata.nodes.get(&self.me());
+        let is_leaving = me.is_some_and(|me| me.state == NodeState::Leaving);
+        // Only the side with the metadata majority can end the movement.
+        let replicas = &metadata.metadata_replicas;
+        let is_in_contact = replicas
+            .iter()
+            .filter(|host| self.is_peer_up(**host))
+            .count()
+            > replicas.len() / 2;
+        let mut departure = lock(&self.inner().departure);
+        if is_leaving {
+            departure.observe(self.now(), is_in_contact);
+        } else {
+            *departure = Departure::default();
+        }
+        departure.was_cut_off
+    }
+
+    /// This node has left and owes nothing: writes down if it may start anew.
+    pub(crate) async fn note_retired(&self) {
+        if matches!(self.world().load_blob(LEAVING_BLOB), Ok(Some(_))) {
+            self.note_leaving(RETIRED).await;
+        }
+    }
+
+    async fn note_leaving(&self, stage: &'static [u8]) {
+        if let Err(why) = self
+            .world()
+            .persist_blob(LEAVING_BLOB, Bytes::from_static(stage))
+            .await
+        {
+            tracing::warn!(
+                why,
+                "failed to record that this node is leaving; its data directory must be emptied by hand before it can join again"
+            );
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::LayoutChange;
+    use crate::testing::host;
+    use crate::testing::with_nodes;
+    use quorate_cluster::MovementChange;
+    use quorate_cluster::Transformation;
+    use std::collections::BTreeSet;
+    use std::time::Duration;
+
+    #[test]
+    fn a_leaving_node_that_was_cut_off_does_not_erase_itself() {
+        for (absence, may_erase) in [(Duration::from_secs(30), true), (PATIENCE, false)] {
+            with_nodes(3, async |town| {
+                town.create_table(2, 0);
+                let node = town.node(3);
+                let leave = LayoutChange::TakeOut {
+                    hosts: BTreeSet::from([host(3)]),
+                    are_dead: false,
+                };
+                let planned = node
+                    .movements()
+                    .plan_movement(&node.current_metadata(), &leave);
+                let mut metadata = planned.unwrap().1.unwrap();
+                town.tell(&metadata);
+                node.departure_tracker().track_departure();
+                town.sleep(absence).await;
+                while let Some(movement) = metadata.movement.clone() {
+                    let report = Transformation::Movement(MovementChange::Report {
+                        movement: movement.id,
+                        step: movement.step,
+                        host: *movement.waits_for.first().unwrap(),
+                    });
+                    metadata = metadata.apply(&report).unwrap().0;
+                    town.tell(&metadata);
+                }
+                node.departure_tracker().note_retired().await;
+                let erases = may_start_anew(|name| node.world().load_blob(name));
+                assert_eq!(erases, may_erase, "NS1: {absence:?}");
+            });
+        }
+    }
+
+    #[test]
+    fn a_namesake_is_replaced_only_where_others_have_what_quorums_wrote() {
+        for (replicas, down, is_lost) in [(3, 1, false), (3, 2, true), (2, 1, false), (1, 1, true)]
+        {
+            with_nodes(3, async |town| {
+                town.create_table(replicas, 0);
+                (1..=down).for_each(|number| town.set_up(number, false));
+                assert_eq!(
+                    town.node(3).startup().would_lose_rows(host(1)).is_some(),
+                    is_lost,
+                    "NS2: {down} of {replicas}"
+                );
+            });
+        }
+    }
+}

@@ -1,0 +1,439 @@
+//! The gossip's driver: a round each interval, and messages as they come.
+
+use crate::Condition;
+use crate::World;
+use crate::context::NodeContext;
+use crate::context::fence::Cause;
+use crate::context::lock;
+use crate::membership::departure::DepartureTracker;
+use crate::membership::metadata_log::CommitError;
+use crate::membership::metadata_log::MetadataService;
+use crate::membership::peer_progress::PeerProgress;
+use bytes::Bytes;
+use quorate_cluster::Metadata;
+use quorate_cluster::NodeChange;
+use quorate_cluster::Transformation;
+use quorate_engine::Engine;
+use quorate_gossip::ApplicationState;
+use quorate_gossip::Effect;
+use quorate_gossip::Generation;
+use quorate_gossip::Message;
+use quorate_gossip::WallSeconds;
+use quorate_internode::PeerRequest;
+use quorate_types::Endpoint;
+use quorate_types::Epoch;
+use quorate_types::HostId;
+use std::collections::BTreeSet;
+use std::ops::Deref;
+use std::sync::Arc;
+use std::sync::Mutex;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+/// Between two rounds while a node that starts looks for its peers.
+pub(crate) const SETTLE_ROUND: Duration = Duration::from_millis(50);
+/// The blob with the generation of this node's last life.
+pub(crate) const GENERATION_BLOB: &str = "generation";
+/// Nodes that are named at most: where more are down there are other worries.
+const MISSED_MAX: usize = 64;
+
+/// The pause before another attempt to register this node's addresses.
+const ANNOUNCE_RETRY_PAUSE: Duration = Duration::from_millis(250);
+
+/// Receives the gossip events that concern the layers above membership.
+pub(crate) trait GossipListener<W: World>: Send + Sync {
+    /// Called when a peer has been marked up.
+    fn peer_is_up(&self);
+
+    /// Called when a peer may have treated this node as down, and so may have sent it no writes.
+    fn may_have_missed_writes(&self, context: &NodeContext<W>);
+}
+
+/// The service that runs gossip rounds and acts on their results.
+#[derive(Clone)]
+pub(crate) struct Gossiper<W: World>(Arc<GossiperInner<W>>);
+
+struct GossiperInner<W: World> {
+    context: NodeContext<W>,
+    departure_tracker: DepartureTracker<W>,
+    metadata_service: MetadataService<W>,
+    peer_progress: PeerProgress,
+    listener: Box<dyn GossipListener<W>>,
+    /// Whether a member of the cluster has contacted this process.
+    was_called: AtomicBool,
+    /// Orders concurrent publications of this node's conditions.
+    publishing: Mutex<()>,
+}
+
+impl<W: World> Deref for Gossiper<W> {
+    type Target = NodeContext<W>;
+
+    fn deref(&self) -> &NodeContext<W> {
+        &self.0.context
+    }
+}
+
+impl<W: World> Gossiper<W> {
+    pub(crate) fn new(
+        context: &NodeContext<W>,
+        departure_tracker: &DepartureTracker<W>,
+        metadata_service: &MetadataService<W>,
+        peer_progress: PeerProgress,
+        listener: Box<dyn GossipListener<W>>,
+    ) -> Self {
+        Self(Arc::new(GossiperInner {
+            context: context.clone(),
+            departure_tracker: departure_tracker.clone(),
+            metadata_service: metadata_service.clone(),
+            peer_progress,
+            listener,
+            was_called: AtomicBool::new(false),
+            publishing: Mutex::new(()),
+        }))
+    }
+
+    fn inner(&self) -> &GossiperInner<W> {
+        &self.0
+    }
+
+    fn departure_tracker(&self) -> &DepartureTracker<W> {
+        &self.0.departure_tracker
+    }
+
+    fn metadata_service(&self) -> &MetadataService<W> {
+        &self.0.metadata_service
+    }
+
+    /// Returns the progress that peers have reported.
+    pub(crate) fn peer_progress(&self) -> &PeerProgress {
+        &self.0.peer_progress
+    }
+
+    /// Returns whether a member of the cluster has contacted this process.
+    pub(crate) fn was_called(&self) -> &AtomicBool {
+        &self.0.was_called
+    }
+
+    /// A round each interval, for ever.
+    pub(crate) async fn gossip_rounds(self) {
+        loop {
+            self.gossip_round();
+            self.world().sleep(self.config().gossip_interval).await;
+        }
+    }
+
+    /// Gossips until every node that the metadata knows is up, so that a node that serves its first
+    /// request knows whom to ask; nodes that are really down are waited for only so long.
+    pub(crate) async fn settle_gossip(&self) {
+        let ends = self
+            .now()
+            .after(SETTLE_ROUND * 10 + self.config().gossip_interval * 2);
+        while self.now() < ends {
+            let metadata = self.current_metadata();
+            if metadata
+                .present_nodes()
+                .all(|node| self.gossip().is_up(node.host_id))
+            {
+                return;
+            }
+            self.gossip_round();
+            self.world().sleep(SETTLE_ROUND).await;
+        }
+    }
+
+    /// Whom to ask when nobody is known to be up: after a restart the nodes that the metadata names,
+    /// since this node may be its own only seed.
+    fn gossip_seeds(&self) -> Vec<Endpoint> {
+        let mut seeds = self.config().seeds.clone();
+        if !self.gossip().peers().any(|(_, _, verdict)| verdict.up) {
+            let metadata = self.current_metadata();
+            let others = metadata
+                .present_nodes()
+                .filter(|node| node.host_id != self.me());
+            seeds.extend(others.map(|node| node.internode.clone()));
+        }
+        seeds
+    }
+
+    pub(crate) fn gossip_round(&self) {
+        self.tell_missed();
+        self.follow_room();
+        self.publish_conditions();
+        self.refresh_impaired();
+        self.engine()
+            .limit_expiry(self.purge_time().unwrap_or_default());
+        self.departure_tracker().track_departure();
+        let (now, wall) = (self.now(), WallSeconds(self.unix_millis() / 1_000));
+        let seeds = self.gossip_seeds();
+        let effects = {
+            let mut gossip = self.gossip();
+            gossip.tick(now, wall, &mut || self.world().random(), &seeds)
+        };
+        self.carry_out_gossip(effects, None);
+    }
+
+    /// A message came from the peer `host` that is reached at `from`.
+    pub(crate) fn gossip_heard(
+        &self,
+        host: HostId,
+        from: &Endpoint,
+        wall_micros: i64,
+        message: Message,
+    ) {
+        self.follow_clock(host, Some(wall_micros));
+        // Answers go to the address that this node names, other words to wherever it was heard of.
+        if message == Message::Echo {
+            // The peer had this node marked as down.
+            self.inner().listener.may_have_missed_writes(self);
+        }
+        let is_answer = matches!(
+            message,
+            Message::Ack { .. } | Message::Ack2 { .. } | Message::EchoReply { .. }
+        );
+        if is_answer && self.current_metadata().nodes.contains_key(&host) {
+            self.inner().was_called.store(true, Ordering::Relaxed);
+        }
+        let (now, wall) = (self.now(), WallSeconds(self.unix_millis() / 1_000));
+        let effects = self.gossip().receive(now, wall, from, message);
+        self.forget_ways();
+        self.carry_out_gossip(effects, Some((host, from)));
+    }
+
+    /// A connection to whoever is reached at `at` broke, or was refused.
+    pub(crate) fn doubt(&self, at: &Endpoint, is_refused: bool) {
+        let effects = self.gossip().doubt(self.now(), at, is_refused);
+        self.carry_out_gossip(effects, None);
+    }
+
+    /// Tells the peers that this node stops.
+    pub(crate) fn gossip_shutdown(&self) {
+        let effects = self.gossip().shut_down();
+        self.carry_out_gossip(effects, None);
+    }
+
+    /// Returns the peers that gossip expects at an address.
+    fn hosts_at(&self, address: &Endpoint) -> Vec<HostId> {
+        let gossip = self.gossip();
+        let there = gossip
+            .peers()
+            .filter(|(_, state, _)| state.internode_address().as_ref() == Some(address));
+        there.map(|(host, ..)| host).collect()
+    }
+
+    /// Executes the effects. `sender` is the node whose message caused them, if any, and its address.
+    fn carry_out_gossip(&self, effects: Vec<Effect>, sender: Option<(HostId, &Endpoint)>) {
+        for effect in effects {
+            match effect {
+                Effect::Send { to, message } => {
+                    let recipients = match sender {
+                        Some((host, address)) if *address == to => vec![host],
+                        _ => self.hosts_at(&to),
+                    };
+                    let progress = self.inner().peer_progress.exchange_for(self, &recipients);
+                    let request = PeerRequest::Gossip {
+                        progress: Some(Box::new(progress)),
+                        from: self.identity().internode.clone(),
+                        wall_micros: self.world().unix_micros(),
+                        message,
+                    };
+                    // Gossip finds out who is there.
+                    self.world()
+                        .send(&self.whoever_is_at(to), self.standing(), request);
+                }
+                Effect::Up(host) => self.peer_verdict(host),
+                Effect::Down(host) => {
+                    self.follow_clock(host, None);
+                    self.peer_verdict(host);
+                }
+                Effect::Restarted(host) => tracing::debug!(%host, "a peer has restarted"),
+                Effect::StateChanged(host, state) => self.peer_says(host, state),
+                Effect::Impostor { from, generation } => {
+                    self.raise_fence(Cause::LostWrites(format!(
+                        "the peer at {from} knows a newer process with this node's host id (generation {generation})"
+                    )));
+                }
+                Effect::Outlived(generation) => {
+                    let node = self.clone();
+                    self.world().spawn(async move {
+                        if let Err(message) = persist_generation(node.world(), generation).await {
+                            tracing::warn!(error = message, "failed to store the gossip generation; peers may ignore this node for a while after its next restart");
+                        }
+                        // The other process may have registered its own addresses.
+                        if !node.has_left(node.me()) {
+                            node.announce_addresses().await;
+                        }
+                    });
+                }
+                Effect::OtherCluster { from, cluster } => {
+                    tracing::warn!(%from, cluster, "ignoring gossip from a node of another cluster");
+                }
+                Effect::Implausible {
+                    from,
+                    host,
+                    generation,
+                    version_max,
+                } => {
+                    tracing::warn!(%from, %host, %generation, %version_max, "ignoring gossip with an implausible generation or version; check the clock of that node");
+                }
+            }
+        }
+    }
+
+    /// Takes over what gossip thinks of a peer now. Two threads may carry out effects side by side,
+    /// so the verdict is read anew, under the gossip's lock.
+    fn peer_verdict(&self, host: HostId) {
+        let (news, up) = {
+            let gossip = self.gossip();
+            let is_fenced = gossip
+                .endpoint(host)
+                .is_some_and(|state| Condition::Fenced.is_in(state));
+            let up = gossip.is_up(host) && !is_fenced;
+            (self.liveness().set(host, up, self.now()), up)
+        };
+        if !news {
+            return;
+        }
+        let peer = self.named(host);
+        if up {
+            tracing::info!(peer, "peer is up");
+            self.inner().listener.peer_is_up();
+        } else if self.is_fenced(host) {
+            tracing::warn!(peer, "peer is fenced and is treated as down");
+        } else {
+            tracing::warn!(peer, "peer is down");
+        }
+        self.notify_change();
+    }
+
+    fn peer_says(&self, host: HostId, state: ApplicationState) {
+        let value = self
+            .gossip()
+            .endpoint(host)
+            .and_then(|endpoint| endpoint.value(state).map(str::to_owned));
+        let Some(value) = value else { return };
+        match state {
+            ApplicationState::Epoch => {
+                if let Ok(epoch) = value.parse() {
+                    self.metadata_service().heard_of_epoch(host, Epoch(epoch));
+                }
+            }
+            ApplicationState::Ready | ApplicationState::Draining => self.notify_change(),
+            ApplicationState::Conditions => {
+                self.peer_verdict(host);
+                self.refresh_impaired();
+            }
+            ApplicationState::Missed => {
+                if value.contains(&self.me().to_string()) {
+                    self.inner().listener.may_have_missed_writes(self);
+                }
+            }
+            ApplicationState::InternodeAddress
+            | ApplicationState::ClientAddress
+            | ApplicationState::GrpcAddress
+            | ApplicationState::Datacenter
+            | ApplicationState::Rack
+            | ApplicationState::Load
+            | ApplicationState::Build
+            | ApplicationState::Shutdown
+            | ApplicationState::Copying
+            | ApplicationState::Free
+            | ApplicationState::Other(_) => {}
+        }
+    }
+
+    /// Sends this node's conditions to all live peers if they have changed.
+    pub(crate) fn publish_conditions(&self) {
+        let publishing = lock(&self.inner().publishing);
+        let conditions = self.conditions_of(self.me());
+        if conditions.contains(&Condition::CorruptFile) {
+            self.fence().work.notify_one();
+        }
+        let names: Vec<&str> = conditions.into_iter().map(Condition::name).collect();
+        let names = names.join(" ");
+        let effects = {
+            let mut gossip = self.gossip();
+            let mine = gossip.endpoint(self.me());
+            if mine
+                .and_then(|mine| mine.value(ApplicationState::Conditions))
+                .unwrap_or_default()
+                == names
+            {
+                return;
+            }
+            gossip.set(ApplicationState::Conditions, names.clone());
+            gossip.broadcast()
+        };
+        drop(publishing);
+        if names.is_empty() {
+            tracing::info!("this node is healthy again");
+        } else {
+            tracing::warn!(conditions = names, "this node is unhealthy");
+        }
+        self.carry_out_gossip(effects, None);
+        self.refresh_impaired();
+        self.notify_change();
+    }
+
+    /// Fences this node and tells its peers.
+    pub(crate) fn raise_fence(&self, cause: Cause) {
+        self.fence().raise(cause);
+        self.publish_conditions();
+    }
+
+    /// Tells the peers who misses something by this node's account.
+    fn tell_missed(&self) {
+        let backlogs = self.engine().hint_summary().into_iter();
+        let backlogs = backlogs.filter(|backlog| backlog.hints > 0);
+        let mut missed: BTreeSet<HostId> = backlogs.map(|backlog| backlog.target).collect();
+        let (metadata, is_up) = (self.current_metadata(), self.who_is_up());
+        let hosts = metadata.present_nodes().map(|node| node.host_id);
+        missed.extend(hosts.filter(|host| !is_up(*host)));
+        let missed = missed.iter().take(MISSED_MAX);
+        let missed: Vec<String> = missed.map(HostId::to_string).collect();
+        let mut gossip = self.gossip();
+        let mine = gossip.endpoint(self.me());
+        // As long as there was nothing to say, messages are shorter without it.
+        let has_said = mine.is_some_and(|mine| mine.value(ApplicationState::Missed).is_some());
+        if has_said || !missed.is_empty() {
+            gossip.set(ApplicationState::Missed, missed.join(" "));
+        }
+    }
+
+    /// Tells the cluster where this node is reached now, and which build it runs, until that is
+    /// written down.
+    pub(crate) async fn announce_addresses(self) {
+        loop {
+            let identity = self.identity();
+            // It has started where it stands; that may have changed since.
+            let metadata = self.current_metadata();
+            let rack = metadata.nodes.get(&self.me()).map(|node| &node.rack);
+            let is_same = |now: &Metadata| now.nodes.get(&self.me()).map(|node| &node.rack) == rack;
+            let update = Transformation::Nodes(NodeChange::Update {
+                host_id: identity.host_id,
+                internode: identity.internode.clone(),
+                client: identity.client.clone(),
+                native: identity.native.clone(),
+                datacenter: identity.datacenter.to_string(),
+                rack: rack.map_or_else(|| identity.rack.to_string(), Clone::clone),
+                build: identity.build.clone(),
+            });
+            match self.metadata_service().commit(update).await {
+                Ok(_) => return,
+                Err(error @ CommitError::Refused(_)) if is_same(&self.current_metadata()) => {
+                    tracing::error!(%error, "failed to register this node's addresses in the cluster metadata; peers and clients may use the old ones");
+                    return;
+                }
+                Err(_) => self.world().sleep(ANNOUNCE_RETRY_PAUSE).await,
+            }
+        }
+    }
+}
+
+pub(crate) async fn persist_generation<W: World>(
+    world: &W,
+    generation: Generation,
+) -> Result<(), String> {
+    let bytes = Bytes::copy_from_slice(&generation.0.to_be_bytes());
+    world.persist_blob(GENERATION_BLOB, bytes).await
+}

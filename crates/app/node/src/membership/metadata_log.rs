@@ -1,0 +1,850 @@
+//! The metadata log's driver: answering proposers, following the log, keeping it on disk. Proposing
+//! is `propose.rs`.
+//!
+//! # Invariants
+//!
+//! * **ML1** Nothing is promised, accepted or applied here before its record is durable.
+//! * **ML2** Entries are applied in order, each exactly once; the state after them is published as
+//!   one immutable snapshot.
+//! * **ML3** What cannot be applied here is neither accepted nor learned: no start finds a log that it
+//!   must refuse.
+//! * **ML4** What could not be made durable has not happened: the next try begins where this one did.
+//!
+//! `records.rs` is what lies on disk; `legacy.rs` reads the oldest format, and `format.rs` detects newer ones.
+
+mod describe;
+mod format;
+mod legacy;
+mod propose;
+mod records;
+mod recovery;
+mod renewal;
+mod votes;
+
+pub use format::NewerFormat;
+pub use format::check_format;
+pub use renewal::Renewal;
+pub(crate) use votes::VoteRecovery;
+
+use crate::World;
+use crate::context::EpochListener;
+use crate::context::NodeContext;
+use crate::context::peer_calls::PeerFailure;
+use crate::membership::departure::DepartureTracker;
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use futures_util::future::Either;
+use futures_util::future::select;
+use quorate_cluster::Change;
+use quorate_cluster::CorruptMetadata;
+use quorate_cluster::LegacyEntry;
+use quorate_cluster::Metadata;
+use quorate_cluster::Refused;
+use quorate_cluster::TableSchema;
+use quorate_cluster::Transformation;
+use quorate_cluster::system_tables;
+use quorate_engine::Engine;
+use quorate_gossip::ApplicationState;
+use quorate_internode::PeerReply;
+use quorate_internode::PeerRequest;
+use quorate_paxos::Record;
+use quorate_paxos::Reply;
+use quorate_paxos::Request;
+use quorate_paxos::SlotLog;
+use quorate_types::Deadline;
+use quorate_types::Epoch;
+use quorate_types::FailureReason;
+use quorate_types::HostId;
+use quorate_types::RequestError;
+use records::EntryHeader;
+use records::LogFile;
+use std::collections::BTreeMap;
+use std::ops::Deref;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::Weak;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::sync::Mutex;
+use tokio::sync::Notify;
+use uuid::Uuid;
+
+/// The blob with the log's records.
+const LOG_BLOB: &str = "metadata-log";
+/// The blob with the state that older entries led to.
+const STATE_BLOB: &str = "metadata-state";
+/// Entries kept before older ones are folded into the state.
+const ENTRIES_MAX: u64 = 256;
+/// The timeout of a Paxos round. A proposer lengthens it after each round that times out.
+const ROUND_TIMEOUT: Duration = Duration::from_secs(1);
+/// Entries fetched at once.
+const FETCH_COUNT_MAX: u32 = 256;
+/// After entries that a peer has could not be fetched.
+const FETCH_RETRY_PAUSE: Duration = Duration::from_millis(250);
+/// After the engine had no room for a new table.
+pub(crate) const ENGINE_RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// Why a transformation did not become an entry of the log.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum CommitError {
+    /// The state does not allow it. Nothing was written.
+    #[error(transparent)]
+    Refused(#[from] Refused),
+    /// Too few metadata replicas answered in time. It may still become an entry.
+    #[error(
+        "the metadata log has no majority: {answered} of the {needed} required metadata replicas \
+         responded; start the metadata replicas that are down, or see `quorate admin recover \
+         --help` if they are permanently lost"
+    )]
+    NoMajority {
+        /// Replicas that answered.
+        answered: u32,
+        /// Replicas needed.
+        needed: u32,
+    },
+    /// Others were made or tried until its time was up. It may still become an entry.
+    #[error(
+        "the change timed out because of concurrent schema or topology changes; it may still be applied"
+    )]
+    Overtaken,
+    /// This node's disk failed. It may work again.
+    #[error("the metadata log cannot be written: {0}")]
+    Disk(String),
+    /// The entry cannot be one of this node's log.
+    #[error("{0}")]
+    Entry(String),
+    /// This node has lost what it promised for some slots, and leaves them to the others.
+    #[error(
+        "this node does not vote on metadata changes until the other nodes have committed entry {until} of the metadata log"
+    )]
+    Silent {
+        /// The last such slot.
+        until: Epoch,
+    },
+}
+
+impl From<CommitError> for RequestError {
+    fn from(error: CommitError) -> Self {
+        match error {
+            CommitError::Refused(refused) => match refused {
+                Refused::AlreadyExists { keyspace, table } => {
+                    Self::AlreadyExists { keyspace, table }
+                }
+                Refused::Invalid(message) | Refused::Node(message) => Self::Invalid(message),
+                Refused::Config(message) => Self::Config(message),
+                unknown @ Refused::SyntaxUnknownProperty(_) => Self::Syntax(unknown.to_string()),
+                Refused::Syntax(message) => Self::Syntax(message),
+                Refused::Unauthorized(message) => Self::Unauthorized(message),
+            },
+            other => Self::Server(other.to_string()),
+        }
+    }
+}
+
+/// What the log's driver keeps.
+#[derive(Debug)]
+pub(crate) struct MetadataLog {
+    state: Mutex<LogState>,
+    /// Held by the one change that this node proposes: two would only overtake each other.
+    turn: Mutex<()>,
+    /// The largest epoch heard of, and whether somebody is fetching up to it.
+    heard: AtomicU64,
+    fetching: AtomicBool,
+    /// Tells that a newer state is in use, or could not be had.
+    pub(crate) moved: Notify,
+}
+
+impl MetadataLog {
+    /// Holds the log: no other state is taken into use meanwhile. On a task of its own, as whatever waits for it.
+    pub(crate) async fn hold(&self) -> impl Sized {
+        self.state.lock().await
+    }
+}
+
+#[derive(Debug)]
+struct LogState {
+    log: SlotLog,
+    /// What the disk holds.
+    records: LogFile,
+    /// Entries that this process applied lately, by their id, with what they changed.
+    applied: BTreeMap<Uuid, (Epoch, Change)>,
+}
+
+/// The tables that a node's small files speak of: what its engine is opened with.
+///
+/// # Errors
+/// Damage, in words.
+pub fn recorded_tables(
+    load_blob: impl Fn(&str) -> Result<Option<Bytes>, String>,
+) -> Result<Vec<Arc<TableSchema>>, String> {
+    recorded_metadata(load_blob).map(|metadata| engine_tables(&metadata))
+}
+
+/// Returns the latest metadata state that a node has stored.
+///
+/// # Errors
+/// A description of the corruption, or of the newer format.
+pub fn recorded_metadata(
+    load_blob: impl Fn(&str) -> Result<Option<Bytes>, String>,
+) -> Result<Metadata, String> {
+    recover(load_blob, "").map(|(metadata, _)| metadata)
+}
+
+/// The tables an engine holds: the users', and those that each node keeps for itself.
+pub(crate) fn engine_tables(metadata: &Metadata) -> Vec<Arc<TableSchema>> {
+    let users = metadata
+        .keyspaces
+        .values()
+        .flat_map(|keyspace| keyspace.tables.values().cloned());
+    users.chain(system_tables()).collect()
+}
+
+/// Whether a node's small files remember a cluster. What is damaged does.
+pub fn knows_cluster(load_blob: impl Fn(&str) -> Result<Option<Bytes>, String>) -> bool {
+    recover(load_blob, "").map_or(true, |(metadata, _)| metadata.epoch != Epoch::NONE)
+}
+
+/// Reads the log and the state it leads to.
+///
+/// # Errors
+/// Damage, in words, and the way out.
+pub(crate) fn recover(
+    load_blob: impl Fn(&str) -> Result<Option<Bytes>, String>,
+    cluster_name: &str,
+) -> Result<(Metadata, MetadataLog), String> {
+    check_format(&load_blob).map_err(|newer| newer.to_string())?;
+    read_files(load_blob, cluster_name).map_err(|damage| {
+        format!(
+            "{damage}; start once with --renew-metadata to fetch the metadata log from the other nodes"
+        )
+    })
+}
+
+fn read_files(
+    load_blob: impl Fn(&str) -> Result<Option<Bytes>, String>,
+    cluster_name: &str,
+) -> Result<(Metadata, MetadataLog), String> {
+    let mut metadata = match load_blob(STATE_BLOB)? {
+        Some(bytes) => Metadata::decode(&bytes).map_err(|damage| damage.to_string())?,
+        None => Metadata::empty(cluster_name),
+    };
+    let mut records = match load_blob(LOG_BLOB)? {
+        Some(bytes) => LogFile::decode(bytes.clone())
+            .or_else(|damage| legacy::convert(bytes, metadata.cluster_id).ok_or(damage))?,
+        None => LogFile::default(),
+    };
+    let mut log = records.log().map_err(|error| error.to_string())?;
+    // A crash between the two files of a snapshot: the state is durable, the log's floor is not.
+    let jump = log.install_snapshot(metadata.epoch);
+    if let Some(floor) = jump.record() {
+        records.note(floor.clone());
+    }
+    while let Some(value) = log.entry(metadata.epoch.next()) {
+        (metadata, _, _) = apply(&metadata, value)?;
+    }
+    if metadata.epoch < log.last() {
+        return Err(format!(
+            "the metadata log is incomplete: it can be replayed only to epoch {}, but ends at epoch {}",
+            metadata.epoch,
+            log.last()
+        ));
+    }
+    let heard = AtomicU64::new(metadata.epoch.0);
+    let state = LogState {
+        log,
+        records,
+        applied: BTreeMap::new(),
+    };
+    let log = MetadataLog {
+        state: Mutex::new(state),
+        turn: Mutex::new(()),
+        heard,
+        fetching: AtomicBool::new(false),
+        moved: Notify::new(),
+    };
+    Ok((metadata, log))
+}
+
+/// The state after an entry, what it changed, and the entry's id. The proposer of an entry applied it
+/// to this very state: it is refused here only when it is of another cluster or a newer build.
+fn apply(metadata: &Metadata, entry: &[u8]) -> Result<(Metadata, Change, Uuid), String> {
+    let epoch = metadata.epoch.next();
+    let refused = |why: String| format!("cannot apply entry {epoch} of the metadata log: {why}");
+    let (entry, body) = EntryHeader::split(entry).map_err(refused)?;
+    if !metadata.cluster_id.admits(entry.cluster) {
+        return Err(refused(format!(
+            "it belongs to another cluster, {}",
+            entry.cluster
+        )));
+    }
+    let corrupt = |damage: CorruptMetadata| refused(damage.to_string());
+    let applied = match LegacyEntry::decode(body).map_err(corrupt)? {
+        Some(legacy) => metadata.apply_legacy(&legacy),
+        None => metadata.apply(&Transformation::decode(body).map_err(corrupt)?),
+    };
+    let (next, change) = applied.map_err(|why| refused(why.to_string()))?;
+    if next.epoch != epoch || next.cluster_id != entry.cluster {
+        return Err(refused(
+            "it has no effect or changes the cluster ID".to_owned(),
+        ));
+    }
+    Ok((next, change, entry.id))
+}
+
+/// Prepares local data for new metadata.
+pub(crate) trait MetadataListener: Send + Sync {
+    /// Called before `metadata` becomes visible to requests, and again until it succeeds.
+    fn before_publish<'a>(&'a self, metadata: &'a Metadata) -> BoxFuture<'a, Result<(), String>>;
+}
+
+impl<W: World> EpochListener for MetadataServiceInner<W> {
+    fn peer_is_ahead(self: Arc<Self>, peer: HostId, epoch: Epoch) {
+        MetadataService(self).heard_of_epoch(peer, epoch);
+    }
+}
+
+/// The service that replicates the metadata log and publishes each new epoch.
+#[derive(Clone)]
+pub(crate) struct MetadataService<W: World>(Arc<MetadataServiceInner<W>>);
+
+struct MetadataServiceInner<W: World> {
+    context: NodeContext<W>,
+    departure_tracker: DepartureTracker<W>,
+    log: MetadataLog,
+    listener: Box<dyn MetadataListener>,
+}
+
+impl<W: World> Deref for MetadataService<W> {
+    type Target = NodeContext<W>;
+
+    fn deref(&self) -> &NodeContext<W> {
+        &self.0.context
+    }
+}
+
+impl<W: World> MetadataService<W> {
+    pub(crate) fn new(
+        context: &NodeContext<W>,
+        departure_tracker: &DepartureTracker<W>,
+        log: MetadataLog,
+        listener: Box<dyn MetadataListener>,
+    ) -> Self {
+        let inner = Arc::new(MetadataServiceInner {
+            context: context.clone(),
+            departure_tracker: departure_tracker.clone(),
+            log,
+            listener,
+        });
+        let weak: Weak<MetadataServiceInner<W>> = Arc::downgrade(&inner);
+        context.set_epoch_listener(weak);
+        Self(inner)
+    }
+
+    fn inner(&self) -> &MetadataServiceInner<W> {
+        &self.0
+    }
+
+    fn departure_tracker(&self) -> &DepartureTracker<W> {
+        &self.0.departure_tracker
+    }
+
+    /// Returns the local copy of the metadata log.
+    pub(crate) fn log(&self) -> &MetadataLog {
+        &self.0.log
+    }
+
+    /// Answers a proposer or a follower (**ML1**).
+    pub(crate) async fn answer_metadata(&self, request: Request) -> PeerReply {
+        match self.answer_log(request).await {
+            Ok(reply) => PeerReply::Metadata(reply),
+            Err(error) => PeerReply::Failed {
+                reason: FailureReason::Unknown,
+                message: error.to_string(),
+            },
+        }
+    }
+
+    async fn answer_log(&self, request: Request) -> Result<Reply, CommitError> {
+        let node = self.clone();
+        let answer = self
+            .on_own_task(async move { node.answer_locked(request).await })
+            .await;
+        answer.unwrap_or_else(|| Err(CommitError::Disk("the node is shutting down".to_owned())))
+    }
+
+    async fn answer_locked(&self, request: Request) -> Result<Reply, CommitError> {
+        let mut state = self.inner().log.state.lock().await;
+        let next = match &request {
+            Request::Learn { slot, value } | Request::Propose { slot, value, .. }
+                if *slot == state.log.next() =>
+            {
+                let applied = apply(&self.current_metadata(), value); // ML3
+                Some(applied.map_err(CommitError::Entry)?)
+            }
+            Request::Learn { .. }
+            | Request::Propose { .. }
+            | Request::Prepare { .. }
+            | Request::Fetch { .. } => None,
+        };
+        let silent = state.records.silent_until;
+        if matches!(&request, Request::Prepare { slot, .. } | Request::Propose { slot, .. } if *slot <= silent)
+        {
+            return Err(CommitError::Silent { until: silent });
+        }
+        let learned = match &request {
+            Request::Learn { value, .. } => Some(value.clone()),
+            Request::Propose { .. } | Request::Prepare { .. } | Request::Fetch { .. } => None,
+        };
+        let mut log = state.log.clone();
+        let answer = log
+            .answer(request)
+            .map_err(|disagreement| CommitError::Entry(disagreement.to_string()))?;
+        if let Some(record) = answer.record() {
+            self.persist(&mut state, log, record.clone()).await?;
+            if let (Some(entry), Some((metadata, change, id))) = (learned, next) {
+                describe::log_entry(metadata.epoch, &entry, &change);
+                self.follow(&mut state, metadata, change, id).await;
+            }
+        }
+        Ok(answer.once_durable())
+    }
+
+    /// Makes a changed log durable, then takes it into use (**ML4**).
+    async fn persist(
+        &self,
+        state: &mut LogState,
+        log: SlotLog,
+        record: Record,
+    ) -> Result<(), CommitError> {
+        let mut records = state.records.clone();
+        records.note(record);
+        let written = self.world().persist_blob(LOG_BLOB, records.encode()).await;
+        written.map_err(|message| {
+            tracing::error!(error = message, "failed to write the metadata log; this node cannot apply schema or topology changes");
+            CommitError::Disk(message)
+        })?;
+        (state.log, state.records) = (log, records);
+        Ok(())
+    }
+
+    /// Takes the state after an entry that was just learned into use, in order (**ML2**).
+    async fn follow(&self, state: &mut LogState, metadata: Metadata, change: Change, id: Uuid) {
+        assert!(
+            metadata.epoch == state.log.last(),
+            "ML2: the state is at the log's last entry"
+        );
+        state.applied.insert(id, (metadata.epoch, change));
+        if state.applied.len() > ENTRIES_MAX as usize {
+            let oldest = state
+                .applied
+                .iter()
+                .min_by_key(|(_, (epoch, _))| *epoch)
+                .map(|(id, _)| *id);
+            oldest.and_then(|id| state.applied.remove(&id));
+        }
+        if state.log.last().0 - state.log.floor().0 > 2 * ENTRIES_MAX
+            && let Err(error) = self.fold(state, &metadata).await
+        {
+            tracing::warn!(%error, "failed to trim the metadata log; old entries are kept until the next attempt");
+        }
+        self.publish(metadata).await;
+    }
+
+    /// Writes the state down and forgets old entries.
+    async fn fold(&self, state: &mut LogState, metadata: &Metadata) -> Result<(), CommitError> {
+        self.persist_state(metadata.encode()).await?;
+        let mut log = state.log.clone();
+        let cut = log.truncate_below(Epoch(metadata.epoch.0.saturating_sub(ENTRIES_MAX)));
+        match cut.record() {
+            Some(floor) => self.persist(state, log, floor.clone()).await,
+            None => Ok(()),
+        }
+    }
+
+    async fn persist_state(&self, bytes: Bytes) -> Result<(), CommitError> {
+        let written = self.world().persist_blob(STATE_BLOB, bytes).await;
+        written.map_err(CommitError::Disk)
+    }
+
+    /// Tries again until the engine has room for all tables.
+    async fn make_engine_follow(self) {
+        loop {
+            self.world().sleep(ENGINE_RETRY_PAUSE).await;
+            // Under the log's lock: a schema that changes meanwhile must not be overtaken by this one.
+            let _state = self.inner().log.state.lock().await;
+            if self.engine_follows(&self.current_metadata()).await {
+                return;
+            }
+        }
+    }
+
+    /// The encoded state, for a node that has none or fell too far behind.
+    pub(crate) fn metadata_snapshot(&self) -> PeerReply {
+        let metadata = self.current_metadata();
+        let known = metadata.epoch != Epoch::NONE;
+        PeerReply::MetadataSnapshot(known.then(|| metadata.encode()))
+    }
+
+    /// Takes over the state that a peer sent, when it is newer.
+    pub(crate) async fn install_snapshot(&self, bytes: &Bytes) -> Result<(), CommitError> {
+        self.install_state(bytes, None).await
+    }
+
+    /// Takes over a newer state; one that was made from that of an epoch, only as long as this is the last one.
+    async fn install_state(
+        &self,
+        bytes: &Bytes,
+        made_from: Option<Epoch>,
+    ) -> Result<(), CommitError> {
+        let metadata =
+            Metadata::decode(bytes).map_err(|damage| CommitError::Disk(damage.to_string()))?;
+        let name = &self.config().cluster_name;
+        if metadata.cluster_name != *name {
+            return Err(CommitError::Refused(Refused::Node(format!(
+                "this node's cluster_name is '{name}', but a seed belongs to cluster '{}'; check cluster_name and seeds",
+                metadata.cluster_name
+            ))));
+        }
+        let mut state = self.inner().log.state.lock().await;
+        let mine = self.current_metadata().cluster_id;
+        if !mine.admits(metadata.cluster_id) {
+            return Err(CommitError::Refused(Refused::Node(format!(
+                "two clusters are named '{name}': this node belongs to {mine}, but a seed belongs to {}; check the seeds setting",
+                metadata.cluster_id
+            ))));
+        }
+        if made_from.is_some_and(|epoch| epoch != state.log.last()) {
+            return Err(CommitError::Overtaken);
+        }
+        let mut log = state.log.clone();
+        let installed = log.install_snapshot(metadata.epoch);
+        let Some(floor) = installed.record() else {
+            return Ok(()); // Known here already.
+        };
+        self.persist_state(bytes.clone()).await?;
+        self.persist(&mut state, log, floor.clone()).await?;
+        installed.once_durable();
+        self.publish(metadata).await;
+        Ok(())
+    }
+
+    /// A peer is at this epoch: when that is news, whatever lacks here is fetched from it.
+    pub(crate) fn heard_of_epoch(&self, from: HostId, epoch: Epoch) {
+        let log = &self.inner().log;
+        if epoch <= self.epoch() || from == self.me() {
+            return;
+        }
+        log.heard.fetch_max(epoch.0, Ordering::Relaxed);
+        if log.fetching.swap(true, Ordering::AcqRel) {
+            return;
+        }
+        let node = self.clone();
+        self.world().spawn(async move {
+            node.catch_up_with(from).await;
+            let is_behind = node.epoch() < epoch;
+            if is_behind {
+                // It could not be had, or not be applied: every message will say so again.
+                node.world().sleep(FETCH_RETRY_PAUSE).await;
+            }
+            node.inner().log.fetching.store(false, Ordering::Release);
+            if is_behind {
+                // Whoever waits may know another peer.
+                node.inner().log.moved.notify_waiters();
+            }
+        });
+    }
+
+    /// Waits until this node knows `epoch`, as the node `from` does, for no longer than that may take. Gives whether it does.
+    pub(crate) async fn follow_to(&self, from: HostId, epoch: Epoch) -> bool {
+        self.follow_within(from, epoch, Duration::ZERO).await
+    }
+
+    /// As [`Self::follow_to`], but waits for `patience` if that is longer.
+    async fn follow_within(&self, from: HostId, epoch: Epoch, patience: Duration) -> bool {
+        let mut late = pin!(self.world().sleep(ROUND_TIMEOUT.max(patience)));
+        loop {
+            let moved = pin!(self.inner().log.moved.notified());
+            if self.epoch() >= epoch {
+                return true;
+            }
+            self.heard_of_epoch(from, epoch);
+            if let Either::Right(_) = select(moved, &mut late).await {
+                return self.epoch() >= epoch;
+            }
+        }
+    }
+
+    /// Fetches from a peer the entries that lack here.
+    async fn catch_up_with(&self, from: HostId) {
+        let node = self.clone();
+        self.on_own_task(async move { node.fetch_missing(from).await })
+            .await;
+    }
+
+    async fn fetch_missing(&self, from: HostId) {
+        loop {
+            let deadline = Deadline(self.now().after(ROUND_TIMEOUT));
+            let after = self.epoch();
+            let request = Request::Fetch {
+                after,
+                count_max: FETCH_COUNT_MAX,
+            };
+            let Ok(PeerReply::Metadata(reply)) = self
+                .ask_peer(from, PeerRequest::Metadata(request), deadline)
+                .await
+            else {
+                return;
+            };
+            match reply {
+                Reply::Entries { entries, next } => {
+                    for (slot, value) in entries {
+                        if self.learn(slot, value).await.is_err() {
+                            return;
+                        }
+                    }
+                    let current = self.epoch();
+                    if current == after || current.next() >= next {
+                        return;
+                    }
+                }
+                Reply::SnapshotNeeded { .. } => {
+                    let asked = self
+                        .ask_peer(from, PeerRequest::MetadataSnapshot, deadline)
+                        .await;
+                    if let Ok(PeerReply::MetadataSnapshot(Some(bytes))) = asked
+                        && let Err(error) = self.install_snapshot(&bytes).await
+                    {
+                        tracing::error!(%error, "failed to install a metadata snapshot from a peer; this node's schema and topology are out of date");
+                    }
+                    return;
+                }
+                Reply::Prepared { .. }
+                | Reply::Proposed { .. }
+                | Reply::Decided { .. }
+                | Reply::Behind { .. }
+                | Reply::Learned { .. } => return,
+            }
+        }
+    }
+
+    async fn learn(&self, slot: Epoch, value: Bytes) -> Result<(), CommitError> {
+        self.answer_log(Request::Learn { slot, value })
+            .await
+            .map(|_| ())
+    }
+
+    /// Takes a newer state of the cluster into use; the caller holds the metadata log. Engine first:
+    /// who sees the new epoch may write to its tables, and finds no row that was truncated.
+    pub(crate) async fn publish(&self, metadata: Metadata) {
+        let known = self.current_metadata();
+        let has_truncated = metadata.truncated() > known.truncated();
+        if metadata.schema_epoch != known.schema_epoch || has_truncated {
+            self.metrics().keep_tables_of(&metadata);
+            while !self.engine_follows(&metadata).await {
+                if !has_truncated {
+                    self.world().spawn(self.clone().make_engine_follow());
+                    break;
+                }
+                self.world().sleep(ENGINE_RETRY_PAUSE).await;
+            }
+        }
+        while let Err(why) = self.inner().listener.before_publish(&metadata).await {
+            tracing::error!(
+                why,
+                "failed to clear old data from the ranges that this node gains; will retry"
+            );
+            self.world().sleep(ENGINE_RETRY_PAUSE).await;
+        }
+        self.departure_tracker()
+            .note_handing_over(&known, &metadata)
+            .await;
+        self.gossip()
+            .set(ApplicationState::Epoch, metadata.epoch.to_string());
+        self.store_metadata(metadata);
+        self.inner().log.moved.notify_waiters();
+        self.forget_ways();
+        self.notify_change();
+    }
+
+    async fn engine_follows(&self, metadata: &Metadata) -> bool {
+        let followed = self.engine().set_tables(engine_tables(metadata)).await;
+        if let Err(failure) = &followed {
+            tracing::error!(%failure, epoch = metadata.epoch.0, "failed to apply a schema change to local storage; will retry");
+        }
+        followed.is_ok()
+    }
+
+    /// Before anything is done that a peer has planned: this node must know the state of that plan.
+    pub(crate) async fn know_plan(&self, from: HostId, epoch: Epoch) -> Result<(), PeerFailure> {
+        if epoch <= self.epoch() {
+            return Ok(());
+        }
+        // No client is kept by this: the peer gives up when its request's time is over.
+        let patience = self.config().request_timeout() / 2;
+        if Box::pin(self.follow_within(from, epoch, patience)).await {
+            return Ok(());
+        }
+        let message = format!(
+            "the request needs metadata epoch {epoch}, but this node is still at epoch {}",
+            self.epoch()
+        );
+        Err(PeerFailure::new(
+            FailureReason::IncompatibleSchema,
+            &message,
+        ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::membership::metadata_log::records::Entry;
+    use quorate_cluster::Node as ClusterNode;
+    use quorate_cluster::NodeChange;
+    use quorate_cluster::NodeState;
+    use quorate_cluster::SchemaChange;
+    use quorate_types::ClusterId;
+    use quorate_types::Endpoint;
+    use std::collections::BTreeSet;
+
+    const ME: HostId = HostId(Uuid::from_u128(1));
+
+    fn cluster(number: u128) -> ClusterId {
+        ClusterId(Uuid::from_u128(number))
+    }
+
+    fn entry(cluster: ClusterId, transformation: Transformation) -> Bytes {
+        let id = Uuid::nil();
+        Entry {
+            cluster,
+            id,
+            transformation,
+        }
+        .encode()
+    }
+
+    fn founding(cluster_id: ClusterId) -> Transformation {
+        let endpoint = |port| Endpoint {
+            host: "10.0.0.1".to_owned(),
+            port,
+        };
+        Transformation::Nodes(NodeChange::Initialize {
+            cluster_id,
+            cluster_name: "test".to_owned(),
+            first: ClusterNode {
+                host_id: ME,
+                internode: endpoint(1),
+                client: endpoint(2),
+                native: None,
+                datacenter: "dc".to_owned(),
+                rack: "r".to_owned(),
+                state: NodeState::Normal,
+                tokens: BTreeSet::new(),
+                build: String::new(),
+            },
+            num_tokens: 1,
+        })
+    }
+
+    fn keyspace(number: u64) -> Transformation {
+        Transformation::Schema(SchemaChange::DropKeyspace {
+            name: format!("k{number}"),
+            if_exists: false,
+        })
+    }
+
+    /// The state after the founding of cluster 7 and `keyspaces` more entries, with its log.
+    fn states(keyspaces: u64) -> (Vec<Metadata>, Vec<Record>) {
+        let mut state = Metadata::empty("test");
+        let (mut states, mut records) = (Vec::new(), Vec::new());
+        let create = |number| {
+            Transformation::Schema(SchemaChange::CreateKeyspace {
+                name: format!("k{number}"),
+                replication: Some(BTreeMap::from([
+                    ("class".to_owned(), "SimpleStrategy".to_owned()),
+                    ("replication_factor".to_owned(), "1".to_owned()),
+                ])),
+                durable_writes: true,
+                if_not_exists: false,
+            })
+        };
+        for transformation in
+            std::iter::once(founding(cluster(7))).chain((0..keyspaces).map(create))
+        {
+            let value = entry(cluster(7), transformation);
+            (state, _, _) = apply(&state, &value).unwrap();
+            records.push(Record::Entry {
+                slot: state.epoch,
+                value,
+            });
+            states.push(state.clone());
+        }
+        (states, records)
+    }
+
+    #[test]
+    fn a_crash_between_state_and_log_leaves_a_node_that_follows_the_log() {
+        let (states, records) = states(4);
+        let mut file = LogFile::default();
+        records
+            .into_iter()
+            .take(2)
+            .for_each(|record| file.note(record));
+        let newest = states.last().unwrap();
+        let load = |name: &str| {
+            Ok(match name {
+                STATE_BLOB => Some(newest.encode()),
+                LOG_BLOB => Some(file.encode()),
+                _ => None,
+            })
+        };
+        let (metadata, log) = recover(load, "test").unwrap();
+        assert_eq!(metadata, *newest);
+        assert_eq!(log.state.into_inner().log.next(), newest.epoch.next());
+    }
+
+    #[test]
+    fn an_entry_that_cannot_be_applied_is_told_before_it_is_kept() {
+        let (states, _) = states(1);
+        let state = states.last().unwrap();
+        let refusal = |value: Bytes| apply(state, &value).unwrap_err();
+        let foreign = refusal(entry(cluster(8), keyspace(0)));
+        assert!(foreign.contains("another cluster"), "{foreign}");
+        let wrong = refusal(entry(cluster(7), keyspace(9)));
+        assert!(
+            wrong.contains("cannot apply entry 3 of the metadata log"),
+            "{wrong}"
+        );
+        assert!(
+            apply(
+                &Metadata::empty("test"),
+                &entry(cluster(8), founding(cluster(7)))
+            )
+            .is_err()
+        );
+        assert!(apply(state, &entry(cluster(7), keyspace(0))).is_ok());
+    }
+
+    #[test]
+    fn a_renewed_log_takes_the_newest_state_and_has_no_vote_for_what_it_may_have_forgotten() {
+        let (states, _) = states(3);
+        let mut renewal = Renewal::new(ME, "test");
+        assert_eq!(renewal.missing(), None, "nobody has told who must answer");
+        for state in states.iter().rev() {
+            renewal.heard(None, &state.encode()).unwrap();
+        }
+        assert_eq!(renewal.missing(), Some(Vec::new()));
+        let files: BTreeMap<&str, Bytes> = renewal.files(0).into_iter().collect();
+        let (metadata, log) = recover(|name| Ok(files.get(name).cloned()), "test").unwrap();
+        assert_eq!(Some(&metadata), states.last());
+        let state = log.state.into_inner();
+        assert_eq!(state.log.last(), metadata.epoch);
+        assert_eq!(
+            state.records.silent_until,
+            Epoch::NONE,
+            "nobody else could decide"
+        );
+    }
+}

@@ -1,0 +1,181 @@
+//! Describes applied metadata entries in the node's log, with the role that requested them.
+//!
+//! Descriptions contain names only, never password hashes or function bodies.
+
+use crate::membership::metadata_log::records::EntryHeader;
+use quorate_cluster::Change;
+use quorate_cluster::LegacyEntry;
+use quorate_cluster::MovementChange;
+use quorate_cluster::NodeChange;
+use quorate_cluster::RoleChange;
+use quorate_cluster::SchemaChange;
+use quorate_cluster::Transformation;
+use quorate_types::Epoch;
+use std::collections::BTreeSet;
+
+/// Logs an entry that has been applied. `role` is present if the client had logged in.
+pub(super) fn log_entry(epoch: Epoch, entry: &[u8], change: &Change) {
+    let transformation = decode(entry);
+    let (role, request) = match &transformation {
+        Some(Transformation::Authored { author, asked }) => (Some(author.as_str()), Some(&**asked)),
+        other => (None, other.as_ref()),
+    };
+    let change = describe(request, change);
+    tracing::info!(epoch = epoch.0, change, role, "metadata changed");
+}
+
+/// Joins the items with commas.
+pub(super) fn list<T: ToString>(items: &BTreeSet<T>) -> String {
+    let items: Vec<String> = items.iter().map(ToString::to_string).collect();
+    items.join(", ")
+}
+
+/// Returns the request in an entry, or `None` for a legacy entry.
+fn decode(entry: &[u8]) -> Option<Transformation> {
+    let (_, body) = EntryHeader::split(entry).ok()?;
+    if LegacyEntry::decode(body).ok()?.is_some() {
+        return None;
+    }
+    Transformation::decode(body).ok()
+}
+
+/// Uses the request where the resulting [`Change`] does not name the node, role or index.
+fn describe(request: Option<&Transformation>, change: &Change) -> String {
+    match request {
+        Some(Transformation::Nodes(nodes)) => describe_nodes(nodes),
+        Some(Transformation::Movement(movement)) => describe_movement(movement),
+        Some(Transformation::Role(roles)) => describe_roles(roles),
+        Some(Transformation::CreateFirstSuperuser { name, .. }) => {
+            format!("created the initial superuser {name}")
+        }
+        Some(Transformation::Schema(SchemaChange::CreateIndex { definition, .. })) => format!(
+            "created an index on {}.{} ({})",
+            definition.keyspace, definition.table, definition.column
+        ),
+        Some(Transformation::Schema(SchemaChange::DropIndex { keyspace, name, .. })) => {
+            format!("dropped index {keyspace}.{name}")
+        }
+        Some(Transformation::View(_)) => describe_change(change, "materialized view"),
+        Some(Transformation::Schema(_) | Transformation::Authored { .. }) | None => {
+            describe_change(change, "table")
+        }
+    }
+}
+
+/// `table` is the noun for a changed table: materialized views are reported as tables.
+fn describe_change(change: &Change, table: &str) -> String {
+    match change {
+        Change::None => "no change".to_owned(),
+        Change::Nodes => "changed the cluster's nodes".to_owned(),
+        Change::Roles => "changed roles or permissions".to_owned(),
+        Change::KeyspaceCreated(name) => format!("created keyspace {name}"),
+        Change::KeyspaceAltered(name) => format!("altered keyspace {name}"),
+        Change::KeyspaceDropped { name, .. } => format!("dropped keyspace {name}"),
+        Change::TableCreated { keyspace, name, .. } => format!("created {table} {keyspace}.{name}"),
+        Change::TableAltered { keyspace, name, .. } => format!("altered {table} {keyspace}.{name}"),
+        Change::TableDropped { keyspace, name, .. } => format!("dropped {table} {keyspace}.{name}"),
+        Change::TruncatePrepared(id) => {
+            format!("paused writes to table {id} in order to truncate it")
+        }
+        Change::TruncateCancelled(id) => format!("cancelled the truncation of table {id}"),
+        Change::TableTruncated { keyspace, name, .. } => {
+            format!("truncated {table} {keyspace}.{name}")
+        }
+        Change::RoutineCreated(kind, name) => format!("created {} {name}", kind.name()),
+        Change::RoutineReplaced(kind, name) => format!("replaced {} {name}", kind.name()),
+        Change::RoutineDropped(kind, name) => format!("dropped {} {name}", kind.name()),
+        Change::ViewBuilt => "recorded the build progress of a materialized view".to_owned(),
+        Change::TypeCreated { keyspace, name } => format!("created type {keyspace}.{name}"),
+        Change::TypeAltered { keyspace, name } => format!("altered type {keyspace}.{name}"),
+        Change::TypeDropped { keyspace, name } => format!("dropped type {keyspace}.{name}"),
+    }
+}
+
+fn describe_nodes(change: &NodeChange) -> String {
+    match change {
+        NodeChange::Initialize { cluster_name, .. } => format!("created cluster '{cluster_name}'"),
+        NodeChange::Join { node, .. } => {
+            format!("added node {} at {}", node.host_id, node.internode)
+        }
+        NodeChange::Replace { node, dead } => format!(
+            "added node {} at {} to replace node {dead}",
+            node.host_id, node.internode
+        ),
+        NodeChange::Relieve { absent, by } => {
+            format!("made node {by} a metadata replica in place of node {absent}")
+        }
+        NodeChange::Finalize { level } => format!("finalized the upgrade to format level {level}"),
+        NodeChange::Update {
+            host_id,
+            internode,
+            build,
+            ..
+        } => format!("updated node {host_id}: address {internode}, version {build}"),
+    }
+}
+
+fn describe_movement(change: &MovementChange) -> String {
+    match change {
+        MovementChange::Start { leaving, .. } if leaving.is_empty() => {
+            "started a range movement to bootstrap joining nodes".to_owned()
+        }
+        MovementChange::Start { leaving, .. } => {
+            format!("started a range movement to remove nodes {}", list(leaving))
+        }
+        MovementChange::Place { .. } => {
+            "started a range movement to change racks or tokens".to_owned()
+        }
+        MovementChange::Report {
+            movement,
+            step,
+            host,
+        } => format!(
+            "node {host} finished step '{}' of range movement {movement}",
+            step.name()
+        ),
+        MovementChange::Pause {
+            movement,
+            is_paused,
+        } => {
+            let verb = if *is_paused { "paused" } else { "resumed" };
+            format!("{verb} range movement {movement}")
+        }
+        MovementChange::Abort { movement } => format!("aborted range movement {movement}"),
+    }
+}
+
+fn describe_roles(change: &RoleChange) -> String {
+    match change {
+        RoleChange::Create { name, .. } => format!("created role {name}"),
+        RoleChange::Alter { name, .. } => format!("altered role {name}"),
+        RoleChange::Drop { name, .. } => format!("dropped role {name}"),
+        RoleChange::GrantRole { role, grantee } => format!("granted role {role} to {grantee}"),
+        RoleChange::RevokeRole { role, grantee } => format!("revoked role {role} from {grantee}"),
+        RoleChange::GrantPermissions {
+            role,
+            resource,
+            permissions,
+        } => format!("granted {} on {resource} to {role}", list(permissions)),
+        RoleChange::RevokePermissions {
+            role,
+            resource,
+            permissions,
+        } => format!("revoked {} on {resource} from {role}", list(permissions)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn description_names_the_changed_object() {
+        let request = Transformation::Role(RoleChange::Drop {
+            name: "ada".to_owned(),
+            if_exists: false,
+        });
+        assert_eq!(describe(Some(&request), &Change::Roles), "dropped role ada");
+        let created = Change::KeyspaceCreated("shop".to_owned());
+        assert_eq!(describe(None, &created), "created keyspace shop");
+    }
+}

@@ -1,0 +1,41 @@
+//! Detects metadata that was written in a format newer than this build can read.
+//!
+//! A finalized cluster has either a snapshot or a decided entry with the version byte of its level.
+
+use super::LOG_BLOB;
+use super::STATE_BLOB;
+use crate::membership::metadata_log::records::EntryHeader;
+use crate::membership::metadata_log::records::LogFile;
+use bytes::Bytes;
+use quorate_cluster::Level;
+
+/// The data directory belongs to a cluster that was finalized, or founded, by a newer release.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the data directory was written in a newer format (level {level}), and this build reads levels up to {newest}; \
+     the data is intact and was not changed: start this node with a release of level {level} or later",
+    newest = Level::NEWEST
+)]
+pub struct NewerFormat {
+    level: Level,
+}
+
+/// Checks that the stored metadata is not of a newer level than this build. Reads only.
+///
+/// Corrupt files pass this check; recovering the log reports them.
+///
+/// # Errors
+/// [`NewerFormat`].
+pub fn check_format(
+    load_blob: impl Fn(&str) -> Result<Option<Bytes>, String>,
+) -> Result<(), NewerFormat> {
+    let load = |name| load_blob(name).ok().flatten();
+    let of_snapshot = load(STATE_BLOB).and_then(|bytes| Level::of_encoded(&bytes));
+    let log = load(LOG_BLOB).and_then(|bytes| LogFile::decode(bytes).ok());
+    let level_of = |entry: &[u8]| Level::of_encoded(EntryHeader::split(entry).ok()?.1);
+    let of_entries = log.and_then(|log| log.entries().filter_map(level_of).max());
+    match of_snapshot.max(of_entries) {
+        Some(level) if level > Level::NEWEST => Err(NewerFormat { level }),
+        Some(_) | None => Ok(()),
+    }
+}

@@ -1,0 +1,428 @@
+//! Proposing entries to the metadata log, one of this node at a time: catch up, propose, settle, tell
+//! everybody.
+//!
+//! ```text
+//!   catch up ──▶ apply here: refused? ──▶ propose for the next slot ──▶ decided: mine? done
+//!      ▲                                            │                     other's: again
+//!      └──────────── pre-empted, too few, unknown ◀─┘
+//! ```
+
+use super::CommitError;
+use super::MetadataService;
+use super::ROUND_TIMEOUT;
+use crate::World;
+use crate::membership::metadata_log::records::Entry;
+use bytes::Bytes;
+use futures_util::future::Either;
+use futures_util::future::join_all;
+use futures_util::future::select;
+use quorate_cluster::Change;
+use quorate_cluster::Metadata;
+use quorate_cluster::NodeChange;
+use quorate_cluster::SchemaChange;
+use quorate_cluster::Transformation;
+use quorate_internode::PeerReply;
+use quorate_internode::PeerRequest;
+use quorate_paxos::Action;
+use quorate_paxos::Proposer;
+use quorate_paxos::Reply;
+use quorate_paxos::Request;
+use quorate_types::Ballot;
+use quorate_types::Deadline;
+use quorate_types::Epoch;
+use quorate_types::HostId;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::MutexGuard;
+use tokio::sync::mpsc;
+use uuid::Uuid;
+
+/// How long whoever was overtaken for the first time waits at most.
+const PAUSE_MIN: Duration = Duration::from_millis(50);
+
+impl<W: World> MetadataService<W> {
+    /// Asks every metadata replica that is up for entries that lack here, so that a change is judged
+    /// by the latest state.
+    pub(crate) async fn catch_up(&self) {
+        let replicas = self.current_metadata().metadata_replicas.clone();
+        let others = replicas
+            .into_iter()
+            .filter(|host| *host != self.me() && self.is_peer_up(*host));
+        join_all(others.map(|host| self.catch_up_with(host))).await;
+    }
+
+    /// Makes a transformation the next entry of the log, and waits until the nodes that are up know
+    /// it. An entry that changes nothing is not written.
+    ///
+    /// # Errors
+    /// [`CommitError`].
+    pub(crate) async fn commit(
+        &self,
+        transformation: Transformation,
+    ) -> Result<(Change, Arc<Metadata>), CommitError> {
+        let node = self.clone();
+        let outcome = self
+            .on_own_task(async move { node.settle(transformation).await })
+            .await;
+        outcome.unwrap_or_else(|| Err(CommitError::Disk("the node is shutting down".to_owned())))
+    }
+
+    async fn settle(
+        &self,
+        transformation: Transformation,
+    ) -> Result<(Change, Arc<Metadata>), CommitError> {
+        let deadline = Deadline(self.now().after(self.config().metadata_timeout));
+        let id = Uuid::from_u64_pair(self.world().random(), self.world().random());
+        let cluster = match &transformation {
+            Transformation::Nodes(NodeChange::Initialize { cluster_id, .. }) => *cluster_id,
+            _ => self.current_metadata().cluster_id,
+        };
+        let entry = Entry {
+            cluster,
+            id,
+            transformation: transformation.clone(),
+        };
+        let entry = entry.encode();
+        let mut seen = Ballot::NONE;
+        let mut pause_max = PAUSE_MIN;
+        let mut round_timeout = ROUND_TIMEOUT;
+        let turn = self.take_turn(deadline).await?;
+        // Writes are paused between these two entries, so a node that hangs must not delay the way from one to the other.
+        let pauses_writes = matches!(
+            transformation,
+            Transformation::Schema(SchemaChange::PrepareTruncate { .. })
+        );
+        if !matches!(
+            transformation,
+            Transformation::Schema(SchemaChange::FinishTruncate { .. })
+        ) {
+            self.catch_up().await;
+        }
+        loop {
+            if let Some((epoch, change)) = self.applied_entry(id).await {
+                drop(turn);
+                if !pauses_writes {
+                    self.wait_until_known(epoch, deadline).await;
+                }
+                return Ok((change, self.current_metadata()));
+            }
+            let metadata = self.current_metadata();
+            let (next, change) = metadata.apply(&transformation)?;
+            if change == Change::None {
+                return Ok((change, metadata));
+            }
+            if next.metadata_replicas != metadata.metadata_replicas {
+                self.check_can_decide(&next.metadata_replicas)?;
+            }
+            let round_ends = Deadline(self.now().after(round_timeout).min(deadline.0));
+            let outcome = self
+                .propose(&metadata, entry.clone(), &mut seen, round_ends)
+                .await?;
+            if round_ends.has_passed(self.now()) {
+                // A round syncs twice on each replica. With slow disks, no round of this length may ever finish.
+                round_timeout *= 3;
+            }
+            if deadline.has_passed(self.now()) && self.applied_entry(id).await.is_none() {
+                return Err(outcome.into_error());
+            }
+            if !matches!(outcome, Proposed::Decided) {
+                // Longer each time: whoever is ahead must get through, however slow the disks are.
+                let pause = self.world().random() % pause_max.as_micros() as u64;
+                self.world().sleep(Duration::from_micros(pause)).await;
+                pause_max = (pause_max * 2).min(ROUND_TIMEOUT);
+            }
+        }
+    }
+
+    /// No entry may leave the log to replicas of which too few are there: nobody could write the next one.
+    pub(super) fn check_can_decide(&self, replicas: &BTreeSet<HostId>) -> Result<(), CommitError> {
+        let is_up = self.who_is_up();
+        let up = replicas.iter().filter(|host| is_up(**host)).count();
+        let needed = replicas.len() / 2 + 1;
+        if up >= needed {
+            return Ok(());
+        }
+        Err(CommitError::NoMajority {
+            answered: up as u32,
+            needed: needed as u32,
+        })
+    }
+
+    /// Waits until no other change of this node is being proposed.
+    async fn take_turn(&self, deadline: Deadline) -> Result<MutexGuard<'_, ()>, CommitError> {
+        let turn = Box::pin(self.inner().log.turn.lock());
+        let timer = Box::pin(self.world().sleep(deadline.remaining(self.now())));
+        match select(turn, timer).await {
+            Either::Left((turn, _)) => Ok(turn),
+            Either::Right(_) => Err(CommitError::Overtaken),
+        }
+    }
+
+    async fn applied_entry(&self, id: Uuid) -> Option<(Epoch, Change)> {
+        self.inner()
+            .log
+            .state
+            .lock()
+            .await
+            .applied
+            .get(&id)
+            .cloned()
+    }
+
+    /// One round of Paxos for the slot after `metadata`.
+    async fn propose(
+        &self,
+        metadata: &Metadata,
+        entry: Bytes,
+        seen: &mut Ballot,
+        deadline: Deadline,
+    ) -> Result<Proposed, CommitError> {
+        let slot = metadata.epoch.next();
+        let acceptors = if metadata.epoch == Epoch::NONE {
+            BTreeSet::from([self.me()])
+        } else {
+            metadata.metadata_replicas.clone()
+        };
+        let micros = u64::try_from(self.world().unix_micros()).unwrap_or(0);
+        let ballot = Ballot::after(*seen, micros, self.me());
+        let needed = acceptors.len() as u32 / 2 + 1;
+        let mut proposer = Proposer::new(slot, ballot, acceptors, entry);
+        let (sender, replies) = mpsc::unbounded_channel();
+        let mut round = Round {
+            node: self.clone(),
+            slot,
+            sender,
+            replies,
+            owing: 0,
+            deadline,
+        };
+        let mut answered = BTreeSet::new();
+        let mut action = proposer.start();
+        loop {
+            match action {
+                Action::Wait => {}
+                Action::SendPrepare { to, ballot } => {
+                    round.send(to, &Request::Prepare { slot, ballot });
+                }
+                Action::SendPropose { to, ballot, value } => {
+                    answered.clear();
+                    round.send(
+                        to,
+                        &Request::Propose {
+                            slot,
+                            ballot,
+                            value,
+                        },
+                    );
+                }
+                Action::Chosen { value, .. } => {
+                    *seen = proposer.ballot_max();
+                    self.learn(slot, value.clone()).await?;
+                    self.tell_everybody(slot, &value);
+                    return Ok(Proposed::Decided);
+                }
+                Action::Preempted { .. } => {
+                    *seen = proposer.ballot_max();
+                    return Ok(Proposed::Preempted);
+                }
+                Action::Unanswered { .. } | Action::Uncertain => {
+                    *seen = proposer.ballot_max();
+                    return Ok(Proposed::TooFew {
+                        answered: answered.len() as u32,
+                        needed,
+                    });
+                }
+            }
+            action = match round.next_reply().await {
+                Some((from, Some(reply))) => {
+                    answered.insert(from);
+                    if let Reply::Decided { value, .. } = &reply {
+                        self.learn(slot, value.clone()).await?;
+                    }
+                    proposer.on_reply(from, reply)
+                }
+                Some((_, None)) => Action::Wait,
+                None => proposer.on_timeout(),
+            };
+        }
+    }
+
+    fn tell_everybody(&self, slot: Epoch, value: &Bytes) {
+        let metadata = self.current_metadata();
+        for node in metadata
+            .present_nodes()
+            .filter(|node| node.host_id != self.me())
+        {
+            if let Some(to) = self.destination_of(node.host_id) {
+                let request = Request::Learn {
+                    slot,
+                    value: value.clone(),
+                };
+                self.world()
+                    .send(&to, self.standing(), PeerRequest::Metadata(request));
+            }
+        }
+    }
+
+    /// Waits until every node that is up has the epoch, so that whoever hears of the change finds it
+    /// wherever it asks. A node that is slow does not hold the change up for long.
+    async fn wait_until_known(&self, epoch: Epoch, deadline: Deadline) {
+        let ends = self.now().after(ROUND_TIMEOUT).min(deadline.0);
+        let metadata = self.current_metadata();
+        let all = metadata.present_nodes().map(|node| node.host_id);
+        self.who_knows(epoch, all, Deadline(ends)).await;
+    }
+
+    /// Has those of these nodes that are up take an epoch into use, and gives who has.
+    pub(crate) async fn who_knows(
+        &self,
+        epoch: Epoch,
+        hosts: impl Iterator<Item = HostId>,
+        deadline: Deadline,
+    ) -> Vec<HostId> {
+        let up = hosts.filter(|host| self.is_peer_up(*host));
+        let told = up.map(async |host| {
+            let is_known = host == self.me() || self.until_peer_knows(host, epoch, deadline).await;
+            is_known.then_some(host)
+        });
+        join_all(told).await.into_iter().flatten().collect()
+    }
+
+    async fn until_peer_knows(&self, host: HostId, epoch: Epoch, deadline: Deadline) -> bool {
+        while !deadline.has_passed(self.now()) {
+            let state = self
+                .inner()
+                .log
+                .state
+                .lock()
+                .await
+                .log
+                .entry(epoch)
+                .cloned();
+            let Some(value) = state else { return false };
+            let request = PeerRequest::Metadata(Request::Learn { slot: epoch, value });
+            match self.ask_peer(host, request, deadline).await {
+                Ok(PeerReply::Metadata(Reply::Behind { next })) => {
+                    self.send_missing(host, next, deadline).await;
+                }
+                Ok(PeerReply::Metadata(Reply::Learned { .. })) => return true,
+                // No answer is to be had.
+                Ok(_) | Err(_) => return false,
+            }
+        }
+        false
+    }
+
+    /// Sends a peer the entries from `next` on.
+    async fn send_missing(&self, host: HostId, next: Epoch, deadline: Deadline) {
+        let mut slot = next;
+        loop {
+            let value = self.inner().log.state.lock().await.log.entry(slot).cloned();
+            let Some(value) = value else { return };
+            let request = PeerRequest::Metadata(Request::Learn { slot, value });
+            if self.ask_peer(host, request, deadline).await.is_err() {
+                return;
+            }
+            slot = slot.next();
+        }
+    }
+}
+
+/// How one round ended.
+enum Proposed {
+    /// The slot is decided and learned, by whomever.
+    Decided,
+    /// Another proposer is ahead.
+    Preempted,
+    /// Too few answered.
+    TooFew { answered: u32, needed: u32 },
+}
+
+impl Proposed {
+    const fn into_error(self) -> CommitError {
+        match self {
+            Self::Decided | Self::Preempted => CommitError::Overtaken,
+            Self::TooFew { answered, needed } => CommitError::NoMajority { answered, needed },
+        }
+    }
+}
+
+/// The messages of one round.
+struct Round<W: World> {
+    node: MetadataService<W>,
+    slot: Epoch,
+    sender: mpsc::UnboundedSender<(HostId, Option<Reply>)>,
+    replies: mpsc::UnboundedReceiver<(HostId, Option<Reply>)>,
+    /// Acceptors asked that have not answered.
+    owing: usize,
+    deadline: Deadline,
+}
+
+impl<W: World> Round<W> {
+    fn send(&mut self, to: BTreeSet<HostId>, request: &Request) {
+        for host in to {
+            let (node, request, deadline) = (self.node.clone(), request.clone(), self.deadline);
+            let slot = self.slot;
+            let sender = self.sender.clone();
+            self.owing += 1;
+            self.node.world().spawn(async move {
+                let reply = node.ask_acceptor(host, slot, request, deadline).await;
+                // The round may be over.
+                let _ = sender.send((host, reply));
+            });
+        }
+    }
+
+    /// The next reply; `None` when the round's time is up or nobody owes one.
+    async fn next_reply(&mut self) -> Option<(HostId, Option<Reply>)> {
+        if self.owing == 0 {
+            return None;
+        }
+        let remaining = self.deadline.remaining(self.node.now());
+        let timer = Box::pin(self.node.world().sleep(remaining));
+        let next = Box::pin(self.replies.recv());
+        match select(next, timer).await {
+            Either::Left((reply, _)) => {
+                self.owing -= 1;
+                reply
+            }
+            Either::Right(_) => None,
+        }
+    }
+}
+
+impl<W: World> MetadataService<W> {
+    /// Asks an acceptor; one that lacks earlier entries gets them and is asked again.
+    pub(super) async fn ask_acceptor(
+        &self,
+        host: HostId,
+        slot: Epoch,
+        request: Request,
+        deadline: Deadline,
+    ) -> Option<Reply> {
+        if host == self.me() {
+            if self.fence().withholds_votes() {
+                return None;
+            }
+            return self.answer_log(request).await.ok();
+        }
+        // FN2: this node's own vote must not form a majority with a peer that could contradict it.
+        if !self.fence().has_checked(host) {
+            return None;
+        }
+        for _ in 0..2 {
+            let asked = PeerRequest::Metadata(request.clone());
+            let Ok(PeerReply::Metadata(reply)) = self.ask_peer(host, asked, deadline).await else {
+                return None;
+            };
+            match reply {
+                Reply::Behind { next } if next < slot => {
+                    self.send_missing(host, next, deadline).await;
+                }
+                reply => return Some(reply),
+            }
+        }
+        None
+    }
+}

@@ -1,0 +1,150 @@
+//! Restores the metadata votes of a node whose data directory has gone back in time.
+//!
+//! A forgotten vote matters only for the next undecided slot. The node prepares that slot on enough other metadata
+//! replicas to intersect every majority, and accepts the highest proposal that they report. A value that was chosen
+//! with the forgotten vote is then on a majority again, and no older ballot can still succeed.
+
+use super::CommitError;
+use super::MetadataService;
+use super::ROUND_TIMEOUT;
+use crate::World;
+use crate::context::sources::source_of;
+use futures_util::future::join_all;
+use quorate_coordinator::Source;
+use quorate_coordinator::sources_suffice;
+use quorate_gossip::EndpointState;
+use quorate_internode::PeerRequest;
+use quorate_paxos::PrepareReply;
+use quorate_paxos::Reply;
+use quorate_paxos::Request;
+use quorate_types::Ballot;
+use quorate_types::Deadline;
+use quorate_types::Epoch;
+use quorate_types::FailureReason;
+use quorate_types::HostId;
+use std::time::Duration;
+
+/// The state that one attempt to restore the votes passes on to the next.
+pub(crate) struct VoteRecovery {
+    highest_ballot: Ballot,
+    /// Grows while replicas are up but too slow: a promise needs two syncs, which a slow disk may never finish in time.
+    round_timeout: Duration,
+}
+
+impl Default for VoteRecovery {
+    fn default() -> Self {
+        Self {
+            highest_ballot: Ballot::NONE,
+            round_timeout: ROUND_TIMEOUT,
+        }
+    }
+}
+
+impl<W: World> MetadataService<W> {
+    /// Catches up with the metadata log and restores this node's vote for the next slot.
+    ///
+    /// # Errors
+    /// The reason why it has to be tried again.
+    pub(crate) async fn recover_metadata_votes(
+        &self,
+        state: &mut VoteRecovery,
+    ) -> Result<(), String> {
+        let known = self.current_metadata();
+        let reachable = known.metadata_replicas.iter().copied();
+        let reachable = reachable.filter(|host| *host != self.me() && self.gossip().is_up(*host));
+        join_all(reachable.map(|host| self.catch_up_with(host))).await;
+
+        let metadata = self.current_metadata();
+        let replicas = &metadata.metadata_replicas;
+        let others: Vec<HostId> = replicas
+            .iter()
+            .copied()
+            .filter(|host| *host != self.me())
+            .collect();
+        let mut sources: Vec<Source> = others.iter().map(|host| source_of(self, *host)).collect();
+        let require = |sources: &[Source]| {
+            let missing = others
+                .iter()
+                .zip(sources)
+                .filter(|(_, source)| **source == Source::Unreachable);
+            if sources_suffice(replicas.len(), sources) {
+                Ok(())
+            } else {
+                Err(self.waiting_for_sources(missing.map(|(host, _)| *host)))
+            }
+        };
+        // A prepare preempts other proposers, so none is sent while it cannot succeed.
+        require(&sources)?;
+
+        let slot = metadata.epoch.next();
+        let micros = u64::try_from(self.world().unix_micros()).unwrap_or(0);
+        let prepare = Request::Prepare {
+            slot,
+            ballot: Ballot::after(state.highest_ballot, micros, self.me()),
+        };
+        let deadline = Deadline(self.now().after(state.round_timeout));
+        let replies = others
+            .iter()
+            .map(|host| self.ask_acceptor(*host, slot, prepare.clone(), deadline));
+        let replies = join_all(replies).await;
+        let mut unanswered = others
+            .iter()
+            .zip(&replies)
+            .filter(|(_, reply)| reply.is_none());
+        if deadline.has_passed(self.now()) && unanswered.any(|(host, _)| self.gossip().is_up(*host))
+        {
+            let longest = self.config().metadata_timeout.max(ROUND_TIMEOUT);
+            state.round_timeout = longest.min(state.round_timeout * 3);
+        }
+        let mut highest = None;
+        for ((host, source), reply) in others.iter().zip(&mut sources).zip(replies) {
+            let epoch = self.gossip().endpoint(*host).and_then(EndpointState::epoch);
+            let is_ahead = self.gossip().is_up(*host) && epoch > Some(metadata.epoch);
+            *source = match reply {
+                Some(Reply::Prepared {
+                    reply: PrepareReply::Promise { accepted },
+                    ..
+                }) => {
+                    highest = highest.max(accepted);
+                    Source::Healthy
+                }
+                Some(Reply::Prepared {
+                    reply: PrepareReply::Reject { promised },
+                    ..
+                }) => {
+                    state.highest_ballot = promised.max(state.highest_ballot);
+                    Source::Unreachable
+                }
+                None if is_ahead => Source::Unreachable,
+                None if *source == Source::Incomplete || self.is_silent(*host, slot).await => {
+                    Source::Incomplete
+                }
+                _ => Source::Unreachable,
+            };
+        }
+        require(&sources)?;
+
+        let accept = highest.map(|(ballot, value)| Request::Propose {
+            slot,
+            ballot,
+            value,
+        });
+        for request in accept.into_iter().chain([prepare]) {
+            match self.answer_log(request).await {
+                Ok(_) | Err(CommitError::Silent { .. }) => {}
+                Err(error) => return Err(error.to_string()),
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether a peer is reachable but does not vote, as after `--renew-metadata`.
+    async fn is_silent(&self, host: HostId, slot: Epoch) -> bool {
+        let ballot = Ballot::NONE;
+        let probe = PeerRequest::Metadata(Request::Prepare { slot, ballot });
+        let reply = self
+            .ask_peer(host, probe, Deadline(self.now().after(ROUND_TIMEOUT)))
+            .await;
+        reply.is_err_and(|failure| failure.reason == FailureReason::Unknown)
+    }
+}

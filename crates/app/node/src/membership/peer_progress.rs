@@ -1,0 +1,156 @@
+//! Exchanges progress reports with peers and stores theirs, so that a restored or cloned data directory is
+//! detected. [`quorate_gossip::Lineage`] has the rule.
+
+use crate::World;
+use crate::context::fence::Cause;
+use crate::context::lock;
+use crate::membership::gossip::Gossiper;
+use futures_util::future::select;
+use quorate_engine::Engine;
+use quorate_gossip::Generation;
+use quorate_gossip::Progress;
+use quorate_gossip::ProgressExchange;
+use quorate_types::HostId;
+use std::collections::BTreeMap;
+use std::pin::pin;
+use std::sync::Mutex;
+use std::time::Duration;
+use tokio::sync::Notify;
+use uuid::Uuid;
+
+/// The blob with a host id (16 bytes) and a [`Progress`] for each peer.
+const BLOB: &str = "peer-progress";
+/// The interval at which changed reports are stored. The first report of a run is stored at once.
+const PERSIST_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The latest report of each peer.
+#[derive(Debug)]
+pub(crate) struct PeerProgress {
+    reports: Mutex<BTreeMap<HostId, Progress>>,
+    new_run: Notify,
+}
+
+impl PeerProgress {
+    pub(crate) fn load<W: World>(world: &W) -> Self {
+        let stored = world.load_blob(BLOB).unwrap_or_else(|error| {
+            tracing::warn!(
+                error,
+                "failed to load the peers' progress; a restored peer may go undetected"
+            );
+            None
+        });
+        let bytes = stored.unwrap_or_default();
+        let reports = bytes.chunks(16 + Progress::BYTES).filter_map(|entry| {
+            let (host, progress) = entry.split_first_chunk()?;
+            Some((HostId(Uuid::from_bytes(*host)), Progress::decode(progress)?))
+        });
+        Self {
+            reports: Mutex::new(reports.collect()),
+            new_run: Notify::new(),
+        }
+    }
+
+    /// Returns the reports to attach to a gossip message for these nodes.
+    pub(crate) fn exchange_for<W: World>(
+        &self,
+        node: &Gossiper<W>,
+        hosts: &[HostId],
+    ) -> ProgressExchange {
+        let fence = node.fence();
+        let is_checked = hosts.iter().all(|host| fence.has_checked(*host));
+        let sender = (is_checked && !fence.is_raised()).then(|| Progress {
+            incarnation: fence.incarnation,
+            generation: node.generation_of(node.me()).unwrap_or(Generation::NONE),
+            log_position: node.engine().log_position(),
+            epoch: node.epoch(),
+        });
+        let reports = lock(&self.reports);
+        let recipients = hosts.iter().map(|host| (*host, reports.get(host).copied()));
+        ProgressExchange {
+            sender,
+            recipients: recipients.collect(),
+        }
+    }
+
+    /// Handles the reports attached to a gossip message. This must precede the message itself, which can mark
+    /// the sender as up.
+    pub(crate) fn receive<W: World>(
+        &self,
+        node: &Gossiper<W>,
+        from: HostId,
+        exchange: Option<&ProgressExchange>,
+    ) {
+        let Some(exchange) = exchange else {
+            // An older release remembers nothing.
+            return node.fence().mark_checked(from);
+        };
+        let mut recipients = exchange.recipients.iter();
+        let Some((_, remembered)) = recipients.find(|(host, _)| *host == node.me()) else {
+            return;
+        };
+        if remembered.is_some_and(|report| node.fence().reveals_loss(report)) {
+            node.raise_fence(Cause::LostWrites(format!(
+                "the data directory is out of date: node {} has recorded later progress",
+                node.named(from)
+            )));
+        }
+        node.fence().mark_checked(from);
+        // A delayed message from an earlier run must not replace a newer report.
+        let generation = node.generation_of(from);
+        let Some(report) = exchange
+            .sender
+            .filter(|report| Some(report.generation) == generation)
+        else {
+            return;
+        };
+        let mut reports = lock(&self.reports);
+        let known = reports.get(&from).copied();
+        if known.is_none_or(|known| known.incarnation != report.incarnation) {
+            self.new_run.notify_one();
+        } else if known.is_some_and(|known| !report.covers(known)) {
+            return;
+        }
+        reports.insert(from, report);
+    }
+
+    /// Stores the reports whenever they have changed, until the node stops.
+    pub(crate) async fn persist_periodically<W: World>(node: Gossiper<W>) {
+        let progress = node.peer_progress();
+        let mut stored = Vec::new();
+        loop {
+            let (new_run, interval) = (
+                progress.new_run.notified(),
+                node.world().sleep(PERSIST_INTERVAL),
+            );
+            select(pin!(new_run), pin!(interval)).await;
+            let current = progress.encode(&node);
+            if current != stored && Self::persist(&node, current.clone()).await {
+                stored = current;
+            }
+        }
+    }
+
+    /// Stores the reports before a clean stop.
+    pub(crate) async fn close<W: World>(&self, node: &Gossiper<W>) {
+        Self::persist(node, self.encode(node)).await;
+    }
+
+    async fn persist<W: World>(node: &Gossiper<W>, encoded: Vec<u8>) -> bool {
+        let written = node.world().persist_blob(BLOB, encoded.into()).await;
+        if let Err(error) = &written {
+            tracing::warn!(
+                error,
+                "failed to store the peers' progress; a restored peer may go undetected"
+            );
+        }
+        written.is_ok()
+    }
+
+    fn encode<W: World>(&self, node: &Gossiper<W>) -> Vec<u8> {
+        let reports = lock(&self.reports);
+        let members = reports.iter().filter(|(host, _)| !node.has_left(**host));
+        let entries = members
+            .flat_map(|(host, report)| host.0.into_bytes().into_iter().chain(report.encode()));
+        entries.collect()
+    }
+}

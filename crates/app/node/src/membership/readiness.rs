@@ -1,0 +1,183 @@
+//! Whether another node may be stopped as far as this one is concerned: tools that restart one node after the other wait for it.
+//!
+//! Each node gossips whom it takes for down or keeps writes for. One that has been started is ready when no live peer names it.
+
+use crate::Condition;
+use crate::World;
+use crate::context::NodeContext;
+use crate::context::STARTING;
+use crate::membership::gossip::Gossiper;
+use quorate_gossip::ApplicationState;
+use quorate_types::HostId;
+use quorate_types::Monotonic;
+use std::ops::Deref;
+use std::sync::Arc;
+use std::sync::OnceLock;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+/// After this a node that serves is ready whatever its peers say: one of them may be wrong for ever.
+const PATIENCE: Duration = Duration::from_mins(1);
+/// One that reaches nobody waits for longer: what is wrong with it, a certificate for instance, would be wrong with the next one.
+const ALONE_PATIENCE: Duration = Duration::from_mins(10);
+/// In so many rounds of the gossip every peer has heard of a start, and said what it thinks.
+const ROUNDS_HEARD: u32 = 4;
+
+/// What is remembered of it.
+#[derive(Debug, Default)]
+pub(crate) struct Readiness {
+    serves_since: OnceLock<Monotonic>,
+    /// It stays so: what happens to its peers later is no reason to send nobody here.
+    was_ready: AtomicBool,
+    ends: AtomicBool,
+}
+
+impl Readiness {
+    pub(crate) fn serves(&self, now: Monotonic) {
+        let _ = self.serves_since.set(now);
+    }
+}
+
+/// Decides whether clients should be routed to this node.
+#[derive(Clone)]
+pub(crate) struct ReadinessProbe<W: World>(Arc<ReadinessProbeInner<W>>);
+
+struct ReadinessProbeInner<W: World> {
+    context: NodeContext<W>,
+    gossiper: Gossiper<W>,
+    readiness: Readiness,
+}
+
+impl<W: World> Deref for ReadinessProbe<W> {
+    type Target = NodeContext<W>;
+
+    fn deref(&self) -> &NodeContext<W> {
+        &self.0.context
+    }
+}
+
+impl<W: World> ReadinessProbe<W> {
+    pub(crate) fn new(context: &NodeContext<W>, gossiper: &Gossiper<W>) -> Self {
+        Self(Arc::new(ReadinessProbeInner {
+            context: context.clone(),
+            gossiper: gossiper.clone(),
+            readiness: Readiness::default(),
+        }))
+    }
+
+    fn inner(&self) -> &ReadinessProbeInner<W> {
+        &self.0
+    }
+
+    fn gossiper(&self) -> &Gossiper<W> {
+        &self.0.gossiper
+    }
+
+    /// Records that the node has started to accept client requests.
+    pub(crate) fn record_serving(&self) {
+        self.inner().readiness.serves(self.now());
+    }
+
+    /// Whether another node may be stopped as far as this one is concerned.
+    ///
+    /// # Errors
+    /// Why not.
+    pub(crate) fn readiness(&self) -> Result<(), String> {
+        let readiness = &self.inner().readiness;
+        let fence = self.fence().cause();
+        let waits_for = self.waits_for().load_full();
+        if let Some(reason) = waits_for.filter(|reason| **reason != STARTING || fence.is_none()) {
+            return Err(reason.to_string());
+        }
+        if let Some((cause, _)) = fence {
+            return Err(format!(
+                "the node is fenced and is repairing itself: {}",
+                cause.description()
+            ));
+        }
+        let Some(since) = readiness.serves_since.get().filter(|_| self.is_serving()) else {
+            return Err("the node no longer accepts requests".to_owned());
+        };
+        if self.is_ending() {
+            return Err("the node is shutting down".to_owned());
+        }
+        // If every node has a problem, sending clients away from all of them would only make it worse.
+        if let Some(problem) = self.disk_problem(self.me()) {
+            let metadata = self.current_metadata();
+            let mut hosts = metadata.present_nodes().map(|node| node.host_id);
+            if hosts.any(|host| self.is_peer_up(host) && self.disk_problem(host).is_none()) {
+                return Err(problem.to_owned());
+            }
+        }
+        if readiness.was_ready.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        if let Some(reason) = self.is_early(self.now().since(*since)) {
+            return Err(reason);
+        }
+        readiness.was_ready.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Describes a problem of a node's disk that makes it count as one failed replica.
+    pub(crate) fn disk_problem(&self, host: HostId) -> Option<&'static str> {
+        if self.is_full(host) {
+            Some("the disk is full, so writes are rejected")
+        } else if self.has_condition(host, Condition::DiskStalled) {
+            Some("the disk is stalled")
+        } else if self.has_condition(host, Condition::CorruptFile) {
+            Some("a table has a corrupt file")
+        } else {
+            None
+        }
+    }
+
+    /// Nobody new is to be sent here: peers tell their drivers, and whoever looks whether this node is ready finds out. What comes
+    /// even so is served.
+    pub(crate) fn announce_end(&self) {
+        self.inner().readiness.ends.store(true, Ordering::Relaxed);
+        self.gossip()
+            .set(ApplicationState::Draining, "true".to_owned());
+        self.gossiper().gossip_round();
+        self.notify_change();
+    }
+
+    /// Whether it is told to stop.
+    pub(crate) fn is_ending(&self) -> bool {
+        self.inner().readiness.ends.load(Ordering::Relaxed)
+    }
+
+    /// Why a node that has served for so long had better be waited for. Peers that are down are no reason: whoever distributes
+    /// clients needs this node all the more.
+    fn is_early(&self, served: Duration) -> Option<String> {
+        let (metadata, is_up) = (self.current_metadata(), self.who_is_up());
+        let others = metadata.present_nodes();
+        let mut others = others.filter(|node| node.host_id != self.me()).peekable();
+        others.peek()?;
+        if !others.any(|node| is_up(node.host_id)) && served < ALONE_PATIENCE {
+            return Some("the node cannot reach any other node".to_owned());
+        }
+        if served >= PATIENCE {
+            return None;
+        }
+        if served < self.config().gossip_interval * ROUNDS_HEARD {
+            return Some("waiting for the other nodes to mark this node up".to_owned());
+        }
+        let peer = self.missed_by()?;
+        let peer = self.named(peer);
+        Some(format!(
+            "waiting for {peer} to mark this node up and deliver its hints"
+        ))
+    }
+
+    /// A live peer by whose account this node misses something.
+    fn missed_by(&self) -> Option<HostId> {
+        let me = self.me().to_string();
+        let gossip = self.gossip();
+        let mut live = gossip.peers().filter(|(.., verdict)| verdict.up);
+        let names_me = |said: &str| said.split(' ').any(|host| host == me);
+        live.find(|(_, state, _)| state.value(ApplicationState::Missed).is_some_and(names_me))
+            .map(|(host, ..)| host)
+    }
+}

@@ -1,0 +1,506 @@
+//! Between this node and its peers: asking them, and answering what they ask.
+
+use crate::World;
+use crate::context::NodeContext;
+use crate::context::peer_calls::PeerFailure;
+use crate::coordinator::write_path::Writer;
+use crate::membership::gossip::Gossiper;
+use crate::membership::metadata_log::MetadataService;
+use crate::metrics::Dropped;
+use crate::replica::LocalReplica;
+use crate::services::counters::CounterService;
+use crate::services::lwt::LwtService;
+use crate::statements::system_tables::SystemTables;
+use bytes::Bytes;
+use futures_util::future::Either;
+use futures_util::future::select;
+use quorate_cluster::Access;
+use quorate_cluster::TableSchema;
+use quorate_data::DataReply;
+use quorate_data::EncodedMutation;
+use quorate_data::Position;
+use quorate_data::ReadCommand;
+use quorate_data::ReadTarget;
+use quorate_internode::Certificate;
+use quorate_internode::Handler;
+use quorate_internode::Introduction;
+use quorate_internode::PeerReply;
+use quorate_internode::PeerRequest;
+use quorate_internode::Standing;
+use quorate_types::ClusterId;
+use quorate_types::Deadline;
+use quorate_types::Endpoint;
+use quorate_types::FailureReason;
+use quorate_types::HostId;
+use quorate_types::NowInSeconds;
+use std::ops::Deref;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Admits connections from peers and dispatches their requests to the services.
+#[derive(Clone)]
+pub(crate) struct PeerHandler<W: World>(Arc<PeerHandlerInner<W>>);
+
+struct PeerHandlerInner<W: World> {
+    context: NodeContext<W>,
+    metadata_service: MetadataService<W>,
+    gossiper: Gossiper<W>,
+    replica: LocalReplica<W>,
+    writer: Writer<W>,
+    lwt: LwtService<W>,
+    counter_service: CounterService<W>,
+    system_tables: SystemTables<W>,
+}
+
+impl<W: World> Deref for PeerHandler<W> {
+    type Target = NodeContext<W>;
+
+    fn deref(&self) -> &NodeContext<W> {
+        &self.0.context
+    }
+}
+
+impl<W: World> PeerHandler<W> {
+    #[expect(
+        clippy::too_many_arguments,
+        reason = "one argument for each service that it calls"
+    )]
+    pub(crate) fn new(
+        context: &NodeContext<W>,
+        metadata_service: &MetadataService<W>,
+        gossiper: &Gossiper<W>,
+        replica: &LocalReplica<W>,
+        writer: &Writer<W>,
+        lwt: &LwtService<W>,
+        counter_service: &CounterService<W>,
+        system_tables: &SystemTables<W>,
+    ) -> Self {
+        Self(Arc::new(PeerHandlerInner {
+            context: context.clone(),
+            metadata_service: metadata_service.clone(),
+            gossiper: gossiper.clone(),
+            replica: replica.clone(),
+            writer: writer.clone(),
+            lwt: lwt.clone(),
+            counter_service: counter_service.clone(),
+            system_tables: system_tables.clone(),
+        }))
+    }
+
+    fn metadata_service(&self) -> &MetadataService<W> {
+        &self.0.metadata_service
+    }
+
+    fn gossiper(&self) -> &Gossiper<W> {
+        &self.0.gossiper
+    }
+
+    fn replica(&self) -> &LocalReplica<W> {
+        &self.0.replica
+    }
+
+    fn writer(&self) -> &Writer<W> {
+        &self.0.writer
+    }
+
+    fn lwt(&self) -> &LwtService<W> {
+        &self.0.lwt
+    }
+
+    fn counter_service(&self) -> &CounterService<W> {
+        &self.0.counter_service
+    }
+
+    fn system_tables(&self) -> &SystemTables<W> {
+        &self.0.system_tables
+    }
+
+    /// Applies a mutation that a peer coordinates, or a repair with the second of its read.
+    async fn apply_for(
+        &self,
+        from: HostId,
+        mutation: Bytes,
+        read_at: Option<NowInSeconds>,
+    ) -> Result<(), PeerFailure> {
+        let mutation = EncodedMutation::decode(mutation)?;
+        self.metadata_service()
+            .know_plan(from, mutation.epoch)
+            .await?;
+        match read_at {
+            // Rare: its state has no room beside that of a write.
+            Some(read_at) => Box::pin(self.replica().apply_repair(mutation, read_at)).await,
+            None => self.replica().apply_planned(Access::Write, mutation).await,
+        }
+    }
+
+    async fn read_for(
+        &self,
+        from: HostId,
+        command: Bytes,
+        timeout: Duration,
+    ) -> Result<(ReadCommand, DataReply), PeerFailure> {
+        let command = ReadCommand::decode(command).map_err(PeerFailure::damaged)?;
+        if let Some(table) = quorate_system::table_by_id(command.table) {
+            return self.read_own_table(table, command);
+        }
+        self.metadata_service()
+            .know_plan(from, command.epoch)
+            .await?;
+        let is_long = !matches!(
+            command.target,
+            ReadTarget::Partition(_) | ReadTarget::Entries(..)
+        );
+        let reply = if is_long {
+            let reply = Box::pin(self.read_in_time(command.clone(), timeout)).await?;
+            if matches!(command.target, ReadTarget::Copy(_)) {
+                Box::pin(self.wait_for_clients(reply.bytes())).await;
+            }
+            reply
+        } else {
+            self.replica().read_here(command.clone()).await?
+        };
+        Ok((command, reply))
+    }
+
+    /// Before rows go to another node that is no client's: clients' requests come first.
+    async fn wait_for_clients(&self, bytes: usize) {
+        let wait = self.latencies().pace(self.now(), bytes);
+        if !wait.is_zero() {
+            self.world().sleep(wait).await;
+        }
+    }
+
+    /// Reads what may take long; not for longer than somebody waits for it, or it would keep others waiting too.
+    async fn read_in_time(
+        &self,
+        command: ReadCommand,
+        timeout: Duration,
+    ) -> Result<DataReply, PeerFailure> {
+        let read = Box::pin(self.replica().read_here(command));
+        match select(read, pin!(self.world().sleep(timeout))).await {
+            Either::Left((reply, _)) => reply,
+            Either::Right(_) => {
+                let message = "read cancelled: the coordinator's timeout expired";
+                Err(PeerFailure::new(FailureReason::Timeout, message))
+            }
+        }
+    }
+
+    /// A system table as this node has it, for a peer that gathers all of them.
+    fn read_own_table(
+        &self,
+        table: &TableSchema,
+        command: ReadCommand,
+    ) -> Result<(ReadCommand, DataReply), PeerFailure> {
+        let refuse = |message: String| PeerFailure::new(FailureReason::Unknown, &message);
+        let contents = self
+            .system_tables()
+            .system_table(table, &self.current_metadata(), None, Vec::new())
+            .ok_or_else(|| refuse(format!("{} is not a system table", table.full_name())))?;
+        let reply = quorate_data::partition::read(&contents, &command)
+            .map_err(|error| refuse(error.to_string()))?;
+        Ok((command, reply))
+    }
+
+    /// Whether a certificate is that of the node that shows it. Its authority may vouch for others too.
+    fn believes(&self, caller: &Introduction, certificate: &Certificate) -> Result<(), String> {
+        if !certificate.is_for_servers {
+            return Err("the connecting node's certificate is for clients only; a node certificate must also allow server authentication".to_owned());
+        }
+        let name = self.config().node_certificate_name.as_ref();
+        if let Some(name) = name.filter(|name| !certificate.is_valid_for(name)) {
+            return Err(format!(
+                "the connecting node's certificate is not valid for {name} (node_certificate_name)"
+            ));
+        }
+        // A node that is down may come back elsewhere, with another certificate.
+        let known = Some(caller.from).filter(|from| self.is_peer_up(*from));
+        let known = known.and_then(|from| self.address_of(from));
+        for address in known.iter().chain([&caller.address]) {
+            if !certificate.is_valid_for(&address.host) {
+                return Err(format!(
+                    "the certificate of node {} is not valid for its address {address}",
+                    caller.from
+                ));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn done(outcome: Result<(), PeerFailure>) -> PeerReply {
+    match outcome {
+        Ok(()) => PeerReply::Done,
+        Err(failure) => failed(failure),
+    }
+}
+
+fn failed(failure: PeerFailure) -> PeerReply {
+    if failure.is_stale {
+        return PeerReply::Stale;
+    }
+    PeerReply::Failed {
+        reason: failure.reason,
+        message: failure.message,
+    }
+}
+
+impl<W: World> PeerHandler<W> {
+    async fn handle_rare(
+        &self,
+        from: HostId,
+        timeout: Duration,
+        request: PeerRequest,
+    ) -> PeerReply {
+        match request {
+            PeerRequest::Hint {
+                mutation,
+                created_millis,
+                epoch,
+            } => done(
+                self.writer()
+                    .apply_late(from, mutation, created_millis, epoch)
+                    .await,
+            ),
+            PeerRequest::Increment {
+                mutation,
+                level,
+                attempt,
+            } => {
+                let counters = self.counter_service().counters();
+                let led = counters.lead_for(
+                    self.counter_service(),
+                    from,
+                    mutation,
+                    level,
+                    attempt,
+                    timeout,
+                );
+                match led.await {
+                    Ok(true) => PeerReply::Done,
+                    Ok(false) => PeerReply::NotCounted,
+                    Err(failure) => failed(failure),
+                }
+            }
+            PeerRequest::PromiseIncrement { mutation, attempt } => {
+                let counters = self.counter_service().counters();
+                let deadline = Deadline(self.now().after(timeout));
+                match counters
+                    .promise(self.counter_service(), mutation, attempt, deadline)
+                    .await
+                {
+                    Ok(true) => PeerReply::Counted,
+                    Ok(false) => PeerReply::Done,
+                    Err(failure) => failed(failure),
+                }
+            }
+            PeerRequest::Gossip {
+                from: address,
+                wall_micros,
+                message,
+                progress,
+            } => {
+                let peer_progress = self.gossiper().peer_progress();
+                peer_progress.receive(self.gossiper(), from, progress.as_deref());
+                self.gossiper()
+                    .gossip_heard(from, &address, wall_micros, message);
+                PeerReply::Done
+            }
+            PeerRequest::Metadata(request) => {
+                self.metadata_service().answer_metadata(request).await
+            }
+            PeerRequest::MetadataSnapshot => self.metadata_service().metadata_snapshot(),
+            PeerRequest::Register(message) => {
+                match self.lwt().answer_about_register(from, message).await {
+                    Ok(reply) => PeerReply::Register(reply.encode()),
+                    Err(failure) => failed(failure),
+                }
+            }
+            PeerRequest::Range {
+                table,
+                epoch,
+                range,
+                errand,
+            } => {
+                let told = async {
+                    self.metadata_service().know_plan(from, epoch).await?;
+                    self.replica()
+                        .state_of_range((table, epoch), range, errand)
+                        .await
+                };
+                told.await.map_or_else(failed, PeerReply::Range)
+            }
+            PeerRequest::Compare(command) => match self.read_for(from, command, timeout).await {
+                Ok((command, reply)) => {
+                    let stopped_at = reply.stopped_at.as_ref().map(Position::encode);
+                    let compared = PeerReply::Compared(reply.digest(&command), stopped_at);
+                    let bytes = reply.bytes();
+                    drop(reply);
+                    self.wait_for_clients(bytes).await;
+                    compared
+                }
+                Err(failure) => failed(failure),
+            },
+            PeerRequest::Mutate(_)
+            | PeerRequest::Repair { .. }
+            | PeerRequest::Read(_)
+            | PeerRequest::ReadDigest(_) => {
+                let message =
+                    "internal error: a data request arrived on the control connection".to_owned();
+                PeerReply::Failed {
+                    reason: FailureReason::Unknown,
+                    message,
+                }
+            }
+        }
+    }
+}
+
+impl<W: World> Handler for PeerHandler<W> {
+    fn admit(
+        &self,
+        caller: &Introduction,
+        certificate: Option<&Certificate>,
+    ) -> Result<(), String> {
+        let name = &self.config().cluster_name;
+        if caller.cluster_name != *name {
+            // Whoever does not know its name need not learn it.
+            return Err(
+                "the two nodes belong to different clusters; check cluster_name and seeds"
+                    .to_owned(),
+            );
+        }
+        let mine = self.current_metadata().cluster_id;
+        if !mine.admits(caller.cluster) {
+            return Err(format!(
+                "two clusters are named '{name}': node {} belongs to {mine}, node {} to {}",
+                self.me(),
+                caller.from,
+                caller.cluster
+            ));
+        }
+        if let Some(certificate) = certificate {
+            self.believes(caller, certificate)?;
+        }
+        match caller.host {
+            Some(wanted) if wanted != self.me() => Err(format!(
+                "this address belongs to node {}, not to node {wanted}",
+                self.me()
+            )),
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    async fn handle(
+        &self,
+        from: HostId,
+        standing: Standing,
+        timeout: Duration,
+        request: PeerRequest,
+    ) -> PeerReply {
+        if timeout.is_zero() {
+            self.metrics().dropped(Dropped::TooLate);
+            // The coordinator has given up on it, and keeps a hint for a write.
+            return PeerReply::Failed {
+                reason: FailureReason::Timeout,
+                message: "the request timed out before the replica could start it".to_owned(),
+            };
+        }
+        self.heard_standing(from, standing);
+        if let Err(refusal) = self.check_fence(from, &request) {
+            return match request {
+                // The coordinator then tries the next leader.
+                PeerRequest::Increment { .. } => PeerReply::NotCounted,
+                _ => failed(refusal),
+            };
+        }
+        match request {
+            PeerRequest::Mutate(mutation) => done(self.apply_for(from, mutation, None).await),
+            PeerRequest::Repair { mutation, read_at } => {
+                done(self.apply_for(from, mutation, Some(read_at)).await)
+            }
+            PeerRequest::Read(command) => match self.read_for(from, command, timeout).await {
+                Ok((_, reply)) => PeerReply::Data(reply.encode()),
+                Err(failure) => failed(failure),
+            },
+            PeerRequest::ReadDigest(command) => match self.read_for(from, command, timeout).await {
+                Ok((command, reply)) => PeerReply::Digest(reply.digest(&command)),
+                Err(failure) => failed(failure),
+            },
+            // Their state has no room beside that of the frequent ones.
+            rare => Box::pin(self.handle_rare(from, timeout, rare)).await,
+        }
+    }
+
+    fn address(&self) -> Option<&Endpoint> {
+        Some(&self.identity().internode)
+    }
+
+    fn cluster(&self) -> ClusterId {
+        self.current_metadata().cluster_id
+    }
+
+    fn standing(&self) -> Standing {
+        NodeContext::standing(self)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::NodeConfig;
+    use crate::testing::host;
+    use crate::testing::with_config;
+    use crate::testing::with_nodes;
+
+    /// A coordinator keeps a client waiting, whose timeout may be much shorter than the node's.
+    #[test]
+    fn only_replicas_wait_longer_for_an_epoch_when_timeouts_are_long() {
+        for (write_secs, read_secs, replica_secs) in [(1, 1, 1), (60, 8, 4), (60, 60, 30)] {
+            let config = NodeConfig {
+                write_timeout: Duration::from_secs(write_secs),
+                read_timeout: Duration::from_secs(read_secs),
+                ..NodeConfig::default()
+            };
+            with_config(2, 0, &config, async |town| {
+                town.silence(2, true);
+                let node = town.node(1);
+                let unknown = node.context().epoch().next();
+
+                let begun = node.now();
+                assert!(!node.metadata_service().follow_to(host(2), unknown).await);
+                assert_eq!(
+                    node.now().since(begun),
+                    Duration::from_secs(1),
+                    "coordinator"
+                );
+
+                let begun = node.now();
+                assert!(
+                    node.metadata_service()
+                        .know_plan(host(2), unknown)
+                        .await
+                        .is_err()
+                );
+                assert_eq!(
+                    node.now().since(begun),
+                    Duration::from_secs(replica_secs),
+                    "replica"
+                );
+            });
+        }
+    }
+
+    /// What answers a request is moved about: more than this is copied byte by byte.
+    #[test]
+    fn the_state_of_an_answer_is_small() {
+        with_nodes(1, async |town| {
+            let node = town.node(1);
+            let standing = Handler::standing(&node);
+            let request = PeerRequest::MetadataSnapshot;
+            let answer = node.handle(node.me(), standing, Duration::ZERO, request);
+            assert!(size_of_val(&answer) < 1_500, "{}", size_of_val(&answer));
+        });
+    }
+}

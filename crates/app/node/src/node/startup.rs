@@ -1,0 +1,946 @@
+//! From a stopped node to a serving one: recover, found or join a cluster, start the services.
+//!
+//! ```text
+//!   open ──▶ recovered ──no cluster yet──▶ ask the seeds ──one knows it────▶ join ──▶ member ──▶ serving
+//!                │                              └─none does, all said so──▶ found ──▶ │
+//!                └──known cluster──────────────────────────── update my addresses ───▶┘
+//! ```
+//!
+//! A node joins only once a member has called it: others will be told the address at which that worked.
+//!
+//! Only one seed founds, and only when every other one has said that it knows no cluster: a node that
+//! lost its disk must not found a second one while the others are silent.
+
+use super::StoredState;
+use crate::Identity;
+use crate::Node;
+use crate::NodeConfig;
+use crate::World;
+use crate::admin::operations::Admin;
+use crate::context::NodeContext;
+use crate::context::fence::Fence;
+use crate::coordinator::batch_log::BatchReplayer;
+use crate::coordinator::hints::HintDispatcher;
+use crate::membership::gossip::GENERATION_BLOB;
+use crate::membership::gossip::Gossiper;
+use crate::membership::gossip::SETTLE_ROUND;
+use crate::membership::gossip::persist_generation;
+use crate::membership::metadata_log;
+use crate::membership::metadata_log::CommitError;
+use crate::membership::metadata_log::MetadataService;
+use crate::membership::peer_progress::PeerProgress;
+use crate::membership::readiness::ReadinessProbe;
+use crate::replica::acceptor::Registers;
+use crate::replica::watermarks::RangeKnowledge;
+use crate::services::counters::CounterService;
+use crate::services::counters::Counters;
+use crate::services::movement::LayoutChange;
+use crate::services::movement::MovementService;
+use crate::services::movement::SILENCE;
+use crate::services::recovery::Recovery;
+use crate::services::recovery::RecoveryService;
+use crate::services::repair::RepairService;
+use crate::services::tombstone_gc::TombstoneGc;
+use crate::services::views::ViewService;
+use crate::statements::access::AccessControl;
+use crate::statements::requests::Executor;
+use arc_swap::ArcSwap;
+use bytes::Bytes;
+use futures_util::future::Either;
+use futures_util::future::join_all;
+use futures_util::future::select;
+use quorate_cluster::MovementChange;
+use quorate_cluster::NodeChange;
+use quorate_cluster::NodeState;
+use quorate_cluster::ReplicationStrategy;
+use quorate_cluster::Transformation;
+use quorate_gossip::ApplicationState;
+use quorate_gossip::Config as GossipConfig;
+use quorate_gossip::Generation;
+use quorate_gossip::Gossip;
+use quorate_gossip::HeartbeatVersion;
+use quorate_gossip::WallSeconds;
+use quorate_internode::Answered;
+use quorate_internode::Destination;
+use quorate_internode::PeerReply;
+use quorate_internode::PeerRequest;
+use quorate_types::ClusterId;
+use quorate_types::Endpoint;
+use quorate_types::Epoch;
+use quorate_types::HostId;
+use quorate_types::Monotonic;
+use quorate_types::RequestError;
+use std::collections::BTreeSet;
+use std::ops::Deref;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use uuid::Uuid;
+
+/// Between two tries to reach the seeds, or to get an entry decided.
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
+/// How long a node that comes in waits for others to come with it.
+const RANGES_PAUSE: Duration = Duration::from_secs(1);
+/// By then everybody has heard the last that a dead node said.
+const LAST_WORDS: Duration = Duration::from_secs(4);
+/// By then it is known that a node has died.
+const DEATH_NOTICED: Duration = Duration::from_secs(30);
+/// How long a seed may take to answer.
+const SEED_TIMEOUT: Duration = Duration::from_secs(1);
+/// What a node hears that is not wanted any more.
+const LEFT: &str = "it was decommissioned, removed or replaced, or its join was aborted; start it with an empty data directory";
+/// Nobody has said that a namesake is dead: it is listened for this long.
+pub(crate) const NAMESAKE_SILENCE: Duration = Duration::from_mins(1);
+
+/// What a node that is to be replaced was heard to say, by this node or through others.
+#[derive(Debug, Default)]
+struct SignsOfLife {
+    /// Since when it is listened for.
+    begun: Monotonic,
+    last: Option<(Generation, HeartbeatVersion)>,
+    heard: Monotonic,
+    /// New ones in a row.
+    count: u32,
+}
+
+impl SignsOfLife {
+    /// Takes what is known of the node now; whether that says that it lives: two new signs in a row, long after everybody has heard
+    /// the last words of a dead one.
+    fn hear(&mut self, now: Monotonic, sign: Option<(Generation, HeartbeatVersion)>) -> bool {
+        if sign <= self.last {
+            return false;
+        }
+        let is_first = self.last.is_none();
+        let silence = now.since(std::mem::replace(&mut self.heard, now));
+        self.last = sign;
+        self.count = if is_first || now.since(self.begun) <= LAST_WORDS {
+            0
+        } else if silence > LAST_WORDS {
+            1
+        } else {
+            self.count + 1
+        };
+        self.count >= 2
+    }
+}
+
+/// Why a node does not start.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum StartError {
+    /// What the disk holds cannot be read, or cannot be written.
+    #[error("{0}")]
+    Disk(String),
+    /// There is nobody to ask for the cluster.
+    #[error(
+        "no seeds are configured: set seeds to this node's own address to create a cluster, or to existing nodes to join one"
+    )]
+    NoSeeds,
+    /// Clients of the new cluster would have to log in, and nobody could.
+    #[error(
+        "authentication is on, but a new cluster has no role that can log in: set \
+         initial_superuser and QUORATE_INITIAL_SUPERUSER_PASSWORD, or set authentication=false"
+    )]
+    NoSuperuser,
+    /// Rows are placed by where a node stands.
+    #[error(
+        "this node joined in datacenter '{datacenter}', rack '{rack}', and its data is placed \
+         accordingly: restore these values in the datacenter and rack settings"
+    )]
+    Moved {
+        /// Where it joined.
+        datacenter: String,
+        /// Its rack there.
+        rack: String,
+    },
+    /// Another node is running with the same host id.
+    #[error(
+        "this data directory is a copy of the node that is running at {0}; to add a node, start it with an \
+         empty data directory, and to move that node, stop it first"
+    )]
+    Cloned(Endpoint),
+    /// The cluster does not take this node.
+    #[error("the cluster rejected this node: {0}")]
+    Refused(String),
+}
+
+/// Finds or creates the cluster, joins it and starts the background jobs.
+#[derive(Clone)]
+pub(crate) struct Startup<W: World>(Arc<StartupInner<W>>);
+
+struct StartupInner<W: World> {
+    context: NodeContext<W>,
+    metadata_service: MetadataService<W>,
+    gossiper: Gossiper<W>,
+    readiness_probe: ReadinessProbe<W>,
+    hint_dispatcher: HintDispatcher<W>,
+    batch_replayer: BatchReplayer<W>,
+    counter_service: CounterService<W>,
+    views: ViewService<W>,
+    repairer: RepairService<W>,
+    tombstone_gc: TombstoneGc<W>,
+    movements: MovementService<W>,
+    recovery: RecoveryService<W>,
+    access: AccessControl<W>,
+    executor: Executor<W>,
+    admin: Admin<W>,
+    /// The seeds that are other names of this node.
+    own_names: ArcSwap<Vec<Endpoint>>,
+}
+
+impl<W: World> Deref for Startup<W> {
+    type Target = NodeContext<W>;
+
+    fn deref(&self) -> &NodeContext<W> {
+        &self.0.context
+    }
+}
+
+impl<W: World> Startup<W> {
+    #[expect(
+        clippy::too_many_arguments,
+        reason = "one argument for each service that it calls"
+    )]
+    pub(crate) fn new(
+        context: &NodeContext<W>,
+        metadata_service: &MetadataService<W>,
+        gossiper: &Gossiper<W>,
+        readiness_probe: &ReadinessProbe<W>,
+        hint_dispatcher: &HintDispatcher<W>,
+        batch_replayer: &BatchReplayer<W>,
+        counter_service: &CounterService<W>,
+        views: &ViewService<W>,
+        repairer: &RepairService<W>,
+        tombstone_gc: &TombstoneGc<W>,
+        movements: &MovementService<W>,
+        recovery: &RecoveryService<W>,
+        access: &AccessControl<W>,
+        executor: &Executor<W>,
+        admin: &Admin<W>,
+    ) -> Self {
+        Self(Arc::new(StartupInner {
+            context: context.clone(),
+            metadata_service: metadata_service.clone(),
+            gossiper: gossiper.clone(),
+            readiness_probe: readiness_probe.clone(),
+            hint_dispatcher: hint_dispatcher.clone(),
+            batch_replayer: batch_replayer.clone(),
+            counter_service: counter_service.clone(),
+            views: views.clone(),
+            repairer: repairer.clone(),
+            tombstone_gc: tombstone_gc.clone(),
+            movements: movements.clone(),
+            recovery: recovery.clone(),
+            access: access.clone(),
+            executor: executor.clone(),
+            admin: admin.clone(),
+            own_names: ArcSwap::default(),
+        }))
+    }
+
+    fn inner(&self) -> &StartupInner<W> {
+        &self.0
+    }
+
+    fn metadata_service(&self) -> &MetadataService<W> {
+        &self.0.metadata_service
+    }
+
+    fn gossiper(&self) -> &Gossiper<W> {
+        &self.0.gossiper
+    }
+
+    fn readiness_probe(&self) -> &ReadinessProbe<W> {
+        &self.0.readiness_probe
+    }
+
+    fn hint_dispatcher(&self) -> &HintDispatcher<W> {
+        &self.0.hint_dispatcher
+    }
+
+    fn batch_replayer(&self) -> &BatchReplayer<W> {
+        &self.0.batch_replayer
+    }
+
+    fn counter_service(&self) -> &CounterService<W> {
+        &self.0.counter_service
+    }
+
+    fn views(&self) -> &ViewService<W> {
+        &self.0.views
+    }
+
+    fn repairer(&self) -> &RepairService<W> {
+        &self.0.repairer
+    }
+
+    fn tombstone_gc(&self) -> &TombstoneGc<W> {
+        &self.0.tombstone_gc
+    }
+
+    fn movements(&self) -> &MovementService<W> {
+        &self.0.movements
+    }
+
+    fn recovery(&self) -> &RecoveryService<W> {
+        &self.0.recovery
+    }
+
+    fn access(&self) -> &AccessControl<W> {
+        &self.0.access
+    }
+
+    fn executor(&self) -> &Executor<W> {
+        &self.0.executor
+    }
+
+    fn admin(&self) -> &Admin<W> {
+        &self.0.admin
+    }
+}
+
+impl<W: World> Node<W> {
+    /// Recovers what the disk holds. The node answers peers from here on, clients not yet.
+    ///
+    /// # Errors
+    /// [`StartError::Disk`].
+    pub async fn open(
+        world: W,
+        identity: Identity,
+        config: NodeConfig,
+    ) -> Result<Self, StartError> {
+        let (metadata, log) =
+            metadata_log::recover(|name| world.load_blob(name), &config.cluster_name)
+                .map_err(StartError::Disk)?;
+        if metadata.epoch != Epoch::NONE && metadata.cluster_name != config.cluster_name {
+            return Err(StartError::Disk(format!(
+                "the data directory belongs to cluster '{}', but cluster_name is '{}'",
+                metadata.cluster_name, config.cluster_name
+            )));
+        }
+        if let Some(joined) = metadata.nodes.get(&identity.host_id)
+            && !metadata.stands_in(identity.host_id, &identity.datacenter, &identity.rack)
+        {
+            return Err(StartError::Moved {
+                datacenter: joined.datacenter.clone(),
+                rack: joined.rack.clone(),
+            });
+        }
+        let (generation, previous) = next_generation(&world).await?;
+        let mut gossip = Gossip::new(
+            GossipConfig {
+                phi_threshold: config.phi_threshold,
+                ..GossipConfig::new(config.cluster_name.clone(), identity.host_id)
+                    .with_interval(config.gossip_interval)
+            },
+            generation,
+            gossiped_identity(&identity, metadata.epoch),
+        );
+        if let Some(previous) = previous {
+            gossip.outlive(previous);
+        }
+        let fence = Fence::open(&world, generation, metadata.epoch, previous.is_some()).await;
+        let stored = StoredState {
+            fence: fence.map_err(StartError::Disk)?,
+            counters: Counters::open(&world).await.map_err(StartError::Disk)?,
+            registers: Registers::open(&world).map_err(StartError::Disk)?,
+            knowledge: RangeKnowledge::load(&world, config.purge_delay)
+                .map_err(StartError::Disk)?,
+            peer_progress: PeerProgress::load(&world),
+        };
+        let node = Self::assemble(world, identity, config, metadata, log, gossip, stored);
+        node.0.startup.refuse_if_cloned().await?;
+        node.0.gossiper.publish_conditions();
+        // The last life may have ended between hearing of a movement and taking it into use.
+        let cleared = node
+            .0
+            .replica
+            .clear_gained(&node.0.context.current_metadata())
+            .await;
+        cleared.map_err(StartError::Disk)?;
+        Ok(node)
+    }
+}
+
+impl<W: World> Startup<W> {
+    /// Fails if this node has a new address and its host id still answers at the recorded one. This runs before
+    /// the node answers peers, so it cannot reach itself under another name.
+    async fn refuse_if_cloned(&self) -> Result<(), StartError> {
+        let metadata = self.current_metadata();
+        let recorded = metadata
+            .nodes
+            .get(&self.me())
+            .map(|me| me.internode.clone());
+        let Some(recorded) = recorded.filter(|address| *address != self.identity().internode)
+        else {
+            return Ok(());
+        };
+        let original = Destination {
+            host: Some(self.me()),
+            ..self.whoever_is_at(recorded.clone())
+        };
+        let probe = PeerRequest::MetadataSnapshot;
+        match self
+            .world()
+            .call(original, self.standing(), SEED_TIMEOUT, probe)
+            .await
+        {
+            Ok(_) => Err(StartError::Cloned(recorded)),
+            Err(_) => Ok(()),
+        }
+    }
+
+    /// Waits until recovery has lifted the fence, if there is one.
+    async fn wait_until_unfenced(&self) {
+        let mut seen = self.last_change();
+        while let Some((cause, _)) = self.fence().cause().filter(|_| !self.has_left(self.me())) {
+            let message = format!(
+                "this node is fenced and is repairing itself: {}",
+                cause.description()
+            );
+            self.waits_for().store(Some(Arc::new(message)));
+            seen = self.change_after(seen).await;
+        }
+    }
+
+    /// Founds or joins the cluster if need be, starts the background services, and serves clients
+    /// when it returns.
+    ///
+    /// # Errors
+    /// [`StartError`].
+    pub(crate) async fn bring_up(&self) -> Result<(), StartError> {
+        self.world().spawn(self.gossiper().clone().gossip_rounds());
+        if self.epoch() == Epoch::NONE {
+            self.find_cluster().await?;
+        }
+        self.world()
+            .spawn(PeerProgress::persist_periodically(self.gossiper().clone()));
+        self.world().spawn(Recovery::run(self.recovery().clone()));
+        let mut signs = SignsOfLife {
+            begun: self.now(),
+            ..SignsOfLife::default()
+        };
+        if !self.current_metadata().nodes.contains_key(&self.me()) {
+            self.join(&mut signs).await?;
+        } else if self.has_left(self.me()) {
+            return Err(self.end_as_left().await);
+        } else {
+            self.world()
+                .spawn(self.gossiper().clone().announce_addresses());
+        }
+        self.world()
+            .spawn(self.movements().clone().guard_movements());
+        self.world()
+            .spawn(self.executor().clone().cancel_abandoned_truncations());
+        self.world()
+            .spawn(self.movements().clone().follow_movements());
+        self.world().spawn(self.admin().clone().tell_load());
+        self.wait_for_ranges(&mut signs).await?;
+        self.gossiper().settle_gossip().await;
+        self.wait_until_unfenced().await;
+        if self.reaches_no_peer() {
+            // No peer can confirm that this data directory is current, and the shards of an old copy are outdated.
+            self.counter_service().counters().begin_anew(self.world());
+        }
+        // What was decided while this node was away.
+        self.metadata_service().catch_up().await;
+        if self.has_left(self.me()) {
+            return Err(self.end_as_left().await);
+        }
+        self.world()
+            .spawn(self.hint_dispatcher().clone().dispatch_hints());
+        self.world()
+            .spawn(self.batch_replayer().clone().replay_batches());
+        self.world()
+            .spawn(self.tombstone_gc().clone().sweep_rounds());
+        self.world().spawn(self.repairer().clone().repair_rounds());
+        self.world().spawn(self.views().clone().build_views());
+        self.world().spawn(self.views().clone().clean_views());
+        if self.config().authentication {
+            // Until it is there nobody can log in.
+            self.access().clone().create_initial_superuser().await;
+        }
+        self.gossip()
+            .set(ApplicationState::Ready, "true".to_owned());
+        self.set_serving(true);
+        self.readiness_probe().record_serving();
+        self.waits_for().store(None);
+        // Without authentication nobody waits for it.
+        self.world()
+            .spawn(self.access().clone().create_initial_superuser());
+        self.notify_change();
+        Ok(())
+    }
+
+    fn reaches_no_peer(&self) -> bool {
+        let metadata = self.current_metadata();
+        let mut peers = metadata
+            .present_nodes()
+            .filter(|node| node.host_id != self.me())
+            .peekable();
+        peers.peek().is_some() && !peers.any(|node| self.is_peer_up(node.host_id))
+    }
+
+    /// A node that has left does not start again, but an earlier life may still owe the others something.
+    async fn end_as_left(&self) -> StartError {
+        self.world()
+            .spawn(self.hint_dispatcher().clone().dispatch_hints());
+        self.world()
+            .spawn(self.batch_replayer().clone().replay_batches());
+        self.movements().retire().await;
+        StartError::Refused(LEFT.to_owned())
+    }
+
+    /// Gets the metadata from a seed, or founds the cluster when that is this node's to do.
+    async fn find_cluster(&self) -> Result<(), StartError> {
+        let me = &self.identity().internode;
+        let seeds = &self.config().seeds;
+        // By the names that all nodes are configured with, not by what they are here.
+        let founder = seeds.iter().min().ok_or(StartError::NoSeeds)?;
+        let mut said = None;
+        loop {
+            let own_names = self.inner().own_names.load_full();
+            let is_me = |seed: &Endpoint| seed == me || own_names.contains(seed);
+            let founds = is_me(founder);
+            let others: Vec<&Endpoint> = seeds.iter().filter(|seed| !is_me(seed)).collect();
+            let answers = join_all(others.iter().map(|seed| self.ask_seed(seed))).await;
+            if let Some(bytes) = answers.iter().find_map(|answer| answer.as_ref()?.as_ref()) {
+                match self.metadata_service().install_snapshot(bytes).await {
+                    Err(error @ CommitError::Refused(_)) => return Err(start_error(error)),
+                    Err(error) => {
+                        tracing::warn!(%error, "failed to install the cluster's metadata from a seed; will retry");
+                        self.world().sleep(RETRY_PAUSE).await;
+                        continue;
+                    }
+                    Ok(()) => return Ok(()),
+                }
+            }
+            let silent: Vec<&Endpoint> = others
+                .iter()
+                .zip(&answers)
+                .filter(|(_, answer)| answer.is_none())
+                .map(|(seed, _)| *seed)
+                .collect();
+            if self.config().found_cluster || (founds && silent.is_empty()) {
+                return self.found().await;
+            }
+            self.note_wait(&mut said, wait_for_cluster(founds, founder, &silent));
+            self.world().sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    /// The state that a seed knows, `Some(None)` when it knows no cluster, `None` when it says nothing.
+    async fn ask_seed(&self, seed: &Endpoint) -> Option<Option<Bytes>> {
+        let call = self.world().call(
+            self.whoever_is_at(seed.clone()),
+            self.standing(),
+            SEED_TIMEOUT,
+            PeerRequest::MetadataSnapshot,
+        );
+        match call.await {
+            Ok(Answered {
+                reply: PeerReply::MetadataSnapshot(state),
+                ..
+            }) => Some(state),
+            Ok(_) | Err(_) => None,
+        }
+    }
+
+    async fn found(&self) -> Result<(), StartError> {
+        if self.config().authentication && self.config().initial_superuser.is_none() {
+            return Err(StartError::NoSuperuser);
+        }
+        let (high, low) = (self.world().random(), self.world().random());
+        let cluster_id = ClusterId(Uuid::from_u64_pair(high, low));
+        tracing::info!(cluster = self.config().cluster_name, %cluster_id, "creating a new cluster");
+        let founding = Transformation::Nodes(NodeChange::Initialize {
+            cluster_id,
+            cluster_name: self.config().cluster_name.clone(),
+            first: self.as_cluster_node(),
+            num_tokens: self.config().num_tokens,
+        });
+        match self.metadata_service().commit(founding).await {
+            Ok(_) => Ok(()),
+            // What an earlier life of this node had begun to found was finished instead.
+            Err(CommitError::Refused(_)) if self.epoch() != Epoch::NONE => Ok(()),
+            Err(error) => Err(start_error(error)),
+        }
+    }
+
+    /// Waits until a member has called this node, where others will.
+    async fn wait_to_be_called(&self) {
+        // A moment is no news.
+        let mut said = Some(self.now());
+        while !self.gossiper().was_called().load(Ordering::Relaxed) {
+            self.gossiper().gossip_round();
+            self.world().sleep(SETTLE_ROUND).await;
+            let me = &self.identity().internode;
+            let what = format!(
+                "cannot join: no node of the cluster has connected to this node at {me}; check \
+                 advertise_address, the firewall rules for that port and, with TLS, this node's \
+                 certificate"
+            );
+            self.note_wait(&mut said, what);
+        }
+    }
+
+    async fn join(&self, signs: &mut SignsOfLife) -> Result<(), StartError> {
+        tracing::info!(cluster = self.config().cluster_name, "joining the cluster");
+        self.wait_to_be_called().await;
+        signs.begun = self.now();
+        let mut said = None;
+        loop {
+            self.refresh_from_seeds().await;
+            if self.current_metadata().nodes.contains_key(&self.me()) {
+                // An earlier life has joined, perhaps at another address, and did not hear of it.
+                self.world()
+                    .spawn(self.gossiper().clone().announce_addresses());
+                return Ok(());
+            }
+            let node = self.as_cluster_node();
+            let namesake = self.namesake().filter(|_| self.config().replaces.is_none());
+            if let Some(namesake) = namesake
+                && let Some(what) = self.wait_for_namesake(namesake, signs).await
+            {
+                self.note_wait(&mut said, what);
+                self.world().sleep(RANGES_PAUSE).await;
+                continue;
+            }
+            let joining = match self.config().replaces.or(namesake.map(|(host, _)| host)) {
+                Some(dead) if self.lives(dead, signs) => {
+                    let why = format!(
+                        "node {dead} is up and cannot be replaced; to decommission it, run `quorate admin leave` on it"
+                    );
+                    return Err(StartError::Refused(why));
+                }
+                Some(dead) if self.is_leaving(dead) => {
+                    let what = format!(
+                        "node {dead} is leaving the cluster and cannot be replaced while that is in progress"
+                    );
+                    self.note_wait(&mut said, what);
+                    self.world().sleep(RANGES_PAUSE).await;
+                    continue;
+                }
+                Some(dead) if self.is_peer_up(dead) || self.now().since(signs.begun) < SILENCE => {
+                    let what =
+                        format!("waiting up to 30 seconds to confirm that node {dead} is down");
+                    self.note_wait(&mut said, what);
+                    self.world().sleep(RANGES_PAUSE).await;
+                    continue;
+                }
+                Some(dead) => NodeChange::Replace { node, dead },
+                None => NodeChange::Join {
+                    node,
+                    num_tokens: self.config().num_tokens,
+                },
+            };
+            match self
+                .metadata_service()
+                .commit(Transformation::Nodes(joining))
+                .await
+            {
+                Ok(_) => return Ok(()),
+                Err(
+                    error @ (CommitError::NoMajority { .. }
+                    | CommitError::Overtaken
+                    | CommitError::Disk(_)),
+                ) => {
+                    tracing::warn!(%error, "failed to join the cluster; will retry");
+                    self.world().sleep(RETRY_PAUSE).await;
+                }
+                Err(_) if self.current_metadata().nodes.contains_key(&self.me()) => {}
+                Err(error) => return Err(start_error(error)),
+            }
+        }
+    }
+
+    /// Why the place of a member with this node's name is not free yet.
+    async fn wait_for_namesake(
+        &self,
+        (host, state): (HostId, NodeState),
+        signs: &mut SignsOfLife,
+    ) -> Option<String> {
+        let metadata = self.current_metadata();
+        let is_deaf = !metadata
+            .present_nodes()
+            .any(|node| self.is_peer_up(node.host_id));
+        if self.lives(host, signs) || self.is_peer_up(host) || is_deaf {
+            signs.begun = self.now();
+        }
+        let silence = self.now().since(signs.begun.max(signs.heard));
+        if let Some(left) = NAMESAKE_SILENCE.checked_sub(silence) {
+            return Some(format!(
+                "this node has an empty data directory and the hostname of node {host}; it will \
+                 replace that node unless that node responds within {} s",
+                left.as_secs()
+            ));
+        }
+        if state != NodeState::Joining {
+            return self.would_lose_rows(host).map(|keyspace| format!(
+                "this node has an empty data directory and the hostname of node {host}, but too \
+                 few other replicas of keyspace {keyspace} are up to replace that node without \
+                 data loss: start them, restore the old disk, or accept the loss with `quorate \
+                 admin remove {host}`"
+            ));
+        }
+        Some(match self.give_up_join_of(host).await {
+            Ok(()) => {
+                // It may have been about to replace another one, which is listened for next.
+                *signs = SignsOfLife {
+                    begun: self.now(),
+                    ..SignsOfLife::default()
+                };
+                format!("removed node {host}, which had not finished joining under this hostname")
+            }
+            Err(error) => format!(
+                "cannot yet remove node {host}, which had not finished joining under this hostname: {error}"
+            ),
+        })
+    }
+
+    /// Whether a node is on its way out; it stays if that is taken back.
+    fn is_leaving(&self, host: HostId) -> bool {
+        let metadata = self.current_metadata();
+        let node = metadata.nodes.get(&host);
+        node.is_some_and(|node| node.state == NodeState::Leaving)
+    }
+
+    /// Whether a node is alive beyond doubt: it says something new long after all have heard the last words of a dead one. One that
+    /// is restarted meanwhile must not lose its place.
+    fn lives(&self, host: HostId, signs: &mut SignsOfLife) -> bool {
+        let now = self.now();
+        let known = self.gossip().endpoint(host).cloned();
+        let sign = known.map(|state| (state.generation, state.heartbeat));
+        signs.hear(now, sign) || self.is_peer_up(host) && now.since(signs.begun) > DEATH_NOTICED
+    }
+
+    /// Waits until the movement with which this node comes in is over.
+    async fn wait_for_ranges(&self, signs: &mut SignsOfLife) -> Result<(), StartError> {
+        let mut said = None;
+        loop {
+            let moved = pin!(self.metadata_service().log().moved.notified());
+            let metadata = self.current_metadata();
+            match metadata.nodes.get(&self.me()).map(|node| node.state) {
+                Some(NodeState::Joining) => {}
+                Some(NodeState::Left) | None => return Err(self.end_as_left().await),
+                Some(NodeState::Normal | NodeState::Leaving) => return Ok(()),
+            }
+            let what = match &metadata.movement {
+                Some(movement) => format!(
+                    "this node is bootstrapping: range movement {} is in step '{}' and is waiting for {} nodes",
+                    movement.id,
+                    movement.step.name(),
+                    movement.waits_for.len()
+                ),
+                None if self.config().replaces.is_some() => {
+                    "waiting to confirm that the node to be replaced is down".to_owned()
+                }
+                None => "this node is about to start bootstrapping".to_owned(),
+            };
+            self.note_wait(&mut said, what);
+            let pause = pin!(self.world().sleep(RANGES_PAUSE));
+            let has_moved = select(moved, pause).await;
+            if matches!(has_moved, Either::Left(_)) || metadata.movement.is_some() {
+                continue;
+            }
+            let waiting = metadata.waiting.get(&self.me());
+            let replaced = waiting.and_then(|waiting| waiting.replaces);
+            // Who has left needs nobody in its place.
+            let replaced = replaced.filter(|host| !self.has_left(*host));
+            if metadata
+                .present_nodes()
+                .all(|node| node.host_id == self.me() || !self.is_peer_up(node.host_id))
+            {
+                // It hears nobody, so it knows nothing.
+                signs.begun = self.now();
+            }
+            if let Some(replaced) = replaced {
+                if self.lives(replaced, signs) {
+                    // For good: it may be restarted one day, and must not be taken for dead then.
+                    let out = LayoutChange::TakeOut {
+                        hosts: BTreeSet::from([self.me()]),
+                        are_dead: false,
+                    };
+                    if let Err(error) = self.movements().change_layout(&out, None).await {
+                        tracing::warn!(%error, "failed to cancel the replacement of a node that is up again; will retry");
+                        continue;
+                    }
+                    return Err(StartError::Refused(format!(
+                        "node {replaced}, which this node was to replace, is up again"
+                    )));
+                }
+                if self.now().since(signs.begun) < SILENCE {
+                    continue;
+                }
+            }
+            // Others that came with this one come along.
+            let nobody_leaves = LayoutChange::TakeOut {
+                hosts: BTreeSet::new(),
+                are_dead: false,
+            };
+            if let Err(error) = self.movements().change_layout(&nobody_leaves, None).await {
+                self.note_wait(
+                    &mut said,
+                    format!("this node cannot start bootstrapping yet: {error}"),
+                );
+            }
+        }
+    }
+
+    /// The state may have moved on since it was fetched.
+    async fn refresh_from_seeds(&self) {
+        for seed in &self.config().seeds {
+            if let Some(Some(bytes)) = self.ask_seed(seed).await {
+                if let Err(error) = self.metadata_service().install_snapshot(&bytes).await {
+                    tracing::warn!(%error, %seed, "failed to install the cluster's metadata from a seed; continuing with the local copy");
+                }
+                return;
+            }
+        }
+    }
+
+    /// The member whose place this node, which is new, takes since it has its name; first one that was still joining. An address is
+    /// no name: it is dealt out again.
+    fn namesake(&self) -> Option<(HostId, NodeState)> {
+        let me = &self.identity().internode;
+        if !self.config().replace_same_name || me.socket_address().is_some() {
+            return None;
+        }
+        let metadata = self.current_metadata();
+        let namesakes = metadata
+            .present_nodes()
+            .filter(|node| node.internode == *me);
+        let first = namesakes.min_by_key(|node| node.state.owns_ranges())?;
+        Some((first.host_id, first.state))
+    }
+
+    /// A keyspace of which too few replicas are up to have all that `lost` had of writes at a quorum (**NS2**).
+    pub(crate) fn would_lose_rows(&self, lost: HostId) -> Option<String> {
+        let metadata = self.current_metadata();
+        let datacenter = &metadata.nodes.get(&lost)?.datacenter;
+        let mut keyspaces = metadata
+            .keyspaces
+            .values()
+            .filter(|keyspace| !keyspace.tables.is_empty());
+        let losing = keyspaces.find(|keyspace| {
+            let is_by_datacenter = matches!(
+                keyspace.replication,
+                ReplicationStrategy::NetworkTopology { .. }
+            );
+            metadata.replica_ranges(keyspace).iter().any(|(_, set)| {
+                let near = set
+                    .natural
+                    .iter()
+                    .filter(|one| !is_by_datacenter || *one.datacenter == **datacenter);
+                let away = near.clone().filter(|one| !self.is_peer_up(one.host_id));
+                set.is_natural(lost) && away.count() > near.count() / 2
+            })
+        });
+        losing.map(|keyspace| keyspace.name.clone())
+    }
+
+    /// Takes a dead node out that was still joining: it has no place that another could take.
+    async fn give_up_join_of(&self, host: HostId) -> Result<(), RequestError> {
+        let metadata = self.current_metadata();
+        if metadata.waiting.contains_key(&host) {
+            let out = LayoutChange::TakeOut {
+                hosts: BTreeSet::from([host]),
+                are_dead: false,
+            };
+            return self.movements().change_layout(&out, None).await;
+        }
+        if let Some(movement) = metadata.movement.as_ref().map(|movement| movement.id) {
+            self.metadata_service()
+                .commit(Transformation::Movement(MovementChange::Abort { movement }))
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Tells which of the seeds are this node, which looks for its cluster, under another name.
+    pub(crate) fn is_also_called(&self, own_names: Vec<Endpoint>) {
+        self.inner().own_names.store(Arc::new(own_names));
+    }
+}
+
+fn wait_for_cluster(founds: bool, founder: &Endpoint, silent: &[&Endpoint]) -> String {
+    let silent: Vec<String> = silent.iter().map(ToString::to_string).collect();
+    let silent = silent.join(", ");
+    if founds {
+        format!(
+            "no cluster found yet; this node will create one when started with --found-cluster, \
+             or when these seeds confirm that they are not in a cluster either: {silent}"
+        )
+    } else if silent.is_empty() {
+        format!("no seed is in a cluster yet: waiting for {founder} to create it")
+    } else {
+        format!(
+            "waiting for {founder} to create the cluster, or for a seed that is already in one; no answer from {silent}"
+        )
+    }
+}
+
+fn start_error(error: CommitError) -> StartError {
+    match error {
+        CommitError::Refused(refused) => StartError::Refused(refused.to_string()),
+        other => StartError::Disk(other.to_string()),
+    }
+}
+
+/// A generation larger than that of every earlier life, made durable before it is used; and that of the
+/// last one.
+async fn next_generation<W: World>(
+    world: &W,
+) -> Result<(Generation, Option<Generation>), StartError> {
+    let previous = world
+        .load_blob(GENERATION_BLOB)
+        .map_err(StartError::Disk)?
+        .and_then(|bytes| {
+            bytes
+                .first_chunk()
+                .map(|eight| Generation(u64::from_be_bytes(*eight)))
+        });
+    let wall = WallSeconds(u64::try_from(world.unix_micros() / 1_000_000).unwrap_or(0));
+    let generation = Generation::at_start(wall, previous);
+    persist_generation(world, generation)
+        .await
+        .map_err(StartError::Disk)?;
+    Ok((generation, previous))
+}
+
+fn gossiped_identity(identity: &Identity, epoch: Epoch) -> Vec<(ApplicationState, String)> {
+    vec![
+        (
+            ApplicationState::InternodeAddress,
+            identity.internode.to_string(),
+        ),
+        (ApplicationState::GrpcAddress, identity.client.to_string()),
+        (
+            ApplicationState::Datacenter,
+            identity.datacenter.to_string(),
+        ),
+        (ApplicationState::Rack, identity.rack.to_string()),
+        (ApplicationState::Build, identity.build.clone()),
+        (ApplicationState::Epoch, epoch.to_string()),
+    ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_dead_node_whose_last_words_are_late_is_not_alive() {
+        let second = |secs| Monotonic::default().after(Duration::from_secs(secs));
+        let sign = |heartbeat| Some((Generation(1), HeartbeatVersion(heartbeat)));
+        let lives = |heard: &[(u64, u64)]| {
+            let mut signs = SignsOfLife::default();
+            let mut heard = heard.iter();
+            heard.any(|(secs, heartbeat)| signs.hear(second(*secs), sign(*heartbeat)))
+        };
+        assert!(!lives(&[(1, 5), (2, 6), (3, 7), (9, 7), (10, 7)]));
+        assert!(!lives(&[(6, 5), (7, 6)]), "the first was heard late");
+        assert!(!lives(&[(1, 5), (9, 6), (60, 7)]), "late words, far apart");
+        assert!(lives(&[(1, 5), (6, 9), (7, 10)]));
+    }
+}

@@ -1,0 +1,96 @@
+//! Gives unit tests access to the services of a node.
+
+use crate::Node;
+use crate::World;
+use crate::context::NodeContext;
+use crate::coordinator::batch_log::BatchReplayer;
+use crate::coordinator::hints::HintDispatcher;
+use crate::coordinator::hints::HintStore;
+use crate::coordinator::write_path::Writer;
+use crate::membership::departure::DepartureTracker;
+use crate::membership::metadata_log::MetadataService;
+use crate::node::startup::Startup;
+use crate::replica::LocalReplica;
+use crate::services::counters::CounterService;
+use crate::services::lwt::LwtService;
+use crate::services::movement::MovementService;
+use crate::services::repair::RepairService;
+use crate::services::repair::session::RangeComparer;
+use crate::services::tombstone_gc::TombstoneGc;
+use crate::services::views::ViewService;
+use quorate_types::HostId;
+use quorate_types::Monotonic;
+
+impl<W: World> Node<W> {
+    pub(crate) fn context(&self) -> &NodeContext<W> {
+        &self.0.context
+    }
+
+    pub(crate) fn departure_tracker(&self) -> &DepartureTracker<W> {
+        &self.0.departure_tracker
+    }
+
+    pub(crate) fn metadata_service(&self) -> &MetadataService<W> {
+        &self.0.metadata_service
+    }
+
+    pub(crate) fn replica(&self) -> &LocalReplica<W> {
+        &self.0.replica
+    }
+
+    pub(crate) fn hint_store(&self) -> &HintStore<W> {
+        &self.0.hint_store
+    }
+
+    pub(crate) fn writer(&self) -> &Writer<W> {
+        &self.0.writer
+    }
+
+    pub(crate) fn hint_dispatcher(&self) -> &HintDispatcher<W> {
+        &self.0.hint_dispatcher
+    }
+
+    pub(crate) fn batch_replayer(&self) -> &BatchReplayer<W> {
+        &self.0.batch_replayer
+    }
+
+    pub(crate) fn lwt(&self) -> &LwtService<W> {
+        &self.0.lwt
+    }
+
+    pub(crate) fn counter_service(&self) -> &CounterService<W> {
+        &self.0.counter_service
+    }
+
+    pub(crate) fn views(&self) -> &ViewService<W> {
+        &self.0.views
+    }
+
+    pub(crate) fn comparer(&self) -> &RangeComparer<W> {
+        &self.0.comparer
+    }
+
+    pub(crate) fn repairer(&self) -> &RepairService<W> {
+        &self.0.repairer
+    }
+
+    pub(crate) fn tombstone_gc(&self) -> &TombstoneGc<W> {
+        &self.0.tombstone_gc
+    }
+
+    pub(crate) fn movements(&self) -> &MovementService<W> {
+        &self.0.movements
+    }
+
+    pub(crate) fn startup(&self) -> &Startup<W> {
+        &self.0.startup
+    }
+
+    pub(crate) fn me(&self) -> HostId {
+        self.0.context.me()
+    }
+
+    pub(crate) fn now(&self) -> Monotonic {
+        self.0.context.now()
+    }
+}

@@ -1,0 +1,249 @@
+//! The replica layer: reads and writes of this node's own data.
+//!
+//! [`LocalReplica`] serves local coordinators and peers alike. It checks that the plan of a request is
+//! still valid (`admission.rs`), holds the Paxos acceptor for LWTs (`acceptor.rs`) and the repair
+//! watermarks (`watermarks.rs`), and deletes ranges that move (`cleanup.rs`).
+
+pub(crate) mod acceptor;
+mod admission;
+pub(crate) mod cleanup;
+pub(crate) mod watermarks;
+
+use crate::World;
+use crate::context::NodeContext;
+use crate::context::peer_calls::PeerFailure;
+use crate::metrics::Dropped;
+use acceptor::Registers;
+use quorate_cluster::Access;
+use quorate_data::DataReply;
+use quorate_data::EncodedMutation;
+use quorate_data::Mutation;
+use quorate_data::ReadCommand;
+use quorate_data::counter::may_delete;
+use quorate_data::register::fates_in;
+use quorate_engine::Engine;
+use quorate_engine::EngineError;
+use quorate_engine::Room;
+use quorate_internode::PeerReply;
+use quorate_internode::PeerRequest;
+use quorate_types::Deadline;
+use quorate_types::HostId;
+use quorate_types::NowInSeconds;
+use quorate_types::TokenRange;
+use std::future::Future;
+use std::ops::Deref;
+use std::sync::Arc;
+use tokio::sync::oneshot;
+use watermarks::RangeKnowledge;
+
+/// Receives the changes of local data that invalidate the state of the counter leader.
+pub(crate) trait CounterListener<W: World>: Send + Sync {
+    /// Called after a mutation that may delete counters has been applied.
+    fn rows_deleted(&self);
+
+    /// Called after the old data of newly gained ranges has been deleted.
+    fn ranges_cleared(&self, world: &W);
+}
+
+/// This node in its role as a replica: local reads and writes, Paxos state and repair watermarks.
+#[derive(Clone)]
+pub(crate) struct LocalReplica<W: World>(Arc<LocalReplicaInner<W>>);
+
+struct LocalReplicaInner<W: World> {
+    context: NodeContext<W>,
+    registers: Registers,
+    knowledge: RangeKnowledge,
+    counter_listener: Arc<dyn CounterListener<W>>,
+}
+
+impl<W: World> Deref for LocalReplica<W> {
+    type Target = NodeContext<W>;
+
+    fn deref(&self) -> &NodeContext<W> {
+        &self.0.context
+    }
+}
+
+impl<W: World> LocalReplica<W> {
+    pub(crate) fn new(
+        context: &NodeContext<W>,
+        registers: Registers,
+        knowledge: RangeKnowledge,
+        counter_listener: Arc<dyn CounterListener<W>>,
+    ) -> Self {
+        Self(Arc::new(LocalReplicaInner {
+            context: context.clone(),
+            registers,
+            knowledge,
+            counter_listener,
+        }))
+    }
+
+    fn inner(&self) -> &LocalReplicaInner<W> {
+        &self.0
+    }
+
+    /// Returns the Paxos acceptor for LWTs.
+    pub(crate) fn registers(&self) -> &Registers {
+        &self.0.registers
+    }
+
+    /// Gives a replica, which may be this node, what a read found to be lacking there.
+    pub(crate) async fn send_repair(
+        &self,
+        host: HostId,
+        lacking: Mutation,
+        read_at: NowInSeconds,
+        deadline: Deadline,
+    ) -> Result<(), PeerFailure> {
+        let (table, rows) = (lacking.table, lacking.entries.len());
+        for piece in self.in_pieces(lacking) {
+            if host == self.me() {
+                self.apply_repair(piece.into(), read_at).await?;
+            } else {
+                let mutation = piece.encode();
+                let request = PeerRequest::Repair { mutation, read_at };
+                self.ask_peer(host, request, deadline).await?;
+            }
+        }
+        self.metrics().repaired(table, rows);
+        Ok(())
+    }
+
+    /// Applies what was planned for this node's rows, unless something has changed that makes the plan void.
+    pub(crate) async fn apply_planned(
+        &self,
+        access: Access,
+        mutation: EncodedMutation,
+    ) -> Result<(), PeerFailure> {
+        let (tell, told) = oneshot::channel();
+        // Whoever waited may have gone.
+        self.apply_planned_then(access, mutation, |applied| drop(tell.send(applied)));
+        told.await
+            .unwrap_or_else(|_| Err(EngineError::Closed.into()))
+    }
+
+    /// As [`Self::apply_planned`]; `told` hears of the end, once, on whatever thread that comes. It must not wait.
+    pub(crate) fn apply_planned_then(
+        &self,
+        access: Access,
+        mutation: EncodedMutation,
+        told: impl FnOnce(Result<(), PeerFailure>) + Send + 'static,
+    ) {
+        let plan = (mutation.table, mutation.epoch);
+        let range = || TokenRange::only(mutation.token());
+        let Some(admitted) = self.admit_planned(access, plan, range) else {
+            return told(Err(PeerFailure::stale()));
+        };
+        let node = self.clone();
+        let room = match access {
+            Access::Read => Room::Repairs,
+            Access::Write => Room::Everything,
+        };
+        self.apply_here_then(mutation, room, move |applied| {
+            told(match applied {
+                // What came to be known meanwhile counts too.
+                Ok(()) if !node.is_still(admitted) => Err(PeerFailure::stale()),
+                applied => applied.map_err(PeerFailure::from),
+            });
+        });
+    }
+
+    /// Reads this node's rows for whoever has planned it.
+    pub(crate) async fn read_here(&self, command: ReadCommand) -> Result<DataReply, PeerFailure> {
+        let range = || command.target.tokens();
+        let plan = (command.table, command.epoch);
+        let admitted = self.admit_planned(Access::Read, plan, range);
+        let admitted = admitted.ok_or_else(PeerFailure::stale)?;
+        let reply = self.engine().read(self.of_these_rows(command)).await?;
+        if !self.is_still(admitted) {
+            return Err(PeerFailure::stale());
+        }
+        Ok(reply)
+    }
+
+    /// A read of what lies here of a table that others replicate too: of its deletions, only those that are known to all are left out.
+    pub(crate) fn of_these_rows(&self, mut command: ReadCommand) -> ReadCommand {
+        if command.purge_before_secs > 0 {
+            let metadata = self.peek();
+            let table = metadata.table_by_id(command.table);
+            let range = command.target.tokens();
+            let forgotten = table.map_or(0, |table| self.purge_before(&metadata, table, range));
+            command.purge_before_secs = command.purge_before_secs.min(forgotten);
+        }
+        command
+    }
+
+    /// What a replica, which may be this node, answers.
+    pub(crate) async fn read_from(
+        &self,
+        host: HostId,
+        command: &ReadCommand,
+        deadline: Deadline,
+    ) -> Result<DataReply, PeerFailure> {
+        if host == self.me() {
+            return self.read_here(command.clone()).await;
+        }
+        let request = PeerRequest::Read(command.encode());
+        match self.ask_peer(host, request, deadline).await? {
+            PeerReply::Data(rows) => DataReply::decode(rows).map_err(PeerFailure::damaged),
+            _ => Err(PeerFailure::damaged("the replica's reply contains no data")),
+        }
+    }
+
+    /// Whether the disk has room for a mutation of a kind. One that only deletes needs less.
+    fn check_room(&self, mutation: &Mutation, wanted: Room) -> Result<(), EngineError> {
+        let room = self.engine().room();
+        let wanted = if room < wanted && mutation.only_deletes() {
+            Room::Deletions
+        } else {
+            wanted
+        };
+        room.check(wanted)
+            .inspect_err(|_| self.metrics().dropped(Dropped::DiskFull))
+    }
+
+    /// Applies a mutation that somebody coordinates to this node's own rows.
+    pub(crate) fn apply_here(
+        &self,
+        mutation: EncodedMutation,
+    ) -> impl Future<Output = Result<(), EngineError>> + Send + 'static {
+        let (tell, told) = oneshot::channel();
+        // Whoever waited may have gone.
+        self.apply_here_then(mutation, Room::Everything, |applied| {
+            drop(tell.send(applied));
+        });
+        async move { told.await.unwrap_or(Err(EngineError::Closed)) }
+    }
+
+    /// As [`Self::apply_here`]; `told` hears of the end, once, on whatever thread that comes. It must not wait.
+    pub(crate) fn apply_here_then(
+        &self,
+        mutation: EncodedMutation,
+        room: Room,
+        told: impl FnOnce(Result<(), EngineError>) + Send + 'static,
+    ) {
+        if let Err(full) = self.check_room(&mutation, room) {
+            return told(Err(full));
+        }
+        if mutation.has_register() {
+            let (node, fates) = (self.clone(), fates_in(&mutation));
+            return self.world().apply_then(mutation, move |applied| {
+                if applied.is_ok() {
+                    node.inner().registers.note(&node, fates);
+                }
+                told(applied);
+            });
+        }
+        let metadata = self.current_metadata();
+        let table = metadata.table_by_id(mutation.table);
+        if table.is_some_and(|table| !table.is_counter()) || !may_delete(&mutation) {
+            return self.world().apply_then(mutation, told);
+        }
+        let node = self.clone();
+        self.world().apply_then(mutation, move |applied| {
+            node.inner().counter_listener.rows_deleted();
+            told(applied);
+        });
+    }
+}

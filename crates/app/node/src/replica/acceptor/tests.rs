@@ -1,0 +1,228 @@
+//! What a replica promises, and what is left of that when it starts again.
+
+use super::*;
+use crate::Node;
+use crate::testing::TestWorld;
+use crate::testing::host;
+use crate::testing::with_nodes;
+use quorate_types::TableId;
+
+const DAY: u32 = 86_400;
+
+fn place(table: TableId) -> Place {
+    Place {
+        table,
+        key: Bytes::copy_from_slice(&1_i32.to_be_bytes()),
+        datacenter: None,
+    }
+}
+
+fn asked(place: &Place, ballot: Ballot) -> Prepare {
+    Prepare {
+        place: place.clone(),
+        epoch: Epoch::NONE,
+        ballot,
+        knows: Ballot::NONE,
+        requests: Vec::new(),
+        reads: Vec::new(),
+    }
+}
+
+fn ballot(node: &Node<TestWorld>, later: i64) -> Ballot {
+    Ballot {
+        micros: unix_micros(node.context()).saturating_add_signed(later),
+        proposer: host(1),
+    }
+}
+
+#[test]
+fn nothing_is_promised_twice() {
+    with_nodes(1, async |town| {
+        let place = place(town.create_table(1, DAY).id);
+        let node = town.node(1);
+        let registers = &node.replica().inner().registers;
+        let first = ballot(&node, 10);
+        registers
+            .prepare(node.replica(), asked(&place, first))
+            .await
+            .unwrap();
+        for later in [0, 10] {
+            let refused = registers
+                .prepare(node.replica(), asked(&place, ballot(&node, later)))
+                .await;
+            assert_eq!(refused.unwrap_err(), Refusal::Outbid(first));
+        }
+        registers
+            .prepare(node.replica(), asked(&place, ballot(&node, 11)))
+            .await
+            .unwrap();
+        let other = Place {
+            datacenter: Some(Bytes::from_static(b"dc1")),
+            ..place
+        };
+        registers
+            .prepare(node.replica(), asked(&other, first))
+            .await
+            .unwrap();
+    });
+}
+
+#[test]
+fn all_that_may_have_been_promised_is_when_it_starts_again() {
+    with_nodes(1, async |town| {
+        let place = place(town.create_table(1, DAY).id);
+        let node = town.node(1);
+        let first = ballot(&node, 10);
+        let registers = &node.replica().inner().registers;
+        registers
+            .prepare(node.replica(), asked(&place, first))
+            .await
+            .unwrap();
+        let again = Registers::open(node.world()).unwrap();
+        let refused = again
+            .prepare(node.replica(), asked(&place, ballot(&node, 11)))
+            .await;
+        assert!(matches!(refused, Err(Refusal::Outbid(_))), "{refused:?}");
+        // By now its clock has passed what it may have promised.
+        again
+            .prepare(node.replica(), asked(&place, ballot(&node, 11)))
+            .await
+            .unwrap();
+    });
+}
+
+#[test]
+fn a_promise_of_the_far_future_stands_in_the_partition() {
+    with_nodes(1, async |town| {
+        let place = place(town.create_table(1, DAY).id);
+        let node = town.node(1);
+        let far = ballot(&node, 1_000_000_000_000);
+        let registers = &node.replica().inner().registers;
+        registers
+            .prepare(node.replica(), asked(&place, far))
+            .await
+            .unwrap();
+        town.sleep(Duration::from_secs(5)).await;
+        let again = Registers::open(node.world()).unwrap();
+        let refused = again
+            .prepare(node.replica(), asked(&place, ballot(&node, 0)))
+            .await;
+        assert_eq!(refused.unwrap_err(), Refusal::Outbid(far));
+        let other = Place {
+            key: Bytes::copy_from_slice(&2_i32.to_be_bytes()),
+            ..place
+        };
+        again
+            .prepare(node.replica(), asked(&other, ballot(&node, 0)))
+            .await
+            .unwrap();
+    });
+}
+
+#[test]
+fn old_promises_leave_memory_and_still_hold() {
+    with_nodes(1, async |town| {
+        let table = town.create_table(1, DAY).id;
+        let node = town.node(1);
+        let registers = &node.replica().inner().registers;
+        let first = ballot(&node, 0);
+        let of = |key: u32| Place {
+            key: Bytes::copy_from_slice(&key.to_be_bytes()),
+            ..place(table)
+        };
+        for key in 0..REGISTERS_MIN as u32 {
+            registers
+                .prepare(node.replica(), asked(&of(key), first))
+                .await
+                .unwrap();
+        }
+        town.sleep(PROMISE_KEPT * 2).await;
+        registers
+            .prepare(node.replica(), asked(&of(u32::MAX), ballot(&node, 0)))
+            .await
+            .unwrap();
+        assert_eq!(registers.lock().registers.len(), 1);
+        let refused = registers
+            .prepare(node.replica(), asked(&of(1), first))
+            .await;
+        assert!(matches!(refused, Err(Refusal::Outbid(_))), "{refused:?}");
+    });
+}
+
+#[test]
+fn very_many_promises_do_not_fill_the_memory() {
+    with_nodes(1, async |town| {
+        let table = town.create_table(1, DAY).id;
+        let node = town.node(1);
+        let now = unix_micros(node.context());
+        let mut open = Open {
+            registers: HashMap::new(),
+            floor: 0,
+            full_at: REGISTERS_MIN,
+        };
+        let count = 3 * REGISTERS_MAX as u64;
+        for number in 0..count {
+            let place = Place {
+                key: Bytes::copy_from_slice(&number.to_be_bytes()),
+                ..place(table)
+            };
+            // All within the last second.
+            let promised = Promised(last_of(now - number));
+            let promised = Arc::new(tokio::sync::Mutex::new(promised));
+            open.registers.insert(place, promised);
+        }
+        open.forget(now, now);
+        assert!(open.registers.len() <= REGISTERS_MAX);
+        let oldest =
+            |register: &Arc<tokio::sync::Mutex<Promised>>| register.try_lock().unwrap().0.micros;
+        let oldest = open.registers.values().map(oldest).min();
+        assert_eq!(
+            oldest,
+            Some(open.floor + 1),
+            "what is forgotten lies under the floor"
+        );
+    });
+}
+
+#[test]
+fn nothing_else_of_a_message_stays_in_memory() {
+    with_nodes(1, async |town| {
+        let table = town.create_table(1, DAY).id;
+        let node = town.node(1);
+        let message = Bytes::from(vec![7; 1 << 20]);
+        let place = Place {
+            key: message.slice(..4),
+            datacenter: Some(message.slice(4..8)),
+            ..place(table)
+        };
+        let registers = &node.replica().inner().registers;
+        let asked = asked(&place, ballot(&node, 0));
+        drop(place);
+        registers.prepare(node.replica(), asked).await.unwrap();
+        assert_eq!(registers.lock().registers.len(), 1);
+        assert!(message.is_unique());
+    });
+}
+
+/// A clock that is behind when a node starts must not make it believe that it remembers.
+#[test]
+fn what_was_forgotten_is_known_when_the_clock_is_set_right() {
+    with_nodes(1, async |town| {
+        let place = place(town.create_table(1, DAY).id);
+        let node = town.node(1);
+        let registers = &node.replica().inner().registers;
+        let first = ballot(&node, 0);
+        registers
+            .prepare(node.replica(), asked(&place, first))
+            .await
+            .unwrap();
+        town.set_clocks_behind(Duration::from_mins(1));
+        let again = Registers::open(node.world()).unwrap();
+        town.sleep(Duration::from_secs(5)).await;
+        town.set_clocks_behind(Duration::ZERO);
+        let given = again
+            .prepare(node.replica(), asked(&place, ballot(&node, 0)))
+            .await;
+        assert!(given.unwrap().remembers_since >= first.micros);
+    });
+}

@@ -1,0 +1,131 @@
+//! Deletes the local data of ranges that this node gains or loses in a range movement.
+
+use super::LocalReplica;
+use crate::World;
+use crate::membership::metadata_log::MetadataListener;
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use futures_util::future::try_join_all;
+use quorate_cluster::Metadata;
+use quorate_cluster::ReplicaSet;
+use quorate_engine::Engine;
+use quorate_engine::EngineError;
+use quorate_types::Epoch;
+use quorate_types::HostId;
+use quorate_types::TableId;
+use quorate_types::TokenRange;
+use std::collections::BTreeMap;
+
+/// The blob that says for which movement gained ranges were cleared last, and since which layout lost ones.
+const CLEARED_BLOB: &str = "movement";
+
+/// What this node has forgotten.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Cleared {
+    pub(crate) gained_for: Epoch,
+    pub(crate) lost_since: Epoch,
+}
+
+impl Cleared {
+    pub(crate) fn load<W: World>(world: &W) -> Result<Self, String> {
+        let bytes = world.load_blob(CLEARED_BLOB)?.unwrap_or_default();
+        let (epochs, _) = bytes.as_chunks::<8>();
+        let epoch = |at: usize| {
+            let bytes = epochs.get(at).copied();
+            Epoch(bytes.map_or(0, u64::from_be_bytes))
+        };
+        Ok(Self {
+            gained_for: epoch(0),
+            lost_since: epoch(1),
+        })
+    }
+
+    pub(crate) async fn persist<W: World>(self, world: &W) -> Result<(), String> {
+        let epochs = [self.gained_for, self.lost_since];
+        let bytes = epochs.map(|epoch| epoch.0.to_be_bytes()).concat();
+        world.persist_blob(CLEARED_BLOB, Bytes::from(bytes)).await
+    }
+}
+
+/// The ranges of each table that `is_wanted`.
+pub(crate) fn ranges_of(
+    metadata: &Metadata,
+    is_wanted: impl Fn(&ReplicaSet) -> bool,
+) -> BTreeMap<TableId, Vec<TokenRange>> {
+    let keyspaces = metadata.keyspaces.values();
+    let of_keyspace = keyspaces.filter(|keyspace| !keyspace.tables.is_empty());
+    let mut ranges = BTreeMap::new();
+    for keyspace in of_keyspace {
+        let mut wanted: Vec<TokenRange> = Vec::new();
+        for (range, replicas) in metadata.replica_ranges(keyspace) {
+            if !is_wanted(&replicas) {
+                continue;
+            }
+            match wanted.last_mut() {
+                Some(last) if last.end().value() == range.start() => {
+                    *last = TokenRange::new(last.start(), range.end()).unwrap_or(range);
+                }
+                _ => wanted.push(range),
+            }
+        }
+        if !wanted.is_empty() {
+            let tables = keyspace.tables.values();
+            ranges.extend(tables.map(|table| (table.id, wanted.clone())));
+        }
+    }
+    ranges
+}
+
+fn gained_by(host: HostId, metadata: &Metadata) -> BTreeMap<TableId, Vec<TokenRange>> {
+    ranges_of(metadata, |set| set.gaining().any(|one| one.host_id == host))
+}
+
+impl<W: World> LocalReplica<W> {
+    /// Before a state is taken into use in which this node gains ranges: forgets what it has there (**MO1**).
+    pub(crate) async fn clear_gained(&self, metadata: &Metadata) -> Result<(), String> {
+        let known = self.current_metadata();
+        let id = |metadata: &Metadata| metadata.movement.as_ref().map(|movement| movement.id);
+        if id(&known).is_some() && id(&known) != id(metadata) {
+            self.inner().registers.ranges_have_moved(self).await?;
+        }
+        let Some(movement) = &metadata.movement else {
+            return Ok(());
+        };
+        let cleared = Cleared::load(self.world())?;
+        if cleared.gained_for == movement.id {
+            return Ok(());
+        }
+        let gained = gained_by(self.me(), metadata);
+        if !gained.is_empty() {
+            self.clear(gained).await?;
+            self.inner().counter_listener.ranges_cleared(self.world());
+        }
+        let cleared = Cleared {
+            gained_for: movement.id,
+            ..cleared
+        };
+        cleared.persist(self.world()).await
+    }
+
+    /// Durably removes the rows and repair watermarks of these ranges.
+    pub(crate) async fn clear(
+        &self,
+        ranges: BTreeMap<TableId, Vec<TokenRange>>,
+    ) -> Result<(), String> {
+        self.forget_proofs(&ranges).await?;
+        let cleared = ranges.into_iter().map(async |(table, ranges)| {
+            match self.engine().clear(table, ranges).await {
+                // There is nothing to forget.
+                Ok(()) | Err(EngineError::UnknownTable(_)) => Ok(()),
+                Err(failure) => Err(failure.to_string()),
+            }
+        });
+        try_join_all(cleared).await.map(drop)
+    }
+}
+
+impl<W: World> MetadataListener for LocalReplica<W> {
+    fn before_publish<'a>(&'a self, metadata: &'a Metadata) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(self.clear_gained(metadata))
+    }
+}

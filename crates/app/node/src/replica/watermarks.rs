@@ -1,0 +1,271 @@
+//! Which deletions may be forgotten, as far as this node knows: what it tells others of its ranges, and what they tell it. The rules are
+//! with [`Proofs`]; the replicas are compared in `services/repair/session.rs`.
+
+use super::LocalReplica;
+use crate::World;
+use crate::context::peer_calls::PeerFailure;
+use arc_swap::ArcSwap;
+use quorate_cluster::Access;
+use quorate_cluster::Metadata;
+use quorate_cluster::Proof;
+use quorate_cluster::Proofs;
+use quorate_cluster::TableSchema;
+use quorate_data::EncodedMutation;
+use quorate_engine::Engine;
+use quorate_engine::WriteMark;
+use quorate_internode::ProofMessage;
+use quorate_internode::RangeErrand;
+use quorate_internode::RangeState;
+use quorate_types::Epoch;
+use quorate_types::FailureReason;
+use quorate_types::HostId;
+use quorate_types::Monotonic;
+use quorate_types::NowInSeconds;
+use quorate_types::TableId;
+use quorate_types::Token;
+use quorate_types::TokenRange;
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+use std::sync::MutexGuard;
+use std::sync::PoisonError;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+/// The blob with the proofs that sweeps went by.
+const BLOB: &str = "proofs";
+/// Replicas are compared again after that time also when nothing was written: disks forget.
+pub(crate) const TRUST_MAX: Duration = Duration::from_hours(7 * 24);
+/// When clocks differ by more, nothing is proved: its second would mean something else to each.
+const CLOCKS_APART_MAX_SECS: u32 = 30;
+
+/// What a node knows of its ranges.
+pub(crate) struct RangeKnowledge {
+    proofs: ArcSwap<Proofs>,
+    /// What was last read of a range, by table and end.
+    pub(crate) scans: Mutex<BTreeMap<(TableId, Token), Scan>>,
+    /// Why this node could not compare a range when it tried last, by table and end.
+    failures: Mutex<BTreeMap<(TableId, Token), String>>,
+    /// Whether the proofs are about to be written down.
+    is_keeping: AtomicBool,
+}
+
+/// That all replicas were equal once.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Scan {
+    pub(crate) range: TokenRange,
+    /// Since when the same nodes replicate it.
+    pub(crate) layout: Epoch,
+    /// What had been written on each when it began.
+    pub(crate) marks: Vec<(HostId, WriteMark)>,
+    pub(crate) begun: Monotonic,
+}
+
+impl RangeKnowledge {
+    pub(crate) fn load<W: World>(world: &W, delay: Duration) -> Result<Self, String> {
+        let delay_secs = u32::try_from(delay.as_secs()).unwrap_or(u32::MAX);
+        let kept = world.load_blob(BLOB)?;
+        let proofs = kept.and_then(|bytes| Proofs::decode(delay_secs, &bytes));
+        Ok(Self {
+            proofs: ArcSwap::from_pointee(proofs.unwrap_or(Proofs::none(delay_secs))),
+            scans: Mutex::default(),
+            failures: Mutex::default(),
+            is_keeping: AtomicBool::new(false),
+        })
+    }
+
+    pub(crate) fn failures(&self) -> MutexGuard<'_, BTreeMap<(TableId, Token), String>> {
+        self.failures.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn change(&self, change: impl Fn(&mut Proofs)) {
+        self.proofs.rcu(|proofs| {
+            let mut proofs = Proofs::clone(proofs);
+            change(&mut proofs);
+            proofs
+        });
+    }
+}
+
+impl<W: World> LocalReplica<W> {
+    pub(crate) fn knowledge(&self) -> &RangeKnowledge {
+        &self.inner().knowledge
+    }
+
+    /// The second before which deletions may be forgotten everywhere in a range: reads leave them out, sweeps take them off the disk.
+    pub(crate) fn purge_before(
+        &self,
+        metadata: &Metadata,
+        table: &TableSchema,
+        range: TokenRange,
+    ) -> u32 {
+        let now = self.now_in_seconds();
+        let by_age = metadata.purge_by_age(table, now);
+        by_age.unwrap_or_else(|| {
+            let proofs = self.knowledge().proofs.load();
+            proofs.purge_before(table.id, range, now)
+        })
+    }
+
+    /// For how many seconds a deletion of the table is kept at least, and a write may be late (a hint, a part of a batch): what comes
+    /// later could bring back what is deleted. Where others replicate the rows, gc_grace counts as long as hints are kept, or late
+    /// deletions would not come to all before some forget them.
+    pub(crate) fn grace_secs(&self, table: &TableSchema) -> u32 {
+        let grace_secs = table.options.gc_grace_secs();
+        let is_alone = self.peek().purge_by_age(table, self.now_in_seconds());
+        if is_alone.is_some() {
+            return grace_secs;
+        }
+        let least = self.config().hints.window.max(self.config().purge_delay);
+        grace_secs.max(u32::try_from(least.as_secs()).unwrap_or(u32::MAX))
+    }
+
+    /// The newest proof of a range.
+    pub(crate) fn newest_proof(&self, table: TableId, range: TokenRange) -> Proof {
+        self.knowledge().proofs.load().newest(table, range)
+    }
+
+    /// Makes durable what is known, so that nobody takes late what this node has forgotten the deletion of.
+    pub(crate) async fn keep_proofs(&self) -> Result<(), String> {
+        let metadata = self.current_metadata();
+        let knowledge = self.knowledge();
+        knowledge.change(|proofs| proofs.retain(|table| metadata.table_by_id(table).is_some()));
+        let bytes = knowledge.proofs.load().encode();
+        self.world().persist_blob(BLOB, bytes.into()).await
+    }
+
+    /// As [`Self::keep_proofs`], after a while, with all that come meanwhile: a node that had forgotten them would tell deletions that
+    /// the others leave out, and be given them back, until the next comparison.
+    fn keep_proofs_soon(&self) {
+        if self.knowledge().is_keeping.swap(true, Ordering::Relaxed) {
+            return;
+        }
+        let node = self.clone();
+        self.world().spawn(async move {
+            node.world().sleep(node.config().purge_delay / 2).await;
+            node.knowledge().is_keeping.store(false, Ordering::Relaxed);
+            if let Err(why) = node.keep_proofs().await {
+                tracing::warn!(why, "failed to store the repair times; after a restart, tombstone GC may wait for another repair");
+            }
+        });
+    }
+
+    /// Notes of these tables that the deletions before a second are about to be forgotten by their age.
+    pub(crate) fn note_ages(&self, tables: &[(TableId, u32)]) {
+        let now = self.now_in_seconds();
+        self.knowledge().change(|proofs| {
+            for (table, purge_before_secs) in tables {
+                let proof = Proof {
+                    purge_before_secs: *purge_before_secs,
+                    came: NowInSeconds::default(),
+                };
+                proofs.note(*table, TokenRange::FULL, proof, now);
+            }
+        });
+    }
+
+    /// Before the rows of these ranges are forgotten: what was proved spoke of them.
+    pub(crate) async fn forget_proofs(
+        &self,
+        ranges: &BTreeMap<TableId, Vec<TokenRange>>,
+    ) -> Result<(), String> {
+        self.knowledge().change(|proofs| {
+            for (table, ranges) in ranges {
+                proofs.forget(*table, ranges);
+            }
+        });
+        self.keep_proofs().await
+    }
+
+    /// Applies what a read found to be lacking here.
+    pub(crate) async fn apply_repair(
+        &self,
+        mutation: EncodedMutation,
+        read_at: NowInSeconds,
+    ) -> Result<(), PeerFailure> {
+        let (table, token) = (mutation.table, mutation.token());
+        let proofs = self.knowledge().proofs.load_full();
+        if proofs.is_overtaken(table, token, read_at, self.now_in_seconds()) {
+            let message = "the repair data was rejected as too old: tombstones that cover it may have been purged since it was read";
+            return Err(PeerFailure::new(FailureReason::Timeout, message));
+        }
+        self.apply_planned(Access::Read, mutation).await
+    }
+
+    /// Does what is asked about a range, unless it moves by now; says how far this node is with it.
+    pub(crate) async fn state_of_range(
+        &self,
+        (table, epoch): (TableId, Epoch),
+        range: TokenRange,
+        errand: RangeErrand,
+    ) -> Result<RangeState, PeerFailure> {
+        let admitted = self.admit_planned(Access::Write, (table, epoch), || range);
+        let admitted = admitted.ok_or_else(PeerFailure::stale)?;
+        let now = self.now_in_seconds();
+        match errand {
+            RangeErrand::Look => {}
+            RangeErrand::Keep => self.engine().flush(Some(table)).await?,
+            RangeErrand::Note(message) => {
+                if !is_near(message.clock_secs, now) {
+                    return Err(clocks_differ());
+                }
+                let proof = Proof {
+                    purge_before_secs: message.purge_before_secs,
+                    came: NowInSeconds(now.0.saturating_sub(message.age_secs)),
+                };
+                self.knowledge()
+                    .change(|proofs| proofs.note(table, range, proof, now));
+                self.keep_proofs_soon();
+                self.knowledge().failures().remove(&(table, range.end()));
+            }
+        }
+        let mark = self.engine().write_mark(table, range).await?;
+        if !self.is_still(admitted) {
+            return Err(PeerFailure::stale());
+        }
+        let proof = self.newest_proof(table, range);
+        Ok(RangeState {
+            proof: ProofMessage {
+                purge_before_secs: proof.purge_before_secs,
+                age_secs: now.0.saturating_sub(proof.came.0),
+                clock_secs: now.0,
+            },
+            mark,
+        })
+    }
+
+    /// Whether replicas are as they were when all were equal.
+    pub(crate) fn is_unchanged(&self, table: TableId, scan: &Scan) -> bool {
+        let scans = self.knowledge().scans.lock();
+        let scans = scans.unwrap_or_else(PoisonError::into_inner);
+        let last = scans.get(&(table, scan.range.end()));
+        last.is_some_and(|last| {
+            let is_same =
+                (last.range, last.layout, &last.marks) == (scan.range, scan.layout, &scan.marks);
+            is_same && scan.begun.since(last.begun) < TRUST_MAX
+        })
+    }
+
+    /// Forgets what was read of ranges that are no more.
+    pub(crate) fn forget_old_scans(&self) {
+        let is_there = |table| self.peek().table_by_id(table).is_some();
+        self.knowledge()
+            .failures()
+            .retain(|(table, _), _| is_there(*table));
+        let now = self.now();
+        let scans = self.knowledge().scans.lock();
+        let mut scans = scans.unwrap_or_else(PoisonError::into_inner);
+        scans.retain(|_, scan| now.since(scan.begun) < TRUST_MAX);
+    }
+}
+
+pub(crate) const fn is_near(clock_secs: u32, now: NowInSeconds) -> bool {
+    clock_secs.abs_diff(now.0) <= CLOCKS_APART_MAX_SECS
+}
+
+pub(crate) fn clocks_differ() -> PeerFailure {
+    PeerFailure::new(
+        FailureReason::Unknown,
+        "the clocks of the replicas differ too much",
+    )
+}

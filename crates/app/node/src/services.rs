@@ -1,0 +1,12 @@
+//! Features built on reads and writes: LWTs, counters, views, repair, range movement, recovery and
+//! tombstone GC.
+
+pub(crate) mod counters;
+pub(crate) mod lwt;
+pub(crate) mod movement;
+pub(crate) mod movement_progress;
+pub(crate) mod prepared;
+pub(crate) mod recovery;
+pub(crate) mod repair;
+pub(crate) mod tombstone_gc;
+pub(crate) mod views;

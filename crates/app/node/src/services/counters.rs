@@ -1,0 +1,719 @@
+//! Counters: an increment goes to one replica, its leader, which counts it and writes the result to all.
+//!
+//! ```text
+//!   coordinator ──Increment──▶ leader ──turn of the partition──▶ takes its own shards          turns.rs, known.rs
+//!                                                                 logs what they come to
+//!                                  every replica ◀──as any write── sends it on, at the request's level
+//! ```
+//!
+//! Increments that wait for a partition's turn are added up into the next one, so that a busy counter costs one
+//! record of the log for many. What a client may ask for again has a name
+//! ([`operation`](quorate_data::counter::operation)).
+//!
+//! # Invariants
+//!
+//! * **CO1** A delta is sent to a second leader only when the first certainly did nothing. Whoever cannot know
+//!   answers a timeout of type COUNTER, which drivers do not retry.
+//! * **CO2** A shard leaves its leader when it is durable there, not before.
+//! * **CO3** A node that may lack what it once sent begins shards of another id: one with an old sum and a new
+//!   clock would win. Only a clean end keeps the id, and the memory of operations.
+//! * **CO4** A leader that may have missed a deletion continues a shard only after it has fetched the tombstones
+//!   of a majority. A shard keeps its first timestamp, so a missed tombstone would hide all later increments.
+
+mod batches;
+mod cache;
+mod catch_up;
+
+use crate::World;
+use crate::context::NodeContext;
+use crate::context::clocks::moment_of;
+use crate::context::detach_on_drop::Unbroken;
+use crate::context::in_progress::Unanswered;
+use crate::context::peer_calls::PeerFailure;
+use crate::context::world::random_bytes;
+use crate::coordinator::write_path::Planned;
+use crate::coordinator::write_path::WriteRequest;
+use crate::coordinator::write_path::Writer;
+use crate::coordinator::write_path::sum_up;
+use crate::membership::metadata_log::MetadataService;
+use crate::replica::CounterListener;
+use crate::replica::LocalReplica;
+use arc_swap::ArcSwap;
+use batches::Told;
+use batches::Turns;
+use batches::Wish;
+use bytes::Bytes;
+use cache::KnownShards;
+use futures_util::StreamExt;
+use futures_util::future::Either;
+use futures_util::future::join_all;
+use futures_util::future::select;
+use futures_util::stream::FuturesUnordered;
+use quorate_cluster::Replica;
+use quorate_coordinator::Answer;
+use quorate_coordinator::Receipt;
+use quorate_coordinator::ReplicaReceipt;
+use quorate_data::EncodedMutation;
+use quorate_data::Mutation;
+use quorate_data::counter::Increments;
+use quorate_data::counter::operation::AGE_MAX_MICROS;
+use quorate_data::counter::operation::AHEAD_MAX_MICROS;
+use quorate_data::counter::operation::Attempt;
+use quorate_internode::PeerReply;
+use quorate_internode::PeerRequest;
+use quorate_request::Operation;
+use quorate_types::ConsistencyLevel;
+use quorate_types::Deadline;
+use quorate_types::FailureReason;
+use quorate_types::HostId;
+use quorate_types::Monotonic;
+use quorate_types::RequestError;
+use quorate_types::WriteType;
+use std::future::Future;
+use std::ops::Deref;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::AtomicI64;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+/// The id of this node's shards, from a clean end to the next start.
+const SHARD_BLOB: &str = "counter-shard";
+
+/// What this node knows of the counters that it leads.
+#[derive(Debug)]
+pub(crate) struct Counters {
+    /// Which shards are this node's (**CO3**).
+    shard: ArcSwap<[u8; 16]>,
+    records: Records,
+    /// When this node last found that it had lost writes, in microseconds since 1970.
+    lost_writes_at: AtomicI64,
+    /// Shards that were last updated before this timestamp may have been deleted elsewhere (**CO4**).
+    suspect_before: AtomicI64,
+    known: KnownShards,
+    turns: Turns,
+}
+
+/// What is left of the records of named operations that earlier lives made.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Records {
+    All,
+    /// Those made before this start may be lost.
+    SinceStart(Monotonic),
+    /// The next start could not know what is lost now: none may be made.
+    None,
+}
+
+impl<W: World> CounterListener<W> for Counters {
+    fn rows_deleted(&self) {
+        self.deleted();
+    }
+
+    fn ranges_cleared(&self, world: &W) {
+        self.begin_anew(world);
+    }
+}
+
+/// Coordinates and leads counter increments.
+#[derive(Clone)]
+pub(crate) struct CounterService<W: World>(Arc<CounterServiceInner<W>>);
+
+struct CounterServiceInner<W: World> {
+    context: NodeContext<W>,
+    metadata_service: MetadataService<W>,
+    replica: LocalReplica<W>,
+    writer: Writer<W>,
+    counters: Arc<Counters>,
+}
+
+impl<W: World> Deref for CounterService<W> {
+    type Target = NodeContext<W>;
+
+    fn deref(&self) -> &NodeContext<W> {
+        &self.0.context
+    }
+}
+
+impl<W: World> CounterService<W> {
+    pub(crate) fn new(
+        context: &NodeContext<W>,
+        metadata_service: &MetadataService<W>,
+        replica: &LocalReplica<W>,
+        writer: &Writer<W>,
+        counters: Arc<Counters>,
+    ) -> Self {
+        Self(Arc::new(CounterServiceInner {
+            context: context.clone(),
+            metadata_service: metadata_service.clone(),
+            replica: replica.clone(),
+            writer: writer.clone(),
+            counters,
+        }))
+    }
+
+    fn inner(&self) -> &CounterServiceInner<W> {
+        &self.0
+    }
+
+    fn metadata_service(&self) -> &MetadataService<W> {
+        &self.0.metadata_service
+    }
+
+    fn replica(&self) -> &LocalReplica<W> {
+        &self.0.replica
+    }
+
+    fn writer(&self) -> &Writer<W> {
+        &self.0.writer
+    }
+
+    /// Returns the state of the counter leader.
+    pub(crate) fn counters(&self) -> &Counters {
+        &self.0.counters
+    }
+}
+
+impl Counters {
+    /// Takes the id that a clean end left, once; else a new one.
+    pub(crate) async fn open<W: World>(world: &W) -> Result<Self, String> {
+        let found = world.load_blob(SHARD_BLOB)?;
+        let was_killed = found.as_ref().is_some_and(Bytes::is_empty);
+        // Gone before anything is counted: whatever end comes now is unclean until it is done.
+        let is_gone = was_killed || world.persist_blob(SHARD_BLOB, Bytes::new()).await.is_ok();
+        let records = match (is_gone, was_killed) {
+            // The disk may be full.
+            (false, _) => Records::None,
+            (true, true) => Records::SinceStart(world.monotonic()),
+            (true, false) => Records::All,
+        };
+        let kept = found.filter(|_| is_gone);
+        let kept = kept.and_then(|id| id.first_chunk().copied());
+        Ok(Self {
+            shard: ArcSwap::from_pointee(kept.unwrap_or_else(|| random_bytes(world))),
+            records,
+            lost_writes_at: AtomicI64::new(i64::MIN),
+            suspect_before: AtomicI64::new(world.unix_micros()),
+            known: KnownShards::default(),
+            turns: Turns::default(),
+        })
+    }
+
+    /// Of operations that were named earlier it may have lost the records, microseconds since 1970.
+    fn remembers_since<W: World>(&self, world: &W) -> i64 {
+        let lost_at = match self.records {
+            Records::All => i64::MIN,
+            Records::SinceStart(begun) => moment_of(world, begun),
+            Records::None => i64::MAX,
+        };
+        let lost_at = lost_at.max(self.lost_writes_at.load(Ordering::Acquire));
+        lost_at.saturating_add(AHEAD_MAX_MICROS)
+    }
+
+    /// After a clean end: everything that was sent is durable here.
+    pub(crate) async fn close<W: World>(&self, world: &W) -> Result<(), String> {
+        let forgets_until = self.remembers_since(world).saturating_add(AGE_MAX_MICROS);
+        if world.unix_micros() < forgets_until {
+            // An earlier end was not clean, and clients may still ask for what was lost then.
+            return Ok(());
+        }
+        let shard = Bytes::copy_from_slice(&self.shard.load()[..]);
+        world.persist_blob(SHARD_BLOB, shard).await
+    }
+
+    /// This node has forgotten shards that others may have of it (**CO3**).
+    pub(crate) fn begin_anew<W: World>(&self, world: &W) {
+        self.shard.store(Arc::new(random_bytes(world)));
+    }
+
+    /// Starts new shards, unless another increment has already replaced this id. Every id adds a cell to each
+    /// counter that is incremented under it.
+    fn retire_shard_id<W: World>(&self, id: &[u8], world: &W) {
+        let current = self.shard.load();
+        if current[..] == *id {
+            self.shard
+                .compare_and_swap(&current, Arc::new(random_bytes(world)));
+        }
+    }
+
+    /// Starts new shards and distrusts the records of earlier operations, after a loss of data.
+    pub(crate) fn assume_lost_writes<W: World>(&self, world: &W) {
+        self.begin_anew(world);
+        self.lost_writes_at
+            .store(world.unix_micros(), Ordering::Release);
+    }
+
+    /// Notes that this node was out of contact and may have missed deletions (**CO4**).
+    pub(crate) fn suspect_missed_deletions<W: World>(&self, node: &NodeContext<W>) {
+        self.suspect_before
+            .fetch_max(node.next_timestamp().micros(), Ordering::AcqRel);
+        self.known.forget();
+    }
+
+    /// Something that may delete counters is applied here.
+    pub(crate) fn deleted(&self) {
+        self.known.forget();
+    }
+
+    /// Has increments counted, each by its leader; once, if they have a name.
+    pub(crate) async fn increment<W: World>(
+        &self,
+        node: &CounterService<W>,
+        request: &WriteRequest,
+        increments: Vec<Mutation>,
+        operation: Option<Operation>,
+    ) -> Result<Option<Receipt>, RequestError> {
+        if request.level == ConsistencyLevel::Any {
+            let table = increments.first().map(|increment| increment.table);
+            let table = table.and_then(|table| request.metadata.table_by_id(table));
+            return Err(RequestError::Invalid(format!(
+                "Consistency level ANY is not yet supported for counter table {}",
+                table.map_or("", |table| &table.name)
+            )));
+        }
+        // Whether enough replicas of all of them are alive is known before anything is counted.
+        let mut planned = node.writer().plan_writes(request, increments)?;
+        if planned.len() == 1
+            && let Some(planned) = planned.pop()
+        {
+            return self.increment_one(node, request, planned, operation).await;
+        }
+        let outcomes = planned.into_iter().map(async |planned| {
+            let required = planned.plan.block_for.total();
+            let outcome = self.increment_one(node, request, planned, operation).await;
+            outcome.map_err(|error| match error {
+                // Others may have been counted: that is no refusal of the whole.
+                RequestError::Unavailable { .. } | RequestError::Overloaded(_) => {
+                    unknown(request, required)
+                }
+                known => known,
+            })
+        });
+        sum_up(request, join_all(outcomes).await)
+    }
+
+    /// Has it counted by the first plan that its leaders take.
+    async fn increment_one<W: World>(
+        &self,
+        node: &CounterService<W>,
+        request: &WriteRequest,
+        mut planned: Planned,
+        operation: Option<Operation>,
+    ) -> Result<Option<Receipt>, RequestError> {
+        let mut request = request.clone();
+        loop {
+            let (increment, made) = (planned.work.mutation.clone(), planned.work.created_millis);
+            let counted = self.increment_as_planned(node, &request, planned, operation);
+            let (host, too_late) = match counted.await {
+                Ok(receipt) => return Ok(receipt),
+                Err(Unanswered::Failed(error)) => return Err(error),
+                Err(Unanswered::Outdated(host, too_late)) => (host, too_late),
+            };
+            if !node.writer().replan(&mut request, host).await {
+                return Err(too_late);
+            }
+            let increment = EncodedMutation::decode(increment)
+                .map_err(|damage| RequestError::Server(damage.to_string()))?;
+            let increment = increment.planned_under(request.metadata.epoch);
+            planned = node.writer().plan_write(&request, increment, made)?;
+        }
+    }
+
+    async fn increment_as_planned<W: World>(
+        &self,
+        node: &CounterService<W>,
+        request: &WriteRequest,
+        planned: Planned,
+        operation: Option<Operation>,
+    ) -> Result<Option<Receipt>, Unanswered> {
+        let plan = &planned.plan;
+        let (required, total) = (
+            plan.block_for.total(),
+            plan.contacts.len() + plan.down.len(),
+        );
+        let (attempt, has_it) = match operation {
+            None => (None, None),
+            Some(operation) if operation.is_repeated => {
+                // Boxed: it is rare, and large.
+                let asked = Box::pin(self.ask_replicas(node, request, &planned, operation));
+                let (attempt, has_it) = asked.await?;
+                (Some(attempt), has_it)
+            }
+            Some(Operation { id, .. }) => {
+                let (operation, ballot) = (id, None);
+                (Some(Attempt { operation, ballot }), None)
+            }
+        };
+        let here = &node.identity().datacenter;
+        let replicas = request
+            .metadata
+            .replicas_in(planned.mutation.table, planned.mutation.token());
+        let can_lead = |replica: &&Arc<Replica>| {
+            // Who gains the partition has not got all that was counted.
+            let has_shards = replicas
+                .as_ref()
+                .is_some_and(|set| set.is_natural(replica.host_id));
+            has_shards && has_it.is_none_or(|host| host == replica.host_id)
+        };
+        let mut leaders: Vec<&Arc<Replica>> = plan.contacts.iter().filter(can_lead).collect();
+        leaders.sort_by_key(|replica| {
+            (
+                node.is_impaired(replica.host_id),
+                replica.datacenter != *here,
+            )
+        });
+        let mut is_refused = false;
+        for leader in leaders {
+            if leader.host_id == node.me() {
+                if attempt.is_none() {
+                    return match lead(node, request, planned, None).await? {
+                        Led::Counted(receipt) => Ok(receipt),
+                        Led::NotHere if node.epoch() > request.metadata.epoch => {
+                            Err(Unanswered::Outdated(node.me(), too_many_wait()))
+                        }
+                        Led::NotHere => Err(too_many_wait().into()),
+                    };
+                }
+                let led = lead(node, request, planned.clone(), attempt).await?;
+                if let Led::Counted(receipt) = led {
+                    return Ok(receipt);
+                }
+                continue;
+            }
+            let message = PeerRequest::Increment {
+                mutation: planned.work.mutation.clone(),
+                level: request.level,
+                attempt,
+            };
+            let asked = node.ask_peer(leader.host_id, message, request.deadline);
+            let failure = match asked.await {
+                Ok(PeerReply::NotCounted) => {
+                    is_refused = true;
+                    continue;
+                }
+                Ok(_) => {
+                    let took = node.now().since(request.started);
+                    let receipt = || led_by(leader, took, request, (required, total));
+                    return Ok(request.wants_receipt.then(receipt));
+                }
+                Err(failure) if failure.did_nothing => continue,
+                // Nothing was counted.
+                Err(failure) if failure.is_stale => {
+                    return Err(Unanswered::Outdated(leader.host_id, too_many_wait()));
+                }
+                Err(failure) => failure,
+            };
+            // CO1: nobody can tell whether it was counted.
+            return Err(match failure.reason {
+                FailureReason::Timeout | FailureReason::NodeDown => unknown(request, required),
+                reason => RequestError::WriteFailure {
+                    level: request.level,
+                    received: 0,
+                    block_for: required,
+                    write_type: WriteType::Counter,
+                    failures: vec![(leader.address.to_string(), reason)],
+                },
+            }
+            .into());
+        }
+        if attempt.is_some() {
+            // Another attempt may have been counted.
+            return Err(unknown(request, required).into());
+        }
+        if is_refused {
+            return Err(too_many_wait().into());
+        }
+        Err(Unanswered::Failed(RequestError::Unavailable {
+            level: request.level,
+            required,
+            alive: 0,
+            datacenter: None,
+        }))
+    }
+
+    /// Asks all replicas whether an operation was counted, and to count no earlier attempt at it from now on. Gives
+    /// this attempt, and who has it already.
+    async fn ask_replicas<W: World>(
+        &self,
+        node: &CounterService<W>,
+        request: &WriteRequest,
+        planned: &Planned,
+        operation: Operation,
+    ) -> Result<(Attempt, Option<HostId>), RequestError> {
+        let attempt = Attempt {
+            operation: operation.id,
+            ballot: Some(node.next_timestamp().micros()),
+        };
+        let ask = |replica: &Arc<Replica>| {
+            let (host, mutation) = (replica.host_id, planned.work.mutation.clone());
+            async move {
+                if host == node.me() {
+                    let promised = self
+                        .promise(node, mutation, attempt, request.deadline)
+                        .await;
+                    return (host, promised);
+                }
+                let message = PeerRequest::PromiseIncrement { mutation, attempt };
+                let asked = node.ask_peer(host, message, request.deadline).await;
+                (host, asked.map(|reply| reply == PeerReply::Counted))
+            }
+        };
+        let mut answers: FuturesUnordered<_> = planned.plan.contacts.iter().map(ask).collect();
+        let mut have_all_promised = planned.plan.down.is_empty();
+        while let Some((host, answer)) = answers.next().await {
+            match answer {
+                Ok(true) => return Ok((attempt, Some(host))),
+                Ok(false) => {}
+                Err(_) => have_all_promised = false,
+            }
+        }
+        if have_all_promised {
+            Ok((attempt, None))
+        } else {
+            Err(unknown(request, planned.plan.block_for.total()))
+        }
+    }
+
+    /// Whether an operation was counted here; else no earlier attempt at it will be.
+    pub(crate) async fn promise<W: World>(
+        &self,
+        node: &CounterService<W>,
+        increment: Bytes,
+        attempt: Attempt,
+        deadline: Deadline,
+    ) -> Result<bool, PeerFailure> {
+        let increment = Mutation::decode(increment)?;
+        let increments = Increments::of(&increment).map_err(PeerFailure::damaged)?;
+        let wish = Wish::Promise(increments, attempt);
+        let place = (increment.table, increment.key);
+        let refused =
+            match within(node, deadline, self.turns.wait(node, place, wish, deadline)).await {
+                Some(Told::Promised) => return Ok(false),
+                Some(Told::WasCounted) => return Ok(true),
+                Some(Told::Refused(why) | Told::Failed(why)) => why,
+                Some(Told::Counted(_)) | None => "the counter update timed out".to_owned(),
+            };
+        Err(PeerFailure::new(FailureReason::Unknown, &refused))
+    }
+
+    /// Leads an increment that a peer coordinates. Gives whether it is counted: if not, another may lead it.
+    pub(crate) async fn lead_for<W: World>(
+        &self,
+        node: &CounterService<W>,
+        from: HostId,
+        mutation: Bytes,
+        level: ConsistencyLevel,
+        attempt: Option<Attempt>,
+        timeout: Duration,
+    ) -> Result<bool, PeerFailure> {
+        let increment = EncodedMutation::decode(mutation)?;
+        node.metadata_service()
+            .know_plan(from, increment.epoch)
+            .await?;
+        let request = WriteRequest {
+            metadata: node.current_metadata(),
+            level,
+            write_type: WriteType::Counter,
+            timestamp: node.next_timestamp(),
+            started: node.now(),
+            deadline: Deadline(node.now().after(timeout)),
+            wants_receipt: false,
+        };
+        let replicas = request
+            .metadata
+            .replicas_in(increment.table, increment.token());
+        if replicas.is_some_and(|set| !set.is_natural(node.me())) {
+            return Err(PeerFailure::stale());
+        }
+        let lead = async {
+            // Too few replicas: refused before it is counted.
+            let planned = node
+                .writer()
+                .plan_write(&request, increment, node.write_millis())?;
+            let led = lead(node, &request, planned, attempt).await?;
+            Ok(matches!(led, Led::Counted(_)))
+        };
+        lead.await.map_err(|error| {
+            let reason = match error {
+                RequestError::WriteTimeout { .. } => FailureReason::Timeout,
+                _ => FailureReason::Unknown,
+            };
+            PeerFailure::new(reason, &error.to_string())
+        })
+    }
+}
+
+/// Waits as long as there is time.
+async fn within<W: World, T>(
+    node: &CounterService<W>,
+    deadline: Deadline,
+    work: impl Future<Output = T>,
+) -> Option<T> {
+    let late = pin!(node.world().sleep(deadline.remaining(node.now())));
+    match select(pin!(work), late).await {
+        Either::Left((done, _)) => Some(done),
+        Either::Right(_) => None,
+    }
+}
+
+/// What became of an increment that this node was to lead.
+enum Led {
+    Counted(Option<Receipt>),
+    /// It was not, and may not be by this node.
+    NotHere,
+}
+
+/// Counts a planned increment here and brings it to the other replicas, also when that takes longer than anybody
+/// waits.
+async fn lead<W: World>(
+    node: &CounterService<W>,
+    request: &WriteRequest,
+    planned: Planned,
+    attempt: Option<Attempt>,
+) -> Result<Led, RequestError> {
+    let required = planned.plan.block_for.total();
+    let led = {
+        let (node, request) = (node.clone(), request.clone());
+        async move { count_and_write(&node, request, planned, attempt).await }
+    };
+    let led = Unbroken::new(node.world().clone(), led);
+    let led = within(node, request.deadline, led).await.flatten();
+    led.unwrap_or_else(|| Err(unknown(request, required)))
+}
+
+/// Counts a planned increment here, and tells the other replicas by as many plans as it takes.
+async fn count_and_write<W: World>(
+    node: &CounterService<W>,
+    mut request: WriteRequest,
+    mut planned: Planned,
+    attempt: Option<Attempt>,
+) -> Result<Led, RequestError> {
+    let (table, mut counted) = (planned.mutation.table, None);
+    loop {
+        let result = match counted.take() {
+            Some(result) => result,
+            None => match count(node, &request, &planned, attempt).await? {
+                Some(result) => result,
+                None => return Ok(Led::NotHere),
+            },
+        };
+        // It was counted by what this node knew then: that the plan knew as much is not said.
+        let sent = if result.epoch == request.metadata.epoch {
+            result.clone()
+        } else {
+            result.planned_under(request.metadata.epoch)
+        };
+        let written = node.writer().write_counted(&request, &planned, sent);
+        let (host, too_late) = match written.await {
+            Ok(receipt) => return Ok(Led::Counted(receipt)),
+            Err(Unanswered::Failed(error)) => return Err(error),
+            Err(Unanswered::Outdated(host, too_late)) => (host, too_late),
+        };
+        if !node.writer().replan(&mut request, host).await {
+            return Err(too_late);
+        }
+        // After a TRUNCATE nothing is left of what was counted.
+        if !request.metadata.is_outdated(table, result.epoch) {
+            counted = Some(result);
+        }
+        let (increment, made) = (planned.mutation, planned.work.created_millis);
+        let increment = increment.planned_under(request.metadata.epoch);
+        planned = node
+            .writer()
+            .plan_write(&request, increment, made)
+            .map_err(|_| too_late)?;
+    }
+}
+
+/// Counts a planned increment here; gives what every replica is to hear. `None`: nothing was
+/// counted, and may not be here.
+async fn count<W: World>(
+    node: &CounterService<W>,
+    request: &WriteRequest,
+    planned: &Planned,
+    attempt: Option<Attempt>,
+) -> Result<Option<EncodedMutation>, RequestError> {
+    // What is asked for again may have been counted here: nobody else can lead it then.
+    if node.is_full(node.me()) && attempt.is_none_or(|attempt| attempt.ballot.is_none()) {
+        return Ok(None);
+    }
+    let increment = &planned.mutation;
+    let place = (increment.table, increment.key.clone());
+    let increments = Increments::of(increment)
+        .map_err(|damage| RequestError::Server(format!("a counter update is corrupt: {damage}")))?;
+    let wish = Wish::Count(increments, attempt);
+    let turns = &node.inner().counters.turns;
+    match turns.wait(node, place, wish, request.deadline).await {
+        Told::Counted(counted) => Ok(Some(counted)),
+        Told::Refused(why) => {
+            tracing::debug!(why, "this node declined to lead a counter update");
+            Ok(None)
+        }
+        Told::Failed(message) => {
+            tracing::warn!(
+                error = message,
+                "a counter update failed and may or may not have been applied"
+            );
+            Err(RequestError::WriteFailure {
+                level: request.level,
+                received: 0,
+                block_for: 1,
+                write_type: WriteType::Counter,
+                failures: vec![(
+                    node.identity().internode.to_string(),
+                    FailureReason::Unknown,
+                )],
+            })
+        }
+        Told::Promised | Told::WasCounted => Err(unknown(request, planned.plan.block_for.total())),
+    }
+}
+
+/// Nothing was counted.
+fn too_many_wait() -> RequestError {
+    RequestError::Overloaded(
+        "too many counter updates are queued for this partition, or the disks of its replicas are full"
+            .to_owned(),
+    )
+}
+
+/// Nobody can tell whether it was counted.
+fn unknown(request: &WriteRequest, block_for: u32) -> RequestError {
+    RequestError::WriteTimeout {
+        level: request.level,
+        received: 0,
+        block_for,
+        write_type: WriteType::Counter,
+    }
+}
+
+/// What a coordinator tells of an increment that a peer has led: the leader has waited for the others.
+fn led_by(
+    leader: &Replica,
+    took: Duration,
+    request: &WriteRequest,
+    (required, total): (u32, usize),
+) -> Receipt {
+    let of_leader = ReplicaReceipt {
+        replica: leader.clone(),
+        alive: true,
+        asked: true,
+        answer: Some(Answer::Acknowledged),
+        took,
+    };
+    Receipt {
+        epoch: request.metadata.epoch,
+        level: request.level,
+        replication_factor: total as u32,
+        block_for: required,
+        answered: required,
+        replicas: vec![of_leader],
+        digests: None,
+        timestamp: Some(request.timestamp),
+        steps: Vec::new(),
+        parts: 1,
+        decision: None,
+    }
+}
+
+#[cfg(test)]
+mod tests;

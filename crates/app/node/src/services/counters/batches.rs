@@ -1,0 +1,630 @@
+//! Turns of partitions: what is wished of one partition's counters waits in line, and is done together.
+
+use super::CounterService;
+use crate::World;
+use crate::context::detach_on_drop::GoOn;
+use crate::context::detach_on_drop::Unbroken;
+use crate::services::counters::cache::Era;
+use crate::services::counters::catch_up;
+use bytes::Bytes;
+use futures_util::FutureExt;
+use futures_util::future::Either;
+use quorate_cluster::TableSchema;
+use quorate_data::EncodedMutation;
+use quorate_data::Entry;
+use quorate_data::Limits;
+use quorate_data::Mutation;
+use quorate_data::ReadCommand;
+use quorate_data::ReadTarget;
+use quorate_data::Row;
+use quorate_data::Slice;
+use quorate_data::counter::Increments;
+use quorate_data::counter::Shard;
+use quorate_data::counter::operation;
+use quorate_data::counter::operation::Attempt;
+use quorate_data::counter::operation::Record;
+use quorate_data::key::row_suffix;
+use quorate_data::key::static_suffix;
+use quorate_data::read::live_rows;
+use quorate_engine::Engine;
+use quorate_engine::EngineError;
+use quorate_types::Deadline;
+use quorate_types::Epoch;
+use quorate_types::Monotonic;
+use quorate_types::TableId;
+use quorate_types::Token;
+use std::collections::BTreeMap;
+use std::collections::BTreeSet;
+use std::collections::btree_map;
+use std::future::Future;
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+use std::sync::Mutex;
+use std::sync::PoisonError;
+use std::sync::atomic::Ordering;
+use tokio::sync::oneshot;
+
+/// Tombstones after which a leader refuses to read the counters that it shall change.
+const TOMBSTONES_MAX: u32 = 100_000;
+/// Rows that are counted together, but for the last request's.
+const TURN_ROWS_MAX: usize = 1_000;
+/// Wishes that wait for one partition.
+const WAITING_MAX: usize = 10_000;
+
+/// A partition.
+pub(super) type Place = (TableId, Bytes);
+
+/// Partitions whose turn it is, with what waits for the next one.
+#[derive(Debug, Default)]
+pub(super) struct Turns(Mutex<BTreeMap<Place, Line>>);
+
+#[derive(Debug, Default)]
+struct Line {
+    waiting: Vec<Waiting>,
+    /// The first turn, as long as it is in the hands of whoever asked for it.
+    first: Option<Arc<dyn GoOn>>,
+}
+
+#[derive(Debug)]
+struct Waiting {
+    wish: Wish,
+    deadline: Deadline,
+    tell: oneshot::Sender<Told>,
+}
+
+/// What is wished of a partition.
+#[derive(Debug)]
+pub(super) enum Wish {
+    /// That these are counted; once, if they have a name.
+    Count(Increments, Option<Attempt>),
+    /// That no earlier attempt is counted.
+    Promise(Increments, Attempt),
+}
+
+/// What came of it.
+#[derive(Debug)]
+pub(super) enum Told {
+    /// What is counted, now or by an earlier attempt: the other replicas are to hear it.
+    Counted(EncodedMutation),
+    /// No earlier attempt will be counted here.
+    Promised,
+    /// It cannot be promised: one has been.
+    WasCounted,
+    /// Nothing was done, and why.
+    Refused(String),
+    /// It may have been done, or not.
+    Failed(String),
+}
+
+impl Turns {
+    /// Puts a wish in line; whoever finds no line takes the first turn itself.
+    pub(super) fn wait<W: World>(
+        &self,
+        node: &CounterService<W>,
+        place: Place,
+        wish: Wish,
+        deadline: Deadline,
+    ) -> impl Future<Output = Told> + use<W> {
+        let given_up = || {
+            Told::Failed(
+                "the counter update timed out in the queue, or the node is shutting down"
+                    .to_owned(),
+            )
+        };
+        let (tell, told) = oneshot::channel();
+        let first = {
+            let mut turns = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut line = match turns.entry(place) {
+                btree_map::Entry::Occupied(line) => line,
+                btree_map::Entry::Vacant(line) => {
+                    let turn = first_turn(node.clone(), line.key().clone(), wish);
+                    let turn = Unbroken::new(node.world().clone(), turn);
+                    line.insert(Line {
+                        first: Some(turn.handle()),
+                        ..Line::default()
+                    });
+                    return Either::Left(turn.map(move |told| told.unwrap_or_else(given_up)));
+                }
+            };
+            let line = line.get_mut();
+            if line.waiting.len() < WAITING_MAX {
+                line.waiting.push(Waiting {
+                    wish,
+                    deadline,
+                    tell,
+                });
+            } else {
+                let why = "too many counter updates are queued for this partition".to_owned();
+                // The receiver is here.
+                let _ = tell.send(Told::Refused(why));
+            }
+            line.first.take()
+        };
+        if let Some(first) = first {
+            // Others depend on it now.
+            first.go_on_alone();
+        }
+        Either::Right(told.map(move |told| told.unwrap_or_else(|_| given_up())))
+    }
+
+    /// What waits for a partition, up to [`TURN_ROWS_MAX`]; nothing ends its line.
+    fn next(&self, place: &Place, now: Monotonic) -> Vec<Waiting> {
+        let mut turns = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let Some(line) = turns.get_mut(place) else {
+            return Vec::new();
+        };
+        // Nobody waits any more for what is too late; it is not counted.
+        let is_late = |one: &Waiting| one.deadline.remaining(now).is_zero();
+        line.waiting
+            .retain(|one| !is_late(one) && !one.tell.is_closed());
+        let (mut rows, mut names) = (0, BTreeSet::new());
+        let fits = |one: &&Waiting| {
+            // Of two attempts the second has to see the first one's record.
+            let name = one.wish.attempt().map(|attempt| attempt.operation);
+            let is_first = name.is_none_or(|name| names.insert(name));
+            let has_room = rows < TURN_ROWS_MAX && is_first;
+            rows += match &one.wish {
+                Wish::Count(increments, _) => increments.suffixes().count(),
+                Wish::Promise(..) => 1,
+            };
+            has_room
+        };
+        let count = line.waiting.iter().take_while(fits).count();
+        let waiting: Vec<Waiting> = line.waiting.drain(..count).collect();
+        if waiting.is_empty() {
+            turns.remove(place);
+        }
+        waiting
+    }
+}
+
+/// Does what is wished first, and leaves what waits by then to a task of its own.
+async fn first_turn<W: World>(node: CounterService<W>, place: Place, wish: Wish) -> Told {
+    let told = take_turn(&node, &place, &[wish]).await.pop();
+    let waiting = node.inner().counters.turns.next(&place, node.now());
+    if !waiting.is_empty() {
+        let world = node.world().clone();
+        world.spawn(take_turns(node, place, waiting));
+    }
+    told.unwrap_or_else(|| {
+        Told::Failed("internal error: the counter update ended without a result".to_owned())
+    })
+}
+
+/// Does what waits for a partition, turn by turn, until nothing does.
+async fn take_turns<W: World>(node: CounterService<W>, place: Place, first: Vec<Waiting>) {
+    let mut waiting = first;
+    while !waiting.is_empty() {
+        let (wishes, tells): (Vec<Wish>, Vec<_>) =
+            waiting.into_iter().map(|one| (one.wish, one.tell)).unzip();
+        let told = take_turn(&node, &place, &wishes).await;
+        for (tell, told) in tells.into_iter().zip(told) {
+            // Whoever asked may have gone.
+            let _ = tell.send(told);
+        }
+        waiting = node.inner().counters.turns.next(&place, node.now());
+    }
+}
+
+/// Does what is wished together, and says what came of each wish.
+async fn take_turn<W: World>(
+    node: &CounterService<W>,
+    place: &Place,
+    wishes: &[Wish],
+) -> Vec<Told> {
+    let counted = async {
+        loop {
+            let epoch = node.epoch();
+            match count(node, place, wishes).await {
+                Ok(told) => return Ok(told),
+                Err(Trouble::Failed(why)) => return Err(why),
+                Err(Trouble::Truncated) => {
+                    node.metadata_service()
+                        .follow_to(node.me(), epoch.next())
+                        .await
+                }
+            };
+        }
+    };
+    let counted = AssertUnwindSafe(counted).catch_unwind();
+    // Whoever comes next must not wait for ever.
+    let outcome = counted
+        .await
+        .unwrap_or_else(|_| Err("internal error: a batch of counter updates panicked".to_owned()));
+    outcome.unwrap_or_else(|why| {
+        // Whatever was tried may be there or not.
+        node.inner().counters.known.forget();
+        let failed = wishes.iter().map(|_| Told::Failed(why.clone()));
+        failed.collect()
+    })
+}
+
+/// Why nothing is counted.
+enum Trouble {
+    /// What was read is gone, and must not come back with the sum. Nothing was done.
+    Truncated,
+    Failed(String),
+}
+
+impl From<EngineError> for Trouble {
+    fn from(error: EngineError) -> Self {
+        match error {
+            EngineError::Stale(_) => Self::Truncated,
+            other => Self::Failed(other.to_string()),
+        }
+    }
+}
+
+/// What is to be done of a wish.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Decision {
+    Count,
+    Promise,
+    /// Nothing: it was counted before.
+    WasCounted,
+    /// Nothing: the name was given to something else.
+    Misnamed,
+    /// Nothing: it comes too late, or cannot be judged.
+    Refuse(&'static str),
+}
+
+/// This node's own shards before a turn.
+enum Before {
+    /// In the order of what is counted.
+    Known(Vec<Shard>),
+    /// The entries that they are in, without what is deleted.
+    Read(BTreeMap<Bytes, Row>),
+}
+
+/// Counts and promises what is wished, and makes that durable here (**CO2**).
+async fn count<W: World>(
+    node: &CounterService<W>,
+    place: &Place,
+    wishes: &[Wish],
+) -> Result<Vec<Told>, Trouble> {
+    let (table, key) = place;
+    let metadata = node.current_metadata();
+    let schema = metadata.table_by_id(*table);
+    let dropped = || Trouble::Failed("the table has been dropped".to_owned());
+    let schema = schema.ok_or_else(dropped)?;
+    let counters = &node.inner().counters;
+    let known = &counters.known;
+    let current_era = || known.era(**counters.shard.load(), schema.truncated);
+    let mut era = current_era();
+    let sum;
+    // In the usual case one is counted alone, and nothing is copied.
+    let mut increments = if let [Wish::Count(one, _)] = wishes {
+        one
+    } else {
+        sum = Increments::sum(wishes.iter().filter_map(Wish::increments));
+        &sum
+    };
+    let has_names = wishes.iter().any(|wish| wish.attempt().is_some());
+    let known_shards = if has_names {
+        None
+    } else {
+        known.of(era, place, increments)
+    };
+    let before = if let Some(known) = known_shards {
+        Before::Known(known)
+    } else {
+        let command = || read_command(node, schema, key, increments, wishes);
+        let mut rows = read(node, command()).await.map_err(Trouble::Failed)?;
+        if may_be_deleted(node, &rows, increments, era) {
+            let counters_only = read_command(node, schema, key, increments, &[]);
+            if Box::pin(catch_up::from_majority(node, counters_only))
+                .await
+                .is_err()
+            {
+                // A new shard is newer than any tombstone.
+                counters.retire_shard_id(&era.leader(), node.world());
+            }
+            era = current_era();
+            rows = read(node, command()).await.map_err(Trouble::Failed)?;
+        }
+        Before::Read(rows)
+    };
+    // What was read may be cleared already when this node lost the partition meanwhile.
+    let replicas = node
+        .current_metadata()
+        .replicas_in(*table, Token::of_key(key));
+    if !replicas.is_some_and(|set| set.is_natural(node.me())) {
+        let refused = || Told::Refused("this node is not a replica of the partition".to_owned());
+        return Ok(wishes.iter().map(|_| refused()).collect());
+    }
+    let decisions = decide(node, wishes, &before);
+    let counted_alone;
+    if decisions
+        .iter()
+        .any(|decision| *decision != Decision::Count)
+    {
+        let both = wishes.iter().zip(&decisions);
+        let chosen = both.filter(|(_, decision)| **decision == Decision::Count);
+        counted_alone = Increments::sum(chosen.filter_map(|(wish, _)| wish.increments()));
+        increments = &counted_alone;
+    }
+    let turn = Turn {
+        node,
+        epoch: metadata.epoch,
+        place,
+        era,
+        increments,
+        records: records(node, wishes, &decisions),
+    };
+    let written = turn.write(&before).await?;
+    let told = wishes.iter().zip(decisions).map(|(wish, decision)| {
+        match decision {
+            Decision::Promise => Told::Promised,
+            Decision::Refuse(why) => Told::Refused(why.to_owned()),
+            Decision::Misnamed => Told::Failed(
+                "the idempotency key was already used for a different counter update".to_owned(),
+            ),
+            Decision::Count if wishes.len() == 1 => Told::Counted(written.clone()),
+            // Its own rows, not those of all: each brings them to the replicas.
+            Decision::Count => Told::Counted(wish.part_of(&written).into()),
+            Decision::WasCounted => match (wish, &before) {
+                (Wish::Count(..), Before::Read(rows)) => {
+                    let mut mutation = Mutation::new(*table, metadata.epoch, key.clone());
+                    for suffix in wish.suffixes() {
+                        if let Some(row) = rows.get(&suffix) {
+                            mutation.insert(suffix, row);
+                        }
+                    }
+                    Told::Counted(mutation.into())
+                }
+                _ => Told::WasCounted,
+            },
+        }
+    });
+    Ok(told.collect())
+}
+
+/// Judges wishes one after the other: those without a name are counted.
+fn decide<W: World>(node: &CounterService<W>, wishes: &[Wish], before: &Before) -> Vec<Decision> {
+    let decide = |wish: &Wish| {
+        let Some(attempt) = wish.attempt() else {
+            return Decision::Count;
+        };
+        let Ok(named_at) = operation::judge(attempt.operation, node.world().unix_micros()) else {
+            return Decision::Refuse("the idempotency key is too old or too far in the future");
+        };
+        let suffix = row_suffix(&operation::clustering(attempt.operation));
+        let record = match before {
+            Before::Read(rows) => Record::of(rows.get(&suffix)),
+            Before::Known(_) => Record::default(),
+        };
+        match wish {
+            _ if record.counted == Some(wish.digest()) => Decision::WasCounted,
+            _ if record.counted.is_some() => Decision::Misnamed,
+            _ if named_at < node.inner().counters.remembers_since(node.world()) => {
+                Decision::Refuse(
+                    "this node may have lost its record of an earlier attempt with this idempotency key",
+                )
+            }
+            Wish::Count(..) if attempt.is_latest(&record) => Decision::Count,
+            Wish::Promise(..) if attempt.is_later(&record) => Decision::Promise,
+            Wish::Count(..) | Wish::Promise(..) => {
+                Decision::Refuse("a later attempt with the same idempotency key is in progress")
+            }
+        }
+    };
+    wishes.iter().map(decide).collect()
+}
+
+/// What is noted of the attempts that are counted or promised.
+fn records<W: World>(
+    node: &CounterService<W>,
+    wishes: &[Wish],
+    decisions: &[Decision],
+) -> Vec<Entry> {
+    let now = node.now_in_seconds();
+    let record = |(wish, decision): (&Wish, &Decision)| {
+        let attempt = wish.attempt()?;
+        let counted = match decision {
+            Decision::Count => Some(wish.digest()),
+            Decision::Promise => None,
+            Decision::WasCounted | Decision::Misnamed | Decision::Refuse(_) => return None,
+        };
+        Some(Entry {
+            suffix: row_suffix(&operation::clustering(attempt.operation)),
+            fragment: attempt.record(counted, now).encode(),
+        })
+    };
+    let mut records: Vec<Entry> = wishes.iter().zip(decisions).filter_map(record).collect();
+    records.sort_by(|a, b| a.suffix.cmp(&b.suffix));
+    records
+}
+
+/// What a turn writes.
+struct Turn<'t, W: World> {
+    node: &'t CounterService<W>,
+    /// Of the metadata by which all of it is judged.
+    epoch: Epoch,
+    place: &'t Place,
+    era: Era,
+    increments: &'t Increments,
+    /// Behind all rows, in order.
+    records: Vec<Entry>,
+}
+
+impl<W: World> Turn<'_, W> {
+    /// Adds to what there was before, and makes that durable here.
+    async fn write(&self, before: &Before) -> Result<EncodedMutation, EngineError> {
+        let counters = &self.node.inner().counters;
+        let leader = &self.era.leader();
+        // Later than whatever this node has heard of, deletions among it.
+        let now = self.node.next_timestamp().micros();
+        let shards = match before {
+            Before::Known(known) => {
+                let mut known = known.iter().copied();
+                self.increments.shards_after(|_, _| known.next(), now)
+            }
+            Before::Read(rows) => {
+                let own =
+                    |suffix: &Bytes, column| Shard::of_leader(rows.get(suffix)?, column, leader);
+                self.increments.shards_after(own, now)
+            }
+        };
+        let (table, key) = self.place;
+        let mut mutation = shards.to_mutation((*table, self.epoch, key.clone()), leader);
+        mutation.entries.extend(self.records.iter().cloned());
+        let mutation = EncodedMutation::from(mutation);
+        if !mutation.entries.is_empty() {
+            self.node.engine().apply(mutation.clone()).await?;
+        }
+        counters.known.keep(self.era, self.place, &shards);
+        Ok(mutation)
+    }
+}
+
+/// Returns whether one of this node's shards was last updated before the node may have missed a deletion.
+fn may_be_deleted<W: World>(
+    node: &CounterService<W>,
+    rows: &BTreeMap<Bytes, Row>,
+    increments: &Increments,
+    era: Era,
+) -> bool {
+    let suspect_before = node.inner().counters.suspect_before.load(Ordering::Acquire);
+    let leader = era.leader();
+    let mut shards = increments
+        .iter()
+        .filter_map(|(suffix, column, _)| Shard::of_leader(rows.get(suffix)?, column, &leader));
+    shards.any(|shard| shard.updated_at() < suspect_before)
+}
+
+/// Returns the command that reads some counters and the records of operations.
+fn read_command<W: World>(
+    node: &CounterService<W>,
+    schema: &TableSchema,
+    key: &Bytes,
+    increments: &Increments,
+    wishes: &[Wish],
+) -> ReadCommand {
+    let attempts = wishes.iter().filter_map(Wish::attempt);
+    let records = attempts.map(|attempt| Slice::point(&operation::clustering(attempt.operation)));
+    let mut slices: Vec<Slice> = increments
+        .suffixes()
+        .filter(|suffix| **suffix != static_suffix())
+        .filter_map(|suffix| suffix.get(1..).map(Slice::point))
+        .chain(records)
+        .collect();
+    slices.sort();
+    slices.dedup();
+    let rows = u32::try_from(slices.len().max(1)).unwrap_or(u32::MAX);
+    ReadCommand {
+        choice: None,
+        table: schema.id,
+        epoch: schema.epoch,
+        now: node.now_in_seconds(),
+        purge_before_secs: u32::MAX,
+        target: ReadTarget::Partition(key.clone()),
+        slices,
+        reversed: false,
+        limits: Limits {
+            rows,
+            rows_per_partition: rows,
+            reply_bytes: u32::MAX,
+            tombstones: TOMBSTONES_MAX,
+        },
+        after: None,
+    }
+}
+
+/// Returns the live rows that this node has for a command, by suffix.
+async fn read<W: World>(
+    node: &CounterService<W>,
+    command: ReadCommand,
+) -> Result<BTreeMap<Bytes, Row>, String> {
+    let now = command.now;
+    let reply = node
+        .engine()
+        .read(node.replica().of_these_rows(command))
+        .await;
+    let reply = reply.map_err(|error| error.to_string())?;
+    let mut before: BTreeMap<Bytes, Row> = BTreeMap::new();
+    for data in &reply.partitions {
+        let live = live_rows(data, now).map_err(|damage| damage.to_string())?;
+        before.extend(live.static_row.map(|row| (static_suffix(), row)));
+        let rows = live.rows.into_iter();
+        before.extend(rows.map(|(clustering, row)| (row_suffix(&clustering), row)));
+    }
+    Ok(before)
+}
+
+impl Wish {
+    /// What is to be counted.
+    const fn increments(&self) -> Option<&Increments> {
+        match self {
+            Self::Count(increments, _) => Some(increments),
+            Self::Promise(..) => None,
+        }
+    }
+
+    const fn attempt(&self) -> Option<Attempt> {
+        match self {
+            Self::Count(_, attempt) => *attempt,
+            Self::Promise(_, attempt) => Some(*attempt),
+        }
+    }
+
+    /// That of its increments.
+    fn digest(&self) -> Bytes {
+        let (Self::Count(increments, _) | Self::Promise(increments, _)) = self;
+        operation::digest(increments)
+    }
+
+    /// The entries of what it counts, and behind them its record's.
+    fn suffixes(&self) -> impl Iterator<Item = Bytes> {
+        let counted = self.increments().into_iter().flat_map(Increments::suffixes);
+        let name = self.attempt().map(|attempt| attempt.operation);
+        let record = name.map(|name| row_suffix(&operation::clustering(name)));
+        counted.cloned().chain(record)
+    }
+
+    /// What of a turn's mutation came of it.
+    fn part_of(&self, written: &Mutation) -> Mutation {
+        let entries = &written.entries;
+        let own = |suffix| {
+            let at = entries.binary_search_by(|entry| entry.suffix.cmp(&suffix));
+            entries.get(at.ok()?).cloned()
+        };
+        Mutation {
+            entries: self.suffixes().filter_map(own).collect(),
+            key: written.key.clone(),
+            ..*written
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use uuid::Uuid;
+
+    #[test]
+    fn what_is_too_late_leaves_the_line_and_attempts_go_one_by_one() {
+        let place = (TableId(Uuid::nil()), Bytes::from_static(b"k"));
+        let (mut waiting, mut receivers) = (Vec::new(), Vec::new());
+        for (name, deadline) in [(1, 5), (2, 20), (2, 20), (3, 20)] {
+            let attempt = Attempt {
+                operation: Uuid::from_u128(name),
+                ballot: None,
+            };
+            let (tell, told) = oneshot::channel();
+            receivers.push(told);
+            waiting.push(Waiting {
+                wish: Wish::Promise(Increments::sum([].iter()), attempt),
+                deadline: Deadline(Monotonic(deadline)),
+                tell,
+            });
+        }
+        let line = Line {
+            waiting,
+            first: None,
+        };
+        let turns = Turns(Mutex::new(BTreeMap::from([(place.clone(), line)])));
+        let next = || turns.next(&place, Monotonic(10)).len();
+        assert_eq!([next(), next(), next()], [1, 2, 0]);
+        assert!(turns.0.lock().unwrap().is_empty());
+    }
+}

@@ -1,0 +1,73 @@
+//! Fetches the counter tombstones that a leader may have missed while it was out of contact (**CO4**).
+
+use super::CounterService;
+use crate::World;
+use crate::context::peer_calls::PeerFailure;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use quorate_data::Mutation;
+use quorate_data::ReadCommand;
+use quorate_data::read::merge_replies;
+use quorate_types::Deadline;
+use quorate_types::FailureReason;
+
+/// Reads a majority of the replicas, overall and in this datacenter, and applies what this node lacks.
+pub(super) async fn from_majority<W: World>(
+    node: &CounterService<W>,
+    command: ReadCommand,
+) -> Result<(), PeerFailure> {
+    let metadata = node.current_metadata();
+    let command = ReadCommand {
+        epoch: metadata.epoch,
+        ..command
+    };
+    let set = metadata.replicas_in(command.table, command.target.tokens().end());
+    let set = set.ok_or_else(PeerFailure::stale)?;
+    let here = &node.identity().datacenter;
+    let local = set
+        .natural
+        .iter()
+        .filter(|replica| replica.datacenter == *here)
+        .count();
+    // This node itself is part of both majorities.
+    let (mut missing, mut missing_locally) = (set.natural.len() / 2, local / 2);
+    // The increment that is waiting needs the rest of its timeout.
+    let deadline = Deadline(node.now().after(node.config().write_timeout / 4));
+    let peers = set
+        .natural
+        .iter()
+        .filter(|replica| replica.host_id != node.me() && node.is_peer_up(replica.host_id));
+    let mut reads = FuturesUnordered::new();
+    for replica in peers {
+        let (command, is_local) = (&command, replica.datacenter == *here);
+        reads.push(async move {
+            (
+                is_local,
+                node.replica()
+                    .read_from(replica.host_id, command, deadline)
+                    .await,
+            )
+        });
+    }
+    let mut replies = vec![node.replica().read_here(command.clone()).await?];
+    while missing > 0 || missing_locally > 0 {
+        let too_few = || PeerFailure::new(FailureReason::NodeDown, "too few replicas answered");
+        if let (is_local, Ok(reply)) = reads.next().await.ok_or_else(too_few)? {
+            replies.push(reply);
+            missing = missing.saturating_sub(1);
+            missing_locally = missing_locally.saturating_sub(usize::from(is_local));
+        }
+    }
+    drop(reads);
+    let merged = merge_replies(&command, &replies).map_err(PeerFailure::damaged)?;
+    for (key, entries) in merged.repairs.into_iter().next().unwrap_or_default() {
+        let lacking = Mutation {
+            entries,
+            ..Mutation::new(command.table, command.epoch, key)
+        };
+        node.replica()
+            .send_repair(node.me(), lacking, command.now, deadline)
+            .await?;
+    }
+    Ok(())
+}

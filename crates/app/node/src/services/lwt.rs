@@ -1,0 +1,620 @@
+//! Conditional requests and serial reads, from the client's node: it names them, hands them to the partition's home, and turns
+//! what that answers into a result.
+//!
+//! ```text
+//!   client's node ──C3──▶ home ──C4 prepare──▶ replicas          conditional.rs │ home.rs, round.rs │ registers.rs
+//!                          C5 decide: rows, conditions, what others left open
+//!                          C6 accept itself, on disk
+//!                          ──C7 propose──▶ replicas: with the home they are a majority, and apply
+//!   client ◀──C8 answer── home applies too
+//! ```
+//!
+//! The home is the first live replica, in the client's datacenter if there is one: a hint that saves quarrels, never needed
+//! for safety. Who cannot reach it asks the next one, under the same name.
+//!
+//! # Invariants
+//!
+//! * **CD1** What was sent is tried again only under its name.
+//! * **CD2** "Nothing was written" is said only when no try of that name can have been accepted, nor will be.
+//! * **CD3** Every ballot is later than the names that it decides about: who has forgotten one knows that it may have.
+
+mod leader;
+mod peer_requests;
+mod round;
+
+use crate::World;
+use crate::context::NodeContext;
+use crate::context::world::random_bytes;
+use crate::coordinator::read_path::ReadRequest;
+use crate::coordinator::read_path::SerialReader;
+use crate::coordinator::write_path::Writer;
+use crate::membership::metadata_log::MetadataService;
+use crate::replica::LocalReplica;
+use crate::services::prepared::CachedStatement;
+use crate::services::prepared::PreparedStatements;
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use leader::Homes;
+use quorate_cluster::Metadata;
+use quorate_cluster::Replica;
+use quorate_cluster::TableSchema;
+use quorate_coordinator::Answer as ReplicaAnswer;
+use quorate_coordinator::Decision;
+use quorate_coordinator::Receipt;
+use quorate_coordinator::ReplicaReceipt;
+use quorate_coordinator::Step;
+use quorate_coordinator::one_partition_only;
+use quorate_data::DataReply;
+use quorate_data::ReadCommand;
+use quorate_data::ReadTarget;
+use quorate_data::register::Answer;
+use quorate_data::register::Ask;
+use quorate_data::register::Given;
+use quorate_data::register::Message;
+use quorate_data::register::Place;
+use quorate_data::register::Reply;
+use quorate_data::register::RequestId;
+use quorate_data::register::Statement;
+use quorate_data::register::Told;
+use quorate_data::register::Wish;
+use quorate_internode::PeerReply;
+use quorate_internode::PeerRequest;
+use quorate_paxos::electorate::Electorate;
+use quorate_query::BoundValue;
+use quorate_types::ConsistencyLevel;
+use quorate_types::Deadline;
+use quorate_types::HostId;
+use quorate_types::Monotonic;
+use quorate_types::RequestError;
+use quorate_types::Token;
+use quorate_types::WriteTimestamp;
+use std::collections::BTreeSet;
+use std::ops::Deref;
+use std::sync::Arc;
+use std::time::Duration;
+use uuid::Uuid;
+
+/// How much longer than its client a home is waited for, so that it can say how far it came.
+const LAST_WORDS: Duration = Duration::from_millis(100);
+/// What a serial read shows of one moment at most; what is longer comes as several.
+const ROUND_READ_BYTES: u32 = 4 << 20;
+/// How often a request may be given another name, or be sent from one home to another.
+const MOVES_MAX: u32 = 16;
+
+/// What is asked of a partition's home.
+pub(crate) struct SerialRequest {
+    pub(crate) metadata: Arc<Metadata>,
+    /// Which register.
+    pub(crate) place: Place,
+    /// SERIAL or LOCAL_SERIAL.
+    pub(crate) serial_level: ConsistencyLevel,
+    /// How many replicas must have applied what is written.
+    pub(crate) level: ConsistencyLevel,
+    pub(crate) started: Monotonic,
+    /// How long after that it was clear what is asked for.
+    pub(crate) compiled_after: Duration,
+    pub(crate) deadline: Deadline,
+    pub(crate) wants_receipt: bool,
+}
+
+/// The name that its client has given to a request.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Name {
+    pub(crate) id: RequestId,
+    /// Whether it was asked for before.
+    pub(crate) was_sent: bool,
+}
+
+/// Statements of a conditional request, with their plans and values.
+pub(crate) type Statements = [(Arc<CachedStatement>, Vec<BoundValue>)];
+
+/// What came of a request that was decided.
+pub(crate) enum Outcome {
+    /// Under the ballot of this microsecond, which its rows have at most.
+    Applied(u64),
+    /// What its conditions were judged by, or what was read.
+    Shown(DataReply),
+}
+
+impl<W: World> SerialReader for LwtService<W> {
+    fn read<'a>(
+        &'a self,
+        request: &'a ReadRequest,
+        command: ReadCommand,
+    ) -> BoxFuture<'a, Result<(DataReply, Option<Receipt>), RequestError>> {
+        Box::pin(self.read_serially(request, command))
+    }
+}
+
+/// Coordinates lightweight transactions and serial reads, and leads their Paxos rounds.
+#[derive(Clone)]
+pub(crate) struct LwtService<W: World>(Arc<LwtServiceInner<W>>);
+
+struct LwtServiceInner<W: World> {
+    context: NodeContext<W>,
+    metadata_service: MetadataService<W>,
+    replica: LocalReplica<W>,
+    writer: Writer<W>,
+    homes: Homes,
+    prepared: Arc<PreparedStatements>,
+}
+
+impl<W: World> Deref for LwtService<W> {
+    type Target = NodeContext<W>;
+
+    fn deref(&self) -> &NodeContext<W> {
+        &self.0.context
+    }
+}
+
+impl<W: World> LwtService<W> {
+    pub(crate) fn new(
+        context: &NodeContext<W>,
+        metadata_service: &MetadataService<W>,
+        replica: &LocalReplica<W>,
+        writer: &Writer<W>,
+        prepared: Arc<PreparedStatements>,
+    ) -> Self {
+        Self(Arc::new(LwtServiceInner {
+            context: context.clone(),
+            metadata_service: metadata_service.clone(),
+            replica: replica.clone(),
+            writer: writer.clone(),
+            homes: Homes::default(),
+            prepared,
+        }))
+    }
+
+    fn inner(&self) -> &LwtServiceInner<W> {
+        &self.0
+    }
+
+    fn metadata_service(&self) -> &MetadataService<W> {
+        &self.0.metadata_service
+    }
+
+    fn replica(&self) -> &LocalReplica<W> {
+        &self.0.replica
+    }
+
+    fn writer(&self) -> &Writer<W> {
+        &self.0.writer
+    }
+
+    /// A serial read of one partition.
+    pub(crate) async fn read_serially(
+        &self,
+        request: &ReadRequest,
+        mut command: ReadCommand,
+    ) -> Result<(DataReply, Option<Receipt>), RequestError> {
+        let ReadTarget::Partition(key) = &command.target else {
+            return Err(one_partition_only());
+        };
+        let serial = SerialRequest {
+            metadata: request.metadata.clone(),
+            place: self.place_of(&request.table, key.clone(), request.level),
+            serial_level: request.level,
+            level: ConsistencyLevel::One,
+            started: request.started,
+            compiled_after: self.now().since(request.started),
+            deadline: request.deadline,
+            wants_receipt: request.wants_receipt,
+        };
+        command.read_at_once(ROUND_READ_BYTES);
+        let (outcome, receipt) = self
+            .decide_serially(&serial, None, Wish::Read(command.encode()), &[])
+            .await?;
+        match outcome {
+            Outcome::Shown(rows) => Ok((rows, receipt)),
+            Outcome::Applied(_) => Err(RequestError::Server(
+                "internal error: a serial read returned the result of a write".to_owned(),
+            )),
+        }
+    }
+
+    /// Has something decided by the partition's home. `statements` are those of the wish, for when this node is that.
+    pub(crate) async fn decide_serially(
+        &self,
+        request: &SerialRequest,
+        name: Option<Name>,
+        wish: Wish,
+        statements: &Statements,
+    ) -> Result<(Outcome, Option<Receipt>), RequestError> {
+        let mut asking = Asking {
+            node: self,
+            request,
+            is_read: matches!(wish, Wish::Read(_)),
+            id: name.map_or_else(|| self.new_request_id(), |name| name.id),
+            is_named: name.is_some(),
+            was_sent: name.is_some_and(|name| name.was_sent),
+            tried: Vec::new(),
+        };
+        let (answer, sent_after) = asking.ask(wish, statements).await?;
+        asking.conclude(answer, sent_after)
+    }
+
+    /// Which register a serial level means.
+    pub(crate) fn place_of(
+        &self,
+        table: &TableSchema,
+        key: Bytes,
+        serial_level: ConsistencyLevel,
+    ) -> Place {
+        let is_local = serial_level == ConsistencyLevel::LocalSerial;
+        let datacenter = is_local.then(|| datacenter_bytes(&self.identity().datacenter));
+        Place {
+            table: table.id,
+            key,
+            datacenter,
+        }
+    }
+
+    fn new_request_id(&self) -> RequestId {
+        RequestId {
+            micros: u64::try_from(self.next_timestamp().micros()).unwrap_or(0),
+            unique: Uuid::from_bytes(random_bytes(self.world())),
+        }
+    }
+
+    /// Who decides about a partition.
+    fn electors(metadata: &Metadata, place: &Place) -> Result<Electors, RequestError> {
+        let dropped = || RequestError::Invalid("the table has been dropped".to_owned());
+        let table = metadata.table_by_id(place.table).ok_or_else(dropped)?;
+        let keyspace = metadata.keyspace(&table.keyspace).map_err(|_| dropped())?;
+        let set = metadata.replicas(keyspace, Token::of_key(&place.key));
+        let is_elector = |replica: &Arc<Replica>| {
+            let own = place.datacenter.as_deref();
+            own.is_none_or(|own| own == replica.datacenter.as_bytes())
+        };
+        let side = |replicas: &[Arc<Replica>]| -> BTreeSet<HostId> {
+            let side = replicas.iter().filter(|one| is_elector(one));
+            side.map(|one| one.host_id).collect()
+        };
+        let natural = Electorate::new(side(&set.natural));
+        let next = set.next.as_ref().map(|next| side(&next.replicas));
+        Ok(Electors {
+            replicas: set.all().filter(|one| is_elector(one)).cloned().collect(),
+            // A datacenter that gets no replicas any more is asked until the others have all.
+            electorate: match next.filter(|next| !next.is_empty()) {
+                Some(next) => natural.and(next),
+                None => natural,
+            },
+        })
+    }
+}
+
+/// The replicas that decide about a partition.
+pub(crate) struct Electors {
+    /// In ring order, those to come behind those in effect.
+    pub(crate) replicas: Vec<Arc<Replica>>,
+    pub(crate) electorate: Electorate,
+}
+
+impl Electors {
+    /// The fewest who can decide.
+    pub(crate) fn needed(&self) -> u32 {
+        u32::try_from(self.electorate.needed()).unwrap_or(u32::MAX)
+    }
+}
+
+fn datacenter_bytes(name: &str) -> Bytes {
+    Bytes::copy_from_slice(name.as_bytes())
+}
+
+/// One request, while its home is looked for.
+struct Asking<'a, W: World> {
+    node: &'a LwtService<W>,
+    request: &'a SerialRequest,
+    is_read: bool,
+    id: RequestId,
+    /// Whether the name is given: it cannot be another one.
+    is_named: bool,
+    was_sent: bool,
+    /// Homes that cannot be reached.
+    tried: Vec<HostId>,
+}
+
+impl<W: World> Asking<'_, W> {
+    /// Asks one home after another; gives the answer, and after how long the last was asked.
+    async fn ask(
+        &mut self,
+        wish: Wish,
+        statements: &Statements,
+    ) -> Result<(Answer, Duration), RequestError> {
+        let (node, request) = (self.node, self.request);
+        let is_read = self.is_read;
+        let (mut wanted, mut failed) = (None, None);
+        for moves in 0..MOVES_MAX {
+            let sent_after = node.now().since(request.started);
+            let home = match wanted.take() {
+                Some(home) => Some(home),
+                None => self.next_home()?,
+            };
+            let Some(home) = home else { break };
+            let patience = request.deadline.remaining(node.now());
+            if patience.is_zero() {
+                break;
+            }
+            let ask = Ask {
+                place: request.place.clone(),
+                id: self.id,
+                was_sent: self.was_sent && !is_read,
+                may_move: moves < 2,
+                epoch: request.metadata.epoch,
+                level: request.level,
+                datacenter: datacenter_bytes(&node.identity().datacenter),
+                patience: u64::try_from(patience.as_micros()).unwrap_or(u64::MAX),
+                wish: wish.clone(),
+            };
+            let answer = if home == node.me() {
+                node.ask_here(ask, statements.to_vec()).await
+            } else {
+                match self.ask_peer(home, ask).await {
+                    Some(answer) => answer,
+                    None => continue,
+                }
+            };
+            match answer {
+                Answer::Elsewhere(other) => wanted = Some(other),
+                Answer::Anew if self.is_named => {
+                    return Ok((Answer::Nothing(Told::default()), sent_after));
+                }
+                Answer::Anew => {
+                    self.id = node.new_request_id();
+                    self.was_sent = false;
+                }
+                // Only who asks what came of a request hears that nobody knows.
+                Answer::Forgotten if !matches!(wish, Wish::Settle) => {
+                    return Ok((Answer::Unknown(Told::default()), sent_after));
+                }
+                // CD2: this home has done nothing, but another may have.
+                Answer::Nothing(told) if self.was_sent && !is_read => {
+                    return Ok((Answer::Unknown(told), sent_after));
+                }
+                Answer::Unavailable { .. } | Answer::Overloaded if self.was_sent && !is_read => {
+                    return Ok((Answer::Unknown(Told::default()), sent_after));
+                }
+                // Another one may be luckier.
+                Answer::Failed(message) => {
+                    self.tried.push(home);
+                    failed = Some(message);
+                }
+                answer => return Ok((answer, sent_after)),
+            }
+        }
+        let told = Told::default();
+        let answer = match failed {
+            _ if self.was_sent && !is_read => Answer::Unknown(told),
+            Some(message) => Answer::Failed(message),
+            None => Answer::Nothing(told),
+        };
+        Ok((answer, node.now().since(request.started)))
+    }
+
+    /// `None`: it cannot be reached, or could not answer.
+    async fn ask_peer(&mut self, home: HostId, ask: Ask) -> Option<Answer> {
+        let node = self.node;
+        let until = Deadline(self.request.deadline.0.after(LAST_WORDS));
+        let message = PeerRequest::Register(Message::Ask(ask).encode());
+        match node.ask_peer(home, message, until).await {
+            Ok(PeerReply::Register(reply)) => match Reply::decode(&reply) {
+                Ok(Reply::Answer(answer)) => return Some(answer),
+                Ok(_) => {
+                    tracing::error!(leader = %home, "the LWT leader sent an unexpected reply; trying another replica");
+                }
+                Err(error) => {
+                    tracing::error!(leader = %home, %error, "failed to decode the LWT leader's reply; trying another replica");
+                }
+            },
+            Ok(_) => {}
+            Err(failure) if failure.did_nothing => {
+                self.tried.push(home);
+                return None;
+            }
+            Err(failure) => {
+                tracing::debug!(leader = %home, error = failure.message, "no reply from the LWT leader; trying another replica");
+            }
+        }
+        self.tried.push(home);
+        self.was_sent = true;
+        None
+    }
+
+    /// The first live replica that was not tried, in this datacenter if it has one; an impaired one last.
+    fn next_home(&self) -> Result<Option<HostId>, RequestError> {
+        let node = self.node;
+        let electors = LwtService::<W>::electors(&self.request.metadata, &self.request.place)?;
+        let is_up = node.who_is_up();
+        let live = || {
+            let live = electors.replicas.iter();
+            let live = live.filter(|one| is_up(one.host_id));
+            live.filter(|one| !self.tried.contains(&one.host_id))
+        };
+        let here = &node.identity().datacenter;
+        let home =
+            live().min_by_key(|one| (node.is_impaired(one.host_id), one.datacenter != *here));
+        if home.is_none() && !self.was_sent && self.tried.is_empty() {
+            let required = electors.needed();
+            return Err(RequestError::Unavailable {
+                level: self.request.serial_level,
+                required,
+                alive: 0,
+                datacenter: None,
+            });
+        }
+        Ok(home.map(|home| home.host_id))
+    }
+
+    // C8 answer + receipt.
+    fn conclude(
+        &self,
+        answer: Answer,
+        sent_after: Duration,
+    ) -> Result<(Outcome, Option<Receipt>), RequestError> {
+        let serial_level = self.request.serial_level;
+        let receipt = |told: &Told| self.receipt(told, sent_after);
+        // Who was never asked has not said how many are needed.
+        let needed = |told: &Told| {
+            let electors = LwtService::<W>::electors(&self.request.metadata, &self.request.place);
+            told.block_for
+                .max(electors.map_or(0, |electors| electors.needed()))
+        };
+        match answer {
+            Answer::Applied(told) => {
+                let written_at = told.ballot.map_or(0, |ballot| ballot.micros);
+                Ok((Outcome::Applied(written_at), receipt(&told)))
+            }
+            Answer::Shown(rows, told) => {
+                let rows = DataReply::decode(rows).map_err(|damage| {
+                    RequestError::Server(format!("cannot decode the reply of the partition's LWT leader: {damage}"))
+                })?;
+                Ok((Outcome::Shown(rows), receipt(&told)))
+            }
+            Answer::AppliedLate(told) => Err(RequestError::ConditionalTimeout {
+                level: self.request.level,
+                received: told.received,
+                block_for: told.block_for,
+                contentions: told.contentions,
+                is_applied: true,
+            }),
+            Answer::Nothing(told) | Answer::Unknown(told) if self.is_read => {
+                Err(RequestError::ReadTimeout {
+                    level: serial_level,
+                    received: told.received,
+                    block_for: needed(&told),
+                    data_present: false,
+                })
+            }
+            Answer::Nothing(told) => Err(RequestError::ConditionalTimeout {
+                level: serial_level,
+                received: told.received,
+                block_for: needed(&told),
+                contentions: told.contentions,
+                is_applied: false,
+            }),
+            Answer::Unknown(told) => Err(RequestError::ConditionalUnknown {
+                level: serial_level,
+                received: told.received,
+                block_for: needed(&told),
+                ticket: format!("0x{:x}", self.request.place.ticket(self.id)),
+            }),
+            Answer::Unavailable {
+                level,
+                required,
+                alive,
+            } => Err(RequestError::Unavailable {
+                level,
+                required,
+                alive,
+                datacenter: None,
+            }),
+            Answer::Overloaded => Err(RequestError::Overloaded(
+                "too many LWTs are queued for this partition; retry later".to_owned(),
+            )),
+            Answer::Invalid(message) => Err(RequestError::Invalid(message)),
+            Answer::Forgotten => Err(RequestError::Invalid(
+                "the outcome of this LWT is no longer recorded; read the row to check its current state".to_owned(),
+            )),
+            Answer::Failed(message) => Err(RequestError::Server(message)),
+            Answer::Anew | Answer::Elsewhere(_) => Err(RequestError::Server(
+                "no replica is available to lead LWTs for this partition; retry later".to_owned(),
+            )),
+        }
+    }
+
+    fn receipt(&self, told: &Told, sent_after: Duration) -> Option<Receipt> {
+        let request = self.request;
+        let ballot = told.ballot.filter(|_| request.wants_receipt)?;
+        let electors = LwtService::<W>::electors(&request.metadata, &request.place).ok()?;
+        let is_up = self.node.who_is_up();
+        let wrote = told.steps.len() > 2;
+        // By then the home had heard of those that it counted.
+        let counted = told.steps.get(if wrote { 3 } else { 0 }).copied();
+        let took = sent_after + Duration::from_micros(counted.unwrap_or(0));
+        let replicas = electors.replicas.iter().map(|replica| {
+            let (has_answered, alive) = (
+                told.hosts.contains(&replica.host_id),
+                is_up(replica.host_id),
+            );
+            let answer = if wrote {
+                ReplicaAnswer::Acknowledged
+            } else {
+                ReplicaAnswer::Data
+            };
+            ReplicaReceipt {
+                replica: Replica::clone(replica),
+                alive,
+                answer: has_answered.then_some(answer),
+                asked: has_answered || wrote && alive,
+                took,
+            }
+        });
+        let named = [
+            "C4 prepare",
+            "C5 decide",
+            "C6 accept",
+            "C7 propose",
+            "C8 answer",
+        ];
+        let at_home = named
+            .into_iter()
+            .zip(&told.steps)
+            .map(|(name, micros)| Step {
+                name,
+                done_after: sent_after + Duration::from_micros(*micros),
+            });
+        let step = |name, done_after| Step { name, done_after };
+        let before = [
+            step("C1 receive", Duration::ZERO),
+            step("C2 compile", request.compiled_after),
+            step("C3 hand over", sent_after),
+        ];
+        Some(Receipt {
+            epoch: request.metadata.epoch,
+            // What nothing was written for is no level of writes.
+            level: if wrote {
+                request.level
+            } else {
+                request.serial_level
+            },
+            replication_factor: u32::try_from(electors.replicas.len()).unwrap_or(u32::MAX),
+            block_for: told.block_for,
+            answered: told.received,
+            replicas: replicas.collect(),
+            digests: None,
+            timestamp: wrote.then(|| {
+                WriteTimestamp::saturating(i64::try_from(ballot.micros).unwrap_or(i64::MAX))
+            }),
+            steps: before.into_iter().chain(at_home).collect(),
+            parts: 1,
+            decision: Some(Decision {
+                serial_level: request.serial_level,
+                ballot,
+                round_trips: told.round_trips,
+                contentions: told.contentions,
+            }),
+        })
+    }
+}
+
+/// Statements as another node can bind them.
+pub(crate) fn written_down(statements: &Statements) -> Vec<Statement> {
+    let value = |value: &BoundValue| match value {
+        BoundValue::Wire(bytes) => Given::Value(bytes.clone()),
+        BoundValue::Unset => Given::Unset,
+        // Values are bound by now: nothing else is left.
+        _ => Given::Null,
+    };
+    let statements = statements.iter();
+    statements
+        .map(|(plan, values)| Statement {
+            prepared: plan.is_kept.then_some(plan.prepared.id),
+            text: plan.text.clone(),
+            keyspace: plan.keyspace.clone(),
+            values: values.iter().map(value).collect(),
+        })
+        .collect()
+}
+
+#[cfg(test)]
+mod tests;

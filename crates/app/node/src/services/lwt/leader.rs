@@ -1,0 +1,353 @@
+//! What waits for the partitions that this node is home of: one line each, served round by round.
+
+use super::LwtService;
+use crate::World;
+use crate::replica::acceptor::NAMED_AHEAD_MAX_MICROS;
+use crate::replica::acceptor::unix_micros;
+use crate::services::lwt::round::Rounds;
+use crate::services::prepared::CachedStatement;
+use futures_util::future::Either;
+use futures_util::future::select;
+use quorate_cluster::Metadata;
+use quorate_data::register::Answer;
+use quorate_data::register::Ask;
+use quorate_data::register::Given;
+use quorate_data::register::Place;
+use quorate_data::register::Statement;
+use quorate_data::register::Told;
+use quorate_data::register::Wish;
+use quorate_query::BoundValue;
+use quorate_types::Monotonic;
+use quorate_types::RequestError;
+use std::collections::BTreeMap;
+use std::collections::BTreeSet;
+use std::collections::VecDeque;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::Mutex;
+use std::sync::MutexGuard;
+use std::sync::PoisonError;
+use std::time::Duration;
+use tokio::sync::oneshot;
+
+/// Requests that wait for one partition.
+const WAITING_MAX: usize = 1_024;
+/// Requests of one round.
+const ROUND_MAX: usize = 64;
+/// How often a read is begun anew that shows more than one moment.
+const CUTS_MAX: u32 = 8;
+/// How long a request that was proposed is gone on with after its client was told that its outcome is unknown.
+const AFTERWARDS: Duration = Duration::from_secs(10);
+
+/// The lines of partitions. One without requests has none.
+#[derive(Default)]
+pub(crate) struct Homes(Mutex<BTreeMap<Place, VecDeque<Arc<Waiting>>>>);
+
+/// A request that a home has.
+pub(super) struct Waiting {
+    pub(super) ask: Ask,
+    pub(super) statements: Vec<(Arc<CachedStatement>, Vec<BoundValue>)>,
+    pub(super) begun: Monotonic,
+    until: Monotonic,
+    state: Mutex<State>,
+}
+
+struct State {
+    stage: Stage,
+    /// What the client is told.
+    told: Told,
+    /// Why it can never be applied, once that is known.
+    mistake: Option<String>,
+    /// How often a read ended early.
+    cuts: u32,
+    tell: Option<oneshot::Sender<Answer>>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    /// Nobody has accepted it.
+    Waiting,
+    /// Somebody may have.
+    Proposed,
+    /// A majority has.
+    Decided,
+    /// Nothing more is to be done.
+    Over,
+}
+
+impl Waiting {
+    /// A panic while it is locked leaves it whole.
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Whether something is still to be done for it.
+    pub(super) fn is_open(&self, now: Monotonic) -> bool {
+        let mut state = self.lock();
+        match state.stage {
+            Stage::Waiting => {
+                if state.tell.as_ref().is_none_or(oneshot::Sender::is_closed) {
+                    // Whoever asked has gone, and will ask elsewhere.
+                    state.stage = Stage::Over;
+                }
+                state.stage == Stage::Waiting
+            }
+            Stage::Proposed => now < self.until.after(AFTERWARDS),
+            Stage::Decided | Stage::Over => false,
+        }
+    }
+
+    /// From now on it may be accepted, unless its client was told that nothing will happen.
+    pub(super) fn propose(&self) -> bool {
+        let mut state = self.lock();
+        if state.stage == Stage::Over {
+            return false;
+        }
+        state.stage = Stage::Proposed;
+        true
+    }
+
+    pub(super) fn was_proposed(&self) -> bool {
+        self.lock().stage == Stage::Proposed
+    }
+
+    pub(super) fn decided(&self) {
+        self.lock().stage = Stage::Decided;
+    }
+
+    /// It can never be applied: the next round refuses it, for good.
+    pub(super) fn forbid(&self, mistake: String) {
+        self.lock().mistake = Some(mistake);
+    }
+
+    pub(super) fn mistake(&self) -> Option<String> {
+        self.lock().mistake.clone()
+    }
+
+    /// Whether a read that ended early is begun anew: a few times.
+    pub(super) fn may_be_cut_again(&self) -> bool {
+        let mut state = self.lock();
+        state.cuts += 1;
+        state.cuts <= CUTS_MAX
+    }
+
+    /// Notes how far it is.
+    pub(super) fn note(&self, note: impl FnOnce(&mut Told)) {
+        note(&mut self.lock().told);
+    }
+
+    /// Answers, with how far it came.
+    pub(super) fn answer(&self, answer: impl FnOnce(Told) -> Answer) {
+        let mut state = self.lock();
+        state.stage = Stage::Over;
+        let told = std::mem::take(&mut state.told);
+        if let Some(tell) = state.tell.take() {
+            // Whoever asked may have gone.
+            let _ = tell.send(answer(told));
+        }
+    }
+
+    /// Answers that nothing was done, or, if it may have been accepted, that nobody knows.
+    pub(super) fn refuse(&self, answer: Answer) {
+        let is_invalid = matches!(answer, Answer::Invalid(_));
+        // Another home may have taken it when it made sense.
+        if self.was_proposed() || self.ask.was_sent && is_invalid {
+            self.answer(Answer::Unknown);
+        } else {
+            self.answer(|_| answer);
+        }
+    }
+
+    /// What its client hears when its time is up; `None`: the answer is there already.
+    fn give_up(&self) -> Option<Answer> {
+        let mut state = self.lock();
+        let told = state.told.clone();
+        match state.stage {
+            Stage::Waiting => {
+                state.stage = Stage::Over; // CD2
+                Some(Answer::Nothing(told))
+            }
+            Stage::Proposed => Some(Answer::Unknown(told)),
+            Stage::Decided => Some(Answer::AppliedLate(told)),
+            Stage::Over => None,
+        }
+    }
+}
+
+impl Homes {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Place, VecDeque<Arc<Waiting>>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Takes the next round's requests; none end the line.
+    fn next(&self, place: &Place, now: Monotonic) -> Vec<Arc<Waiting>> {
+        let mut lines = self.lock();
+        let Some(line) = lines.get_mut(place) else {
+            return Vec::new();
+        };
+        line.retain(|one| one.is_open(now));
+        let (mut level, mut names) = (None, BTreeSet::new());
+        let fits = |one: &&Arc<Waiting>| {
+            let ask = &one.ask;
+            let own = (ask.level, ask.datacenter.clone());
+            // What is written together waits for as many replicas.
+            let goes_along = !matches!(ask.wish, Wish::Write { .. })
+                || *level.get_or_insert_with(|| own.clone()) == own;
+            // Of two copies the second has to see what came of the first.
+            goes_along && names.insert(ask.id)
+        };
+        let count = line.iter().take(ROUND_MAX).take_while(fits).count();
+        let requests: Vec<_> = line.drain(..count).collect();
+        if requests.is_empty() {
+            lines.remove(place);
+        }
+        requests
+    }
+}
+
+/// Ends a line whose rounds have panicked: others shall not wait behind them for ever.
+struct Line<W: World> {
+    node: LwtService<W>,
+    place: Place,
+    /// It was taken away when nobody waited any more; there may be a new one.
+    has_ended: bool,
+}
+
+impl<W: World> Drop for Line<W> {
+    fn drop(&mut self) {
+        if !self.has_ended {
+            self.node.inner().homes.lock().remove(&self.place);
+        }
+    }
+}
+
+impl<W: World> LwtService<W> {
+    /// Has a request served by this node, the partition's home.
+    pub(crate) async fn ask_here(
+        &self,
+        ask: Ask,
+        statements: Vec<(Arc<CachedStatement>, Vec<BoundValue>)>,
+    ) -> Answer {
+        if ask.id.micros > unix_micros(self).saturating_add(NAMED_AHEAD_MAX_MICROS) {
+            // Its ballots would be of the future, and so what it writes. Or this clock is behind: others may take it.
+            return match ask.wish {
+                Wish::Settle => Answer::Forgotten,
+                Wish::Read(_) | Wish::Write { .. } => {
+                    Answer::Failed("the LWT's request ID has a timestamp in the future; check that the clocks of the clients and nodes are synchronized".to_owned())
+                }
+            };
+        }
+        let patience = Duration::from_micros(ask.patience);
+        let (tell, mut told) = oneshot::channel();
+        let (place, begun) = (ask.place.clone(), self.now());
+        let waiting = Arc::new(Waiting {
+            ask,
+            statements,
+            begun,
+            until: begun.after(patience),
+            state: Mutex::new(State {
+                stage: Stage::Waiting,
+                told: Told::default(),
+                mistake: None,
+                cuts: 0,
+                tell: Some(tell),
+            }),
+        });
+        let is_first = {
+            let mut lines = self.inner().homes.lock();
+            let is_first = !lines.contains_key(&place);
+            let line = lines.entry(place.clone()).or_default();
+            if line.len() >= WAITING_MAX {
+                return Answer::Overloaded;
+            }
+            line.push_back(Arc::clone(&waiting));
+            is_first
+        };
+        if is_first {
+            self.world().spawn(serve_line(self.clone(), place));
+        }
+        let late = pin!(self.world().sleep(patience));
+        if let Either::Left((Ok(answer), _)) = select(&mut told, late).await {
+            return answer;
+        }
+        let answer = waiting.give_up().or_else(|| told.try_recv().ok());
+        answer.unwrap_or_else(|| {
+            Answer::Failed("internal error: the LWT ended without a result".to_owned())
+        })
+    }
+
+    /// As [`Self::ask_here`], for a peer.
+    pub(crate) async fn serve_as_home(&self, ask: Ask) -> Answer {
+        let mut statements = Vec::new();
+        if let Wish::Write {
+            statements: given, ..
+        } = &ask.wish
+        {
+            let metadata = self.current_metadata();
+            for statement in given {
+                match self.plan_again(statement, &metadata) {
+                    Ok(plan) => statements.push((plan, bound(&statement.values))),
+                    // Another home may have taken it when it made sense.
+                    Err(_) if ask.was_sent => return Answer::Unknown(Told::default()),
+                    Err(error) => return Answer::Invalid(error.to_string()),
+                }
+            }
+        }
+        self.ask_here(ask, statements).await
+    }
+
+    /// The plan of a statement that another node has planned.
+    fn plan_again(
+        &self,
+        statement: &Statement,
+        metadata: &Metadata,
+    ) -> Result<Arc<CachedStatement>, RequestError> {
+        let kept = &self.inner().prepared;
+        let known = statement.prepared.and_then(|id| kept.get(&id));
+        if let Some(known) = known.filter(|known| known.schema_epoch == metadata.schema_epoch) {
+            return Ok(known);
+        }
+        let keyspace = statement.keyspace.as_deref();
+        let planned = CachedStatement {
+            prepared: quorate_query::prepare(&statement.text, metadata, keyspace)?,
+            text: statement.text.clone(),
+            keyspace: statement.keyspace.clone(),
+            schema_epoch: metadata.schema_epoch,
+            have_columns_changed: false,
+            is_outdated: false,
+            is_kept: statement.prepared.is_some(),
+        };
+        if planned.is_kept {
+            kept.insert(planned)
+        } else {
+            Ok(Arc::new(planned))
+        }
+    }
+}
+
+fn bound(values: &[Given]) -> Vec<BoundValue> {
+    let value = |value: &Given| match value {
+        Given::Unset => BoundValue::Unset,
+        Given::Null => BoundValue::Null,
+        Given::Value(bytes) => BoundValue::Wire(bytes.clone()),
+    };
+    values.iter().map(value).collect()
+}
+
+async fn serve_line<W: World>(node: LwtService<W>, place: Place) {
+    let mut line = Line {
+        node,
+        place,
+        has_ended: false,
+    };
+    let mut rounds = Rounds::new(line.node.clone(), line.place.clone());
+    loop {
+        let homes = &line.node.inner().homes;
+        let requests = homes.next(&line.place, line.node.now());
+        if requests.is_empty() {
+            line.has_ended = true;
+            return;
+        }
+        rounds.serve(requests).await;
+    }
+}

@@ -1,0 +1,76 @@
+//! Dispatches the LWT messages of peers to the leader or to the local acceptor.
+
+use super::LwtService;
+use crate::World;
+use crate::context::peer_calls::PeerFailure;
+use crate::replica::acceptor::Prepare;
+use crate::replica::acceptor::Refusal;
+use bytes::Bytes;
+use quorate_data::DataReply;
+use quorate_data::EncodedMutation;
+use quorate_data::ReadCommand;
+use quorate_data::register::Answer;
+use quorate_data::register::Message;
+use quorate_data::register::Promise;
+use quorate_data::register::Reply;
+use quorate_types::FailureReason;
+use quorate_types::HostId;
+
+impl<W: World> LwtService<W> {
+    /// Answers a peer that asks about a register.
+    pub(crate) async fn answer_about_register(
+        &self,
+        from: HostId,
+        message: Bytes,
+    ) -> Result<Reply, PeerFailure> {
+        let registers = self.replica().registers();
+        let message = Message::decode(&message).map_err(PeerFailure::damaged)?;
+        let done = match message {
+            Message::Ask(ask) => {
+                if let Err(behind) = self.metadata_service().know_plan(from, ask.epoch).await {
+                    return Ok(Reply::Answer(Answer::Failed(behind.message)));
+                }
+                return Ok(Reply::Answer(self.serve_as_home(ask).await));
+            }
+            Message::Prepare(asked) => {
+                self.metadata_service().know_plan(from, asked.epoch).await?;
+                let reads = asked.reads.into_iter().map(ReadCommand::decode);
+                let prepare = Prepare {
+                    place: asked.place,
+                    epoch: asked.epoch,
+                    ballot: asked.ballot,
+                    knows: asked.knows,
+                    requests: asked.requests,
+                    reads: reads
+                        .collect::<Result<_, _>>()
+                        .map_err(PeerFailure::damaged)?,
+                };
+                let given = registers.prepare(self.replica(), prepare).await;
+                given.map(|given| {
+                    Reply::Promise(Promise {
+                        register: given.register,
+                        last: given.last,
+                        rows: given.rows.iter().map(DataReply::encode).collect(),
+                        fates: given.fates,
+                        remembers_since: given.remembers_since,
+                    })
+                })
+            }
+            Message::Propose(asked) => {
+                let mutation = EncodedMutation::decode(asked.mutation)?;
+                self.metadata_service()
+                    .know_plan(from, mutation.epoch)
+                    .await?;
+                let accepted =
+                    registers.propose(self.replica(), asked.place, asked.ballot, mutation);
+                accepted.await.map(|()| Reply::Accepted)
+            }
+        };
+        match done {
+            Ok(reply) => Ok(reply),
+            Err(Refusal::Outbid(ballot)) => Ok(Reply::Outbid(ballot)),
+            Err(Refusal::Stale(_)) => Err(PeerFailure::stale()),
+            Err(Refusal::Failed(why)) => Err(PeerFailure::new(FailureReason::Unknown, &why)),
+        }
+    }
+}

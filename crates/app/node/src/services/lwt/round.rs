@@ -1,0 +1,799 @@
+//! Rounds of a partition's home: each is one ballot, for all requests that wait (steps C4 to C8).
+//!
+//! What a round cannot finish, for somebody else was in the way or too few answered, the next one takes up again, under the
+//! same names.
+
+mod evaluate;
+mod prepare;
+
+use super::Electors;
+use super::LwtService;
+use crate::World;
+use crate::coordinator::write_path::Accepting;
+use crate::coordinator::write_path::Running;
+use crate::coordinator::write_path::WriteRequest;
+use crate::replica::acceptor::Refusal;
+use crate::services::lwt::leader::Waiting;
+use bytes::Bytes;
+use evaluate::Judging;
+use futures_util::FutureExt;
+use futures_util::StreamExt;
+use futures_util::future::Either;
+use futures_util::future::select;
+use futures_util::stream::FuturesUnordered;
+use quorate_cluster::Metadata;
+use quorate_cluster::Replica;
+use quorate_cluster::TableSchema;
+use quorate_coordinator::conditional::Promises;
+use quorate_data::CorruptFragment;
+use quorate_data::EncodedMutation;
+use quorate_data::Mutation;
+use quorate_data::ReadCommand;
+use quorate_data::memory::MemoryTable;
+use quorate_data::register::Answer;
+use quorate_data::register::Message;
+use quorate_data::register::Place;
+use quorate_data::register::Proposal;
+use quorate_data::register::Propose;
+use quorate_data::register::Reply;
+use quorate_data::register::RequestId;
+use quorate_data::register::Wish;
+use quorate_internode::PeerReply;
+use quorate_internode::PeerRequest;
+use quorate_paxos::ProposeReply;
+use quorate_paxos::electorate::Verdict;
+use quorate_paxos::electorate::Votes;
+use quorate_query::Conditional;
+use quorate_query::Context;
+use quorate_query::Plan;
+use quorate_query::TimestampLimits;
+use quorate_types::Ballot;
+use quorate_types::ConsistencyLevel;
+use quorate_types::Deadline;
+use quorate_types::HostId;
+use quorate_types::NowInSeconds;
+use quorate_types::RequestError;
+use quorate_types::WriteTimestamp;
+use quorate_types::WriteType;
+use std::collections::BTreeMap;
+use std::collections::BTreeSet;
+use std::future::ready;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Replicas beyond a majority are asked for a promise when the nearest take longer than this, or than a hundredth of the shortest timeout,
+/// the node's or a request's, if that is longer. While one is silent each round waits anew, and a request may have many rounds before
+/// its own.
+const PATIENCE: Duration = Duration::from_millis(20);
+/// How long a home waits at most before it tries again.
+const PAUSE_MAX: Duration = Duration::from_millis(100);
+const PAUSE_MIN: Duration = Duration::from_millis(1);
+/// Reads of more rows than this may be long;
+const SHORT_ROWS_MAX: u32 = 100;
+/// so many of them are in one round: all replies of a replica are one message.
+const LONG_READS_MAX: usize = 8;
+/// The farthest lead, microseconds.
+const LEAD_MAX: u64 = 300_000;
+/// The last microsecond that ballots may reach.
+const MICROS_MAX: u64 = i64::MAX as u64 - (1 << 32);
+
+/// Why a round did not get on.
+#[derive(Debug)]
+enum Obstacle {
+    /// Somebody else is at work.
+    Outbid(Ballot),
+    /// There are timestamps that the ballot does not exceed.
+    Newer(u64),
+    /// There is one that no ballot exceeds.
+    EndOfTime,
+    /// What the round was made for has changed: somebody has given up, or replicas have by now what they lacked.
+    Changed,
+    /// These replicas did not take what they lack.
+    Behind(Vec<HostId>),
+    /// This replica knows of changes that the round's plan did not.
+    Outdated(HostId),
+    /// What was asked for cannot be read.
+    Unreadable(String),
+    Failed(String),
+}
+
+impl From<Refusal> for Obstacle {
+    fn from(refusal: Refusal) -> Self {
+        match refusal {
+            Refusal::Outbid(ballot) => Self::Outbid(ballot),
+            Refusal::Stale(host) => Self::Outdated(host),
+            Refusal::Failed(why) => Self::Failed(why),
+        }
+    }
+}
+
+impl From<CorruptFragment> for Obstacle {
+    fn from(damage: CorruptFragment) -> Self {
+        Self::Failed(damage.to_string())
+    }
+}
+
+/// The rounds of one partition.
+pub(super) struct Rounds<W: World> {
+    node: LwtService<W>,
+    place: Place,
+    /// Ballots must exceed it.
+    seen: u64,
+    /// How far beyond rows that came in between the next ballot is, microseconds: whoever writes them may go on.
+    lead: u64,
+    /// Replicas that are asked last.
+    behind: BTreeSet<HostId>,
+    /// Who got the decided change of which ballot from here.
+    brought: BTreeMap<HostId, Ballot>,
+    /// Requests that one round judges: fewer when together they read or write too much, none when even one does beside
+    /// what must be taken along.
+    judged_max: usize,
+}
+
+/// A request in a round.
+struct Item<'r> {
+    waiting: &'r Arc<Waiting>,
+    /// If it writes.
+    conditional: Option<Conditional<'r>>,
+    /// Which of the round's reads are its own.
+    reads: Vec<usize>,
+}
+
+/// What a round knows of its partition.
+struct Scene {
+    metadata: Arc<Metadata>,
+    table: Arc<TableSchema>,
+    electors: Electors,
+    /// Live electors but this node, the nearest first.
+    others: Vec<HostId>,
+    /// When it began, milliseconds since 1970.
+    since_millis: u64,
+}
+
+/// What a request hears when the round has succeeded.
+enum Said {
+    Applied,
+    Shown(Bytes),
+    /// It makes no sense for what is there.
+    Invalid(String),
+    /// It is in the next round again.
+    Nothing,
+}
+
+impl<W: World> Rounds<W> {
+    pub(super) const fn new(node: LwtService<W>, place: Place) -> Self {
+        Self {
+            node,
+            place,
+            seen: 0,
+            lead: 0,
+            behind: BTreeSet::new(),
+            brought: BTreeMap::new(),
+            judged_max: usize::MAX,
+        }
+    }
+
+    /// Serves requests, round by round, until each has its answer.
+    pub(super) async fn serve(&mut self, mut requests: Vec<Arc<Waiting>>) {
+        let mut pause = PAUSE_MIN;
+        loop {
+            let begun = self.node.now();
+            requests.retain(|one| one.is_open(begun));
+            if requests.is_empty() {
+                return;
+            }
+            let epoch = self.node.epoch();
+            match self.round(&requests).await {
+                Ok(()) | Err(Obstacle::Changed) => continue,
+                Err(Obstacle::Outdated(host)) => {
+                    self.node
+                        .metadata_service()
+                        .follow_to(host, epoch.next())
+                        .await;
+                    continue;
+                }
+                Err(Obstacle::EndOfTime) => {
+                    let message = "the LWT cannot be applied: a row in the partition has the maximum timestamp, so no later write would be visible";
+                    for one in &requests {
+                        one.refuse(Answer::Invalid(message.to_owned()));
+                    }
+                }
+                Err(Obstacle::Newer(micros)) => {
+                    self.lead = (2 * self.lead).clamp(1, LEAD_MAX);
+                    self.seen = self.seen.max(micros.saturating_add(self.lead));
+                    continue;
+                }
+                Err(Obstacle::Unreadable(why)) => {
+                    let judged = self.judged_max.min(requests.len());
+                    if let ([one, ..], 0..=1) = (&requests[..], judged) {
+                        one.refuse(Answer::Failed(why));
+                    }
+                    self.judged_max = judged.div_ceil(2);
+                    continue;
+                }
+                Err(Obstacle::Outbid(ballot)) => {
+                    self.seen = self.seen.max(ballot.micros);
+                    for one in &requests {
+                        one.note(|told| told.contentions += 1);
+                    }
+                    self.hand_over(&requests, ballot.proposer);
+                }
+                Err(Obstacle::Behind(hosts)) => self.behind.extend(hosts),
+                Err(Obstacle::Failed(why)) => {
+                    tracing::debug!(why, "a Paxos round failed");
+                }
+            }
+            // Two homes must not stay in step.
+            let took = self.node.now().since(begun);
+            pause = (pause * 2).max(took).min(PAUSE_MAX);
+            let micros = u64::try_from(pause.as_micros()).unwrap_or(1).max(1);
+            let pause = Duration::from_micros(self.node.world().random() % micros);
+            self.node.world().sleep(pause).await;
+        }
+    }
+
+    /// Leaves what it has not begun to another home, if that comes before this one.
+    fn hand_over(&self, requests: &[Arc<Waiting>], other: HostId) {
+        let metadata = self.node.current_metadata();
+        let Ok(electors) = LwtService::<W>::electors(&metadata, &self.place) else {
+            return;
+        };
+        let rank = |host| electors.replicas.iter().position(|one| one.host_id == host);
+        let comes_first = rank(other).is_some_and(|other| Some(other) < rank(self.node.me()));
+        if !comes_first || !self.node.is_peer_up(other) || self.node.is_impaired(other) {
+            return;
+        }
+        for one in requests {
+            if one.ask.may_move && !one.was_proposed() {
+                one.answer(|_| Answer::Elsewhere(other));
+            }
+        }
+    }
+
+    fn scene(&self) -> Result<Scene, RequestError> {
+        let node = &self.node;
+        let metadata = node.current_metadata();
+        let electors = LwtService::<W>::electors(&metadata, &self.place)?;
+        let table = metadata.table_by_id(self.place.table);
+        let table =
+            table.ok_or_else(|| RequestError::Invalid("the table has been dropped".to_owned()))?;
+        let (me, is_up, latencies) = (node.me(), node.who_is_up(), node.latencies());
+        let mut others: Vec<&Arc<Replica>> = electors
+            .replicas
+            .iter()
+            .filter(|one| one.host_id != me && is_up(one.host_id))
+            .collect();
+        let here = &node.identity().datacenter;
+        others.sort_by_key(|one| {
+            let micros = latencies.mean_micros(one.host_id) as u64;
+            (
+                self.behind.contains(&one.host_id) || node.is_impaired(one.host_id),
+                one.datacenter != *here,
+                micros,
+            )
+        });
+        let others = others.into_iter().map(|one| one.host_id).collect();
+        drop(latencies);
+        Ok(Scene {
+            table: Arc::clone(table),
+            metadata,
+            others,
+            electors,
+            since_millis: node.write_millis(),
+        })
+    }
+
+    /// Refuses whoever can be refused, if too few replicas are up.
+    fn check_available(&self, scene: &Scene, requests: &[Arc<Waiting>]) -> Result<(), Obstacle> {
+        let node = &self.node;
+        let is_alive = |host| host == node.me() || scene.others.contains(&host);
+        let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
+        let refuse = |one: &Waiting, level, required, alive| {
+            if !one.was_proposed() {
+                one.answer(|_| Answer::Unavailable {
+                    level,
+                    required,
+                    alive,
+                });
+            }
+        };
+        if !scene.electors.electorate.is_enough(is_alive) {
+            let level = match self.place.datacenter {
+                Some(_) => ConsistencyLevel::LocalSerial,
+                None => ConsistencyLevel::Serial,
+            };
+            let (required, alive) = (scene.electors.needed(), scene.others.len() + 1);
+            for one in requests {
+                refuse(one, level, required, count(alive));
+            }
+            return Err(Obstacle::Failed("too few replicas are up".to_owned()));
+        }
+        for one in requests {
+            if !matches!(one.ask.wish, Wish::Write { .. }) {
+                continue;
+            }
+            let table = &scene.table;
+            let (level, datacenter) = (one.ask.level, &one.ask.datacenter);
+            let datacenter = Arc::from(String::from_utf8_lossy(datacenter).as_ref());
+            let key = &self.place.key;
+            match node
+                .writer()
+                .plan_commit(&scene.metadata, table, key, level, &datacenter)
+            {
+                Ok(_) => {}
+                Err(RequestError::Unavailable {
+                    level,
+                    required,
+                    alive,
+                    ..
+                }) => refuse(one, level, required, alive),
+                Err(error) => one.refuse(Answer::Invalid(error.to_string())),
+            }
+        }
+        Ok(())
+    }
+
+    /// Binds the requests, and gathers what is to be read for them.
+    fn bind<'r>(&self, requests: &'r [Arc<Waiting>]) -> (Vec<Item<'r>>, Vec<ReadCommand>) {
+        let (mut items, mut commands) = (Vec::new(), Vec::<ReadCommand>::new());
+        let now = self.node.now();
+        let open = requests.iter().filter(|one| one.is_open(now));
+        let mut long_reads = 0;
+        for waiting in open.take(self.judged_max) {
+            if long_reads == LONG_READS_MAX {
+                break;
+            }
+            let bound = match &waiting.ask.wish {
+                Wish::Settle => Ok((None, Vec::new())),
+                Wish::Read(command) => match ReadCommand::decode(command.clone()) {
+                    Ok(command) => {
+                        long_reads += usize::from(command.limits.rows > SHORT_ROWS_MAX);
+                        Ok((None, vec![command]))
+                    }
+                    Err(damage) => Err(RequestError::Protocol(damage.to_string())),
+                },
+                Wish::Write { .. } => self.bind_one(waiting),
+            };
+            let (conditional, reads) = match bound {
+                Ok(bound) => bound,
+                Err(error) => {
+                    waiting.refuse(Answer::Invalid(error.to_string()));
+                    continue;
+                }
+            };
+            let reads = reads.into_iter().map(|command| {
+                let known = commands.iter().position(|known| *known == command);
+                known.unwrap_or_else(|| {
+                    commands.push(command);
+                    commands.len() - 1
+                })
+            });
+            items.push(Item {
+                waiting,
+                conditional,
+                reads: reads.collect(),
+            });
+        }
+        (items, commands)
+    }
+
+    fn bind_one<'r>(
+        &self,
+        waiting: &'r Waiting,
+    ) -> Result<(Option<Conditional<'r>>, Vec<ReadCommand>), RequestError> {
+        let is_batch = matches!(waiting.ask.wish, Wish::Write { is_batch: true, .. });
+        let statements = waiting.statements.iter().map(|(plan, values)| {
+            let (Plan::Rows(rows) | Plan::ExplainConsistency(rows)) = &plan.prepared.plan else {
+                return Err(RequestError::Invalid(
+                    "an LWT must be an INSERT, UPDATE or DELETE statement".to_owned(),
+                ));
+            };
+            Ok((rows, values.as_slice(), None))
+        });
+        let statements = statements.collect::<Result<Vec<_>, _>>()?;
+        self.with_context(waiting, WriteTimestamp::MIN, |context| {
+            let conditional = Conditional::bind(&statements, is_batch, context)?;
+            let conditional = conditional.of_partition(self.place.key.clone());
+            let reads = conditional.reads(context);
+            Ok((Some(conditional), reads))
+        })
+    }
+
+    /// Lends what binding needs: the moment that the request's client's node gave it, and identifiers.
+    fn with_context<T>(
+        &self,
+        waiting: &Waiting,
+        timestamp: WriteTimestamp,
+        act: impl FnOnce(&mut Context<'_>) -> T,
+    ) -> T {
+        let (now, now_millis) = match waiting.ask.wish {
+            Wish::Write {
+                now, now_millis, ..
+            } => (now, now_millis),
+            Wish::Read(_) | Wish::Settle => (NowInSeconds(0), 0),
+        };
+        let world = self.node.world();
+        let mut uuids = || {
+            let bytes = crate::context::world::random_bytes(world);
+            uuid::Builder::from_random_bytes(bytes).into_uuid()
+        };
+        // Elements of lists are sorted by them: later than what any replica that promised has given.
+        let mut time_uuids = || self.node.time_uuid();
+        act(&mut Context {
+            values: &[],
+            names: None,
+            actor: None,
+            now,
+            timestamp,
+            timestamps: TimestampLimits::NONE,
+            uuids: &mut uuids,
+            time_uuids: &mut time_uuids,
+            now_millis,
+            page_bytes_max: usize::MAX,
+            result_bytes_max: usize::MAX,
+        })
+    }
+
+    async fn round(&mut self, requests: &[Arc<Waiting>]) -> Result<(), Obstacle> {
+        let scene = match self.scene() {
+            Ok(scene) => scene,
+            Err(error) => {
+                for one in requests {
+                    one.refuse(Answer::Invalid(error.to_string()));
+                }
+                return Ok(());
+            }
+        };
+        if !scene.electors.electorate.contains(self.node.me()) {
+            let why = "this node is not a replica of the partition".to_owned();
+            for one in requests {
+                one.refuse(Answer::Failed(why.clone()));
+            }
+            return Err(Obstacle::Failed(why));
+        }
+        self.check_available(&scene, requests)?;
+        let (items, mut commands) = self.bind(requests);
+        for command in &mut commands {
+            command.epoch = scene.metadata.epoch;
+        }
+        if items.is_empty() && self.judged_max > 0 {
+            return Ok(());
+        }
+        // Each write has a microsecond of its own, up to the ballot's.
+        let clock = u64::try_from(self.node.next_timestamp().micros()).unwrap_or(0);
+        let named = items.iter().map(|item| item.waiting.ask.id.micros).max();
+        let seen = self.seen.saturating_add(1);
+        let before = clock.max(seen).max(named.unwrap_or(0)); // CD3
+        if before > MICROS_MAX {
+            return Err(Obstacle::EndOfTime);
+        }
+        let ballot = Ballot {
+            micros: before + items.len().max(1) as u64,
+            proposer: self.node.me(),
+        };
+        // C4 prepare.
+        let ids: Vec<RequestId> = items.iter().map(|item| item.waiting.ask.id).collect();
+        let promises = self
+            .prepare(&scene, ballot, &ids, &commands, before, requests)
+            .await?;
+        let asked = u32::from(promises.len() > 1);
+        for Item { waiting, .. } in &items {
+            waiting.note(|told| {
+                told.ballot = Some(ballot);
+                told.steps.clear();
+                told.round_trips += asked;
+                told.hosts = promises.iter().map(|one| one.host).collect();
+                told.received = u32::try_from(promises.len()).unwrap_or(u32::MAX);
+                told.block_for = scene.electors.needed();
+            });
+        }
+        self.done_step(&items);
+        let merged = self.merge(&scene, &commands, &promises).await?;
+        // C5 decide.
+        let mut round = Judging {
+            rounds: self,
+            scene: &scene,
+            promises: Promises(&promises),
+            merged: &merged,
+            commands: &commands,
+            table: MemoryTable::default(),
+            judged: Vec::new(),
+            rows: Mutation::new(scene.table.id, scene.metadata.epoch, self.place.key.clone()),
+        };
+        let said = round.judge(&items, before)?;
+        let (judged, rows) = (round.judged, round.rows);
+        self.done_step(&items);
+        let (undecided, lacking) = Promises(&promises).open_changes();
+        // Whoever hears that it was applied finds it on a majority; others have read, and so repaired, what they need.
+        let told_applied = said.iter().any(|said| matches!(said, Said::Applied));
+        let takes_along = told_applied || items.is_empty();
+        let is_settled = undecided.is_none() && (lacking.is_none() || !takes_along);
+        if judged.is_empty() && is_settled {
+            answer(&items, said);
+            self.judged_max = self.judged_max.max(1).saturating_mul(2);
+            return Ok(());
+        }
+        let (more, carried) = self
+            .carried(scene.metadata.epoch, undecided, lacking, &promises)
+            .await?;
+        let proposal = Proposal {
+            ballot,
+            datacenter: self.place.datacenter.clone(),
+            judged,
+            carried,
+            rows: rows.merge(more),
+        };
+        let (running, is_level_up) = self.decide(&scene, proposal, &items, &said).await?;
+        let mut applied = Vec::new();
+        for (item, said) in items.iter().zip(said) {
+            match said {
+                Said::Applied => applied.push(Arc::clone(item.waiting)),
+                other => tell(item.waiting, other),
+            }
+        }
+        let answered = tell_applied(self.node.clone(), running.clone(), applied, is_level_up);
+        // The next round shall find it decided here, whoever else its clients wait for.
+        let here = pin!(running.done_here());
+        match select(answered.boxed(), here).await {
+            Either::Left(((), here)) => here.await,
+            Either::Right(((), answered)) => self.node.world().spawn(answered),
+        }
+        self.judged_max = usize::MAX;
+        self.lead = 0;
+        Ok(())
+    }
+
+    /// Notes when a step was done.
+    fn done_step(&self, items: &[Item<'_>]) {
+        let now = self.node.now();
+        for Item { waiting, .. } in items {
+            let micros = now.since(waiting.begun).as_micros();
+            waiting.note(|told| told.steps.push(u64::try_from(micros).unwrap_or(u64::MAX)));
+        }
+    }
+
+    /// Has a change accepted by a majority, and brings it to all replicas.
+    async fn decide(
+        &mut self,
+        scene: &Scene,
+        proposal: Proposal,
+        items: &[Item<'_>],
+        said: &[Said],
+    ) -> Result<(Arc<Running<W>>, bool), Obstacle> {
+        let node = self.node.clone();
+        let (me, ballot) = (node.me(), proposal.ballot);
+        let undecided = EncodedMutation::from(proposal.undecided());
+        let decided = EncodedMutation::from(proposal.decided());
+        let bytes = undecided.bytes().len().max(decided.bytes().len());
+        // What is only taken along was accepted before.
+        if bytes > node.config().mutation_bytes_max && !items.is_empty() {
+            return Err(self.too_large(items, bytes, !proposal.carried.is_empty()));
+        }
+        let first = items.iter().find(|item| item.conditional.is_some());
+        let ask = first.map(|item| &item.waiting.ask);
+        let level = ask.map_or(ConsistencyLevel::One, |ask| ask.level);
+        let is_pointed_to = if scene.metadata.views_of(scene.table.id).is_empty() {
+            true
+        } else {
+            // What is local to its client need not be local here.
+            let here = node.identity().datacenter.as_bytes();
+            let is_far = ask.is_some_and(|ask| ask.datacenter != here);
+            let level = match level {
+                ConsistencyLevel::LocalQuorum if is_far => ConsistencyLevel::EachQuorum,
+                level => level,
+            };
+            let pointed = node.writer().point_to_proposed(
+                &scene.metadata,
+                &self.place,
+                &proposal.rows,
+                level,
+            );
+            let pointed = Box::pin(pointed).await;
+            pointed.map_err(|error| Obstacle::Failed(error.to_string()))?
+        };
+        let fates = proposal.judged.iter().chain(&proposal.carried);
+        let named: BTreeSet<RequestId> = fates.map(|(id, _)| *id).collect();
+        let mut written = items
+            .iter()
+            .filter(|item| named.contains(&item.waiting.ask.id));
+        // CD2
+        if !written.all(|item| item.waiting.propose()) {
+            return Err(Obstacle::Changed);
+        }
+        // C6 accept: this node first.
+        let is_alone = scene.electors.electorate.is_enough(|host| host == me);
+        let own = if is_alone { &decided } else { &undecided };
+        let registers = node.replica().registers();
+        let accepted = registers.propose(node.replica(), self.place.clone(), ballot, own.clone());
+        accepted.await?;
+        self.done_step(items);
+        // C7 propose: whoever is a majority together with this node applies at once.
+        let is_decisive = |other: &Arc<Replica>| {
+            let both = |host| host == me || host == other.host_id;
+            scene.electors.electorate.is_enough(both)
+        };
+        let mut others = scene
+            .electors
+            .replicas
+            .iter()
+            .filter(|one| one.host_id != me);
+        let is_decisive = others.all(is_decisive);
+        let change = if is_decisive { &decided } else { &undecided };
+        let message = Message::Propose(Propose {
+            place: self.place.clone(),
+            ballot,
+            mutation: change.bytes().clone(),
+        });
+        let message = message.encode();
+        let until = Deadline(node.now().after(node.config().write_timeout));
+        let mut accepting = Accepting::new();
+        if is_alone {
+            accepting.insert(me, ready(Some(ProposeReply::Accept)).boxed().shared());
+        }
+        for host in &scene.others {
+            let asked = node.ask_peer(*host, PeerRequest::Register(message.clone()), until);
+            let reply = async move {
+                let Ok(PeerReply::Register(reply)) = asked.await else {
+                    return None;
+                };
+                match Reply::decode(&reply) {
+                    Ok(Reply::Accepted) => Some(ProposeReply::Accept),
+                    Ok(Reply::Outbid(promised)) => Some(ProposeReply::Reject {
+                        promised,
+                        accepted: Ballot::NONE,
+                    }),
+                    _ => None,
+                }
+            };
+            accepting.insert(*host, reply.boxed().shared());
+        }
+        self.vote(scene, ballot, &accepting, items).await?;
+        for (item, said) in items.iter().zip(said) {
+            if matches!(said, Said::Applied) {
+                item.waiting.decided();
+            }
+        }
+        self.done_step(items);
+        if !is_decisive {
+            // They have accepted what they have not applied.
+            accepting.clear();
+        }
+        let datacenter = ask.map(|ask| String::from_utf8_lossy(&ask.datacenter).into_owned());
+        let request = WriteRequest {
+            metadata: scene.metadata.clone(),
+            level,
+            write_type: WriteType::Cas,
+            timestamp: WriteTimestamp::saturating(i64::try_from(ballot.micros).unwrap_or(i64::MAX)),
+            started: node.now(),
+            deadline: until,
+            wants_receipt: false,
+        };
+        let datacenter = datacenter.as_deref().unwrap_or(&node.identity().datacenter);
+        let datacenter = Arc::from(datacenter);
+        let (table, since) = (&scene.table, scene.since_millis);
+        let running =
+            node.writer()
+                .write_decided(&request, table, decided, since, &datacenter, accepting);
+        let (running, is_level_up) =
+            running.map_err(|error| Obstacle::Failed(error.to_string()))?;
+        Ok((running, is_level_up && is_pointed_to))
+    }
+
+    /// Counts answers until a majority has accepted.
+    async fn vote(
+        &self,
+        scene: &Scene,
+        ballot: Ballot,
+        accepting: &Accepting,
+        items: &[Item<'_>],
+    ) -> Result<(), Obstacle> {
+        let mut votes = Votes::default();
+        let me = self.node.me();
+        votes.count(me, ballot, ProposeReply::Accept);
+        let replies = accepting.iter().map(|(host, reply)| {
+            let (host, reply) = (*host, reply.clone());
+            async move { (host, reply.await) }
+        });
+        let mut replies: FuturesUnordered<_> = replies.collect();
+        let (mut accepted, mut outbid) = (1, None);
+        for Item { waiting, .. } in items {
+            waiting.note(|told| {
+                told.round_trips += u32::from(!accepting.is_empty());
+                told.received = 1;
+                told.hosts = vec![me];
+            });
+        }
+        loop {
+            let next = match votes.verdict(&scene.electors.electorate) {
+                Verdict::Chosen => return Ok(()),
+                Verdict::Open => replies.next().await,
+                Verdict::Nothing | Verdict::Uncertain => None,
+            };
+            let Some((host, reply)) = next else {
+                let failed = || {
+                    Obstacle::Failed(
+                        "a majority of the replicas did not accept the Paxos proposal".to_owned(),
+                    )
+                };
+                return Err(outbid.map_or_else(failed, Obstacle::Outbid));
+            };
+            // Whoever gave no answer may have accepted it.
+            let Some(reply) = reply else { continue };
+            votes.count(host, ballot, reply);
+            if let ProposeReply::Reject { promised, .. } = reply {
+                outbid = outbid.max(Some(promised));
+                continue;
+            }
+            accepted += 1;
+            for Item { waiting, .. } in items {
+                waiting.note(|told| {
+                    told.received = accepted;
+                    told.hosts.push(host);
+                });
+            }
+        }
+    }
+
+    /// Fewer requests at once; then none beside what must be taken along; then a single one is refused.
+    fn too_large(&mut self, items: &[Item<'_>], bytes: usize, takes_along: bool) -> Obstacle {
+        self.judged_max = items.len() / 2;
+        if let ([only], false) = (items, takes_along) {
+            let bytes_max = self.node.config().mutation_bytes_max;
+            only.waiting.forbid(format!(
+                "Rejected an oversized mutation ({bytes}/{bytes_max}) of an LWT; the sizes are in bytes"
+            ));
+            self.judged_max = 1;
+        } else if items.len() > 1 {
+            self.judged_max = items.len().div_ceil(2);
+        }
+        Obstacle::Changed
+    }
+}
+
+/// Tells each what came of it, when nothing was written.
+fn answer(items: &[Item<'_>], said: Vec<Said>) {
+    for (item, said) in items.iter().zip(said) {
+        tell(item.waiting, said);
+    }
+}
+
+fn tell(waiting: &Waiting, said: Said) {
+    match said {
+        Said::Applied => waiting.answer(Answer::Applied),
+        Said::Shown(rows) => waiting.answer(|told| Answer::Shown(rows, told)),
+        Said::Invalid(message) => waiting.answer(|_| Answer::Invalid(message)),
+        Said::Nothing => {}
+    }
+}
+
+/// C8 answer: tells the clients of what is applied, when as many replicas have it as they want. The machine of ordinary writes
+/// counts them.
+async fn tell_applied<W: World>(
+    node: LwtService<W>,
+    running: Arc<Running<W>>,
+    applied: Vec<Arc<Waiting>>,
+    is_level_up: bool,
+) {
+    let is_held = running.answered().await.is_ok() && is_level_up;
+    let holders = running.holders();
+    for one in applied {
+        let micros = node.now().since(one.begun).as_micros();
+        one.note(|told| {
+            told.steps.push(u64::try_from(micros).unwrap_or(u64::MAX));
+            let more = holders.iter().filter(|host| !told.hosts.contains(host));
+            let more: Vec<HostId> = more.copied().collect();
+            told.hosts.extend(more);
+            told.received = u32::try_from(told.hosts.len()).unwrap_or(u32::MAX);
+            told.block_for = running.block_for();
+        });
+        one.answer(if is_held {
+            Answer::Applied
+        } else {
+            Answer::AppliedLate
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,376 @@
+//! What the replicas of a partition say: promises with rows and registers, and what follows from where they differ.
+
+use super::MICROS_MAX;
+use super::Obstacle;
+use super::PATIENCE;
+use super::Rounds;
+use super::Scene;
+use crate::World;
+use crate::replica::acceptor::Given;
+use crate::replica::acceptor::Prepare;
+use crate::replica::acceptor::Refusal;
+use crate::replica::acceptor::entries;
+use crate::services::lwt::leader::Waiting;
+use futures_util::FutureExt;
+use futures_util::StreamExt;
+use futures_util::future::Either;
+use futures_util::future::join_all;
+use futures_util::future::select;
+use futures_util::stream::FuturesUnordered;
+use quorate_coordinator::conditional::Known;
+use quorate_coordinator::conditional::Promised;
+use quorate_coordinator::conditional::Promises;
+use quorate_data::DataReply;
+use quorate_data::Mutation;
+use quorate_data::ReadCommand;
+use quorate_data::read::MergedRead;
+use quorate_data::read::merge_replies;
+use quorate_data::register::Accepted;
+use quorate_data::register::Fates;
+use quorate_data::register::Message;
+use quorate_data::register::Place;
+use quorate_data::register::Promise;
+use quorate_data::register::Proposal;
+use quorate_data::register::Register;
+use quorate_data::register::Reply;
+use quorate_data::register::RequestId;
+use quorate_internode::PeerReply;
+use quorate_internode::PeerRequest;
+use quorate_types::Ballot;
+use quorate_types::Deadline;
+use quorate_types::Epoch;
+use quorate_types::FailureReason;
+use quorate_types::HostId;
+use std::collections::BTreeMap;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Fates of earlier requests that a change takes along.
+const FATES_MAX: usize = 4_096;
+
+impl<W: World> Rounds<W> {
+    /// Gathers the promises of a majority, this node's first.
+    pub(super) async fn prepare(
+        &self,
+        scene: &Scene,
+        ballot: Ballot,
+        ids: &[RequestId],
+        commands: &[ReadCommand],
+        before: u64,
+        requests: &[Arc<Waiting>],
+    ) -> Result<Vec<Promised>, Obstacle> {
+        let node = &self.node;
+        let prepare = Prepare {
+            place: self.place.clone(),
+            epoch: scene.metadata.epoch,
+            ballot,
+            knows: Ballot::NONE,
+            requests: ids.to_vec(),
+            reads: commands.to_vec(),
+        };
+        // It would only send its last rows to itself.
+        let own = Prepare {
+            knows: Ballot {
+                micros: u64::MAX,
+                proposer: node.me(),
+            },
+            ..prepare.clone()
+        };
+        let given = node
+            .replica()
+            .registers()
+            .prepare(node.replica(), own)
+            .await;
+        let given = given.map_err(|refusal| match refusal {
+            Refusal::Failed(why) => Obstacle::Unreadable(why),
+            other @ (Refusal::Outbid(_) | Refusal::Stale(_)) => other.into(),
+        })?;
+        let own = promised(node.me(), given, &self.place)?;
+        let knows = own.register.accepted.as_ref().filter(|one| one.is_decided);
+        let message = Message::Prepare(quorate_data::register::Prepare {
+            place: prepare.place,
+            epoch: prepare.epoch,
+            ballot,
+            knows: knows.map_or(Ballot::NONE, |one| one.ballot),
+            requests: prepare.requests,
+            reads: commands.iter().map(ReadCommand::encode).collect(),
+        });
+        let mut promises = vec![own];
+        Self::check_newest(&promises, before)?;
+        let is_enough = |promises: &[Promised]| {
+            let has_promised = |host| promises.iter().any(|one| one.host == host);
+            scene.electors.electorate.is_enough(has_promised)
+        };
+        let message = message.encode();
+        let until = Deadline(node.now().after(node.config().write_timeout));
+        let ask = |host: HostId| {
+            let asked = node.ask_peer(host, PeerRequest::Register(message.clone()), until);
+            async move { (host, asked.await) }
+        };
+        let mut left = scene.others.iter().copied();
+        let needed = scene.electors.electorate.needed();
+        let missing = needed.saturating_sub(promises.len());
+        let mut asked: FuturesUnordered<_> = left.by_ref().take(missing).map(ask).collect();
+        let (mut outbid, mut unreadable): (Option<Ballot>, _) = (None, None);
+        let timeouts = requests
+            .iter()
+            .map(|one| Duration::from_micros(one.ask.patience));
+        let timeout = timeouts.fold(node.config().request_timeout(), Duration::min);
+        let patience = PATIENCE.max(timeout / 100);
+        let mut patience = pin!(node.world().sleep(patience).fuse());
+        while !is_enough(&promises) {
+            let next = if left.len() == 0 {
+                Some(asked.next().await)
+            } else {
+                match select(asked.next(), &mut patience).await {
+                    Either::Left((next, _)) => Some(next),
+                    Either::Right(((), _)) => None,
+                }
+            };
+            let Some(next) = next else {
+                asked.extend(left.by_ref().map(ask));
+                continue;
+            };
+            let refused = match next {
+                Some((host, Ok(PeerReply::Register(reply)))) => match Reply::decode(&reply) {
+                    Ok(Reply::Promise(promise)) => {
+                        promises.push(promised(host, given_by(promise)?, &self.place)?);
+                        continue;
+                    }
+                    Ok(Reply::Outbid(ballot)) => Some(ballot),
+                    _ => None,
+                },
+                Some((host, Err(failure))) if failure.is_stale => {
+                    return Err(Obstacle::Outdated(host));
+                }
+                Some((_, Err(failure))) => {
+                    let is_lost = matches!(
+                        failure.reason,
+                        FailureReason::NodeDown | FailureReason::Timeout
+                    );
+                    // It may be too much for one answer.
+                    unreadable = unreadable.or(Some(failure.message).filter(|_| !is_lost));
+                    None
+                }
+                Some(_) => None,
+                // Those who have promised are not the right ones yet.
+                None if left.len() > 0 => {
+                    asked.extend(left.next().map(ask));
+                    continue;
+                }
+                None => {
+                    return Err(match (outbid, unreadable) {
+                        (Some(ballot), _) => Obstacle::Outbid(ballot),
+                        (None, Some(why)) => Obstacle::Unreadable(why),
+                        _ => Obstacle::Failed(
+                            "a majority of the replicas did not promise the Paxos ballot"
+                                .to_owned(),
+                        ),
+                    });
+                }
+            };
+            outbid = outbid.max(refused);
+            asked.extend(left.next().map(ask));
+        }
+        // Who has started again has forgotten what became of requests. Others may know.
+        let remembers = |promises: &[Promised]| {
+            let since = promises.iter().map(|one| one.remembers_since).max();
+            let is_later = |id: &RequestId| since.is_none_or(|since| since < id.micros);
+            ids.iter().enumerate().all(|(index, id)| {
+                let fate = || Promises(promises).fate(index, *id, &scene.electors.electorate);
+                is_later(id) || fate() != Known::Forgotten
+            })
+        };
+        if !remembers(&promises) {
+            asked.extend(left.by_ref().map(ask));
+            let mut patience = pin!(node.world().sleep(PATIENCE));
+            while !remembers(&promises) {
+                let Either::Left((Some((host, reply)), _)) =
+                    select(asked.next(), &mut patience).await
+                else {
+                    break;
+                };
+                if let Ok(PeerReply::Register(reply)) = reply
+                    && let Ok(Reply::Promise(promise)) = Reply::decode(&reply)
+                {
+                    promises.push(promised(host, given_by(promise)?, &self.place)?);
+                }
+            }
+        }
+        Self::check_newest(&promises, before)?;
+        Ok(promises)
+    }
+
+    /// What is written must be newer than all that was read, and what was read older than the ballot.
+    fn check_newest(promises: &[Promised], before: u64) -> Result<(), Obstacle> {
+        let newest = u64::try_from(Promises(promises).newest()?).unwrap_or(0);
+        if newest <= before {
+            Ok(())
+        } else if newest > MICROS_MAX {
+            Err(Obstacle::EndOfTime)
+        } else {
+            Err(Obstacle::Newer(newest))
+        }
+    }
+
+    /// What the replicas say together. Where they differ, they are made equal before anybody hears of it.
+    pub(super) async fn merge(
+        &self,
+        scene: &Scene,
+        commands: &[ReadCommand],
+        promises: &[Promised],
+    ) -> Result<Vec<MergedRead>, Obstacle> {
+        let mut merged = Vec::with_capacity(commands.len());
+        let mut repairs: BTreeMap<HostId, Mutation> = BTreeMap::new();
+        for (index, command) in commands.iter().enumerate() {
+            let replies = promises
+                .iter()
+                .filter_map(|one| one.rows.get(index).cloned());
+            let read = merge_replies(command, &replies.collect::<Vec<_>>())?;
+            for (promised, lacking) in promises.iter().zip(&read.repairs) {
+                for (key, entries) in lacking {
+                    let repair = Mutation {
+                        table: scene.table.id,
+                        epoch: scene.metadata.epoch,
+                        key: key.clone(),
+                        entries: entries.clone(),
+                    };
+                    let known = repairs.remove(&promised.host);
+                    let all = known.map_or(repair.clone(), |known| known.merge(repair));
+                    repairs.insert(promised.host, all);
+                }
+            }
+            merged.push(read);
+        }
+        self.repair(repairs).await?;
+        Ok(merged)
+    }
+
+    /// Brings replicas what they lack, in pieces that their logs have room for, each after the one before it.
+    async fn repair(&self, lacking: BTreeMap<HostId, Mutation>) -> Result<(), Obstacle> {
+        let node = &self.node;
+        let until = Deadline(node.now().after(node.config().write_timeout));
+        let sent = lacking.into_iter().map(async |(host, mutation)| {
+            for piece in node.in_pieces(mutation) {
+                let failed = if host == node.me() {
+                    let applied = node.replica().apply_here(piece.into()).await;
+                    applied.err().map(|error| error.to_string())
+                } else {
+                    let request = PeerRequest::Mutate(piece.encode());
+                    let sent = node.ask_peer(host, request, until).await;
+                    sent.err().map(|failure| failure.message)
+                };
+                if let Some(why) = failed {
+                    tracing::debug!(%host, why, "failed to repair a replica during a Paxos round");
+                    return Some(host);
+                }
+            }
+            None
+        });
+        let failed: Vec<HostId> = join_all(sent).await.into_iter().flatten().collect();
+        if failed.is_empty() {
+            Ok(())
+        } else {
+            Err(Obstacle::Behind(failed))
+        }
+    }
+
+    /// What must be taken along: a change that may be chosen, and the last decided one where somebody lacks it. When that would
+    /// be too much, those get it first, and the next round finds it there.
+    pub(super) async fn carried(
+        &mut self,
+        epoch: Epoch,
+        undecided: Option<&Accepted>,
+        lacking: Option<&Accepted>,
+        promises: &[Promised],
+    ) -> Result<(Mutation, Fates), Obstacle> {
+        let mut rows = Mutation::new(self.place.table, epoch, self.place.key.clone());
+        let mut fates = BTreeMap::new();
+        if let Some(undecided) = undecided {
+            rows.entries.clone_from(&undecided.entries);
+            fates.extend(undecided.judged.iter().chain(&undecided.carried).copied());
+        }
+        // Who got it before it promised anything to this round has it, though its register may speak of a later one.
+        let has_it = |one: &&Promised, last: &Accepted| {
+            has_decided(one, last) || self.brought.get(&one.host) == Some(&last.ballot)
+        };
+        if let Some(last) = lacking.filter(|last| !promises.iter().all(|one| has_it(&one, last))) {
+            let decided = self.last_decided(epoch, last, promises).await?;
+            let entries = rows.entries.iter().chain(&decided.rows.entries);
+            let bytes = entries.map(|entry| entry.suffix.len() + entry.fragment.len());
+            let is_long = bytes.sum::<usize>() > self.node.config().mutation_bytes_max / 2;
+            fates.extend(last.judged.iter().chain(&last.carried).copied());
+            if is_long || fates.len() > FATES_MAX {
+                let decided = decided.decided();
+                let laggards = promises.iter().filter(|one| !has_it(one, last));
+                let laggards: Vec<HostId> = laggards.map(|one| one.host).collect();
+                let lacking = laggards.iter().map(|host| (*host, decided.clone()));
+                self.repair(lacking.collect()).await?;
+                let brought = laggards.into_iter().map(|host| (host, last.ballot));
+                self.brought.extend(brought);
+                return Err(Obstacle::Changed);
+            }
+            rows = rows.merge(decided.rows);
+        }
+        Ok((rows, fates.into_iter().collect()))
+    }
+
+    /// The last decided change, with its rows as they are stored by now.
+    async fn last_decided(
+        &self,
+        epoch: Epoch,
+        last: &Accepted,
+        promises: &[Promised],
+    ) -> Result<Proposal, Obstacle> {
+        let entries = match promises.iter().find(|one| has_decided(one, last)) {
+            Some(holder) if holder.host != self.node.me() => holder.last.clone(),
+            _ => {
+                let suffixes = last.entries.iter().map(|entry| entry.suffix.clone());
+                entries(self.node.replica(), &self.place, suffixes.collect()).await?
+            }
+        };
+        Ok(Proposal {
+            ballot: last.ballot,
+            datacenter: self.place.datacenter.clone(),
+            judged: last.judged.clone(),
+            carried: last.carried.clone(),
+            rows: Mutation {
+                entries,
+                ..Mutation::new(self.place.table, epoch, self.place.key.clone())
+            },
+        })
+    }
+}
+
+fn has_decided(promised: &Promised, last: &Accepted) -> bool {
+    let accepted = promised.register.accepted.as_ref();
+    accepted.is_some_and(|one| one.is_decided && one.ballot == last.ballot)
+}
+
+fn given_by(promise: Promise) -> Result<Given, Obstacle> {
+    let rows = promise.rows.into_iter().map(DataReply::decode);
+    let rows = rows.collect::<Result<_, _>>();
+    Ok(Given {
+        register: promise.register,
+        last: promise.last,
+        rows: rows.map_err(|damage| Obstacle::Failed(damage.to_string()))?,
+        fates: promise.fates,
+        remembers_since: promise.remembers_since,
+    })
+}
+
+fn promised(host: HostId, given: Given, place: &Place) -> Result<Promised, Obstacle> {
+    let register = match &given.register {
+        None => Register::NEW,
+        Some(fragment) => Register::read(fragment, place.datacenter.as_ref())?,
+    };
+    Ok(Promised {
+        host,
+        register,
+        last: given.last,
+        rows: given.rows,
+        fates: given.fates,
+        remembers_since: given.remembers_since,
+    })
+}

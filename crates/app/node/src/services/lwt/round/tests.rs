@@ -1,0 +1,79 @@
+//! What a round does with replicas that lack something.
+
+use super::*;
+use crate::testing::Faults;
+use crate::testing::host;
+use crate::testing::with_nodes;
+use quorate_coordinator::conditional::Promised;
+use quorate_data::register::Accepted;
+use quorate_data::register::Fate;
+use quorate_data::register::Register;
+use uuid::Uuid;
+
+/// Else no round would get on as long as its nearest neighbour cannot write.
+#[test]
+fn who_does_not_take_what_it_lacks_is_asked_last() {
+    with_nodes(3, async |town| {
+        let table = town.create_table(3, 86_400).id;
+        let key = Bytes::copy_from_slice(&1_i32.to_be_bytes());
+        let place = Place {
+            table,
+            key,
+            datacenter: None,
+        };
+        let fate = |micros| {
+            let unique = Uuid::nil();
+            (RequestId { micros, unique }, Fate::Applied)
+        };
+        let last = Accepted {
+            ballot: Ballot {
+                micros: 10_000,
+                proposer: host(1),
+            },
+            is_decided: true,
+            judged: (0..5_000).map(fate).collect(),
+            carried: Vec::new(),
+            entries: Vec::new(),
+        };
+        let promised = |number, accepted| Promised {
+            host: host(number),
+            register: Register {
+                accepted,
+                promised: Ballot::NONE,
+            },
+            last: Vec::new(),
+            rows: Vec::new(),
+            fates: Vec::new(),
+            remembers_since: 0,
+        };
+        for laggard in [2, 3] {
+            let mut rounds = Rounds::new(town.node(1).lwt().clone(), place.clone());
+            let promises = [promised(1, Some(last.clone())), promised(laggard, None)];
+            let node = town.node(laggard);
+            let engine = node.engine();
+            let set_full = |writes_fail| {
+                engine.set_faults(Faults {
+                    writes_fail,
+                    ..Faults::default()
+                });
+            };
+            set_full(true);
+            let carried = rounds
+                .carried(town.node(1).context().epoch(), None, Some(&last), &promises)
+                .await;
+            let Err(Obstacle::Behind(hosts)) = carried else {
+                panic!("its disk is full: {carried:?}")
+            };
+            assert_eq!(hosts, [host(laggard)]);
+            rounds.behind = hosts.into_iter().collect();
+            let asked = rounds.scene().unwrap().others;
+            assert_eq!(asked.last(), Some(&host(laggard)));
+            set_full(false);
+            let carried = rounds
+                .carried(town.node(1).context().epoch(), None, Some(&last), &promises)
+                .await;
+            assert!(matches!(carried, Err(Obstacle::Changed)), "{carried:?}");
+            assert_eq!(engine.count(table), 1, "the register");
+        }
+    });
+}

@@ -1,0 +1,890 @@
+//! Conditional requests between a few nodes: who decides, how many round trips it takes, and what is left when somebody does
+//! not answer.
+
+use crate::NodeConfig;
+use crate::testing::Faults;
+use crate::testing::Town;
+use crate::testing::host;
+use crate::testing::with_config;
+use crate::testing::with_datacenters;
+use crate::testing::with_nodes;
+use bytes::Bytes;
+use futures_util::future::join_all;
+use quorate_cluster::Level;
+use quorate_cluster::Metadata;
+use quorate_coordinator::Receipt;
+use quorate_data::register::Answer;
+use quorate_data::register::Ask;
+use quorate_data::register::Place;
+use quorate_data::register::RequestId;
+use quorate_data::register::Statement;
+use quorate_data::register::Wish;
+use quorate_query::ResultSet;
+use quorate_request::Execute;
+use quorate_request::Frontend;
+use quorate_request::Operation;
+use quorate_request::Options;
+use quorate_request::Outcome;
+use quorate_request::Response;
+use quorate_types::ConsistencyLevel;
+use quorate_types::ConsistencyLevel::All;
+use quorate_types::ConsistencyLevel::LocalQuorum;
+use quorate_types::ConsistencyLevel::LocalSerial;
+use quorate_types::ConsistencyLevel::One;
+use quorate_types::ConsistencyLevel::Quorum;
+use quorate_types::ConsistencyLevel::Serial;
+use quorate_types::Epoch;
+use quorate_types::NowInSeconds;
+use quorate_types::RequestError;
+use quorate_types::Token;
+use std::time::Duration;
+use uuid::Uuid;
+
+const DAY: u32 = 86_400;
+
+async fn ask(
+    town: &Town,
+    node: u32,
+    text: &str,
+    level: ConsistencyLevel,
+) -> Result<Response, RequestError> {
+    let request = Execute {
+        statement: quorate_request::Statement::Text(text.to_owned()),
+        values: Vec::new(),
+        names: None,
+        options: Options {
+            consistency: Some(level),
+            receipt: true,
+            ..Options::default()
+        },
+    };
+    town.node(node).execute(request).await
+}
+
+fn shown(response: &Response) -> String {
+    let Outcome::Rows(ResultSet { rows, .. }) = &response.outcome else {
+        panic!("rows")
+    };
+    let value = |value: &Option<Bytes>| match value.as_deref() {
+        None => "null".to_owned(),
+        Some([truth]) => (*truth != 0).to_string(),
+        Some(number) => i32::from_be_bytes(number.try_into().unwrap()).to_string(),
+    };
+    let row = |row: &Vec<Option<Bytes>>| row.iter().map(value).collect::<Vec<_>>().join(" ");
+    rows.iter().map(row).collect::<Vec<_>>().join(" / ")
+}
+
+async fn said(town: &Town, node: u32, text: &str) -> String {
+    let response = ask(town, node, text, Quorum).await;
+    shown(&response.unwrap_or_else(|error| panic!("{text}: {error}")))
+}
+
+fn receipt(response: &Response) -> &Receipt {
+    response.receipt.as_ref().unwrap()
+}
+
+/// The numbers of the nodes that have a partition, in ring order: the first is its home.
+fn replicas(town: &Town, key: i32) -> Vec<u32> {
+    let metadata: std::sync::Arc<Metadata> = town.node(1).current_metadata();
+    let keyspace = metadata.keyspace("ks").unwrap();
+    let replicas = metadata.replicas(keyspace, Token::of_key(&key.to_be_bytes()));
+    let number = |one: &std::sync::Arc<quorate_cluster::Replica>| {
+        (1..=9).find(|number| host(*number) == one.host_id).unwrap()
+    };
+    replicas.natural.iter().map(number).collect()
+}
+
+#[test]
+fn of_many_who_insert_one_does() {
+    with_nodes(3, async |town| {
+        town.create_table(3, DAY);
+        for key in 0..20 {
+            let asked = (0..30).map(async |number| {
+                let text =
+                    format!("INSERT INTO ks.t (k, v) VALUES ({key}, {number}) IF NOT EXISTS");
+                said(town, 1 + number % 3, &text).await
+            });
+            let said = join_all(asked).await;
+            let winner = said.iter().position(|one| one == "true").unwrap();
+            let lost = format!("false {key} {winner}");
+            assert_eq!(
+                said.iter().filter(|one| **one == lost).count(),
+                29,
+                "{said:?}"
+            );
+        }
+    });
+}
+
+#[test]
+fn each_sees_what_was_decided_before_through_whatever_node() {
+    for (nodes, replicas) in [(1, 1), (3, 2), (3, 3), (5, 3), (5, 5)] {
+        with_nodes(nodes, async |town| {
+            town.create_table(replicas, DAY);
+            let insert = "INSERT INTO ks.t (k, v) VALUES (1, 0) IF NOT EXISTS";
+            assert_eq!(said(town, 1, insert).await, "true");
+            for number in 0..20 {
+                let next = number + 1;
+                let text = format!("UPDATE ks.t SET v = {next} WHERE k = 1 IF v = {number}");
+                let node = number % nodes + 1;
+                assert_eq!(said(town, node, &text).await, "true", "{text}");
+                assert_eq!(said(town, node, &text).await, format!("false {next}"));
+                for level in [Serial, LocalSerial, Quorum] {
+                    let other = (number + 1) % nodes + 1;
+                    let read = ask(town, other, "SELECT v FROM ks.t WHERE k = 1", level).await;
+                    assert_eq!(shown(&read.unwrap()), next.to_string(), "{level}");
+                }
+            }
+        });
+    }
+}
+
+#[test]
+fn refusals_and_reads_take_one_round_trip_and_writes_two() {
+    with_nodes(3, async |town| {
+        town.create_table(3, DAY);
+        let insert = "INSERT INTO ks.t (k, v) VALUES (1, 1) IF NOT EXISTS";
+        let home = replicas(town, 1)[0];
+        for (text, level, trips, wrote) in [
+            (insert, Quorum, 2, true),
+            (insert, Quorum, 1, false),
+            ("SELECT v FROM ks.t WHERE k = 1", Serial, 1, false),
+            (
+                "UPDATE ks.t SET v = 2 WHERE k = 1 IF v = 1",
+                Quorum,
+                2,
+                true,
+            ),
+        ] {
+            let answer = ask(town, home, text, level).await.unwrap();
+            let receipt = receipt(&answer);
+            let decision = receipt.decision.as_ref().unwrap();
+            assert_eq!(decision.round_trips, trips, "{text}");
+            assert_eq!((decision.contentions, decision.serial_level), (0, Serial));
+            assert_eq!(receipt.timestamp.is_some(), wrote, "{text}");
+            assert_eq!((receipt.block_for, receipt.replication_factor), (2, 3));
+            assert!(receipt.answered >= 2, "{receipt:?}");
+        }
+    });
+}
+
+/// Its home is a majority with whoever accepts it: that one applies it at once.
+#[test]
+fn each_replica_writes_a_change_once_but_its_home() {
+    with_nodes(3, async |town| {
+        town.create_table(3, DAY);
+        let replicas = replicas(town, 1);
+        let applied = || [0, 1, 2].map(|at| town.node(replicas[at]).engine().applied());
+        for number in 0..3 {
+            let before = applied();
+            let insert = format!("INSERT INTO ks.t (k, v) VALUES (1, {number})");
+            let text = match number {
+                0 => format!("{insert} IF NOT EXISTS"),
+                _ => format!("UPDATE ks.t SET v = {number} WHERE k = 1 IF EXISTS"),
+            };
+            assert_eq!(said(town, replicas[0], &text).await, "true");
+            town.sleep(Duration::from_secs(1)).await;
+            let after = applied();
+            let wrote = [0, 1, 2].map(|at| after[at] - before[at]);
+            assert_eq!(wrote, [2, 1, 1], "{text}");
+        }
+    });
+}
+
+#[test]
+fn a_page_of_a_serial_read_is_of_one_moment() {
+    with_nodes(3, async |town| {
+        town.create_table(3, DAY);
+        let table = "CREATE TABLE ks.u (k int, c int, v text, PRIMARY KEY (k, c))";
+        town.tell(&town.changed(table));
+        let replicas = replicas(town, 1);
+        let (home, other) = (replicas[0], replicas[1]);
+        let long = "a".repeat(600 << 10);
+        for c in 0..3 {
+            let text = format!("INSERT INTO ks.u (k, c, v) VALUES (1, {c}, '{long}')");
+            ask(town, other, &text, All).await.unwrap();
+        }
+        for c in 3..2_000 {
+            let text = format!("INSERT INTO ks.u (k, c, v) VALUES (1, {c}, 'b')");
+            ask(town, other, &text, All).await.unwrap();
+        }
+        // Where one still has what others have deleted, replies end too early.
+        fill_disks(town, &[home], true);
+        let delete = "DELETE FROM ks.u WHERE k = 1 AND c = 0";
+        ask(town, other, delete, Quorum).await.unwrap();
+        fill_disks(town, &[home], false);
+        for (text, expected) in [
+            ("SELECT c FROM ks.u WHERE k = 1 LIMIT 3", "1 / 2 / 3"),
+            (
+                "SELECT c FROM ks.u WHERE k = 1 AND v = 'b' LIMIT 2 ALLOW FILTERING",
+                "3 / 4",
+            ),
+        ] {
+            let read = ask(town, 1, text, Serial).await.unwrap();
+            assert_eq!(shown(&read), expected);
+            assert_eq!(receipt(&read).parts, 1, "{text}");
+        }
+        let counted = ask(town, 1, "SELECT count(*) FROM ks.u WHERE k = 1", Serial).await;
+        let counted = counted.unwrap();
+        let Outcome::Rows(rows) = &counted.outcome else {
+            panic!("rows")
+        };
+        assert_eq!(
+            rows.rows[0][0].as_deref(),
+            Some(&1_999_i64.to_be_bytes()[..])
+        );
+        assert_eq!(receipt(&counted).parts, 1);
+    });
+}
+
+/// One replica after another truncates; whoever has done it gets no rows from the others.
+#[test]
+fn a_truncation_under_way_is_waited_for() {
+    with_nodes(3, async |town| {
+        town.create_table(3, DAY);
+        let replicas = replicas(town, 1);
+        ask(town, 1, "INSERT INTO ks.t (k, v) VALUES (1, 1)", All)
+            .await
+            .unwrap();
+        let emptied = town.changed("TRUNCATE ks.t");
+        let truncate = |number: u32| Town::tell_one(&town.node(number), &emptied);
+        truncate(replicas[0]);
+        let rest = async {
+            town.sleep(Duration::from_millis(50)).await;
+            truncate(replicas[1]);
+            truncate(replicas[2]);
+        };
+        let text = "UPDATE ks.t SET v = 2 WHERE k = 1 IF v = 1";
+        let (refused, ()) = futures_util::future::join(said(town, replicas[0], text), rest).await;
+        assert_eq!(refused, "false");
+        let read = ask(town, 1, "SELECT v FROM ks.t WHERE k = 1", All).await;
+        assert_eq!(shown(&read.unwrap()), "");
+    });
+}
+
+#[test]
+fn plain_writes_before_it_are_seen_even_those_of_the_future() {
+    with_nodes(3, async |town| {
+        town.create_table(3, DAY);
+        let ahead = "INSERT INTO ks.t (k, v) VALUES (1, 1) USING TIMESTAMP 1900000000000000";
+        ask(town, 1, ahead, Quorum).await.unwrap();
+        let text = "UPDATE ks.t SET v = 2 WHERE k = 1 IF v = 1";
+        let answer = ask(town, 2, text, Quorum).await.unwrap();
+        assert_eq!(shown(&answer), "true");
+        let [warning] = &answer.warnings[..] else {
+            panic!("{:?}", answer.warnings)
+        };
+        assert!(warning.contains("in the future"), "{warning}");
+        let read = ask(town, 3, "SELECT v FROM ks.t WHERE k = 1", Quorum).await;
+        assert_eq!(
+            shown(&read.unwrap()),
+            "2",
+            "an older timestamp loses silently"
+        );
+        let never = "DELETE FROM ks.t USING TIMESTAMP 9223372036854775807 WHERE k = 2";
+        ask(town, 1, never, Quorum).await.unwrap();
+        let text = "INSERT INTO ks.t (k, v) VALUES (2, 2) IF NOT EXISTS";
+        let refused = ask(town, 1, text, Quorum).await.unwrap_err();
+        assert!(
+            refused.to_string().contains("maximum timestamp"),
+            "{refused}"
+        );
+    });
+}
+
+#[test]
+fn another_replica_decides_when_the_home_is_lost() {
+    with_nodes(3, async |town| {
+        town.create_table(3, DAY);
+        let replicas = replicas(town, 1);
+        let (home, other) = (replicas[0], replicas[1]);
+        assert_eq!(
+            said(
+                town,
+                home,
+                "INSERT INTO ks.t (k, v) VALUES (1, 1) IF NOT EXISTS"
+            )
+            .await,
+            "true"
+        );
+        town.silence(home, true);
+        town.set_up(home, false);
+        let text = "UPDATE ks.t SET v = 2 WHERE k = 1 IF v = 1";
+        assert_eq!(said(town, other, text).await, "true");
+        assert_eq!(said(town, other, text).await, "false 2");
+        // It gets a hint, with the register.
+        town.silence(home, false);
+        town.set_up(home, true);
+        let read = ask(town, home, "SELECT v FROM ks.t WHERE k = 1", Serial).await;
+        assert_eq!(shown(&read.unwrap()), "2");
+    });
+}
+
+#[test]
+fn a_silent_replica_is_waited_for_so_briefly_that_a_line_of_rounds_is_answered() {
+    for (seconds, millis) in [((2, 5), 20), ((1, 1), 20), ((60, 5), 50), ((60, 60), 600)] {
+        let config = NodeConfig {
+            write_timeout: Duration::from_secs(seconds.0),
+            read_timeout: Duration::from_secs(seconds.1),
+            ..NodeConfig::default()
+        };
+        with_config(3, 0, &config, async |town| {
+            town.create_table(3, DAY);
+            town.tell(&town.changed("ALTER TABLE ks.t WITH speculative_retry = '5000ms'"));
+            let replicas = replicas(town, 1);
+            let home = town.node(replicas[0]);
+            let text = "UPDATE ks.t SET v = 1 WHERE k = 1 IF v = 2";
+            let mut longest = Duration::ZERO;
+            // One of the two is asked first.
+            for silent in &replicas[1..] {
+                town.silence(*silent, true);
+                let begun = home.now();
+                assert_eq!(said(town, replicas[0], text).await, "false");
+                longest = longest.max(home.now().since(begun));
+                let hurried = Execute {
+                    statement: quorate_request::Statement::Text(text.to_owned()),
+                    values: Vec::new(),
+                    names: None,
+                    options: Options {
+                        timeout: Some(Duration::from_millis(40)),
+                        ..Options::default()
+                    },
+                };
+                assert_eq!(shown(&home.execute(hurried).await.unwrap()), "false");
+                // A round has writes of one level.
+                let levels = [Quorum, One].into_iter().cycle().take(20);
+                let line = levels.map(|level| ask(town, replicas[0], text, level));
+                for answer in join_all(line).await {
+                    assert_eq!(shown(&answer.unwrap()), "false");
+                }
+                town.silence(*silent, false);
+            }
+            assert_eq!(longest, Duration::from_millis(millis), "{seconds:?}");
+        });
+    }
+}
+
+#[test]
+fn without_a_majority_nothing_is_decided_and_that_is_said() {
+    with_nodes(3, async |town| {
+        town.create_table(3, DAY);
+        let replicas = replicas(town, 1);
+        for number in &replicas[1..] {
+            town.set_up(*number, false);
+        }
+        let text = "INSERT INTO ks.t (k, v) VALUES (1, 1) IF NOT EXISTS";
+        let refused = ask(town, replicas[0], text, One).await;
+        assert!(
+            matches!(
+                refused,
+                Err(RequestError::Unavailable {
+                    level: Serial,
+                    required: 2,
+                    alive: 1,
+                    ..
+                })
+            ),
+            "{refused:?}"
+        );
+        for number in &replicas[1..] {
+            town.set_up(*number, true);
+            town.silence(*number, true);
+        }
+        let late = ask(town, replicas[0], text, One).await;
+        assert!(
+            matches!(
+                late,
+                Err(RequestError::ConditionalTimeout {
+                    is_applied: false,
+                    ..
+                })
+            ),
+            "{late:?}"
+        );
+        let late = ask(town, replicas[0], "SELECT v FROM ks.t WHERE k = 1", Serial).await;
+        assert!(
+            matches!(late, Err(RequestError::ReadTimeout { .. })),
+            "{late:?}"
+        );
+    });
+}
+
+/// While a replica's disk is full it promises and accepts nothing.
+fn fill_disks(town: &Town, numbers: &[u32], writes_fail: bool) {
+    for number in numbers {
+        town.node(*number).engine().set_faults(Faults {
+            writes_fail,
+            ..Faults::default()
+        });
+    }
+}
+
+/// The ticket of an insert that its home accepted alone.
+async fn accepted_by_one(town: &Town, text: &str, home: u32, others: &[u32]) -> String {
+    fill_disks(town, others, true);
+    let answer = ask(town, home, text, One).await;
+    fill_disks(town, others, false);
+    match answer {
+        Err(RequestError::ConditionalUnknown { ticket, .. }) => ticket,
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn an_unknown_outcome_is_settled() {
+    with_nodes(3, async |town| {
+        town.create_table(3, DAY);
+        let replicas = replicas(town, 1);
+        let (home, others) = (replicas[0], &replicas[1..]);
+        let text = "INSERT INTO ks.t (k, v) VALUES (1, 1) IF NOT EXISTS";
+        let ticket = accepted_by_one(town, text, home, others).await;
+        // The home is lost with what it alone accepted; the others know nothing of it.
+        town.silence(home, true);
+        town.set_up(home, false);
+        let settle = format!("SETTLE {ticket}");
+        assert_eq!(said(town, others[0], &settle).await, "false");
+        town.silence(home, false);
+        town.set_up(home, true);
+        town.sleep(Duration::from_secs(30)).await;
+        for node in &replicas {
+            assert_eq!(said(town, *node, &settle).await, "false", "for ever");
+            let read = ask(town, *node, "SELECT v FROM ks.t WHERE k = 1", All).await;
+            assert_eq!(shown(&read.unwrap()), "", "nothing comes back");
+        }
+        assert_eq!(said(town, home, text).await, "true");
+    });
+}
+
+#[test]
+fn what_one_replica_accepted_is_taken_along() {
+    with_nodes(3, async |town| {
+        town.create_table(3, DAY);
+        let replicas = replicas(town, 1);
+        let (home, others) = (replicas[0], &replicas[1..]);
+        let text = "INSERT INTO ks.t (k, v) VALUES (1, 1) IF NOT EXISTS";
+        let ticket = accepted_by_one(town, text, home, others).await;
+        let settle = format!("SETTLE {ticket}");
+        assert_eq!(said(town, home, &settle).await, "true");
+        assert_eq!(said(town, others[0], text).await, "false 1 1");
+        assert_eq!(said(town, others[1], &settle).await, "true", "for ever");
+    });
+}
+
+/// Runs a statement under a name that was used before, or not.
+async fn named(town: &Town, node: u32, text: &str, id: Uuid, is_repeated: bool) -> String {
+    let operation = Operation {
+        id,
+        is_repeated,
+        may_repeat_silently: false,
+    };
+    let done = town.execute_named(node, text, Quorum, Some(operation));
+    shown(&done.await.unwrap_or_else(|error| panic!("{text}: {error}")))
+}
+
+#[test]
+fn what_has_a_name_happens_once_however_often_it_is_asked_for() {
+    with_nodes(3, async |town| {
+        town.create_table(3, DAY);
+        let replicas = replicas(town, 1);
+        assert_eq!(
+            said(
+                town,
+                1,
+                "INSERT INTO ks.t (k, v) VALUES (1, 0) IF NOT EXISTS"
+            )
+            .await,
+            "true"
+        );
+        let id = town.node(1).context().time_uuid();
+        let text = "UPDATE ks.t SET v = 1 WHERE k = 1 IF v = 0";
+        assert_eq!(named(town, 1, text, id, false).await, "true");
+        for text in [
+            "UPDATE ks.t SET v = 2 WHERE k = 1 IF v = 1",
+            "UPDATE ks.t SET v = 0 WHERE k = 1 IF v = 2",
+        ] {
+            assert_eq!(said(town, 2, text).await, "true");
+        }
+        // Its conditions hold again. Another home is asked, too.
+        assert_eq!(named(town, 1, text, id, true).await, "true");
+        town.silence(replicas[0], true);
+        town.set_up(replicas[0], false);
+        assert_eq!(named(town, replicas[1], text, id, true).await, "true");
+        let read = ask(town, replicas[1], "SELECT v FROM ks.t WHERE k = 1", Serial).await;
+        assert_eq!(shown(&read.unwrap()), "0", "it has happened once");
+    });
+}
+
+/// Else whoever uses a name twice by mistake would hold locks that nobody gave.
+#[test]
+fn a_name_is_that_of_one_statement() {
+    with_nodes(3, async |town| {
+        town.create_table(3, DAY);
+        let id = town.node(1).context().time_uuid();
+        for (text, expected) in [
+            (
+                "INSERT INTO ks.t (k, v) VALUES (1, 1) IF NOT EXISTS",
+                "true",
+            ),
+            (
+                "INSERT INTO ks.t (k, v) VALUES (1, 1) IF NOT EXISTS",
+                "true",
+            ),
+            ("UPDATE ks.t SET v = 2 WHERE k = 1 IF v = 9", "false 1"),
+            (
+                "INSERT INTO ks.t (k, v) VALUES (2, 1) IF NOT EXISTS",
+                "true",
+            ),
+        ] {
+            assert_eq!(named(town, 1, text, id, true).await, expected, "{text}");
+        }
+        let read = ask(town, 2, "SELECT v FROM ks.t WHERE k = 2", Serial).await;
+        assert_eq!(shown(&read.unwrap()), "1", "it has happened");
+    });
+}
+
+/// A refusal of what may have been asked for before is written: another home may still have it.
+#[test]
+fn a_refusal_of_what_was_sent_before_stays_one() {
+    for is_repeated in [true, false] {
+        with_nodes(3, async |town| {
+            town.create_table(3, DAY);
+            let replicas = replicas(town, 1);
+            let text = "UPDATE ks.t SET v = 1 WHERE k = 1 IF v = 0";
+            let operation = Some(Operation {
+                id: town.node(1).context().time_uuid(),
+                is_repeated,
+                // The driver may have done that by itself.
+                may_repeat_silently: !is_repeated,
+            });
+            let refused = town.execute_named(replicas[0], text, Quorum, operation);
+            assert_eq!(shown(&refused.await.unwrap()), "false");
+            let insert = "INSERT INTO ks.t (k, v) VALUES (1, 0) IF NOT EXISTS";
+            assert_eq!(said(town, 1, insert).await, "true");
+            town.silence(replicas[0], true);
+            town.set_up(replicas[0], false);
+            let late = town.execute_named(replicas[1], text, Quorum, operation);
+            let late = late.await;
+            assert!(
+                matches!(
+                    late,
+                    Err(RequestError::ConditionalTimeout {
+                        is_applied: false,
+                        ..
+                    })
+                ),
+                "{late:?}"
+            );
+        });
+    }
+}
+
+/// As long as a refusal is only taken along, another change may yet be chosen in which it was applied.
+#[test]
+fn a_refusal_that_is_not_decided_is_none() {
+    with_nodes(3, async |town| {
+        town.create_table(3, DAY);
+        let replicas = replicas(town, 1);
+        let set = |registers_fail| {
+            for number in &replicas[1..] {
+                town.node(*number).engine().set_faults(Faults {
+                    registers_fail,
+                    ..Faults::default()
+                });
+            }
+        };
+        let id = town.node(1).context().time_uuid();
+        let repeated = async || {
+            let text = "UPDATE ks.t SET v = 1 WHERE k = 1 IF v = 0";
+            let operation = Operation {
+                id,
+                is_repeated: true,
+                may_repeat_silently: false,
+            };
+            town.execute_named(replicas[0], text, Quorum, Some(operation))
+                .await
+        };
+        let is_unknown = |said: &Result<Response, RequestError>| {
+            matches!(said, Err(RequestError::ConditionalUnknown { .. }))
+        };
+        set(true);
+        let said = repeated().await;
+        assert!(is_unknown(&said), "{said:?}");
+        let insert = "INSERT INTO ks.t (k, v) VALUES (1, 0)";
+        ask(town, replicas[0], insert, Quorum).await.unwrap();
+        let said = repeated().await;
+        assert!(is_unknown(&said), "{said:?}");
+        set(false);
+        let said = repeated().await;
+        let has_not_happened = matches!(
+            said,
+            Err(RequestError::ConditionalTimeout {
+                is_applied: false,
+                ..
+            })
+        );
+        assert!(has_not_happened, "{said:?}");
+    });
+}
+
+/// What is deleted stays so for conditions, also when the insert before that was nobody's yet.
+#[test]
+fn a_deletion_covers_what_is_taken_along() {
+    with_nodes(3, async |town| {
+        town.create_table(3, DAY);
+        let replicas = replicas(town, 1);
+        let text = "INSERT INTO ks.t (k, v) VALUES (1, 1) IF NOT EXISTS";
+        accepted_by_one(town, text, replicas[0], &replicas[1..]).await;
+        let delete = "DELETE FROM ks.t WHERE k = 1";
+        ask(town, replicas[1], delete, Quorum).await.unwrap();
+        assert_eq!(said(town, replicas[0], text).await, "true");
+    });
+}
+
+/// No mutation has room for both changes.
+#[test]
+fn what_is_taken_along_may_need_a_round_of_its_own() {
+    with_nodes(3, async |town| {
+        town.create_table(3, DAY);
+        let table = "CREATE TABLE ks.u (k int, c int, v text, PRIMARY KEY (k, c))";
+        town.tell(&town.changed(table));
+        let replicas = replicas(town, 1);
+        let long = "a".repeat(9 << 20);
+        let insert =
+            |c| format!("INSERT INTO ks.u (k, c, v) VALUES (1, {c}, '{long}') IF NOT EXISTS");
+        accepted_by_one(town, &insert(1), replicas[0], &replicas[1..]).await;
+        assert_eq!(said(town, replicas[0], &insert(2)).await, "true");
+        // The home's register speaks of the third alone: that it has the second, too, must be remembered.
+        accepted_by_one(town, &insert(3), replicas[0], &replicas[1..]).await;
+        assert_eq!(said(town, replicas[0], &insert(4)).await, "true");
+        let read = ask(town, 1, "SELECT c FROM ks.u WHERE k = 1", Serial).await;
+        assert_eq!(shown(&read.unwrap()), "1 / 2 / 3 / 4");
+    });
+}
+
+/// What another node asks of the home of the partition with key 1, at a second of its own.
+fn asked(town: &Town, text: &str, now: u32, was_sent: bool) -> Ask {
+    Ask {
+        place: Place {
+            table: town.table().id,
+            key: Bytes::copy_from_slice(&1_i32.to_be_bytes()),
+            datacenter: None,
+        },
+        id: RequestId {
+            micros: u64::from(now) * 1_000_000 + 1,
+            unique: Uuid::nil(),
+        },
+        was_sent,
+        may_move: false,
+        epoch: Epoch::NONE,
+        level: One,
+        datacenter: Bytes::from_static(b"dc1"),
+        patience: 1_000_000,
+        wish: Wish::Write {
+            now: NowInSeconds(now),
+            now_millis: 0,
+            is_batch: false,
+            statements: vec![Statement {
+                prepared: None,
+                text: text.to_owned(),
+                keyspace: None,
+                values: Vec::new(),
+            }],
+        },
+    }
+}
+
+/// Another home may have taken it before the table was dropped.
+#[test]
+fn what_makes_no_sense_any_more_may_have_been_applied() {
+    with_nodes(1, async |town| {
+        town.create_table(1, DAY);
+        let node = town.node(1);
+        for text in [
+            "INSERT INTO ks.gone (k) VALUES (1) IF NOT EXISTS",
+            "SELECT * FROM system.local",
+        ] {
+            let answer = node.lwt().serve_as_home(asked(town, text, 0, false)).await;
+            assert!(matches!(answer, Answer::Invalid(_)), "{answer:?}");
+            let answer = node.lwt().serve_as_home(asked(town, text, 0, true)).await;
+            assert!(matches!(answer, Answer::Unknown(_)), "{answer:?}");
+        }
+    });
+}
+
+/// Its client will look into the view at LOCAL_QUORUM, in its own datacenter.
+#[test]
+fn a_home_far_from_the_client_waits_for_the_pointers_near_it() {
+    with_datacenters(3, 4, async |town| {
+        for text in [
+            "CREATE KEYSPACE ks WITH replication = {'class': 'NetworkTopologyStrategy', 'dc1': 3, 'dc2': 3}",
+            "CREATE TABLE ks.t (k int PRIMARY KEY, v int)",
+            "CREATE MATERIALIZED VIEW ks.by_v AS SELECT * FROM ks.t \
+             WHERE v IS NOT NULL AND k IS NOT NULL PRIMARY KEY (v, k)",
+        ] {
+            let mut metadata = town.changed(text);
+            metadata.level = Level::NEWEST;
+            town.tell(&metadata);
+        }
+        // In dc2 the row will have two replicas that answer, and its pointer one.
+        let of_row = replicas(town, 1);
+        let other = (4..=7).find(|number| !of_row.contains(number)).unwrap();
+        let value = (2..100)
+            .find(|v| replicas(town, *v).contains(&other))
+            .unwrap();
+        let mut of_pointer = replicas(town, value).into_iter();
+        let both = of_pointer.find(|number| *number > 3 && *number != other);
+        town.silence(other, true);
+        town.silence(both.unwrap(), true);
+        let home = town.node(1);
+        let text = format!("UPDATE ks.t SET v = {value} WHERE k = 1 IF v != 0");
+        for datacenter in ["dc1", "dc2"] {
+            town.sleep(Duration::from_secs(20)).await;
+            let ask = Ask {
+                level: LocalQuorum,
+                datacenter: Bytes::from_static(datacenter.as_bytes()),
+                patience: 10_000_000,
+                ..asked(town, &text, home.context().now_in_seconds().0, false)
+            };
+            let answer = home.lwt().serve_as_home(ask).await;
+            match (datacenter, &answer) {
+                ("dc1", Answer::Applied(_)) | ("dc2", Answer::AppliedLate(_)) => {}
+                _ => panic!("{datacenter}: {answer:?}"),
+            }
+        }
+    });
+}
+
+/// Else replicas and tries would judge the same request by different rows.
+#[test]
+fn expiry_is_judged_by_the_clock_of_the_clients_node() {
+    with_nodes(3, async |town| {
+        town.create_table(3, DAY);
+        let home = town.node(replicas(town, 1)[0]);
+        let insert = "INSERT INTO ks.t (k, v) VALUES (1, 1) USING TTL 10";
+        ask(town, 1, insert, All).await.unwrap();
+        let now = home.context().now_in_seconds().0;
+        town.sleep(Duration::from_secs(20)).await;
+        let text = "UPDATE ks.t SET v = 2 WHERE k = 1 IF v = 1";
+        let late = home
+            .lwt()
+            .serve_as_home(asked(town, text, now + 20, false))
+            .await;
+        assert!(matches!(late, Answer::Shown(..)), "{late:?}");
+        let early = home
+            .lwt()
+            .serve_as_home(asked(town, text, now, false))
+            .await;
+        assert!(matches!(early, Answer::Applied(_)), "{early:?}");
+    });
+}
+
+#[test]
+fn who_waits_for_all_replicas_holds_up_nobody() {
+    with_nodes(3, async |town| {
+        town.create_table(3, DAY);
+        let replicas = replicas(town, 1);
+        town.node(replicas[2]).engine().set_faults(Faults {
+            writes_stall: true,
+            ..Faults::default()
+        });
+        let text = "INSERT INTO ks.t (k, v) VALUES (1, 0) IF NOT EXISTS";
+        let patient = ask(town, replicas[0], text, All);
+        let others = async {
+            town.sleep(Duration::from_millis(1)).await;
+            let begun = town.node(1).now();
+            let text = "UPDATE ks.t SET v = 1 WHERE k = 1 IF v = 0";
+            assert_eq!(said(town, replicas[0], text).await, "true");
+            town.node(1).now().since(begun)
+        };
+        let (patient, took) = futures_util::future::join(patient, others).await;
+        assert!(
+            matches!(
+                patient,
+                Err(RequestError::ConditionalTimeout {
+                    is_applied: true,
+                    ..
+                })
+            ),
+            "{patient:?}"
+        );
+        assert!(took < Duration::from_millis(500), "{took:?}");
+    });
+}
+
+#[test]
+fn keys_can_be_drawn() {
+    with_nodes(3, async |town| {
+        town.create_table(3, DAY);
+        town.tell(&town.changed("CREATE TABLE ks.u (k uuid PRIMARY KEY, v int)"));
+        for number in 1..=3 {
+            let text = "INSERT INTO ks.u (k, v) VALUES (uuid(), 1) IF NOT EXISTS";
+            assert_eq!(said(town, number, text).await, "true");
+        }
+        let read = ask(town, 1, "SELECT count(v) FROM ks.u", All)
+            .await
+            .unwrap();
+        let Outcome::Rows(rows) = read.outcome else {
+            panic!("rows")
+        };
+        assert_eq!(rows.rows[0][0].as_deref(), Some(&3_i64.to_be_bytes()[..]));
+    });
+}
+
+#[test]
+fn a_ticket_of_nothing_is_refused() {
+    with_nodes(3, async |town| {
+        let table = town.create_table(3, DAY);
+        let place = Place {
+            table: table.id,
+            key: Bytes::copy_from_slice(&1_i32.to_be_bytes()),
+            datacenter: None,
+        };
+        // Whoever took that would write in the far future.
+        let forged = place.ticket(RequestId {
+            micros: 1 << 62,
+            unique: Uuid::nil(),
+        });
+        let refused = ask(town, 1, &format!("SETTLE 0x{forged:x}"), One).await;
+        assert!(
+            matches!(refused, Err(RequestError::Invalid(_))),
+            "{refused:?}"
+        );
+        for text in ["SETTLE 0x", "SETTLE 0x0102", "SETTLE 'a'"] {
+            let refused = ask(town, 1, text, One).await.unwrap_err();
+            let is_clear = matches!(refused, RequestError::Invalid(_) | RequestError::Syntax(_));
+            assert!(is_clear, "{text}: {refused:?}");
+        }
+    });
+}
+
+#[test]
+fn serial_levels_are_for_what_they_mean() {
+    with_nodes(3, async |town| {
+        town.create_table(3, DAY);
+        for (text, level, expected) in [
+            (
+                "INSERT INTO ks.t (k, v) VALUES (1, 1) IF NOT EXISTS",
+                Serial,
+                "SERIAL is not supported as conditional update commit consistency",
+            ),
+            (
+                "INSERT INTO ks.t (k, v) VALUES (1, 1)",
+                Serial,
+                "You must use conditional updates for serializable writes",
+            ),
+            (
+                "SELECT v FROM ks.t",
+                Serial,
+                "SERIAL/LOCAL_SERIAL consistency may only be requested for one partition at a time",
+            ),
+            (
+                "SELECT v FROM ks.t WHERE k IN (1, 2)",
+                Serial,
+                "SERIAL/LOCAL_SERIAL consistency may only be requested for one partition at a time",
+            ),
+        ] {
+            let refused = ask(town, 1, text, level).await.unwrap_err().to_string();
+            assert!(refused.contains(expected), "{text}: {refused}");
+        }
+    });
+}

@@ -1,0 +1,669 @@
+//! This node's part in movements: copying the ranges that it gains, comparing those that it settles, forgetting those that are not
+//! its own any more. What the steps are is decided in `quorate_cluster::movement`.
+//!
+//! # Invariants
+//!
+//! * **MO1** Whoever gains a range forgets what it has there, once, before it takes the movement into use: rows of an earlier
+//!   time may be deleted by tombstones that nobody keeps any more.
+//! * **MO2** Copying is only speed: nothing that was copied counts before it was compared.
+
+mod guard;
+pub(crate) mod layout;
+
+pub use layout::LayoutChange;
+pub use layout::MovementPlan;
+pub use layout::NodePlan;
+pub(crate) use layout::SILENCE;
+
+use crate::World;
+use crate::context::NodeContext;
+use crate::context::is_paused;
+use crate::context::liveness::PATIENCE;
+use crate::coordinator::batch_log::BatchReplayer;
+use crate::coordinator::hints::HintStore;
+use crate::membership::departure::DepartureTracker;
+use crate::membership::metadata_log::MetadataService;
+use crate::replica::LocalReplica;
+use crate::replica::cleanup::Cleared;
+use crate::replica::cleanup::ranges_of;
+use crate::services::movement_progress::ProgressTracker;
+use crate::services::repair::session::Comparison;
+use crate::services::repair::session::Occasion;
+use crate::services::repair::session::RangeComparer;
+use futures_util::StreamExt;
+use futures_util::TryStreamExt;
+use futures_util::future::Either;
+use futures_util::future::select;
+use futures_util::stream;
+use quorate_cluster::Metadata;
+use quorate_cluster::Movement;
+use quorate_cluster::MovementChange;
+use quorate_cluster::MovementStep;
+use quorate_cluster::NodeState;
+use quorate_cluster::Replica;
+use quorate_cluster::ReplicaSet;
+use quorate_cluster::TableSchema;
+use quorate_cluster::Transformation;
+use quorate_data::DataReply;
+use quorate_data::Mutation;
+use quorate_data::Position;
+use quorate_data::ReadCommand;
+use quorate_data::ReadTarget;
+use quorate_engine::Engine;
+use quorate_types::Deadline;
+use quorate_types::Epoch;
+use quorate_types::HostId;
+use quorate_types::RequestError;
+use quorate_types::TableId;
+use quorate_types::TokenRange;
+use std::collections::BTreeMap;
+use std::collections::BTreeSet;
+use std::future::pending;
+use std::ops::Deref;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+/// Bytes of a page that is copied.
+const PAGE_BYTES: u32 = 256 << 10;
+/// Copied partitions that wait for the log at once.
+const WRITES_AT_ONCE: usize = 256;
+/// How long a source may take for one.
+const PAGE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Ranges that are copied or compared side by side.
+const RANGES_AT_ONCE: usize = 4;
+/// How long a node that has left still serves: drivers are told, and go elsewhere.
+const FAREWELL: Duration = Duration::from_secs(3);
+/// After something failed.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// Whether the movement under way gives a node up.
+fn is_dead(metadata: &Metadata, host: HostId) -> bool {
+    let movement = metadata.movement.as_ref();
+    movement.is_some_and(|movement| movement.dead.contains(&host))
+}
+
+/// The datacenter in which too few replicas are there to be compared: majorities of both layouts, as far as they are not given up.
+fn lacks_majority<'s>(
+    metadata: &Metadata,
+    set: &'s ReplicaSet,
+    is_there: impl Fn(HostId) -> bool,
+) -> Option<&'s Arc<str>> {
+    let next = set.next.as_ref().map(|next| &next.replicas);
+    for side in std::iter::once(&set.natural).chain(next) {
+        let mut by_datacenter: BTreeMap<&Arc<str>, Vec<HostId>> = BTreeMap::new();
+        for replica in side.iter() {
+            let hosts = by_datacenter.entry(&replica.datacenter).or_default();
+            hosts.push(replica.host_id);
+        }
+        for (datacenter, hosts) in by_datacenter {
+            let left = hosts.iter().filter(|host| !is_dead(metadata, **host));
+            let there = hosts.iter().filter(|host| is_there(**host)).count();
+            if there < (hosts.len() / 2 + 1).min(left.count()) {
+                return Some(datacenter);
+            }
+        }
+    }
+    None
+}
+
+/// Returns whether a write on any majority of the current replicas is on a majority of the pending replicas
+/// once the gaining ones have received everything. This must hold overall and in each datacenter.
+fn gainers_preserve_majorities(set: &ReplicaSet) -> bool {
+    let next = || set.next.iter().flat_map(|next| next.replicas.iter());
+    let holds_in = |datacenter: Option<&Arc<str>>| {
+        let is_inside = |one: &&Arc<Replica>| datacenter.is_none_or(|name| one.datacenter == *name);
+        let current = set.natural.iter().filter(is_inside).count();
+        let losing = set.losing().filter(is_inside).count();
+        let holders = (current / 2 + 1).min(current).saturating_sub(losing);
+        holders + set.gaining().filter(is_inside).count() > next().filter(is_inside).count() / 2
+    };
+    holds_in(None) && next().all(|one| holds_in(Some(&one.datacenter)))
+}
+
+/// Returns the full replicas that post-streaming repair only reads, so that a new node can relieve them. A full
+/// replica is spared if it loses the range, or if quorum reads will find every quorum write without it.
+fn spared(set: &ReplicaSet, hosts: &[HostId], is_full: impl Fn(HostId) -> bool) -> Vec<HostId> {
+    let full: Vec<_> = set
+        .natural
+        .iter()
+        .filter(|one| is_full(one.host_id))
+        .collect();
+    let is_given = |one: &&Arc<Replica>| {
+        hosts.contains(&one.host_id) && !full.iter().any(|full| full.host_id == one.host_id)
+    };
+    let is_all_spared = gainers_preserve_majorities(set);
+    let spared = full.iter().filter(|one| {
+        let next = set.next.iter().flat_map(|next| next.replicas.iter());
+        let near = next.filter(|other| other.datacenter == one.datacenter);
+        is_all_spared
+            || set.losing().any(|other| other.host_id == one.host_id)
+            || near.clone().filter(is_given).count() > near.count() / 2
+    });
+    spared.map(|one| one.host_id).collect()
+}
+
+/// Plans range movements and performs this node's part of them.
+#[derive(Clone)]
+pub(crate) struct MovementService<W: World>(Arc<MovementServiceInner<W>>);
+
+struct MovementServiceInner<W: World> {
+    context: NodeContext<W>,
+    departure_tracker: DepartureTracker<W>,
+    metadata_service: MetadataService<W>,
+    replica: LocalReplica<W>,
+    hint_store: HintStore<W>,
+    batch_replayer: BatchReplayer<W>,
+    progress_tracker: ProgressTracker<W>,
+    comparer: RangeComparer<W>,
+    /// Whether this node has left the cluster and delivered all its hints and batches.
+    has_retired: AtomicBool,
+}
+
+impl<W: World> Deref for MovementService<W> {
+    type Target = NodeContext<W>;
+
+    fn deref(&self) -> &NodeContext<W> {
+        &self.0.context
+    }
+}
+
+impl<W: World> MovementService<W> {
+    #[expect(
+        clippy::too_many_arguments,
+        reason = "one argument for each service that it calls"
+    )]
+    pub(crate) fn new(
+        context: &NodeContext<W>,
+        departure_tracker: &DepartureTracker<W>,
+        metadata_service: &MetadataService<W>,
+        replica: &LocalReplica<W>,
+        hint_store: &HintStore<W>,
+        batch_replayer: &BatchReplayer<W>,
+        progress_tracker: &ProgressTracker<W>,
+        comparer: &RangeComparer<W>,
+    ) -> Self {
+        Self(Arc::new(MovementServiceInner {
+            context: context.clone(),
+            departure_tracker: departure_tracker.clone(),
+            metadata_service: metadata_service.clone(),
+            replica: replica.clone(),
+            hint_store: hint_store.clone(),
+            batch_replayer: batch_replayer.clone(),
+            progress_tracker: progress_tracker.clone(),
+            comparer: comparer.clone(),
+            has_retired: AtomicBool::new(false),
+        }))
+    }
+
+    fn inner(&self) -> &MovementServiceInner<W> {
+        &self.0
+    }
+
+    fn departure_tracker(&self) -> &DepartureTracker<W> {
+        &self.0.departure_tracker
+    }
+
+    fn metadata_service(&self) -> &MetadataService<W> {
+        &self.0.metadata_service
+    }
+
+    fn replica(&self) -> &LocalReplica<W> {
+        &self.0.replica
+    }
+
+    fn hint_store(&self) -> &HintStore<W> {
+        &self.0.hint_store
+    }
+
+    fn batch_replayer(&self) -> &BatchReplayer<W> {
+        &self.0.batch_replayer
+    }
+
+    fn progress_tracker(&self) -> &ProgressTracker<W> {
+        &self.0.progress_tracker
+    }
+
+    fn comparer(&self) -> &RangeComparer<W> {
+        &self.0.comparer
+    }
+
+    /// Does what movements want of this node, for ever.
+    pub(crate) async fn follow_movements(self) {
+        let mut stood_in_for = BTreeSet::new();
+        loop {
+            let moved = pin!(self.metadata_service().log().moved.notified());
+            let metadata = self.current_metadata();
+            if self.has_left(self.me()) {
+                return self.retire().await;
+            }
+            let done = if let Some(movement) = &metadata.movement {
+                let Some(host) = self.is_waited_for(&metadata, movement) else {
+                    let look_again = pin!(self.world().sleep(RETRY_PAUSE));
+                    select(moved, look_again).await;
+                    continue;
+                };
+                // One that has just started takes all others for down. But who goes down again may never get done.
+                let gives_way = host != self.me() && stood_in_for.insert(host);
+                self.take_part(&metadata, movement, host, gives_way).await
+            } else {
+                stood_in_for.clear();
+                self.forget_lost_ranges().await
+            };
+            match done {
+                Err(why) => {
+                    tracing::warn!(why, "a step of the range movement failed; will retry");
+                    self.world().sleep(RETRY_PAUSE).await;
+                }
+                Ok(()) if metadata.movement.is_none() => moved.await,
+                Ok(()) => {}
+            }
+        }
+    }
+
+    /// Takes the movement under way back: everybody replicates what they did before, and nodes that were to join are out.
+    ///
+    /// # Errors
+    /// There is none, or that could not be written down.
+    pub(crate) async fn abort_movement(&self) -> Result<(), RequestError> {
+        let metadata = self.current_metadata();
+        let Some(movement) = metadata.movement.as_ref().map(|movement| movement.id) else {
+            return Err(RequestError::Invalid(
+                "no range movement is in progress".to_owned(),
+            ));
+        };
+        let abort = Transformation::Movement(MovementChange::Abort { movement });
+        self.metadata_service().commit(abort).await?;
+        Ok(())
+    }
+
+    /// Has the movement under way wait, or go on.
+    ///
+    /// # Errors
+    /// There is none, or that could not be written down.
+    pub(crate) async fn pause_movement(&self, is_paused: bool) -> Result<(), RequestError> {
+        let metadata = self.current_metadata();
+        let Some(movement) = metadata.movement.as_ref().map(|movement| movement.id) else {
+            return Err(RequestError::Invalid(
+                "no range movement is in progress".to_owned(),
+            ));
+        };
+        let pause = MovementChange::Pause {
+            movement,
+            is_paused,
+        };
+        self.metadata_service()
+            .commit(Transformation::Movement(pause))
+            .await?;
+        Ok(())
+    }
+
+    /// Says what keeps a table's rows from moving, and waits until it is worth another try.
+    async fn stumble(&self, table: &TableSchema, why: &str) {
+        let table = table.full_name();
+        tracing::warn!(
+            table,
+            why,
+            "failed to stream or repair a moving range; will retry"
+        );
+        self.progress_tracker()
+            .note_obstacle(&format!("{table}: {why}"));
+        self.world().sleep(RETRY_PAUSE).await;
+    }
+
+    /// Whether this node has left the cluster and owes the others nothing any more.
+    pub(crate) fn has_retired(&self) -> bool {
+        self.inner().has_retired.load(Ordering::Acquire)
+    }
+
+    /// Completes when this node has left the cluster: drivers had better be elsewhere soon.
+    pub(crate) async fn left(&self) {
+        let mut seen = self.last_change();
+        while !self.has_left(self.me()) {
+            seen = self.change_after(seen).await;
+        }
+    }
+
+    /// Takes no more clients after a while, and waits until nothing is owed to the others.
+    pub(crate) async fn retire(&self) {
+        if self.is_serving() {
+            self.world().sleep(FAREWELL).await;
+            self.stop_serving();
+            // What is still under way may leave hints, also after its client was answered.
+            self.wait_for_requests(FAREWELL).await;
+            self.world().sleep(FAREWELL).await;
+        }
+        let mut said = None;
+        loop {
+            let hints = self.engine().hint_summary().into_iter();
+            let hints: u64 = hints.map(|backlog| backlog.hints).sum();
+            match self.batch_replayer().keeps_batches().await {
+                Ok(false) if hints == 0 => break,
+                Ok(_) => self.note_wait(
+                    &mut said,
+                    format!("this node has left the ring and is still delivering {hints} hints and any logged batches; do not stop it yet"),
+                ),
+                Err(why) => tracing::warn!(why, "failed to read the batch log; decommissioning cannot finish until it is readable"),
+            }
+            self.hint_store().hints().dispatch_soon();
+            self.world().sleep(RETRY_PAUSE).await;
+        }
+        self.departure_tracker().note_retired().await;
+        tracing::info!(
+            "this node has left the cluster: it can be stopped, and its data directory deleted"
+        );
+        self.inner().has_retired.store(true, Ordering::Release);
+    }
+
+    /// Whose part this node has to do now: its own, or that of a node that is down. Anybody can compare others.
+    fn is_waited_for(&self, metadata: &Metadata, movement: &Movement) -> Option<HostId> {
+        let waits_for = &movement.waits_for;
+        if waits_for.contains(&self.me()) {
+            return Some(self.me());
+        }
+        let is_up = self.who_is_up();
+        let mut members = metadata
+            .nodes
+            .values()
+            .filter(|node| node.state == NodeState::Normal);
+        let first = members.find(|node| is_up(node.host_id))?;
+        let stands_in = movement.step == MovementStep::Settling && first.host_id == self.me();
+        let mut absent = waits_for.iter().filter(|host| !is_up(**host));
+        absent.next().filter(|_| stands_in).copied()
+    }
+
+    /// Does the part of `host` in a movement's present step; if this node `gives_way`, only until that one is up.
+    async fn take_part(
+        &self,
+        metadata: &Metadata,
+        movement: &Movement,
+        host: HostId,
+        gives_way: bool,
+    ) -> Result<(), String> {
+        let (movement, step) = (movement.id, movement.step);
+        tracing::info!(
+            movement = movement.0,
+            step = step.name(),
+            "starting a step of the range movement"
+        );
+        let is_mine = |set: &ReplicaSet| match step {
+            MovementStep::Copying => set.gaining().any(|one| one.host_id == host),
+            MovementStep::Settling => set.next.is_some() && set.settler() == Some(host),
+        };
+        // Each with one set of replicas.
+        let keyspaces = metadata.keyspaces.values();
+        let ranges = keyspaces.flat_map(|keyspace| {
+            let ranges = metadata.moving_ranges(keyspace).into_iter();
+            let mine: Vec<TokenRange> = ranges
+                .filter(|(_, set)| is_mine(set))
+                .map(|(range, _)| range)
+                .collect();
+            let tables = keyspace.tables.values();
+            tables.flat_map(move |table| {
+                mine.clone()
+                    .into_iter()
+                    .map(|range| (Arc::clone(table), range))
+            })
+        });
+        let mut ranges: Vec<_> = ranges.collect();
+        if step == MovementStep::Copying {
+            let done = self.progress_tracker().copied_before(movement);
+            ranges.retain(|(table, range)| !done.contains(&(table.id, *range)));
+        }
+        // Something of each table comes first: it tells how much the rest will be.
+        ranges.sort_by_key(|(_, range)| range.end());
+        self.progress_tracker()
+            .begin_step(ranges.iter().map(|(table, range)| (table.id, *range)));
+        let parts = ranges.into_iter().map(|(table, range)| async move {
+            match step {
+                MovementStep::Copying => {
+                    self.copy_range(movement, &table, range).await?;
+                    self.progress_tracker()
+                        .range_is_copied(movement, (table.id, range))
+                        .await
+                }
+                MovementStep::Settling => self.settle_range(movement, &table, range).await,
+            }
+        });
+        let parts: Vec<_> = parts.collect();
+        let done = stream::iter(parts)
+            .buffer_unordered(RANGES_AT_ONCE)
+            .try_collect::<()>();
+        let relieved = async {
+            if !gives_way {
+                pending::<()>().await;
+            }
+            while !self.who_is_up()(host) {
+                self.world().sleep(RETRY_PAUSE).await;
+            }
+        };
+        let done = match select(pin!(done), pin!(relieved)).await {
+            Either::Left((done, _)) => Some(done),
+            Either::Right(_) => None,
+        };
+        self.progress_tracker().end_step();
+        if done.transpose()?.is_none() {
+            return Ok(());
+        }
+        let report = Transformation::Movement(MovementChange::Report {
+            movement,
+            step,
+            host,
+        });
+        while let Err(error) = self.metadata_service().commit(report.clone()).await {
+            let now = self.current_metadata();
+            let now = now.movement.as_ref().map(|now| (now.id, now.step));
+            if now != Some((movement, step)) {
+                break;
+            }
+            tracing::warn!(%error, "failed to record the progress of the range movement; will retry");
+            self.world().sleep(RETRY_PAUSE).await;
+        }
+        Ok(())
+    }
+
+    /// The replicas of a range that moves, in the present state; `None`: its table or the movement is gone.
+    fn moving(
+        &self,
+        (movement, step): (Epoch, MovementStep),
+        table: &TableSchema,
+        range: TokenRange,
+    ) -> Result<Option<(Arc<Metadata>, ReplicaSet)>, String> {
+        let metadata = self.current_metadata();
+        let present = metadata.movement.as_ref().map(|one| (one.id, one.step));
+        if present != Some((movement, step)) {
+            return Err("the range movement has advanced or ended without this node".to_owned());
+        }
+        if metadata.table_by_id(table.id).is_none() {
+            return Ok(None);
+        }
+        let keyspace = metadata.keyspace(&table.keyspace);
+        let keyspace = keyspace.map_err(|missing| missing.to_string())?;
+        let set = metadata.replicas(keyspace, range.end());
+        Ok(Some((metadata, set)))
+    }
+
+    /// Copies a range from whoever has it, however often that takes a new try.
+    async fn copy_range(
+        &self,
+        movement: Epoch,
+        table: &TableSchema,
+        range: TokenRange,
+    ) -> Result<(), String> {
+        let mut after = None;
+        let step = (movement, MovementStep::Copying);
+        while let Some((metadata, set)) = self.moving(step, table, range)? {
+            if is_paused(&metadata) {
+                self.wait_while_paused().await;
+                continue;
+            }
+            if set
+                .natural
+                .iter()
+                .all(|one| is_dead(&metadata, one.host_id))
+            {
+                // Nobody has anything.
+                return Ok(());
+            }
+            let place = (table.id, metadata.epoch);
+            match self.copy_page(&set, place, range, after.clone()).await {
+                Ok(None) => return Ok(()),
+                Ok(place) => after = place,
+                Err(why) => self.stumble(table, &why).await,
+            }
+        }
+        Ok(())
+    }
+
+    /// Copies what comes next; gives where that ended.
+    async fn copy_page(
+        &self,
+        set: &ReplicaSet,
+        (table, epoch): (TableId, Epoch),
+        range: TokenRange,
+        after: Option<Position>,
+    ) -> Result<Option<Position>, String> {
+        let now = self.expiry_time();
+        let command = ReadCommand {
+            after,
+            ..ReadCommand::all_of((table, epoch), ReadTarget::Copy(range), now, PAGE_BYTES)
+        };
+        let page = self.copied_page(&set.natural, &command).await?;
+        let bytes = page.bytes();
+        let pieces = |copied| self.in_pieces(Mutation::of_copy(table, epoch, copied));
+        let pieces: Vec<Mutation> = page.partitions.into_iter().flat_map(pieces).collect();
+        let writes = pieces
+            .into_iter()
+            .map(|piece| self.replica().apply_here(piece.into()));
+        // Clients' writes need their place in the log too.
+        let written = stream::iter(writes).buffer_unordered(WRITES_AT_ONCE);
+        let written = written.try_collect::<()>().await;
+        written.map_err(|failure| failure.to_string())?;
+        self.progress_tracker()
+            .note_page(table, range, [&command.after, &page.stopped_at], bytes);
+        Ok(page.stopped_at)
+    }
+
+    /// A page of the first replica that answers.
+    async fn copied_page(
+        &self,
+        sources: &[Arc<Replica>],
+        command: &ReadCommand,
+    ) -> Result<DataReply, String> {
+        let mut failed = "no replica that holds the range is up".to_owned();
+        let is_up = self.who_is_up();
+        for source in sources.iter().filter(|source| is_up(source.host_id)) {
+            let deadline = Deadline(self.now().after(PAGE_TIMEOUT));
+            match self
+                .replica()
+                .read_from(source.host_id, command, deadline)
+                .await
+            {
+                Ok(page) => return Ok(page),
+                Err(failure) => failed = self.blame(source.host_id, failure).message,
+            }
+        }
+        Err(failed)
+    }
+
+    /// Compares the replicas of a range, those in effect and those to come.
+    async fn settle_range(
+        &self,
+        movement: Epoch,
+        table: &TableSchema,
+        range: TokenRange,
+    ) -> Result<(), String> {
+        let step = (movement, MovementStep::Settling);
+        let mut left = Some(range);
+        while left.is_some()
+            && let Some((metadata, set)) = self.moving(step, table, range)?
+        {
+            if is_paused(&metadata) {
+                self.wait_while_paused().await;
+                continue;
+            }
+            let compared = match self.settling_hosts(&metadata, &set) {
+                Ok(hosts) => {
+                    // A replica that is down may return with the rows of a corrupt block.
+                    let is_complete = set
+                        .all()
+                        .all(|one| hosts.contains(&one.host_id) || is_dead(&metadata, one.host_id));
+                    let may_skip = |host| is_complete && set.is_natural(host);
+                    let comparison = Comparison {
+                        only_read: spared(&set, &hosts, |host| self.is_full(host)),
+                        node: self.comparer(),
+                        table: table.id,
+                        epoch: metadata.epoch,
+                        hosts,
+                        occasion: Occasion::Settling,
+                    };
+                    let compared = comparison
+                        .repair_around_corruption(&mut left, may_skip)
+                        .await;
+                    compared.map_err(|failure| failure.message)
+                }
+                Err(why) => Err(why),
+            };
+            if let Err(why) = compared {
+                self.stumble(table, &why).await;
+            }
+        }
+        Ok(())
+    }
+
+    /// The replicas that are compared: majorities of both layouts in each datacenter, whoever gains the range, and whoever loses it
+    /// unless it is dead.
+    fn settling_hosts(&self, metadata: &Metadata, set: &ReplicaSet) -> Result<Vec<HostId>, String> {
+        let is_up = self.who_is_up();
+        if let Some(datacenter) = lacks_majority(metadata, set, &is_up) {
+            return Err(format!(
+                "waiting for a majority of the replicas in datacenter {datacenter} to be up"
+            ));
+        }
+        let is_given_up = |host| {
+            let down_for = self.liveness().down_for(host, self.now());
+            is_dead(metadata, host) || down_for > PATIENCE
+        };
+        let losing = set.losing().filter(|one| !is_given_up(one.host_id));
+        let mut needed = set.gaining().chain(losing);
+        if let Some(needed) = needed.find(|one| !is_up(one.host_id)) {
+            return Err(format!(
+                "waiting for node {} to be up",
+                self.named(needed.host_id)
+            ));
+        }
+        let all = set.all().map(|one| one.host_id);
+        Ok(all.filter(|host| is_up(*host)).collect())
+    }
+
+    /// Forgets, for the space, what others replicate.
+    async fn forget_lost_ranges(&self) -> Result<(), String> {
+        let cleared = Cleared::load(self.world())?;
+        if cleared.lost_since == self.current_metadata().layout.changed {
+            return Ok(());
+        }
+        let node = self.clone();
+        let done = self.on_own_task(async move {
+            // Whoever gains a range again waits for this.
+            let _state = node.metadata_service().log().hold().await;
+            let metadata = node.current_metadata();
+            if metadata.movement.is_some() {
+                return Ok(());
+            }
+            let me = node.me();
+            let lost = ranges_of(&metadata, |set| !set.contains(me));
+            node.replica().clear(lost).await?;
+            let cleared = Cleared {
+                lost_since: metadata.layout.changed,
+                ..Cleared::load(node.world())?
+            };
+            cleared.persist(node.world()).await
+        });
+        done.await.unwrap_or(Ok(()))
+    }
+}
+
+#[cfg(test)]
+mod tests;

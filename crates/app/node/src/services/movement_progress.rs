@@ -1,0 +1,308 @@
+//! How far this node is with copying what it gains, or with comparing: told to the others, so that any of them can say it. What was
+//! copied is kept, so that it goes on there after a start.
+//!
+//! Nobody knows beforehand how much there is. Keys are spread evenly over the ring, so what was copied of a table says how much the
+//! rest will be.
+
+use crate::World;
+use crate::context::NodeContext;
+use bytes::Bytes;
+use quorate_data::Position;
+use quorate_gossip::ApplicationState;
+use quorate_types::Epoch;
+use quorate_types::Monotonic;
+use quorate_types::TableId;
+use quorate_types::Token;
+use quorate_types::TokenRange;
+use std::collections::BTreeMap;
+use std::collections::BTreeSet;
+use std::ops::Deref;
+use std::sync::Arc;
+use std::sync::Mutex;
+use std::sync::PoisonError;
+use std::time::Duration;
+use uuid::Uuid;
+
+/// The blob with the movement and the ranges that were copied for it.
+const COPIED_BLOB: &str = "copied";
+/// How often the others hear of it, and how often it is kept.
+const NEWS_INTERVAL: Duration = Duration::from_secs(2);
+/// What is told of an obstacle.
+const OBSTACLE_CHARS_MAX: usize = 300;
+
+/// How far a node is with copying, or with comparing.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct CopyProgress {
+    /// Bytes that are done,
+    pub bytes: u64,
+    /// of about so many.
+    pub bytes_total: u64,
+    /// In the mean since it began.
+    pub bytes_per_second: u64,
+    /// What has failed of late, and is tried again; empty: nothing.
+    pub obstacle: String,
+}
+
+/// What was copied of the tables of one step.
+#[derive(Debug, Default)]
+pub(crate) struct Copied(Mutex<Tables>);
+
+#[derive(Debug, Default)]
+struct Tables {
+    begun: Monotonic,
+    told: Monotonic,
+    kept: Monotonic,
+    done: BTreeSet<(TableId, TokenRange)>,
+    tables: BTreeMap<TableId, TableCopy>,
+}
+
+/// Shares of the ring, and the bytes of what was copied.
+#[derive(Debug, Default)]
+struct TableCopy {
+    wanted: f64,
+    done: f64,
+    bytes: u64,
+}
+
+impl Tables {
+    fn progress(&self, now: Monotonic) -> CopyProgress {
+        let begun = self.tables.values().filter(|table| table.done > 0.0);
+        let total = begun.map(|table| table.bytes as f64 * (table.wanted / table.done).max(1.0));
+        let bytes = self.tables.values().map(|table| table.bytes).sum();
+        CopyProgress {
+            bytes,
+            bytes_total: total.sum::<f64>() as u64,
+            bytes_per_second: (bytes as f64 / now.since(self.begun).as_secs_f64().max(1.0)) as u64,
+            obstacle: String::new(),
+        }
+    }
+}
+
+impl CopyProgress {
+    fn to_text(&self) -> String {
+        let Self {
+            bytes,
+            bytes_total,
+            bytes_per_second,
+            obstacle,
+        } = self;
+        format!("{bytes} {bytes_total} {bytes_per_second} {obstacle}")
+    }
+
+    /// What a node has told of itself; `None`: nothing, or something else.
+    pub fn of_text(text: &str) -> Option<Self> {
+        let mut parts = text.splitn(4, ' ');
+        Some(Self {
+            bytes: parts.next()?.parse().ok()?,
+            bytes_total: parts.next()?.parse().ok()?,
+            bytes_per_second: parts.next()?.parse().ok()?,
+            obstacle: parts.next()?.to_owned(),
+        })
+    }
+}
+
+/// Tracks, gossips and persists the progress of a range movement on this node.
+#[derive(Clone)]
+pub(crate) struct ProgressTracker<W: World>(Arc<ProgressTrackerInner<W>>);
+
+struct ProgressTrackerInner<W: World> {
+    context: NodeContext<W>,
+    copied: Copied,
+}
+
+impl<W: World> Deref for ProgressTracker<W> {
+    type Target = NodeContext<W>;
+
+    fn deref(&self) -> &NodeContext<W> {
+        &self.0.context
+    }
+}
+
+impl<W: World> ProgressTracker<W> {
+    pub(crate) fn new(context: &NodeContext<W>) -> Self {
+        Self(Arc::new(ProgressTrackerInner {
+            context: context.clone(),
+            copied: Copied::default(),
+        }))
+    }
+
+    fn inner(&self) -> &ProgressTrackerInner<W> {
+        &self.0
+    }
+
+    /// These ranges are to be copied now, or compared.
+    pub(super) fn begin_step(&self, ranges: impl Iterator<Item = (TableId, TokenRange)>) {
+        let copied = self.inner().copied.0.lock();
+        let mut copied = copied.unwrap_or_else(PoisonError::into_inner);
+        *copied = Tables {
+            begun: self.now(),
+            told: self.now(),
+            kept: self.now(),
+            done: std::mem::take(&mut copied.done),
+            tables: BTreeMap::new(),
+        };
+        for (table, range) in ranges {
+            copied.tables.entry(table).or_default().wanted += range.fraction();
+        }
+    }
+
+    /// Something has failed: that is told until pages are done again.
+    pub(super) fn note_obstacle(&self, obstacle: &str) {
+        let progress = {
+            let copied = self.inner().copied.0.lock();
+            let mut copied = copied.unwrap_or_else(PoisonError::into_inner);
+            copied.told = self.now();
+            CopyProgress {
+                obstacle: obstacle.chars().take(OBSTACLE_CHARS_MAX).collect(),
+                ..copied.progress(self.now())
+            }
+        };
+        self.gossip()
+            .set(ApplicationState::Copying, progress.to_text());
+    }
+
+    /// A page of a table's range is done, from one place to another; `None`: an end of the range.
+    pub(crate) fn note_page(
+        &self,
+        table: TableId,
+        range: TokenRange,
+        [from, to]: [&Option<Position>; 2],
+        bytes: usize,
+    ) {
+        let from = from
+            .as_ref()
+            .map_or(range.start(), |from| from.token.value());
+        let part = TokenRange::new(from, to.as_ref().map_or(range.end(), |to| to.token));
+        let now = self.now();
+        let news = {
+            let copied = self.inner().copied.0.lock();
+            let mut copied = copied.unwrap_or_else(PoisonError::into_inner);
+            let one = copied.tables.entry(table).or_default();
+            one.done += part.map_or(0.0, TokenRange::fraction);
+            one.bytes += bytes as u64;
+            let is_due = now.since(copied.told) >= NEWS_INTERVAL;
+            is_due.then(|| {
+                copied.told = now;
+                copied.progress(now)
+            })
+        };
+        if let Some(progress) = news {
+            self.gossip()
+                .set(ApplicationState::Copying, progress.to_text());
+        }
+    }
+
+    /// What an earlier life, or an earlier try, has copied for a movement. The rows are there: they were logged.
+    pub(super) fn copied_before(&self, movement: Epoch) -> BTreeSet<(TableId, TokenRange)> {
+        let kept = self.world().load_blob(COPIED_BLOB).unwrap_or_else(|why| {
+            tracing::warn!(
+                why,
+                "failed to load the saved streaming progress; streaming restarts from the beginning"
+            );
+            None
+        });
+        let done = kept.and_then(|bytes| decode(movement, &bytes));
+        let done = done.unwrap_or_default();
+        let copied = self.inner().copied.0.lock();
+        copied
+            .unwrap_or_else(PoisonError::into_inner)
+            .done
+            .clone_from(&done);
+        done
+    }
+
+    /// A range was copied to its end.
+    pub(super) async fn range_is_copied(
+        &self,
+        movement: Epoch,
+        range: (TableId, TokenRange),
+    ) -> Result<(), String> {
+        let now = self.now();
+        let bytes = {
+            let copied = self.inner().copied.0.lock();
+            let mut copied = copied.unwrap_or_else(PoisonError::into_inner);
+            copied.done.insert(range);
+            if now.since(copied.kept) < NEWS_INTERVAL {
+                return Ok(());
+            }
+            copied.kept = now;
+            encode(movement, &copied.done)
+        };
+        self.world().persist_blob(COPIED_BLOB, bytes).await
+    }
+
+    /// All is done, or is not to be any more.
+    pub(super) fn end_step(&self) {
+        self.gossip().set(ApplicationState::Copying, String::new());
+    }
+}
+
+/// The movement's id, then each range: the table's id and its first and last token.
+fn encode(movement: Epoch, done: &BTreeSet<(TableId, TokenRange)>) -> Bytes {
+    let mut bytes = movement.0.to_be_bytes().to_vec();
+    for (table, range) in done {
+        bytes.extend_from_slice(table.0.as_bytes());
+        bytes.extend(range.start().to_be_bytes());
+        bytes.extend(range.end().value().to_be_bytes());
+    }
+    bytes.into()
+}
+
+/// `None`: that is of another movement.
+fn decode(movement: Epoch, bytes: &[u8]) -> Option<BTreeSet<(TableId, TokenRange)>> {
+    let (id, rest) = bytes.split_first_chunk()?;
+    let (ranges, _) = rest.as_chunks::<32>();
+    let ranges = ranges.iter().filter_map(|range| {
+        let (table, tokens) = range.split_first_chunk::<16>()?;
+        let (start, end) = tokens.split_first_chunk::<8>()?;
+        let end = Token::new(i64::from_be_bytes(*end.first_chunk()?));
+        let range = TokenRange::new(i64::from_be_bytes(*start), end)?;
+        Some((TableId(Uuid::from_bytes(*table)), range))
+    });
+    (u64::from_be_bytes(*id) == movement.0).then(|| ranges.collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_was_copied_counts_for_its_movement_alone() {
+        let range = |start, end| TokenRange::new(start, Token::new(end)).unwrap();
+        let table = TableId(Uuid::from_u128(7));
+        let done = BTreeSet::from([(table, range(i64::MIN, -3)), (table, range(5, i64::MAX))]);
+        let bytes = encode(Epoch(9), &done);
+        assert_eq!(decode(Epoch(9), &bytes), Some(done));
+        assert_eq!(decode(Epoch(8), &bytes), None);
+        assert_eq!(decode(Epoch(9), b"short"), None);
+    }
+
+    #[test]
+    fn what_is_left_is_told_from_what_was_copied() {
+        let copy = |wanted, done, bytes| TableCopy {
+            wanted,
+            done,
+            bytes,
+        };
+        let tables = [
+            copy(0.5, 0.25, 1_000),
+            copy(0.5, 0.5, 70),
+            copy(0.5, 0.0, 0),
+        ];
+        let tables = (1..).map(|id| TableId(Uuid::from_u128(id))).zip(tables);
+        let tables = Tables {
+            tables: tables.collect(),
+            ..Tables::default()
+        };
+        let progress = tables.progress(Monotonic::default().after(Duration::from_secs(10)));
+        let expected = CopyProgress {
+            bytes: 1_070,
+            bytes_total: 2_070,
+            bytes_per_second: 107,
+            obstacle: String::new(),
+        };
+        assert_eq!(progress, expected);
+        assert_eq!(CopyProgress::of_text(&progress.to_text()), Some(expected));
+        assert_eq!(CopyProgress::of_text(""), None);
+    }
+}

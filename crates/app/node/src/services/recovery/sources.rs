@@ -1,0 +1,98 @@
+//! Chooses the replicas that a range is repaired from.
+
+use crate::Condition;
+use crate::World;
+use crate::context::NodeContext;
+use crate::context::sources::is_reachable;
+use crate::context::sources::source_of;
+use quorate_cluster::ReplicaSet;
+use quorate_coordinator::Source;
+use quorate_coordinator::sources_cover_majorities;
+use quorate_coordinator::sources_suffice;
+use quorate_types::HostId;
+
+/// The other current replicas of a range.
+pub(super) struct Sources<'a, W: World> {
+    node: &'a NodeContext<W>,
+    set: &'a ReplicaSet,
+}
+
+impl<'a, W: World> Sources<'a, W> {
+    pub(super) const fn of(node: &'a NodeContext<W>, set: &'a ReplicaSet) -> Self {
+        Self { node, set }
+    }
+
+    /// Returns the replicas to compare with, or the reason to wait. Fenced ones are used only if necessary.
+    pub(super) fn choose(&self) -> Result<Vec<HostId>, String> {
+        let classify = |host| source_of(self.node, host);
+        let sources: Vec<(HostId, Source)> =
+            self.others().map(|host| (host, classify(host))).collect();
+        let having = |wanted: Source| {
+            let matching = sources.iter().filter(move |(_, source)| *source == wanted);
+            matching.map(|(host, _)| *host)
+        };
+        let known = |host| {
+            sources
+                .iter()
+                .find(|(other, _)| *other == host)
+                .map_or(Source::Unreachable, |(_, source)| *source)
+        };
+        if self.satisfy(sources_cover_majorities, known) {
+            Ok(having(Source::Healthy).collect())
+        } else if self.satisfy(sources_suffice, known) {
+            let fenced = having(Source::Incomplete).filter(|host| is_reachable(self.node, *host));
+            Ok(having(Source::Healthy).chain(fenced).collect())
+        } else {
+            Err(self.node.waiting_for_sources(having(Source::Unreachable)))
+        }
+    }
+
+    pub(super) fn healthy(&self) -> Vec<HostId> {
+        let others = self.others();
+        others
+            .filter(|host| source_of(self.node, *host) == Source::Healthy)
+            .collect()
+    }
+
+    /// Returns whether replicas that are healthy and have no corrupt file hold every quorum write.
+    pub(super) fn allow_discarding(&self) -> bool {
+        let classify = |host| {
+            if self.node.has_condition(host, Condition::CorruptFile) {
+                Source::Unreachable
+            } else {
+                source_of(self.node, host)
+            }
+        };
+        let is_alone_or_covered = |replicas, sources: &[Source]| {
+            sources.is_empty() || sources_cover_majorities(replicas, sources)
+        };
+        self.others().next().is_some() && self.satisfy(is_alone_or_covered, classify)
+    }
+
+    fn others(&self) -> impl Iterator<Item = HostId> {
+        let replicas = self.set.natural.iter().map(|replica| replica.host_id);
+        replicas.filter(|host| *host != self.node.me())
+    }
+
+    /// Applies a rule to all replicas, for QUORUM, and to those of this datacenter, for LOCAL_QUORUM.
+    fn satisfy(
+        &self,
+        rule: impl Fn(usize, &[Source]) -> bool,
+        classify: impl Fn(HostId) -> Source,
+    ) -> bool {
+        [false, true].into_iter().all(|is_local| {
+            let here = &self.node.identity().datacenter;
+            let replicas = self
+                .set
+                .natural
+                .iter()
+                .filter(|replica| !is_local || replica.datacenter == *here);
+            let others = replicas.clone().map(|replica| replica.host_id);
+            let sources: Vec<Source> = others
+                .filter(|host| *host != self.node.me())
+                .map(&classify)
+                .collect();
+            rule(replicas.count(), &sources)
+        })
+    }
+}

@@ -1,0 +1,163 @@
+//! Removes the rows of a restored replica whose tombstones the other replicas may have purged (**RC2**).
+
+use crate::World;
+use crate::context::peer_calls::PeerFailure;
+use crate::services::repair::session::Comparison;
+use futures_util::StreamExt;
+use futures_util::TryStreamExt;
+use futures_util::stream;
+use quorate_data::CorruptFragment;
+use quorate_data::Entry;
+use quorate_data::EntryKind;
+use quorate_data::Mutation;
+use quorate_data::ReadTarget;
+use quorate_data::Tombstone;
+use quorate_data::reconcile::normalize;
+use quorate_internode::ProofMessage;
+use quorate_internode::RangeErrand;
+use quorate_types::HostId;
+use quorate_types::NowInSeconds;
+use quorate_types::TokenRange;
+use std::collections::BTreeMap;
+
+/// Partitions that are sent at the same time.
+const WRITES_AT_ONCE: usize = 64;
+
+/// Empties the range if another replica has a newer repair watermark. The repair that set the watermark copied all
+/// older writes to that replica, and the newer ones are sent to it first. Fails while a fenced source has not done
+/// the same.
+pub(super) async fn adopt<W: World>(
+    comparison: &Comparison<'_, W>,
+    range: TokenRange,
+) -> Result<(), String> {
+    let node = comparison.node;
+    let states = comparison.ask_about(range, RangeErrand::Look).await;
+    let states = states.map_err(|failure| failure.message)?;
+    let watermarks = comparison
+        .hosts
+        .iter()
+        .copied()
+        .zip(states.iter().map(|state| state.proof));
+    let watermarks: Vec<(HostId, ProofMessage)> = watermarks.collect();
+    let newest = watermarks
+        .iter()
+        .max_by_key(|(host, proof)| (proof.purge_before_secs, !node.is_full(*host)));
+    let Some(&(keeper, newest)) = newest else {
+        return Ok(());
+    };
+    for (host, proof) in watermarks {
+        if proof.purge_before_secs >= newest.purge_before_secs {
+            continue;
+        }
+        if host == node.me() {
+            let handed_over =
+                send_recent_writes(comparison, range, keeper, newest.purge_before_secs).await;
+            match handed_over {
+                // The rest of a corrupt range is unreadable either way.
+                Err(failure) if !failure.is_corruption() => return Err(failure.message),
+                _ => clear(comparison, range, newest).await?,
+            }
+        } else if node.is_fenced(host) {
+            return Err(format!(
+                "waiting for {} to discard outdated rows",
+                node.named(host)
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Sends the writes that no purged tombstone can cover. They include those accepted since the restore.
+async fn send_recent_writes<W: World>(
+    comparison: &Comparison<'_, W>,
+    range: TokenRange,
+    keeper: HostId,
+    purge_before_secs: u32,
+) -> Result<(), PeerFailure> {
+    let node = comparison.node;
+    let mut command = comparison.command(ReadTarget::Copy(range));
+    loop {
+        let read_at = node.expiry_time();
+        let page = node.replica().read_here(command.clone()).await?;
+        let mut mutations = Vec::new();
+        for mut partition in page.partitions {
+            let recent = partition
+                .entries
+                .into_iter()
+                .map(|entry| written_since(entry, purge_before_secs));
+            let recent: Result<Vec<Entry>, _> = recent.filter_map(Result::transpose).collect();
+            partition.entries = recent.map_err(PeerFailure::damaged)?;
+            if !partition.entries.is_empty() {
+                mutations.push(Mutation::of_copy(command.table, command.epoch, partition));
+            }
+        }
+        let sent = stream::iter(mutations).map(|mutation| {
+            node.replica()
+                .send_repair(keeper, mutation, read_at, comparison.deadline())
+        });
+        let sent = sent
+            .buffer_unordered(WRITES_AT_ONCE)
+            .try_collect::<()>()
+            .await;
+        sent.map_err(|failure| node.blame(keeper, failure))?;
+        command.after = page.stopped_at;
+        if command.after.is_none() {
+            break;
+        }
+    }
+    // The keeper's commit log may be in periodic mode.
+    comparison
+        .ask_about(range, RangeErrand::Look)
+        .await
+        .map(drop)
+}
+
+/// Returns the part of an entry whose write timestamps are in or after a second.
+fn written_since(entry: Entry, second: u32) -> Result<Option<Entry>, CorruptFragment> {
+    if !matches!(
+        EntryKind::of_suffix(&entry.suffix),
+        Some(EntryKind::Row | EntryKind::Static)
+    ) {
+        return Ok(Some(entry));
+    }
+    let older = Tombstone {
+        deleted_at: i64::from(second) * 1_000_000 - 1,
+        local_deletion_secs: 0,
+    };
+    let mut fragment = Vec::new();
+    let verdict = normalize(
+        &entry.fragment,
+        Some(older),
+        NowInSeconds(0),
+        0,
+        &mut fragment,
+    )?;
+    Ok((!verdict.empty).then(|| Entry {
+        fragment: fragment.into(),
+        ..entry
+    }))
+}
+
+async fn clear<W: World>(
+    comparison: &Comparison<'_, W>,
+    range: TokenRange,
+    newest: ProofMessage,
+) -> Result<(), String> {
+    let (node, table) = (comparison.node, comparison.table);
+    node.replica()
+        .clear(BTreeMap::from([(table, vec![range])]))
+        .await?;
+    // Repairs carry the cluster's time, and are refused if they seem older than the watermark.
+    let now = node.now_in_seconds().0;
+    let ahead_secs = now.saturating_sub(node.expiry_time().0);
+    let note = RangeErrand::Note(ProofMessage {
+        age_secs: newest.age_secs.saturating_add(ahead_secs),
+        clock_secs: now,
+        ..newest
+    });
+    let noted = node
+        .replica()
+        .state_of_range((table, comparison.epoch), range, note)
+        .await;
+    noted.map(drop).map_err(|failure| failure.message)
+}

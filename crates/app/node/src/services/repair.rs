@@ -1,0 +1,327 @@
+//! Repair: replicas are compared again and again, so that what hints and reads have missed comes to all of them.
+//!
+//! The first replica of each range that is up has it compared. Nothing is agreed on: two that compare the same range do harmless
+//! work.
+
+pub(crate) mod session;
+
+use crate::World;
+use crate::context::NodeContext;
+use crate::context::peer_calls::PeerFailure;
+use crate::replica::LocalReplica;
+use crate::services::views::ViewService;
+use futures_util::Stream;
+use futures_util::StreamExt;
+use futures_util::future::Either;
+use futures_util::stream;
+use quorate_cluster::TableSchema;
+use quorate_types::HostId;
+use quorate_types::NowInSeconds;
+use quorate_types::TokenRange;
+use session::Comparison;
+use session::Occasion;
+use session::RangeComparer;
+use std::collections::BTreeSet;
+use std::future::ready;
+use std::ops::AddAssign;
+use std::ops::Deref;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Until tables are looked for again when there are none.
+const LOOK_INTERVAL: Duration = Duration::from_mins(1);
+/// How often a range is gone on with after a failure,
+const TRIES: u32 = 5;
+/// and after which time.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// What came of comparing ranges.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Repaired {
+    /// Ranges that were compared,
+    pub ranges: u64,
+    /// of which so many without a replica that was down,
+    pub incomplete: u64,
+    /// or not to the end, for a failure.
+    pub failed: u64,
+    /// Partitions of replicas that lacked something, and got it.
+    pub partitions: u64,
+}
+
+/// Since when replicas are known to be equal.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Equality {
+    /// Ranges.
+    pub ranges: u64,
+    /// Of them, those of which it was never known.
+    pub unproved: u64,
+    /// How long it is ago for the others, at least.
+    pub oldest_secs: Option<u32>,
+    /// What keeps them from being compared.
+    pub why: Vec<String>,
+}
+
+impl AddAssign for Repaired {
+    fn add_assign(&mut self, other: Self) {
+        self.ranges += other.ranges;
+        self.incomplete += other.incomplete;
+        self.failed += other.failed;
+        self.partitions += other.partitions;
+    }
+}
+
+/// Schedules and runs anti-entropy repair.
+#[derive(Clone)]
+pub(crate) struct RepairService<W: World>(Arc<RepairServiceInner<W>>);
+
+struct RepairServiceInner<W: World> {
+    context: NodeContext<W>,
+    replica: LocalReplica<W>,
+    views: ViewService<W>,
+    comparer: RangeComparer<W>,
+}
+
+impl<W: World> Deref for RepairService<W> {
+    type Target = NodeContext<W>;
+
+    fn deref(&self) -> &NodeContext<W> {
+        &self.0.context
+    }
+}
+
+impl<W: World> RepairService<W> {
+    pub(crate) fn new(
+        context: &NodeContext<W>,
+        replica: &LocalReplica<W>,
+        views: &ViewService<W>,
+        comparer: &RangeComparer<W>,
+    ) -> Self {
+        Self(Arc::new(RepairServiceInner {
+            context: context.clone(),
+            replica: replica.clone(),
+            views: views.clone(),
+            comparer: comparer.clone(),
+        }))
+    }
+
+    fn replica(&self) -> &LocalReplica<W> {
+        &self.0.replica
+    }
+
+    fn views(&self) -> &ViewService<W> {
+        &self.0.views
+    }
+
+    fn comparer(&self) -> &RangeComparer<W> {
+        &self.0.comparer
+    }
+
+    /// Has every range compared of which this node is the first replica that is up, once in each interval, until the node stops.
+    pub(crate) async fn repair_rounds(self) {
+        let Some(interval) = self.config().repair_interval else {
+            return;
+        };
+        loop {
+            let mut due = self.ranges_to_repair(&self.tables("", ""));
+            due.retain(|(table, range)| self.is_first_of(table, *range));
+            if due.is_empty() {
+                self.world().sleep(interval.min(LOOK_INTERVAL)).await;
+                continue;
+            }
+            // A node that never lives as long as a round must not always leave out the same.
+            let begin = self.world().random() as usize % due.len();
+            due.rotate_left(begin);
+            // What has waited longest comes first, and so at the same time of each round.
+            due.sort_by_cached_key(|(table, range)| {
+                self.replica().newest_proof(table.id, *range).came
+            });
+            let pause = interval / u32::try_from(due.len()).unwrap_or(u32::MAX);
+            self.replica().forget_old_scans();
+            let mut sum = Repaired::default();
+            let mut turn = self.now();
+            for (table, range) in due {
+                // The time that comparing takes is a part of the interval.
+                turn = turn.after(pause);
+                self.world().sleep(turn.since(self.now())).await;
+                if self.requests().is_stopping() {
+                    return;
+                }
+                if self.is_first_of(&table, range) {
+                    sum += self.repair_range(&table, range, Occasion::Routine).await;
+                }
+            }
+            tracing::info!(
+                ranges = sum.ranges,
+                incomplete_ranges = sum.incomplete,
+                failed_ranges = sum.failed,
+                repaired_partitions = sum.partitions,
+                "finished a round of background repair"
+            );
+        }
+    }
+
+    /// Has all replicas of these tables compared, now, as long as somebody listens: gives how many ranges there are, and again and
+    /// again what has come of it so far.
+    pub(crate) fn repair(
+        &self,
+        tables: &[Arc<TableSchema>],
+    ) -> (u64, impl Stream<Item = Repaired> + Send + 'static + use<W>) {
+        let ranges = self.ranges_to_repair(tables);
+        let (count, node) = (ranges.len() as u64, self.clone());
+        let begun = (node, ranges.into_iter(), Repaired::default());
+        let told = stream::unfold(begun, async |(node, mut ranges, mut sum)| {
+            let (table, range) = ranges.next()?;
+            sum += node.repair_range(&table, range, Occasion::Asked).await;
+            Some((sum, (node, ranges, sum)))
+        });
+        (count, stream::iter([Repaired::default()]).chain(told))
+    }
+
+    /// Like [`Self::repair`], and then restores missing entries in the views of these tables.
+    pub(crate) fn repair_with_views(
+        &self,
+        tables: &[Arc<TableSchema>],
+    ) -> (u64, impl Stream<Item = Repaired> + Send + 'static + use<W>) {
+        let (table_ranges, sums) = self.repair(tables);
+        let (view_ranges, additions) = self.views().repair_views(tables);
+        let steps = sums.map(Either::Left).chain(additions.map(Either::Right));
+        let sums = steps.scan(Repaired::default(), |sum, step| {
+            match step {
+                Either::Left(so_far) => *sum = so_far,
+                Either::Right(addition) => *sum += addition,
+            }
+            ready(Some(*sum))
+        });
+        (table_ranges + view_ranges, sums)
+    }
+
+    /// Since when the replicas of a table's ranges that lie here, and elsewhere too, are known to be equal.
+    pub(crate) fn equality(&self, table: &TableSchema) -> Equality {
+        let metadata = self.current_metadata();
+        let ranges = metadata.ranges_of(table).into_iter();
+        let shared = ranges.filter(|(_, set)| set.is_natural(self.me()) && set.natural.len() > 1);
+        let (is_up, now) = (self.who_is_up(), self.now_in_seconds());
+        let mut known = Equality::default();
+        let mut why = BTreeSet::new();
+        for (range, set) in shared {
+            known.ranges += 1;
+            let proof = self.replica().newest_proof(table.id, range);
+            if proof.came == NowInSeconds::default() {
+                known.unproved += 1;
+            } else {
+                let age = now.0.saturating_sub(proof.came.0);
+                known.oldest_secs = known.oldest_secs.max(Some(age));
+            }
+            why.extend(
+                self.replica()
+                    .knowledge()
+                    .failures()
+                    .get(&(table.id, range.end()))
+                    .cloned(),
+            );
+            if set.next.is_some() {
+                why.insert("a range movement is in progress".to_owned());
+            }
+            let down = set.natural.iter().filter(|one| !is_up(one.host_id));
+            why.extend(down.map(|one| format!("{} is down", one.address)));
+            let full = set.natural.iter().filter(|one| self.is_full(one.host_id));
+            why.extend(full.map(|one| format!("the disk of {} is full", one.address)));
+        }
+        if self.config().repair_interval.is_none() {
+            why.insert(
+                "background repair is off (repair_interval_ms is 0); run `quorate admin repair`"
+                    .to_owned(),
+            );
+        }
+        if why.is_empty() && known.unproved > 0 {
+            why.insert("background repair has not reached these ranges yet".to_owned());
+        }
+        known.why.extend(why);
+        known
+    }
+
+    fn ranges_to_repair(&self, tables: &[Arc<TableSchema>]) -> Vec<(Arc<TableSchema>, TokenRange)> {
+        let metadata = self.current_metadata();
+        let mut ranges = Vec::new();
+        for table in tables {
+            let of_table = metadata.ranges_of(table).into_iter();
+            let wanted = of_table.filter(|(_, set)| set.natural.len() > 1);
+            ranges.extend(wanted.map(|(range, _)| (Arc::clone(table), range)));
+        }
+        ranges
+    }
+
+    async fn repair_range(
+        &self,
+        table: &TableSchema,
+        range: TokenRange,
+        occasion: Occasion,
+    ) -> Repaired {
+        let mut left = Some(range);
+        let mut sum = Repaired {
+            ranges: 1,
+            ..Repaired::default()
+        };
+        let (mut tries, place) = (0, (table.id, range.end()));
+        self.replica().knowledge().failures().remove(&place);
+        while let Some(rest) = left {
+            let metadata = self.current_metadata();
+            let Some(table) = metadata.table_by_id(table.id) else {
+                break;
+            };
+            // The ring may have changed: its parts may have other replicas than the whole had.
+            let parts = metadata.ranges().into_iter();
+            let mut parts = parts.filter_map(|part| part.intersection(rest));
+            let Some(part) = parts.next() else { break };
+            let Some(set) = metadata.replicas_in(table.id, part.end()) else {
+                break;
+            };
+            let is_up = self.who_is_up();
+            let up = set.natural.iter().filter(|one| is_up(one.host_id));
+            let hosts: Vec<HostId> = up.map(|one| one.host_id).collect();
+            drop(is_up);
+            let mut only_read = hosts.clone();
+            only_read.retain(|host| self.is_full(*host));
+            let is_whole = hosts.len() == set.natural.len() && only_read.is_empty();
+            if !is_whole {
+                sum.incomplete = 1;
+            }
+            // What is proved speaks of all who will have the range.
+            let is_proof = is_whole && set.next.is_none();
+            let gc_grace_secs = is_proof.then(|| self.replica().grace_secs(table));
+            let comparison = Comparison {
+                only_read,
+                node: self.comparer(),
+                table: table.id,
+                epoch: metadata.epoch,
+                hosts,
+                occasion,
+            };
+            let mut left_of_part = Some(part);
+            let compared = comparison.repair(&mut left_of_part, gc_grace_secs).await;
+            let done = left_of_part.map_or(part.end().value(), TokenRange::start);
+            left = TokenRange::new(done, range.end());
+            match compared {
+                Ok(partitions) => sum.partitions += partitions,
+                Err(PeerFailure { message, .. }) => {
+                    tracing::warn!(
+                        table = table.full_name(),
+                        error = message,
+                        "an attempt to repair a range failed; its replicas may still be out of sync"
+                    );
+                    tries += 1;
+                    if tries == TRIES {
+                        sum.failed = 1;
+                        self.replica().knowledge().failures().insert(place, message);
+                        break;
+                    }
+                    self.world().sleep(RETRY_PAUSE).await;
+                }
+            }
+        }
+        sum
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,481 @@
+//! Comparing the replicas of a token range, and giving each what it lacks. What makes copying true: a page that was lost on the
+//! way is found here.
+//!
+//! All replicas tell the digest of one page and where it ends. Where that is the same, the next page follows; where it differs, the
+//! page gets smaller, and in the end its rows are read, once from all that have the same, and merged as by any read.
+//!
+//! # Invariants
+//!
+//! * **CM1** A replica gets a register only when it has all rows that the register may speak of: registers are read before the rows of
+//!   their partitions, and written after them.
+//! * **CM2** A range is settled only when what its replicas have shown is durable, and none of them was started again meanwhile:
+//!   whoever loses the range forgets it then, and a log that is synced now and then may have lost what was copied.
+
+mod corruption;
+mod watermarks;
+
+use crate::World;
+use crate::context::NodeContext;
+use crate::context::peer_calls::PeerFailure;
+use crate::replica::LocalReplica;
+use crate::services::movement_progress::ProgressTracker;
+use bytes::Bytes;
+use futures_util::StreamExt;
+use futures_util::TryStreamExt;
+use futures_util::future::join_all;
+use futures_util::future::try_join_all;
+use futures_util::stream;
+use quorate_data::DataReply;
+use quorate_data::Entry;
+use quorate_data::Mutation;
+use quorate_data::Position;
+use quorate_data::ReadCommand;
+use quorate_data::ReadTarget;
+use quorate_data::RowDigest;
+use quorate_data::read::merge_replies;
+use quorate_internode::PeerReply;
+use quorate_internode::PeerRequest;
+use quorate_internode::RangeErrand;
+use quorate_types::Deadline;
+use quorate_types::Epoch;
+use quorate_types::HostId;
+use quorate_types::NowInSeconds;
+use quorate_types::TableId;
+use quorate_types::Token;
+use quorate_types::TokenRange;
+use std::collections::BTreeMap;
+use std::ops::Deref;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Within a datacenter: so little that no request waits long for a processor behind it.
+const NEAR: Stride = Stride {
+    bytes: 256 << 10,
+    registers: 1_000,
+};
+/// Between datacenters: enough for the time that each question travels.
+const FAR: Stride = Stride {
+    bytes: 4 << 20,
+    registers: 50_000,
+};
+/// Bytes that are read from all when they differ.
+const PAGE_BYTES_MIN: u32 = 128 << 10;
+/// Partitions whose registers are read at first: in large ones each has to be looked up.
+const REGISTERS_MIN: u32 = 500;
+/// Registers that wait for the logs at once.
+const REGISTERS_AT_ONCE: usize = 256;
+/// How long a replica may take for a page.
+const PAGE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The most that replicas are asked for at once.
+struct Stride {
+    /// Of rows that are compared.
+    bytes: u32,
+    /// Partitions whose registers are read.
+    registers: u32,
+}
+
+/// Replicas of one table that are compared.
+pub(crate) struct Comparison<'c, W: World> {
+    pub(crate) node: &'c RangeComparer<W>,
+    pub(crate) table: TableId,
+    /// Of the plan by which they are asked.
+    pub(crate) epoch: Epoch,
+    pub(crate) hosts: Vec<HostId>,
+    /// Those of them that are given nothing. They count as little as a replica that is down, but that what they have is kept.
+    pub(crate) only_read: Vec<HostId>,
+    pub(crate) occasion: Occasion,
+}
+
+/// Why replicas are compared.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Occasion {
+    /// It is their turn: others have their time first.
+    Routine,
+    /// An operator waits for it.
+    Asked,
+    /// The range is to change hands.
+    Settling,
+}
+
+/// So many times as long as a page took here does a routine comparison wait before the next one. Not as long as the others took:
+/// they may be far away, or wait for their clients.
+const PATIENCE: u32 = 9;
+
+/// The digest of a replica's page, and where that ends.
+type PageDigest = (RowDigest, Option<Position>);
+
+/// What this node has read of a page.
+#[derive(Default)]
+struct OwnPage {
+    bytes: usize,
+    took: Duration,
+}
+
+type Registers = BTreeMap<Bytes, Vec<Option<Entry>>>;
+
+impl<W: World> Comparison<'_, W> {
+    /// Compares what is left of a range, and gives each replica what it lacks there; gives how many partitions of replicas lacked
+    /// something. After a failure, what is `left` can be tried again. With the table's gc_grace, these are all replicas, and none
+    /// is to come: they are told so.
+    pub(crate) async fn repair(
+        &self,
+        left: &mut Option<TokenRange>,
+        gc_grace_secs: Option<u32>,
+    ) -> Result<u64, PeerFailure> {
+        let Some(range) = *left else { return Ok(0) };
+        let witnesses = self.agree(range).await?;
+        let is_known = self.occasion == Occasion::Routine && self.is_still_equal(&witnesses);
+        let compared = if is_known {
+            *left = None;
+            Ok(0)
+        } else {
+            self.run(left).await
+        };
+        if self.occasion == Occasion::Settling
+            && let Err(failure) = self.confirm(&witnesses, range, RangeErrand::Look).await
+        {
+            // CM2
+            *left = Some(range);
+            return Err(failure);
+        }
+        let done = match left {
+            None => Some(range),
+            Some(left) if left.start() == range.start() => None,
+            Some(left) => TokenRange::new(range.start(), Token::new(left.start())),
+        };
+        if let Some((done, gc_grace_secs)) = done.zip(gc_grace_secs) {
+            let proved = self.prove(witnesses, done, gc_grace_secs, !is_known).await;
+            if let Err(PeerFailure { message, .. }) = proved {
+                tracing::info!(table = %self.table, error = message, "failed to record a completed repair; tombstones are kept until the next one");
+            }
+        }
+        compared
+    }
+
+    async fn run(&self, left: &mut Option<TokenRange>) -> Result<u64, PeerFailure> {
+        left.take_if(|_| self.hosts.len() < 2);
+        let mut repaired = 0;
+        let mut count = REGISTERS_MIN;
+        let mut after = None;
+        while let Some(range) = *left {
+            let (begun, read_at) = (self.node.now(), self.node.expiry_time());
+            // CM1
+            let (registers, last) = match self.registers(range, after.clone(), count).await {
+                Ok(read) => read,
+                // It may have been too much for the time.
+                Err(_) if count > 1 => {
+                    count = (count / 10).max(1);
+                    continue;
+                }
+                Err(failure) => return Err(failure),
+            };
+            if self.node.now().since(begun) < PAGE_TIMEOUT / 20 {
+                count = (count * 2).min(self.stride().registers);
+            }
+            let end = last.as_ref().map_or(range.end(), |last| last.token);
+            if let Some(part) = TokenRange::new(range.start(), end) {
+                repaired += self.rows(part).await?;
+            }
+            repaired += self.repair_registers(registers, read_at).await?;
+            // The last token is not done with: more keys may have it.
+            let rest = TokenRange::new(end.value().saturating_sub(1), range.end());
+            *left = rest.filter(|_| last.is_some());
+            after = last;
+        }
+        Ok(repaired)
+    }
+
+    fn stride(&self) -> Stride {
+        let metadata = self.node.current_metadata();
+        let datacenter = |host| metadata.nodes.get(&host).map(|node| &node.datacenter);
+        let here = datacenter(self.node.me());
+        if self.hosts.iter().all(|host| datacenter(*host) == here) {
+            NEAR
+        } else {
+            FAR
+        }
+    }
+
+    pub(crate) fn command(&self, target: ReadTarget) -> ReadCommand {
+        let now = self.node.expiry_time();
+        ReadCommand::all_of((self.table, self.epoch), target, now, self.stride().bytes)
+    }
+
+    pub(crate) fn deadline(&self) -> Deadline {
+        Deadline(self.node.now().after(PAGE_TIMEOUT))
+    }
+
+    async fn read_one(
+        &self,
+        host: HostId,
+        command: &ReadCommand,
+    ) -> Result<DataReply, PeerFailure> {
+        let read = self
+            .node
+            .replica()
+            .read_from(host, command, self.deadline())
+            .await;
+        read.map_err(|failure| self.node.blame(host, failure))
+    }
+
+    pub(crate) async fn ask(
+        &self,
+        host: HostId,
+        request: PeerRequest,
+    ) -> Result<PeerReply, PeerFailure> {
+        let asked = self.node.ask_peer(host, request, self.deadline()).await;
+        asked.map_err(|failure| self.node.blame(host, failure))
+    }
+
+    /// What each replica answers.
+    async fn read(&self, command: &ReadCommand) -> Result<Vec<DataReply>, PeerFailure> {
+        let reads = self.hosts.iter();
+        let reads = reads.map(|host| self.read_one(*host, command));
+        try_join_all(reads).await
+    }
+
+    /// As [`Self::read`], of replicas that have told their digests: a page that is here already does not travel again.
+    async fn read_unknown(
+        &self,
+        command: &ReadCommand,
+        digests: &[PageDigest],
+    ) -> Result<Vec<DataReply>, PeerFailure> {
+        // Each with the digest of what came, not the one that was told: a replica may have got more since.
+        let read = async |host| {
+            let reply = self.read_one(host, command).await?;
+            Ok::<_, PeerFailure>((reply.digest(command), reply))
+        };
+        let mut known = Vec::new();
+        if self.hosts.contains(&self.node.me()) {
+            known.push(read(self.node.me()).await?);
+        }
+        let mut replies = Vec::new();
+        for (host, (told, _)) in self.hosts.iter().zip(digests) {
+            if let Some((_, same)) = known.iter().find(|(digest, _)| digest == told) {
+                replies.push(same.clone());
+            } else {
+                let (digest, reply) = read(*host).await?;
+                replies.push(reply.clone());
+                known.push((digest, reply));
+            }
+        }
+        Ok(replies)
+    }
+
+    /// Of each replica's page; and this node's own, if it is one.
+    async fn digests(
+        &self,
+        command: &ReadCommand,
+    ) -> Result<(Vec<PageDigest>, OwnPage), PeerFailure> {
+        let asked = self.hosts.iter().map(async |host| {
+            if *host == self.node.me() {
+                let begun = self.node.now();
+                let reply = self.read_one(*host, command).await?;
+                let (bytes, digest) = (reply.bytes(), reply.digest(command));
+                let took = self.node.now().since(begun);
+                return Ok((Some(OwnPage { bytes, took }), (digest, reply.stopped_at)));
+            }
+            match self
+                .ask(*host, PeerRequest::Compare(command.encode()))
+                .await?
+            {
+                PeerReply::Compared(digest, stopped_at) => {
+                    let stopped_at = stopped_at.map(Position::decode).transpose();
+                    Ok((None, (digest, stopped_at.map_err(PeerFailure::damaged)?)))
+                }
+                _ => Err(PeerFailure::damaged("the replica did not return a digest")),
+            }
+        });
+        let (own, digests): (Vec<_>, _) = try_join_all(asked).await?.into_iter().unzip();
+        Ok((
+            digests,
+            own.into_iter().flatten().next().unwrap_or_default(),
+        ))
+    }
+
+    async fn rows(&self, range: TokenRange) -> Result<u64, PeerFailure> {
+        let mut command = self.command(ReadTarget::Range(range));
+        let mut repaired = 0;
+        loop {
+            command.now = self.node.expiry_time();
+            let (digests, own) = self.digests(&command).await?;
+            let told = self.node.now();
+            let is_equal = digests
+                .windows(2)
+                .all(|pair| matches!(pair, [a, b] if a == b));
+            let bytes = command.limits.reply_bytes;
+            let stopped_at = if is_equal {
+                command.limits.reply_bytes = (bytes * 2).min(self.stride().bytes);
+                digests
+                    .into_iter()
+                    .next()
+                    .and_then(|(_, stopped_at)| stopped_at)
+            } else if bytes > PAGE_BYTES_MIN {
+                command.limits.reply_bytes = (bytes / 8).max(PAGE_BYTES_MIN);
+                continue;
+            } else {
+                let (lacking, stopped_at) = self.repair_page(&command, &digests).await?;
+                repaired += lacking;
+                stopped_at
+            };
+            match self.occasion {
+                Occasion::Routine => {
+                    let pause = (own.took + self.node.now().since(told)) * PATIENCE;
+                    self.node.world().sleep(pause).await;
+                }
+                Occasion::Asked => {}
+                Occasion::Settling => {
+                    let page = [&command.after, &stopped_at];
+                    self.node
+                        .progress_tracker()
+                        .note_page(self.table, range, page, own.bytes);
+                    self.node.wait_while_paused().await;
+                }
+            }
+            if stopped_at.is_none() {
+                return Ok(repaired);
+            }
+            command.after = stopped_at;
+        }
+    }
+
+    /// Gives each replica what it lacks of a page; gives how often that was something, and the place after what all have then.
+    async fn repair_page(
+        &self,
+        command: &ReadCommand,
+        digests: &[PageDigest],
+    ) -> Result<(u64, Option<Position>), PeerFailure> {
+        let replies = self.read_unknown(command, digests).await?;
+        let merged = merge_replies(command, &replies).map_err(PeerFailure::damaged)?;
+        let repairs = self.hosts.iter().zip(merged.repairs);
+        let repairs = repairs.flat_map(|(host, lacking)| {
+            lacking
+                .into_iter()
+                .map(|(key, entries)| (*host, key, entries))
+        });
+        let sent = repairs.map(|(host, key, entries)| self.give(host, (key, entries), command.now));
+        let sent = join_all(sent).await;
+        let repaired = sent.len() as u64;
+        sent.into_iter().collect::<Result<(), _>>()?;
+        Ok((repaired, merged.reply.stopped_at))
+    }
+
+    async fn give(
+        &self,
+        host: HostId,
+        (key, entries): (Bytes, Vec<Entry>),
+        read_at: NowInSeconds,
+    ) -> Result<(), PeerFailure> {
+        if self.only_read.contains(&host) {
+            return Ok(());
+        }
+        let repair = Mutation {
+            entries,
+            ..Mutation::new(self.table, self.epoch, key)
+        };
+        let sent = self
+            .node
+            .replica()
+            .send_repair(host, repair, read_at, self.deadline());
+        sent.await.map_err(|failure| self.node.blame(host, failure))
+    }
+
+    /// The registers that the replicas have next in a range, and up to which partition; `None`: to its end.
+    async fn registers(
+        &self,
+        range: TokenRange,
+        after: Option<Position>,
+        count: u32,
+    ) -> Result<(Registers, Option<Position>), PeerFailure> {
+        let mut command = self.command(ReadTarget::Registers(range));
+        command.after = after;
+        command.limits.rows = count;
+        let replies = self.read(&command).await?;
+        let stops = replies.iter().filter_map(|reply| reply.stopped_at.as_ref());
+        let last = stops.min_by_key(|stop| (stop.token, &stop.key)).cloned();
+        let mut registers = Registers::new();
+        for (index, reply) in replies.into_iter().enumerate() {
+            for partition in reply.partitions {
+                let place = (Token::of_key(&partition.key), &partition.key);
+                if last
+                    .as_ref()
+                    .is_some_and(|last| place > (last.token, &last.key))
+                {
+                    break;
+                }
+                let known = registers.entry(partition.key);
+                let known = known.or_insert_with(|| vec![None; self.hosts.len()]);
+                if let Some(known) = known.get_mut(index) {
+                    *known = partition.entries.into_iter().next();
+                }
+            }
+        }
+        Ok((registers, last))
+    }
+
+    async fn repair_registers(
+        &self,
+        registers: Registers,
+        read_at: NowInSeconds,
+    ) -> Result<u64, PeerFailure> {
+        let mut gifts = Vec::new();
+        for (key, of_hosts) in registers {
+            let empty = Mutation::new(self.table, self.epoch, key.clone());
+            let each = of_hosts.iter().flatten().map(|entry| Mutation {
+                entries: vec![entry.clone()],
+                ..empty.clone()
+            });
+            let merged = each.fold(empty.clone(), Mutation::merge).entries;
+            let lacking = self.hosts.iter().zip(&of_hosts);
+            let lacking = lacking.filter(|(_, entry)| *entry != &merged.first().cloned());
+            gifts.extend(lacking.map(|(host, _)| (*host, (key.clone(), merged.clone()))));
+        }
+        let repaired = gifts.len() as u64;
+        let sent = stream::iter(gifts).map(|(host, register)| self.give(host, register, read_at));
+        sent.buffer_unordered(REGISTERS_AT_ONCE)
+            .try_collect::<()>()
+            .await?;
+        Ok(repaired)
+    }
+}
+
+/// The services that a repair session calls.
+#[derive(Clone)]
+pub(crate) struct RangeComparer<W: World>(Arc<RangeComparerInner<W>>);
+
+struct RangeComparerInner<W: World> {
+    context: NodeContext<W>,
+    replica: LocalReplica<W>,
+    progress_tracker: ProgressTracker<W>,
+}
+
+impl<W: World> Deref for RangeComparer<W> {
+    type Target = NodeContext<W>;
+
+    fn deref(&self) -> &NodeContext<W> {
+        &self.0.context
+    }
+}
+
+impl<W: World> RangeComparer<W> {
+    pub(crate) fn new(
+        context: &NodeContext<W>,
+        replica: &LocalReplica<W>,
+        progress_tracker: &ProgressTracker<W>,
+    ) -> Self {
+        Self(Arc::new(RangeComparerInner {
+            context: context.clone(),
+            replica: replica.clone(),
+            progress_tracker: progress_tracker.clone(),
+        }))
+    }
+
+    pub(crate) fn replica(&self) -> &LocalReplica<W> {
+        &self.0.replica
+    }
+
+    fn progress_tracker(&self) -> &ProgressTracker<W> {
+        &self.0.progress_tracker
+    }
+}

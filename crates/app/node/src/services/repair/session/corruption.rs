@@ -1,0 +1,83 @@
+//! Anti-entropy repair of a range in which a replica has corrupt blocks.
+
+use super::Comparison;
+use crate::Condition;
+use crate::World;
+use crate::context::peer_calls::PeerFailure;
+use quorate_types::HostId;
+use quorate_types::Token;
+use quorate_types::TokenRange;
+use std::collections::VecDeque;
+
+/// The number of comparisons that are spent on narrowing down the corrupt blocks of one range.
+const BISECTIONS_MAX: usize = 32;
+
+impl<W: World> Comparison<'_, W> {
+    /// Like [`Comparison::repair`], but leaves a replica out where it cannot read its file, if `may_skip` allows
+    /// that. Waiting would not bring those rows back, and the replica may need this repair before it can rebuild.
+    pub(crate) async fn repair_around_corruption(
+        &self,
+        left: &mut Option<TokenRange>,
+        may_skip: impl Fn(HostId) -> bool,
+    ) -> Result<(), PeerFailure> {
+        let mut corrupt = self.hosts.clone();
+        corrupt.retain(|host| {
+            may_skip(*host) && self.node.has_condition(*host, Condition::CorruptFile)
+        });
+        let Some(range) = left.filter(|_| !corrupt.is_empty()) else {
+            return self.repair(left, None).await.map(drop);
+        };
+        for part in self.repair_readable_parts(range).await? {
+            // With several corrupt replicas, each is needed where another one is unreadable.
+            let mut outcome = self.repair(&mut Some(part), None).await;
+            for skipped in &corrupt {
+                if outcome.as_ref().is_err_and(PeerFailure::is_corruption) {
+                    outcome = self.without(*skipped).repair(&mut Some(part), None).await;
+                }
+            }
+            outcome?;
+        }
+        *left = None;
+        Ok(())
+    }
+
+    /// Repairs ever smaller parts of a range, and returns those that may contain a corrupt block.
+    pub(crate) async fn repair_readable_parts(
+        &self,
+        range: TokenRange,
+    ) -> Result<VecDeque<TokenRange>, PeerFailure> {
+        let mut parts = VecDeque::from([range]);
+        for _ in 0..BISECTIONS_MAX {
+            let mut left = parts.pop_front();
+            match self.repair(&mut left, None).await {
+                Ok(_) => {}
+                Err(failure) if failure.is_corruption() => {
+                    parts.extend(left.into_iter().flat_map(halves));
+                }
+                Err(failure) => return Err(failure),
+            }
+        }
+        Ok(parts)
+    }
+
+    fn without(&self, skipped: HostId) -> Self {
+        Self {
+            hosts: self
+                .hosts
+                .iter()
+                .copied()
+                .filter(|host| *host != skipped)
+                .collect(),
+            only_read: self.only_read.clone(),
+            ..*self
+        }
+    }
+}
+
+fn halves(range: TokenRange) -> impl Iterator<Item = TokenRange> {
+    let middle = range.start().midpoint(range.end().value());
+    let lower = TokenRange::new(range.start(), Token::new(middle));
+    lower
+        .into_iter()
+        .chain(TokenRange::new(middle, range.end()))
+}

@@ -1,0 +1,164 @@
+//! The steps of a repair session that exchange and advance the repair watermarks of its replicas.
+
+use super::Comparison;
+use super::Occasion;
+use crate::World;
+use crate::context::peer_calls::PeerFailure;
+use crate::replica::watermarks::Scan;
+use crate::replica::watermarks::clocks_differ;
+use crate::replica::watermarks::is_near;
+use futures_util::future::join_all;
+use quorate_internode::PeerReply;
+use quorate_internode::PeerRequest;
+use quorate_internode::ProofMessage;
+use quorate_internode::RangeErrand;
+use quorate_internode::RangeState;
+use quorate_types::FailureReason;
+use quorate_types::NowInSeconds;
+use quorate_types::TokenRange;
+use std::sync::PoisonError;
+use std::time::Duration;
+
+/// How often replicas are asked to confirm what they have shown, and after which time again.
+const CONFIRM_TRIES: u32 = 3;
+const CONFIRM_PAUSE: Duration = Duration::from_secs(1);
+
+/// All replicas of a range, while they are compared so that it can be proved that they are equal.
+pub(crate) struct Witnesses {
+    begun_secs: NowInSeconds,
+    clocks_agree: bool,
+    scan: Scan,
+}
+
+impl<W: World> Comparison<'_, W> {
+    /// Sends a range command to all replicas, and returns their states in the order of `hosts`.
+    pub(crate) async fn ask_about(
+        &self,
+        range: TokenRange,
+        errand: RangeErrand,
+    ) -> Result<Vec<RangeState>, PeerFailure> {
+        let (table, epoch) = (self.table, self.epoch);
+        let asked = self.hosts.iter().map(async |host| {
+            if *host == self.node.me() {
+                return self
+                    .node
+                    .replica()
+                    .state_of_range((table, epoch), range, errand)
+                    .await;
+            }
+            let request = PeerRequest::Range {
+                table,
+                epoch,
+                range,
+                errand,
+            };
+            match self.ask(*host, request).await? {
+                PeerReply::Range(state) => Ok(state),
+                _ => Err(PeerFailure::damaged(
+                    "the replica did not return its repair state",
+                )),
+            }
+        });
+        // What one cannot be told the others are even so.
+        join_all(asked).await.into_iter().collect()
+    }
+
+    /// Before replicas are compared: all are to leave out the same deletions, those of the newest proof that any of them knows.
+    pub(crate) async fn agree(&self, range: TokenRange) -> Result<Witnesses, PeerFailure> {
+        let (begun, begun_secs) = (self.node.now(), self.node.now_in_seconds());
+        let states = self.ask_about(range, RangeErrand::Look).await?;
+        let mut clocks = states.iter().map(|state| state.proof.clock_secs);
+        let clocks_agree = clocks.all(|clock_secs| is_near(clock_secs, begun_secs));
+        let proofs = states.iter().map(|state| state.proof);
+        let newest = proofs.max_by_key(|proof| proof.purge_before_secs);
+        let newest = ProofMessage {
+            clock_secs: self.node.now_in_seconds().0,
+            ..newest.unwrap_or_default()
+        };
+        let lacks = |state: &RangeState| state.proof.purge_before_secs < newest.purge_before_secs;
+        if clocks_agree && states.iter().any(lacks) {
+            self.ask_about(range, RangeErrand::Note(newest)).await?;
+        }
+        let hosts = self.hosts.iter().copied();
+        Ok(Witnesses {
+            begun_secs,
+            clocks_agree,
+            scan: Scan {
+                range,
+                layout: self.node.peek().layout.changed,
+                marks: hosts.zip(states.iter().map(|state| state.mark)).collect(),
+                begun,
+            },
+        })
+    }
+
+    /// Whether nothing was written on any replica since they were found equal.
+    pub(crate) fn is_still_equal(&self, witnesses: &Witnesses) -> bool {
+        self.node
+            .replica()
+            .is_unchanged(self.table, &witnesses.scan)
+    }
+
+    /// Asks the replicas once more, each of which has then made durable what it has shown; fails if one may have lost some of that.
+    pub(crate) async fn confirm(
+        &self,
+        witnesses: &Witnesses,
+        range: TokenRange,
+        errand: RangeErrand,
+    ) -> Result<Vec<RangeState>, PeerFailure> {
+        // Much work depends on it: a message that is lost does not decide.
+        let mut asked = self.ask_about(range, errand).await;
+        for _ in 1..CONFIRM_TRIES {
+            if asked.as_ref().is_err_and(|failure| !failure.is_stale) {
+                self.node.world().sleep(CONFIRM_PAUSE).await;
+                asked = self.ask_about(range, errand).await;
+            }
+        }
+        let states = asked?;
+        let lives = states.iter().map(|state| state.mark.life);
+        if !lives.eq(witnesses.scan.marks.iter().map(|(_, mark)| mark.life)) {
+            return Err(PeerFailure::new(
+                FailureReason::NodeDown,
+                "a replica restarted during the repair",
+            ));
+        }
+        Ok(states)
+    }
+
+    /// All replicas of a range, or of its beginning, are equal: they are told so once each has what it has in files.
+    pub(crate) async fn prove(
+        &self,
+        witnesses: Witnesses,
+        proved: TokenRange,
+        gc_grace_secs: u32,
+        was_read: bool,
+    ) -> Result<(), PeerFailure> {
+        if !witnesses.clocks_agree {
+            return Err(clocks_differ());
+        }
+        let kept = self.confirm(&witnesses, proved, RangeErrand::Keep).await?;
+        let Witnesses {
+            begun_secs, scan, ..
+        } = witnesses;
+        // One that is not in force everywhere yet comes first.
+        let delay_secs = self.node.config().purge_delay.as_secs() + 1;
+        let is_fresh = |state: &RangeState| {
+            state.proof.purge_before_secs > 0 && u64::from(state.proof.age_secs) <= delay_secs
+        };
+        if kept.iter().any(is_fresh) {
+            return Ok(());
+        }
+        let proof = ProofMessage {
+            purge_before_secs: begun_secs.0.saturating_sub(gc_grace_secs),
+            age_secs: 0,
+            clock_secs: self.node.now_in_seconds().0,
+        };
+        self.ask_about(proved, RangeErrand::Note(proof)).await?;
+        if was_read && self.occasion == Occasion::Routine && proved == scan.range {
+            let scans = self.node.replica().knowledge().scans.lock();
+            let mut scans = scans.unwrap_or_else(PoisonError::into_inner);
+            scans.insert((self.table, proved.end()), scan);
+        }
+        Ok(())
+    }
+}

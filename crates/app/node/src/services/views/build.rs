@@ -1,0 +1,292 @@
+//! Building a view: the rows that its base had before get their pointers.
+//!
+//! ```text
+//!   every replica knows the view, and has applied what it admitted before ──▶ rows from all replicas, in the order of the ring
+//!     ──▶ their pointers to all replicas ──▶ now and then the token reached goes into the metadata log
+//! ```
+//!
+//! One node builds: the first that is up. Whoever comes after it goes on from the token in the log, and two at once do no harm.
+//! All replicas are asked because a write that one alone has acknowledged must be found too.
+
+use super::ViewService;
+use super::every_replica;
+use crate::World;
+use crate::coordinator::batch_log::batch_tombstone;
+use crate::coordinator::read_path::ReadRequest;
+use crate::coordinator::view_entries::POINTERS_AT_ONCE;
+use crate::services::views::read::dropped;
+use bytes::Bytes;
+use futures_util::future::join_all;
+use futures_util::future::select;
+use quorate_cluster::Metadata;
+use quorate_cluster::NodeState;
+use quorate_cluster::ReadRepair;
+use quorate_cluster::TableSchema;
+use quorate_cluster::Transformation;
+use quorate_cluster::ViewChange;
+use quorate_data::DataReply;
+use quorate_data::Mutation;
+use quorate_data::Position;
+use quorate_data::ReadCommand;
+use quorate_data::ReadTarget;
+use quorate_data::Slice;
+use quorate_data::read::live_rows;
+use quorate_query::view::Pointing;
+use quorate_query::view::RowKey;
+use quorate_types::Deadline;
+use quorate_types::Epoch;
+use quorate_types::HostId;
+use quorate_types::NowInSeconds;
+use quorate_types::RequestError;
+use quorate_types::TableId;
+use quorate_types::Token;
+use quorate_types::TokenRange;
+use std::collections::BTreeSet;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long after it was interrupted a build goes on.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// How often it is written down how far a build has come.
+const NOTE_INTERVAL: Duration = Duration::from_secs(10);
+/// What is read at once, at most.
+const PAGE_BYTES: u32 = 1 << 20;
+
+/// How far a build has come, to the row. Its node keeps that while it is interrupted.
+#[derive(Debug, Default)]
+struct Progress {
+    /// Of the view that this epoch made: ids can be given again.
+    created: Option<Epoch>,
+    after: Option<Position>,
+}
+
+impl<W: World> ViewService<W> {
+    /// Builds the views that need it while this node is the first that is up, until it stops.
+    pub(crate) async fn build_views(self) {
+        let mut progress = Progress::default();
+        while !self.requests().is_stopping() {
+            let seen = self.last_change();
+            let metadata = self.current_metadata();
+            let unbuilt = metadata.views().filter(|(_, of)| of.unbuilt().is_some());
+            let unbuilt: Vec<_> = unbuilt.map(|(table, _)| Arc::clone(table)).collect();
+            if unbuilt.is_empty() {
+                self.change_after(seen).await;
+                continue;
+            }
+            for table in unbuilt.iter().filter(|_| self.builds(&metadata)) {
+                let view = table.full_name();
+                match self.build(table.id, &mut progress).await {
+                    Ok(()) => tracing::info!(view, "finished building a materialized view"),
+                    Err(error) => {
+                        tracing::warn!(view, %error, "failed to continue building a materialized view; will retry");
+                    }
+                }
+            }
+            let pause = pin!(self.world().sleep(RETRY_PAUSE));
+            select(pin!(self.change_after(seen)), pause).await;
+        }
+    }
+
+    fn builds(&self, metadata: &Metadata) -> bool {
+        let mut nodes = metadata.present_nodes();
+        let first =
+            nodes.find(|one| one.state == NodeState::Normal && self.is_peer_up(one.host_id));
+        first.is_some_and(|first| first.host_id == self.me())
+    }
+
+    async fn build(&self, view: TableId, progress: &mut Progress) -> Result<(), RequestError> {
+        let metadata = self.current_metadata();
+        let pointing = Pointing::of(&metadata, view).ok_or_else(dropped)?;
+        let Some(left) = pointing.view().unbuilt() else {
+            return Ok(());
+        };
+        self.drain_replicas(&metadata, pointing.base()).await?;
+        self.build_from_pending_replicas(&metadata, pointing, left)
+            .await?;
+        let created = pointing.view().created;
+        let is_own = progress.created.replace(created) == Some(created);
+        progress
+            .after
+            .take_if(|at| !is_own || !left.contains(at.token));
+        let note = |through| {
+            self.metadata_service()
+                .commit(Transformation::View(ViewChange::Built {
+                    view,
+                    created,
+                    through,
+                }))
+        };
+        let mut noted = self.now();
+        while let Some(reached) = self.build_page(view, left, progress.after.clone()).await? {
+            // Other partitions may have the same token.
+            let through = reached.token.value() - 1;
+            progress.after = Some(reached);
+            if self.now().since(noted) >= NOTE_INTERVAL && through > left.start() {
+                note(Token::new(through)).await?;
+                noted = self.now();
+            }
+        }
+        note(Token::MAX).await?;
+        Ok(())
+    }
+
+    /// Has each replica of a table take this state into use, and then pass a write through its log: what it has admitted by an
+    /// earlier state is before that one, and can be read by now (**VN1**).
+    async fn drain_replicas(
+        &self,
+        metadata: &Metadata,
+        table: &TableSchema,
+    ) -> Result<(), RequestError> {
+        let ranges = metadata.ranges_of(table);
+        let replicas = ranges.iter().flat_map(|(_, set)| set.all());
+        let hosts: BTreeSet<HostId> = replicas.map(|one| one.host_id).collect();
+        let hosts: Vec<HostId> = hosts.into_iter().collect();
+        let nothing = Mutation {
+            epoch: metadata.epoch,
+            ..batch_tombstone(&Bytes::from_static(b"-"), 0, self.now_in_seconds().0)
+        };
+        let deadline = Deadline(self.now().after(self.config().write_timeout));
+        let nothing = nothing.into();
+        let sent = hosts
+            .iter()
+            .map(|host| self.writer().send_batch(*host, &nothing, deadline));
+        let passed = join_all(sent).await;
+        match hosts.iter().zip(passed).find(|(_, has)| !has) {
+            None => Ok(()),
+            Some((host, _)) => Err(RequestError::Server(format!(
+                "node {} is not responding",
+                self.named(*host)
+            ))),
+        }
+    }
+
+    /// Writes the entries for the rows of pending replicas, which reads do not ask. A write that timed out may have
+    /// reached only such a replica, and becomes visible when the movement ends.
+    pub(super) async fn build_from_pending_replicas(
+        &self,
+        metadata: &Arc<Metadata>,
+        pointing: Pointing<'_>,
+        unbuilt: TokenRange,
+    ) -> Result<(), RequestError> {
+        for (range, set) in metadata.ranges_of(pointing.base()) {
+            let Some(range) = range.intersection(unbuilt) else {
+                continue;
+            };
+            let hosts = set.all().map(|replica| replica.host_id);
+            let pending: Vec<HostId> = hosts.filter(|host| !set.is_natural(*host)).collect();
+            for host in pending {
+                let mut command = self.page_command(pointing.base(), range, None);
+                command.epoch = metadata.epoch;
+                loop {
+                    let deadline = Deadline(self.now().after(self.config().range_timeout));
+                    let page = self.replica().read_from(host, &command, deadline).await;
+                    let page = page.map_err(|failure| {
+                        RequestError::Server(self.blame(host, failure).message)
+                    })?;
+                    self.write_entries(metadata, pointing, &page, command.now)
+                        .await?;
+                    command.after = page.stopped_at;
+                    if command.after.is_none() {
+                        break;
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes the pointers of some rows; gives where the next ones begin.
+    pub(super) async fn build_page(
+        &self,
+        view: TableId,
+        range: TokenRange,
+        after: Option<Position>,
+    ) -> Result<Option<Position>, RequestError> {
+        let metadata = self.current_metadata();
+        let pointing = Pointing::of(&metadata, view).ok_or_else(dropped)?;
+        let now = self.expiry_time();
+        let page = self
+            .page_of(&metadata, pointing.base(), range, after)
+            .await?;
+        self.write_entries(&metadata, pointing, &page, now).await?;
+        Ok(page.stopped_at)
+    }
+
+    /// Writes the entries for a page of the base table to all replicas of the view.
+    async fn write_entries(
+        &self,
+        metadata: &Arc<Metadata>,
+        pointing: Pointing<'_>,
+        page: &DataReply,
+        now: NowInSeconds,
+    ) -> Result<(), RequestError> {
+        let (clock, mut pointers) = (self.next_timestamp().micros(), Vec::new());
+        for partition in &page.partitions {
+            let live = live_rows(partition, now);
+            let live = live.map_err(|damage| RequestError::Server(damage.to_string()))?;
+            for (clustering, row) in live.rows {
+                let key = partition.key.clone();
+                match pointing.pointer(RowKey { key, clustering }, &row, clock) {
+                    Ok(pointer) => pointers.extend(pointer),
+                    Err(why) => {
+                        tracing::warn!(%why, "skipping a row that cannot be stored in the materialized view");
+                    }
+                }
+            }
+        }
+        let level = every_replica(metadata, pointing.table());
+        self.writer()
+            .write_pointers(metadata, pointers, level)
+            .await
+    }
+
+    /// The next rows of a range, as all replicas have them together.
+    pub(super) async fn page_of(
+        &self,
+        metadata: &Arc<Metadata>,
+        table: &TableSchema,
+        range: TokenRange,
+        after: Option<Position>,
+    ) -> Result<DataReply, RequestError> {
+        if self.requests().is_stopping() {
+            return Err(RequestError::Bootstrapping(
+                "the node is shutting down".to_owned(),
+            ));
+        }
+        let command = self.page_command(table, range, after);
+        let request = self.read_of_all(metadata, table);
+        Ok(self.reader().read(&request, command).await?.0)
+    }
+
+    fn page_command(
+        &self,
+        table: &TableSchema,
+        range: TokenRange,
+        after: Option<Position>,
+    ) -> ReadCommand {
+        let (target, now) = (ReadTarget::Range(range), self.expiry_time());
+        let mut command = ReadCommand {
+            slices: vec![Slice::everything()],
+            after,
+            ..ReadCommand::all_of((table.id, table.epoch), target, now, PAGE_BYTES)
+        };
+        command.limits.rows = POINTERS_AT_ONCE as u32;
+        command
+    }
+
+    /// A read that begins now, is no client's, and leaves on every replica what it gives.
+    pub(super) fn read_of_all(&self, metadata: &Arc<Metadata>, table: &TableSchema) -> ReadRequest {
+        let (started, mut table) = (self.now(), table.clone());
+        table.options.read_repair = ReadRepair::Blocking;
+        ReadRequest {
+            metadata: Arc::clone(metadata),
+            level: every_replica(metadata, &table),
+            table: Arc::new(table),
+            started,
+            deadline: Deadline(started.after(self.config().range_timeout)),
+            wants_receipt: false,
+            nearest: None,
+        }
+    }
+}

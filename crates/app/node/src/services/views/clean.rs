@@ -1,0 +1,163 @@
+//! Deleting stale pointers: those that readers have met, and once a week all others.
+//!
+//! A pointer whose row is not there may belong to a write that is on its way. So it goes only when, by what *all* replicas of the row
+//! have, one of two things holds for every write that its deletion could meet (**VP2**):
+//!
+//! * it loses: the row is deleted, or has a newer cell in the column that says where it belongs;
+//! * it has come long ago or never will: replicas refuse what is older than gc_grace.
+
+use super::ViewService;
+use crate::World;
+use crate::services::views::read::ROWS_AT_ONCE;
+use crate::services::views::read::dropped;
+use futures_util::StreamExt;
+use futures_util::TryStreamExt;
+use futures_util::future::join_all;
+use futures_util::stream;
+use quorate_cluster::Metadata;
+use quorate_query::view;
+use quorate_query::view::Followed;
+use quorate_query::view::Pointer;
+use quorate_query::view::Pointing;
+use quorate_types::ConsistencyLevel;
+use quorate_types::RequestError;
+use quorate_types::TableId;
+use quorate_types::TokenRange;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Tasks of a node that clean for readers. What finds none free is met again.
+pub(crate) const CLEANERS_MAX: usize = 2;
+/// What is added to the age at which writes are refused: clocks differ, and a pointer is a little older than its write.
+const AGE_MARGIN: Duration = Duration::from_hours(1);
+/// How often a node looks whether a range has its turn,
+const ROUND: Duration = Duration::from_hours(1);
+/// which comes once in so many rounds: a week, less than deletions are kept by default.
+const ROUNDS: u64 = 7 * 24;
+
+impl<W: World> ViewService<W> {
+    /// What deletes a stale pointer, if that is safe. `closed`: writes up to this timestamp lose against its row.
+    pub(super) fn deleted(
+        &self,
+        pointing: Pointing<'_>,
+        pointer: &Pointer,
+        closed: Option<i64>,
+    ) -> Option<Pointer> {
+        let grace = Duration::from_secs(self.replica().grace_secs(pointing.base()).into());
+        // gc_grace counts as at least the hints' window whenever ranges move.
+        let age = grace + self.config().hints.window + AGE_MARGIN;
+        let age = i64::try_from(age.as_micros()).unwrap_or(i64::MAX);
+        let now = self.expiry_micros();
+        let settled = now.saturating_sub(age);
+        // A deletion in the future could outlast that of the row, and hide the pointers of writes that win then.
+        let until = closed.map_or(settled, |closed| closed.max(settled).min(now));
+        pointer.deleted(until, self.now_in_seconds())
+    }
+
+    /// Has pointers of one view judged again, and deleted, while their reader goes on.
+    pub(super) fn clean_later(&self, metadata: &Arc<Metadata>, stale: Vec<Pointer>) {
+        let cleaners = &self.inner().cleaners;
+        if stale.is_empty() || cleaners.available_permits() == 0 {
+            return;
+        }
+        let (node, metadata) = (self.clone(), Arc::clone(metadata));
+        self.world().spawn(async move {
+            if let Ok(_permit) = node.inner().cleaners.try_acquire()
+                && let Err(error) = node.clean(&metadata, stale).await
+            {
+                tracing::debug!(%error, "failed to delete stale materialized view entries");
+            }
+        });
+    }
+
+    /// Deletes those of some pointers of one view that may go.
+    async fn clean(
+        &self,
+        metadata: &Arc<Metadata>,
+        pointers: Vec<Pointer>,
+    ) -> Result<(), RequestError> {
+        let view = pointers.first().map(|first| first.view);
+        let Some(pointing) = view.and_then(|view| Pointing::of(metadata, view)) else {
+            return Ok(());
+        };
+        let of_base = &self.read_of_all(metadata, pointing.base());
+        let now = self.expiry_time();
+        let judge = |pointer: Pointer| async move {
+            Ok::<_, RequestError>(
+                match self
+                    .follow_pointer(pointing, of_base, &pointer, now)
+                    .await?
+                    .0
+                {
+                    Followed::Row(_) => None,
+                    Followed::Stale(closed) => self.deleted(pointing, &pointer, closed),
+                },
+            )
+        };
+        let judged = stream::iter(pointers).map(judge).buffered(ROWS_AT_ONCE);
+        let judged: Vec<Option<Pointer>> = judged.try_collect().await?;
+        let deletions = view::mutations(metadata, judged.into_iter().flatten().collect());
+        let deletions = deletions.into_iter().flat_map(|one| self.in_pieces(one));
+        // They are not planned again: a TRUNCATE takes away what they were judged by.
+        let request = self.writer().own_write(metadata, ConsistencyLevel::One);
+        let planned = self
+            .writer()
+            .plan_writes(&request, deletions.collect())?
+            .into_iter();
+        join_all(planned.map(|one| self.writer().write_as_planned(&request, one))).await;
+        Ok(())
+    }
+
+    /// Cleans the ranges of views of which this node is the first replica that is up, each in its turn, until the node stops. Turns go
+    /// by the wall clock: a node that is started again and again has the same.
+    pub(crate) async fn clean_views(self) {
+        let round_now = || u64::from(self.now_in_seconds().0) / ROUND.as_secs();
+        let mut round = round_now();
+        while !self.requests().is_stopping() {
+            if round >= round_now() {
+                self.world().sleep(ROUND / 4).await;
+                continue;
+            }
+            // A turn that took long takes none from those after it.
+            round = (round + 1).max(round_now().saturating_sub(ROUNDS));
+            let metadata = self.current_metadata();
+            let turns = (round..).zip(metadata.ranges());
+            let turns = turns.filter_map(|(turn, range)| (turn % ROUNDS == 0).then_some(range));
+            let turns: Vec<TokenRange> = turns.collect();
+            let views: Vec<_> = metadata.views().map(|(table, _)| table).collect();
+            for table in views {
+                for range in turns.iter().copied() {
+                    if self.is_first_of(table, range)
+                        && let Err(error) = self.clean_range(table.id, range).await
+                    {
+                        let view = table.full_name();
+                        tracing::info!(view, %error, "failed to delete stale materialized view entries; will retry later");
+                    }
+                }
+            }
+        }
+    }
+
+    /// Adds the missing entries for a range of the base table, and deletes the stale ones in that range of the view.
+    async fn clean_range(&self, view: TableId, range: TokenRange) -> Result<(), RequestError> {
+        if let Err(error) = self.repair_entries(view, range, true).await {
+            tracing::info!(%view, %error, "postponing the repair of a view's entries");
+        }
+        let mut after = None;
+        loop {
+            let (begun, metadata) = (self.now(), self.current_metadata());
+            let pointing = Pointing::of(&metadata, view).ok_or_else(dropped)?;
+            let page = self
+                .page_of(&metadata, pointing.table(), range, after)
+                .await?;
+            let pointers = pointing.found(&page, self.now_in_seconds())?;
+            self.clean(&metadata, pointers).await?;
+            after = page.stopped_at;
+            if after.is_none() {
+                return Ok(());
+            }
+            // Clients come first.
+            self.world().sleep(self.now().since(begun)).await;
+        }
+    }
+}

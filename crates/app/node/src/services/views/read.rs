@@ -1,0 +1,207 @@
+//! Reading a view: its pointers, then the rows that they name, side by side and at the same level. What comes out is the reply
+//! that a table with these rows would have given, so a SELECT knows no difference.
+
+use super::ViewService;
+use crate::World;
+use crate::coordinator::read_path::ReadRequest;
+use futures_util::StreamExt;
+use futures_util::future::select;
+use futures_util::stream;
+use quorate_coordinator::Receipt;
+use quorate_coordinator::one_partition_only;
+use quorate_data::DataReply;
+use quorate_data::Entry;
+use quorate_data::PartitionData;
+use quorate_data::Position;
+use quorate_data::ReadCommand;
+use quorate_data::ReadTarget;
+use quorate_data::Slice;
+use quorate_data::key::row_suffix;
+use quorate_query::view::Followed;
+use quorate_query::view::Pointer;
+use quorate_query::view::Pointing;
+use quorate_query::view::RowKey;
+use quorate_request::Held;
+use quorate_types::ConsistencyLevel;
+use quorate_types::NowInSeconds;
+use quorate_types::RequestError;
+use quorate_types::Token;
+use std::pin::pin;
+use std::sync::Arc;
+
+/// Rows of the base that are read at the same time.
+pub(super) const ROWS_AT_ONCE: usize = 32;
+/// Pointers that are read at once: following them takes a fraction of a page's time.
+const POINTERS_MAX: u32 = 512;
+/// Those of a read that wants few rows of each partition: what lies beyond them is followed for nothing.
+const POINTERS_FEW: u32 = 32;
+
+/// Gives a request's holding of no bytes yet.
+type Holding<'a> = &'a (dyn Fn() -> Held + Sync);
+
+impl<W: World> ViewService<W> {
+    /// As `Reader::read`, of a view.
+    pub(crate) async fn read_view(
+        &self,
+        request: &ReadRequest,
+        mut command: ReadCommand,
+        holding: Holding<'_>,
+    ) -> Result<(DataReply, Option<Receipt>), RequestError> {
+        let mut of_view = self.when_built(request).await?;
+        let metadata = Arc::clone(&of_view.metadata);
+        let pointing = Pointing::of(&metadata, request.table.id).ok_or_else(dropped)?;
+        let base = metadata.table_by_id(pointing.base().id);
+        let of_base = ReadRequest {
+            table: Arc::clone(base.ok_or_else(dropped)?),
+            ..of_view.clone()
+        };
+        // What is decided of a row had its pointers on a quorum before.
+        of_view.level = match (request.level, &command.target) {
+            (level, ReadTarget::Range(_)) if level.is_serial() => return Err(one_partition_only()),
+            (ConsistencyLevel::Serial, _) => ConsistencyLevel::Quorum,
+            (ConsistencyLevel::LocalSerial, _) => ConsistencyLevel::LocalQuorum,
+            (level, _) => level,
+        };
+        // Replicas of the view can neither test nor count rows.
+        command.choice = None;
+        let limits = &mut command.limits;
+        let rows_max = limits.rows_per_partition.clamp(POINTERS_FEW, POINTERS_MAX);
+        (limits.rows, limits.rows_per_partition) = (limits.rows.clamp(1, rows_max), u32::MAX);
+        let mut receipt = None;
+        loop {
+            let (pointers, part) = self.reader().read(&of_view, command.clone()).await?;
+            let followed = self.follow_all(pointing, &of_base, &command, pointers, holding);
+            let (reply, parts) = followed.await?;
+            receipt = Receipt::sum(Receipt::sum(receipt, part), parts);
+            // Whoever wants one row must not be led past many stale pointers one by one.
+            let goes_on = reply.partitions.is_empty() && command.limits.rows < POINTERS_MAX;
+            let Some(stopped_at) = reply.stopped_at.clone().filter(|_| goes_on) else {
+                return Ok((reply, receipt));
+            };
+            command.after = Some(stopped_at);
+            command.limits.rows = (command.limits.rows * 4).min(POINTERS_MAX);
+        }
+    }
+
+    /// The request by a state in which its view is built. Waits for that half of its time: a small view is built in a moment.
+    async fn when_built(&self, request: &ReadRequest) -> Result<ReadRequest, RequestError> {
+        let patience = request.deadline.remaining(self.now()) / 2;
+        let until = self.now().after(patience);
+        loop {
+            let seen = self.last_change();
+            let metadata = self.current_metadata();
+            let pointing = Pointing::of(&metadata, request.table.id).ok_or_else(dropped)?;
+            let Some(left) = pointing.view().unbuilt() else {
+                return Ok(ReadRequest {
+                    metadata,
+                    ..request.clone()
+                });
+            };
+            if self.now() >= until {
+                return Err(RequestError::Invalid(format!(
+                    "Materialized view {} is still being built ({:.0} % done). The build needs \
+                     all replicas of the keyspace to be up; the view can be read once it is \
+                     listed in system.built_views",
+                    request.table.full_name(),
+                    (100.0 * (1.0 - left.fraction())).max(0.0)
+                )));
+            }
+            let late = pin!(self.world().sleep(until.since(self.now())));
+            select(pin!(self.change_after(seen)), late).await;
+        }
+    }
+
+    /// The rows that a reply's pointers show, until they are as many bytes as a reply may have.
+    async fn follow_all(
+        &self,
+        pointing: Pointing<'_>,
+        of_base: &ReadRequest,
+        command: &ReadCommand,
+        pointers: DataReply,
+        holding: Holding<'_>,
+    ) -> Result<(DataReply, Option<Receipt>), RequestError> {
+        let follow = |pointer: Pointer| async move {
+            let (followed, part) = self
+                .follow_pointer(pointing, of_base, &pointer, command.now)
+                .await?;
+            let mut held = holding();
+            if let Followed::Row(entry) = &followed {
+                held.resize(entry.fragment.len())?;
+            }
+            Ok::<_, RequestError>((pointer, followed, part, held))
+        };
+        let found = pointing.found(&pointers, command.now)?;
+        let mut all = stream::iter(found).map(follow).buffered(ROWS_AT_ONCE);
+        let mut reply = DataReply {
+            stopped_at: pointers.stopped_at,
+            ..DataReply::default()
+        };
+        let (mut receipt, mut bytes, mut stale) = (None, 0, Vec::new());
+        while let Some(next) = all.next().await {
+            let (pointer, followed, part, _held) = next?;
+            receipt = Receipt::sum(receipt, part);
+            match followed {
+                Followed::Stale(closed) => {
+                    let deleted = self.deleted(pointing, &pointer, closed);
+                    stale.extend(deleted.map(|_| pointer));
+                }
+                Followed::Row(entry) => {
+                    bytes += entry.fragment.len();
+                    add_row(&mut reply, &pointer.place, entry);
+                    if bytes >= command.limits.reply_bytes as usize {
+                        reply.stopped_at = Some(after(pointer.place));
+                        break;
+                    }
+                }
+            }
+        }
+        self.clean_later(&of_base.metadata, stale);
+        Ok((reply, receipt))
+    }
+
+    /// Reads the row that a pointer names.
+    pub(super) async fn follow_pointer(
+        &self,
+        pointing: Pointing<'_>,
+        of_base: &ReadRequest,
+        pointer: &Pointer,
+        now: NowInSeconds,
+    ) -> Result<(Followed, Option<Receipt>), RequestError> {
+        let (base, RowKey { key, clustering }) = (pointing.base(), &pointer.target);
+        let target = ReadTarget::Partition(key.clone());
+        let command = ReadCommand {
+            slices: vec![Slice::point(clustering)],
+            ..ReadCommand::all_of((base.id, base.epoch), target, now, u32::MAX)
+        };
+        let (reply, receipt) = self.reader().read(of_base, command).await?;
+        Ok((pointing.follow(pointer, &reply, now)?, receipt))
+    }
+}
+
+/// Keys that differ in their bytes alone (1.0, 1.00) may have one place in a view: the first row has it.
+fn add_row(reply: &mut DataReply, place: &RowKey, entry: Entry) {
+    match reply.partitions.last_mut() {
+        Some(last) if last.key == place.key => {
+            if last.entries.last().map(|one| &one.suffix) != Some(&entry.suffix) {
+                last.entries.push(entry);
+            }
+        }
+        _ => reply.partitions.push(PartitionData {
+            key: place.key.clone(),
+            entries: vec![entry],
+        }),
+    }
+}
+
+fn after(row: RowKey) -> Position {
+    Position {
+        token: Token::of_key(&row.key),
+        suffix: row_suffix(&row.clustering),
+        key: row.key,
+        rows_seen: 0,
+    }
+}
+
+pub(super) fn dropped() -> RequestError {
+    RequestError::Invalid("the materialized view has been dropped".to_owned())
+}

@@ -1,0 +1,76 @@
+//! Writes the entries of a view again from its base table.
+//!
+//! A row and its entry have different replicas, so losing a disk can lose the only copy of an entry while the row
+//! survives. Comparing the view's replicas cannot find that.
+
+use super::ViewService;
+use crate::World;
+use crate::services::repair::Repaired;
+use futures_util::Stream;
+use futures_util::stream;
+use quorate_cluster::TableSchema;
+use quorate_query::view::Pointing;
+use quorate_types::RequestError;
+use quorate_types::TableId;
+use quorate_types::TokenRange;
+use std::sync::Arc;
+
+impl<W: World> ViewService<W> {
+    /// Repairs the entries of those views that are among `tables` or have their base there. Returns the number of
+    /// ranges, and a stream that repairs one range for each item.
+    pub(crate) fn repair_views(
+        &self,
+        tables: &[Arc<TableSchema>],
+    ) -> (u64, impl Stream<Item = Repaired> + Send + 'static + use<W>) {
+        let metadata = self.current_metadata();
+        let mut ranges = Vec::new();
+        for (view, _) in metadata.views() {
+            let Some(pointing) = Pointing::of(&metadata, view.id) else {
+                continue;
+            };
+            let ids = [view.id, pointing.base().id];
+            if tables.iter().any(|table| ids.contains(&table.id)) {
+                ranges.extend(metadata.ranges().into_iter().map(|range| (view.id, range)));
+            }
+        }
+        let count = ranges.len() as u64;
+        let start = (self.clone(), ranges.into_iter());
+        let results = stream::unfold(start, async |(node, mut ranges)| {
+            let (view, range) = ranges.next()?;
+            let mut result = Repaired {
+                ranges: 1,
+                ..Repaired::default()
+            };
+            match node.repair_entries(view, range, false).await {
+                Ok(()) => {}
+                Err(RequestError::Unavailable { .. }) => result.incomplete = 1,
+                Err(error) => {
+                    tracing::warn!(%view, %error, "failed to repair the entries of a view");
+                    result.failed = 1;
+                }
+            }
+            Some((result, (node, ranges)))
+        });
+        (count, results)
+    }
+
+    /// Writes the entries for a range of the base table. In the background, it pauses for half of the time.
+    pub(super) async fn repair_entries(
+        &self,
+        view: TableId,
+        range: TokenRange,
+        is_background: bool,
+    ) -> Result<(), RequestError> {
+        let mut after = None;
+        loop {
+            let begun = self.now();
+            after = self.build_page(view, range, after).await?;
+            if after.is_none() {
+                return Ok(());
+            }
+            if is_background {
+                self.world().sleep(self.now().since(begun)).await;
+            }
+        }
+    }
+}

@@ -1,0 +1,483 @@
+//! What views show, and when their pointers go.
+
+use super::*;
+use crate::testing::Town;
+use crate::testing::host;
+use crate::testing::with_nodes;
+use bytes::Bytes;
+use futures_util::StreamExt;
+use quorate_cluster::Level;
+use quorate_cluster::Transformation;
+use quorate_cluster::ViewChange;
+use quorate_data::Mutation;
+use quorate_data::ReadCommand;
+use quorate_data::ReadTarget;
+use quorate_engine::Engine;
+use quorate_query::Plan;
+use quorate_query::RowPlan;
+use quorate_query::view::Pointing;
+use quorate_request::Execute;
+use quorate_request::Frontend;
+use quorate_request::Options;
+use quorate_request::Outcome;
+use quorate_request::Statement;
+use quorate_types::ConsistencyLevel::Quorum;
+use quorate_types::TokenRange;
+use std::time::Duration;
+
+const BY_V: &str = "CREATE MATERIALIZED VIEW ks.by_v AS SELECT * FROM ks.r \
+    WHERE v IS NOT NULL AND k IS NOT NULL AND c IS NOT NULL PRIMARY KEY (v, c, k)";
+const BY_C: &str = "CREATE MATERIALIZED VIEW ks.by_c AS SELECT c, k, v FROM ks.r \
+    WHERE k IN (0, 2, 3) AND c > 0 PRIMARY KEY (c, k) WITH CLUSTERING ORDER BY (k DESC)";
+const SECOND: Duration = Duration::from_secs(1);
+
+type Rows = Vec<Vec<Option<i32>>>;
+
+/// Three nodes with the table `ks.r`.
+fn with_base<T>(test: impl AsyncFnOnce(&Town) -> T) -> T {
+    with_nodes(3, async |town| {
+        town.create_table(3, 86_400);
+        let table = "CREATE TABLE ks.r (k int, c int, v int, w int, PRIMARY KEY (k, c))";
+        let mut metadata = town.changed(table);
+        metadata.level = Level::NEWEST;
+        town.tell(&metadata);
+        test(town).await
+    })
+}
+
+/// The state with one more view, which is taken for built.
+fn with_view(town: &Town, text: &str) -> Metadata {
+    let metadata = town.changed(text);
+    metadata.apply(&built(&metadata)).unwrap().0
+}
+
+/// What says that the newest view is built.
+fn built(metadata: &Metadata) -> Transformation {
+    let (table, of) = metadata.views().max_by_key(|(_, of)| of.created).unwrap();
+    Transformation::View(ViewChange::Built {
+        view: table.id,
+        created: of.created,
+        through: Token::MAX,
+    })
+}
+
+async fn run(town: &Town, text: &str) {
+    let done = town.execute(1, text, Quorum).await;
+    done.unwrap_or_else(|error| panic!("{text}: {error}"));
+}
+
+async fn pages(town: &Town, text: &str, level: ConsistencyLevel, page_size: u32) -> Rows {
+    let (mut rows, mut paging_state) = (Rows::new(), None);
+    loop {
+        let request = Execute {
+            statement: Statement::Text(text.to_owned()),
+            values: Vec::new(),
+            names: None,
+            options: Options {
+                consistency: Some(level),
+                page_size: Some(page_size),
+                paging_state,
+                ..Options::default()
+            },
+        };
+        let answer = town.node(2).execute(request).await;
+        let answer = answer.unwrap_or_else(|error| panic!("{text}: {error}"));
+        let Outcome::Rows(page) = answer.outcome else {
+            panic!("rows")
+        };
+        let number = |value: &Bytes| i32::from_be_bytes(*value.last_chunk().unwrap());
+        let numbers = |row: &Vec<Option<Bytes>>| {
+            let values = row.iter().map(|value| value.as_ref().map(number));
+            values.collect()
+        };
+        rows.extend(page.rows.iter().map(numbers));
+        paging_state = page.paging_state;
+        if paging_state.is_none() {
+            return rows;
+        }
+    }
+}
+
+/// The keys `k` that the view has under a value; stale pointers are given time to go.
+async fn under(town: &Town, value: i32) -> Vec<i32> {
+    let text = format!("SELECT k FROM ks.by_v WHERE v = {value}");
+    let rows = pages(town, &text, Quorum, 100).await;
+    town.sleep(SECOND / 100).await;
+    rows.into_iter().flatten().flatten().collect()
+}
+
+/// How many pointers of `ks.by_v` the first node has.
+async fn pointers(town: &Town) -> usize {
+    let node = town.node(1);
+    let (metadata, now) = (node.current_metadata(), node.context().now_in_seconds());
+    let view = metadata.table("ks", "by_v").unwrap().id;
+    let everything = ReadTarget::Range(TokenRange::FULL);
+    let command = ReadCommand::all_of((view, metadata.epoch), everything, now, u32::MAX);
+    let reply = node.engine().read(command).await.unwrap();
+    let pointing = Pointing::of(&metadata, view).unwrap();
+    pointing.found(&reply, now).unwrap().len()
+}
+
+/// What a statement writes to the base, by the first node's state; nothing is sent.
+fn mutation_of(town: &Town, text: &str) -> Mutation {
+    let node = town.node(1);
+    let metadata = node.current_metadata();
+    let prepared = quorate_query::prepare(text, &metadata, None).unwrap();
+    let Plan::Rows(RowPlan::Modify(plan)) = prepared.plan else {
+        panic!("a write")
+    };
+    let mut context = quorate_query::Context {
+        values: &[],
+        names: None,
+        actor: None,
+        now: node.context().now_in_seconds(),
+        timestamp: node.context().next_timestamp(),
+        timestamps: quorate_query::TimestampLimits::NONE,
+        uuids: &mut uuid::Uuid::nil,
+        time_uuids: &mut uuid::Uuid::nil,
+        now_millis: 0,
+        page_bytes_max: 0,
+        result_bytes_max: 0,
+    };
+    let bound = plan.bind(&mut context, &quorate_query::Found::default());
+    Mutation {
+        epoch: metadata.epoch,
+        ..bound.unwrap().mutations.remove(0)
+    }
+}
+
+/// A write of few rows and values, whose timestamp often ties with another or is far behind.
+fn some_write(below: &mut impl FnMut(u64) -> u64, now_micros: i64) -> String {
+    let (k, c, v, w) = (below(4), below(3), below(3), below(100));
+    let at = match below(4) {
+        0 => 1 + below(5) as i64,
+        1 => now_micros / 2_000_000 * 2_000_000,
+        _ => now_micros - below(1_500_000) as i64,
+    };
+    let using = match below(3) {
+        0 => format!("USING TIMESTAMP {at} AND TTL {}", 1 + below(12)),
+        _ => format!("USING TIMESTAMP {at}"),
+    };
+    let row = format!("WHERE k = {k} AND c = {c}");
+    match below(12) {
+        0 => format!("DELETE FROM ks.r USING TIMESTAMP {at} WHERE k = {k}"),
+        1 => format!("DELETE FROM ks.r USING TIMESTAMP {at} WHERE k = {k} AND c >= {c}"),
+        2 => format!("DELETE FROM ks.r USING TIMESTAMP {at} {row}"),
+        3 => format!("DELETE v FROM ks.r USING TIMESTAMP {at} {row}"),
+        4 => format!("DELETE w FROM ks.r USING TIMESTAMP {at} {row}"),
+        5 => format!("INSERT INTO ks.r (k, c) VALUES ({k}, {c}) {using}"),
+        6 | 7 => format!("UPDATE ks.r {using} SET w = {w} {row}"),
+        8 | 9 => format!("UPDATE ks.r {using} SET v = {v} {row}"),
+        _ => format!("INSERT INTO ks.r (k, c, v, w) VALUES ({k}, {c}, {v}, {w}) {using}"),
+    }
+}
+
+#[test]
+fn a_view_shows_what_a_scan_of_its_base_does_whatever_was_written_and_cleaned() {
+    with_base(async |town| {
+        town.tell(&with_view(town, BY_V));
+        town.tell(&with_view(town, BY_C));
+        let mut state = 1_u64;
+        let mut below = |bound: u64| {
+            state = state.wrapping_mul(6_364_136_223_846_793_005) + 1;
+            (state >> 33) % bound
+        };
+        let mut shown = 0;
+        for _ in 0..400 {
+            let write = some_write(&mut below, town.node(1).world().unix_micros());
+            run(town, &write).await;
+            town.sleep(Duration::from_millis(below(600))).await;
+            let (page, value) = (1 + below(4) as u32, below(3) as i32);
+            let read = async |text: &str| pages(town, text, Quorum, page).await;
+            let mut base = read("SELECT v, c, k, w FROM ks.r").await;
+            base.sort();
+            let with = |wanted: &dyn Fn(&[Option<i32>]) -> bool| -> Rows {
+                base.iter().filter(|row| wanted(row)).cloned().collect()
+            };
+
+            let mut all = read("SELECT * FROM ks.by_v").await;
+            all.sort();
+            assert_eq!(all, with(&|row| row[0].is_some()), "after {write}");
+            shown += all.len();
+
+            let slice = format!("FROM ks.by_v WHERE v = {value} AND c >= 1");
+            let mut wanted = with(&|row| row[0] == Some(value) && row[1] >= Some(1));
+            let count = read(&format!("SELECT count(*) {slice}")).await;
+            assert_eq!(count, [[Some(wanted.len() as i32)]]);
+            wanted.reverse();
+            wanted.truncate(2);
+            let last = read(&format!("SELECT * {slice} ORDER BY c DESC LIMIT 2")).await;
+            assert_eq!(last, wanted);
+
+            let mut filtered = read("SELECT * FROM ks.by_v WHERE w < 50 ALLOW FILTERING").await;
+            filtered.sort();
+            let is_small = |row: &[Option<i32>]| row[3].is_some_and(|w| w < 50);
+            assert_eq!(filtered, with(&|row| row[0].is_some() && is_small(row)));
+
+            let mut firsts = read("SELECT * FROM ks.by_v PER PARTITION LIMIT 1").await;
+            firsts.sort();
+            all.dedup_by_key(|row| row[0]);
+            assert_eq!(firsts, all);
+
+            let mut turned = read("SELECT v, c, k FROM ks.by_c").await;
+            turned.sort();
+            let mut wanted = with(&|row| row[1] > Some(0) && row[2] != Some(1));
+            for row in &mut wanted {
+                row.truncate(3);
+            }
+            assert_eq!(turned, wanted, "after {write}");
+        }
+        assert!(shown > 800, "{shown}");
+    });
+}
+
+#[test]
+fn a_stale_pointer_goes_when_all_replicas_have_what_replaced_its_row() {
+    with_base(async |town| {
+        town.tell(&with_view(town, BY_V));
+        run(town, "UPDATE ks.r SET v = 1 WHERE k = 7 AND c = 0").await;
+        town.sleep(SECOND).await;
+        run(town, "UPDATE ks.r SET v = 2 WHERE k = 7 AND c = 0").await;
+        town.set_up(3, false);
+        assert_eq!((under(town, 1).await, pointers(town).await), (vec![], 2));
+        town.set_up(3, true);
+        assert_eq!((under(town, 1).await, pointers(town).await), (vec![], 1));
+        run(town, "UPDATE ks.r SET v = 1 WHERE k = 7 AND c = 0").await;
+        assert_eq!(under(town, 1).await, [7]);
+        run(town, "DELETE FROM ks.r WHERE k = 7 AND c < 5").await;
+        assert_eq!(
+            (under(town, 1).await, under(town, 2).await),
+            (vec![], vec![])
+        );
+        assert_eq!(pointers(town).await, 0);
+    });
+}
+
+#[test]
+fn a_pointer_waits_for_its_row_until_no_replica_would_take_that() {
+    with_base(async |town| {
+        town.tell(&with_view(town, BY_V));
+        let (node, metadata) = (town.node(1), town.node(1).current_metadata());
+        let write = |k| format!("UPDATE ks.r SET v = 1 WHERE k = {k} AND c = 0");
+        let rows = [7, 8].map(|k| mutation_of(town, &write(k)));
+        let early = node.writer().pointers_of(&metadata, &rows).unwrap();
+        node.writer()
+            .write_pointers(&metadata, early, Quorum)
+            .await
+            .unwrap();
+        town.sleep(Duration::from_hours(24)).await;
+        assert_eq!((under(town, 1).await, pointers(town).await), (vec![], 2));
+        let request = node.writer().own_write(&metadata, Quorum);
+        node.writer()
+            .write(&request, rows[..1].to_vec())
+            .await
+            .unwrap();
+        assert_eq!(under(town, 1).await, [7]);
+
+        // Nobody reads it any more.
+        node.world().spawn(node.views().clone().clean_views());
+        for other in [2, 3].map(|number| town.node(number)) {
+            other.world().spawn(other.views().clone().clean_views());
+        }
+        town.sleep(Duration::from_hours(18 * 24)).await;
+        assert_eq!((pointers(town).await, under(town, 1).await), (1, vec![7]));
+    });
+}
+
+#[test]
+fn a_write_of_a_node_that_has_not_heard_of_the_view_is_planned_again() {
+    with_base(async |town| {
+        let old = town.node(1).current_metadata();
+        let rows = [7, 8].map(|k| format!("UPDATE ks.r SET v = 1 WHERE k = {k} AND c = 0"));
+        let [plain, logged] = rows.map(|text| vec![mutation_of(town, &text)]);
+        town.tell(&with_view(town, BY_V));
+        let (node, request) = (town.node(1), town.node(1).writer().own_write(&old, Quorum));
+        node.writer().write(&request, plain).await.unwrap();
+        node.writer().write_logged(&request, logged).await.unwrap();
+        assert_eq!(under(town, 1).await, [7, 8], "VW2");
+    });
+}
+
+#[test]
+fn a_hint_from_before_the_view_gets_its_pointer_from_its_replica() {
+    with_base(async |town| {
+        let hint = mutation_of(town, "UPDATE ks.r SET v = 1 WHERE k = 7 AND c = 0");
+        town.tell(&with_view(town, BY_V));
+        let node = town.node(2);
+        let late = node.writer().apply_late(
+            host(1),
+            hint.encode(),
+            node.context().unix_millis(),
+            node.context().epoch(),
+        );
+        late.await.unwrap();
+        assert_eq!(under(town, 1).await, [7], "VN1");
+    });
+}
+
+#[test]
+fn conditional_writes_have_pointers_and_serial_reads_follow_them() {
+    with_base(async |town| {
+        town.tell(&with_view(town, BY_V));
+        let insert = "INSERT INTO ks.r (k, c, v) VALUES (7, 0, 1) IF NOT EXISTS";
+        run(town, insert).await;
+        assert_eq!(under(town, 1).await, [7]);
+        run(town, "UPDATE ks.r SET v = 2 WHERE k = 7 AND c = 0 IF v = 1").await;
+        run(town, "UPDATE ks.r SET v = 3 WHERE k = 7 AND c = 0 IF v = 1").await;
+        let select = "SELECT k FROM ks.by_v WHERE v = 2";
+        let rows = pages(town, select, ConsistencyLevel::Serial, 9).await;
+        assert_eq!((rows, pointers(town).await), (vec![vec![Some(7)]], 2));
+    });
+}
+
+#[test]
+fn a_view_that_is_not_built_gives_no_rows() {
+    with_base(async |town| {
+        town.tell(&town.changed(BY_V));
+        let refused = town.execute(1, "SELECT * FROM ks.by_v", Quorum).await;
+        let message = refused.unwrap_err().to_string();
+        assert!(
+            message.contains("still being built (0 % done)"),
+            "{message}"
+        );
+    });
+}
+
+#[test]
+fn the_build_of_a_dropped_view_says_nothing_of_one_that_has_its_id() {
+    with_base(async |town| {
+        let first = town.changed(BY_V);
+        let id = first.table("ks", "by_v").unwrap().id;
+        town.tell(&first);
+        town.tell(&town.changed("DROP MATERIALIZED VIEW ks.by_v"));
+        let second = town.changed(&format!("{BY_V} WITH ID = {}", id.0));
+        let late = second.apply(&built(&first)).unwrap().0;
+        assert!(late.views().all(|(_, of)| of.unbuilt().is_some()));
+    });
+}
+
+#[test]
+fn no_pointer_is_deleted_in_the_future() {
+    with_base(async |town| {
+        town.tell(&with_view(town, BY_V));
+        let ahead = town.node(1).world().unix_micros() + 3_600_000_000;
+        let row = "WHERE k = 7 AND c = 0";
+        run(
+            town,
+            &format!("UPDATE ks.r USING TIMESTAMP {ahead} SET v = 1 {row}"),
+        )
+        .await;
+        run(
+            town,
+            &format!("DELETE FROM ks.r USING TIMESTAMP {ahead} {row}"),
+        )
+        .await;
+        assert_eq!((under(town, 1).await, pointers(town).await), (vec![], 1));
+        town.sleep(Duration::from_hours(2)).await;
+        assert_eq!((under(town, 1).await, pointers(town).await), (vec![], 0));
+    });
+}
+
+#[test]
+fn a_clustering_column_is_found_in_a_partition_key_however_it_is_spelled() {
+    with_base(async |town| {
+        town.tell(
+            &town.changed("CREATE TABLE ks.p (k int, price decimal, PRIMARY KEY (k, price))"),
+        );
+        let view = "CREATE MATERIALIZED VIEW ks.by_price AS SELECT * FROM ks.p \
+            WHERE k IS NOT NULL AND price IS NOT NULL PRIMARY KEY (price, k)";
+        town.tell(&with_view(town, view));
+        run(town, "INSERT INTO ks.p (k, price) VALUES (7, 1.50)").await;
+        for prices in ["1.5", "1.50", "1.5, 1.500"] {
+            let select = format!("SELECT k FROM ks.by_price WHERE price IN ({prices})");
+            assert_eq!(pages(town, &select, Quorum, 9).await, [[Some(7)]]);
+        }
+    });
+}
+
+const SET_V: &str = "UPDATE ks.r SET v = 1 WHERE k = 7 AND c = 0";
+
+#[test]
+fn a_view_entry_is_delivered_after_the_views_gc_grace() {
+    with_base(async |town| {
+        let view = format!("{BY_V} WITH gc_grace_seconds = 10");
+        town.tell(&with_view(town, &view));
+        let (node, metadata) = (town.node(1), town.node(1).current_metadata());
+        let mut mutations = vec![mutation_of(town, SET_V)];
+        node.writer()
+            .add_pointers(&metadata, &mut mutations)
+            .unwrap();
+        let created_millis = node.context().unix_millis();
+        town.sleep(Duration::from_hours(5)).await;
+        for mutation in mutations {
+            assert!(node.writer().write_late(mutation, created_millis).await);
+        }
+        assert_eq!(under(town, 1).await, [7], "VN1");
+    });
+}
+
+#[test]
+fn the_build_finds_a_row_that_only_a_pending_replica_has() {
+    with_base(async |town| {
+        let alter = |count| {
+            town.changed(&format!(
+                "ALTER KEYSPACE ks WITH replication = {{'class': 'SimpleStrategy', 'replication_factor': {count}}}"
+            ))
+        };
+        town.tell(&Town::moved(alter(2)));
+        town.tell(&alter(3));
+        let (node, row) = (town.node(1), mutation_of(town, SET_V));
+        let set = node
+            .context()
+            .peek()
+            .replicas_in(row.table, row.token())
+            .unwrap();
+        let mut nodes = town.nodes().into_iter();
+        let pending = nodes.find(|node| !set.is_natural(node.me())).unwrap();
+        pending.replica().apply_here(row.into()).await.unwrap();
+
+        town.tell(&with_view(town, BY_V));
+        let metadata = node.current_metadata();
+        let view = metadata.table("ks", "by_v").unwrap().id;
+        let pointing = Pointing::of(&metadata, view).unwrap();
+        let built = node
+            .views()
+            .build_from_pending_replicas(&metadata, pointing, TokenRange::FULL);
+        built.await.unwrap();
+        town.tell(&Town::moved(metadata.as_ref().clone()));
+        let select = "SELECT k FROM ks.by_v WHERE v = 1";
+        let rows = pages(town, select, ConsistencyLevel::All, 9).await;
+        assert_eq!(rows, [[Some(7)]], "VN1");
+    });
+}
+
+/// A base row whose entry is on no replica of the view.
+async fn lose_entry(town: &Town) {
+    run(town, SET_V).await;
+    town.tell(&with_view(town, BY_V));
+    assert!(under(town, 1).await.is_empty());
+}
+
+#[test]
+fn repair_of_the_base_restores_a_lost_view_entry() {
+    with_base(async |town| {
+        lose_entry(town).await;
+        let node = town.node(1);
+        let (ranges, sums) = node.repair_with_views(&node.tables("ks", "r"));
+        let sum = *sums.collect::<Vec<_>>().await.last().unwrap();
+        assert_eq!((sum.ranges, sum.failed, sum.incomplete), (ranges, 0, 0));
+        assert_eq!(under(town, 1).await, [7]);
+    });
+}
+
+#[test]
+fn a_lost_view_entry_returns_within_a_week() {
+    with_base(async |town| {
+        lose_entry(town).await;
+        for node in town.nodes() {
+            node.world().spawn(node.views().clone().clean_views());
+        }
+        town.sleep(Duration::from_hours(7 * 24 + 1)).await;
+        assert_eq!(under(town, 1).await, [7]);
+    });
+}

@@ -1,0 +1,244 @@
+//! Who clients are and what they may do: logging in, checking plans, changing roles.
+//!
+//! One authorizer for every protocol: [`Prepared::authorize`] over the
+//! metadata, which this node has whoever else is down. What is revoked is gone with the next request.
+
+use crate::World;
+use crate::context::NodeContext;
+use crate::context::world::random_bytes;
+use crate::membership::metadata_log::CommitError;
+use crate::membership::metadata_log::MetadataService;
+use crate::statements::passwords::Attempt;
+use crate::statements::passwords::Passwords;
+use quorate_cluster::Change;
+use quorate_cluster::Metadata;
+use quorate_cluster::SaltedHash;
+use quorate_cluster::Transformation;
+use quorate_query::Plan;
+use quorate_query::Prepared;
+use quorate_query::RolePlan;
+use quorate_request::Login;
+use quorate_request::Options;
+use quorate_request::Outcome;
+use quorate_request::Response;
+use quorate_types::RequestError;
+use std::net::IpAddr;
+use std::net::Ipv4Addr;
+use std::ops::Deref;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Between two attempts to write down the first superuser.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// How long generated passwords are.
+const GENERATED_CHARS: usize = 20;
+
+/// Authenticates clients, authorizes statements and changes roles.
+#[derive(Clone)]
+pub(crate) struct AccessControl<W: World>(Arc<AccessControlInner<W>>);
+
+struct AccessControlInner<W: World> {
+    context: NodeContext<W>,
+    metadata_service: MetadataService<W>,
+    passwords: Passwords,
+}
+
+impl<W: World> Deref for AccessControl<W> {
+    type Target = NodeContext<W>;
+
+    fn deref(&self) -> &NodeContext<W> {
+        &self.0.context
+    }
+}
+
+impl<W: World> AccessControl<W> {
+    pub(crate) fn new(
+        context: &NodeContext<W>,
+        metadata_service: &MetadataService<W>,
+        passwords: Passwords,
+    ) -> Self {
+        Self(Arc::new(AccessControlInner {
+            context: context.clone(),
+            metadata_service: metadata_service.clone(),
+            passwords,
+        }))
+    }
+
+    fn inner(&self) -> &AccessControlInner<W> {
+        &self.0
+    }
+
+    fn metadata_service(&self) -> &MetadataService<W> {
+        &self.0.metadata_service
+    }
+
+    /// Whether the request's role may run the plan.
+    pub(crate) fn authorize(
+        &self,
+        metadata: &Metadata,
+        options: &Options,
+        prepared: &Prepared,
+    ) -> Result<(), RequestError> {
+        self.authorize_login(metadata, options.login.as_ref(), prepared)
+    }
+
+    /// Whether whoever has logged in may run the plan. Without authentication everybody may run
+    /// everything. A role that was dropped is gone for those who are still connected, also when there is
+    /// another one of its name.
+    pub(crate) fn authorize_login(
+        &self,
+        metadata: &Metadata,
+        login: Option<&Login>,
+        prepared: &Prepared,
+    ) -> Result<(), RequestError> {
+        match login {
+            Some(login) if metadata.has_role_of(login) => prepared.authorize(metadata, &login.role),
+            None if !self.config().authentication => Ok(()),
+            Some(login) => Err(RequestError::Unauthorized(format!(
+                "The role {} that you logged in as has been dropped",
+                login.role
+            ))),
+            None => {
+                let message = "You have not logged in".to_owned();
+                Err(RequestError::Unauthorized(message))
+            }
+        }
+    }
+
+    /// Logs in as the role of this name, if the password is its. The answer does not tell whether it is
+    /// the name or the password that is wrong.
+    ///
+    /// # Errors
+    /// It is not, or too many try at once.
+    pub(crate) async fn log_in(
+        &self,
+        name: String,
+        password: String,
+        from: IpAddr,
+    ) -> Result<Login, RequestError> {
+        let metadata = self.current_metadata();
+        let role = metadata.roles.get(&name);
+        let hash = role.and_then(|role| role.salted_hash.as_ref());
+        let attempt = Attempt { name: &name, from };
+        let passwords = &self.inner().passwords;
+        if !passwords.is_of(attempt, &password, hash).await? {
+            return Err(RequestError::Authentication(format!(
+                "Provided username {name} and/or password are incorrect"
+            )));
+        }
+        // By the metadata that the hash is of: what has changed since is seen by the next request.
+        metadata.login(&name).ok_or_else(|| {
+            RequestError::Authentication(format!("{name} is not permitted to log in"))
+        })
+    }
+
+    /// CREATE, ALTER, DROP, GRANT, REVOKE. What the client is warned of is what this node knew before:
+    /// others may be granting the same at the same time.
+    pub(crate) async fn change_roles(
+        &self,
+        options: &Options,
+        plan: &RolePlan,
+    ) -> Result<Response, RequestError> {
+        let generated = plan
+            .generates_password()
+            .then(|| generated_password(self.world()));
+        let hash = match plan.password().or(generated.as_deref()) {
+            Some(password) => Some(self.hash(options, password.to_owned()).await?),
+            None => None,
+        };
+        let transformation = plan.transformation(hash);
+        let before = self.current_metadata();
+        let (change, _) = self
+            .metadata_service()
+            .commit(authored(options, transformation))
+            .await?;
+        let outcome = match &generated {
+            None => Outcome::Void,
+            // IF [NOT] EXISTS may have left the role as it was.
+            Some(_) if change == Change::None => Outcome::Rows(plan.generated(None)),
+            Some(password) => Outcome::Rows(plan.generated(Some(password))),
+        };
+        Ok(Response {
+            warnings: plan.warning(&before).into_iter().collect(),
+            ..Response::from(outcome)
+        })
+    }
+
+    async fn hash(&self, options: &Options, password: String) -> Result<SaltedHash, RequestError> {
+        let salt = random_bytes(self.world());
+        let attempt = Attempt {
+            name: options.login.as_ref().map_or("", |login| &login.role),
+            from: options.client.unwrap_or(Ipv4Addr::UNSPECIFIED.into()),
+        };
+        self.inner().passwords.hash(attempt, password, salt).await
+    }
+
+    /// Makes the role that the configuration names, if the cluster has none.
+    pub(crate) async fn create_initial_superuser(self) {
+        let Some(initial) = self.config().initial_superuser.clone() else {
+            return;
+        };
+        let mut said = None;
+        while self.current_metadata().roles.is_empty() {
+            let made = self.commit_superuser(&initial.name, &initial.password);
+            match made.await {
+                Ok(()) => {
+                    tracing::info!(name = initial.name, "created the initial superuser");
+                    return;
+                }
+                Err(error) => {
+                    let what = format!("cannot create the initial superuser yet: {error}");
+                    self.note_wait(&mut said, what);
+                }
+            }
+            self.world().sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    async fn commit_superuser(&self, name: &str, password: &str) -> Result<(), RequestError> {
+        let first = Transformation::CreateFirstSuperuser {
+            name: name.to_owned(),
+            salted_hash: self.hash(&Options::default(), password.to_owned()).await?,
+        };
+        let committed: Result<_, CommitError> = self.metadata_service().commit(first).await;
+        committed?;
+        Ok(())
+    }
+}
+
+/// A password that nobody guesses: each character is one of 62.
+fn generated_password<W: World>(world: &W) -> String {
+    let characters = ('a'..='z').chain('A'..='Z').chain('0'..='9');
+    let characters: Vec<char> = characters.collect();
+    let one = || {
+        let index = world.random() % characters.len() as u64;
+        characters.get(index as usize).copied()
+    };
+    (0..GENERATED_CHARS).filter_map(|_| one()).collect()
+}
+
+/// What is asked for in the name of the request's role, so that it gets every permission on what it
+/// creates.
+pub(crate) fn authored(options: &Options, asked: Transformation) -> Transformation {
+    match &options.login {
+        None => asked,
+        Some(login) => Transformation::Authored {
+            author: login.role.to_string(),
+            asked: Box::new(asked),
+        },
+    }
+}
+
+/// Whether a statement's text must not be shown to anybody.
+pub(crate) fn has_secret(plan: &Plan) -> bool {
+    matches!(plan, Plan::Roles(plan) if plan.has_secret())
+}
+
+/// A statement's text as traces and tables show it.
+pub(crate) fn shown_text<'a>(plan: &Plan, text: &'a str) -> &'a str {
+    if has_secret(plan) {
+        "(statement hidden because it contains a password)"
+    } else {
+        text
+    }
+}

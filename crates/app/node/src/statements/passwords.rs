@@ -1,0 +1,296 @@
+//! Hashing passwords and comparing with hashes: work that is slow on purpose, so only so much of it
+//! is done at once, on threads of its own, and those who wait take turns.
+//!
+//! ```text
+//!   given lately and right ──▶ believed at once
+//!   being compared just now ─▶ waits for the same answer
+//!   else: a turn ────────────▶ compared on a thread
+//! ```
+//!
+//! Addresses take turns, and names that are tried from one address do. So a flood of wrong passwords
+//! delays those who try the same name from the same address, and nobody locks a role out.
+
+pub(crate) mod permits;
+
+pub(crate) use permits::at_once_max;
+
+use permits::Turns;
+use quorate_cluster::SaltedHash;
+use quorate_types::RequestError;
+use ring::hmac;
+use std::collections::HashMap;
+use std::net::IpAddr;
+use std::sync::Mutex;
+use std::sync::MutexGuard;
+use std::sync::PoisonError;
+use tokio::runtime::Handle;
+use tokio::sync::oneshot;
+
+/// bcrypt's work factor: some fifty milliseconds.
+const COST: u32 = 10;
+/// What a password is compared with when nobody has the name: nobody shall learn which names there
+/// are from how long the answer takes.
+const NOBODYS_HASH: &str = "$2a$10$N9qo8uLOickgx2ZMRZoMyeIjZAgcfl7p92ldGxad68LJZdL17lhWy";
+/// Hashes whose password was given lately, at most.
+const PROVEN_MAX: usize = 1_024;
+
+/// Bounds what passwords cost.
+#[derive(Debug)]
+pub(crate) struct Passwords {
+    /// Known to this process only: with it, a password can be remembered without being kept.
+    key: hmac::Key,
+    turns: Turns,
+    known: Mutex<Known>,
+}
+
+/// Digests of a hash and a password that was given for it.
+#[derive(Debug, Default)]
+struct Known {
+    /// What was right: whoever gives it again is believed at once. A role with another password has
+    /// another hash, so nothing here outlives a change.
+    proven: HashMap<String, Digest>,
+    /// What is being compared now, and who else waits for the answer.
+    compared: HashMap<Digest, Vec<oneshot::Sender<bool>>>,
+}
+
+type Digest = [u8; 32];
+
+/// Who gives a password, for whom.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Attempt<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) from: IpAddr,
+}
+
+impl Passwords {
+    /// `secret` is known to nobody else.
+    pub(crate) fn new(secret: &[u8]) -> Self {
+        Self {
+            key: hmac::Key::new(hmac::HMAC_SHA256, secret),
+            turns: Turns::new(at_once_max()),
+            known: Mutex::default(),
+        }
+    }
+
+    /// Nothing panics while it holds the lock.
+    fn known(&self) -> MutexGuard<'_, Known> {
+        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn digest<const PARTS: usize>(&self, parts: [&str; PARTS]) -> Digest {
+        let mut context = hmac::Context::with_key(&self.key);
+        for part in parts {
+            context.update(&part.len().to_be_bytes());
+            context.update(part.as_bytes());
+        }
+        let tag = context.sign();
+        tag.as_ref().try_into().unwrap_or_default()
+    }
+
+    /// The hash of a password, with this salt.
+    pub(crate) async fn hash(
+        &self,
+        attempt: Attempt<'_>,
+        password: String,
+        salt: [u8; 16],
+    ) -> Result<SaltedHash, RequestError> {
+        let work = move || {
+            let parts = bcrypt::hash_with_salt(password, COST, salt).ok()?;
+            SaltedHash::new(parts.format_for_version(bcrypt::Version::TwoA))
+        };
+        let hashed = self.in_turn(attempt, true, work).await?;
+        hashed.ok_or_else(|| {
+            RequestError::Server("internal error: failed to hash the password".to_owned())
+        })
+    }
+
+    /// Whether the password is the hash's; never without a hash, which takes as long.
+    pub(crate) async fn is_of(
+        &self,
+        attempt: Attempt<'_>,
+        password: &str,
+        hash: Option<&SaltedHash>,
+    ) -> Result<bool, RequestError> {
+        let compared = hash.map_or(NOBODYS_HASH, SaltedHash::expose);
+        // With the name in it, names that nobody has are compared one by one like those that somebody has.
+        let digest = self.digest([attempt.name, compared, password]);
+        loop {
+            let answer = {
+                let mut known = self.known();
+                if known.proven.get(compared) == Some(&digest) {
+                    return Ok(hash.is_some());
+                }
+                match known.compared.get_mut(&digest) {
+                    None => {
+                        known.compared.insert(digest, Vec::new());
+                        None
+                    }
+                    Some(others) => {
+                        let (tell, answer) = oneshot::channel();
+                        others.push(tell);
+                        Some(answer)
+                    }
+                }
+            };
+            let Some(answer) = answer else {
+                return self.compare(attempt, digest, password, hash).await;
+            };
+            // An error means that whoever compared it has given up: then it is for this one.
+            if let Ok(is_right) = answer.await {
+                return Ok(is_right);
+            }
+        }
+    }
+
+    async fn compare(
+        &self,
+        attempt: Attempt<'_>,
+        digest: Digest,
+        password: &str,
+        hash: Option<&SaltedHash>,
+    ) -> Result<bool, RequestError> {
+        // Forgets whom to tell, should this be dropped or fail: they try by themselves.
+        let _comparing = Comparing(self, digest);
+        let (password, own_hash) = (password.to_owned(), hash.cloned());
+        let work = move || {
+            let compared = own_hash.as_ref().map_or(NOBODYS_HASH, SaltedHash::expose);
+            // A hash that was given by hand may be none; then no password is its.
+            bcrypt::verify(password, compared).unwrap_or(false) && own_hash.is_some()
+        };
+        let is_right = self.in_turn(attempt, false, work).await?;
+        let mut known = self.known();
+        if let Some(hash) = hash.filter(|_| is_right) {
+            if known.proven.len() >= PROVEN_MAX {
+                known.proven.clear();
+            }
+            known.proven.insert(hash.expose().to_owned(), digest);
+        }
+        for other in known.compared.remove(&digest).unwrap_or_default() {
+            let _ = other.send(is_right);
+        }
+        Ok(is_right)
+    }
+
+    async fn in_turn<T: Send + 'static>(
+        &self,
+        attempt: Attempt<'_>,
+        has_logged_in: bool,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, RequestError> {
+        // Which name it is stays secret: names that exist and names that do not wait alike.
+        let [name, ..] = self.digest([attempt.name]);
+        let turn = self.turns.take(attempt.from, name, has_logged_in);
+        let turn = turn.await.ok_or_else(|| {
+            RequestError::Overloaded(
+                "too many login attempts are waiting for a password check; retry later".to_owned(),
+            )
+        })?;
+        // The simulator has no threads: there, time stands still meanwhile.
+        let Ok(runtime) = Handle::try_current() else {
+            return Ok(work());
+        };
+        // The turn ends with the work, also when nobody waits for it any more.
+        let done = runtime.spawn_blocking(move || {
+            let done = work();
+            drop(turn);
+            done
+        });
+        let done = done.await;
+        done.map_err(|_| {
+            RequestError::Server("internal error: the password check did not complete".to_owned())
+        })
+    }
+}
+
+/// A password that is being compared.
+struct Comparing<'a>(&'a Passwords, Digest);
+
+impl Drop for Comparing<'_> {
+    fn drop(&mut self) {
+        self.0.known().compared.remove(&self.1);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures_util::future::join_all;
+    use std::net::Ipv4Addr;
+
+    const ANN: Attempt<'_> = Attempt {
+        name: "ann",
+        from: IpAddr::V4(Ipv4Addr::LOCALHOST),
+    };
+
+    async fn hash(passwords: &Passwords, password: &str, salt: u8) -> SaltedHash {
+        let hash = passwords.hash(ANN, password.to_owned(), [salt; 16]).await;
+        hash.unwrap()
+    }
+
+    #[tokio::test]
+    async fn only_the_password_is_of_its_hash() {
+        let passwords = Passwords::new(b"key");
+        let hash = hash(&passwords, "secret", 7).await;
+        assert!(hash.expose().starts_with("$2a$10$"));
+        let is_of = async |password, hash| passwords.is_of(ANN, password, hash).await;
+        for _ in 0..2 {
+            assert_eq!(is_of("secret", Some(&hash)).await, Ok(true));
+            assert_eq!(is_of("Secret", Some(&hash)).await, Ok(false));
+            // Known to everybody, and still nobody's.
+            assert_eq!(is_of("password", None).await, Ok(false));
+        }
+        let no_hash = SaltedHash::new(format!("$2a$10${}", "x".repeat(53)));
+        assert_eq!(is_of("secret", no_hash.as_ref()).await, Ok(false));
+    }
+
+    #[tokio::test]
+    async fn what_was_right_is_believed_at_once_until_the_hash_is_another() {
+        let passwords = Passwords::new(b"key");
+        let old = hash(&passwords, "secret", 7).await;
+        assert_eq!(passwords.is_of(ANN, "secret", Some(&old)).await, Ok(true));
+        // Nothing can be compared any more: only what is known is right.
+        let busy = passwords.turns.fill(ANN.from);
+        assert_eq!(passwords.is_of(ANN, "secret", Some(&old)).await, Ok(true));
+        assert!(passwords.is_of(ANN, "Secret", Some(&old)).await.is_err());
+        drop(busy);
+        let new = hash(&passwords, "other", 8).await;
+        assert_eq!(passwords.is_of(ANN, "secret", Some(&new)).await, Ok(false));
+    }
+
+    #[tokio::test]
+    async fn many_who_give_the_same_password_wait_for_one_comparison() {
+        let passwords = Passwords::new(b"key");
+        let hash = hash(&passwords, "secret", 7).await;
+        // Many more than may wait for a turn.
+        let all = (0..1_000).map(|_| passwords.is_of(ANN, "secret", Some(&hash)));
+        assert!(join_all(all).await.iter().all(|answer| *answer == Ok(true)));
+        let all = (0..1_000).map(|_| passwords.is_of(ANN, "wrong", Some(&hash)));
+        assert!(
+            join_all(all)
+                .await
+                .iter()
+                .all(|answer| *answer == Ok(false))
+        );
+        assert!(passwords.known().compared.is_empty());
+    }
+
+    #[test]
+    fn whoever_waits_for_one_that_gave_up_compares_by_itself() {
+        let mut builder = tokio::runtime::Builder::new_current_thread();
+        let runtime = builder.max_blocking_threads(1).build().unwrap();
+        runtime.block_on(async {
+            let passwords = Passwords::new(b"key");
+            let hash = hash(&passwords, "secret", 7).await;
+            // Occupy the only blocking thread, so that the first comparison cannot finish early.
+            let (release, released) = std::sync::mpsc::channel::<()>();
+            runtime.spawn_blocking(move || released.recv());
+            let mut first = Box::pin(passwords.is_of(ANN, "secret", Some(&hash)));
+            assert!(futures_util::poll!(&mut first).is_pending());
+            let mut second = Box::pin(passwords.is_of(ANN, "secret", Some(&hash)));
+            assert!(futures_util::poll!(&mut second).is_pending());
+            drop(first);
+            drop(release);
+            assert_eq!(second.await, Ok(true));
+        });
+    }
+}

@@ -1,0 +1,767 @@
+//! Client requests: from a statement with its values to a response, whatever protocol it came by.
+//!
+//! ```text
+//!   admit ──▶ begin ──▶ plan_of ──▶ authorize ──▶ run ──▶ trace
+//!                                                  ├──▶ select, system tables     select.rs
+//!                                                  ├──▶ modify, batches           modify.rs
+//!                                                  ├──▶ with conditions, SETTLE   conditional.rs
+//!                                                  ├──▶ schema, truncate          change.rs, truncate.rs
+//!                                                  └──▶ roles                     access.rs
+//! ```
+//!
+//! What plans are bound with is in `context.rs`, what calls user functions in `calls.rs`. Nothing is decided here about
+//! replicas: that is for `write_path.rs` and `read_path.rs`.
+
+mod calls;
+mod change;
+mod conditional;
+mod context;
+mod explain;
+mod modify;
+mod select;
+mod truncate;
+
+use crate::Condition;
+use crate::World;
+use crate::context::NodeContext;
+use crate::coordinator::read_path::Reader;
+use crate::coordinator::write_path::Writer;
+use crate::membership::metadata_log::MetadataService;
+use crate::membership::readiness::ReadinessProbe;
+use crate::metrics::Answered;
+use crate::metrics::Operation;
+use crate::services::counters::CounterService;
+use crate::services::lwt::LwtService;
+use crate::services::movement::MovementService;
+use crate::services::prepared::CachedStatement;
+use crate::services::prepared::PreparedStatements;
+use crate::services::views::ViewService;
+use crate::statements::access::AccessControl;
+use crate::statements::access::shown_text;
+use crate::statements::functions::Functions;
+use crate::statements::passwords::permits::at_once_max;
+use crate::statements::system_tables::SystemTables;
+use crate::statements::traces::Traced;
+use crate::statements::traces::Tracer;
+use bytes::Bytes;
+use explain::explained;
+use quorate_cluster::Metadata;
+use quorate_data::counter::operation::named_at;
+use quorate_gossip::ApplicationState;
+use quorate_query::BoundValue;
+use quorate_query::Plan;
+use quorate_query::RowPlan;
+use quorate_query::TimestampLimits;
+use quorate_request::Batch;
+use quorate_request::Connected;
+use quorate_request::Execute;
+use quorate_request::Frontend;
+use quorate_request::Held;
+use quorate_request::Login;
+use quorate_request::Options;
+use quorate_request::Outcome;
+use quorate_request::PreparedStatement;
+use quorate_request::Response;
+use quorate_request::ResultColumns;
+use quorate_request::Share;
+use quorate_request::Statement;
+use quorate_request::StatementId;
+use quorate_types::ConsistencyLevel;
+use quorate_types::Deadline;
+use quorate_types::HostId;
+use quorate_types::Monotonic;
+use quorate_types::NowInSeconds;
+use quorate_types::RequestError;
+use quorate_types::TableId;
+use quorate_types::WriteTimestamp;
+use std::collections::BTreeMap;
+use std::future::Future;
+use std::net::IpAddr;
+use std::ops::Deref;
+use std::sync::Arc;
+use std::sync::Weak;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+/// What every part of one request shares.
+struct Request<'a> {
+    options: &'a Options,
+    metadata: Arc<Metadata>,
+    level: ConsistencyLevel,
+    started: Monotonic,
+    now: NowInSeconds,
+    now_millis: i64,
+    timestamp: WriteTimestamp,
+    timestamps: TimestampLimits,
+    /// Whether anybody looks at what the request did.
+    wants_receipt: bool,
+}
+
+impl Request<'_> {
+    /// When the request's time is up: the client's own patience, at most the node's limit.
+    fn deadline(&self, limit: Duration) -> Deadline {
+        let wanted = self.options.timeout.unwrap_or(limit);
+        Deadline(self.started.after(wanted.min(limit)))
+    }
+}
+
+/// Executes client requests.
+#[derive(Clone)]
+pub(crate) struct Executor<W: World>(Arc<ExecutorInner<W>>);
+
+struct ExecutorInner<W: World> {
+    context: NodeContext<W>,
+    metadata_service: MetadataService<W>,
+    readiness_probe: ReadinessProbe<W>,
+    writer: Writer<W>,
+    reader: Reader<W>,
+    lwt: LwtService<W>,
+    counter_service: CounterService<W>,
+    views: ViewService<W>,
+    movements: MovementService<W>,
+    access: AccessControl<W>,
+    tracer: Tracer<W>,
+    system_tables: SystemTables<W>,
+    prepared: Arc<PreparedStatements>,
+    functions: Functions,
+}
+
+impl<W: World> Deref for Executor<W> {
+    type Target = NodeContext<W>;
+
+    fn deref(&self) -> &NodeContext<W> {
+        &self.0.context
+    }
+}
+
+impl<W: World> Executor<W> {
+    #[expect(
+        clippy::too_many_arguments,
+        reason = "one argument for each service that it calls"
+    )]
+    pub(crate) fn new(
+        context: &NodeContext<W>,
+        metadata_service: &MetadataService<W>,
+        readiness_probe: &ReadinessProbe<W>,
+        writer: &Writer<W>,
+        reader: &Reader<W>,
+        lwt: &LwtService<W>,
+        counter_service: &CounterService<W>,
+        views: &ViewService<W>,
+        movements: &MovementService<W>,
+        access: &AccessControl<W>,
+        tracer: &Tracer<W>,
+        system_tables: &SystemTables<W>,
+        prepared: Arc<PreparedStatements>,
+    ) -> Self {
+        Self(Arc::new(ExecutorInner {
+            context: context.clone(),
+            metadata_service: metadata_service.clone(),
+            readiness_probe: readiness_probe.clone(),
+            writer: writer.clone(),
+            reader: reader.clone(),
+            lwt: lwt.clone(),
+            counter_service: counter_service.clone(),
+            views: views.clone(),
+            movements: movements.clone(),
+            access: access.clone(),
+            tracer: tracer.clone(),
+            system_tables: system_tables.clone(),
+            prepared,
+            functions: Functions::new(at_once_max()),
+        }))
+    }
+
+    fn inner(&self) -> &ExecutorInner<W> {
+        &self.0
+    }
+
+    fn metadata_service(&self) -> &MetadataService<W> {
+        &self.0.metadata_service
+    }
+
+    fn readiness_probe(&self) -> &ReadinessProbe<W> {
+        &self.0.readiness_probe
+    }
+
+    fn writer(&self) -> &Writer<W> {
+        &self.0.writer
+    }
+
+    fn reader(&self) -> &Reader<W> {
+        &self.0.reader
+    }
+
+    fn lwt(&self) -> &LwtService<W> {
+        &self.0.lwt
+    }
+
+    fn counter_service(&self) -> &CounterService<W> {
+        &self.0.counter_service
+    }
+
+    fn views(&self) -> &ViewService<W> {
+        &self.0.views
+    }
+
+    fn movements(&self) -> &MovementService<W> {
+        &self.0.movements
+    }
+
+    fn access(&self) -> &AccessControl<W> {
+        &self.0.access
+    }
+
+    fn tracer(&self) -> &Tracer<W> {
+        &self.0.tracer
+    }
+
+    fn system_tables(&self) -> &SystemTables<W> {
+        &self.0.system_tables
+    }
+
+    async fn execute_planned(
+        &self,
+        execute: &mut Execute,
+        asked: &mut Asked,
+    ) -> Result<Response, RequestError> {
+        let share = execute.options.share.as_ref();
+        let _counted = self.admit(share)?;
+        let _planned = hold_plans(share, [&execute.statement])?;
+        let mut request = self.begin(&execute.options, asked)?;
+        let is_prepared = matches!(execute.statement, Statement::Prepared(_));
+        let cached = self.plan_of(&mut execute.statement, &request)?;
+        let plan = &cached.prepared.plan;
+        asked.operation = operation_of(plan);
+        asked.table = table_of(plan);
+        request.wants_receipt |= matches!(plan, Plan::ExplainConsistency(_));
+        self.access()
+            .authorize(&request.metadata, &execute.options, &cached.prepared)?;
+        let _computed = if cached.prepared.computes_values() {
+            let (values, names) = (&mut execute.values, execute.names.take());
+            Some(Box::pin(self.compute_values(&request, &cached, values, names)).await?)
+        } else {
+            None
+        };
+        let names = execute.names.as_deref();
+        let mut response = self.run(&request, &cached, &execute.values, names).await?;
+        let is_conditional = is_conditional(plan);
+        let title = if is_prepared {
+            // Which columns an answer to conditions has is known with it.
+            response.columns = (!is_conditional).then_some(ResultColumns {
+                id: cached.prepared.result_metadata_id,
+                have_changed: cached.have_columns_changed,
+            });
+            "Execute CQL3 prepared query"
+        } else {
+            "Execute CQL3 query"
+        };
+        let shown = shown_text(plan, &cached.text);
+        self.trace(&request, title, shown, &mut response);
+        Ok(response)
+    }
+
+    fn prepare_planned(
+        &self,
+        text: String,
+        options: Options,
+    ) -> Result<PreparedStatement, RequestError> {
+        let share = options.share.as_ref();
+        let _counted = self.admit(share)?;
+        let _planned = hold_plan(share, &text)?;
+        let started = self.now();
+        let (keyspace, login) = (options.keyspace, options.login);
+        let metadata = self.current_metadata();
+        let prepared = quorate_query::prepare(&text, &metadata, keyspace.as_deref())?;
+        self.access()
+            .authorize_login(&metadata, login.as_ref(), &prepared)?;
+        let schema_epoch = metadata.schema_epoch;
+        let before = self.inner().prepared.get(&prepared.id);
+        let cached = CachedStatement {
+            have_columns_changed: before
+                .is_some_and(|before| before.columns_change_with(&prepared)),
+            is_outdated: false,
+            is_kept: true,
+            prepared,
+            text,
+            keyspace,
+            schema_epoch,
+        };
+        let cached = self.inner().prepared.insert(cached)?;
+        let prepared = &cached.prepared;
+        let tracing_id = options.trace.then(|| {
+            let query = shown_text(&prepared.plan, &cached.text).to_owned();
+            let traced = Traced {
+                request: "Preparing CQL3 query",
+                parameters: BTreeMap::from([("query".to_owned(), query)]),
+                client: options.client,
+                duration: self.now().since(started),
+            };
+            self.tracer().keep_trace(traced, None)
+        });
+        Ok(PreparedStatement {
+            tracing_id,
+            id: prepared.id,
+            markers: prepared.markers.clone(),
+            result_columns: prepared.result_columns.clone(),
+            result_metadata_id: prepared.result_metadata_id,
+            partition_key_markers: prepared.partition_key_markers.clone(),
+            is_idempotent: prepared.is_idempotent,
+            is_select: matches!(prepared.plan, Plan::Rows(RowPlan::Select(_))),
+            is_conditional: is_conditional(&prepared.plan),
+        })
+    }
+
+    async fn run_batch(
+        &self,
+        batch: &mut Batch,
+        asked: &mut Asked,
+    ) -> Result<Response, RequestError> {
+        let share = batch.options.share.as_ref();
+        let _counted = self.admit(share)?;
+        let _planned = hold_plans(share, batch.statements.iter().map(|(one, _)| one))?;
+        let request = self.begin(&batch.options, asked)?;
+        let mut prepared = Vec::with_capacity(batch.statements.len());
+        let mut computed: Vec<Held> = Vec::new();
+        for (statement, values) in &mut batch.statements {
+            let cached = self.plan_of(statement, &request)?;
+            self.access()
+                .authorize(&request.metadata, &batch.options, &cached.prepared)?;
+            if cached.prepared.computes_values() {
+                computed
+                    .push(Box::pin(self.compute_values(&request, &cached, values, None)).await?);
+            }
+            prepared.push((cached, values.as_slice()));
+        }
+        let statements = prepared.iter().map(|(cached, values)| {
+            let plan = cached.prepared.modification()?;
+            Ok::<_, RequestError>((plan, *values))
+        });
+        let statements = statements.collect::<Result<Vec<_>, _>>()?;
+        asked.table = statements.first().map(|(plan, _)| plan.table().id);
+        let shown = format!("a batch of {} statements", statements.len());
+        let title = "Execute batch of CQL3 queries";
+        if statements.iter().any(|(plan, _)| plan.is_conditional()) {
+            asked.operation = Operation::Conditional;
+            let given: Vec<_> = prepared
+                .iter()
+                .map(|(cached, values)| (Arc::clone(cached), *values, None))
+                .collect();
+            let decided = Box::pin(self.run_conditional(&request, &given, true));
+            let mut response = decided.await?;
+            self.trace(&request, title, &shown, &mut response);
+            return Ok(response);
+        }
+        let reads = self.with_context(&request, &[], None, |context| {
+            quorate_query::batch_reads(&statements, context)
+        })?;
+        let found = self.find(&request, reads).await?;
+        let mut tables = statements.iter().map(|(plan, _)| plan.table());
+        let has_counters = tables.any(|table| table.is_counter());
+        let bound = self.with_context(&request, &[], None, |context| {
+            self.date_deletions(context, has_counters);
+            quorate_query::batch(batch.kind, &statements, context, &found)
+        })?;
+        let mut response = self.write_bound(&request, bound).await?;
+        self.trace(&request, title, &shown, &mut response);
+        Ok(response)
+    }
+}
+
+impl<W: World> Frontend for Executor<W> {
+    async fn execute(&self, mut execute: Execute) -> Result<Response, RequestError> {
+        let mut asked = self.asked(Operation::Unplanned, &execute.options);
+        let answer = self.execute_planned(&mut execute, &mut asked).await;
+        self.note_answer(&asked, answer.as_ref().err());
+        answer
+    }
+
+    async fn prepare(
+        &self,
+        text: String,
+        options: Options,
+    ) -> Result<PreparedStatement, RequestError> {
+        let asked = self.asked(Operation::Prepare, &options);
+        let answer = self.prepare_planned(text, options);
+        self.note_answer(&asked, answer.as_ref().err());
+        answer
+    }
+
+    async fn batch(&self, mut batch: Batch) -> Result<Response, RequestError> {
+        let mut asked = self.asked(Operation::Write, &batch.options);
+        let answer = self.run_batch(&mut batch, &mut asked).await;
+        self.note_answer(&asked, answer.as_ref().err());
+        answer
+    }
+
+    fn waits_for(&self) -> Option<Arc<String>> {
+        NodeContext::waits_for(self).load_full()
+    }
+
+    fn requires_authentication(&self) -> bool {
+        self.config().authentication
+    }
+
+    async fn authenticate(
+        &self,
+        name: String,
+        password: String,
+        from: IpAddr,
+    ) -> Result<Login, RequestError> {
+        // Logins have limits of their own, and keep nobody from asking. A node that was drained, or has left, still answers its operator.
+        if self.waits_for().is_some() {
+            self.must_serve()?;
+        }
+        self.access().log_in(name, password, from).await
+    }
+
+    fn note_connection(&self, connection: Weak<dyn Connected>) {
+        self.system_tables().clients().note(connection);
+    }
+
+    fn metadata(&self) -> Arc<Metadata> {
+        self.current_metadata()
+    }
+
+    fn is_up(&self, host: HostId) -> bool {
+        self.is_peer_up(host)
+    }
+
+    fn is_ready(&self, host: HostId) -> bool {
+        if host == self.me() {
+            return self.is_serving()
+                && !self.readiness_probe().is_ending()
+                && !self.is_fenced(host);
+        }
+        let gossip = self.gossip();
+        let endpoint = gossip.endpoint(host);
+        gossip.is_up(host)
+            && endpoint.is_some_and(|endpoint| {
+                let says = |state| endpoint.value(state).is_some_and(|value| value == "true");
+                says(ApplicationState::Ready)
+                    && !says(ApplicationState::Draining)
+                    && !Condition::Fenced.is_in(endpoint)
+            })
+    }
+
+    fn host_id(&self) -> HostId {
+        self.me()
+    }
+
+    fn changed(&self, seen: u64) -> impl Future<Output = u64> + Send {
+        self.change_after(seen)
+    }
+}
+
+/// What is counted of a request, whatever becomes of it.
+struct Asked {
+    /// Of a batch, the first one.
+    table: Option<TableId>,
+    operation: Operation,
+    level: ConsistencyLevel,
+    started: Monotonic,
+}
+
+fn operation_of(plan: &Plan) -> Operation {
+    match plan {
+        Plan::Rows(rows) if rows.is_conditional() => Operation::Conditional,
+        Plan::Rows(RowPlan::Select(_)) => Operation::Read,
+        Plan::Rows(RowPlan::Modify(_) | RowPlan::Batch(_)) => Operation::Write,
+        _ => Operation::Other,
+    }
+}
+
+fn table_of(plan: &Plan) -> Option<TableId> {
+    match plan {
+        Plan::Rows(RowPlan::Select(select)) => Some(select.table().id),
+        Plan::Rows(RowPlan::Modify(modify)) => Some(modify.table().id),
+        Plan::Rows(RowPlan::Batch(batch)) => batch.tables().next().map(|table| table.id),
+        _ => None,
+    }
+}
+
+fn is_conditional(plan: &Plan) -> bool {
+    matches!(plan, Plan::Rows(rows) if rows.is_conditional())
+}
+
+/// Clients whose clocks are right stay below this.
+const TIMESTAMP_AHEAD_USUAL: Duration = Duration::from_hours(1);
+/// Shorter texts do not become plans that are worth counting.
+const COUNTED_TEXT_BYTES_MIN: usize = 1 << 10;
+
+/// Holds what the plan of a text will take.
+fn hold_plan(share: Option<&Share>, text: &str) -> Result<Held, RequestError> {
+    let share = share.filter(|_| text.len() >= COUNTED_TEXT_BYTES_MIN);
+    Ok(match share {
+        None => Held::default(),
+        Some(share) => share.hold(quorate_query::plan_bytes(text) - text.len())?,
+    })
+}
+
+/// As [`hold_plan`], for those statements that are texts.
+fn hold_plans<'a>(
+    share: Option<&Share>,
+    statements: impl IntoIterator<Item = &'a Statement>,
+) -> Result<Held, RequestError> {
+    let mut all = Held::default();
+    for statement in statements {
+        let Statement::Text(text) = statement else {
+            continue;
+        };
+        let held = hold_plan(share, text)?;
+        if all.bytes() == 0 {
+            all = held;
+        } else {
+            all.absorb(held);
+        }
+    }
+    Ok(all)
+}
+
+/// Counts a request as long as it lives.
+struct Counted<W: World>(NodeContext<W>);
+
+impl<W: World> Drop for Counted<W> {
+    fn drop(&mut self) {
+        self.0.in_flight().fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+impl<W: World> Executor<W> {
+    fn must_serve(&self) -> Result<(), RequestError> {
+        if self.is_serving() {
+            return Ok(());
+        }
+        Err(RequestError::Bootstrapping(
+            "the node is starting or shutting down and does not accept requests".to_owned(),
+        ))
+    }
+
+    fn asked(&self, operation: Operation, options: &Options) -> Asked {
+        let usual = self.config().default_consistency;
+        Asked {
+            table: None,
+            operation,
+            level: options.consistency.unwrap_or(usual),
+            started: self.now(),
+        }
+    }
+
+    fn note_answer(&self, asked: &Asked, error: Option<&RequestError>) {
+        let answered = Answered {
+            table: asked.table,
+            operation: asked.operation,
+            level: asked.level,
+            took: self.now().since(asked.started),
+        };
+        self.metrics().answered(answered, error);
+    }
+
+    /// Lets a request in, or refuses it: a queue that grows answers nobody in time.
+    /// Whoever asks little is let in while others ask much.
+    fn admit(&self, share: Option<&Share>) -> Result<Counted<W>, RequestError> {
+        self.must_serve()?;
+        let in_flight = self.in_flight().fetch_add(1, Ordering::Relaxed);
+        let counted = Counted(NodeContext::clone(self));
+        let mut in_flight_max = self.config().requests_in_flight_max;
+        if share.is_some_and(Share::is_modest) {
+            in_flight_max *= 2;
+        }
+        if in_flight >= in_flight_max {
+            return Err(RequestError::Overloaded(format!(
+                "the node is overloaded: {in_flight} requests are in progress; retry later"
+            )));
+        }
+        Ok(counted)
+    }
+
+    /// Settles what every part of the request shares: the state it is judged by, its level, its times.
+    fn begin<'a>(&self, options: &'a Options, asked: &Asked) -> Result<Request<'a>, RequestError> {
+        if options.page_size == Some(0) {
+            return Err(RequestError::Protocol(
+                "The page size cannot be 0".to_owned(),
+            ));
+        }
+        let wall = self.world().unix_micros();
+        let timestamp = match options.timestamp {
+            Some(given) => given,
+            None => self.clock().next(wall),
+        };
+        let ahead = |most: Duration| {
+            let most = i64::try_from(most.as_micros()).unwrap_or(i64::MAX);
+            let latest = WriteTimestamp::saturating(wall.saturating_add(most));
+            // The node's own clock is always good enough, even after the machine's was set back.
+            match options.timestamp {
+                Some(_) => latest,
+                None => latest.max(timestamp),
+            }
+        };
+        let refused = self.config().timestamp_ahead_max;
+        let timestamps = TimestampLimits {
+            usual_max: ahead(TIMESTAMP_AHEAD_USUAL),
+            max: refused.map_or(WriteTimestamp::MAX, ahead),
+        };
+        Ok(Request {
+            options,
+            metadata: self.current_metadata(),
+            level: asked.level,
+            started: asked.started,
+            now: options.now.unwrap_or_else(|| self.now_in_seconds()),
+            // Whoever asks again under the same name means the same moment.
+            now_millis: options
+                .operation
+                .and_then(|operation| named_at(operation.id))
+                .unwrap_or(wall)
+                / 1_000,
+            timestamp,
+            timestamps,
+            wants_receipt: options.receipt || options.trace,
+        })
+    }
+
+    /// The plan of a statement, whose text is taken.
+    fn plan_of(
+        &self,
+        statement: &mut Statement,
+        request: &Request<'_>,
+    ) -> Result<Arc<CachedStatement>, RequestError> {
+        let text = match statement {
+            Statement::Text(text) => std::mem::take(text),
+            Statement::Prepared(id) => return self.known_statement(id, request),
+        };
+        let keyspace = request.options.keyspace.as_deref();
+        Ok(Arc::new(CachedStatement {
+            prepared: quorate_query::prepare(&text, &request.metadata, keyspace)?,
+            text,
+            schema_epoch: request.metadata.schema_epoch,
+            keyspace: request.options.keyspace.clone(),
+            have_columns_changed: false,
+            is_outdated: false,
+            is_kept: false,
+        }))
+    }
+
+    /// The plan of a prepared statement, made anew when the schema has changed since.
+    fn known_statement(
+        &self,
+        id: &StatementId,
+        request: &Request<'_>,
+    ) -> Result<Arc<CachedStatement>, RequestError> {
+        let unprepared = || RequestError::Unprepared(Bytes::copy_from_slice(id));
+        let statements = &self.inner().prepared;
+        let mut cached = statements.get(id).ok_or_else(unprepared)?;
+        let metadata = &request.metadata;
+        if cached.schema_epoch != metadata.schema_epoch {
+            let keyspace = cached.keyspace.as_deref();
+            let prepared = quorate_query::prepare(&cached.text, metadata, keyspace)?;
+            cached = statements.insert(CachedStatement {
+                have_columns_changed: cached.columns_change_with(&prepared),
+                is_outdated: cached.is_outdated_by(&prepared),
+                prepared,
+                text: cached.text.clone(),
+                schema_epoch: metadata.schema_epoch,
+                keyspace: cached.keyspace.clone(),
+                is_kept: true,
+            })?;
+        }
+        if cached.is_outdated && request.options.keeps_columns {
+            return Err(unprepared());
+        }
+        Ok(cached)
+    }
+
+    /// Writes down what happened, when the client wants to know.
+    fn trace(
+        &self,
+        request: &Request<'_>,
+        title: &'static str,
+        query: &str,
+        response: &mut Response,
+    ) {
+        let options = request.options;
+        if !options.trace {
+            return;
+        }
+        let mut parameters = BTreeMap::from([
+            ("query".to_owned(), query.to_owned()),
+            ("consistency_level".to_owned(), request.level.to_string()),
+        ]);
+        if let Some(page_size) = options.page_size {
+            parameters.insert("page_size".to_owned(), page_size.to_string());
+        }
+        let traced = Traced {
+            request: title,
+            parameters,
+            client: options.client,
+            duration: self.now().since(request.started),
+        };
+        response.tracing_id = Some(self.tracer().keep_trace(traced, response.receipt.as_ref()));
+    }
+
+    async fn run(
+        &self,
+        request: &Request<'_>,
+        cached: &Arc<CachedStatement>,
+        values: &[BoundValue],
+        names: Option<&[String]>,
+    ) -> Result<Response, RequestError> {
+        // What is rare is boxed: every request in progress would take as much memory as the largest.
+        match &cached.prepared.plan {
+            Plan::Rows(rows) => self.run_rows(request, cached, rows, values, names).await,
+            Plan::Settle {
+                table,
+                place,
+                request: id,
+            } => Box::pin(self.settle_request(request, table, place, *id)).await,
+            Plan::Schema(schema) => Box::pin(self.change_schema(request, schema)).await,
+            Plan::Roles(roles) => {
+                Box::pin(self.access().change_roles(request.options, roles)).await
+            }
+            Plan::Question(question) => {
+                let login = request.options.login.as_ref();
+                let rows = question.execute(&request.metadata, login.map(|login| &*login.role))?;
+                Ok(Outcome::Rows(rows).into())
+            }
+            Plan::Use(keyspace) => Ok(Outcome::SetKeyspace(keyspace.clone()).into()),
+            Plan::Truncate { table } => {
+                Box::pin(self.truncate(request.options, table)).await?;
+                Ok(Outcome::Void.into())
+            }
+            Plan::ExplainConsistency(rows) => {
+                let response =
+                    Box::pin(self.run_rows(request, cached, rows, values, names)).await?;
+                let rows = explained(&response.outcome, response.receipt.as_ref());
+                Ok(Response {
+                    outcome: Outcome::Rows(rows),
+                    held: Held::default(),
+                    ..response
+                })
+            }
+        }
+    }
+
+    async fn run_rows(
+        &self,
+        request: &Request<'_>,
+        cached: &Arc<CachedStatement>,
+        plan: &RowPlan,
+        values: &[BoundValue],
+        names: Option<&[String]>,
+    ) -> Result<Response, RequestError> {
+        match plan {
+            conditional if conditional.is_conditional() => {
+                let given = [(Arc::clone(cached), values, names)];
+                let is_batch = matches!(plan, RowPlan::Batch(_));
+                Box::pin(self.run_conditional(request, &given, is_batch)).await
+            }
+            RowPlan::Select(select) => self.select(request, select, values, names).await,
+            RowPlan::Modify(modify) => self.modify(request, modify, values, names).await,
+            RowPlan::Batch(batch) => {
+                Box::pin(self.batch_statement(request, batch, values, names)).await
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

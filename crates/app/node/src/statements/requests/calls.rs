@@ -1,0 +1,119 @@
+//! The steps of a request that call user functions. Each takes a turn on their threads (`functions.rs`).
+
+use super::Executor;
+use super::Request;
+use crate::World;
+use crate::services::prepared::CachedStatement;
+use quorate_query::BoundValue;
+use quorate_query::Plan;
+use quorate_query::ResultSet;
+use quorate_query::RowPlan;
+use quorate_query::SchemaPlan;
+use quorate_query::SelectExecution;
+use quorate_request::Held;
+use quorate_types::Deadline;
+use quorate_types::RequestError;
+use std::sync::Arc;
+
+impl<W: World> Executor<W> {
+    /// Puts what the functions in a statement's terms give behind its values, which are by position from then on.
+    pub(super) async fn compute_values(
+        &self,
+        request: &Request<'_>,
+        cached: &Arc<CachedStatement>,
+        values: &mut Vec<BoundValue>,
+        names: Option<Vec<String>>,
+    ) -> Result<Held, RequestError> {
+        let timeout = match cached.prepared.plan {
+            Plan::Rows(RowPlan::Select(_)) => self.config().read_timeout,
+            _ => self.config().write_timeout,
+        };
+        let (node, cached, given) = (self.clone(), Arc::clone(cached), std::mem::take(values));
+        let (options, metadata) = (request.options.clone(), Arc::clone(&request.metadata));
+        let Request {
+            level,
+            started,
+            now,
+            now_millis,
+            timestamp,
+            timestamps,
+            wants_receipt,
+            ..
+        } = *request;
+        let count = given.len();
+        let compute = move |sandbox| {
+            let request = Request {
+                options: &options,
+                metadata,
+                level,
+                started,
+                now,
+                now_millis,
+                timestamp,
+                timestamps,
+                wants_receipt,
+            };
+            node.with_context(&request, &given, names.as_deref(), |context| {
+                cached.prepared.compute_values(context, sandbox)
+            })
+        };
+        let (functions, deadline) = (&self.inner().functions, request.deadline(timeout));
+        *values = functions.in_turn(self, deadline, compute).await?;
+        let bytes = values.iter().skip(count).map(|value| match value {
+            BoundValue::Wire(bytes) => bytes.len(),
+            _ => 0,
+        });
+        Ok(match &request.options.share {
+            Some(share) => share.hold(bytes.sum())?,
+            None => Held::default(),
+        })
+    }
+
+    /// [`SelectExecution::feed`] of a selection that calls functions.
+    pub(super) async fn feed_calling(
+        &self,
+        mut execution: SelectExecution,
+        replies: Vec<quorate_data::DataReply>,
+        deadline: Deadline,
+    ) -> Result<SelectExecution, RequestError> {
+        let feed = move |sandbox| {
+            execution.lend(Some(sandbox));
+            execution.feed(replies)?;
+            // Modules take memory only during a turn.
+            execution.lend(None);
+            Ok(execution)
+        };
+        self.inner().functions.in_turn(self, deadline, feed).await
+    }
+
+    /// [`SelectExecution::finish`] of a selection that calls functions. What was read in time is not given up for the
+    /// last calls: they may wait as long as a read.
+    pub(super) async fn finish_calling(
+        &self,
+        mut execution: SelectExecution,
+    ) -> Result<ResultSet, RequestError> {
+        let deadline = Deadline(self.now().after(self.config().read_timeout));
+        let finish = move |sandbox| {
+            execution.lend(Some(sandbox));
+            execution.finish()
+        };
+        self.inner().functions.in_turn(self, deadline, finish).await
+    }
+
+    /// Refuses a new function or aggregate that this node could not run.
+    pub(super) async fn check_routine(
+        &self,
+        request: &Request<'_>,
+        plan: &SchemaPlan,
+    ) -> Result<(), RequestError> {
+        if !plan.creates_routine() {
+            return Ok(());
+        }
+        let (plan, deadline) = (
+            plan.clone(),
+            request.deadline(self.config().metadata_timeout),
+        );
+        let check = move |sandbox| plan.check_module(sandbox);
+        self.inner().functions.in_turn(self, deadline, check).await
+    }
+}

@@ -1,0 +1,201 @@
+//! Conditional statements, and SETTLE: from plan and values to what the partition's home has decided.
+
+use super::Executor;
+use super::Request;
+use crate::World;
+use crate::replica::acceptor::unix_micros;
+use crate::services::lwt::Name;
+use crate::services::lwt::Outcome as Decided;
+use crate::services::lwt::SerialRequest;
+use crate::services::lwt::Statements;
+use crate::services::lwt::written_down;
+use crate::services::prepared::CachedStatement;
+use quorate_cluster::ReplicationStrategy;
+use quorate_cluster::TableSchema;
+use quorate_data::counter::operation::BadOperation;
+use quorate_data::counter::operation::judge;
+use quorate_data::register::Place;
+use quorate_data::register::RequestId;
+use quorate_data::register::Wish;
+use quorate_data::register::name_of_statements;
+use quorate_query::BoundValue;
+use quorate_query::Conditional;
+use quorate_query::Plan;
+use quorate_query::verdict;
+use quorate_request::Outcome;
+use quorate_request::Response;
+use quorate_types::ConsistencyLevel;
+use quorate_types::RequestError;
+use std::sync::Arc;
+
+/// A statement with its values, and their names if they have some.
+pub(super) type Given<'a> = (Arc<CachedStatement>, &'a [BoundValue], Option<&'a [String]>);
+
+impl<W: World> Executor<W> {
+    /// Carries statements out if all of their conditions hold.
+    pub(super) async fn run_conditional(
+        &self,
+        request: &Request<'_>,
+        statements: &[Given<'_>],
+        is_batch: bool,
+    ) -> Result<Response, RequestError> {
+        if let Some(share) = &request.options.share {
+            share.check_writable()?;
+        }
+        // C2 compile.
+        let plans = statements.iter().map(|(cached, values, names)| {
+            let (Plan::Rows(rows) | Plan::ExplainConsistency(rows)) = &cached.prepared.plan else {
+                return Err(RequestError::Invalid(
+                    "an LWT must be an INSERT, UPDATE or DELETE statement".to_owned(),
+                ));
+            };
+            Ok((rows, *values, *names))
+        });
+        let plans = plans.collect::<Result<Vec<_>, _>>()?;
+        let conditional = self.with_context(request, &[], None, |context| {
+            Conditional::bind(&plans, is_batch, context)
+        })?;
+        let table = conditional.table();
+        let serial_level = Self::serial_level(request, table)?;
+        let values = conditional.values();
+        let own = statements.iter().map(|(cached, ..)| Arc::clone(cached));
+        let own: Vec<_> = own.zip(values).collect();
+        let serial = SerialRequest {
+            metadata: request.metadata.clone(),
+            place: self
+                .lwt()
+                .place_of(table, conditional.key().clone(), serial_level),
+            serial_level,
+            level: request.level,
+            started: request.started,
+            compiled_after: self.now().since(request.started),
+            deadline: request.deadline(self.config().write_timeout),
+            wants_receipt: request.wants_receipt,
+        };
+        let statements = written_down(&own);
+        let name = self.name_of(request, &serial.place, &own)?;
+        let wish = Wish::Write {
+            now: request.now,
+            now_millis: request.now_millis,
+            is_batch,
+            statements,
+        };
+        let decided = self.lwt().decide_serially(&serial, name, wish, &own);
+        let (decided, receipt) = decided.await?;
+        let mut warnings = Vec::new();
+        let refused_by = match &decided {
+            Decided::Applied(written_at) => {
+                let ahead = written_at.saturating_sub(unix_micros(self)) / 1_000_000;
+                if ahead > 0 {
+                    warnings.push(format!(
+                        "The partition contains timestamps in the future, so this LWT was given a \
+                         timestamp {ahead} s from now. Until then, non-LWT writes and deletions \
+                         have no effect on the data that LWTs write to this partition."
+                    ));
+                }
+                None
+            }
+            Decided::Shown(rows) => Some(rows),
+        };
+        let rows = self.with_context(request, &[], None, |context| {
+            conditional.result(refused_by, &request.metadata, context)
+        })?;
+        Ok(Response {
+            warnings,
+            receipt,
+            ..Outcome::Rows(rows).into()
+        })
+    }
+
+    /// The name that the client gave it, so that it can ask again. It is that of these very statements: whoever uses a name
+    /// for others, too, is not told what became of the first.
+    fn name_of(
+        &self,
+        request: &Request<'_>,
+        place: &Place,
+        own: &Statements,
+    ) -> Result<Option<Name>, RequestError> {
+        let Some(operation) = request.options.operation else {
+            return Ok(None);
+        };
+        let refused = |why: BadOperation| RequestError::Invalid(why.to_string());
+        let micros = judge(operation.id, self.world().unix_micros()).map_err(refused)?;
+        // What user functions have made of the client's values may differ when it asks again.
+        let mut statements = written_down(own);
+        for (statement, (cached, _)) in statements.iter_mut().zip(own) {
+            statement.values.truncate(cached.prepared.markers.len());
+        }
+        Ok(Some(Name {
+            id: RequestId {
+                micros: u64::try_from(micros).unwrap_or(0),
+                unique: name_of_statements(operation.id, place, &statements),
+            },
+            was_sent: operation.is_repeated || operation.may_repeat_silently,
+        }))
+    }
+
+    /// The level at which conditions are judged; the usual one says how many replicas must have the result.
+    fn serial_level(
+        request: &Request<'_>,
+        table: &TableSchema,
+    ) -> Result<ConsistencyLevel, RequestError> {
+        let refuse = |message: String| Err(RequestError::Invalid(message));
+        let serial_level = request.options.serial_consistency;
+        let serial_level = serial_level.unwrap_or(ConsistencyLevel::Serial);
+        if !serial_level.is_serial() {
+            return refuse(
+                "Invalid consistency for conditional update. Must be one of SERIAL or LOCAL_SERIAL"
+                    .to_owned(),
+            );
+        }
+        let level = request.level;
+        if level.is_serial() {
+            return refuse(format!(
+                "{level} is not supported as conditional update commit consistency. Use ANY if you mean \"make sure it is accepted but I don't care how many replicas commit it for non-SERIAL reads\""
+            ));
+        }
+        let keyspace = request.metadata.keyspace(&table.keyspace);
+        let strategy = keyspace.map(|keyspace| &keyspace.replication);
+        if level == ConsistencyLevel::EachQuorum
+            && matches!(strategy, Ok(ReplicationStrategy::Simple { .. }))
+        {
+            return refuse(format!(
+                "consistency level {level} not compatible with replication strategy (org.apache.cassandra.locator.SimpleStrategy)"
+            ));
+        }
+        Ok(serial_level)
+    }
+
+    /// Finds out what became of a conditional request; if nothing has by now, nothing will.
+    pub(super) async fn settle_request(
+        &self,
+        request: &Request<'_>,
+        table: &TableSchema,
+        place: &Place,
+        id: RequestId,
+    ) -> Result<Response, RequestError> {
+        let serial = SerialRequest {
+            metadata: request.metadata.clone(),
+            place: place.clone(),
+            serial_level: match place.datacenter {
+                Some(_) => ConsistencyLevel::LocalSerial,
+                None => ConsistencyLevel::Serial,
+            },
+            level: ConsistencyLevel::One,
+            started: request.started,
+            compiled_after: self.now().since(request.started),
+            deadline: request.deadline(self.config().write_timeout),
+            wants_receipt: request.wants_receipt,
+        };
+        let name = Name { id, was_sent: true };
+        let settled = self
+            .lwt()
+            .decide_serially(&serial, Some(name), Wish::Settle, &[]);
+        let (decided, receipt) = settled.await?;
+        let is_applied = matches!(decided, Decided::Applied(_));
+        Ok(Response {
+            receipt,
+            ..Outcome::Rows(verdict(table, is_applied)).into()
+        })
+    }
+}

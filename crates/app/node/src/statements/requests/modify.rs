@@ -1,0 +1,220 @@
+//! Writing: from the plan of an INSERT, UPDATE, DELETE or batch to a receipt.
+
+use super::Executor;
+use super::Request;
+use crate::World;
+use crate::coordinator::read_path::ReadRequest;
+use crate::coordinator::write_path::WriteRequest;
+use quorate_coordinator::Receipt;
+use quorate_data::Mutation;
+use quorate_data::ReadCommand;
+use quorate_data::counter::operation::judge;
+use quorate_query::BatchPlan;
+use quorate_query::BoundValue;
+use quorate_query::Context;
+use quorate_query::Found;
+use quorate_query::ModifyPlan;
+use quorate_query::Writes;
+use quorate_request::Held;
+use quorate_request::Operation;
+use quorate_request::Outcome;
+use quorate_request::Response;
+use quorate_request::Share;
+use quorate_types::ConsistencyLevel;
+use quorate_types::RequestError;
+use quorate_types::WriteType;
+use std::sync::Arc;
+
+impl<W: World> Executor<W> {
+    // W2 compile: plan + values → one encoded `Mutation`.
+    pub(super) async fn modify(
+        &self,
+        request: &Request<'_>,
+        plan: &ModifyPlan,
+        values: &[BoundValue],
+        names: Option<&[String]>,
+    ) -> Result<Response, RequestError> {
+        let reads = self.with_context(request, values, names, |context| plan.reads(context))?;
+        let found = self.find(request, reads).await?;
+        let bound = self.with_context(request, values, names, |context| {
+            self.date_deletions(context, plan.table().is_counter());
+            plan.bind(context, &found)
+        })?;
+        self.write_bound(request, bound).await
+    }
+
+    /// What is deleted of counters is told from what is counted later by the cluster's own clocks.
+    pub(super) fn date_deletions(&self, context: &mut Context<'_>, has_counters: bool) {
+        if has_counters {
+            context.timestamp = self.next_timestamp();
+        }
+    }
+
+    /// BEGIN BATCH … APPLY BATCH.
+    pub(super) async fn batch_statement(
+        &self,
+        request: &Request<'_>,
+        plan: &BatchPlan,
+        values: &[BoundValue],
+        names: Option<&[String]>,
+    ) -> Result<Response, RequestError> {
+        let reads = self.with_context(request, values, names, |context| plan.reads(context))?;
+        let found = self.find(request, reads).await?;
+        let has_counters = plan.tables().any(|table| table.is_counter());
+        let bound = self.with_context(request, values, names, |context| {
+            self.date_deletions(context, has_counters);
+            plan.bind(context, &found)
+        })?;
+        self.write_bound(request, bound).await
+    }
+
+    /// Writes what a statement or batch came to. Only a logged one of several mutations needs the batch log, and what
+    /// has pointers in views.
+    pub(super) async fn write_bound(
+        &self,
+        request: &Request<'_>,
+        bound: Writes,
+    ) -> Result<Response, RequestError> {
+        let Writes {
+            mut mutations,
+            increments,
+            logged,
+            warnings,
+        } = bound;
+        if let Some(share) = &request.options.share {
+            share.check_writable()?;
+        }
+        let operation = request.options.operation;
+        if let Some(Operation { id, .. }) = operation {
+            if increments.is_empty() || !mutations.is_empty() {
+                return Err(RequestError::Invalid(
+                    "An idempotency key (operation ID) can be used only with an LWT or with a \
+                     request that consists only of counter increments and decrements"
+                        .to_owned(),
+                ));
+            }
+            judge(id, self.world().unix_micros())
+                .map_err(|refused| RequestError::Invalid(refused.to_string()))?;
+        }
+        let single = mutations.len() <= 1;
+        let write_type = match (single, logged) {
+            (true, _) => WriteType::Simple,
+            (false, true) => WriteType::Batch,
+            (false, false) => WriteType::UnloggedBatch,
+        };
+        let write = self.write_request(request, write_type);
+        let write = self.heard_by_next_leaders(write, &mutations);
+        let has_pointers = self
+            .writer()
+            .add_pointers(&request.metadata, &mut mutations)?;
+        let receipt = if !increments.is_empty() {
+            let counting = self.write_request(request, WriteType::Counter);
+            let counters = self.counter_service().counters();
+            let counted =
+                counters.increment(self.counter_service(), &counting, increments, operation);
+            let counted = Box::pin(counted).await?;
+            if mutations.is_empty() {
+                counted
+            } else {
+                Receipt::sum(counted, self.writer().write(&write, mutations).await?)
+            }
+        } else if has_pointers || logged && !single {
+            Box::pin(self.writer().write_logged(&write, mutations)).await?
+        } else {
+            self.writer().write(&write, mutations).await?
+        };
+        Ok(written(receipt, warnings))
+    }
+
+    /// Reads what a write must know first, at its own level.
+    pub(super) async fn find(
+        &self,
+        request: &Request<'_>,
+        commands: Vec<ReadCommand>,
+    ) -> Result<Found, RequestError> {
+        if commands.is_empty() {
+            return Ok(Found::default());
+        }
+        // As all that is rare: its state has no room in that of each request.
+        Box::pin(self.find_all(request, commands)).await
+    }
+
+    async fn find_all(
+        &self,
+        request: &Request<'_>,
+        commands: Vec<ReadCommand>,
+    ) -> Result<Found, RequestError> {
+        let mut found = Found::default();
+        if request.level == ConsistencyLevel::Any {
+            return Err(RequestError::Invalid(
+                "Write operation require a read but consistency ANY is not supported on reads"
+                    .to_owned(),
+            ));
+        }
+        let mut held = request
+            .options
+            .share
+            .as_ref()
+            .map(Share::nothing)
+            .unwrap_or_default();
+        for command in commands {
+            let table = request.metadata.table_by_id(command.table);
+            let read = ReadRequest {
+                metadata: request.metadata.clone(),
+                table: Arc::clone(table.ok_or_else(|| {
+                    RequestError::Invalid("the table has been dropped".to_owned())
+                })?),
+                level: request.level,
+                started: request.started,
+                deadline: request.deadline(self.config().read_timeout),
+                wants_receipt: false,
+                nearest: None,
+            };
+            let (reply, _) = self.reader().read(&read, command.clone()).await?;
+            held.resize(held.bytes() + reply.bytes())?;
+            found.add(&command, &reply)?;
+        }
+        Ok(found)
+    }
+
+    /// Any replica may lead the next increment, and would go on from what it has not heard to be deleted. So
+    /// deletions of counters wait for all replicas, if all are up.
+    fn heard_by_next_leaders(&self, write: WriteRequest, mutations: &[Mutation]) -> WriteRequest {
+        let first = mutations.first();
+        let table = first.and_then(|first| write.metadata.table_by_id(first.table));
+        if !table.is_some_and(|table| table.is_counter()) {
+            return write;
+        }
+        let all = WriteRequest {
+            level: ConsistencyLevel::All,
+            ..write.clone()
+        };
+        match self.writer().plan_writes(&all, mutations.to_vec()) {
+            Ok(_) => all,
+            Err(_) => write,
+        }
+    }
+
+    fn write_request(&self, request: &Request<'_>, write_type: WriteType) -> WriteRequest {
+        WriteRequest {
+            metadata: request.metadata.clone(),
+            level: request.level,
+            write_type,
+            timestamp: request.timestamp,
+            started: request.started,
+            deadline: request.deadline(self.config().write_timeout),
+            wants_receipt: request.wants_receipt,
+        }
+    }
+}
+
+fn written(receipt: Option<Receipt>, warnings: Vec<String>) -> Response {
+    Response {
+        outcome: Outcome::Void,
+        warnings,
+        receipt,
+        columns: None,
+        tracing_id: None,
+        held: Held::default(),
+    }
+}

@@ -1,0 +1,183 @@
+//! Reading: from a SELECT's plan to its rows, be they of tables or of what a node knows of itself.
+
+use super::Executor;
+use super::Request;
+use crate::World;
+use crate::coordinator::read_path::NearestRequest;
+use crate::coordinator::read_path::ReadRequest;
+use crate::statements::size_estimates::size_estimates;
+use crate::statements::system_tables::read_system_table;
+use crate::statements::traces;
+use futures_util::future::join_all;
+use quorate_coordinator::Receipt;
+use quorate_coordinator::one_partition_only;
+use quorate_query::BoundValue;
+use quorate_query::SelectPlan;
+use quorate_request::Held;
+use quorate_request::Outcome;
+use quorate_request::Response;
+use quorate_request::Share;
+use quorate_types::RequestError;
+use smallvec::SmallVec;
+use std::time::Duration;
+
+/// A page that has rows ends after this time, however many more there may be: drivers wait for seconds.
+const PAGE_TIME: Duration = Duration::from_millis(1_500);
+
+impl<W: World> Executor<W> {
+    // R2 compile → ReadCommand.
+    pub(super) async fn select(
+        &self,
+        request: &Request<'_>,
+        plan: &SelectPlan,
+        values: &[BoundValue],
+        names: Option<&[String]>,
+    ) -> Result<Response, RequestError> {
+        // Who names no page size is not refused because there is one.
+        let page_size = request.options.page_size.or(Some(self.config().page_size));
+        let paging_state = request.options.paging_state.as_deref();
+        let mut execution = self.with_context(request, values, names, |context| {
+            plan.bind(&request.metadata, context, page_size, paging_state)
+        })?;
+        if let Some(limit) = request.options.message_limit {
+            execution.limit_message(limit);
+        }
+        let timeout = if plan.names_partitions() {
+            self.config().read_timeout
+        } else {
+            self.config().range_timeout
+        };
+        let read = ReadRequest {
+            metadata: request.metadata.clone(),
+            table: plan.table().clone(),
+            level: request.level,
+            started: request.started,
+            deadline: request.deadline(timeout),
+            wants_receipt: request.wants_receipt,
+            nearest: execution
+                .filters_of_nearest()
+                .map(|filters| NearestRequest {
+                    filters,
+                    share: request.options.share.clone(),
+                }),
+        };
+        let login = request.options.login.as_ref();
+        let mut system_table =
+            self.system_tables()
+                .system_table(plan.table(), &request.metadata, login, Vec::new());
+        let mut receipt: Option<Receipt> = None;
+        let nothing = || {
+            request
+                .options
+                .share
+                .as_ref()
+                .map(Share::nothing)
+                .unwrap_or_default()
+        };
+        let mut held = nothing();
+        if let Some(choice) = execution.open_choice() {
+            Box::pin(self.reader().choose_lead(plan.table(), choice)).await;
+        }
+        let mut elapsed = Duration::ZERO;
+        loop {
+            let mut commands = execution.next_reads();
+            if commands.is_empty() {
+                break;
+            }
+            if request.level.is_serial() && commands.len() > 1 {
+                return Err(one_partition_only());
+            }
+            // Many programs take a short page for the last one, so a page grows while memory allows.
+            if let Some(share) = &request.options.share
+                && request.options.message_limit.is_none()
+            {
+                execution.set_page_bytes_max(share.page_bytes_max());
+            }
+            if let Some(table) = &mut system_table {
+                if plan.table().keyspace == traces::KEYSPACE {
+                    self.tracer()
+                        .gather_traces(plan.table(), &commands, &request.metadata, table)
+                        .await;
+                }
+                if quorate_system::shows_size_estimates(plan.table()) {
+                    let sizes = Box::pin(size_estimates(self, &request.metadata, &commands)).await;
+                    let filled = self.system_tables().system_table(
+                        plan.table(),
+                        &request.metadata,
+                        login,
+                        sizes,
+                    );
+                    *table = filled.unwrap_or_default();
+                }
+                let replies = read_system_table(table, &commands)?;
+                if execution.calls_functions() {
+                    execution =
+                        Box::pin(self.feed_calling(execution, replies, read.deadline)).await?;
+                } else {
+                    execution.feed(replies)?;
+                }
+                held.resize(execution.bytes())?;
+                continue;
+            }
+            let read_one = async |command| {
+                let (reply, part) = if read.table.view.is_some() {
+                    Box::pin(self.views().read_view(&read, command, &nothing)).await?
+                } else {
+                    self.reader().read(&read, command).await?
+                };
+                let mut held = nothing();
+                held.resize(reply.bytes())?;
+                Ok::<_, RequestError>((reply, part, held))
+            };
+            let reads = if commands.len() == 1 {
+                vec![read_one(commands.swap_remove(0)).await]
+            } else {
+                Box::pin(join_all(commands.into_iter().map(read_one))).await
+            };
+            // Earlier reads of this page have used most of its time, so a timeout does not show that a
+            // replica is failing. The next page repeats these reads with the whole timeout.
+            let timed_out =
+                |read: &Result<_, _>| matches!(read, Err(RequestError::ReadTimeout { .. }));
+            if elapsed >= timeout / 2 && reads.iter().any(timed_out) && execution.pause() {
+                break;
+            }
+            let mut replies = Vec::with_capacity(reads.len());
+            let mut arrived = SmallVec::<[Held; 1]>::new();
+            for outcome in reads {
+                let (reply, part, held) = outcome?;
+                replies.push(reply);
+                arrived.push(held);
+                receipt = Receipt::sum(receipt, part);
+            }
+            if execution.calls_functions() {
+                execution = Box::pin(self.feed_calling(execution, replies, read.deadline)).await?;
+            } else {
+                execution.feed(replies)?;
+            }
+            drop(arrived);
+            held.resize(execution.bytes())?;
+            elapsed = self.now().since(request.started);
+            let patience = if execution.has_rows() {
+                PAGE_TIME
+            } else {
+                timeout * 4 / 5
+            };
+            if elapsed >= patience && execution.pause() {
+                break;
+            }
+        }
+        let mut rows = if execution.calls_functions() {
+            Box::pin(self.finish_calling(execution)).await?
+        } else {
+            execution.finish()?
+        };
+        Ok(Response {
+            warnings: std::mem::take(&mut rows.warnings),
+            outcome: Outcome::Rows(rows),
+            receipt,
+            columns: None,
+            tracing_id: None,
+            held,
+        })
+    }
+}

@@ -1,0 +1,322 @@
+//! TRUNCATE (`docs/decisions/0021-truncate-in-the-metadata-log.md`).
+
+use super::Executor;
+use crate::World;
+use crate::membership::metadata_log::CommitError;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use quorate_cluster::Level;
+use quorate_cluster::Metadata;
+use quorate_cluster::SchemaChange;
+use quorate_cluster::TableSchema;
+use quorate_cluster::Transformation;
+use quorate_coordinator::write::WritePlan;
+use quorate_internode::PeerRequest;
+use quorate_request::Frontend;
+use quorate_request::Options;
+use quorate_types::ConsistencyLevel;
+use quorate_types::Deadline;
+use quorate_types::Epoch;
+use quorate_types::HostId;
+use quorate_types::RequestError;
+use quorate_types::TableId;
+use std::collections::BTreeMap;
+use std::collections::BTreeSet;
+use std::iter::once;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long one round of asking the nodes for their epoch may take, and the pause between rounds.
+const ROUND: Duration = Duration::from_secs(1);
+const PAUSE: Duration = Duration::from_millis(50);
+
+/// Converts the failure of a log entry. `consequence` is what the client should know if its outcome is unknown.
+fn commit_failure(error: CommitError, consequence: &str) -> RequestError {
+    match error {
+        CommitError::Refused(_) => error.into(),
+        unknown => RequestError::Truncate(format!("{unknown}; {consequence}")),
+    }
+}
+
+impl<W: World> Executor<W> {
+    /// Removes all rows of a table. Returns when a majority of the replicas of every range, in each datacenter, has.
+    pub(super) async fn truncate(
+        &self,
+        options: &Options,
+        table: &Arc<TableSchema>,
+    ) -> Result<(), RequestError> {
+        let timeout = self.config().truncate_timeout;
+        let halfway = Deadline(self.now().after(timeout / 2));
+        let deadline = Deadline(self.now().after(timeout));
+        self.check_majorities(&self.current_metadata(), table, &self.who_is_up())?;
+        self.probe_majorities(table, halfway).await?;
+        let (truncation, prepared) = if self.current_metadata().level >= Level::PREPARED_TRUNCATE {
+            let prepared = self.prepare_truncate(table, halfway).await?;
+            (
+                SchemaChange::FinishTruncate {
+                    table: table.id,
+                    prepared,
+                    commit: true,
+                },
+                prepared,
+            )
+        } else {
+            (SchemaChange::Truncate { table: table.id }, Epoch::NONE)
+        };
+        let committed = self
+            .metadata_service()
+            .commit(Transformation::Schema(truncation))
+            .await;
+        let (_, metadata) =
+            committed.map_err(|error| commit_failure(error, "the table may still be truncated"))?;
+        if metadata
+            .table_by_id(table.id)
+            .is_some_and(|table| table.truncated <= prepared)
+        {
+            return Err(RequestError::Truncate(
+                "the truncation was cancelled because it took too long; the table was not truncated".to_owned(),
+            ));
+        }
+        let role = options.login.as_ref().map(|login| &*login.role);
+        tracing::info!(table = %table.full_name(), role, "a client truncated a table");
+        self.wait_for_majorities(&metadata, table, deadline)
+            .await
+            .map_err(|_| {
+                RequestError::Truncate(
+                    "the truncation is committed, but too few replicas confirmed it in time; the \
+                 others will apply it when they are reachable again"
+                        .to_owned(),
+                )
+            })
+    }
+
+    /// Pauses writes to the table in every datacenter, and returns the epoch of the log entry that does so.
+    async fn prepare_truncate(
+        &self,
+        table: &TableSchema,
+        deadline: Deadline,
+    ) -> Result<Epoch, RequestError> {
+        let prepare = Transformation::Schema(SchemaChange::PrepareTruncate { table: table.id });
+        let (metadata, prepared) = loop {
+            let committed = self.metadata_service().commit(prepare.clone()).await;
+            let (_, metadata) =
+                committed.map_err(|error| commit_failure(error, "the table was not truncated"))?;
+            // A concurrent TRUNCATE may have finished the shared preparation already.
+            if let Some(prepared) = metadata.truncating.get(&table.id).copied() {
+                break (metadata, prepared);
+            }
+        };
+        if let Err(unavailable) = self.wait_for_majorities(&metadata, table, deadline).await {
+            self.cancel_truncate(table.id, prepared).await;
+            return Err(unavailable);
+        }
+        Ok(prepared)
+    }
+
+    async fn cancel_truncate(&self, table: TableId, prepared: Epoch) {
+        let cancel = SchemaChange::FinishTruncate {
+            table,
+            prepared,
+            commit: false,
+        };
+        if let Err(error) = self
+            .metadata_service()
+            .commit(Transformation::Schema(cancel))
+            .await
+        {
+            tracing::warn!(%table, %error, "cannot cancel a truncation yet; writes to the table stay paused");
+        }
+    }
+
+    /// Cancels prepared truncations that outlast `truncate_timeout`, because their coordinator has failed. Runs forever.
+    pub(crate) async fn cancel_abandoned_truncations(self) {
+        let mut seen = 0;
+        let mut deadlines = BTreeMap::new();
+        loop {
+            let truncating = self.current_metadata().truncating.clone();
+            deadlines.retain(|(table, prepared), _| truncating.get(table) == Some(prepared));
+            if truncating.is_empty() {
+                seen = self.changed(seen).await;
+                continue;
+            }
+            for (table, prepared) in truncating {
+                let later = Deadline(self.now().after(self.config().truncate_timeout));
+                if deadlines
+                    .entry((table, prepared))
+                    .or_insert(later)
+                    .has_passed(self.now())
+                {
+                    self.cancel_truncate(table, prepared).await;
+                }
+            }
+            self.world().sleep(ROUND).await;
+        }
+    }
+
+    /// Waits until a majority of every range's replicas in each datacenter has applied the log up to `metadata`.
+    async fn wait_for_majorities(
+        &self,
+        metadata: &Metadata,
+        table: &TableSchema,
+        deadline: Deadline,
+    ) -> Result<(), RequestError> {
+        loop {
+            let hosts = metadata.present_nodes().map(|node| node.host_id);
+            let until = Deadline(self.now().after(ROUND).min(deadline.0));
+            let mut replies: FuturesUnordered<_> = hosts
+                .map(|host| {
+                    self.metadata_service()
+                        .who_knows(metadata.epoch, once(host), until)
+                })
+                .collect();
+            let mut informed = BTreeSet::new();
+            let outcome = loop {
+                let outcome =
+                    self.check_majorities(metadata, table, &|host| informed.contains(&host));
+                if outcome.is_ok() {
+                    break outcome;
+                }
+                match replies.next().await {
+                    Some(hosts) => informed.extend(hosts),
+                    None => break outcome,
+                }
+            };
+            if outcome.is_ok() || deadline.has_passed(self.now()) {
+                return outcome;
+            }
+            self.world().sleep(PAUSE).await;
+        }
+    }
+
+    /// Requires a reply from a majority of every range's replicas in each datacenter. This avoids pausing
+    /// writes in vain: the failure detector needs many seconds to notice that a datacenter is cut off.
+    async fn probe_majorities(
+        &self,
+        table: &TableSchema,
+        deadline: Deadline,
+    ) -> Result<(), RequestError> {
+        let metadata = self.current_metadata();
+        let probe = PeerRequest::Metadata(quorate_paxos::Request::Fetch {
+            after: metadata.epoch,
+            count_max: 1,
+        });
+        let peers = metadata.present_nodes().map(|node| node.host_id);
+        let peers = peers.filter(|host| *host != self.me() && self.is_peer_up(*host));
+        let mut replies: FuturesUnordered<_> = peers
+            .map(|host| {
+                let reply = self.ask_peer(host, probe.clone(), deadline);
+                async move { reply.await.ok().map(|_| host) }
+            })
+            .collect();
+        let mut reached = BTreeSet::from([self.me()]);
+        while let Err(error) =
+            self.check_majorities(&metadata, table, &|host| reached.contains(&host))
+        {
+            reached.extend(replies.next().await.ok_or(error)?);
+        }
+        Ok(())
+    }
+
+    /// Whether these nodes are a majority of the replicas of every range, in each datacenter: one that knew nothing of it would
+    /// acknowledge writes at LOCAL_QUORUM, and forget them later.
+    fn check_majorities(
+        &self,
+        metadata: &Metadata,
+        table: &TableSchema,
+        counts: &impl Fn(HostId) -> bool,
+    ) -> Result<(), RequestError> {
+        let keyspace = metadata
+            .keyspace(&table.keyspace)
+            .map_err(|missing| RequestError::Invalid(missing.to_string()))?;
+        let (level, strategy) = (ConsistencyLevel::EachQuorum, &keyspace.replication);
+        let here = &self.identity().datacenter;
+        metadata
+            .replica_ranges(keyspace)
+            .iter()
+            .try_for_each(|(_, replicas)| {
+                WritePlan::new(level, strategy, replicas, here, counts).map(drop)
+            })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::testing::Town;
+    use crate::testing::with_datacenters;
+    use futures_util::future::join;
+    use quorate_cluster::Level;
+    use quorate_cluster::SchemaChange;
+    use quorate_cluster::Transformation;
+    use quorate_types::ConsistencyLevel;
+    use quorate_types::RequestError;
+    use std::time::Duration;
+
+    #[test]
+    fn truncate_has_no_effect_if_a_datacenter_is_unreachable_but_not_yet_marked_down() {
+        with_datacenters(3, 1, async |town| {
+            town.tell(&town.changed(
+                "CREATE KEYSPACE ks WITH replication = \
+                 {'class': 'NetworkTopologyStrategy', 'dc1': 3, 'dc2': 1}",
+            ));
+            town.tell(&town.changed("CREATE TABLE ks.t (k int PRIMARY KEY)"));
+            let epoch = town.node(1).context().epoch();
+            town.silence(4, true);
+            let truncated = town.execute(1, "TRUNCATE ks.t", ConsistencyLevel::One);
+            let error = truncated.await.unwrap_err();
+            assert!(matches!(error, RequestError::Unavailable { .. }), "{error}");
+            assert_eq!(town.node(1).context().epoch(), epoch);
+        });
+    }
+
+    const INSERT: &str = "INSERT INTO ks.t (k) VALUES (1)";
+
+    fn create_table(town: &Town) {
+        let mut metadata = town.changed(
+            "CREATE KEYSPACE ks WITH replication = {'class': 'NetworkTopologyStrategy', 'dc1': 3, 'dc2': 1}",
+        );
+        metadata.level = Level::NEWEST;
+        town.tell(&metadata);
+        town.tell(&town.changed("CREATE TABLE ks.t (k int PRIMARY KEY)"));
+    }
+
+    #[test]
+    fn prepared_truncation_pauses_writes_until_it_is_cancelled() {
+        with_datacenters(3, 1, async |town| {
+            create_table(town);
+            let table = town.table().id;
+            let apply = |change| {
+                let next = town
+                    .node(1)
+                    .current_metadata()
+                    .apply(&Transformation::Schema(change));
+                town.tell(&next.unwrap().0);
+            };
+            apply(SchemaChange::PrepareTruncate { table });
+            let prepared = town.node(1).context().epoch();
+            let paused = town.execute(4, INSERT, ConsistencyLevel::LocalQuorum).await;
+            assert!(
+                matches!(paused, Err(RequestError::WriteTimeout { .. })),
+                "{paused:?}"
+            );
+
+            let finish = |commit| SchemaChange::FinishTruncate {
+                table,
+                prepared,
+                commit,
+            };
+            let cancel = async {
+                town.sleep(Duration::from_millis(100)).await;
+                apply(finish(false));
+            };
+            let (written, ()) = join(
+                town.execute(4, INSERT, ConsistencyLevel::LocalQuorum),
+                cancel,
+            )
+            .await;
+            written.unwrap();
+            // A coordinator that was merely slow cannot commit any more.
+            apply(finish(true));
+            assert!(town.table().truncated < prepared);
+        });
+    }
+}

@@ -1,0 +1,260 @@
+//! The system tables as this node sees them: what it knows, for `quorate_system` to lay out.
+
+use crate::World;
+use crate::context::NodeContext;
+use crate::services::prepared::PreparedStatements;
+use crate::statements::access::has_secret;
+use crate::statements::clients::Clients;
+use crate::statements::size_estimates::replicated_ranges;
+use crate::statements::size_estimates::sample;
+use crate::statements::traces;
+use crate::statements::traces::Tracer;
+use bytes::Bytes;
+use quorate_cluster::Metadata;
+use quorate_cluster::TableSchema;
+use quorate_data::DataReply;
+use quorate_data::ReadCommand;
+use quorate_data::memory::MemoryTable;
+use quorate_data::partition;
+use quorate_engine::Engine;
+use quorate_gossip::ApplicationState;
+use quorate_gossip::EndpointState;
+use quorate_request::Login;
+use quorate_system::GossipFact;
+use quorate_system::GossipView;
+use quorate_system::IndexView;
+use quorate_system::LocalNode;
+use quorate_system::NodeView;
+use quorate_system::PreparedView;
+use quorate_system::SizeEstimate;
+use quorate_system::Snapshot;
+use quorate_types::Endpoint;
+use quorate_types::HostId;
+use quorate_types::RequestError;
+use std::ops::Deref;
+use std::sync::Arc;
+use uuid::Uuid;
+
+/// What gossip's facts are called in `system_views.gossip_info`.
+const GOSSIP_FACTS: [(ApplicationState, &str); 6] = [
+    (ApplicationState::Datacenter, "dc"),
+    (ApplicationState::Rack, "rack"),
+    (ApplicationState::Load, "load"),
+    (ApplicationState::Build, "release_version"),
+    (
+        ApplicationState::InternodeAddress,
+        "internal_address_and_port",
+    ),
+    (ApplicationState::Ready, "rpc_ready"),
+];
+
+/// Computes the system tables from this node's state.
+#[derive(Clone)]
+pub(crate) struct SystemTables<W: World>(Arc<SystemTablesInner<W>>);
+
+struct SystemTablesInner<W: World> {
+    context: NodeContext<W>,
+    tracer: Tracer<W>,
+    clients: Clients,
+    prepared: Arc<PreparedStatements>,
+}
+
+impl<W: World> Deref for SystemTables<W> {
+    type Target = NodeContext<W>;
+
+    fn deref(&self) -> &NodeContext<W> {
+        &self.0.context
+    }
+}
+
+impl<W: World> SystemTables<W> {
+    pub(crate) fn new(
+        context: &NodeContext<W>,
+        tracer: &Tracer<W>,
+        prepared: Arc<PreparedStatements>,
+    ) -> Self {
+        Self(Arc::new(SystemTablesInner {
+            context: context.clone(),
+            tracer: tracer.clone(),
+            clients: Clients::default(),
+            prepared,
+        }))
+    }
+
+    fn inner(&self) -> &SystemTablesInner<W> {
+        &self.0
+    }
+
+    fn tracer(&self) -> &Tracer<W> {
+        &self.0.tracer
+    }
+
+    /// Returns the open client connections.
+    pub(crate) fn clients(&self) -> &Clients {
+        &self.0.clients
+    }
+
+    /// A system table as it is now; `None` when the table is none of the server's own.
+    ///
+    /// The tables of size estimates show `sizes`, which the caller provides because they take disk reads.
+    pub(crate) fn system_table(
+        &self,
+        table: &TableSchema,
+        metadata: &Metadata,
+        login: Option<&Login>,
+        sizes: Vec<SizeEstimate>,
+    ) -> Option<MemoryTable> {
+        if !quorate_system::is_system_keyspace(&table.keyspace) {
+            return None;
+        }
+        let identity = self.identity();
+        let broadcast = identity.internode.shown_address(identity.native.as_ref());
+        let native = identity
+            .native
+            .as_ref()
+            .and_then(Endpoint::socket_address)
+            .unwrap_or(broadcast);
+        let gossip = self.gossip_states();
+        let generation = gossip
+            .first()
+            .map_or(0, |(_, state, _)| generation_of(state));
+        // Drivers ask for `local` and `peers` all the time: what costs something is looked up for the
+        // tables that show it only.
+        let (keyspace, name) = (table.keyspace.as_str(), table.name.as_str());
+        let snapshot = Snapshot {
+            metadata,
+            for_superuser: login.is_some_and(|login| metadata.is_superuser(&login.role)),
+            local: LocalNode {
+                host_id: self.me(),
+                generation,
+                native,
+                broadcast,
+                listen: broadcast,
+            },
+            nodes: self.node_views(metadata),
+            prepared: only_if(name == "prepared_statements", || self.prepared_views()),
+            clients: only_if(name == "clients", || self.inner().clients.views()),
+            settings: only_if(name == "settings", || self.config().shown_settings.clone()),
+            sizes,
+            indexes: only_if(name == "indexes" || name == "IndexInfo", || {
+                self.indexes(metadata)
+            }),
+            traces: only_if(keyspace == traces::KEYSPACE, || {
+                self.tracer().traces().all()
+            }),
+            gossip: gossip
+                .iter()
+                .filter_map(|(host, state, _)| gossip_view(state, native_of(metadata, *host)))
+                .collect(),
+        };
+        quorate_system::contents(table.id, &snapshot)
+    }
+
+    fn node_views(&self, metadata: &Metadata) -> Vec<NodeView> {
+        let current = quorate_system::schema_version(metadata);
+        let gossip = self.gossip();
+        let nodes = metadata.present_nodes().map(|node| {
+            let endpoint = gossip.endpoint(node.host_id);
+            let epoch = endpoint.and_then(EndpointState::epoch).unwrap_or_default();
+            // A node that has not come as far has another version; which one, nobody asks. One that is down
+            // comes as far before it serves: drivers need not wait for it.
+            let is_current = node.host_id == self.me()
+                || !gossip.is_up(node.host_id)
+                || epoch >= metadata.schema_epoch;
+            NodeView {
+                host_id: node.host_id,
+                internode: node.internode.shown_address(node.native.as_ref()),
+                native: node.native.as_ref().and_then(Endpoint::socket_address),
+                schema_version: Some(if is_current { current } else { Uuid::nil() }),
+            }
+        });
+        nodes.collect()
+    }
+
+    fn prepared_views(&self) -> Vec<PreparedView> {
+        let cached = self.inner().prepared.all().into_iter();
+        cached
+            .filter(|cached| !has_secret(&cached.prepared.plan))
+            .map(|cached| PreparedView {
+                id: Bytes::copy_from_slice(&cached.prepared.id),
+                keyspace: cached.keyspace.clone(),
+                query: cached.text.clone(),
+            })
+            .collect()
+    }
+
+    fn indexes(&self, metadata: &Metadata) -> Vec<IndexView> {
+        let tables = metadata
+            .keyspaces
+            .values()
+            .flat_map(|of| of.tables.values());
+        tables.flat_map(|table| self.indexes_of(table)).collect()
+    }
+
+    /// The indexes of a table, and how far this node is with each.
+    pub(crate) fn indexes_of(&self, table: &TableSchema) -> Vec<IndexView> {
+        let views = table.indexes.iter().filter_map(|index| {
+            let state = self.engine().index_state(table.id, index.id);
+            Some(IndexView {
+                keyspace: table.keyspace.clone(),
+                name: index.name.clone(),
+                table: table.name.clone(),
+                column: table.column_by_id(index.column)?.name.clone(),
+                is_built: state.is_built,
+                building: state.building,
+                entries_written: state.entries_written,
+            })
+        });
+        views.collect()
+    }
+
+    /// Estimates how many partitions of a table this node replicates.
+    pub(crate) async fn estimate_partitions(&self, table: &TableSchema) -> u64 {
+        let ranges = replicated_ranges(&self.current_metadata(), table, self.me());
+        sample(self, table, ranges).await.partitions
+    }
+}
+
+fn only_if<T>(is_shown: bool, look_up: impl FnOnce() -> Vec<T>) -> Vec<T> {
+    if is_shown { look_up() } else { Vec::new() }
+}
+
+/// Answers reads of a system table.
+pub(crate) fn read_system_table(
+    table: &MemoryTable,
+    commands: &[ReadCommand],
+) -> Result<Vec<DataReply>, RequestError> {
+    let read = |command: &ReadCommand| {
+        partition::read(table, command).map_err(|error| RequestError::Server(error.to_string()))
+    };
+    commands.iter().map(read).collect()
+}
+
+fn generation_of(state: &EndpointState) -> i32 {
+    i32::try_from(state.generation.0).unwrap_or(i32::MAX)
+}
+
+/// Where drivers reach a node: an address, also when its peers know it by a name.
+pub(crate) fn native_of(metadata: &Metadata, host: HostId) -> Option<&Endpoint> {
+    metadata.nodes.get(&host)?.native.as_ref()
+}
+
+fn gossip_view(state: &EndpointState, native: Option<&Endpoint>) -> Option<GossipView> {
+    let internode = state.internode_address()?;
+    let version = |version: u64| i32::try_from(version).unwrap_or(i32::MAX);
+    let facts = GOSSIP_FACTS.iter().filter_map(|(fact, name)| {
+        let said = state.states.get(fact)?;
+        Some(GossipFact {
+            name,
+            value: said.value.clone(),
+            version: version(said.version.0),
+        })
+    });
+    Some(GossipView {
+        address: internode.shown_address(native),
+        hostname: internode.host,
+        generation: generation_of(state),
+        heartbeat: version(state.heartbeat.0),
+        facts: facts.collect(),
+    })
+}
