@@ -1,8 +1,9 @@
-//! Counters: what a leader makes of increments.
+//! Counter columns: converts increments into per-leader shards.
 //!
-//! Each leader has a shard of its own in each counter: a cell whose path is the shard's id and whose value is all
-//! that this leader has counted. So shards are rows like any other: they merge, are repaired and hinted, and
-//! arrive twice without harm. A counter's value is the sum of its shards.
+//! The leader is the replica that applies an increment. Each leader owns one `Shard` of each counter: a cell whose
+//! path is the shard ID and whose value is the total that this leader has counted. Shards are therefore ordinary cells:
+//! they are merged, repaired and hinted like any other, and writing one twice is harmless. A counter's value is the sum
+//! of its shards.
 //!
 //! ```text
 //!   increments ──add up──▶ Increments ──+ the leader's own shards──▶ shards, written as rows
@@ -10,9 +11,9 @@
 //!
 //! # Invariants
 //!
-//! * **CN1** A shard's timestamp says when it was begun and never changes, so that its versions tie: then the
-//!   larger value wins, which begins with a clock.
-//! * **CN2** A shard that was deleted is begun anew, from zero: a deleted counter can be used again.
+//! * **CN1** A shard's timestamp is its creation time and never changes, so its versions tie on the timestamp. The
+//!   larger value then wins, and the value begins with a clock.
+//! * **CN2** A deleted shard restarts from zero, so a deleted counter can be used again.
 
 pub mod operation;
 
@@ -27,18 +28,19 @@ use bytes::Bytes;
 use quorate_types::Epoch;
 use quorate_types::TableId;
 
-/// What one leader has counted of one counter.
+/// A counter shard: the total that one leader has added to one counter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Shard {
-    /// Microseconds since 1970 (**CN1**).
-    begun_at: i64,
-    /// Of two versions the later one has the larger clock. Microseconds since 1970, but for very busy ones.
+    /// The creation time, in microseconds since 1970 (**CN1**).
+    created_at: i64,
+    /// Orders the versions of the shard: the later one has the larger clock. It is the time of the last increment in
+    /// microseconds since 1970, but can run ahead on a very busy counter.
     clock: i64,
     count: i64,
 }
 
 impl Shard {
-    /// A leader's own, in an entry as it has it, without what is deleted.
+    /// Returns the leader's own shard of `column`. `row` is the leader's local row with deleted data removed.
     pub fn of_leader(row: &Row, column: ColumnId, leader: &Bytes) -> Option<Self> {
         let mut cells = row.cells.iter().filter(|cell| cell.column == column);
         Self::of(cells.find(|cell| cell.path.as_ref() == Some(leader))?)
@@ -49,20 +51,20 @@ impl Shard {
         self.clock
     }
 
-    /// What a cell holds; `None`: it is deleted, or no shard.
+    /// Decodes a cell. Returns `None` if the cell is deleted or is not a shard.
     fn of(cell: &Cell) -> Option<Self> {
         let CellState::Live(value) = &cell.state else {
             return None;
         };
         let (clock, count) = value.split_first_chunk::<8>()?;
         Some(Self {
-            begun_at: cell.timestamp,
+            created_at: cell.timestamp,
             clock: i64::from_be_bytes(*clock),
             count: i64::from_be_bytes(count.try_into().ok()?),
         })
     }
 
-    /// With `delta` added to what there was `before`.
+    /// Returns the shard that results from adding `delta` to `before`.
     fn after(before: Option<Self>, delta: i64, now: i64) -> Self {
         match before {
             Some(before) => Self {
@@ -71,7 +73,7 @@ impl Shard {
                 ..before
             },
             None => Self {
-                begun_at: now,
+                created_at: now,
                 clock: now,
                 count: delta,
             },
@@ -84,15 +86,15 @@ impl Shard {
     }
 }
 
-/// The value of a counter and when it was last counted, microseconds since 1970, from its live cells; `None`:
-/// it was never counted, or deleted.
+/// Returns a counter's value and the time of its last increment, in microseconds since 1970, given its live cells.
+/// Returns `None` if the counter was never incremented or is deleted.
 pub fn total<'c>(cells: impl Iterator<Item = &'c Cell>) -> Option<(i64, i64)> {
     let shards = cells.filter_map(Shard::of);
     let shards = shards.map(|shard| (shard.count, shard.clock));
     shards.reduce(|(sum, latest), (count, clock)| (sum.wrapping_add(count), latest.max(clock)))
 }
 
-/// Whether a mutation of counters may delete some.
+/// Returns whether a counter mutation may contain a deletion.
 pub fn may_delete(mutation: &Mutation) -> bool {
     let is_deleted = |cell: &Cell| matches!(cell.state, CellState::Tombstone { .. });
     mutation.entries.iter().any(|entry| {
@@ -104,25 +106,26 @@ pub fn may_delete(mutation: &Mutation) -> bool {
     })
 }
 
-/// Something of some counters of one partition: in the order of their entries' suffixes and columns, each once.
+/// Associates a value with each of several counters of one partition. Sorted by entry suffix and column, without
+/// duplicates.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OfCounters<T>(Vec<(Bytes, ColumnId, T)>);
 
-/// How much is added.
+/// The delta to add to each counter.
 pub type Increments = OfCounters<i64>;
 
-/// What a leader has counted.
+/// One leader's shard of each counter.
 pub type Shards = OfCounters<Shard>;
 
 impl<T> OfCounters<T> {
-    /// Each with its entry's suffix and its column.
+    /// Returns the entry suffix, column and value for each counter.
     pub fn iter(&self) -> impl Iterator<Item = (&Bytes, ColumnId, &T)> {
         self.0
             .iter()
             .map(|(suffix, column, what)| (suffix, *column, what))
     }
 
-    /// The suffixes of the entries that they are in, each once.
+    /// Returns the distinct entry suffixes of the counters.
     pub fn suffixes(&self) -> impl Iterator<Item = &Bytes> {
         let entries = self.0.chunk_by(|(a, ..), (b, ..)| a == b);
         entries.filter_map(|of_one| of_one.first().map(|(suffix, ..)| suffix))
@@ -152,10 +155,10 @@ impl<T> OfCounters<T> {
 }
 
 impl Increments {
-    /// What a mutation of increments says: cells whose values are what is added.
+    /// Decodes a mutation of increments, in which each cell value is a delta.
     ///
     /// # Errors
-    /// When it is none.
+    /// Fails if the mutation contains a cell that is not an increment, or cannot be decoded.
     pub fn of(mutation: &Mutation) -> Result<Self, CorruptFragment> {
         let mut increments = Vec::with_capacity(mutation.entries.len());
         for entry in &mutation.entries {
@@ -177,7 +180,7 @@ impl Increments {
         Ok(OfCounters(increments))
     }
 
-    /// All of them together.
+    /// Adds up the increments for each counter.
     pub fn sum<'i>(all: impl Iterator<Item = &'i Self>) -> Self {
         let mut sum: Vec<_> = all.flat_map(|one| one.0.iter().cloned()).collect();
         sum.sort_by(|(a, of_a, _), (b, of_b, _)| (a, of_a).cmp(&(b, of_b)));
@@ -191,7 +194,7 @@ impl Increments {
         OfCounters(sum)
     }
 
-    /// As a mutation, to be sent to a leader. It must never be applied.
+    /// Encodes the increments as a mutation for sending to a leader. This mutation must never be applied to storage.
     pub fn to_mutation(&self, table: TableId, epoch: Epoch, key: Bytes) -> Mutation {
         self.write((table, epoch, key), |column, delta| Cell {
             column,
@@ -201,8 +204,8 @@ impl Increments {
         })
     }
 
-    /// What a leader has counted afterwards. `before` gives its own shard of a counter, asked for one after the
-    /// other; `now` is later than any deletion that it knows.
+    /// Returns the leader's shards after these increments. `before` is called for each counter in order and returns the
+    /// leader's current shard. `now` must be later than every deletion that the leader knows.
     pub fn shards_after(
         &self,
         mut before: impl FnMut(&Bytes, ColumnId) -> Option<Shard>,
@@ -217,12 +220,12 @@ impl Increments {
 }
 
 impl Shards {
-    /// As the mutation that brings them to the replicas.
-    pub fn to_mutation(&self, place: (TableId, Epoch, Bytes), leader: &Bytes) -> Mutation {
-        self.write(place, |column, shard| Cell {
+    /// Returns the mutation that replicates the shards.
+    pub fn to_mutation(&self, partition: (TableId, Epoch, Bytes), leader: &Bytes) -> Mutation {
+        self.write(partition, |column, shard| Cell {
             column,
             path: Some(leader.clone()),
-            timestamp: shard.begun_at,
+            timestamp: shard.created_at,
             state: CellState::Live(shard.to_bytes()),
         })
     }
@@ -239,17 +242,17 @@ mod tests {
 
     const COLUMN: ColumnId = ColumnId(1);
 
-    fn place() -> (TableId, Epoch, Bytes) {
+    fn partition() -> (TableId, Epoch, Bytes) {
         (TableId(Uuid::nil()), Epoch(1), Bytes::from_static(b"k"))
     }
 
-    /// What a leader makes of one increment of a row that it has.
+    /// Returns the leader's row after it has applied one increment.
     fn counted(row: &Row, leader: &'static str, delta: i64, now: i64) -> Row {
         let increments = OfCounters(vec![(row_suffix(b"8"), COLUMN, delta)]);
         let leader = Bytes::from_static(leader.as_bytes());
         let before = |_: &Bytes, column| Shard::of_leader(row, column, &leader);
         let shards = increments.shards_after(before, now);
-        let mutation = shards.to_mutation(place(), &leader);
+        let mutation = shards.to_mutation(partition(), &leader);
         let shard = Row::decode(&mutation.entries[0].fragment).unwrap();
         merge_rows(row, &shard)
     }
@@ -259,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn leaders_count_beside_each_other() {
+    fn shards_of_different_leaders_add_up() {
         let a = counted(&Row::default(), "a", 5, 100);
         let both = counted(&a, "b", 2, 90);
         let later = counted(&a, "a", -1, 100);
@@ -269,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deleted_counter_begins_anew() {
+    fn deleted_counter_restarts_from_zero() {
         let counted_before = counted(&Row::default(), "a", 5, 100);
         let deletion = Row {
             deletion: Some(Tombstone {
@@ -280,50 +283,53 @@ mod tests {
         };
         let deleted = merge_rows(&counted_before, &deletion);
         assert_eq!(value(&deleted), None);
-        let anew = counted(&deleted, "a", 3, 201);
-        assert_eq!(value(&anew), Some(3), "CN2");
-        // A replica that heard of all this in another order.
+        let restarted = counted(&deleted, "a", 3, 201);
+        assert_eq!(value(&restarted), Some(3), "CN2");
+        // A replica that received the same writes in a different order.
         assert_eq!(
-            value(&merge_rows(&merge_rows(&anew, &counted_before), &deletion)),
+            value(&merge_rows(
+                &merge_rows(&restarted, &counted_before),
+                &deletion
+            )),
             Some(3)
         );
     }
 
     #[test]
-    fn increments_are_added_up_and_travel_as_a_mutation() {
+    fn increments_are_summed_and_round_trip_as_a_mutation() {
         let one = |row, delta| OfCounters(vec![(row_suffix(row), COLUMN, delta)]);
         let each = [one(b"98", 1), one(b"8", i64::MAX), one(b"8", 2)];
         let sum = Increments::sum(each.iter());
         let (suffixes, deltas): (Vec<_>, Vec<_>) = sum.iter().map(|(of, _, by)| (of, *by)).unzip();
         assert_eq!(suffixes, [&row_suffix(b"8"), &row_suffix(b"98")]);
         assert_eq!(deltas, [i64::MIN + 1, 1]);
-        let (table, epoch, key) = place();
+        let (table, epoch, key) = partition();
         let mutation = sum.to_mutation(table, epoch, key);
         assert_eq!(Increments::of(&mutation), Ok(sum));
     }
 
     proptest! {
-        /// Whatever shards a replica has heard of, in whatever order and however often, it ends with the sum.
+        /// A replica converges on the sum regardless of the order and duplication of shards.
         #[test]
         fn shards_add_up_in_any_order(
             steps in proptest::collection::vec((0..3_usize, -9..9_i64), 1..12),
             order in proptest::collection::vec(any::<prop::sample::Index>(), 40),
         ) {
             let leaders = ["a", "b", "c"];
-            // Each leader knows its own shard at least.
+            // Each leader has at least its own shard.
             let mut own = vec![Row::default(); 3];
             let mut sent = Vec::new();
             for (leader, delta) in &steps {
                 own[*leader] = counted(&own[*leader], leaders[*leader], *delta, 50);
                 sent.push(own[*leader].clone());
             }
-            let mut heard = Row::default();
+            let mut received = Row::default();
             for index in &order {
-                heard = merge_rows(&heard, index.get(&sent));
+                received = merge_rows(&received, index.get(&sent));
             }
-            heard = sent.iter().fold(heard, |heard, row| merge_rows(&heard, row));
+            received = sent.iter().fold(received, |received, row| merge_rows(&received, row));
             let sum: i64 = steps.iter().map(|(_, delta)| delta).sum();
-            prop_assert_eq!(value(&heard), Some(sum));
+            prop_assert_eq!(value(&received), Some(sum));
         }
     }
 }

@@ -1,20 +1,21 @@
-//! The bytes of a row: what the coordinator encodes once and everybody else passes on.
+//! Row fragments: the binary encoding of a row, which the coordinator produces once and other nodes pass on unchanged.
 //!
-//! Decides how a row is written and which bytes are one. How two of them become one is decided in
-//! [`crate::reconcile`]; which entry of a partition a fragment belongs to, in [`crate::key`].
+//! `Row` is the decoded form, and `FragmentView` reads a fragment in place. This module defines the encoding and
+//! validates it. [`crate::reconcile`] merges fragments, and [`crate::key`] identifies the partition entry that a
+//! fragment belongs to.
 //!
 //! # Invariants
 //!
-//! * **FR1** Equal content, equal bytes: of the bytes that could say the same, one is written and
-//!   the others are refused.
-//! * **FR2** A fragment holds nothing that a deletion of the same fragment covers.
+//! * **FR1** The encoding is canonical: equal content has equal bytes, and any other encoding of the same content is
+//!   rejected.
+//! * **FR2** A fragment contains no data that a tombstone in the same fragment covers.
 
-pub(crate) mod bytes_in;
 pub(crate) mod codec;
+pub(crate) mod reader;
 
 use crate::reconcile::merge_rows;
 use bytes::Bytes;
-use codec::Covers;
+use codec::ActiveTombstones;
 use codec::FragmentWriter;
 use codec::Head;
 use codec::ItemRef;
@@ -24,41 +25,41 @@ use codec::Items;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ColumnId(pub u16);
 
-/// A deletion: covers everything written at or before `deleted_at` (a delete wins a tie).
+/// A deletion marker. It covers everything written at or before `deleted_at`, so a deletion wins a tie.
 ///
-/// Ordered as deletions supersede one another: by `deleted_at`, then by `local_deletion_secs`.
+/// Tombstones are ordered by `deleted_at`, then by `local_deletion_secs`. The greater supersedes the lesser.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Tombstone {
-    /// Microseconds, as write timestamps.
+    /// The write timestamp of the deletion, in microseconds.
     pub deleted_at: i64,
-    /// The second at which the coordinator made it; from here gc_grace counts.
+    /// The coordinator's time of the deletion, in seconds. The `gc_grace` period starts here.
     pub local_deletion_secs: u32,
 }
 
-/// That a row was INSERTed (an UPDATE writes none): keeps a row visible that has no live cell.
+/// The row marker that INSERT writes and UPDATE does not. It keeps a row visible that has no live cell.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Liveness {
     /// Write timestamp, microseconds.
     pub timestamp: i64,
-    /// Seconds to live and the second of expiry, when the INSERT had a TTL.
+    /// The TTL and expiry time, if the INSERT had a TTL.
     pub expiring: Option<Expiring>,
 }
 
-/// A time to live and when it ends.
+/// A time to live (TTL) and its expiry time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Expiring {
-    /// Seconds, as the statement said; never zero.
+    /// The TTL in seconds, as given in the statement. Never zero.
     pub ttl: u32,
-    /// The second from which the data is dead.
+    /// The time from which the data is expired, in seconds since 1970.
     pub expiry: u32,
 }
 
 /// One value of one column.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Cell {
-    /// Which column.
+    /// The cell's column.
     pub column: ColumnId,
-    /// Which element of a non-frozen collection or UDT; `None` for a simple column.
+    /// The element of a non-frozen collection or UDT, or `None` for a simple column.
     pub path: Option<Bytes>,
     /// Write timestamp, microseconds.
     pub timestamp: i64,
@@ -66,16 +67,16 @@ pub struct Cell {
     pub state: CellState,
 }
 
-/// What a cell holds.
+/// The state of a cell: live, expiring or deleted.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum CellState {
-    /// A value for ever.
+    /// A value without a TTL.
     Live(Bytes),
-    /// A value until its expiry; from then on a tombstone in every respect.
+    /// A value with a TTL. After its expiry the cell acts as a tombstone in every respect.
     Expiring(Bytes, Expiring),
-    /// Deleted, at this second.
+    /// A cell tombstone.
     Tombstone {
-        /// The second at which the coordinator deleted it.
+        /// The coordinator's time of the deletion, in seconds since 1970.
         local_deletion_secs: u32,
     },
 }
@@ -88,34 +89,33 @@ pub struct Row {
     pub liveness: Option<Liveness>,
     /// The row's (partition's, range's) own deletion.
     pub deletion: Option<Tombstone>,
-    /// On a partition's header: that range tombstones exist, so that a point read need not look.
+    /// Set in a partition header if the partition has range tombstones. Otherwise a point read need not look for them.
     pub has_range_tombstones: bool,
     /// Deletions of whole complex columns (collections), in column order.
     pub column_deletions: Vec<(ColumnId, Tombstone)>,
-    /// In order of column, then path.
+    /// The cells, sorted by column and then path.
     pub cells: Vec<Cell>,
 }
 
-/// Bytes that are no row fragment: damage, or a format of the future.
+/// The error for bytes that are not a valid row fragment: they are corrupt or in a newer format.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("row fragment is corrupt at byte {offset}: expected {what}")]
 pub struct CorruptFragment {
-    /// Where reading stopped.
+    /// The byte offset at which decoding failed.
     pub offset: usize,
-    /// What was expected there.
+    /// A description of the expected content.
     pub what: &'static str,
 }
 
 impl Row {
-    /// The canonical bytes: equal content, equal bytes. Cells may be given in any order; what the
-    /// row's own deletions cover is left out.
+    /// Returns the canonical encoding. Cells may be in any order; data covered by the row's own tombstones is omitted.
     pub fn encode(&self) -> Bytes {
         let mut out = Vec::with_capacity(self.value_bytes() + 16 * (1 + self.cells.len()));
         self.encode_into(&mut out);
         Bytes::from(out)
     }
 
-    /// As [`Row::encode`], appending.
+    /// Appends the result of [`Row::encode`] to `out`.
     pub fn encode_into(&self, out: &mut Vec<u8>) {
         if self.is_canonical() {
             self.write(out);
@@ -124,7 +124,7 @@ impl Row {
         }
     }
 
-    /// Reads what [`Row::encode`] wrote.
+    /// Decodes the result of [`Row::encode`].
     pub fn decode(bytes: &[u8]) -> Result<Self, CorruptFragment> {
         Self::read(bytes, Bytes::copy_from_slice)
     }
@@ -134,7 +134,7 @@ impl Row {
         Self::read(bytes, |part| bytes.slice_ref(part))
     }
 
-    /// Bytes of its values and their paths.
+    /// Returns the total size of the cell values and paths, in bytes.
     pub fn value_bytes(&self) -> usize {
         let of_cell = |cell: &Cell| {
             let value = match &cell.state {
@@ -146,7 +146,7 @@ impl Row {
         self.cells.iter().map(of_cell).sum()
     }
 
-    /// Whether it says nothing at all.
+    /// Returns whether the row has no liveness, deletion, range tombstone flag or cell.
     pub fn is_empty(&self) -> bool {
         self.head().is_empty() && self.column_deletions.is_empty() && self.cells.is_empty()
     }
@@ -193,7 +193,7 @@ impl Row {
         Ok(row)
     }
 
-    /// Column deletions and cells in the order of the encoding, when each is in order.
+    /// Returns column deletions and cells interleaved in encoding order, provided that both lists are sorted.
     fn items(&self) -> impl Iterator<Item = ItemRef<'_>> {
         let mut deletions = self.column_deletions.iter().peekable();
         let mut cells = self.cells.iter().peekable();
@@ -212,12 +212,12 @@ impl Row {
         if self.liveness.zip(self.deletion).is_some_and(covered) {
             return false;
         }
-        let mut covers = Covers::new(self.deletion);
+        let mut active = ActiveTombstones::new(self.deletion);
         let mut previous = None;
         self.items().all(|item| {
             let ascends = previous.is_none_or(|previous| previous < item.key());
             previous = Some(item.key());
-            ascends && covers.leaves(&item)
+            ascends && active.survives(&item)
         })
     }
 
@@ -230,7 +230,7 @@ impl Row {
 }
 
 impl Cell {
-    /// Borrows it.
+    /// Returns a borrowed view of the cell.
     pub fn as_ref(&self) -> CellRef<'_> {
         CellRef {
             column: self.column,
@@ -252,9 +252,9 @@ impl Cell {
 /// A cell inside encoded bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CellRef<'a> {
-    /// Which column.
+    /// The cell's column.
     pub column: ColumnId,
-    /// Which element of a non-frozen collection or UDT; `None` for a simple column.
+    /// The element of a non-frozen collection or UDT, or `None` for a simple column.
     pub path: Option<&'a [u8]>,
     /// Write timestamp, microseconds.
     pub timestamp: i64,
@@ -265,13 +265,13 @@ pub struct CellRef<'a> {
 /// As [`CellState`], borrowed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CellStateRef<'a> {
-    /// A value for ever.
+    /// A value without a TTL.
     Live(&'a [u8]),
-    /// A value until its expiry.
+    /// A value with a TTL.
     Expiring(&'a [u8], Expiring),
-    /// Deleted, at this second.
+    /// A cell tombstone.
     Tombstone {
-        /// The second at which the coordinator deleted it.
+        /// The coordinator's time of the deletion, in seconds since 1970.
         local_deletion_secs: u32,
     },
 }
@@ -284,7 +284,7 @@ pub struct FragmentView<'a> {
 }
 
 impl<'a> FragmentView<'a> {
-    /// Checks everything once: bounds, order, that the encoding is the canonical one.
+    /// Validates the whole fragment once: lengths, order and canonical encoding.
     pub fn parse(bytes: &'a [u8]) -> Result<Self, CorruptFragment> {
         let (head, items) = codec::open(bytes)?;
         let mut checked = items.clone();
@@ -292,27 +292,27 @@ impl<'a> FragmentView<'a> {
         Ok(Self { head, items })
     }
 
-    /// Set by INSERT.
+    /// Returns the row marker that INSERT writes.
     pub const fn liveness(&self) -> Option<Liveness> {
         self.head.liveness
     }
 
-    /// The row's (partition's, range's) own deletion.
+    /// Returns the tombstone of the row, partition or range itself.
     pub const fn deletion(&self) -> Option<Tombstone> {
         self.head.deletion
     }
 
-    /// On a partition's header: that range tombstones exist.
+    /// Returns whether this partition header announces range tombstones.
     pub const fn has_range_tombstones(&self) -> bool {
         self.head.has_range_tombstones
     }
 
-    /// Whether there are no cells and no deletions of columns.
+    /// Returns whether the fragment has neither cells nor column deletions.
     pub const fn is_without_columns(&self) -> bool {
         self.items.is_at_end()
     }
 
-    /// Deletions of whole complex columns, in column order.
+    /// Returns the deletions of whole complex columns, in column order.
     pub fn column_deletions(&self) -> impl Iterator<Item = (ColumnId, Tombstone)> + use<'a> {
         self.items().filter_map(|item| match item {
             ItemRef::ColumnDeletion(column, tombstone) => Some((column, tombstone)),
@@ -320,7 +320,7 @@ impl<'a> FragmentView<'a> {
         })
     }
 
-    /// In order of column, then path.
+    /// Returns the cells, sorted by column and then path.
     pub fn cells(&self) -> impl Iterator<Item = CellRef<'a>> + use<'a> {
         self.items().filter_map(|item| match item {
             ItemRef::ColumnDeletion(..) => None,
@@ -330,7 +330,7 @@ impl<'a> FragmentView<'a> {
 
     fn items(&self) -> impl Iterator<Item = ItemRef<'a>> + use<'a> {
         let mut items = self.items.clone();
-        // Parsed before, so that no error is left to come.
+        // `parse` has validated the items, so no error can occur.
         std::iter::from_fn(move || items.next().ok().flatten())
     }
 }

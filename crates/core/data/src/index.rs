@@ -1,15 +1,18 @@
-//! Local indexes: which entries a row has, and which entries a test looks at (`docs/formats/index-entry.md`).
+//! Local secondary indexes: derives index entries from rows, and maps predicates to ranges of terms
+//! (`docs/formats/index-entry.md`).
 //!
 //! ```text
 //! 00 × 8 · index (8) · generation (4) · term · 38 · storage key of the row or partition → length of the term (2)
 //! ```
 //!
-//! Entries are written blindly with their rows and only say where to look: the row decides.
+//! A term is the indexed value in sortable form. Entries are written together with their rows, without a prior read, so
+//! they can become stale. An entry only names a candidate; a read always checks the row itself.
 //!
 //! # Invariants
 //!
-//! * **IX1** Whatever a test holds of in a fragment, one of that fragment's entries lies among the terms of the test.
-//! * **IX2** Beyond one for each row, the entries of a mutation take a bounded multiple of its own bytes.
+//! * **IX1** If a predicate matches a fragment, at least one of the fragment's entries lies in the predicate's term
+//!   ranges.
+//! * **IX2** Apart from one entry per row, the entries of a mutation take a bounded multiple of the mutation's size.
 
 use crate::CellStateRef;
 use crate::CorruptFragment;
@@ -36,101 +39,101 @@ use quorate_value::ordered::decode_component;
 use quorate_value::ordered::encode_component;
 use std::collections::BTreeSet;
 
-/// What the keys of all indexes begin with: no token is that.
+/// The prefix of all index keys. No token encodes to these bytes.
 pub const INDEXES_START: [u8; 8] = [0; 8];
-/// A table with no more vectors has one list, and a search reads at least so many.
+/// A vector index with at most this many vectors has a single list, and a search examines at least this many.
 pub const VECTORS_EXACT_MAX: u64 = 20_000;
 
-/// Terms are cut here: their order stays, and the row decides.
+/// Longer terms are truncated. That preserves their order, and the check of the row removes false matches.
 const TERM_BYTES_MAX: usize = 256;
-/// What the entries of a mutation may take, however small it is: each repeats the key of its row.
-const FREE_BYTES: usize = 4 << 20;
-/// Between a term and its row; no term is another one followed by this,
+/// The size that a mutation's entries may reach however small the mutation is. Each entry repeats its row's key.
+const BASE_BUDGET_BYTES: usize = 4 << 20;
+/// Separates a term from its row key. No term consists of another term followed by this byte.
 pub(crate) const TERM_END: u8 = 0x38;
-/// or by this.
+/// Sorts after all entries of a term. No term consists of another term followed by this byte.
 pub(crate) const AFTER_TERM: u8 = TERM_END + 1;
-/// The term of a row that every test looks at: one with too many entries (**IX2**), or one that cannot be read.
+/// A wildcard term that every predicate examines. Used for a row that has too many entries (**IX2**) or is corrupt.
 const ANY_TERM: [u8; 1] = [0];
 
-/// What an index holds of a table.
+/// The definition of an index.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Index {
     /// The epoch that created it.
     pub id: Epoch,
     /// The column.
     pub source: Source,
-    /// Which part of its cells.
+    /// The indexed part of the column's cells.
     pub part: IndexedPart,
-    /// The type of that part; of entries, that of the values.
+    /// The type of that part. For map entries, the type of the values.
     pub cql_type: CqlType,
-    /// What is done to texts.
+    /// The normalization that is applied to text.
     pub folding: Folding,
 }
 
-/// What of a cell is a term.
+/// The part of a cell that forms the index term.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum IndexedPart {
-    /// Its value.
+    /// The cell value.
     Values,
-    /// Its path: an element of a set, or a key of a map.
+    /// The cell path: a set element or a map key.
     Keys,
-    /// Both.
+    /// The path and the value: a map entry.
     Entries,
-    /// The list that its vector belongs to.
+    /// The inverted list that the vector belongs to.
     Vector(Similarity),
     /// Each token of its text.
     Tokens(Analyzer),
 }
 
-/// One whole set of an index's entries. Rebuilding makes the next.
+/// One complete set of an index's entries. Each rebuild creates a new generation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Generation {
-    /// What its keys begin with.
+    /// The common prefix of the generation's keys.
     pub prefix: [u8; Self::PREFIX_BYTES],
-    /// Of a vector index.
+    /// The centroids of a vector index.
     pub centres: Centres,
 }
 
-/// An entry of a partition, as far as indexes look at it.
+/// A partition entry, as input to indexing.
 #[derive(Debug, Clone, Copy)]
 pub struct IndexedRow<'a> {
     /// The partition's key.
     pub key: &'a [u8],
-    /// What its storage keys begin with.
+    /// The partition's storage key prefix.
     pub prefix: &'a [u8],
-    /// The rest of this one.
+    /// The entry's storage key suffix.
     pub suffix: &'a [u8],
-    /// Its bytes.
+    /// The encoded row fragment.
     pub fragment: &'a [u8],
 }
 
-/// Keys and values of entries, one after another.
+/// A buffer of index entries: keys and values, stored contiguously.
 #[derive(Debug, Default)]
 pub struct Entries {
     bytes: Vec<u8>,
-    /// Where each key begins, ends, and its value ends.
-    places: Vec<[usize; 3]>,
+    /// The offsets of each entry: start of the key, end of the key, and end of the value.
+    offsets: Vec<[usize; 3]>,
 }
 
-/// An entry whose row had something else when a read looked.
+/// An index entry that may be stale, because a read found that its row did not match it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Suspect {
-    /// Its key,
+    /// The key of the index entry.
     pub(crate) key: Vec<u8>,
-    /// and where in that the row's begins.
+    /// The offset of the row's storage key within `key`.
     pub(crate) row_at: usize,
 }
 
 impl Generation {
-    /// Of [`Self::prefix`].
+    /// The length of [`Self::prefix`].
     pub const PREFIX_BYTES: usize = 20;
 
-    /// What the keys of an index begin with.
+    /// Returns the key prefix that all generations of an index share.
     pub fn start_of(index: Epoch) -> [u8; 16] {
         u128::from(index.0).to_be_bytes()
     }
 
-    /// The generation of an index with this number.
+    /// Creates generation `number` of an index.
     pub fn new(index: Epoch, number: u32, centres: Centres) -> Self {
         let mut prefix = [0; Self::PREFIX_BYTES];
         let (start, end) = prefix.split_at_mut(16);
@@ -139,7 +142,7 @@ impl Generation {
         Self { prefix, centres }
     }
 
-    /// The key that goes on with these parts.
+    /// Returns the generation's prefix followed by `parts`.
     pub fn key(&self, parts: &[&[u8]]) -> Vec<u8> {
         let length = parts.iter().map(|part| part.len()).sum::<usize>();
         let mut key = Vec::with_capacity(Self::PREFIX_BYTES + length);
@@ -152,31 +155,31 @@ impl Generation {
 }
 
 impl Entries {
-    /// Keys and values.
+    /// Returns the key and value of each entry.
     pub fn iter(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
         let part = |from, to| self.bytes.get(from..to).unwrap_or_default();
-        let places = self.places.iter();
-        places.map(move |&[start, middle, end]| (part(start, middle), part(middle, end)))
+        let offsets = self.offsets.iter();
+        offsets.map(move |&[start, middle, end]| (part(start, middle), part(middle, end)))
     }
 
-    /// How many there are.
+    /// Returns the number of entries.
     pub const fn count(&self) -> usize {
-        self.places.len()
+        self.offsets.len()
     }
 
-    /// What they take.
+    /// Returns the total size of the entries, in bytes.
     pub const fn bytes(&self) -> usize {
         self.bytes.len()
     }
 
-    /// Forgets all but so many.
+    /// Keeps the first `count` entries and removes the rest.
     pub fn truncate(&mut self, count: usize) {
-        self.places.truncate(count);
-        let end = self.places.last().map_or(0, |[.., end]| *end);
+        self.offsets.truncate(count);
+        let end = self.offsets.last().map_or(0, |[.., end]| *end);
         self.bytes.truncate(end);
     }
 
-    /// Adds one, unless it is the last one again. Its value is the length of its term, or the short copy of a vector.
+    /// Adds an entry unless its key equals the previous one. The value is the term's length, or the quantized vector.
     fn add(
         &mut self,
         (generation, row): (&Generation, [&[u8]; 2]),
@@ -194,32 +197,32 @@ impl Entries {
         for part in row {
             out.extend_from_slice(part);
         }
-        let last = self.places.last();
+        let last = self.offsets.last();
         if last.is_some_and(|&[from, to, _]| out.get(from..to) == out.get(start..)) {
             return out.truncate(start);
         }
         let middle = out.len();
         match vector {
-            Some(vector) => vector.shorten(out),
+            Some(vector) => vector.quantize(out),
             None => out.extend(term_bytes.to_be_bytes()),
         }
-        self.places.push([start, middle, out.len()]);
+        self.offsets.push([start, middle, out.len()]);
     }
 }
 
 impl Suspect {
-    /// Its key.
+    /// Returns the key of the index entry.
     pub fn key(&self) -> &[u8] {
         &self.key
     }
 
-    /// Of an entry whose term says all that its row had; what others stand for, a read cannot tell.
+    /// Returns `None` for a wildcard or truncated term, because a read cannot determine which value it stands for.
     pub(crate) fn of(key: Vec<u8>, row_at: usize) -> Option<Self> {
         let term = key.get(Generation::PREFIX_BYTES..row_at.checked_sub(1)?)?;
         (term != ANY_TERM && term.len() < TERM_BYTES_MAX).then_some(Self { key, row_at })
     }
 
-    /// Whether it is among these entries of its row, or may be.
+    /// Returns whether this entry is, or may be, among the given entries of its row.
     pub(crate) fn is_among(&self, entries: &Entries) -> bool {
         let is_any = |key: &[u8]| key.get(Generation::PREFIX_BYTES) == ANY_TERM.first();
         entries
@@ -228,11 +231,11 @@ impl Suspect {
     }
 }
 
-/// Bytes of the term of a vector: `40` · its list (2) · [`vector_hash`] (8). Of two versions of a row the loser may be written last:
-/// its entry must not take the place of the winner's.
+/// The length of a vector's term: `40` · list (2) · [`vector_hash`] (8). The hash is needed because the losing version
+/// of a row may be written last, and its entry must not overwrite the winner's.
 pub(crate) const VECTOR_TERM_BYTES: usize = 11;
 
-/// What the terms of a list begin with.
+/// Returns the common prefix of the terms of an inverted list.
 pub(crate) const fn list_start(list: u16) -> [u8; 3] {
     let [high, low] = list.to_be_bytes();
     [0x40, high, low]
@@ -242,14 +245,14 @@ pub(crate) fn vector_hash(wire: &[u8]) -> [u8; 8] {
     (murmur3(wire) as u64).to_be_bytes()
 }
 
-/// Terms that follow one another, as the ends of keys behind a generation's prefix.
+/// A range of terms. The bounds are key suffixes that follow a generation's prefix.
 #[derive(Debug, Clone)]
 pub(crate) struct Terms<'t> {
     pub(crate) from: Vec<u8>,
     /// Exclusive.
     pub(crate) to: Vec<u8>,
-    /// Whether it is a single term, which `from` ends: its entries are in the order of the ring.
-    pub(crate) is_run: bool,
+    /// Whether the range is a single term, which `from` contains in full. Its entries are then in token order.
+    pub(crate) is_single_term: bool,
     pattern: Option<&'t Pattern>,
 }
 
@@ -259,12 +262,12 @@ impl Terms<'_> {
         Self {
             from: [&term[..], &[TERM_END]].concat(),
             to: [&term[..], &[AFTER_TERM]].concat(),
-            is_run: true,
+            is_single_term: true,
             pattern: None,
         }
     }
 
-    /// Whether the rows of one of them are worth a look.
+    /// Returns whether rows with this term can match the pattern, if there is one.
     pub(crate) fn admit(&self, mut term: &[u8]) -> bool {
         let Some(pattern) = self.pattern.filter(|_| term.len() < TERM_BYTES_MAX) else {
             return true;
@@ -275,7 +278,7 @@ impl Terms<'_> {
 }
 
 impl Index {
-    /// Adds the entries of a fragment, for what has not expired by `now`.
+    /// Adds the index entries for the data in a fragment that has not expired at `now`.
     pub fn add_entries(
         &self,
         generation: &Generation,
@@ -283,13 +286,13 @@ impl Index {
         now: NowInSeconds,
         out: &mut Entries,
     ) {
-        let is_concerned = match (EntryKind::of_suffix(row.suffix), &self.source) {
+        let is_indexed = match (EntryKind::of_suffix(row.suffix), &self.source) {
             (Some(EntryKind::Static), source) => source.is_of_partition(),
             (Some(EntryKind::Row), Source::Static(_)) => false,
             (Some(EntryKind::Row), _) => !is_hidden(row.suffix),
             _ => false,
         };
-        if !is_concerned {
+        if !is_indexed {
             return;
         }
         let within = if self.source.is_of_partition() {
@@ -297,23 +300,23 @@ impl Index {
         } else {
             row.suffix
         };
-        let (place, before) = ((generation, [row.prefix, within]), out.count());
-        if self.add_terms(place, row, now, out) != Ok(true) {
+        let (target, before) = ((generation, [row.prefix, within]), out.count());
+        if self.add_terms(target, row, now, out) != Ok(true) {
             out.truncate(before);
-            out.add(place, |term| term.extend(ANY_TERM), None);
+            out.add(target, |term| term.extend(ANY_TERM), None);
         }
     }
 
-    /// `false`: they would be too many.
+    /// Returns `false` if the row needs the wildcard term: it has too many entries, or its key cannot be decoded.
     fn add_terms(
         &self,
-        place: (&Generation, [&[u8]; 2]),
+        target: (&Generation, [&[u8]; 2]),
         row: IndexedRow<'_>,
         now: NowInSeconds,
         out: &mut Entries,
     ) -> Result<bool, CorruptFragment> {
         let own_bytes = row.suffix.len() + row.fragment.len();
-        let bytes_max = out.bytes().max(FREE_BYTES) + 16 * own_bytes;
+        let bytes_max = out.bytes().max(BASE_BUDGET_BYTES) + 16 * own_bytes;
         let first = out.count() + 1;
         let (head, mut items) = codec::open(row.fragment)?;
         let mut is_live = head.liveness.is_some_and(|liveness| {
@@ -331,7 +334,7 @@ impl Index {
             };
             is_live = true;
             if self.source.column() == Some(cell.column) {
-                self.add_cell(place, cell.path.unwrap_or_default(), value, bytes_max, out);
+                self.add_cell(target, cell.path.unwrap_or_default(), value, bytes_max, out);
             }
             if out.bytes() > bytes_max && out.count() > first {
                 return Ok(false);
@@ -341,7 +344,7 @@ impl Index {
             let Some(value) = self.source.of_keys(row.key, row.suffix) else {
                 return Ok(false);
             };
-            self.add_cell(place, &[], &value, bytes_max, out);
+            self.add_cell(target, &[], &value, bytes_max, out);
         }
         Ok(true)
     }
@@ -349,7 +352,7 @@ impl Index {
     /// Adds the entries of one cell. It may stop early once `out` exceeds `bytes_max` with several of them.
     fn add_cell(
         &self,
-        place: (&Generation, [&[u8]; 2]),
+        target: (&Generation, [&[u8]; 2]),
         mut path: &[u8],
         value: &[u8],
         bytes_max: usize,
@@ -357,13 +360,13 @@ impl Index {
     ) {
         let folded = |wire: &[u8], term: &mut Vec<u8>| self.term(&self.folding.apply(wire), term);
         match self.part {
-            IndexedPart::Values => out.add(place, |term| folded(value, term), None),
+            IndexedPart::Values => out.add(target, |term| folded(value, term), None),
             IndexedPart::Keys if self.folding == Folding::NONE => {
-                out.add(place, |term| term.extend_from_slice(path), None);
+                out.add(target, |term| term.extend_from_slice(path), None);
             }
             IndexedPart::Keys => {
                 if let Ok(key) = decode_component(&self.cql_type, false, &mut path) {
-                    out.add(place, |term| folded(&key, term), None);
+                    out.add(target, |term| folded(&key, term), None);
                 }
             }
             IndexedPart::Entries => {
@@ -371,7 +374,7 @@ impl Index {
                     term.extend_from_slice(path);
                     self.term(value, term);
                 };
-                out.add(place, both, None);
+                out.add(target, both, None);
             }
             IndexedPart::Tokens(analyzer) => {
                 let mut seen = BTreeSet::new();
@@ -380,7 +383,7 @@ impl Index {
                         return;
                     }
                     if !seen.contains(&token) {
-                        out.add(place, |term| self.term(token.as_bytes(), term), None);
+                        out.add(target, |term| self.term(token.as_bytes(), term), None);
                         seen.insert(token);
                     }
                 }
@@ -388,10 +391,10 @@ impl Index {
             IndexedPart::Vector(similarity) => {
                 let vector = Probe::new(value, similarity);
                 let term = |term: &mut Vec<u8>| {
-                    term.extend(list_start(place.0.centres.list_of(&vector)));
+                    term.extend(list_start(target.0.centres.list_of(&vector)));
                     term.extend(vector_hash(value));
                 };
-                out.add(place, term, Some(&vector));
+                out.add(target, term, Some(&vector));
             }
         }
     }
@@ -400,7 +403,7 @@ impl Index {
         encode_component(&self.cql_type, wire, false, out);
     }
 
-    /// Whether it finds the rows that a test holds of.
+    /// Returns whether this index can find the rows that match a predicate.
     pub fn serves(&self, test: &Test) -> bool {
         let fits = match (self.part, &test.part, &test.comparison) {
             (IndexedPart::Keys, TestedPart::Path(_), Comparison::Anything)
@@ -427,12 +430,12 @@ impl<'t> Terms<'t> {
         Self {
             to: [&from[..], &[0xFF]].concat(),
             from,
-            is_run: false,
+            is_single_term: false,
             pattern: Some(pattern),
         }
     }
 
-    /// Those of a test, in an index that serves it (**IX1**).
+    /// Returns the term ranges of a predicate in an index that serves it (**IX1**).
     pub(crate) fn of(test: &'t Test) -> Vec<Self> {
         let path = match &test.part {
             TestedPart::Path(path) => &path[..],
@@ -458,7 +461,7 @@ impl<'t> Terms<'t> {
                 vec![Terms {
                     from: from.unwrap_or(vec![1]),
                     to: to.unwrap_or(vec![0xFF]),
-                    is_run: false,
+                    is_single_term: false,
                     pattern: None,
                 }]
             }

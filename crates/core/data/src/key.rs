@@ -5,10 +5,10 @@
 //! └────────────────── partition prefix ─────────────────┘ └──── entry suffix ────┘
 //! ```
 //!
-//! Keys sort like the ring, then like CQL. Clusterings are framed (semantics 2.7): `40` before each
-//! component, `38` at the end; a bound ends with `20` (before all that continue its prefix) or
-//! `60` (after). So "a range covers a row" is a comparison of bytes. What a node notes for itself in a partition
-//! is a row whose clustering begins with `70`.
+//! Keys sort by token, then in CQL order. Clusterings are framed (semantics 2.7): `40` precedes each component and `38`
+//! follows the last. A bound ends with `20` (before all clusterings with its prefix) or `60` (after them). Whether a
+//! range covers a row is therefore a byte comparison. Internal records are stored as hidden rows, whose clustering
+//! begins with `70`.
 
 use bytes::Bytes;
 use quorate_types::Token;
@@ -17,11 +17,11 @@ use quorate_value::CorruptKey;
 use quorate_value::ordered::decode_blob_escaped;
 use quorate_value::ordered::encode_blob_escaped;
 
-/// What an entry of a partition is; the discriminants are the kind byte and sort that way.
+/// The kind of a partition entry. The discriminant is the kind byte, which determines the storage order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum EntryKind {
-    /// The partition's deletion, and the mark that range tombstones exist. Suffix: the kind alone.
+    /// The partition tombstone, and the flag for range tombstones. Suffix: the kind alone.
     Header = 0x10,
     /// A range tombstone. Suffix: kind, start bound, end bound.
     RangeTombstone = 0x20,
@@ -29,8 +29,8 @@ pub enum EntryKind {
     Static = 0x30,
     /// A row. Suffix: kind, framed clustering (just `38` for a table without clustering columns).
     Row = 0x40,
-    /// What was accepted last of conditional requests (see [`crate::register`]). Suffix: the kind alone. It comes after the rows that
-    /// it speaks of: whoever copies in order brings those first.
+    /// The partition's Paxos state (see [`crate::register`]). Suffix: the kind alone. It sorts after the rows that it
+    /// refers to, so streaming in key order transfers those rows first.
     Register = 0x50,
 }
 
@@ -42,9 +42,9 @@ pub struct Bound(pub Bytes);
 /// The rows between two bounds, in storage order: `start < clustering < end`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Slice {
-    /// Where it begins.
+    /// The lower bound.
     pub start: Bound,
-    /// Where it ends.
+    /// The upper bound.
     pub end: Bound,
 }
 
@@ -52,17 +52,17 @@ pub struct Slice {
 const COMPONENT: u8 = 0x40;
 /// Ends a clustering, and a partition key.
 const END: u8 = 0x38;
-/// Ends a bound that lies before all that continue its prefix.
+/// Ends a bound that sorts before all clusterings with its prefix.
 const BEFORE: u8 = 0x20;
-/// Ends a bound that lies after all that continue its prefix.
+/// Ends a bound that sorts after all clusterings with its prefix.
 const AFTER: u8 = 0x60;
-/// Begins a clustering behind all bounds.
+/// Begins the clustering of a hidden row, which sorts after the bounds of all statements.
 const HIDDEN: u8 = 0x70;
 /// Ends the bounds around one clustering: next to [`END`], so that nothing else lies between.
 const JUST_BEFORE: u8 = END - 1;
 const JUST_AFTER: u8 = END + 1;
 
-/// What every storage key of a partition starts with: token · 40 · escaped key · 38.
+/// Returns the common prefix of a partition's storage keys: token · 40 · escaped key · 38.
 pub fn partition_prefix(token: Token, key: &[u8]) -> Vec<u8> {
     let mut prefix = Vec::with_capacity(key.len() + 32);
     prefix.extend_from_slice(&token.to_sorted_bytes());
@@ -72,8 +72,7 @@ pub fn partition_prefix(token: Token, key: &[u8]) -> Vec<u8> {
     prefix
 }
 
-/// The smallest key after all that start with `prefix` (a partition's): where the next partition
-/// can begin.
+/// Returns the smallest key after all keys with the partition prefix `prefix`.
 pub fn after_partition(prefix: &[u8]) -> Vec<u8> {
     let mut after = prefix.to_vec();
     if let Some(last) = after.last_mut() {
@@ -82,18 +81,18 @@ pub fn after_partition(prefix: &[u8]) -> Vec<u8> {
     after
 }
 
-/// Takes a storage key apart: token, partition key, entry suffix.
+/// Splits a storage key into token, partition key and entry suffix.
 pub fn split_key(storage_key: &[u8]) -> Result<(Token, Bytes, &[u8]), CorruptKey> {
-    let damage = |offset, what| CorruptKey { offset, what };
+    let error = |offset, what| CorruptKey { offset, what };
     let Some((&sorted, rest)) = storage_key.split_first_chunk() else {
-        return Err(damage(0, "a token"));
+        return Err(error(0, "a token"));
     };
     let token = Token::from_sorted_bytes(sorted);
     if token.to_sorted_bytes() != sorted {
-        return Err(damage(0, "a token that is on the ring"));
+        return Err(error(0, "a token that is on the ring"));
     }
     let Some((&COMPONENT, mut rest)) = rest.split_first() else {
-        return Err(damage(8, "a partition key"));
+        return Err(error(8, "a partition key"));
     };
     let key = decode_blob_escaped(&mut rest).map_err(|corrupt| CorruptKey {
         offset: corrupt.offset.saturating_add(9),
@@ -101,15 +100,14 @@ pub fn split_key(storage_key: &[u8]) -> Result<(Token, Bytes, &[u8]), CorruptKey
     })?;
     match rest.split_first() {
         Some((&END, suffix)) => Ok((token, key, suffix)),
-        _ => Err(damage(
+        _ => Err(error(
             storage_key.len() - rest.len(),
             "the end of the partition key",
         )),
     }
 }
 
-/// The keys of the partitions whose token lies in `range`: from the first (inclusive), to the
-/// second (exclusive; `None`: to the end).
+/// Returns the key range of the partitions in `range`: an inclusive start and an exclusive end (`None` if unbounded).
 pub fn token_bounds(range: TokenRange) -> (Vec<u8>, Option<Vec<u8>>) {
     // A start is less than an end, so that adding one cannot overflow.
     let first = Token::new(range.start().saturating_add(1));
@@ -140,18 +138,18 @@ impl EntryKind {
         Self::EVERY.into_iter().find(|kind| kind.byte() == byte)
     }
 
-    /// As [`EntryKind::of_suffix`], and the rest of the suffix is right for the kind.
+    /// Like [`EntryKind::of_suffix`], but also checks that the rest of the suffix is valid for the kind.
     pub fn check_suffix(suffix: &[u8]) -> Result<Self, CorruptKey> {
-        let damage = |what| Err(CorruptKey { offset: 0, what });
+        let error = |what| Err(CorruptKey { offset: 0, what });
         let Some(kind) = Self::of_suffix(suffix) else {
-            return damage("the kind of an entry");
+            return error("the kind of an entry");
         };
         match kind {
             Self::Header | Self::Static | Self::Register if suffix.len() == 1 => Ok(kind),
-            Self::Header | Self::Static | Self::Register => damage("a kind byte alone"),
+            Self::Header | Self::Static | Self::Register => error("a kind byte alone"),
             Self::RangeTombstone => split_range_tombstone(suffix).map(|_| kind),
             Self::Row if suffix.len() > 1 && suffix.last() == Some(&END) => Ok(kind),
-            Self::Row => damage("a framed clustering"),
+            Self::Row => error("a framed clustering"),
         }
     }
 }
@@ -165,8 +163,8 @@ pub fn row_suffix(framed_clustering: &[u8]) -> Bytes {
     Bytes::from(suffix)
 }
 
-/// The framed clustering of a row that lies behind [`Bound::TOP`]: no slice of a statement reaches it. All names
-/// are of one length.
+/// Returns the framed clustering of a hidden row. It sorts after [`Bound::TOP`], so no statement's slice includes it.
+/// All names have the same length.
 pub fn hidden_clustering(name: &[u8; 16]) -> Bytes {
     let mut clustering = Vec::with_capacity(18);
     clustering.push(HIDDEN);
@@ -175,8 +173,8 @@ pub fn hidden_clustering(name: &[u8; 16]) -> Bytes {
     Bytes::from(clustering)
 }
 
-/// Whether a suffix is that of a row which [`hidden_clustering`] made. Such rows go as soon as they have expired:
-/// nobody asks for them later.
+/// Returns whether a suffix belongs to a row made by [`hidden_clustering`]. Such rows are purged as soon as they
+/// expire, because they are never needed afterwards.
 pub fn is_hidden(suffix: &[u8]) -> bool {
     suffix.starts_with(&[EntryKind::Row.byte(), HIDDEN])
 }
@@ -191,15 +189,15 @@ pub const fn static_suffix() -> Bytes {
     Bytes::from_static(const { &[EntryKind::Static.byte()] })
 }
 
-/// The suffix of a partition's register.
+/// The suffix of a partition's Paxos state.
 pub const fn register_suffix() -> Bytes {
     Bytes::from_static(const { &[EntryKind::Register.byte()] })
 }
 
 /// The suffix of a range tombstone: kind · start · end · length of start (4 bytes, big endian).
 ///
-/// The length stands last so that suffixes sort by where they start; no bound continues another,
-/// so the end does not disturb that.
+/// The length comes last so that suffixes sort by their start bound. No bound is a prefix of another, so the end bound
+/// does not disturb that order.
 pub fn range_tombstone_suffix(slice: &Slice) -> Bytes {
     let (start, end) = (&slice.start.0, &slice.end.0);
     let mut suffix = Vec::with_capacity(1 + start.len() + end.len() + 4);
@@ -222,16 +220,16 @@ pub fn split_range_tombstone(suffix: &[u8]) -> Result<Slice, CorruptKey> {
 
 /// As [`split_range_tombstone`], borrowed.
 pub(crate) fn range_tombstone_bounds(suffix: &[u8]) -> Result<(&[u8], &[u8]), CorruptKey> {
-    let damage = |offset, what| CorruptKey { offset, what };
+    let error = |offset, what| CorruptKey { offset, what };
     let Some((&KIND_RANGE_TOMBSTONE, rest)) = suffix.split_first() else {
-        return Err(damage(0, "a range tombstone"));
+        return Err(error(0, "a range tombstone"));
     };
     let Some((bounds, &start_length)) = rest.split_last_chunk() else {
-        return Err(damage(1, "the length of the start bound"));
+        return Err(error(1, "the length of the start bound"));
     };
     let start_length = usize::try_from(u32::from_be_bytes(start_length)).unwrap_or(usize::MAX);
     let Some((start, end)) = bounds.split_at_checked(start_length) else {
-        return Err(damage(1, "a start bound and an end bound"));
+        return Err(error(1, "a start bound and an end bound"));
     };
     let closes = |bound: &[u8]| {
         matches!(
@@ -240,7 +238,7 @@ pub(crate) fn range_tombstone_bounds(suffix: &[u8]) -> Result<(&[u8], &[u8]), Co
         )
     };
     if !closes(start) || !closes(end) || start >= end {
-        return Err(damage(1, "a start bound before an end bound"));
+        return Err(error(1, "a start bound before an end bound"));
     }
     Ok((start, end))
 }
@@ -253,23 +251,23 @@ impl Bound {
     /// After every row.
     pub const TOP: Self = Self(Bytes::from_static(&[AFTER]));
 
-    /// Where a slice begins that starts with (inclusive) or after the rows that continue `prefix`:
-    /// framed components without a terminator, none for an empty prefix.
+    /// Returns a start bound that includes or excludes the rows with `prefix`. The prefix consists of framed components
+    /// without a terminator, and may be empty.
     pub fn starting(prefix: &[u8], inclusive: bool) -> Self {
         Self::closing(prefix, if inclusive { BEFORE } else { AFTER })
     }
 
-    /// Where a slice ends that stops after (inclusive) or before the rows that continue `prefix`.
+    /// Returns an end bound that includes or excludes the rows with `prefix`.
     pub fn ending(prefix: &[u8], inclusive: bool) -> Self {
         Self::closing(prefix, if inclusive { AFTER } else { BEFORE })
     }
 
-    /// The place just before a row, nothing between.
+    /// Returns the bound immediately before a row.
     pub(crate) fn just_before(framed_clustering: &[u8]) -> Self {
         Self::closing(without_end(framed_clustering), JUST_BEFORE)
     }
 
-    /// The place just after a row, nothing between.
+    /// Returns the bound immediately after a row.
     pub(crate) fn just_after(framed_clustering: &[u8]) -> Self {
         Self::closing(without_end(framed_clustering), JUST_AFTER)
     }
@@ -297,7 +295,7 @@ impl Slice {
         }
     }
 
-    /// What nodes note for themselves in a partition: see [`hidden_clustering`].
+    /// Returns the slice of all hidden rows: see [`hidden_clustering`].
     pub const fn hidden() -> Self {
         Self {
             start: Bound::TOP,
@@ -323,17 +321,17 @@ impl Slice {
             .then(|| Bound::closing(prefix, END).0)
     }
 
-    /// Whether nothing can lie in it.
+    /// Returns whether the slice can contain no row.
     pub fn is_empty(&self) -> bool {
         self.start >= self.end
     }
 
-    /// Whether the row lies in it.
+    /// Returns whether the slice contains the row.
     pub fn contains(&self, framed_clustering: &[u8]) -> bool {
         &self.start.0[..] < framed_clustering && framed_clustering < &self.end.0[..]
     }
 
-    /// Whether a row could lie in both.
+    /// Returns whether a row could lie in both slices.
     pub fn overlaps(&self, other: &Self) -> bool {
         (&self.start).max(&other.start) < (&self.end).min(&other.end)
     }

@@ -1,12 +1,11 @@
-//! Rows, and the one encoding they have everywhere.
+//! The data model: rows, mutations and reads, with one encoding for network, commit log and storage.
 //!
-//! Decides how two versions of a row become one
-//! ([`reconcile`]), what a replica answers to a read ([`partition`]), and which bytes travel and
-//! rest ([`fragment`], [`Mutation`], [`DataReply`]). Knows nothing of schema names, clusters,
-//! files or time: the second by which expiry is judged comes in with each call.
+//! This crate merges versions of a row ([`reconcile`]), executes reads on a replica ([`partition`]), and defines the
+//! binary formats ([`fragment`], [`Mutation`], [`DataReply`]). It does not depend on schema names, clusters, files or
+//! clocks: the caller passes in the time at which expiry is evaluated.
 //!
-//! Start with [`fragment`] (the bytes of a row), then [`reconcile`], then [`partition`]. What conditional requests leave in a
-//! partition is in [`register`]; how rows are found by what they hold, in [`index`].
+//! Start with [`fragment`] (the encoding of a row), then [`reconcile`], then [`partition`]. The Paxos state of
+//! lightweight transactions is in [`register`], and secondary indexes are in [`index`].
 
 pub mod analyzer;
 pub mod counter;

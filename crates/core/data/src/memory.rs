@@ -1,8 +1,8 @@
-//! One table of one replica as a map: the model of every storage engine.
+//! An in-memory table of one replica, which is the reference model for storage engines.
 //!
-//! Storage key → merged fragment, merged by the same function as in the real engine, read by the same
-//! [`partition::read`](crate::partition::read). The simulator runs on it; the tests of the real engine
-//! compare that with it.
+//! It maps storage keys to merged fragments, and uses the same merge function and the same
+//! [`partition::read`](crate::partition::read) as the disk engine. The simulator runs on it, and the disk engine's
+//! tests compare their results with it.
 
 use crate::CorruptFragment;
 use crate::EntryKind;
@@ -38,7 +38,7 @@ pub struct MemoryTable {
     entries: BTreeMap<Vec<u8>, Bytes>,
 }
 
-/// What a sweep did.
+/// The statistics of a sweep (tombstone GC).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Swept {
     /// Entries looked at.
@@ -47,13 +47,13 @@ pub struct Swept {
     pub purged: u64,
 }
 
-/// An entry that cannot be read.
+/// The error for a corrupt entry.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Damaged {
-    /// Its key.
+    /// The storage key is corrupt.
     #[error(transparent)]
     Key(#[from] CorruptKey),
-    /// Its fragment.
+    /// The fragment is corrupt.
     #[error(transparent)]
     Fragment(#[from] CorruptFragment),
 }
@@ -78,13 +78,13 @@ impl MemoryTable {
         }
     }
 
-    /// Forgets the partitions outside of a token range.
+    /// Removes the partitions outside a token range.
     pub fn keep(&mut self, range: TokenRange) {
         let is_inside = is_inside(range);
         self.entries.retain(|key, _| is_inside(key));
     }
 
-    /// The entries of one partition alone.
+    /// Returns a copy that contains only the mutation's partition.
     #[must_use]
     pub fn only_partition_of(&self, mutation: &Mutation) -> Self {
         let prefix = partition_prefix(mutation.token(), &mutation.key);
@@ -99,18 +99,18 @@ impl MemoryTable {
         }
     }
 
-    /// Forgets the partitions of a token range.
+    /// Removes the partitions in a token range.
     pub fn clear(&mut self, range: TokenRange) {
         let is_inside = is_inside(range);
         self.entries.retain(|key, _| !is_inside(key));
     }
 
-    /// Entries, not rows.
+    /// Returns the number of entries, including those that are not rows.
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// Whether nothing is in it.
+    /// Returns whether the table has no entries.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
@@ -123,11 +123,11 @@ impl MemoryTable {
             .sum()
     }
 
-    /// Takes away what is shadowed in a token range, and deletions made before `purge_before_secs`, in one step: rows
-    /// first, so that no deletion goes before what it covers.
+    /// Purges shadowed data and tombstones older than `purge_before_secs` from a token range. This is a single step, so
+    /// no tombstone disappears before the data that it covers.
     ///
     /// # Errors
-    /// [`Damaged`]; some of the entries may be gone then.
+    /// Returns [`Damaged`] for a corrupt entry. Some entries may have been lost in that case.
     pub fn sweep(
         &mut self,
         range: TokenRange,
@@ -154,7 +154,7 @@ impl MemoryTable {
     }
 }
 
-/// Tells the keys whose token is in the range.
+/// Returns a predicate that matches the keys whose token is in the range.
 fn is_inside(range: TokenRange) -> impl Fn(&[u8]) -> bool {
     let (lower, upper) = token_bounds(range);
     move |key| key >= &lower[..] && upper.as_ref().is_none_or(|upper| key < &upper[..])
@@ -193,7 +193,7 @@ fn sweep_partition(
         let suffix = key.get(prefix_length..).unwrap_or_default();
         let kind = EntryKind::of_suffix(suffix);
         let covering = match kind {
-            // It says what became of requests, whatever became of their rows.
+            // Paxos state records the outcomes of requests, which must be kept even if their rows are deleted.
             Some(EntryKind::Register) => continue,
             Some(EntryKind::Header) | None => None,
             Some(EntryKind::RangeTombstone | EntryKind::Static) => deletion,
@@ -225,13 +225,16 @@ fn sweep_partition(
         };
     }
     if ranges_left == 0 {
-        clear_mark(entries, prefix_length)?;
+        clear_range_tombstone_flag(entries, prefix_length)?;
     }
     Ok(count)
 }
 
-/// The header announces no range tombstones any more.
-fn clear_mark(entries: &mut BTreeMap<Vec<u8>, Bytes>, prefix_length: usize) -> Result<(), Damaged> {
+/// Clears the header's range tombstone flag, and removes the header if that leaves it empty.
+fn clear_range_tombstone_flag(
+    entries: &mut BTreeMap<Vec<u8>, Bytes>,
+    prefix_length: usize,
+) -> Result<(), Damaged> {
     let header = entries.iter().next().filter(|(key, _)| {
         let suffix = key.get(prefix_length..).unwrap_or_default();
         EntryKind::of_suffix(suffix) == Some(EntryKind::Header)
@@ -269,7 +272,7 @@ impl Pairs for MemoryTable {
     }
 }
 
-/// A place among a table's entries.
+/// A cursor over the entries of a table.
 #[derive(Debug)]
 pub struct MemoryCursor<'a> {
     entries: &'a BTreeMap<Vec<u8>, Bytes>,
@@ -279,7 +282,7 @@ pub struct MemoryCursor<'a> {
 }
 
 impl<'a> MemoryCursor<'a> {
-    fn stand_on(&mut self, found: Option<(&'a Vec<u8>, &'a Bytes)>) {
+    fn set_position(&mut self, found: Option<(&'a Vec<u8>, &'a Bytes)>) {
         let upper = self.upper.as_deref();
         self.at = found
             .map(|(key, fragment)| (&key[..], &fragment[..]))
@@ -293,7 +296,7 @@ impl PairCursor for MemoryCursor<'_> {
     fn seek(&mut self, key: &[u8]) {
         let from = Included(key.max(&self.lower));
         let found = self.entries.range::<[u8], _>((from, Unbounded)).next();
-        self.stand_on(found);
+        self.set_position(found);
     }
 
     fn seek_for_prev(&mut self, key: &[u8]) {
@@ -302,14 +305,14 @@ impl PairCursor for MemoryCursor<'_> {
             Some(_) | None => Included(key),
         };
         let found = self.entries.range::<[u8], _>((Unbounded, to)).next_back();
-        self.stand_on(found);
+        self.set_position(found);
     }
 
     fn next(&mut self) {
         if let Some((key, _)) = self.at {
             let after = (Excluded(key), Unbounded);
             let found = self.entries.range::<[u8], _>(after).next();
-            self.stand_on(found);
+            self.set_position(found);
         }
     }
 
@@ -317,7 +320,7 @@ impl PairCursor for MemoryCursor<'_> {
         if let Some((key, _)) = self.at {
             let before = (Unbounded, Excluded(key));
             let found = self.entries.range::<[u8], _>(before).next_back();
-            self.stand_on(found);
+            self.set_position(found);
         }
     }
 
@@ -368,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sweep_takes_what_is_shadowed_and_keeps_the_tombstone_until_it_may_go() {
+    fn sweep_drops_shadowed_rows_and_keeps_tombstone_until_purgeable() {
         let mut table = MemoryTable::default();
         table.apply(&row(5));
         let mut deletion = mutation();

@@ -1,8 +1,8 @@
-//! A change to one partition of one table: the same bytes between nodes, in the commit log and in
+//! Mutations: changes to one partition of one table. The same encoding is used between nodes, in the commit log and in
 //! hint files (`docs/formats/mutation.md`).
 //!
-//! The coordinator encodes it once; a replica hands the fragments on to its store as they are, so
-//! everything is checked here, when the bytes come in.
+//! The coordinator encodes a mutation once, and replicas store its fragments unchanged. Decoding therefore validates
+//! everything.
 
 use crate::Cell;
 use crate::CellState;
@@ -13,11 +13,11 @@ use crate::PartitionData;
 use crate::Row;
 use crate::Slice;
 use crate::Tombstone;
-use crate::fragment::bytes_in::BytesIn;
-use crate::fragment::bytes_in::Damage;
-use crate::fragment::bytes_in::put_sized;
-use crate::fragment::bytes_in::put_varint;
-use crate::fragment::bytes_in::varint_len;
+use crate::fragment::reader::ByteReader;
+use crate::fragment::reader::DecodeError;
+use crate::fragment::reader::put_sized;
+use crate::fragment::reader::put_varint;
+use crate::fragment::reader::varint_len;
 use crate::key::header_suffix;
 use crate::key::range_tombstone_suffix;
 use crate::reconcile::merge_or_quarantine;
@@ -31,23 +31,23 @@ use std::ops::Deref;
 use std::sync::Arc;
 use uuid::Uuid;
 
-/// The version byte of what we write.
+/// The format version that is written.
 const VERSION: u8 = 1;
 
 /// A change to one partition of one table.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Mutation {
-    /// Whose rows.
+    /// The target table.
     pub table: TableId,
-    /// The epoch of the plan by which it is sent: whoever knows of a later TRUNCATE refuses it.
+    /// The epoch under which the write was planned. A replica that knows of a later TRUNCATE rejects the mutation.
     pub epoch: Epoch,
     /// The partition key's bytes (semantics 2.2).
     pub key: Bytes,
-    /// What is written, in order of suffix, each suffix once.
+    /// The entries to write, sorted by suffix, without duplicates.
     pub entries: Vec<Entry>,
 }
 
-/// A mutation beside its bytes: whoever made or read either need not do it again. Cheap to clone.
+/// A mutation together with its encoding, so that it is encoded or decoded only once. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct EncodedMutation {
     mutation: Arc<Mutation>,
@@ -55,13 +55,13 @@ pub struct EncodedMutation {
 }
 
 impl EncodedMutation {
-    /// Reads and checks what [`Mutation::encode`] wrote.
+    /// Decodes and validates the result of [`Mutation::encode`].
     pub fn decode(bytes: Bytes) -> Result<Self, CorruptMutation> {
         let mutation = Arc::new(Mutation::decode(bytes.clone())?);
         Ok(Self { mutation, bytes })
     }
 
-    /// The same write by another plan.
+    /// Returns the same mutation with a different epoch.
     #[must_use]
     pub fn planned_under(&self, epoch: Epoch) -> Self {
         let mutation = Mutation {
@@ -71,7 +71,7 @@ impl EncodedMutation {
         mutation.into()
     }
 
-    /// What [`Mutation::encode`] gives.
+    /// Returns the result of [`Mutation::encode`].
     pub const fn bytes(&self) -> &Bytes {
         &self.bytes
     }
@@ -94,17 +94,17 @@ impl Deref for EncodedMutation {
     }
 }
 
-/// Bytes that are no mutation.
+/// The error for bytes that are not a valid mutation.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("mutation is corrupt at byte {offset}: expected {what}")]
 pub struct CorruptMutation {
-    /// Where reading stopped.
+    /// The byte offset at which decoding failed.
     pub offset: usize,
-    /// What was expected there.
+    /// A description of the expected content.
     pub what: &'static str,
 }
 
-/// An entry in halves, and those in halves, until each is small enough or one cell. Its deletions come first.
+/// Halves an entry recursively until each part fits or is a single cell. Its tombstones go into the first part.
 fn split(entry: Entry, bytes_max: usize) -> Vec<Entry> {
     let is_register = EntryKind::of_suffix(&entry.suffix) == Some(EntryKind::Register);
     if is_register || entry.fragment.len() <= bytes_max {
@@ -145,10 +145,10 @@ impl Mutation {
     /// the mutation already writes there. Static rows have no liveness, headers only a deletion.
     pub fn insert(&mut self, suffix: Bytes, row: &Row) {
         let fragment = row.encode();
-        let place = self
+        let position = self
             .entries
             .binary_search_by(|entry| entry.suffix.cmp(&suffix));
-        match place {
+        match position {
             Err(index) => self.entries.insert(index, Entry { suffix, fragment }),
             Ok(index) => {
                 if let Some(entry) = self.entries.get_mut(index) {
@@ -158,7 +158,7 @@ impl Mutation {
         }
     }
 
-    /// Writes a range tombstone, and the mark in the header that announces it.
+    /// Writes a range tombstone, and sets the range tombstone flag in the partition header.
     pub fn insert_range_tombstone(&mut self, slice: &Slice, tombstone: Tombstone) {
         self.announce_range_tombstones();
         let deletion = Row {
@@ -176,7 +176,8 @@ impl Mutation {
         self.insert(header_suffix(), &mark);
     }
 
-    /// Writes what was copied of a partition. Its header may have come with an earlier part.
+    /// Creates a mutation from streamed partition data. Sets the range tombstone flag if needed, because the header may
+    /// have arrived on an earlier page.
     pub fn of_copy(table: TableId, epoch: Epoch, copied: PartitionData) -> Self {
         let kind = EntryKind::RangeTombstone.byte();
         let mut tombstones = copied.entries.iter();
@@ -191,8 +192,9 @@ impl Mutation {
         mutation
     }
 
-    /// The same in mutations of at most this size, in order: many writes can make a row, or a partition, that no log has room for at
-    /// once. What fits stays whole, as one write does; so does a cell, and a register.
+    /// Splits the mutation into ordered pieces of at most `bytes_max`. Many writes can build up a row or partition that
+    /// exceeds the commit log's record limit. A mutation that fits, such as a single write, stays whole. Cells and
+    /// Paxos state are never split.
     pub fn pieces(self, bytes_max: usize) -> Vec<Self> {
         let bytes_of = |entry: &Entry| entry.suffix.len() + entry.fragment.len();
         // The other half is for the key, and for the lengths of entries.
@@ -224,7 +226,7 @@ impl Mutation {
         pieces.into_iter().map(piece).collect()
     }
 
-    /// Whether it brings neither a value nor a row.
+    /// Returns whether the mutation contains only tombstones.
     pub fn only_deletes(&self) -> bool {
         let is_deleted = |cell: &Cell| matches!(cell.state, CellState::Tombstone { .. });
         let only_deletes = |row: Row| row.liveness.is_none() && row.cells.iter().all(is_deleted);
@@ -232,18 +234,19 @@ impl Mutation {
         entries.all(|entry| Row::decode_shared(&entry.fragment).is_ok_and(only_deletes))
     }
 
-    /// Whether it changes the partition's register: that is durable before it is acknowledged, whatever the log's mode.
+    /// Returns whether the mutation changes the partition's Paxos state. Such a mutation is synced before it is
+    /// acknowledged, regardless of the commit log's sync mode.
     pub fn has_register(&self) -> bool {
         let last = self.entries.last();
         last.is_some_and(|last| last.suffix.first() == Some(&EntryKind::Register.byte()))
     }
 
-    /// The partition's place on the ring.
+    /// Returns the partition's token.
     pub fn token(&self) -> Token {
         Token::of_key(&self.key)
     }
 
-    /// Both writes as one. The epoch is the larger one.
+    /// Merges two mutations of one partition. The result has the larger epoch.
     ///
     /// # Panics
     /// When they are for different partitions.
@@ -280,7 +283,7 @@ impl Mutation {
         }
     }
 
-    /// The bytes between nodes, in the commit log and in hints.
+    /// Returns the encoding that is used between nodes, in the commit log and in hints.
     pub fn encode(&self) -> Bytes {
         let mut out = Vec::with_capacity(self.encoded_len());
         self.encode_into(&mut out);
@@ -300,7 +303,7 @@ impl Mutation {
         }
     }
 
-    /// How many bytes [`Mutation::encode`] gives.
+    /// Returns the length of the result of [`Mutation::encode`].
     pub fn encoded_len(&self) -> usize {
         let sized = |bytes: &Bytes| varint_len(bytes.len() as u64) + bytes.len();
         let entries = self.entries.iter();
@@ -311,14 +314,14 @@ impl Mutation {
             + entries.sum::<usize>()
     }
 
-    /// Reads what [`Mutation::encode`] wrote and checks all of it: order, kinds, every fragment,
-    /// that range tombstones are announced. Keys and fragments are slices of `bytes`.
+    /// Decodes the result of [`Mutation::encode`] and validates the order, the entry kinds, every fragment and the
+    /// range tombstone flag. Keys and fragments are slices of `bytes`.
     #[expect(
         clippy::needless_pass_by_value,
         reason = "the mutation keeps shares of the bytes"
     )]
     pub fn decode(bytes: Bytes) -> Result<Self, CorruptMutation> {
-        let mut input = BytesIn::new(&bytes);
+        let mut input = ByteReader::new(&bytes);
         let (table, epoch) = read_head(&mut input)?;
         let key = input.sized_shared(&bytes, "a partition key")?;
         let count = input.count("a count of entries")?;
@@ -326,11 +329,11 @@ impl Mutation {
         let mut is_announced = false;
         for _ in 0..count {
             let offset = input.offset();
-            let damage = |what| CorruptMutation { offset, what };
+            let error = |what| CorruptMutation { offset, what };
             let suffix = input.sized_shared(&bytes, "an entry's suffix")?;
-            let kind = EntryKind::check_suffix(&suffix).map_err(|corrupt| damage(corrupt.what))?;
+            let kind = EntryKind::check_suffix(&suffix).map_err(|corrupt| error(corrupt.what))?;
             if entries.last().is_some_and(|last| last.suffix >= suffix) {
-                return Err(damage("an entry after the one before it"));
+                return Err(error("an entry after the one before it"));
             }
             let fragment = input.sized_shared(&bytes, "an entry's fragment")?;
             let start = input.offset().saturating_sub(fragment.len());
@@ -341,15 +344,15 @@ impl Mutation {
             match kind {
                 EntryKind::Header => is_announced = view.has_range_tombstones(),
                 EntryKind::RangeTombstone if !is_announced => {
-                    return Err(damage("a header that announces the range tombstone"));
+                    return Err(error("a header that announces the range tombstone"));
                 }
                 EntryKind::RangeTombstone
                 | EntryKind::Static
                 | EntryKind::Row
                 | EntryKind::Register => {}
             }
-            if !suits(kind, &view) {
-                return Err(damage("a fragment that suits the kind of its entry"));
+            if !is_valid_for_kind(kind, &view) {
+                return Err(error("a fragment that suits the kind of its entry"));
             }
             entries.push(Entry { suffix, fragment });
         }
@@ -362,23 +365,23 @@ impl Mutation {
         })
     }
 
-    /// Reads only for whom it is: table, partition key, token.
+    /// Decodes only the table, partition key and token.
     pub fn peek(bytes: &[u8]) -> Result<(TableId, &[u8], Token), CorruptMutation> {
-        let mut input = BytesIn::new(bytes);
+        let mut input = ByteReader::new(bytes);
         let (table, _) = read_head(&mut input)?;
         let key = input.sized("a partition key")?;
         Ok((table, key, Token::of_key(key)))
     }
 }
 
-/// A count from a peer reserves no more room than this.
+/// The maximum capacity that is preallocated for a count received from a peer.
 const ENTRIES_RESERVED_MAX: usize = 1024;
 
 fn merged(a: &[u8], b: &[u8]) -> Bytes {
     Bytes::from(merge_or_quarantine(Some(a), iter::once(b)))
 }
 
-fn read_head(input: &mut BytesIn<'_>) -> Result<(TableId, Epoch), CorruptMutation> {
+fn read_head(input: &mut ByteReader<'_>) -> Result<(TableId, Epoch), CorruptMutation> {
     if input.byte("a version")? != VERSION {
         return Err(CorruptMutation {
             offset: 0,
@@ -389,8 +392,9 @@ fn read_head(input: &mut BytesIn<'_>) -> Result<(TableId, Epoch), CorruptMutatio
     Ok((table, Epoch(input.varint("an epoch")?)))
 }
 
-/// Headers and range tombstones hold deletions alone, registers cells, and static rows are never inserted.
-fn suits(kind: EntryKind, view: &FragmentView<'_>) -> bool {
+/// Returns whether a fragment is valid for its entry kind. Headers and range tombstones hold only deletions, Paxos
+/// state holds only cells, and static rows have no liveness.
+fn is_valid_for_kind(kind: EntryKind, view: &FragmentView<'_>) -> bool {
     match kind {
         EntryKind::Row => !view.has_range_tombstones(),
         EntryKind::Static => view.liveness().is_none() && !view.has_range_tombstones(),
@@ -410,11 +414,11 @@ fn suits(kind: EntryKind, view: &FragmentView<'_>) -> bool {
     }
 }
 
-impl From<Damage> for CorruptMutation {
-    fn from(damage: Damage) -> Self {
+impl From<DecodeError> for CorruptMutation {
+    fn from(error: DecodeError) -> Self {
         Self {
-            offset: damage.offset,
-            what: damage.what,
+            offset: error.offset,
+            what: error.what,
         }
     }
 }

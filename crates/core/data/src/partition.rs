@@ -1,21 +1,21 @@
-//! What a replica answers to a read, over any sorted store.
+//! Executes a read on a replica, over any sorted key-value store.
 //!
-//! Decides which entries are looked at, which deletion covers each, what of them is told, and where
-//! a limit stops it. Knows no store: a sorted store of merged fragments comes in as [`Pairs`].
+//! [`read`] selects the entries to visit, applies the tombstones that cover them, builds the reply and stops at the
+//! command's limits. The store of merged fragments is supplied through the [`Pairs`] trait.
 //!
 //! # Invariants
 //!
-//! * **PT1** What a reply says of the places before its `stopped_at` is all there is to say.
-//! * **PT2** A reply that stopped is further than where it started.
-//! * **PT3** Equal contents give replies of equal digests.
+//! * **PT1** A reply is complete for all positions before its `stopped_at`.
+//! * **PT2** A reply that stops early has advanced beyond its start position.
+//! * **PT3** Replicas with equal contents return replies with equal digests.
 
-mod choosing;
-mod copying;
 mod estimate;
+mod filter;
 mod indexed;
-mod lists;
 mod range_tombstones;
+mod raw_scan;
 mod scan;
+mod vector_search;
 
 use crate::CorruptFragment;
 use crate::DataReply;
@@ -46,58 +46,58 @@ pub use range_tombstones::RangeTombstones;
 
 /// A sorted store of merged fragments: one table of one replica.
 pub trait Pairs {
-    /// What reading can fail with.
+    /// The store's read error.
     type Error;
-    /// Its cursor.
+    /// The store's cursor type.
     type Cursor<'a>: PairCursor<Error = Self::Error>
     where
         Self: 'a;
 
-    /// Whether there is nothing but rows: nothing else needs to be looked for then.
+    /// Returns whether the store contains only rows, so that reads can skip headers and static rows.
     fn holds_only_rows(&self) -> bool {
         false
     }
 
-    /// The merged fragment of one key.
+    /// Returns the merged fragment at a key.
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Self::Error>;
 
-    /// A cursor over the keys from `lower` (inclusive) to `upper` (exclusive; `None`: to the end).
-    /// It stands nowhere until a seek.
+    /// Returns a cursor over the keys from `lower` (inclusive) to `upper` (exclusive, or unbounded if `None`). It has
+    /// no position until the first seek.
     fn cursor<'a>(&'a self, lower: &[u8], upper: Option<&[u8]>) -> Self::Cursor<'a>;
 }
 
 /// A storage key and the merged fragment there.
 pub type Pair<'k> = (&'k [u8], &'k [u8]);
 
-/// A place among the pairs. Moving cannot fail; [`PairCursor::item`] says when it did.
+/// A cursor over a store. Moves return no error; [`PairCursor::item`] reports a failed move.
 pub trait PairCursor {
-    /// What reading can fail with.
+    /// The store's read error.
     type Error;
 
-    /// To the first key at or after `key`.
+    /// Moves to the first key at or after `key`.
     fn seek(&mut self, key: &[u8]);
-    /// To the last key at or before `key`.
+    /// Moves to the last key at or before `key`.
     fn seek_for_prev(&mut self, key: &[u8]);
-    /// To the next key.
+    /// Moves to the next key.
     fn next(&mut self);
-    /// To the key before.
+    /// Moves to the previous key.
     fn prev(&mut self);
-    /// The key and its merged fragment here; `None` beyond either end.
+    /// Returns the current key and merged fragment, or `None` beyond either end.
     fn item(&self) -> Result<Option<Pair<'_>>, Self::Error>;
 }
 
-/// Why a replica gave no answer.
+/// The failure of a read on a replica.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError<E> {
     /// The store failed.
     #[error("storage error: {0}")]
     Store(E),
-    /// An entry cannot be read; other replicas have it.
+    /// A fragment is corrupt on this replica. Other replicas can still serve it.
     #[error("{source} (storage key 0x{key:x})")]
     CorruptFragment {
         /// Its storage key.
         key: Bytes,
-        /// What is wrong with its bytes.
+        /// The decoding error.
         source: CorruptFragment,
     },
     /// A storage key cannot be read.
@@ -105,34 +105,33 @@ pub enum ReadError<E> {
     CorruptKey {
         /// The key.
         key: Bytes,
-        /// What is wrong with it.
+        /// The decoding error.
         source: CorruptKey,
     },
     /// More tombstones than the command allows (semantics 4.9).
     #[error("read {tombstones} tombstones and {live_rows} live rows")]
     TooManyTombstones {
-        /// Tombstones seen when it was refused.
+        /// The number of tombstones read when the limit was exceeded.
         tombstones: u32,
-        /// Live rows seen till then.
+        /// The number of live rows read until then.
         live_rows: u32,
-        /// The token of the partition it was in.
+        /// The token of the partition being read.
         token: Token,
-        /// The key of the partition it was in.
+        /// The key of the partition being read.
         partition: Bytes,
     },
 }
 
-/// Answers a read (R6).
+/// Executes a read (R6).
 ///
-/// The reply holds what survives of each entry (see [`normalize`](crate::reconcile::normalize)),
-/// dead rows that other replicas must hear of included; of the range tombstones, those that change
-/// something for a reader of the rows that the reply speaks of. Points are looked up, everything
-/// else is scanned.
+/// The reply contains the surviving part of each entry (see [`normalize`](crate::reconcile::normalize)), including
+/// deleted rows, which are needed for merging with other replicas. It contains only the range tombstones that affect
+/// the rows in the range that was read. Single rows are looked up; everything else is scanned.
 pub fn read<P: Pairs>(pairs: &P, command: &ReadCommand) -> Result<DataReply, ReadError<P::Error>> {
     read_counting(pairs, command, &mut 0)
 }
 
-/// As [`read`]; tells how many tombstones it met, also when it fails.
+/// Like [`read`], but stores the number of tombstones read in `tombstones`, even on failure.
 pub fn read_counting<P: Pairs>(
     pairs: &P,
     command: &ReadCommand,
@@ -145,18 +144,19 @@ pub fn read_counting<P: Pairs>(
         ReadTarget::Range(range) => read_range(pairs, *range, &mut scan),
         ReadTarget::Points(_, points) => read_points(pairs, points, &mut scan),
         ReadTarget::Entries(key, suffixes) => return look_up(pairs, key, suffixes),
-        ReadTarget::Copy(range) => return copying::copy(pairs, command, *range),
-        ReadTarget::Registers(range) => return copying::registers(pairs, command, *range),
+        ReadTarget::Copy(range) => return raw_scan::copy(pairs, command, *range),
+        ReadTarget::Registers(range) => return raw_scan::registers(pairs, command, *range),
     };
     *tombstones = scan.tombstones;
     scanned?;
     let reply = scan.finish();
-    let goes_on = reply.stopped_at.is_none() || reply.stopped_at != command.after;
-    assert!(goes_on, "PT2");
+    let has_advanced = reply.stopped_at.is_none() || reply.stopped_at != command.after;
+    assert!(has_advanced, "PT2");
     Ok(reply)
 }
 
-/// Answers a read as [`read`] does, by these indexes; `None`: none of them is of use. Entries that seemed stale are added to `suspects`.
+/// Like [`read`], but uses `indexes`. Returns `None` if none of them is useful. Index entries that appear stale are
+/// added to `suspects`.
 pub fn read_indexed<P: Pairs>(
     pairs: &P,
     command: &ReadCommand,
@@ -176,15 +176,15 @@ pub fn read_indexed<P: Pairs>(
         }
         return Ok(Some(reply));
     }
-    if lists::read_nearest(pairs, &mut scan, indexes, suspects)? {
+    if vector_search::read_nearest(pairs, &mut scan, indexes, suspects)? {
         return Ok(Some(scan.finish()));
     }
     let mut scan = Scan::new(command);
-    let is_led = indexed::read_led(pairs, &mut scan, indexes, suspects)?;
-    Ok(is_led.then(|| scan.finish()))
+    let is_indexed = indexed::read_by_lead(pairs, &mut scan, indexes, suspects)?;
+    Ok(is_indexed.then(|| scan.finish()))
 }
 
-/// Entries as they are stored.
+/// Returns the entries with these suffixes exactly as stored.
 fn look_up<P: Pairs>(
     pairs: &P,
     key: &Bytes,
@@ -235,7 +235,7 @@ fn read_points<P: Pairs>(
     Ok(())
 }
 
-/// Gives back where in the partition the read stops, when it does.
+/// Reads one partition. Returns the suffix at which the whole read stops, if it stops in this partition.
 fn read_one<P: Pairs>(
     pairs: &P,
     token: Token,
@@ -298,4 +298,4 @@ fn read_range<P: Pairs>(
 mod tests;
 
 #[cfg(test)]
-pub(crate) mod world;
+pub(crate) mod test_support;

@@ -1,4 +1,4 @@
-//! Reads between nodes: what is asked, what is answered, and what a digest covers.
+//! Internode reads: the command (`ReadCommand`), the reply (`DataReply`) and its digest (`RowDigest`).
 //!
 //! The replica's side is [`crate::partition::read`]; the coordinator's is [`merge_replies`]. The
 //! bytes are described in `docs/formats/read-reply.md`.
@@ -23,49 +23,51 @@ pub struct Entry {
 /// A read of one partition, or of the partitions of a token range.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReadCommand {
-    /// Which table.
+    /// The table to read.
     pub table: TableId,
     /// The epoch it was planned under.
     pub epoch: Epoch,
-    /// By which second expiry is judged.
+    /// The time at which expiry is evaluated.
     pub now: NowInSeconds,
-    /// Tombstones made before this second may be left out (and out of digests). A replica lowers it to what it knows to be
-    /// forgotten by all.
+    /// Tombstones created before this second may be omitted from replies and digests. A replica lowers it to the time
+    /// before which it knows that all replicas may purge.
     pub purge_before_secs: u32,
-    /// Which partitions.
+    /// The partitions to read.
     pub target: ReadTarget,
-    /// Which rows of each, in storage order, not overlapping. Empty: no rows, only the static row.
+    /// The rows to read in each partition, in storage order and not overlapping. If empty, only the static row is read.
     pub slices: Vec<Slice>,
-    /// Rows in descending storage order.
+    /// Whether rows are returned in descending storage order.
     pub reversed: bool,
-    /// When to stop.
+    /// The limits at which the replica stops.
     pub limits: Limits,
-    /// Start after this place (of an earlier page, or of a short read).
+    /// The position to resume after, from an earlier page or a short read.
     pub after: Option<Position>,
-    /// What to pick out; `None`: everything, the dead rows that other replicas must hear of included.
+    /// The replica-side filter. `None` returns everything, including the tombstones needed for merging with other
+    /// replicas.
     pub choice: Option<Choice>,
 }
 
-/// Which partitions a read covers.
+/// The partitions that a read covers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ReadTarget {
-    /// One, by its key's bytes.
+    /// One partition, identified by its serialized key.
     Partition(Bytes),
-    /// All whose token lies in the range, in ring order.
+    /// All partitions in a token range, in token order.
     Range(TokenRange),
-    /// Entries of one partition, by key and suffixes, as they are stored: nothing is left out, and nothing else of the command
-    /// counts.
+    /// Specific entries of one partition, by key and suffixes, exactly as stored. The command's other options are
+    /// ignored.
     Entries(Bytes, Vec<Bytes>),
-    /// All entries of the range as they are stored, but for registers, up to the limit of bytes: for a replica to come.
+    /// All stored entries in the range except Paxos state, up to the byte limit. Used for streaming to a pending
+    /// replica.
     Copy(TokenRange),
-    /// The registers of conditional requests in the range as they are stored, of as many partitions as the limit of rows says.
+    /// The stored Paxos state in the range. The row limit applies to the number of partitions.
     Registers(TokenRange),
-    /// Some rows of some partitions of the range, which are in ring order.
+    /// Specific rows of specific partitions in the range. The partitions are in token order.
     Points(TokenRange, Vec<Point>),
 }
 
 impl ReadTarget {
-    /// The tokens of all that it may cover.
+    /// Returns the token range that contains the target.
     pub fn tokens(&self) -> TokenRange {
         match self {
             Self::Partition(key) | Self::Entries(key, _) => TokenRange::only(Token::of_key(key)),
@@ -77,47 +79,47 @@ impl ReadTarget {
     }
 }
 
-/// When a replica stops. Both count live rows; a partition with only a live static row counts one.
-/// A limit of no rows is taken as one: a read always makes progress.
+/// The limits of a read. Both row limits count live rows, and a partition with only a live static row counts as one. A
+/// limit of zero rows is treated as one, so that a read always makes progress.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
     /// Rows over all partitions.
     pub rows: u32,
     /// Rows of each partition.
     pub rows_per_partition: u32,
-    /// Bytes of fragments after which a reply is cut short even so.
+    /// The reply size in bytes after which the replica stops, even if no row limit is reached.
     pub reply_bytes: u32,
     /// Tombstones after which the read is refused.
     pub tombstones: u32,
 }
 
 impl Limits {
-    /// Rows that are asked for at once when more are wanted.
+    /// The maximum number of rows that are requested at once.
     pub const ROWS_MAX: u32 = 10_000;
 }
 
-/// A place between two entries of a table, in the order of the read: the entry before it is named.
+/// A position between two entries of a table, in read order. It is identified by the preceding entry.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Position {
     /// The partition's token.
     pub token: Token,
     /// The partition's key.
     pub key: Bytes,
-    /// The suffix of the last entry before the place; empty: before every entry. [`Position::END`]
-    /// of a partition is after all of them.
+    /// The suffix of the preceding entry. An empty suffix is before all entries of the partition, and [`Position::END`]
+    /// is after them.
     pub suffix: Bytes,
     /// Live rows of this partition already counted against `rows_per_partition`.
     pub rows_seen: u32,
 }
 
-/// A replica's (or the merged) answer.
+/// A replica's reply to a read, or the merge of several replies.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct DataReply {
-    /// In ring order; partitions with nothing to say are left out.
+    /// The partitions in token order. Partitions without entries are omitted.
     pub partitions: Vec<PartitionData>,
-    /// `Some`: a limit stopped it here and more may follow. `None`: it is complete.
+    /// The position at which a limit stopped the read, or `None` if the reply is complete.
     pub stopped_at: Option<Position>,
-    /// When rows were picked out: it then holds live rows only, and can be merged with no other.
+    /// Set for a filtered read. The reply then contains only live rows and cannot be merged with other replies.
     pub chosen: Option<Box<Chosen>>,
 }
 
@@ -130,45 +132,45 @@ pub struct PartitionData {
     pub entries: Vec<Entry>,
 }
 
-/// 128 bits over what a reply says, leaving out what replicas may rightly differ in.
+/// A 128-bit hash of a reply. It excludes the details in which replicas may legitimately differ.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RowDigest(pub u128);
 
-mod choice;
 mod codec;
 pub(crate) mod digest;
+mod filter;
 mod merge;
 mod nearest;
 mod points;
+mod predicate;
 mod rows;
-mod test;
 pub(crate) mod window;
 
-pub use choice::Choice;
-pub use choice::Chosen;
-pub use choice::Nearest;
-pub use choice::Wanted;
 pub use codec::CorruptReadMessage;
 pub(crate) use digest::has_same_content;
 pub(crate) use digest::put_content;
+pub use filter::Choice;
+pub use filter::Chosen;
+pub use filter::Nearest;
+pub use filter::Wanted;
 pub use merge::MergedRead;
 pub use merge::merge_replies;
 pub use nearest::NearestRows;
 pub use nearest::Ranked;
 pub use points::Point;
+pub use predicate::Comparison;
+pub use predicate::Source;
+pub use predicate::Test;
+pub use predicate::TestedPart;
 pub use rows::LivePartition;
 pub use rows::live_rows;
-pub use test::Comparison;
-pub use test::Source;
-pub use test::Test;
-pub use test::TestedPart;
 
-/// Rows that are read as they are where replicas differ in what they would pick.
-const PLAIN_ROWS: u32 = 1_000;
+/// The row limit of the unfiltered read that follows a digest mismatch on a filtered read.
+const UNFILTERED_ROWS: u32 = 1_000;
 
 impl ReadCommand {
-    /// Reads all that a replica must keep of a target, deleted rows and what nodes note for themselves included, in pages of about so
-    /// many bytes.
+    /// Returns a command that reads everything a replica must keep of `target`, including tombstones and hidden rows,
+    /// in pages of about `reply_bytes`.
     pub fn all_of(
         (table, epoch): (TableId, Epoch),
         target: ReadTarget,
@@ -194,7 +196,7 @@ impl ReadCommand {
         }
     }
 
-    /// The same read from `position` on, for at most `rows_left` rows more.
+    /// Returns the same read, resuming after `position` with a limit of `rows_left` rows.
     #[must_use]
     pub fn continued_after(&self, position: Position, rows_left: u32) -> Self {
         let mut command = self.clone();
@@ -203,13 +205,13 @@ impl ReadCommand {
         command
     }
 
-    /// Asks for the rows as they are, instead of picking some out.
+    /// Removes the filter, so that replicas return unfiltered rows.
     pub fn read_plainly(&mut self) {
         self.choice = None;
-        self.limits.rows = PLAIN_ROWS;
+        self.limits.rows = UNFILTERED_ROWS;
     }
 
-    /// Has as much as is wanted, up to a size, come in one reply.
+    /// Removes the filter and raises the limits, so that the whole result arrives in one reply of up to `reply_bytes`.
     pub fn read_at_once(&mut self, reply_bytes: u32) {
         if self.choice.take().is_some() || self.limits.rows >= Limits::ROWS_MAX {
             self.limits.rows = u32::MAX;
@@ -221,7 +223,7 @@ impl ReadCommand {
 }
 
 impl DataReply {
-    /// Bytes of keys and fragments.
+    /// Returns the total size of the keys and fragments.
     pub fn bytes(&self) -> usize {
         let of_entry = |entry: &Entry| entry.suffix.len() + entry.fragment.len();
         let partitions = self.partitions.iter();
@@ -231,8 +233,8 @@ impl DataReply {
         bytes.sum()
     }
 
-    /// Room for its encoding, or for its content: both add lengths and kinds to what [`Self::bytes`] counts.
-    pub(crate) fn room(&self) -> usize {
+    /// Returns a buffer capacity for the encoding or the digest input. Both add lengths and kinds to [`Self::bytes`].
+    pub(crate) fn capacity_hint(&self) -> usize {
         let bytes = self.bytes();
         bytes + bytes / 4 + 128
     }
@@ -242,7 +244,7 @@ impl Position {
     /// The suffix that is after every entry of its partition.
     pub const END: Bytes = Bytes::from_static(&[0xFF]);
 
-    /// After the whole partition.
+    /// Returns the position after the whole partition.
     pub fn after_partition(token: Token, key: Bytes, rows_seen: u32) -> Self {
         Self {
             token,

@@ -1,9 +1,9 @@
-//! How versions of a row become one, and what of a row is alive (semantics 1.2 to 1.5, 1.9).
+//! Reconciliation: merges versions of a row, and determines which of its data is live (semantics 1.2 to 1.5, 1.9).
 //!
-//! The rule is stated twice: [`merge_rows`] says it plainly, [`merge_fragments`] does it on encoded
-//! bytes without allocating per cell. No clock is looked at in a merge, so replicas that have seen
-//! the same writes hold the same bytes, whatever the order; only [`normalize`] and [`sweep`] know
-//! a second, the one they are given.
+//! The merge is implemented twice: [`merge_rows`] is the reference implementation, and [`merge_fragments`] works on
+//! encoded bytes without allocating per cell. A merge does not depend on the time, so replicas that have received the
+//! same writes in any order hold the same bytes. Only [`normalize`] and [`sweep`] depend on the time, which the caller
+//! supplies.
 //!
 //! # Invariants
 //!
@@ -12,8 +12,8 @@
 //! * **M3** No bytes are ever lost in a merge, readable or not.
 
 mod normalize;
+mod overwrite;
 mod quarantine;
-mod replacing;
 
 use crate::Cell;
 use crate::ColumnId;
@@ -25,7 +25,7 @@ use crate::fragment::CellStateRef;
 use crate::fragment::Expiring;
 use crate::fragment::Liveness;
 use crate::fragment::codec;
-use crate::fragment::codec::Covers;
+use crate::fragment::codec::ActiveTombstones;
 use crate::fragment::codec::FragmentWriter;
 use crate::fragment::codec::Head;
 use crate::fragment::codec::ItemRef;
@@ -38,28 +38,28 @@ pub use normalize::RowVerdict;
 pub use normalize::SweepVerdict;
 pub use normalize::normalize;
 pub use normalize::sweep;
+pub use overwrite::Versions;
+pub use overwrite::newest_timestamp;
 pub(crate) use quarantine::QUARANTINE_VERSION;
 pub use quarantine::QUARANTINED;
 pub use quarantine::Quarantined;
 pub use quarantine::merge_or_quarantine;
-pub use replacing::Versions;
-pub use replacing::newest_timestamp;
 
-/// Of two versions of one cell, the one that stays (semantics 1.2).
+/// Returns the winner of two versions of a cell (semantics 1.2).
 #[inline]
 pub fn reconcile_cells<'a>(a: CellRef<'a>, b: CellRef<'a>) -> CellRef<'a> {
     if compare_cells(&a, &b).is_lt() { b } else { a }
 }
 
-/// Which of two versions of a cell stays: the greater.
+/// Orders two versions of a cell. The greater one wins.
 #[inline]
 fn compare_cells(a: &CellRef<'_>, b: &CellRef<'_>) -> Ordering {
     let order = a.timestamp.cmp(&b.timestamp);
     order.then_with(|| compare_states(&a.state, &b.state))
 }
 
-/// Which state wins at the same timestamp: the greater. A tombstone beats an expiring cell, which
-/// beats a plain one; so what expires never uncovers what it replaced.
+/// Orders cell states with the same timestamp. The greater one wins. A tombstone beats an expiring cell, which beats a
+/// plain one, so expiry never uncovers a replaced value.
 fn compare_states(a: &CellStateRef<'_>, b: &CellStateRef<'_>) -> Ordering {
     use CellStateRef::Expiring;
     use CellStateRef::Live;
@@ -86,7 +86,7 @@ fn compare_states(a: &CellStateRef<'_>, b: &CellStateRef<'_>) -> Ordering {
     }
 }
 
-/// Of two with the same expiry, that with the smaller time to live was written later.
+/// Orders by expiry time. With equal expiry times, the smaller TTL was written later and wins.
 fn compare_expiring(a: Expiring, b: Expiring) -> Ordering {
     (a.expiry, Reverse(a.ttl)).cmp(&(b.expiry, Reverse(b.ttl)))
 }
@@ -115,8 +115,7 @@ fn merge_heads(a: &Head, b: &Head) -> Head {
     }
 }
 
-/// Merges two versions of a row (semantics 1.4). The plain statement of the rule; the encoded
-/// form of it is [`merge_fragments`].
+/// Merges two versions of a row (semantics 1.4). This is the reference implementation for [`merge_fragments`].
 #[must_use]
 pub fn merge_rows(a: &Row, b: &Row) -> Row {
     let head = merge_heads(&a.head(), &b.head());
@@ -150,8 +149,8 @@ pub fn merge_rows(a: &Row, b: &Row) -> Row {
     }
 }
 
-/// Appends to `out` what both fragments say together; equals encoding [`merge_rows`] of them, byte
-/// for byte. On an error `out` is as it was.
+/// Appends the merge of two fragments to `out`. The result equals the encoding of [`merge_rows`], byte for byte. On an
+/// error, `out` is unchanged.
 pub fn merge_fragments(a: &[u8], b: &[u8], out: &mut Vec<u8>) -> Result<(), CorruptFragment> {
     let length_before = out.len();
     let merged = merge_streams(a, b, out);
@@ -167,9 +166,9 @@ fn merge_streams(a: &[u8], b: &[u8], out: &mut Vec<u8>) -> Result<(), CorruptFra
     let head = merge_heads(&a_head, &b_head);
     out.reserve(a.len() + b.len());
     let mut writer = FragmentWriter::new(&head, out);
-    let mut covers = Covers::new(head.deletion);
+    let mut active = ActiveTombstones::new(head.deletion);
     let mut write = |item: &ItemRef<'_>| {
-        if covers.leaves(item) {
+        if active.survives(item) {
             writer.item(item);
         }
     };
@@ -202,7 +201,7 @@ fn merge_streams(a: &[u8], b: &[u8], out: &mut Vec<u8>) -> Result<(), CorruptFra
     }
 }
 
-/// Of two items with the same key, the one that stays.
+/// Returns the winner of two items with the same key.
 #[inline]
 fn winner<'i, 'a>(a: &'i ItemRef<'a>, b: &'i ItemRef<'a>) -> &'i ItemRef<'a> {
     let order = match (a, b) {
@@ -214,8 +213,7 @@ fn winner<'i, 'a>(a: &'i ItemRef<'a>, b: &'i ItemRef<'a>) -> &'i ItemRef<'a> {
     if order.is_lt() { b } else { a }
 }
 
-/// Merges any number of fragments, in any order and grouping with the same result. Its two buffers
-/// are used again and again.
+/// Merges any number of fragments, with the same result for any order and grouping. Reuses its two buffers.
 #[derive(Debug, Default)]
 pub struct Merger {
     /// Empty when nothing was pushed; else a fragment that was checked.
@@ -224,12 +222,12 @@ pub struct Merger {
 }
 
 impl Merger {
-    /// Nothing merged yet.
+    /// Creates an empty merger.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Merges one more in. On an error nothing changed.
+    /// Merges in one more fragment. On an error, the merger is unchanged.
     pub fn push(&mut self, fragment: &[u8]) -> Result<(), CorruptFragment> {
         if self.merged == fragment && !fragment.is_empty() {
             return Ok(());
@@ -245,7 +243,8 @@ impl Merger {
         Ok(())
     }
 
-    /// The first two at once, which spares reading the first one twice. On an error nothing changed.
+    /// Merges the first two fragments at once, which avoids parsing the first twice. On an error, the merger is
+    /// unchanged.
     fn begin(&mut self, first: &[u8], second: &[u8]) -> Result<(), CorruptFragment> {
         merge_fragments(first, second, &mut self.merged)
     }
@@ -255,7 +254,7 @@ impl Merger {
         self.merged.is_empty()
     }
 
-    /// All that was pushed, as one fragment; the empty row's when nothing was.
+    /// Returns the merge of all pushed fragments, or the encoding of an empty row if there were none.
     pub fn finish(&self) -> &[u8] {
         if self.merged.is_empty() {
             &[codec::VERSION, 0]
@@ -264,14 +263,14 @@ impl Merger {
         }
     }
 
-    /// Takes [`Merger::finish`] out and starts anew.
+    /// Returns a copy of the result of [`Merger::finish`], and resets the merger.
     pub fn take(&mut self) -> Bytes {
         let bytes = Bytes::copy_from_slice(self.finish());
         self.clear();
         bytes
     }
 
-    /// Starts anew; the buffers stay.
+    /// Resets the merger and keeps its buffers.
     pub fn clear(&mut self) {
         self.merged.clear();
     }

@@ -1,13 +1,14 @@
-//! The register of a partition: what a replica has accepted last of its conditional requests, and what became of them.
+//! The per-partition Paxos state of lightweight transactions (LWTs), also called the register: the last accepted
+//! proposal and the outcomes of its requests.
 //!
-//! Decides which bytes that is (`docs/formats/register.md`), and how a change is written down: undecided, as a part of the
-//! register that no reader of rows sees, or decided, as rows with the register behind them in one mutation. The store merges
-//! registers as it merges rows: the larger ballot wins, and under one ballot what is decided. Which change a replica may
-//! accept is decided in `quorate_paxos::register`.
+//! This module defines the encoding (`docs/formats/register.md`) and converts a `Proposal` into a mutation. An
+//! undecided proposal is stored inside the Paxos state, where reads do not see it. A decided proposal is one mutation
+//! with the rows followed by the Paxos state. The store merges Paxos state like any row: the larger ballot wins, and
+//! for equal ballots the decided version wins. The rules for accepting a proposal are in `quorate_paxos::register`.
 //!
 //! # Invariants
 //!
-//! * **RE1** A decided register never is anywhere without the rows that it speaks of.
+//! * **RE1** Decided Paxos state is never stored without the rows that it refers to.
 
 mod message;
 
@@ -32,8 +33,8 @@ use crate::CorruptFragment;
 use crate::Entry;
 use crate::Mutation;
 use crate::Row;
-use crate::fragment::bytes_in::BytesIn;
-use crate::fragment::bytes_in::Damage;
+use crate::fragment::reader::ByteReader;
+use crate::fragment::reader::DecodeError;
 use crate::key::register_suffix;
 use crate::read::digest::murmur3;
 use bytes::Bytes;
@@ -42,17 +43,17 @@ use quorate_types::Ballot;
 use std::fmt;
 use uuid::Uuid;
 
-/// The cell of what was accepted.
+/// The column of the last accepted proposal.
 const ACCEPTED: ColumnId = ColumnId(0);
-/// The cell of a promise that has to be remembered for longer than usual.
+/// The column of a promise that must be kept for longer than usual.
 const PROMISED: ColumnId = ColumnId(1);
 
-/// A conditional request's name for life: it may be tried again, and asked for, without being applied twice.
+/// The permanent ID of an LWT request. It allows retries and outcome queries without applying the request twice.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestId {
-    /// When it was given, microseconds since 1970. Nobody has accepted the request under a ballot that is not later.
+    /// The creation time, in microseconds since 1970. The request can only have been accepted under a later ballot.
     pub micros: u64,
-    /// Drawn at random.
+    /// The unique part of the ID.
     pub unique: Uuid,
 }
 
@@ -62,58 +63,59 @@ impl fmt::Display for RequestId {
     }
 }
 
-/// What a client's name for these very statements becomes: with others it is another. How they were prepared does not matter.
+/// Derives a request's UUID from the client's idempotency key and the statements, so that the same key with other
+/// statements is a different request. The result does not depend on how the statements were prepared.
 pub fn name_of_statements(name: Uuid, place: &Place, statements: &[Statement]) -> Uuid {
-    let mut said = Vec::new();
-    name.put(&mut said);
-    place.table.put(&mut said);
-    place.key.put(&mut said);
+    let mut content = Vec::new();
+    name.put(&mut content);
+    place.table.put(&mut content);
+    place.key.put(&mut content);
     for statement in statements {
-        statement.text.put(&mut said);
-        statement.values.put(&mut said);
+        statement.text.put(&mut content);
+        statement.values.put(&mut content);
     }
-    Uuid::from_u128(murmur3(&said))
+    Uuid::from_u128(murmur3(&content))
 }
 
-/// What became of a request, for good.
+/// The final outcome of an LWT request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Fate {
     /// Its conditions held.
     Applied,
-    /// It was refused, or given up: no copy of it that is still under way may be applied.
+    /// The request was rejected or abandoned. No copy of it that is still in flight may be applied.
     Refused,
 }
 
-/// Requests and their fates.
+/// Requests and their outcomes.
 pub type Fates = Vec<(RequestId, Fate)>;
 
-/// What a replica has accepted last.
+/// The last proposal that a replica has accepted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Accepted {
-    /// Under which ballot.
+    /// The proposal's ballot.
     pub ballot: Ballot,
     /// Whether a majority has accepted it: its rows are applied.
     pub is_decided: bool,
-    /// The requests that were judged under this ballot.
+    /// The requests that were evaluated under this ballot.
     pub judged: Fates,
-    /// Those of an earlier one that it took along.
+    /// The requests that were carried over from earlier ballots.
     pub carried: Fates,
-    /// What it writes. Once it is decided, only where: the fragments are empty.
+    /// The entries that the proposal writes. Once it is decided, only the suffixes remain and the fragments are empty.
     pub entries: Vec<Entry>,
 }
 
 impl Accepted {
-    /// What it says of a request.
+    /// Returns the outcome that the proposal records for a request.
     pub fn fate_of(&self, request: RequestId) -> Option<Fate> {
         let mut fates = self.judged.iter().chain(&self.carried);
         fates.find(|(id, _)| *id == request).map(|(_, fate)| *fate)
     }
 
     fn value(&self) -> Bytes {
-        // Enough for one request and the name of one row.
+        // Enough for one request and one row suffix.
         let mut out = Vec::with_capacity(128);
         self.ballot.proposer.put(&mut out);
-        // Of two values the greater one stays.
+        // The greater value wins a merge, so for equal ballots the decided version is kept.
         self.is_decided.put(&mut out);
         self.judged.put(&mut out);
         self.carried.put(&mut out);
@@ -121,8 +123,8 @@ impl Accepted {
         out.into()
     }
 
-    fn read(micros: u64, value: &Bytes) -> Result<Self, Damage> {
-        let mut input = BytesIn::new(value);
+    fn read(micros: u64, value: &Bytes) -> Result<Self, DecodeError> {
+        let mut input = ByteReader::new(value);
         let input = &mut input;
         let accepted = Self {
             ballot: Ballot {
@@ -139,23 +141,23 @@ impl Accepted {
     }
 }
 
-/// A register as it is stored.
+/// The stored Paxos state of a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Register {
-    /// What was accepted last.
+    /// The last accepted proposal.
     pub accepted: Option<Accepted>,
-    /// Nothing at or below this is promised, whatever else is known.
+    /// The durable promise. No ballot at or below it may be promised, regardless of other state.
     pub promised: Ballot,
 }
 
 impl Register {
-    /// Of a partition in which nothing was accepted.
+    /// The state of a partition without any accepted proposal.
     pub const NEW: Self = Self {
         accepted: None,
         promised: Ballot::NONE,
     };
 
-    /// Reads the fragment of a register. Each datacenter may have one for itself.
+    /// Decodes the Paxos state from its fragment. Each datacenter may have a separate state.
     pub fn read(fragment: &Bytes, datacenter: Option<&Bytes>) -> Result<Self, CorruptFragment> {
         let mut register = Self::NEW;
         for cell in Row::decode_shared(fragment)?.cells {
@@ -166,21 +168,21 @@ impl Register {
                 continue;
             }
             let micros = u64::try_from(cell.timestamp).unwrap_or(0);
-            let damage = |damage: Damage| CorruptFragment {
-                offset: damage.offset,
-                what: damage.what,
+            let corrupt = |error: DecodeError| CorruptFragment {
+                offset: error.offset,
+                what: error.what,
             };
             if cell.column == ACCEPTED {
-                register.accepted = Some(Accepted::read(micros, value).map_err(damage)?);
+                register.accepted = Some(Accepted::read(micros, value).map_err(corrupt)?);
             } else {
-                let proposer = Field::take(&mut BytesIn::new(value), value).map_err(damage)?;
+                let proposer = Field::take(&mut ByteReader::new(value), value).map_err(corrupt)?;
                 register.promised = Ballot { micros, proposer };
             }
         }
         Ok(register)
     }
 
-    /// The ballot of what was accepted last.
+    /// Returns the ballot of the last accepted proposal.
     pub fn accepted_ballot(&self) -> Ballot {
         let accepted = self.accepted.as_ref();
         accepted.map_or(Ballot::NONE, |accepted| accepted.ballot)
@@ -200,7 +202,7 @@ fn row(column: ColumnId, datacenter: Option<&Bytes>, ballot: Ballot, value: Byte
     }
 }
 
-/// Writes a promise into the register itself.
+/// Adds a durable promise to the Paxos state that `mutation` writes.
 pub fn write_promise(mutation: &mut Mutation, datacenter: Option<&Bytes>, ballot: Ballot) {
     let mut proposer = Vec::new();
     ballot.proposer.put(&mut proposer);
@@ -213,23 +215,24 @@ pub fn write_promise(mutation: &mut Mutation, datacenter: Option<&Bytes>, ballot
 pub struct Proposal {
     /// The ballot.
     pub ballot: Ballot,
-    /// Whose register it is; `None`: that of all replicas.
+    /// The datacenter for `LOCAL_SERIAL`, or `None` for the Paxos state that all replicas share.
     pub datacenter: Option<Bytes>,
-    /// The requests that were judged.
+    /// The requests that were evaluated under this ballot.
     pub judged: Fates,
-    /// Those of earlier ballots that are taken along.
+    /// The requests that were carried over from earlier ballots.
     pub carried: Fates,
-    /// What is written, without the register.
+    /// The rows to write, without the Paxos state.
     pub rows: Mutation,
 }
 
 impl Proposal {
-    /// The change as something that is accepted and not decided: the register alone.
+    /// Returns the mutation that stores the proposal as accepted but undecided. It writes only the Paxos state.
     pub fn undecided(&self) -> Mutation {
         self.with_register(false, Vec::new(), self.rows.entries.clone())
     }
 
-    /// The change as it is once a majority has it: its rows, and a register that only says which they are (**RE1**).
+    /// Returns the mutation that commits the proposal after a majority has accepted it: the rows, and Paxos state that
+    /// lists only their suffixes (**RE1**).
     pub fn decided(&self) -> Mutation {
         let names = self.rows.entries.iter().map(|entry| Entry {
             suffix: entry.suffix.clone(),
@@ -262,7 +265,7 @@ impl Proposal {
     }
 }
 
-/// The fates that a mutation settles where it is applied.
+/// Returns the outcomes that become final when the mutation is applied.
 pub fn fates_in(mutation: &Mutation) -> Fates {
     let Some(register) = mutation.entries.last().filter(|_| mutation.has_register()) else {
         return Vec::new();
@@ -327,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn the_worked_examples_are_our_bytes() {
+    fn encoding_matches_documented_examples() {
         let format = include_str!("../../../../docs/formats/register.md");
         let proposal = proposal(50, None);
         for (name, mutation) in [
@@ -349,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_survives_its_bytes_decided_or_not() {
+    fn decided_and_undecided_proposals_round_trip() {
         let proposal = proposal(50, None);
         for (mutation, is_decided) in [(proposal.undecided(), false), (proposal.decided(), true)] {
             assert_eq!(Mutation::decode(mutation.encode()), Ok(mutation.clone()));
@@ -368,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn the_larger_ballot_stays_and_of_one_ballot_what_is_decided() {
+    fn paxos_state_merge_prefers_higher_ballot_then_decided() {
         let (old, new) = (proposal(50, None), proposal(60, None));
         let kept = |a: &Mutation, b: &Mutation| {
             let merged = merged(a, b);
@@ -381,7 +384,7 @@ mod tests {
     }
 
     #[test]
-    fn a_datacenter_has_a_register_of_its_own() {
+    fn each_datacenter_has_separate_paxos_state() {
         let (all, own) = (proposal(60, None), proposal(50, Some("dc1")));
         let merged = merged(&all.decided(), &own.undecided());
         let read = |datacenter: Option<&'static str>| {
@@ -396,7 +399,7 @@ mod tests {
     }
 
     #[test]
-    fn a_promise_stands_beside_what_was_accepted() {
+    fn promise_is_stored_alongside_accepted_proposal() {
         let mut mutation = proposal(50, None).decided();
         write_promise(&mut mutation, None, ballot(99));
         let register = Register::read(register(&mutation), None).unwrap();

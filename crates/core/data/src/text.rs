@@ -1,21 +1,21 @@
-//! How texts are compared beyond their bytes: without regard to case or accents, and with the patterns of LIKE.
+//! Text comparison: case and accent folding, and LIKE patterns.
 
 use std::borrow::Cow;
 use unicode_normalization::UnicodeNormalization;
 use unicode_normalization::char::is_combining_mark;
 
-/// What is done to both sides before texts are compared, in this order.
+/// The normalization steps that are applied, in this order, to both sides of a text comparison.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Folding {
-    /// Each letter becomes lower case.
+    /// Converts each letter to lower case.
     pub lowers: bool,
-    /// Unicode's normal form C.
+    /// Applies Unicode normalization form C.
     pub normalizes: bool,
-    /// Latin letters lose their accents, and ligatures fall apart.
+    /// Removes accents from Latin letters and splits ligatures.
     pub to_ascii: bool,
 }
 
-/// Letters that are not made of another one and an accent.
+/// ASCII replacements for characters that do not decompose into a base letter and an accent.
 const LETTERS: [(char, &str); 20] = [
     ('ß', "ss"),
     ('ẞ', "SS"),
@@ -40,10 +40,10 @@ const LETTERS: [(char, &str); 20] = [
 ];
 
 impl Folding {
-    /// Texts stay as they are.
+    /// No normalization.
     pub const NONE: Self = Self::from_byte(0);
 
-    /// The text as it is compared. Bytes that are no text stay as they are.
+    /// Returns the normalized text. Bytes that are not UTF-8 are returned unchanged.
     pub fn apply(self, wire: &[u8]) -> Cow<'_, [u8]> {
         let text = (self != Self::NONE).then(|| str::from_utf8(wire).ok());
         match text.flatten() {
@@ -53,7 +53,7 @@ impl Folding {
     }
 
     fn fold(self, text: &str) -> String {
-        // Letter by letter: what a text begins with must not depend on how it goes on, as a final sigma does.
+        // Convert each letter separately: a prefix must not depend on the text after it, as a final sigma would.
         let lower = |letter| if letter == 'ς' { 'σ' } else { letter };
         let mut text = if self.lowers {
             let letters = text.chars().flat_map(char::to_lowercase);
@@ -83,7 +83,7 @@ impl Folding {
     }
 }
 
-/// What has no likeness in ASCII stays, with its marks.
+/// Transliterates text to ASCII. A character without an ASCII equivalent is kept, with its combining marks.
 fn to_ascii(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for letter in text.chars() {
@@ -106,15 +106,15 @@ fn to_ascii(text: &str) -> String {
     out
 }
 
-/// What LIKE looks for: `%` stands for any text, all else for itself.
+/// A LIKE pattern. `%` matches any text, and every other character matches itself.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Pattern {
-    /// What stands before, between and after the `%`; at least one.
+    /// The literal text before, between and after the `%` wildcards. There is at least one piece.
     pub(crate) pieces: Vec<String>,
 }
 
 impl Pattern {
-    /// The pattern as it was written, for texts that are folded so.
+    /// Parses a pattern and normalizes it with `folding`.
     pub fn new(written: &str, folding: Folding) -> Self {
         let last = written.matches('%').count();
         let pieces = written.split('%').enumerate();
@@ -124,12 +124,12 @@ impl Pattern {
         }
     }
 
-    /// What every text that fits begins with.
+    /// Returns the literal prefix of every matching text.
     pub(crate) fn prefix(&self) -> &str {
         self.pieces.first().map_or("", String::as_str)
     }
 
-    /// Whether a folded text fits; in a time that grows with the lengths of both, not with their product.
+    /// Returns whether a normalized text matches. The time is linear in the lengths of the text and the pattern.
     pub fn fits(&self, wire: &[u8]) -> bool {
         let Ok(text) = str::from_utf8(wire) else {
             return false;
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn patterns_fit() {
+    fn like_patterns_match() {
         for (written, text, fits) in [
             ("ab", "ab", true),
             ("ab", "abc", false),

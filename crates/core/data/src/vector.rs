@@ -1,29 +1,30 @@
-//! Vectors of floats: how near two are, exactly and from a copy in eight bits a dimension; and the centres that sort them into lists.
+//! Vector search primitives: exact similarity scores, score bounds from vectors quantized to 8 bits per dimension, and
+//! the k-means centroids that assign vectors to inverted lists.
 //!
 //! # Invariants
 //!
-//! * **VE1** What `Probe::at_most` makes of a vector's short copy is never less than its exact closeness.
+//! * **VE1** The bound that `Probe::at_most` computes from a quantized vector is never less than its exact score.
 
 use bytes::Bytes;
 
-/// What makes vectors near.
+/// A similarity function for vectors.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Similarity {
-    /// A small angle. A vector of zeros is at right angles to all.
+    /// Cosine similarity. The zero vector is orthogonal to all vectors.
     Cosine = 0,
-    /// A small distance.
+    /// Euclidean distance: smaller is nearer.
     Euclidean = 1,
-    /// A large product.
+    /// The dot product: larger is nearer.
     DotProduct = 2,
 }
 
-/// How near a vector is to the one that is looked for: the larger, the nearer.
+/// The similarity score of a vector to the query vector, as a sortable integer. Larger is nearer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Closeness(pub u64);
 
 impl Closeness {
-    /// What is no number is farther than all.
+    /// Converts a float, preserving its order. NaN gets the lowest score.
     fn of(number: f64) -> Self {
         let bits = (number + 0.0).to_bits();
         Self(match bits >> 63 {
@@ -34,12 +35,12 @@ impl Closeness {
     }
 }
 
-/// Before the dimensions of a short copy: its scale, how far it is from the vector, and the vector's length.
+/// The header size of a quantized vector: the scale, the quantization error and the vector's length.
 const HEAD_BYTES: usize = 12;
-/// For what the rounding of those three may hide.
+/// A margin for the rounding errors of the three header values.
 const SLACK: f64 = 1e-6;
 
-/// The numbers of a vector; of length one where only its direction counts.
+/// Decodes a vector. For cosine similarity, normalizes it to unit length.
 fn numbers(wire: &[u8], similarity: Similarity) -> Vec<f64> {
     let floats = wire.as_chunks().0.iter();
     let numbers = floats.map(|bytes| f64::from(f32::from_be_bytes(*bytes)));
@@ -60,7 +61,8 @@ fn length(numbers: impl Iterator<Item = f64>) -> f64 {
     numbers.map(|number| number * number).sum::<f64>().sqrt()
 }
 
-/// Numbers as multiples of a scale, at most `steps` of it: the scale, the multiples, and how far that is from them.
+/// Rounds the components to multiples of a scale, with a magnitude of at most `steps`. Returns the scale, the multiples
+/// and the length of the error vector.
 fn rounded(numbers: &[f64], steps: i16) -> (f32, Vec<i16>, f64) {
     let largest = numbers.iter().fold(0.0, |most, one| one.abs().max(most));
     let scale = (largest / f64::from(steps)) as f32;
@@ -75,7 +77,7 @@ fn rounded(numbers: &[f64], steps: i16) -> (f32, Vec<i16>, f64) {
     (scale, multiples, error)
 }
 
-fn shorten(numbers: &[f64], out: &mut Vec<u8>) {
+fn quantize(numbers: &[f64], out: &mut Vec<u8>) {
     let (scale, multiples, error) = rounded(numbers, i8::MAX.into());
     let length = length(numbers.iter().copied());
     for number in [scale, error as f32, length as f32] {
@@ -84,9 +86,9 @@ fn shorten(numbers: &[f64], out: &mut Vec<u8>) {
     out.extend(multiples.iter().map(|multiple| *multiple as u8));
 }
 
-/// Scale, error and length of a short copy, and its dimensions.
-fn open(short: &[u8]) -> ([f64; 3], &[u8]) {
-    let (head, multiples) = short.split_at_checked(HEAD_BYTES).unwrap_or_default();
+/// Returns the scale, error and length of a quantized vector, and its components.
+fn open(quantized: &[u8]) -> ([f64; 3], &[u8]) {
+    let (head, multiples) = quantized.split_at_checked(HEAD_BYTES).unwrap_or_default();
     let number = |at: usize| {
         let bytes = head.as_chunks().0.get(at);
         bytes.map_or(f64::NAN, |bytes| f32::from_be_bytes(*bytes).into())
@@ -94,13 +96,13 @@ fn open(short: &[u8]) -> ([f64; 3], &[u8]) {
     (std::array::from_fn(number), multiples)
 }
 
-fn lengthened(short: &[u8]) -> Vec<f64> {
-    let ([scale, ..], multiples) = open(short);
+fn dequantize(quantized: &[u8]) -> Vec<f64> {
+    let ([scale, ..], multiples) = open(quantized);
     let number = |multiple: &u8| scale * f64::from(*multiple as i8);
     multiples.iter().map(number).collect()
 }
 
-/// A vector that others are compared with.
+/// A query vector, prepared for comparison with other vectors.
 #[derive(Debug, Clone)]
 pub struct Probe {
     similarity: Similarity,
@@ -112,7 +114,7 @@ pub struct Probe {
 }
 
 impl Probe {
-    /// Of a vector as clients send it.
+    /// Creates a probe from a vector in the native protocol's encoding.
     pub fn new(wire: &[u8], similarity: Similarity) -> Self {
         Self::of(numbers(wire, similarity), similarity)
     }
@@ -129,7 +131,7 @@ impl Probe {
         }
     }
 
-    /// How near a vector is.
+    /// Returns the exact score of a vector.
     pub fn closeness(&self, wire: &[u8]) -> Closeness {
         let other = numbers(wire, self.similarity);
         let pairs = self.numbers.iter().zip(&other);
@@ -139,12 +141,12 @@ impl Probe {
         })
     }
 
-    /// How near the vector of a short copy can be (**VE1**).
-    pub(crate) fn at_most(&self, short: &[u8]) -> Closeness {
-        let ([_, error, length], _) = open(short);
+    /// Returns an upper bound on the score of a vector, given its quantized form (**VE1**).
+    pub(crate) fn at_most(&self, quantized: &[u8]) -> Closeness {
+        let ([_, error, length], _) = open(quantized);
         let unknown = self.length * error + self.error * (length + error);
         let slack = SLACK * (self.length + length).powi(2);
-        let most = self.about(short, self.similarity) + 2.0 * slack;
+        let most = self.approximate_score(quantized, self.similarity) + 2.0 * slack;
         let most = match self.similarity {
             Similarity::Euclidean => most + 2.0 * unknown,
             Similarity::Cosine | Similarity::DotProduct => most + unknown,
@@ -156,8 +158,8 @@ impl Probe {
         })
     }
 
-    fn about(&self, short: &[u8], similarity: Similarity) -> f64 {
-        let ([scale, _, length], multiples) = open(short);
+    fn approximate_score(&self, quantized: &[u8], similarity: Similarity) -> f64 {
+        let ([scale, _, length], multiples) = open(quantized);
         let product = self.scale * scale * product(&self.multiples, multiples) as f64;
         match similarity {
             Similarity::Euclidean => 2.0 * product - self.length * self.length - length * length,
@@ -165,25 +167,25 @@ impl Probe {
         }
     }
 
-    /// Its own short copy.
-    pub(crate) fn shorten(&self, out: &mut Vec<u8>) {
-        shorten(&self.numbers, out);
+    /// Appends the quantized form of this vector.
+    pub(crate) fn quantize(&self, out: &mut Vec<u8>) {
+        quantize(&self.numbers, out);
     }
 }
 
-fn product(long: &[i16], short: &[u8]) -> i64 {
-    // So many products fit 32 bits, which processors add up side by side.
-    const AT_ONCE: usize = 512;
-    let of_chunk = |(long, short): (&[i16], &[u8])| {
-        let pairs = long.iter().zip(short);
+fn product(long: &[i16], quantized: &[u8]) -> i64 {
+    // The sum of this many products fits into 32 bits, which allows SIMD addition.
+    const CHUNK_LEN: usize = 512;
+    let of_chunk = |(long, quantized): (&[i16], &[u8])| {
+        let pairs = long.iter().zip(quantized);
         let products = pairs.map(|(a, b)| i32::from(*a).wrapping_mul(i32::from(*b as i8)));
         i64::from(products.fold(0, i32::wrapping_add))
     };
-    let chunks = long.chunks(AT_ONCE).zip(short.chunks(AT_ONCE));
+    let chunks = long.chunks(CHUNK_LEN).zip(quantized.chunks(CHUNK_LEN));
     chunks.map(of_chunk).sum()
 }
 
-/// Short copies of the vectors that lists are gathered around. Without any there is one list.
+/// The quantized centroids of an index's inverted lists. Without centroids there is a single list.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Centres(pub Bytes);
 
@@ -192,17 +194,20 @@ impl Centres {
         (0..=u16::MAX).zip(self.0.chunks_exact(HEAD_BYTES + probe.numbers.len()))
     }
 
-    /// The list that a vector belongs to.
+    /// Returns the list whose centroid is nearest to the vector.
     pub(crate) fn list_of(&self, vector: &Probe) -> u16 {
-        let near = |centre| Closeness::of(vector.about(centre, Similarity::Euclidean));
-        let nearest = self.each(vector).max_by_key(|(_, centre)| near(centre));
+        let near =
+            |centroid| Closeness::of(vector.approximate_score(centroid, Similarity::Euclidean));
+        let nearest = self.each(vector).max_by_key(|(_, centroid)| near(centroid));
         nearest.map_or(0, |(list, _)| list)
     }
 
-    /// All lists, the most promising first.
+    /// Returns all lists, in descending order of their centroid's score.
     pub(crate) fn lists_for(&self, probe: &Probe) -> Vec<u16> {
-        let near = |centre| Closeness::of(probe.about(centre, probe.similarity));
-        let lists = self.each(probe).map(|(list, centre)| (near(centre), list));
+        let near = |centroid| Closeness::of(probe.approximate_score(centroid, probe.similarity));
+        let lists = self
+            .each(probe)
+            .map(|(list, centroid)| (near(centroid), list));
         let mut lists: Vec<_> = lists.collect();
         lists.sort_unstable();
         if lists.is_empty() {
@@ -212,61 +217,62 @@ impl Centres {
     }
 }
 
-/// Evenly spread short copies of however many vectors, to find centres among.
+/// A bounded, evenly spaced sample of quantized vectors, for training centroids.
 #[derive(Debug, Default)]
 pub struct Sample {
-    shorts: Vec<Vec<u8>>,
+    vectors: Vec<Vec<u8>>,
     seen: u64,
-    /// How often every second one was let go.
+    /// The number of times that the sample was halved.
     halved: u32,
 }
 
 impl Sample {
     const BYTES_MAX: usize = 32 << 20;
-    const CENTRES_MAX: usize = 4_096;
-    const CENTRES_BYTES_MAX: usize = 8 << 20;
-    /// Vectors that are looked at for each centre.
-    const PER_CENTRE: usize = 40;
+    const CENTROIDS_MAX: usize = 4_096;
+    const CENTROIDS_BYTES_MAX: usize = 8 << 20;
+    /// The number of training vectors per centroid.
+    const SAMPLES_PER_CENTROID: usize = 40;
     const ROUNDS: usize = 8;
 
-    /// Takes the value of an entry of a vector index.
-    pub fn offer(&mut self, short: &[u8]) {
+    /// Offers a quantized vector, which is the value of a vector index entry.
+    pub fn offer(&mut self, quantized: &[u8]) {
         let is_taken = self.seen.trailing_zeros() >= self.halved;
         self.seen += 1;
-        if !is_taken || !open(short).0.iter().all(|number| number.is_finite()) {
+        if !is_taken || !open(quantized).0.iter().all(|number| number.is_finite()) {
             return;
         }
-        self.shorts.push(short.to_vec());
-        if self.shorts.len() * (short.len() + 64) > Self::BYTES_MAX {
-            let all = std::mem::take(&mut self.shorts).into_iter();
-            self.shorts = all.step_by(2).collect();
+        self.vectors.push(quantized.to_vec());
+        if self.vectors.len() * (quantized.len() + 64) > Self::BYTES_MAX {
+            let all = std::mem::take(&mut self.vectors).into_iter();
+            self.vectors = all.step_by(2).collect();
             self.halved += 1;
         }
     }
 
-    /// As many centres as the root of the number of vectors, by k-means. `goes_on` is asked every few milliseconds.
+    /// Trains centroids with k-means. Their number is about the square root of the number of vectors.
+    /// `check_cancelled` is called every few milliseconds and can cancel the training.
     pub fn centres<E>(
         &self,
         similarity: Similarity,
-        mut goes_on: impl FnMut() -> Result<(), E>,
+        mut check_cancelled: impl FnMut() -> Result<(), E>,
     ) -> Result<Centres, E> {
-        let width = self.shorts.first().map_or(HEAD_BYTES, Vec::len);
+        let width = self.vectors.first().map_or(HEAD_BYTES, Vec::len);
         let count = (self.seen.isqrt() as usize)
-            .min(Self::CENTRES_MAX)
-            .min(Self::CENTRES_BYTES_MAX / width)
-            .min(self.shorts.len() / 4);
+            .min(Self::CENTROIDS_MAX)
+            .min(Self::CENTROIDS_BYTES_MAX / width)
+            .min(self.vectors.len() / 4);
         let spread = |count: usize| {
-            let count = count.min(self.shorts.len());
-            (0..count).filter_map(move |at| self.shorts.get(at * self.shorts.len() / count))
+            let count = count.min(self.vectors.len());
+            (0..count).filter_map(move |at| self.vectors.get(at * self.vectors.len() / count))
         };
         let mut centres = Centres(spread(count).flatten().copied().collect());
         for _ in 0..Self::ROUNDS {
             let mut sums = vec![(vec![0.0_f64; width - HEAD_BYTES], 0.0); count];
-            for (at, short) in spread(count * Self::PER_CENTRE).enumerate() {
+            for (at, quantized) in spread(count * Self::SAMPLES_PER_CENTROID).enumerate() {
                 if at % 64 == 0 {
-                    goes_on()?;
+                    check_cancelled()?;
                 }
-                let vector = Probe::of(lengthened(short), similarity);
+                let vector = Probe::of(dequantize(quantized), similarity);
                 if let Some((sum, members)) = sums.get_mut(usize::from(centres.list_of(&vector))) {
                     let pairs = sum.iter_mut().zip(&vector.numbers);
                     pairs.for_each(|(sum, number)| *sum += number);
@@ -276,7 +282,7 @@ impl Sample {
             let mut moved = Vec::with_capacity(centres.0.len());
             for (sum, members) in sums.into_iter().filter(|(_, members)| *members > 0.0) {
                 let mean = sum.iter().map(|sum| sum / members).collect();
-                shorten(&normalized(mean, similarity), &mut moved);
+                quantize(&normalized(mean, similarity), &mut moved);
             }
             centres = Centres(moved.into());
         }
@@ -293,15 +299,15 @@ mod tests {
         floats.iter().flat_map(|one| one.to_be_bytes()).collect()
     }
 
-    fn short(floats: &[f32], similarity: Similarity) -> Vec<u8> {
-        let mut short = Vec::new();
-        Probe::new(&wire(floats), similarity).shorten(&mut short);
-        short
+    fn quantized(floats: &[f32], similarity: Similarity) -> Vec<u8> {
+        let mut quantized = Vec::new();
+        Probe::new(&wire(floats), similarity).quantize(&mut quantized);
+        quantized
     }
 
     proptest! {
         #[test]
-        fn a_short_copy_never_promises_too_little(
+        fn quantized_bound_is_at_least_the_exact_score(
             pairs in prop_oneof![
                 proptest::collection::vec((-2f32..2.0, -2f32..2.0), 1..700),
                 proptest::collection::vec((999f32..1001.0, 999f32..1001.0), 1..9),
@@ -311,21 +317,21 @@ mod tests {
             let (wanted, other): (Vec<f32>, Vec<f32>) = pairs.into_iter().unzip();
             for similarity in [Similarity::Cosine, Similarity::Euclidean, Similarity::DotProduct] {
                 let probe = Probe::new(&wire(&wanted), similarity);
-                let most = probe.at_most(&short(&other, similarity));
+                let most = probe.at_most(&quantized(&other, similarity));
                 prop_assert!(most >= probe.closeness(&wire(&other)), "VE1 {:?}", similarity);
             }
         }
     }
 
     #[test]
-    fn vectors_that_lie_together_get_into_the_lists_that_are_read_first() {
+    fn query_probes_the_list_of_its_own_cluster_first() {
         let vector = |number: u16| {
             let (heap, within) = (f32::from(number % 7), f32::from(number) / 1e3);
             [heap * 10.0 + within, 50.0 - heap * 3.0, within]
         };
         let similarity = Similarity::Euclidean;
         let mut sample = Sample::default();
-        (0..900).for_each(|number| sample.offer(&short(&vector(number), similarity)));
+        (0..900).for_each(|number| sample.offer(&quantized(&vector(number), similarity)));
         let centres = sample.centres(similarity, || Ok::<_, ()>(())).unwrap();
         let probe = |number| Probe::new(&wire(&vector(number)), similarity);
         let first = centres.lists_for(&probe(0))[0];

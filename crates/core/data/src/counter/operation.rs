@@ -1,22 +1,23 @@
-//! Named operations: increments that a client may ask for again without having them counted twice.
+//! Idempotent counter updates: increments that a client can retry without counting them twice.
 //!
-//! Whoever counts one writes a record beside the shards, in the same mutation, so that whoever has the one has the
-//! other. A record is a row of the partition that lies behind every bound ([`key::hidden_clustering`]): no
-//! statement reaches it, and replicas treat it like any row.
+//! The client identifies an operation by an idempotency key (operation ID). The leader that counts it writes a
+//! `Record` in the same mutation as the shards, so a replica has either both or neither. A record is a hidden row of
+//! the partition ([`key::hidden_clustering`]): no statement can read it, and replicas treat it like any other row.
 //!
 //! ```text
-//!   first attempt     a leader counts it, if no later attempt has asked there
-//!   later attempts    ask every replica: has it been counted?
-//!                       one has it          that one brings it to the others
-//!                       nobody has          counted now: each has promised to count no earlier attempt
-//!                       one cannot be asked nobody can tell yet
+//!   first attempt     the leader counts it, unless a later attempt has reached that leader
+//!   later attempts    ask every replica whether the operation was counted
+//!                       one has it          that replica sends it to the others
+//!                       none has it         count it now: each has promised to count no earlier attempt
+//!                       one is unreachable  the outcome is not known yet
 //! ```
 //!
 //! # Invariants
 //!
-//! * **OP1** A leader counts an attempt only if it has promised nothing to a later one.
-//! * **OP2** Records outlive the time in which an operation is taken.
-//! * **OP3** Who may have lost records neither counts nor promises what they may have been of.
+//! * **OP1** A leader counts an attempt only if it has made no promise to a later attempt.
+//! * **OP2** Records outlive the period in which their operation is accepted.
+//! * **OP3** A replica that may have lost records neither counts nor promises the operations that they may have
+//!   covered.
 
 use crate::Cell;
 use crate::CellState;
@@ -30,42 +31,42 @@ use bytes::Bytes;
 use quorate_types::NowInSeconds;
 use uuid::Uuid;
 
-/// One time that a client asks for an operation.
+/// One attempt by a client to execute an operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Attempt {
-    /// The operation's name: a time UUID.
+    /// The operation ID: a time UUID.
     pub operation: Uuid,
-    /// Later attempts have larger ones, microseconds since 1970; `None`: the first attempt.
+    /// Orders the retries, in microseconds since 1970. `None` for the first attempt.
     pub ballot: Option<i64>,
 }
 
-/// What a replica knows of an operation.
+/// A replica's record of an operation.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Record {
-    /// The ballot of the latest attempt that asked here.
+    /// The ballot of the latest attempt that reached this replica.
     promised: Option<i64>,
-    /// The [`digest`] of what was counted.
+    /// The [`digest`] of the increments, if they were counted.
     pub counted: Option<Bytes>,
 }
 
-/// How long a record is kept, seconds.
-const KEPT_SECS: u32 = 600;
+/// The TTL of a record, in seconds.
+const RECORD_TTL_SECS: u32 = 600;
 const MICROS_PER_SEC: i64 = 1_000_000;
-/// How old an operation's name may be (**OP2**), microseconds.
+/// The maximum age of an operation ID (**OP2**), in microseconds.
 pub const AGE_MAX_MICROS: i64 = 300 * MICROS_PER_SEC;
-/// How far ahead of a node's clock an operation's name may be, microseconds.
+/// The maximum time by which an operation ID may be ahead of the node's clock, in microseconds.
 pub const AHEAD_MAX_MICROS: i64 = 10 * MICROS_PER_SEC;
 
 const PROMISED: ColumnId = ColumnId(0);
 const COUNTED: ColumnId = ColumnId(1);
 
-/// An operation that cannot be taken.
+/// The reason for rejecting an operation ID.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum BadOperation {
-    /// Its name does not say when it was given.
+    /// The ID contains no timestamp.
     #[error("the idempotency key (operation ID) must be a time UUID (version 1), but {0} is not")]
     NoTime(Uuid),
-    /// Nobody can tell any more whether it was counted.
+    /// The ID's time is outside the accepted window, so the records cannot show whether the operation was counted.
     #[error(
         "idempotency key {0} is too old or too far in the future: its time must be at most 5 minutes ago and at most 10 seconds ahead"
     )]
@@ -73,28 +74,30 @@ pub enum BadOperation {
 }
 
 impl Attempt {
-    /// Whether it is the latest that has asked here, so that it may be counted (**OP1**).
+    /// Returns whether this is the latest attempt to reach the replica, so that it may be counted (**OP1**).
     pub fn is_latest(&self, record: &Record) -> bool {
         self.ballot == record.promised
     }
 
-    /// Whether it comes after all that have asked here, so that it can be promised to count none of them.
+    /// Returns whether this attempt follows all that have reached the replica, so that the replica can promise to count
+    /// none of them.
     pub fn is_later(&self, record: &Record) -> bool {
         self.ballot > record.promised
     }
 
-    /// The record of having promised it, or counted something, of which it is the [`digest`].
+    /// Returns the row that records the promise to this attempt and, if it was counted, the [`digest`] of its
+    /// increments.
     pub fn record(&self, counted: Option<Bytes>, now: NowInSeconds) -> Row {
         let cell = |column, at: i64, value| Cell {
             column,
             path: None,
-            // No deletion of the partition takes it away before its time.
-            timestamp: at.saturating_add(i64::from(KEPT_SECS) * MICROS_PER_SEC),
+            // The future timestamp keeps a partition deletion from removing the record before it expires.
+            timestamp: at.saturating_add(i64::from(RECORD_TTL_SECS) * MICROS_PER_SEC),
             state: CellState::Expiring(
                 value,
                 Expiring {
-                    ttl: KEPT_SECS,
-                    expiry: now.0.saturating_add(KEPT_SECS),
+                    ttl: RECORD_TTL_SECS,
+                    expiry: now.0.saturating_add(RECORD_TTL_SECS),
                 },
             ),
         };
@@ -111,11 +114,11 @@ impl Attempt {
 }
 
 impl Record {
-    /// Reads what [`Attempt::record`] wrote, as far as it is live; `None`: nothing was.
+    /// Decodes the live part of a row written by [`Attempt::record`]. `None` yields an empty record.
     pub fn of(row: Option<&Row>) -> Self {
         let cells = row.map_or(&[][..], |row| &row.cells);
         let of = |column| cells.iter().find(|cell| cell.column == column);
-        let ballot = |cell: &Cell| cell.timestamp - i64::from(KEPT_SECS) * MICROS_PER_SEC;
+        let ballot = |cell: &Cell| cell.timestamp - i64::from(RECORD_TTL_SECS) * MICROS_PER_SEC;
         let digest = |cell: &Cell| match &cell.state {
             CellState::Live(value) | CellState::Expiring(value, _) => value.clone(),
             CellState::Tombstone { .. } => Bytes::new(),
@@ -127,12 +130,12 @@ impl Record {
     }
 }
 
-/// The framed clustering of an operation's record.
+/// Returns the framed clustering of an operation's record.
 pub fn clustering(operation: Uuid) -> Bytes {
     key::hidden_clustering(operation.as_bytes())
 }
 
-/// When an operation was named, microseconds since 1970; `None`: its name is no time UUID.
+/// Returns the time in an operation ID, in microseconds since 1970, or `None` if the ID is not a time UUID.
 pub fn named_at(operation: Uuid) -> Option<i64> {
     let (secs, nanos) = operation.get_timestamp()?.to_unix();
     let secs = i64::try_from(secs).unwrap_or(i64::MAX);
@@ -140,7 +143,7 @@ pub fn named_at(operation: Uuid) -> Option<i64> {
     Some(micros.saturating_add(i64::from(nanos / 1_000)))
 }
 
-/// Gives [`named_at`] of an operation that can be taken at `now_micros`.
+/// Checks that an operation is acceptable at `now_micros`, and returns its [`named_at`] time.
 ///
 /// # Errors
 /// [`BadOperation`].
@@ -154,7 +157,7 @@ pub fn judge(operation: Uuid, now_micros: i64) -> Result<i64, BadOperation> {
     }
 }
 
-/// What tells increments from others: a name means one statement.
+/// Returns a hash of the increments, which detects an operation ID that is reused for a different statement.
 pub fn digest(increments: &Increments) -> Bytes {
     let mut content = Vec::new();
     for (suffix, column, delta) in increments.iter() {
@@ -200,12 +203,12 @@ mod tests {
     }
 
     #[test]
-    fn increments_are_told_from_others() {
+    fn different_increments_have_different_digests() {
         assert_eq!(digest(&adding(1)), digest(&adding(1)));
         assert_ne!(digest(&adding(1)), digest(&adding(10)));
     }
 
-    /// How many rows of the partition a read is told.
+    /// Returns the number of rows that a read of the partition finds.
     fn rows(table: &MemoryTable, slice: Slice, now: u32) -> usize {
         let all = u32::MAX;
         let command = ReadCommand {
@@ -230,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn records_are_no_statements_rows_and_go_when_they_expire() {
+    fn operation_records_are_hidden_and_purged_on_expiry() {
         let attempt = attempt(Some(3));
         let clustering = clustering(attempt.operation);
         let key = Bytes::from_static(b"k");
@@ -255,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn an_operation_is_taken_for_five_minutes() {
+    fn operation_id_is_accepted_for_five_minutes() {
         let operation = attempt(None).operation;
         let named_at = |later: i64| judge(operation, NOW_MICROS + later * MICROS_PER_SEC);
         assert_eq!([0, 300, -10].map(named_at), [Ok(NOW_MICROS); 3]);
@@ -267,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_promised_counts_no_earlier_attempt() {
+    fn promise_rejects_earlier_attempts() {
         let [first, second, third] = [None, Some(NOW_MICROS), Some(NOW_MICROS + 1)].map(attempt);
         let nothing = Record::default();
         assert!(first.is_latest(&nothing) && !second.is_latest(&nothing));

@@ -1,8 +1,8 @@
-//! The bytes of a fragment, read and written as a stream of items (`docs/formats/row-fragment.md`).
+//! Streaming encoder and decoder for row fragments (`docs/formats/row-fragment.md`).
 //!
-//! Reading checks that the bytes are the only ones that say what they say: integers are minimal,
-//! items ascend, what is equal to its context is left out, and nothing is there that a deletion of
-//! the same fragment covers. So two fragments are equal exactly when their bytes are.
+//! A fragment is a header followed by items: cells and column deletions. The decoder checks that the encoding is
+//! canonical: integers are minimal, items ascend, fields equal to the context are omitted, and no data is covered by a
+//! tombstone of the same fragment. Two fragments are therefore equal exactly when their bytes are.
 
 use super::CellRef;
 use super::CellStateRef;
@@ -11,14 +11,14 @@ use super::CorruptFragment;
 use super::Expiring;
 use super::Liveness;
 use super::Tombstone;
-use super::bytes_in::BytesIn;
-use super::bytes_in::Damage;
-use super::bytes_in::put_sized;
-use super::bytes_in::put_varint;
-use super::bytes_in::unzigzag;
-use super::bytes_in::zigzag;
+use super::reader::ByteReader;
+use super::reader::DecodeError;
+use super::reader::put_sized;
+use super::reader::put_varint;
+use super::reader::unzigzag;
+use super::reader::zigzag;
 
-/// The version byte of what we write.
+/// The format version that is written.
 pub(crate) const VERSION: u8 = 1;
 
 const HAS_LIVENESS: u8 = 0x01;
@@ -37,16 +37,16 @@ const HAS_DELTA: u8 = 0x08;
 const HAS_SECONDS: u8 = 0x10;
 const KNOWN_ITEM_FLAGS: u8 = 0x1F;
 
-impl From<Damage> for CorruptFragment {
-    fn from(damage: Damage) -> Self {
+impl From<DecodeError> for CorruptFragment {
+    fn from(error: DecodeError) -> Self {
         Self {
-            offset: damage.offset,
-            what: damage.what,
+            offset: error.offset,
+            what: error.what,
         }
     }
 }
 
-/// What comes before the items.
+/// The row-level fields that precede the items.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Head {
     pub(crate) liveness: Option<Liveness>,
@@ -60,10 +60,10 @@ impl Head {
     }
 }
 
-/// What items are ordered by.
+/// The sort key of an item.
 pub(crate) type ItemKey<'a> = (ColumnId, InColumn<'a>);
 
-/// Where an item stands among those of its column.
+/// The position of an item among the items of its column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum InColumn<'a> {
     Deletion,
@@ -78,7 +78,7 @@ pub(crate) enum ItemRef<'a> {
 }
 
 impl<'a> ItemRef<'a> {
-    /// Each occurs once in a fragment.
+    /// Returns the sort key, which is unique within a fragment.
     #[inline]
     pub(crate) const fn key(&self) -> ItemKey<'a> {
         match *self {
@@ -88,20 +88,21 @@ impl<'a> ItemRef<'a> {
     }
 }
 
-/// Tells, item by item in order, what the deletions above an item leave of it.
+/// Tracks the row and column tombstones in effect, to determine which items survive them. Items must be passed in
+/// order.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Covers {
+pub(crate) struct ActiveTombstones {
     row: Option<Tombstone>,
     column: Option<(ColumnId, i64)>,
 }
 
-impl Covers {
+impl ActiveTombstones {
     pub(crate) const fn new(row: Option<Tombstone>) -> Self {
         Self { row, column: None }
     }
 
     #[inline]
-    pub(crate) fn leaves(&mut self, item: &ItemRef<'_>) -> bool {
+    pub(crate) fn survives(&mut self, item: &ItemRef<'_>) -> bool {
         match *item {
             ItemRef::ColumnDeletion(column, tombstone) => {
                 self.column = Some((column, tombstone.deleted_at));
@@ -117,7 +118,7 @@ impl Covers {
     }
 }
 
-/// What later items of a fragment leave out when it is the same for them.
+/// Values that later items of a fragment omit when they have the same.
 #[derive(Debug, Clone, Copy, Default)]
 struct Context {
     timestamp: Option<i64>,
@@ -128,17 +129,17 @@ struct Context {
 /// The items of a fragment, checked as they are read.
 #[derive(Debug, Clone)]
 pub(crate) struct Items<'a> {
-    input: BytesIn<'a>,
+    input: ByteReader<'a>,
     context: Context,
     /// `None` when the base timestamp already belongs to the liveness or deletion.
     first_timestamp: Option<i64>,
     previous: Option<ItemKey<'a>>,
-    covers: Covers,
+    active: ActiveTombstones,
 }
 
-/// Reads the head of a fragment; the items are read as they are asked for.
+/// Decodes the header of a fragment. The items are decoded lazily.
 pub(crate) fn open(bytes: &[u8]) -> Result<(Head, Items<'_>), CorruptFragment> {
-    let mut input = BytesIn::new(bytes);
+    let mut input = ByteReader::new(bytes);
     match input.byte("a version")? {
         VERSION => {}
         crate::reconcile::QUARANTINE_VERSION => {
@@ -154,13 +155,13 @@ pub(crate) fn open(bytes: &[u8]) -> Result<(Head, Items<'_>), CorruptFragment> {
             });
         }
     }
-    let flags_damage = CorruptFragment {
+    let flags_error = CorruptFragment {
         offset: 1,
         what: "flags of version 1",
     };
     let flags = input.byte("flags")?;
     if flags & !KNOWN_FLAGS != 0 || flags & (HAS_LIVENESS | LIVENESS_EXPIRES) == LIVENESS_EXPIRES {
-        return Err(flags_damage);
+        return Err(flags_error);
     }
     let mut head = Head {
         has_range_tombstones: flags & HAS_RANGE_TOMBSTONES != 0,
@@ -198,24 +199,24 @@ pub(crate) fn open(bytes: &[u8]) -> Result<(Head, Items<'_>), CorruptFragment> {
         };
         let covered = |liveness: Liveness| liveness.timestamp <= deletion.deleted_at;
         if head.liveness.is_some_and(covered) {
-            return Err(input.damage("a deletion older than the liveness").into());
+            return Err(input.error("a deletion older than the liveness").into());
         }
         head.deletion = Some(deletion);
     }
     if first_timestamp.is_some() && input.is_at_end() {
-        return Err(input.damage("a use of the base timestamp").into());
+        return Err(input.error("a use of the base timestamp").into());
     }
     let items = Items {
         input,
         context,
         first_timestamp,
         previous: None,
-        covers: Covers::new(head.deletion),
+        active: ActiveTombstones::new(head.deletion),
     };
     Ok((head, items))
 }
 
-fn read_expiring(input: &mut BytesIn<'_>) -> Result<Expiring, Damage> {
+fn read_expiring(input: &mut ByteReader<'_>) -> Result<Expiring, DecodeError> {
     Ok(Expiring {
         ttl: input.varint_u32("a time to live")?,
         expiry: u32::from_be_bytes(input.array("an expiry second")?),
@@ -227,7 +228,7 @@ impl<'a> Items<'a> {
         self.input.is_at_end()
     }
 
-    /// The next item, when there is one. After an error there is none that can be trusted.
+    /// Returns the next item, if any. After an error, further items cannot be trusted.
     #[expect(
         clippy::inline_always,
         reason = "out of line, a merge took 1.6 times as long"
@@ -244,7 +245,7 @@ impl<'a> Items<'a> {
             let what = "an item after the one before it";
             return Err(CorruptFragment { offset, what });
         }
-        if !self.covers.leaves(&item) {
+        if !self.active.survives(&item) {
             let what = "an item that no deletion before it covers";
             return Err(CorruptFragment { offset, what });
         }
@@ -259,16 +260,16 @@ impl<'a> Items<'a> {
     #[inline(always)]
     fn read_item(&mut self) -> Result<ItemRef<'a>, CorruptFragment> {
         let column = ColumnId(self.input.varint_u16("a column")?);
-        let flags_damage = self.input.damage("item flags of version 1");
+        let flags_error = self.input.error("item flags of version 1");
         let flags = self.input.byte("item flags")?;
         let kind = flags & KIND;
-        let must_not = match kind {
+        let forbidden = match kind {
             KIND_COLUMN_DELETION => !KNOWN_ITEM_FLAGS | HAS_PATH,
             KIND_LIVE => !KNOWN_ITEM_FLAGS | HAS_SECONDS,
             _ => !KNOWN_ITEM_FLAGS,
         };
-        if flags & must_not != 0 {
-            return Err(flags_damage.into());
+        if flags & forbidden != 0 {
+            return Err(flags_error.into());
         }
         let timestamp = self.read_timestamp(flags)?;
         let mut expiring = None;
@@ -312,24 +313,24 @@ impl<'a> Items<'a> {
         if flags & HAS_DELTA == 0 {
             return Ok(base);
         }
-        let damage = self.input.damage("no redundant timestamp delta");
+        let error = self.input.error("no redundant timestamp delta");
         match unzigzag(self.input.varint("a timestamp delta")?) {
-            0 => Err(damage.into()),
-            _ if is_first => Err(damage.into()),
+            0 => Err(error.into()),
+            _ if is_first => Err(error.into()),
             delta => Ok(base.wrapping_add(delta)),
         }
     }
 
     #[inline]
     fn read_expiring(&mut self, flags: u8) -> Result<Expiring, CorruptFragment> {
-        let damage = self.input.damage("no redundant TTL");
+        let error = self.input.error("no redundant TTL");
         match (flags & HAS_SECONDS != 0, self.context.expiring) {
             (false, Some(expiring)) => Ok(expiring),
-            (false, None) => Err(self.input.damage("a TTL").into()),
+            (false, None) => Err(self.input.error("a TTL").into()),
             (true, known) => {
                 let expiring = read_expiring(&mut self.input)?;
                 if known == Some(expiring) {
-                    return Err(damage.into());
+                    return Err(error.into());
                 }
                 self.context.expiring = known.or(Some(expiring));
                 Ok(expiring)
@@ -339,14 +340,14 @@ impl<'a> Items<'a> {
 
     #[inline]
     fn read_local_deletion_secs(&mut self, flags: u8) -> Result<u32, CorruptFragment> {
-        let damage = self.input.damage("no redundant local deletion time");
+        let error = self.input.error("no redundant local deletion time");
         match (flags & HAS_SECONDS != 0, self.context.local_deletion_secs) {
             (false, Some(secs)) => Ok(secs),
-            (false, None) => Err(self.input.damage("a local deletion time").into()),
+            (false, None) => Err(self.input.error("a local deletion time").into()),
             (true, known) => {
                 let secs = u32::from_be_bytes(self.input.array("a local deletion second")?);
                 if known == Some(secs) {
-                    return Err(damage.into());
+                    return Err(error.into());
                 }
                 self.context.local_deletion_secs = known.or(Some(secs));
                 Ok(secs)
@@ -355,7 +356,7 @@ impl<'a> Items<'a> {
     }
 }
 
-/// Writes a fragment. Items must ascend and nothing be covered; callers see to it.
+/// Encodes a fragment. The caller must pass items in ascending order, and none that a tombstone covers.
 #[derive(Debug)]
 pub(crate) struct FragmentWriter<'o> {
     out: &'o mut Vec<u8>,

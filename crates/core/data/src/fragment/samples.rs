@@ -1,5 +1,5 @@
-//! Rows for tests: short constructors, random rows from a small world in which everything
-//! collides, and the bytes of the worked examples in `docs/formats`.
+//! Test rows: short constructors, random rows from a small domain so that collisions are frequent, and the bytes of the
+//! worked examples in `docs/formats`.
 
 use super::*;
 use proptest::collection::vec;
@@ -56,7 +56,7 @@ pub(crate) fn inserted(timestamp: i64) -> Liveness {
     }
 }
 
-/// What UPDATE writes.
+/// Returns the row that an UPDATE writes.
 pub(crate) fn update(cells: impl IntoIterator<Item = Cell>) -> Row {
     Row {
         cells: cells.into_iter().collect(),
@@ -64,7 +64,7 @@ pub(crate) fn update(cells: impl IntoIterator<Item = Cell>) -> Row {
     }
 }
 
-/// What INSERT writes.
+/// Returns the row that an INSERT writes.
 pub(crate) fn insert(timestamp: i64, cells: impl IntoIterator<Item = Cell>) -> Row {
     Row {
         liveness: Some(inserted(timestamp)),
@@ -72,7 +72,7 @@ pub(crate) fn insert(timestamp: i64, cells: impl IntoIterator<Item = Cell>) -> R
     }
 }
 
-/// What a DELETE of the whole row writes.
+/// Returns the row that a DELETE of the whole row writes.
 pub(crate) fn deleted(deleted_at: i64, local_deletion_secs: u32) -> Row {
     Row {
         deletion: Some(tombstone(deleted_at, local_deletion_secs)),

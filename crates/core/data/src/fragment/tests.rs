@@ -1,4 +1,4 @@
-//! Rows survive their bytes, and equal rows have equal bytes.
+//! Tests that rows round-trip through their encoding, and that the encoding is canonical.
 
 use super::samples::*;
 use super::*;
@@ -6,7 +6,7 @@ use proptest::prelude::*;
 
 const FORMAT: &str = include_str!("../../../../../docs/formats/row-fragment.md");
 
-/// The row is written as the example's bytes, and the bytes are read as the row.
+/// Checks that the row encodes to the documented example, and that the example decodes to the row.
 fn check_example(name: &str, row: &Row) {
     let bytes = example(FORMAT, name);
     assert_eq!(row.encode(), bytes, "{:02x?}", &row.encode()[..]);
@@ -14,7 +14,7 @@ fn check_example(name: &str, row: &Row) {
 }
 
 #[test]
-fn the_worked_examples_are_our_bytes() {
+fn encoding_matches_documented_examples() {
     check_example("empty", &Row::default());
     let at = 1_700_000_000_000_000;
     check_example(
@@ -50,7 +50,7 @@ fn the_worked_examples_are_our_bytes() {
 }
 
 #[test]
-fn a_fragment_that_says_its_content_another_way_is_refused() {
+fn non_canonical_fragments_are_rejected() {
     let at = [0, 0, 0, 0, 0, 0, 0, 9];
     let fragment = |flags: u8, rest: &[u8]| [&[1, flags][..], &at, rest].concat();
     let cases: [(&str, Vec<u8>); 15] = [
@@ -84,18 +84,18 @@ fn a_fragment_that_says_its_content_another_way_is_refused() {
 }
 
 #[test]
-fn damage_says_where_and_what() {
+fn corruption_error_reports_offset_and_expectation() {
     let mut bytes = insert(9, [live(3, 9, b"blue")]).encode().to_vec();
     bytes.truncate(bytes.len() - 1);
-    let damage = FragmentView::parse(&bytes).unwrap_err();
+    let error = FragmentView::parse(&bytes).unwrap_err();
     assert_eq!(
-        damage.to_string(),
+        error.to_string(),
         "row fragment is corrupt at byte 13: expected a value"
     );
 }
 
 #[test]
-fn a_row_of_many_cells_pays_three_bytes_for_each_beside_its_value() {
+fn cell_overhead_is_three_bytes() {
     let row = insert(9, (0..10).map(|column| live(column, 9, b"12345678")));
     assert_eq!(row.encode().len(), 10 + 10 * (3 + 8));
     let expiring = Row {
@@ -113,7 +113,7 @@ fn a_row_of_many_cells_pays_three_bytes_for_each_beside_its_value() {
 
 proptest! {
     #[test]
-    fn reading_gives_back_the_row_and_writing_it_again_the_bytes(row in any_row()) {
+    fn rows_round_trip(row in any_row()) {
         let bytes = row.encode();
         let read = Row::decode(&bytes).unwrap();
         prop_assert_eq!(&read, &merge_rows(&row, &Row::default()));
@@ -142,14 +142,14 @@ proptest! {
     }
 
     #[test]
-    fn bytes_that_can_be_read_are_the_ones_we_write(bytes in near_fragment()) {
+    fn decodable_fragments_are_canonical(bytes in near_fragment()) {
         if let Ok(row) = Row::decode(&bytes) {
             prop_assert_eq!(row.encode(), bytes);
         }
     }
 
     #[test]
-    fn a_truncated_fragment_is_another_one_or_damage(row in any_row()) {
+    fn truncated_fragment_is_canonical_or_rejected(row in any_row()) {
         let bytes = row.encode();
         for length in 0..bytes.len() {
             if let Ok(shorter) = Row::decode(&bytes[..length]) {

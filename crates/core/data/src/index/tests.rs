@@ -1,4 +1,4 @@
-//! An index changes no answer: random writes, read by their entries and by a scan.
+//! Tests that indexed reads return the same results as scans, over random writes.
 
 use super::*;
 use crate::Cell;
@@ -16,7 +16,7 @@ use crate::key::row_suffix;
 use crate::partition::Built;
 use crate::partition::is_stale;
 use crate::partition::read_indexed;
-use crate::partition::world::*;
+use crate::partition::test_support::*;
 use crate::read::Choice;
 use crate::read::Nearest;
 use crate::read::NearestRows;
@@ -72,7 +72,7 @@ impl Replica {
         built.collect()
     }
 
-    /// By the indexes if they are of use; what it finds stale is deleted.
+    /// Reads through the indexes if they apply, and deletes the stale entries that the read finds.
     fn read(&mut self, command: &ReadCommand) -> (DataReply, bool) {
         let command = &ReadCommand::decode(command.encode()).unwrap();
         let mut suspects = Vec::new();
@@ -100,7 +100,7 @@ fn index(id: u64, source: Source, part: IndexedPart) -> Index {
     }
 }
 
-/// Of all that [`any_mutations`] writes.
+/// Returns indexes on all columns that [`any_mutations`] writes.
 fn all_indexes() -> Vec<Index> {
     let clustering = Source::Clustering(vec![(Scalar::Blob.into(), false); 2]);
     vec![
@@ -152,7 +152,7 @@ fn choice(tests: Vec<Test>) -> Choice {
     }
 }
 
-fn any_led() -> impl Strategy<Value = ReadCommand> {
+fn any_indexed_command() -> impl Strategy<Value = ReadCommand> {
     let rows = prop_oneof![1u32..5, Just(u32::MAX)];
     (any_command(), vec(any_test(), 1..3), rows).prop_map(|(command, tests, rows)| ReadCommand {
         choice: Some(choice(tests)),
@@ -195,8 +195,8 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(1024))]
 
     #[test]
-    fn a_reply_by_an_index_is_that_of_a_scan_before_and_after_cleaning(
-        mutations in any_mutations(), command in any_led(),
+    fn indexed_read_matches_scan_before_and_after_cleanup(
+        mutations in any_mutations(), command in any_indexed_command(),
     ) {
         let mut replica = Replica::of(all_indexes(), &Centres::default(), &mutations);
         let scanned = Store::of(&mutations);
@@ -211,8 +211,8 @@ proptest! {
     }
 
     #[test]
-    fn a_replica_alone_finds_the_same_rows_wherever_it_stops(
-        mutations in any_mutations(), commands in vec(any_led(), 1..4), rows_read_max in 1u32..4,
+    fn single_replica_indexed_read_matches_scan_for_any_page_size(
+        mutations in any_mutations(), commands in vec(any_indexed_command(), 1..4), rows_read_max in 1u32..4,
     ) {
         let mut replica = Replica::of(all_indexes(), &Centres::default(), &mutations);
         for mut command in commands {
@@ -226,9 +226,9 @@ proptest! {
     }
 
     #[test]
-    fn no_row_that_passes_on_two_replicas_together_is_missed_by_digests_or_keys(
+    fn indexed_read_finds_rows_that_match_only_after_merging_replicas(
         both in any_mutations(), one in vec(any_mutation(), 0..3), other in vec(any_mutation(), 0..3),
-        command in any_led(),
+        command in any_indexed_command(),
     ) {
         let all = |more: &[Mutation]| [&both, more].concat();
         let mut one_replica = Replica::of(all_indexes(), &Centres::default(), &all(&one));
@@ -257,7 +257,7 @@ proptest! {
     }
 
     #[test]
-    fn texts_are_found_however_long_and_however_folded(
+    fn text_index_matches_scan_for_any_length_and_folding(
         texts in vec(any_text(), 1..12), wanted in any_text(), other in any_text(),
         folding in 0u8..8, kind in 0..5,
     ) {
@@ -287,7 +287,7 @@ proptest! {
     }
 }
 
-/// Short ones, and some that end around the place where terms are cut.
+/// Generates short strings, and strings close to the length at which terms are truncated.
 fn any_text() -> impl Strategy<Value = String> {
     let length = prop_oneof![Just(0), 251usize..256];
     let letters = vec(
@@ -344,7 +344,7 @@ fn a_row_with_too_many_elements_has_one_entry_and_is_found() {
 }
 
 #[test]
-fn many_small_rows_under_a_long_key_share_what_is_free() {
+fn rows_under_a_long_key_share_the_index_size_budget() {
     let element = |number: u8| Cell {
         path: Some(vec![0x40, number].into()),
         ..live(1, 1, b"")
@@ -365,7 +365,7 @@ fn many_small_rows_under_a_long_key_share_what_is_free() {
 }
 
 #[test]
-fn the_test_with_the_fewest_entries_is_named_as_the_lead() {
+fn predicate_with_fewest_entries_becomes_lead() {
     let value = |key: u32| Bytes::from(vec![u8::from(key.is_multiple_of(5)) + u8::from(key == 0)]);
     let mutations: Vec<_> = (0..3_000).map(|key| write(key, 1, value(key))).collect();
     let mut replica = Replica::of(all_indexes(), &Centres::default(), &mutations);
@@ -397,7 +397,7 @@ fn vector(seed: u32) -> Bytes {
 }
 
 #[test]
-fn the_nearest_rows_are_those_of_a_scan_whatever_was_overwritten_in_whatever_order() {
+fn vector_search_matches_scan_after_reordered_overwrites() {
     let fresh = (0..600).map(|key| write(key, 2, vector(key)));
     let newer = (0..200).map(|key| write(key, 3, vector(key + 1_000)));
     let late = (100..400).map(|key| write(key, 1, vector(key + 2_000)));
@@ -410,7 +410,7 @@ fn the_nearest_rows_are_those_of_a_scan_whatever_was_overwritten_in_whatever_ord
         let mut sample = Sample::default();
         for seed in 0..600 {
             let mut short = Vec::new();
-            Probe::new(&vector(seed), similarity).shorten(&mut short);
+            Probe::new(&vector(seed), similarity).quantize(&mut short);
             sample.offer(&short);
         }
         let centres = sample.centres(similarity, || Ok::<_, ()>(())).unwrap();

@@ -1,4 +1,4 @@
-//! Keys sort like the ring and like CQL, and come back.
+//! Tests that storage keys round-trip, and sort by token and then in CQL order.
 
 use super::*;
 use crate::fragment::samples::example;
@@ -20,7 +20,7 @@ fn check_example(name: &str, key: &[u8], suffix: &[u8]) {
 }
 
 #[test]
-fn the_worked_examples_are_our_bytes() {
+fn encoding_matches_documented_examples() {
     let clustering = [0x40, 0x61, 0x00, 0x40, 0x7F, 0xFF, 0xFF, 0xFE, 0x38];
     check_example("header", b"a", &header_suffix());
     check_example("static", b"a", &static_suffix());
@@ -34,7 +34,7 @@ fn the_worked_examples_are_our_bytes() {
 }
 
 #[test]
-fn the_entries_of_a_partition_stand_in_the_order_of_their_kinds() {
+fn partition_entries_sort_by_kind() {
     let range = range_tombstone_suffix(&Slice::everything());
     let suffixes = [header_suffix(), range, static_suffix(), row_suffix(&[0x38])];
     assert!(suffixes.is_sorted());
@@ -61,7 +61,7 @@ fn clustering(components: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn bounds_lie_before_or_after_all_that_continue_them() {
+fn bounds_include_or_exclude_rows_with_their_prefix() {
     let all: Vec<[u8; 2]> = (1..4u8)
         .flat_map(|a| (1..4u8).map(move |b| [a, b]))
         .collect();
@@ -124,7 +124,7 @@ fn a_token_range_starts_after_its_start_and_ends_with_its_end() {
 }
 
 #[test]
-fn a_key_off_the_ring_is_damage() {
+fn key_with_invalid_token_is_rejected() {
     let mut key = partition_prefix(Token::MIN, b"a");
     assert!(split_key(&key).is_ok());
     key[7] = 0;
@@ -154,7 +154,7 @@ fn any_slice() -> impl Strategy<Value = Slice> {
 
 proptest! {
     #[test]
-    fn keys_sort_by_token_then_key_then_suffix_and_come_apart_again(
+    fn keys_round_trip_and_sort_by_token_key_and_suffix(
         a in (any::<i64>(), vec(0u8..3, 0..4), vec(any::<u8>(), 1..4)),
         b in (any::<i64>(), vec(0u8..3, 0..4), vec(any::<u8>(), 1..4)),
         same_token: bool,
@@ -173,7 +173,7 @@ proptest! {
     }
 
     #[test]
-    fn range_tombstones_sort_by_their_start_and_come_apart_again(a in any_slice(), b in any_slice()) {
+    fn range_tombstones_round_trip_and_sort_by_start(a in any_slice(), b in any_slice()) {
         let (suffix_a, suffix_b) = (range_tombstone_suffix(&a), range_tombstone_suffix(&b));
         prop_assert_eq!(suffix_a.cmp(&suffix_b), a.cmp(&b));
         prop_assert_eq!(split_range_tombstone(&suffix_a).unwrap(), a);
@@ -189,7 +189,7 @@ proptest! {
     }
 
     #[test]
-    fn no_bytes_make_reading_a_key_panic(bytes in vec(prop_oneof![Just(0x40u8), Just(0x38), Just(0x20), Just(0), any::<u8>()], 0..24)) {
+    fn key_decoding_never_panics(bytes in vec(prop_oneof![Just(0x40u8), Just(0x38), Just(0x20), Just(0), any::<u8>()], 0..24)) {
         let _ = split_key(&bytes);
         let _ = EntryKind::check_suffix(&bytes);
         let _ = split_range_tombstone(&bytes);

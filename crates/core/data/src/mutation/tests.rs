@@ -1,4 +1,4 @@
-//! Mutations survive their bytes; what no coordinator makes is refused.
+//! Tests that mutations round-trip, and that malformed mutations are rejected.
 
 use super::*;
 use crate::Bound;
@@ -16,7 +16,7 @@ fn empty() -> Mutation {
 }
 
 #[test]
-fn the_worked_example_is_our_bytes() {
+fn encoding_matches_documented_example() {
     let at = 1_700_000_000_000_000;
     let mut mutation = empty();
     mutation.insert(row_suffix(&[0x38]), &insert(at, [live(3, at, b"blue")]));
@@ -29,7 +29,7 @@ fn the_worked_example_is_our_bytes() {
 }
 
 #[test]
-fn writing_twice_at_one_place_merges() {
+fn inserts_at_the_same_suffix_are_merged() {
     let mut mutation = empty();
     mutation.insert(row_suffix(b"8"), &insert(1, [live(1, 1, b"a")]));
     mutation.insert(row_suffix(b"8"), &update([live(1, 2, b"b")]));
@@ -38,7 +38,7 @@ fn writing_twice_at_one_place_merges() {
     assert_eq!(mutation.entries[0].fragment, merged);
 }
 
-/// Encodes entries as they are and says why they are refused.
+/// Encodes the entries without validation, and returns the decoder's reason for rejecting them.
 fn refusal(entries: Vec<(Bytes, Row)>) -> &'static str {
     let entries = entries.into_iter().map(|(suffix, row)| Entry {
         suffix,
@@ -52,7 +52,7 @@ fn refusal(entries: Vec<(Bytes, Row)>) -> &'static str {
 }
 
 #[test]
-fn what_no_coordinator_writes_is_refused() {
+fn malformed_mutations_are_rejected() {
     let row = insert(1, []);
     let range = range_tombstone_suffix(&Slice::everything());
     let mark = Row {
@@ -89,15 +89,15 @@ fn what_no_coordinator_writes_is_refused() {
 }
 
 #[test]
-fn damage_inside_a_fragment_is_named_by_its_place_in_the_mutation() {
+fn fragment_corruption_is_reported_at_its_mutation_offset() {
     let mut mutation = empty();
     mutation.insert(row_suffix(b"8"), &insert(1, [live(1, 1, b"a")]));
     let mut bytes = mutation.encode().to_vec();
     let last = bytes.len() - 1;
     bytes[last - 1] = 9;
-    let damage = Mutation::decode(Bytes::from(bytes)).unwrap_err();
-    assert_eq!(damage.offset, last);
-    assert_eq!(damage.what, "a value");
+    let error = Mutation::decode(Bytes::from(bytes)).unwrap_err();
+    assert_eq!(error.offset, last);
+    assert_eq!(error.what, "a value");
 }
 
 fn any_mutation() -> impl Strategy<Value = Mutation> {
@@ -133,7 +133,7 @@ fn any_mutation() -> impl Strategy<Value = Mutation> {
 
 proptest! {
     #[test]
-    fn a_mutation_survives_its_bytes_and_knows_their_number(mutation in any_mutation()) {
+    fn mutations_round_trip_with_predicted_length(mutation in any_mutation()) {
         let bytes = mutation.encode();
         prop_assert_eq!(bytes.len(), mutation.encoded_len());
         prop_assert_eq!(&Mutation::decode(bytes.clone()).unwrap(), &mutation);
@@ -172,7 +172,7 @@ proptest! {
 }
 
 #[test]
-fn what_no_log_has_room_for_comes_in_pieces() {
+fn oversized_mutation_is_split_into_pieces() {
     let cell = |column| Cell {
         column: crate::ColumnId(column),
         path: None,

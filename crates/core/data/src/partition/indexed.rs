@@ -1,8 +1,8 @@
-//! Reads that an index leads: it names rows in the order of the ring, and each is read as a scan would have read it.
+//! Index-driven reads: the index supplies row keys in token order, and each row is read as a scan would read it.
 //!
 //! # Invariants
 //!
-//! * **IX3** A reply has the rows and the candidates that a scan has before the place where it stops.
+//! * **IX3** Up to its stop position, a reply has the same rows and candidates as the reply of a scan.
 
 use super::PairCursor;
 use super::Pairs;
@@ -39,37 +39,37 @@ use quorate_value::CorruptKey;
 use std::collections::BTreeMap;
 use uuid::Uuid;
 
-/// Entries that one reply may step over.
+/// The maximum number of index entries that one reply steps over.
 const STEPS_MAX: u64 = 1_000_000;
-/// Keys of rows that are found at once.
+/// The maximum number of row keys in a batch.
 const BATCH_MAX: usize = 16_384;
 const BATCH_BYTES_MAX: usize = 4 << 20;
-/// Stale entries that one read tells of.
+/// The maximum number of stale entries that one read reports.
 pub(super) const SUSPECTS_MAX: usize = 16_384;
-/// Entries of a term from which their number in the whole ring is guessed.
-const SAMPLED: u64 = 256;
-/// So many steps cost what a seek does.
+/// The number of a term's entries from which their total over the ring is extrapolated.
+const SAMPLE_ENTRIES: u64 = 256;
+/// The number of cursor steps that cost as much as one seek.
 const STEPS_PER_SEEK: usize = 4;
 
-/// An index of which a store has all entries.
+/// A fully built index.
 #[derive(Debug, Clone, Copy)]
 pub struct Built<'a> {
-    /// What it holds.
+    /// The index definition.
     pub index: &'a Index,
-    /// Where.
+    /// The generation that holds the entries.
     pub generation: &'a Generation,
-    /// About how many entries.
+    /// The approximate number of entries.
     pub entries: u64,
 }
 
-/// The entries that a test looks at.
+/// An index together with the term ranges that a predicate reads in it.
 #[derive(Debug)]
-pub(super) struct Served<'a> {
+pub(super) struct IndexLookup<'a> {
     built: Built<'a>,
     terms: Vec<Terms<'a>>,
 }
 
-impl<'a> Served<'a> {
+impl<'a> IndexLookup<'a> {
     pub(super) fn of(test: &'a Test, indexes: &[Built<'a>]) -> Option<Self> {
         let built = *indexes.iter().find(|built| built.index.serves(test))?;
         let terms = Terms::of(test);
@@ -78,13 +78,13 @@ impl<'a> Served<'a> {
 
     fn cursor<'p, P: Pairs>(&self, pairs: &'p P, terms: &Terms<'_>, row: &[u8]) -> P::Cursor<'p> {
         let key = |parts: &[&[u8]]| self.built.generation.key(parts);
-        let from = key(&[&terms.from, if terms.is_run { row } else { &[] }]);
+        let from = key(&[&terms.from, if terms.is_single_term { row } else { &[] }]);
         let mut cursor = pairs.cursor(&from, Some(&key(&[&terms.to])));
         cursor.seek(&from);
         cursor
     }
 
-    /// About how many there are; `None`: counting them takes more than so many steps.
+    /// Estimates the number of entries. Returns `None` if that takes more than `steps_left` steps.
     pub(super) fn count<P: Pairs>(
         &self,
         pairs: &P,
@@ -96,10 +96,10 @@ impl<'a> Served<'a> {
             while let Some((key, value)) = cursor.item().map_err(ReadError::Store)? {
                 let (term, row) = split_entry(key, value)?;
                 seen += u64::from(terms.admit(term));
-                if terms.is_run && seen == SAMPLED {
-                    // They are spread as evenly as tokens are.
+                if terms.is_single_term && seen == SAMPLE_ENTRIES {
+                    // The entries of a term are distributed as uniformly as tokens are.
                     let reached = row.first_chunk().copied().map_or(0, u64::from_be_bytes);
-                    seen = (u64::MAX / (reached / SAMPLED).max(1)).max(SAMPLED);
+                    seen = (u64::MAX / (reached / SAMPLE_ENTRIES).max(1)).max(SAMPLE_ENTRIES);
                     break;
                 }
                 let Some(left) = steps_left.checked_sub(1) else {
@@ -114,7 +114,7 @@ impl<'a> Served<'a> {
     }
 }
 
-/// Which of the tests that an index serves has the fewest entries; the first of those that have as few.
+/// Returns the position of the indexed predicate with the fewest entries. The first one wins a tie.
 pub(super) fn best_lead<P: Pairs>(
     pairs: &P,
     choice: &Choice,
@@ -122,10 +122,10 @@ pub(super) fn best_lead<P: Pairs>(
 ) -> Result<usize, ReadError<P::Error>> {
     let (mut best, mut fewest) = (0, u64::MAX);
     for (at, test) in choice.tests.iter().take(choice.indexed.into()).enumerate() {
-        let Some(served) = Served::of(test, indexes) else {
+        let Some(lookup) = IndexLookup::of(test, indexes) else {
             continue;
         };
-        let count = served.count(pairs, fewest.min(16 * SAMPLED))?;
+        let count = lookup.count(pairs, fewest.min(16 * SAMPLE_ENTRIES))?;
         if let Some(count) = count.filter(|count| *count < fewest) {
             (best, fewest) = (at, count);
         }
@@ -133,7 +133,7 @@ pub(super) fn best_lead<P: Pairs>(
     Ok(best)
 }
 
-/// The term of an entry, and the key of its row.
+/// Splits an index entry into its term and its row's storage key.
 fn split_entry<'k, E>(key: &'k [u8], value: &[u8]) -> Result<(&'k [u8], &'k [u8]), ReadError<E>> {
     let length = value.first_chunk().copied().map(u16::from_be_bytes);
     split_term(key, length.map_or(usize::MAX, usize::from))
@@ -153,7 +153,7 @@ pub(super) fn split_term<E>(key: &[u8], length: usize) -> Result<(&[u8], &[u8]),
     }
 }
 
-/// Token, key and prefix of the partition in a storage key.
+/// Returns the token, partition key and partition prefix of a storage key.
 pub(super) fn partition_of<E>(row: &[u8]) -> Result<(Token, Bytes, &[u8]), ReadError<E>> {
     let (token, key, suffix) = split_key(row).map_err(|source| ReadError::CorruptKey {
         key: Bytes::copy_from_slice(row),
@@ -163,7 +163,7 @@ pub(super) fn partition_of<E>(row: &[u8]) -> Result<(Token, Bytes, &[u8]), ReadE
     Ok((token, key, prefix))
 }
 
-/// Moves a cursor on to the first key at or after this one.
+/// Advances a cursor to the first key at or after `to`.
 fn advance<C: PairCursor>(cursor: &mut C, to: &[u8]) -> Result<(), ReadError<C::Error>> {
     for _ in 0..STEPS_PER_SEEK {
         match cursor.item().map_err(ReadError::Store)? {
@@ -175,25 +175,25 @@ fn advance<C: PairCursor>(cursor: &mut C, to: &[u8]) -> Result<(), ReadError<C::
     Ok(())
 }
 
-/// The rows that the lead's entries name, in order and each once. Terms lie in the order of the column, so each batch is the smallest
-/// keys of a walk over all of them.
-struct Keys<'a, P> {
+/// Yields the row keys in the lead predicate's index entries, sorted and without duplicates. Entries are sorted by term
+/// first, so each batch is found by walking all terms and keeping the smallest row keys.
+struct RowKeys<'a, P> {
     pairs: &'a P,
-    lead: Served<'a>,
-    /// Single terms that a row must have too. Only where nobody compares candidates.
-    others: Vec<Served<'a>>,
-    /// Where the next batch begins; `None`: there is none.
+    lead: IndexLookup<'a>,
+    /// Equality predicates to intersect with the lead. Used only if candidates are not compared between replicas.
+    others: Vec<IndexLookup<'a>>,
+    /// The start of the next batch, or `None` if there are no more.
     from: Option<Vec<u8>>,
     to: Option<Vec<u8>>,
-    /// Each with its term.
+    /// The current batch: row keys and their terms.
     batch: BTreeMap<Vec<u8>, Vec<u8>>,
     batch_max: usize,
     steps: u64,
     taken: u64,
 }
 
-impl<P: Pairs> Keys<'_, P> {
-    /// Finds the next batch; `false`: more than so many terms are to be looked at.
+impl<P: Pairs> RowKeys<'_, P> {
+    /// Loads the next batch. Returns `false` if that would examine more than `terms_max` terms or take too many steps.
     fn fill(&mut self, terms_max: u64) -> Result<bool, ReadError<P::Error>> {
         let Some(from) = self.from.take() else {
             return Ok(true);
@@ -209,14 +209,14 @@ impl<P: Pairs> Keys<'_, P> {
                 if term != last {
                     term.clone_into(&mut last);
                     is_admitted = terms.admit(term);
-                    terms_seen += u64::from(is_admitted && !terms.is_run);
+                    terms_seen += u64::from(is_admitted && !terms.is_single_term);
                     if terms_max < u64::MAX && (terms_seen > terms_max || self.steps > STEPS_MAX) {
                         return Ok(false);
                     }
                 }
                 let key = |parts: &[&[u8]]| self.lead.built.generation.key(parts);
                 if !is_admitted || to.as_deref().is_some_and(|to| row >= to) {
-                    if terms.is_run {
+                    if terms.is_single_term {
                         break;
                     }
                     advance(&mut cursor, &key(&[&last, &[AFTER_TERM]]))?;
@@ -243,7 +243,7 @@ impl<P: Pairs> Keys<'_, P> {
         Ok(true)
     }
 
-    /// Lets go of the keys that other indexes do not have; but for the last, at which a reply can stop.
+    /// Removes the keys that the other indexes lack. The last key is kept so that the reply can stop at it.
     fn intersect(&mut self) -> Result<(), ReadError<P::Error>> {
         let last = self.batch.pop_last();
         for other in &self.others {
@@ -277,7 +277,7 @@ impl<P: Pairs> Keys<'_, P> {
         Ok(self.batch.keys().next().map(Vec::as_slice))
     }
 
-    /// The next key and its term, if it lies in this partition.
+    /// Returns the next row key and its term, if the row is in the partition with this prefix.
     fn next_in(&mut self, prefix: &[u8]) -> Result<Option<[Vec<u8>; 2]>, ReadError<P::Error>> {
         if !self.peek()?.is_some_and(|row| row.starts_with(prefix)) {
             return Ok(None);
@@ -286,8 +286,9 @@ impl<P: Pairs> Keys<'_, P> {
         Ok(self.batch.pop_first().map(<[_; 2]>::from))
     }
 
-    /// Whether this reply has taken long enough. Replicas whose stale entries differ stop at different places then.
-    fn is_spent(&self, choice: &Choice) -> bool {
+    /// Returns whether the reply has used up its work budget. Replicas with different stale entries then stop at
+    /// different positions.
+    fn is_over_budget(&self, choice: &Choice) -> bool {
         self.batch.is_empty() && self.steps > STEPS_MAX
             || self.taken > 2 * u64::from(choice.rows_read_max)
     }
@@ -301,7 +302,7 @@ impl<P: Pairs> Keys<'_, P> {
     }
 }
 
-/// The storage keys that a read has yet to look at: from (inclusive), to (exclusive).
+/// Returns the range of storage keys that remains to be read: inclusive start and exclusive end.
 fn bounds(command: &ReadCommand, by_partition: bool) -> (Vec<u8>, Option<Vec<u8>>) {
     let (mut from, mut to) = token_bounds(command.target.tokens());
     if let ReadTarget::Partition(key) = &command.target {
@@ -319,8 +320,9 @@ fn bounds(command: &ReadCommand, by_partition: bool) -> (Vec<u8>, Option<Vec<u8>
     (from, to)
 }
 
-/// Reads what the lead finds; `false`: nothing was read, since a scan costs less.
-pub(super) fn read_led<P: Pairs>(
+/// Reads the rows that the lead predicate's index finds. Returns `false`, without reading rows, if no index applies or
+/// a scan is cheaper.
+pub(super) fn read_by_lead<P: Pairs>(
     pairs: &P,
     scan: &mut Scan<'_>,
     indexes: &[Built<'_>],
@@ -330,26 +332,27 @@ pub(super) fn read_led<P: Pairs>(
     let Some((choice, test)) = command.choice.as_ref().and_then(|c| Some((c, c.lead()?))) else {
         return Ok(false);
     };
-    let Some(lead) = Served::of(test, indexes).filter(|_| !command.reversed) else {
+    let Some(lead) = IndexLookup::of(test, indexes).filter(|_| !command.reversed) else {
         return Ok(false);
     };
     let by_partition = test.source.is_of_partition();
     let is_partition = matches!(command.target, ReadTarget::Partition(_));
     let are_points = || command.slices.iter().all(|one| one.as_point().is_some());
-    let is_by_term = lead.terms.iter().any(|terms| !terms.is_run);
+    let is_by_term = lead.terms.iter().any(|terms| !terms.is_single_term);
     if is_partition && (by_partition || is_by_term || are_points()) {
         return Ok(false);
     }
     let others = choice.tests.iter().skip(1);
     let others = others.filter(|other| other.source.is_of_partition() == by_partition);
-    let others = others.filter_map(|other| Served::of(other, indexes));
-    let is_few =
-        |other: &Served<'_>| other.terms.len() <= 8 && other.terms.iter().all(|t| t.is_run);
+    let others = others.filter_map(|other| IndexLookup::of(other, indexes));
+    let is_few = |other: &IndexLookup<'_>| {
+        other.terms.len() <= 8 && other.terms.iter().all(|t| t.is_single_term)
+    };
     let rows = command.limits.rows.clamp(1, 1_000);
-    // Where more terms fit, so many rows do that a scan finds those that are wanted sooner.
+    // If more terms match, then so many rows match that a scan fills the page sooner.
     let terms_max = (7 * u64::from(rows)).saturating_mul(lead.built.entries);
     let (from, to) = bounds(command, by_partition);
-    let mut keys = Keys {
+    let mut keys = RowKeys {
         pairs,
         others: others
             .filter(|one| !choice.is_compared && is_few(one))
@@ -381,19 +384,19 @@ pub(super) fn read_led<P: Pairs>(
             let candidates = scan.candidates();
             partition.read_alone(pairs, scan)?;
             let is_dead = !partition.has_live_static() && scan.candidates() == candidates;
-            if let Some(found) = found.filter(|_| is_dead || !scan.lead_holds_of_partition()) {
+            if let Some(found) = found.filter(|_| is_dead || !scan.partition_matches_lead()) {
                 keys.suspect(&found, suspects);
             }
-            if keys.is_spent(choice) {
-                scan.has_done_enough();
+            if keys.is_over_budget(choice) {
+                scan.end_reply();
             }
         } else {
             read_rows(&mut keys, &mut partition, scan, choice, suspects)?;
         }
-        // Those of rows that have moved on are no fault of the query.
+        // Tombstones that were reached through stale entries do not count against the query's limit.
         scan.tombstones = 0;
-        if let Some(place) = scan.close(partition)? {
-            if is_partition && place == Position::END {
+        if let Some(stop) = scan.close(partition)? {
+            if is_partition && stop == Position::END {
                 scan.stopped_at = None;
             }
             break;
@@ -402,9 +405,9 @@ pub(super) fn read_led<P: Pairs>(
     Ok(true)
 }
 
-/// Reads the rows of one partition that the keys name.
+/// Reads the rows of one partition that `keys` yields.
 fn read_rows<P: Pairs>(
-    keys: &mut Keys<'_, P>,
+    keys: &mut RowKeys<'_, P>,
     partition: &mut PartitionScan<'_, '_>,
     scan: &mut Scan<'_>,
     choice: &Choice,
@@ -426,16 +429,17 @@ fn read_rows<P: Pairs>(
                 keys.suspect(&found, suspects);
             }
         }
-        if is_full || keys.is_spent(choice) {
+        if is_full || keys.is_over_budget(choice) {
             partition.stop_after(Bytes::copy_from_slice(suffix));
-            scan.has_done_enough();
+            scan.end_reply();
             break;
         }
     }
     Ok(())
 }
 
-/// Whether nothing that the row of an entry has by `now` needs that entry. Who deletes it must see to it that nothing is written between.
+/// Returns whether the row, as of `now`, no longer needs the index entry. A caller that deletes the entry must prevent
+/// writes between this check and the deletion.
 pub fn is_stale<P: Pairs>(
     pairs: &P,
     built: Built<'_>,
@@ -454,7 +458,7 @@ pub fn is_stale<P: Pairs>(
         }
         _ => vec![Slice::everything()],
     };
-    // One live row is enough, and a long search for it too much.
+    // One live row is enough, and the search for it must be short.
     (command.limits.rows, command.limits.tombstones) = (1, 1_000);
     command.purge_before_secs = 0;
     let mut entries = Entries::default();

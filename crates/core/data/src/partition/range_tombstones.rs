@@ -1,4 +1,4 @@
-//! Which deletion covers a place, and which range tombstones are worth telling.
+//! Finds the range tombstone that covers a row, and the range tombstones that a reply must include.
 
 use crate::Bound;
 use crate::Slice;
@@ -14,7 +14,7 @@ pub struct RangeTombstones {
 }
 
 impl RangeTombstones {
-    /// Takes them in any order; they may overlap.
+    /// Creates the set from range tombstones in any order. They may overlap.
     pub fn new(ranges: Vec<(Slice, Tombstone)>) -> Self {
         let mut segments: Vec<(Slice, Tombstone)> = Vec::with_capacity(ranges.len());
         let everything = (0..ranges.len()).collect::<Vec<_>>();
@@ -38,12 +38,12 @@ impl RangeTombstones {
         Self { ranges, segments }
     }
 
-    /// Whether there are none.
+    /// Returns whether there are no range tombstones.
     pub fn is_empty(&self) -> bool {
         self.ranges.is_empty()
     }
 
-    /// The greatest that covers the row.
+    /// Returns the greatest tombstone that covers the row.
     pub fn covering(&self, framed_clustering: &[u8]) -> Option<Tombstone> {
         if self.segments.is_empty() {
             return None;
@@ -55,8 +55,8 @@ impl RangeTombstones {
         slice.contains(framed_clustering).then_some(*tombstone)
     }
 
-    /// Those that pass `matters` and are, somewhere in `window`, the greatest of all that do; in
-    /// order of their slices. The others change nothing for a reader of `window`.
+    /// Returns, sorted by slice, the tombstones that pass `matters` and are the greatest of these somewhere in
+    /// `window`. The others have no effect on a read of `window`.
     pub fn visible(
         &self,
         window: &[Slice],
@@ -91,7 +91,7 @@ impl RangeTombstones {
     }
 }
 
-/// Calls back with each stretch between two neighbouring bounds and the chosen ranges over it.
+/// Calls `on_segment` for each interval between adjacent bounds, with the `chosen` ranges that cover it.
 fn for_each_segment(
     ranges: &[(Slice, Tombstone)],
     chosen: &[usize],

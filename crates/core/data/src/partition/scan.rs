@@ -1,15 +1,16 @@
-//! A read under way: the partition it is in, what it has gathered, and when to stop.
+//! The state of a read in progress. `Scan` holds the reply and checks the limits; `PartitionScan` reads the current
+//! partition.
 //!
-//! What goes into the reply is written into one buffer and cut into entries at the end, so that a
-//! row costs no allocation of its own.
+//! The reply is written into one buffer and sliced into entries at the end, so that a row needs no allocation of its
+//! own.
 
 use super::Pair;
 use super::PairCursor;
 use super::Pairs;
 use super::RangeTombstones;
 use super::ReadError;
-use super::choosing::Candidate;
-use super::choosing::Choosing;
+use super::filter::Candidate;
+use super::filter::FilterState;
 use crate::CorruptFragment;
 use crate::DataReply;
 use crate::Entry;
@@ -38,34 +39,35 @@ use quorate_types::Token;
 use quorate_value::CorruptKey;
 use std::ops::Range;
 
-/// Room for one row in the buffer, so that it need not grow for most of those that are looked up.
+/// The initial capacity of the buffer, which is enough for most single-row reads.
 const ROW_BYTES_USUAL: usize = 256;
 
-/// An entry as places in [`Scan::buffer`].
+/// The byte ranges of an entry in [`Scan::buffer`].
 #[derive(Debug, Clone)]
 struct Span {
     suffix: Range<usize>,
     fragment: Range<usize>,
 }
 
-/// The whole read.
+/// The state of the whole read.
 #[derive(Debug)]
 pub(super) struct Scan<'c> {
     pub(super) command: &'c ReadCommand,
     pub(super) stopped_at: Option<Position>,
     buffer: Vec<u8>,
-    /// Of what the page before had too. They do not count, or a large static row would leave room for one row a page.
+    /// The size of the data that the previous page also contained. It does not count against the byte limit; otherwise
+    /// a large static row would reduce every page to one row.
     repeated_bytes: usize,
     partitions: Vec<(Bytes, Vec<Span>)>,
-    /// Of those that were picked, when some are.
+    /// The number of live rows in the reply. With a filter, only matching rows count.
     live_rows: u32,
     pub(super) tombstones: u32,
-    /// Deletions of ranges that were stepped over, whether they matter or not.
+    /// The number of range tombstones stepped over, whether relevant or not.
     pub(super) ranges_read: u32,
-    choosing: Option<Box<Choosing<'c>>>,
+    filter_state: Option<Box<FilterState<'c>>>,
 }
 
-/// The partition that the read is in.
+/// The state of the read within the current partition.
 #[derive(Debug)]
 pub(super) struct PartitionScan<'c, 'p> {
     token: Token,
@@ -79,10 +81,10 @@ pub(super) struct PartitionScan<'c, 'p> {
     spans: Vec<Span>,
     /// How many of `spans` come before the range tombstones.
     header_spans: usize,
-    /// Where a limit stopped it: the suffix of the last row that was read.
+    /// The suffix of the last row read, if a limit stopped the read of this partition.
     stopped_after: Option<Bytes>,
-    /// Whether that limit was the partition's own, so that the read goes on behind it.
-    has_all_its_rows: bool,
+    /// Whether the per-partition limit was reached, in which case the read continues with the next partition.
+    is_at_partition_limit: bool,
 }
 
 impl<'c> Scan<'c> {
@@ -96,50 +98,50 @@ impl<'c> Scan<'c> {
             live_rows: 0,
             tombstones: 0,
             ranges_read: 0,
-            choosing: command
+            filter_state: command
                 .choice
                 .as_ref()
-                .map(|choice| Choosing::new(choice, command.now)),
+                .map(|choice| FilterState::new(choice, command.now)),
         }
     }
 
-    /// Whether rows are picked out, and this is told of them.
+    /// Returns whether the read has a filter with this kind of output.
     pub(super) fn wants(&self, wanted: &Wanted) -> bool {
-        let choosing = self.choosing.as_ref();
-        choosing.is_some_and(|choosing| choosing.choice.wanted == *wanted)
+        let filter_state = self.filter_state.as_ref();
+        filter_state.is_some_and(|filter_state| filter_state.choice.wanted == *wanted)
     }
 
-    /// An index names the rows from now on.
+    /// Records that an index supplies the rows from now on.
     pub(super) fn count_only_candidates(&mut self) {
-        if let Some(choosing) = &mut self.choosing {
-            choosing.is_by_index = true;
+        if let Some(filter_state) = &mut self.filter_state {
+            filter_state.is_by_index = true;
         }
     }
 
-    /// The reply ends with the partition that it is in.
-    pub(super) fn has_done_enough(&mut self) {
-        if let Some(choosing) = &mut self.choosing {
-            choosing.is_done = true;
+    /// Ends the reply in the current partition.
+    pub(super) fn end_reply(&mut self) {
+        if let Some(filter_state) = &mut self.filter_state {
+            filter_state.is_done = true;
         }
     }
 
-    /// How many rows were candidates so far.
+    /// Returns the number of candidate rows so far.
     pub(super) fn candidates(&self) -> u32 {
-        self.choosing.as_ref().map_or(0, |it| it.candidates)
+        self.filter_state.as_ref().map_or(0, |it| it.candidates)
     }
 
-    pub(super) fn lead_holds_of_partition(&self) -> bool {
-        let choosing = self.choosing.as_ref();
-        choosing.is_some_and(|choosing| choosing.lead_holds_of_partition() == Some(true))
+    pub(super) fn partition_matches_lead(&self) -> bool {
+        let filter_state = self.filter_state.as_ref();
+        filter_state.is_some_and(|filter_state| filter_state.partition_matches_lead() == Some(true))
     }
 
     pub(super) fn nearest(&self) -> Option<&NearestRows> {
-        self.choosing.as_ref()?.nearest.as_ref()
+        self.filter_state.as_ref()?.nearest.as_ref()
     }
 
-    /// Of the row that was looked up last, if it had a vector.
+    /// Takes the hash of the vector in the row that was looked up last, if it had one.
     pub(super) fn take_vector_hash(&mut self) -> Option<[u8; 8]> {
-        self.choosing.as_mut()?.vector_hash.take()
+        self.filter_state.as_mut()?.vector_hash.take()
     }
 
     fn has_enough_rows(&self) -> bool {
@@ -151,7 +153,7 @@ impl<'c> Scan<'c> {
             >= self.command.limits.reply_bytes as usize
     }
 
-    /// What is left of an entry goes into the buffer.
+    /// Appends the surviving part of an entry to the buffer.
     fn keep(
         &mut self,
         suffix: &[u8],
@@ -163,7 +165,7 @@ impl<'c> Scan<'c> {
         let middle = self.buffer.len();
         let now = self.command.now;
         let purge = if is_hidden(suffix) {
-            // As sweeps do.
+            // Expired hidden rows are purged immediately, as in a sweep.
             u32::MAX
         } else {
             self.command.purge_before_secs
@@ -181,7 +183,7 @@ impl<'c> Scan<'c> {
         Ok((verdict, Some(span)))
     }
 
-    /// A deletion of a whole partition or range.
+    /// Appends a partition or range tombstone to the buffer.
     fn keep_deletion(&mut self, suffix: &[u8], deletion: Tombstone) -> Span {
         let start = self.buffer.len();
         self.buffer.extend_from_slice(suffix);
@@ -201,20 +203,20 @@ impl<'c> Scan<'c> {
         tombstone.local_deletion_secs < self.command.purge_before_secs
     }
 
-    /// Ends a partition; the place where the read stops, when it does.
+    /// Finishes a partition. Returns the suffix at which the read stops, if it stops here.
     pub(super) fn close<E>(
         &mut self,
         partition: PartitionScan<'_, '_>,
     ) -> Result<Option<Bytes>, ReadError<E>> {
-        if self.choosing.is_some() {
-            self.close_chosen(partition)
+        if self.filter_state.is_some() {
+            self.close_filtered(partition)
         } else {
-            Ok(self.close_plain(partition))
+            Ok(self.close_unfiltered(partition))
         }
     }
 
-    /// As [`Self::close`], of a partition of which only picked rows are told.
-    fn close_chosen<E>(
+    /// Implements [`Self::close`] for a filtered read.
+    fn close_filtered<E>(
         &mut self,
         mut partition: PartitionScan<'_, '_>,
     ) -> Result<Option<Bytes>, ReadError<E>> {
@@ -222,15 +224,15 @@ impl<'c> Scan<'c> {
         let stopped_after = partition
             .stopped_after
             .take()
-            .filter(|place| !partition.window.is_done_after(reversed, place));
+            .filter(|stop| !partition.window.is_done_after(reversed, stop));
         let has_rows = partition.spans.len() > usize::from(partition.has_live_static);
         let is_static_only = partition.has_live_static
             && partition.live_rows == 0
             && partition.window.rows_seen == 0
             && stopped_after.is_none();
         let is_keys = self.wants(&Wanted::Keys);
-        let is_named = is_keys && self.lead_holds_of_partition();
-        let mut is_told = has_rows;
+        let is_candidate_partition = is_keys && self.partition_matches_lead();
+        let mut is_included = has_rows;
         if is_static_only
             && !is_keys
             && self
@@ -239,56 +241,58 @@ impl<'c> Scan<'c> {
                 .as_ref()
                 .is_some_and(|c| c.has_static_rows)
         {
-            let is_picked = partition.picks(self, &static_suffix(), 0..0)?;
-            self.live_rows = self.live_rows.saturating_add(u32::from(is_picked));
-            is_told = is_picked;
+            let is_selected = partition.selects(self, &static_suffix(), 0..0)?;
+            self.live_rows = self.live_rows.saturating_add(u32::from(is_selected));
+            is_included = is_selected;
         }
-        if !is_told || self.wants(&Wanted::Count) {
-            // Its static row is the last that was written.
+        if !is_included || self.wants(&Wanted::Count) {
+            // Drop the partition's entries, which are at the end of the buffer.
             let start = partition.spans.first().map(|span| span.suffix.start);
             self.buffer.truncate(start.unwrap_or(self.buffer.len()));
             partition.spans.clear();
         }
-        if is_named || !partition.spans.is_empty() {
+        if is_candidate_partition || !partition.spans.is_empty() {
             if is_keys {
-                let statics = usize::from(partition.has_live_static && !is_named);
+                let statics = usize::from(partition.has_live_static && !is_candidate_partition);
                 partition.spans.drain(..statics);
-                self.live_rows = self.live_rows.saturating_add(u32::from(is_named));
-                // Keys are all that such a reply has: they count as its bytes.
+                self.live_rows = self
+                    .live_rows
+                    .saturating_add(u32::from(is_candidate_partition));
+                // Such a reply contains only keys, so they count against its byte limit.
                 self.buffer.extend_from_slice(&partition.key);
             }
             self.partitions
                 .push((partition.key.clone(), partition.spans));
         }
         let mut has_read_enough = false;
-        if let Some(choosing) = &mut self.choosing {
-            choosing.leave(partition.token, &partition.key);
-            has_read_enough = choosing.has_read_enough();
+        if let Some(filter_state) = &mut self.filter_state {
+            filter_state.leave(partition.token, &partition.key);
+            has_read_enough = filter_state.has_read_enough();
         }
         let is_full = has_read_enough || self.has_enough_rows() || self.has_enough_bytes();
-        let place = match stopped_after {
-            Some(place) => place,
+        let stop = match stopped_after {
+            Some(stop) => stop,
             None if is_full => Position::END,
             None => return Ok(None),
         };
         self.stopped_at = Some(Position {
             token: partition.token,
             key: partition.key,
-            suffix: place.clone(),
+            suffix: stop.clone(),
             rows_seen: partition
                 .window
                 .rows_seen
                 .saturating_add(partition.live_rows),
         });
-        Ok(Some(place))
+        Ok(Some(stop))
     }
 
-    fn close_plain(&mut self, mut partition: PartitionScan<'_, '_>) -> Option<Bytes> {
+    fn close_unfiltered(&mut self, mut partition: PartitionScan<'_, '_>) -> Option<Bytes> {
         let reversed = self.command.reversed;
         let stopped_after = partition
             .stopped_after
             .take()
-            .filter(|place| !partition.window.is_done_after(reversed, place));
+            .filter(|stop| !partition.window.is_done_after(reversed, stop));
         let window = partition.window.until(reversed, stopped_after.as_deref());
         let matters = |tombstone: &Tombstone| {
             !self.may_purge(*tombstone) && Some(*tombstone) > partition.deletion
@@ -313,8 +317,8 @@ impl<'c> Scan<'c> {
             self.partitions
                 .push((partition.key.clone(), partition.spans));
         }
-        let place = match stopped_after {
-            Some(place) if !partition.has_all_its_rows => place,
+        let stop = match stopped_after {
+            Some(stop) if !partition.is_at_partition_limit => stop,
             Some(_) if self.has_enough_rows() || self.has_enough_bytes() => Position::END,
             None if has_content && (self.has_enough_rows() || self.has_enough_bytes()) => {
                 Position::END
@@ -324,13 +328,13 @@ impl<'c> Scan<'c> {
         self.stopped_at = Some(Position {
             token: partition.token,
             key: partition.key,
-            suffix: place.clone(),
+            suffix: stop.clone(),
             rows_seen: partition
                 .window
                 .rows_seen
                 .saturating_add(partition.live_rows),
         });
-        Some(place)
+        Some(stop)
     }
 
     pub(super) fn finish(self) -> DataReply {
@@ -345,7 +349,9 @@ impl<'c> Scan<'c> {
         };
         let mut partitions = self.partitions.into_iter().map(partition).collect();
         DataReply {
-            chosen: self.choosing.map(|it| Box::new(it.finish(&mut partitions))),
+            chosen: self
+                .filter_state
+                .map(|it| Box::new(it.finish(&mut partitions))),
             partitions,
             stopped_at: self.stopped_at,
         }
@@ -366,7 +372,7 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
             spans: Vec::new(),
             header_spans: 0,
             stopped_after: None,
-            has_all_its_rows: false,
+            is_at_partition_limit: false,
         }
     }
 
@@ -379,7 +385,7 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
         self.spans.first().map_or(0, |span| span.fragment.len())
     }
 
-    /// Reads it without a cursor that others share: points are looked up, everything else is scanned.
+    /// Reads the partition without a shared cursor. Single rows are looked up; everything else is scanned.
     pub(super) fn read_alone<P: Pairs>(
         &mut self,
         pairs: &P,
@@ -410,8 +416,8 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
         Ok(())
     }
 
-    /// Looks up what comes before the rows; gives back whether those are to be read. Range tombstones are looked for only when
-    /// the header says that there are some.
+    /// Reads the header, range tombstones and static row, and returns whether the rows must be read. Range tombstones
+    /// are read only if the header announces them.
     pub(super) fn open<P: Pairs>(
         &mut self,
         pairs: &P,
@@ -438,7 +444,7 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
         self.enter(scan)
     }
 
-    /// Whether the row with this suffix lies in the window.
+    /// Returns whether the row with this suffix lies in the window.
     pub(super) fn wants<E>(&self, suffix: &[u8]) -> Result<bool, ReadError<E>> {
         let kind = EntryKind::check_suffix(suffix).map_err(|it| self.corrupt_key(suffix, it))?;
         let (slices, clustering) = (&self.window.slices, suffix.get(1..).unwrap_or_default());
@@ -446,7 +452,7 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
         Ok(kind == EntryKind::Row && slice.is_some_and(|slice| slice.contains(clustering)))
     }
 
-    /// Reads a row after [`Self::open`]; gives back whether a limit says to stop after it.
+    /// Reads one row after [`Self::open`]. Returns whether a limit stops the read after it.
     pub(super) fn look_up_row<P: Pairs>(
         &mut self,
         pairs: &P,
@@ -460,13 +466,12 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
         self.take_row(scan, suffix, &fragment)
     }
 
-    /// No row is read after this place, or after an earlier one at which it has stopped.
-    pub(super) fn stop_after(&mut self, place: Bytes) {
-        self.stopped_after.get_or_insert(place);
+    /// Stops the read after this suffix, unless it has already stopped.
+    pub(super) fn stop_after(&mut self, stop: Bytes) {
+        self.stopped_after.get_or_insert(stop);
     }
 
-    /// Reads the partition from a cursor that stands at its first entry, or at the first of the
-    /// next when it has none.
+    /// Reads the partition from a cursor at its first entry, or at the next partition if this one is empty.
     pub(super) fn scan<C: PairCursor>(
         &mut self,
         cursor: &mut C,
@@ -480,8 +485,8 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
         }
         self.scan_range_tombstones(cursor, scan)?;
         if let Some((suffix, fragment)) = self.entry(cursor)? {
-            let damaged = |source| self.corrupt_key(suffix, source);
-            if EntryKind::check_suffix(suffix).map_err(damaged)? == EntryKind::Static {
+            let corrupt = |source| self.corrupt_key(suffix, source);
+            if EntryKind::check_suffix(suffix).map_err(corrupt)? == EntryKind::Static {
                 self.take_static(scan, fragment)?;
                 cursor.next();
             }
@@ -509,8 +514,8 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
         for slice in slices.iter().filter(|slice| !slice.is_empty()) {
             let from = self.row_key(&slice.start.0);
             let to = self.row_key(&slice.end.0);
-            // Here all before the cursor has been read, so one that is past `from` already stands
-            // at the first row of the slice.
+            // Everything before the cursor has been read, so a cursor past `from` is already at the first row of the
+            // slice.
             let here = cursor.item().map_err(ReadError::Store)?;
             if here.is_some_and(|(storage_key, _)| storage_key < &from[..]) {
                 cursor.seek(&from);
@@ -563,23 +568,23 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
         let mut ranges = Vec::new();
         let window_end = self.window.slices.last().map(|slice| slice.end.clone());
         while let Some((suffix, fragment)) = self.entry(cursor)? {
-            let damaged = |source| self.corrupt_key(suffix, source);
+            let corrupt = |source| self.corrupt_key(suffix, source);
             match EntryKind::of_suffix(suffix) {
                 Some(EntryKind::RangeTombstone) => {}
                 Some(EntryKind::Static | EntryKind::Row | EntryKind::Register) => break,
                 Some(EntryKind::Header) | None => {
                     let what = "an entry that comes after the header";
-                    return Err(damaged(CorruptKey { offset: 0, what }));
+                    return Err(corrupt(CorruptKey { offset: 0, what }));
                 }
             }
             scan.ranges_read = scan.ranges_read.saturating_add(1);
-            let (start, _) = range_tombstone_bounds(suffix).map_err(damaged)?;
+            let (start, _) = range_tombstone_bounds(suffix).map_err(corrupt)?;
             if window_end.as_ref().is_none_or(|end| start >= &end.0[..]) {
-                // They ascend by their starts: no other reaches the window.
+                // Range tombstones are sorted by start bound, so none of the rest overlaps the window.
                 cursor.seek(&self.storage_key(&static_suffix()));
                 break;
             }
-            let slice = split_range_tombstone(suffix).map_err(damaged)?;
+            let slice = split_range_tombstone(suffix).map_err(corrupt)?;
             if self.window.slices.iter().any(|read| read.overlaps(&slice)) {
                 let view = FragmentView::parse(fragment)
                     .map_err(|source| self.corrupt_fragment(suffix, source))?;
@@ -597,7 +602,7 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
         Ok(())
     }
 
-    /// The partition's deletion; gives back whether there are range tombstones.
+    /// Processes the partition header. Returns whether the partition has range tombstones.
     fn take_header<E>(
         &mut self,
         scan: &mut Scan<'_>,
@@ -609,7 +614,7 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
         self.deletion = view.deletion();
         if let Some(deletion) = self.deletion.filter(|deletion| !scan.may_purge(*deletion)) {
             scan.tombstones = scan.tombstones.saturating_add(1);
-            if scan.choosing.is_some() {
+            if scan.filter_state.is_some() {
                 return Ok(view.has_range_tombstones());
             }
             self.spans.push(scan.keep_deletion(&suffix, deletion));
@@ -625,7 +630,7 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
             .map_err(|source| self.corrupt_fragment(&suffix, source))?;
         self.has_live_static = verdict.live;
         match span {
-            Some(span) if scan.choosing.is_some() && !verdict.live => {
+            Some(span) if scan.filter_state.is_some() && !verdict.live => {
                 scan.buffer.truncate(span.suffix.start);
             }
             span => self.spans.extend(span),
@@ -633,25 +638,25 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
         self.check_tombstones(scan)
     }
 
-    /// After all that comes before the rows: whether those are to be read.
+    /// Returns whether the rows must be read. Called after the header, range tombstones and static row.
     fn enter<E>(&self, scan: &mut Scan<'_>) -> Result<bool, ReadError<E>> {
         let after = scan.command.after.as_ref();
         if after.is_some_and(|after| after.key == self.key) {
             scan.repeated_bytes = scan.buffer.len();
         }
-        let Some(choosing) = &mut scan.choosing else {
+        let Some(filter_state) = &mut scan.filter_state else {
             return Ok(true);
         };
         let statics = self
             .spans
             .first()
             .map_or(0..0, |span| span.fragment.clone());
-        let entered = choosing.enter(&self.key, scan.buffer.get(statics).unwrap_or_default());
+        let entered = filter_state.enter(&self.key, scan.buffer.get(statics).unwrap_or_default());
         entered.map_err(|source| self.corrupt_fragment(&static_suffix(), source))
     }
 
-    /// Whether a live row is picked: the one whose fragment is there in the buffer.
-    fn picks<E>(
+    /// Returns whether the filter selects a live row. `fragment` is the row's range in the buffer.
+    fn selects<E>(
         &self,
         scan: &mut Scan<'_>,
         suffix: &[u8],
@@ -665,16 +670,16 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
             suffix,
             fragment: of(fragment),
         };
-        let Some(choosing) = &mut scan.choosing else {
+        let Some(filter_state) = &mut scan.filter_state else {
             return Ok(true);
         };
-        choosing
-            .picks(row)
+        filter_state
+            .selects(row)
             .map_err(|source| self.corrupt_fragment(suffix, source))
     }
 
-    /// As the end of [`Self::take_row`], where rows are picked.
-    fn choose_row<E>(
+    /// Completes [`Self::take_row`] for a filtered read.
+    fn filter_row<E>(
         &mut self,
         scan: &mut Scan<'_>,
         suffix: &[u8],
@@ -685,26 +690,26 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
         let Some(span) = span else {
             return Ok(false);
         };
-        let is_picked = is_live && self.picks(scan, suffix, span.fragment.clone())?;
+        let is_selected = is_live && self.selects(scan, suffix, span.fragment.clone())?;
         self.live_rows = self.live_rows.saturating_add(u32::from(is_live));
-        scan.live_rows = scan.live_rows.saturating_add(u32::from(is_picked));
-        if is_picked && scan.wants(&Wanted::Keys) {
+        scan.live_rows = scan.live_rows.saturating_add(u32::from(is_selected));
+        if is_selected && scan.wants(&Wanted::Keys) {
             scan.buffer.truncate(span.suffix.end);
             let fragment = span.suffix.end..span.suffix.end;
             self.spans.push(Span { fragment, ..span });
-        } else if is_picked && !scan.wants(&Wanted::Count) {
+        } else if is_selected && !scan.wants(&Wanted::Count) {
             self.spans.push(span);
         } else {
             scan.buffer.truncate(span.suffix.start);
         }
         let has_read_enough = scan
-            .choosing
+            .filter_state
             .as_ref()
-            .is_some_and(|choosing| choosing.has_read_enough());
+            .is_some_and(|filter_state| filter_state.has_read_enough());
         Ok(has_read_enough || scan.has_enough_rows() || scan.has_enough_bytes())
     }
 
-    /// Gives back whether a limit says to stop after this row.
+    /// Processes one row. Returns whether a limit stops the read after it.
     fn take_row<E>(
         &mut self,
         scan: &mut Scan<'_>,
@@ -716,8 +721,8 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
         let (verdict, span) = scan
             .keep(suffix, fragment, covering)
             .map_err(|source| self.corrupt_fragment(suffix, source))?;
-        if scan.choosing.is_some() {
-            return self.choose_row(scan, suffix, verdict.live, span);
+        if scan.filter_state.is_some() {
+            return self.filter_row(scan, suffix, verdict.live, span);
         }
         self.spans.extend(span);
         self.check_tombstones(scan)?;
@@ -725,8 +730,8 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
             scan.live_rows = scan.live_rows.saturating_add(1);
             self.live_rows = self.live_rows.saturating_add(1);
             let rows = self.window.rows_seen.saturating_add(self.live_rows);
-            self.has_all_its_rows = rows >= scan.command.limits.rows_per_partition.max(1);
-            if self.has_all_its_rows || scan.has_enough_rows() {
+            self.is_at_partition_limit = rows >= scan.command.limits.rows_per_partition.max(1);
+            if self.is_at_partition_limit || scan.has_enough_rows() {
                 return Ok(true);
             }
         }
@@ -745,7 +750,7 @@ impl<'c, 'p> PartitionScan<'c, 'p> {
         })
     }
 
-    /// What the cursor stands at, when that belongs to the partition.
+    /// Returns the suffix and fragment at the cursor, if that entry belongs to this partition.
     fn entry<'k, C: PairCursor>(
         &self,
         cursor: &'k C,

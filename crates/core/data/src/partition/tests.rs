@@ -1,6 +1,6 @@
-//! What a replica answers equals what a naive model answers.
+//! Tests replica reads, including comparisons with a naive model.
 
-use super::world::*;
+use super::test_support::*;
 use super::*;
 use crate::CellState;
 use crate::ColumnId;
@@ -55,7 +55,7 @@ fn rows(reply: &DataReply, command: &ReadCommand) -> Vec<u8> {
 }
 
 #[test]
-fn a_single_point_that_is_there_is_answered_whole_in_spite_of_its_limit() {
+fn point_read_at_its_row_limit_is_complete() {
     let store = store_of(b"a", &[1, 2, 3]);
     let command = ReadCommand {
         slices: vec![Slice::point(&clustering(&[2]))],
@@ -87,7 +87,7 @@ fn a_large_static_row_fills_the_first_page_only() {
 }
 
 #[test]
-fn a_limit_says_where_it_stopped_and_the_next_page_goes_on_there() {
+fn next_page_resumes_at_stop_position() {
     let store = store_of(b"a", &[1, 2, 3]);
     let mut command = one(b"a");
     command.limits.rows = 2;
@@ -103,7 +103,7 @@ fn a_limit_says_where_it_stopped_and_the_next_page_goes_on_there() {
 }
 
 #[test]
-fn a_page_goes_on_where_its_row_has_gone() {
+fn paging_resumes_after_a_deleted_row() {
     let mut store = store_of(b"a", &[1, 2, 3]);
     let mut command = one(b"a");
     command.reversed = true;
@@ -119,7 +119,7 @@ fn a_page_goes_on_where_its_row_has_gone() {
 }
 
 #[test]
-fn a_partition_whose_rows_were_all_seen_is_not_read_on() {
+fn per_partition_limit_includes_earlier_pages() {
     let store = store_of(b"a", &[1, 2, 3]);
     let mut command = one(b"a");
     command.limits.rows_per_partition = 2;
@@ -136,7 +136,7 @@ fn a_partition_whose_rows_were_all_seen_is_not_read_on() {
 }
 
 #[test]
-fn an_empty_partition_is_left_out_and_a_dead_row_is_told() {
+fn reply_omits_empty_partitions_and_includes_row_tombstones() {
     let mut write = mutation(&Bytes::from_static(b"a"));
     write.insert(row_suffix(&clustering(&[1])), &deleted(10, 50));
     let store = Store::of(&[write]);
@@ -151,7 +151,7 @@ fn an_empty_partition_is_left_out_and_a_dead_row_is_told() {
 }
 
 #[test]
-fn a_header_tells_its_deletion_and_keeps_its_mark() {
+fn reply_header_has_partition_tombstone_without_range_flag() {
     let mut write = mutation(&Bytes::from_static(b"a"));
     write.insert_range_tombstone(&Slice::everything(), tombstone(10, 50));
     write.insert(header_suffix(), &deleted(5, 40));
@@ -167,7 +167,7 @@ fn a_header_tells_its_deletion_and_keeps_its_mark() {
 }
 
 #[test]
-fn only_range_tombstones_that_change_something_there_are_told() {
+fn reply_includes_only_effective_range_tombstones() {
     let slice = |from: u8, to: u8| Slice {
         start: crate::Bound::starting(&framed(&[from]), true),
         end: crate::Bound::ending(&framed(&[to]), true),
@@ -178,7 +178,7 @@ fn only_range_tombstones_that_change_something_there_are_told() {
     write.insert_range_tombstone(&slice(2, 4), tombstone(9, 50));
     write.insert_range_tombstone(&slice(6, 7), tombstone(9, 50));
     let store = Store::of(&[write]);
-    let told = |slices: Vec<Slice>| {
+    let returned = |slices: Vec<Slice>| {
         let reply = store.read(&ReadCommand {
             slices,
             ..one(b"a")
@@ -196,13 +196,13 @@ fn only_range_tombstones_that_change_something_there_are_told() {
     let first = range_tombstone_suffix(&slice(1, 3));
     let second = range_tombstone_suffix(&slice(2, 4));
     assert_eq!(
-        told(vec![Slice::point(&clustering(&[2]))]),
+        returned(vec![Slice::point(&clustering(&[2]))]),
         std::slice::from_ref(&first)
     );
-    assert_eq!(told(vec![slice(2, 4)]), [first, second.clone()]);
-    assert_eq!(told(vec![slice(4, 5)]), [second]);
-    assert!(told(vec![slice(5, 5)]).is_empty());
-    assert!(told(vec![]).is_empty());
+    assert_eq!(returned(vec![slice(2, 4)]), [first, second.clone()]);
+    assert_eq!(returned(vec![slice(4, 5)]), [second]);
+    assert!(returned(vec![slice(5, 5)]).is_empty());
+    assert!(returned(vec![]).is_empty());
 }
 
 #[test]
@@ -225,7 +225,7 @@ fn a_static_row_alone_counts_one_against_the_limit() {
 }
 
 #[test]
-fn a_static_row_whose_partition_had_rows_on_an_earlier_page_counts_no_more() {
+fn static_row_does_not_count_after_rows_on_an_earlier_page() {
     let mut stores = [b"a", b"b"].map(|key| {
         let mut write = mutation(&Bytes::from_static(key));
         write.insert(static_suffix(), &update([live_cell(1)]));
@@ -277,7 +277,7 @@ fn too_many_tombstones_are_refused() {
 }
 
 #[test]
-fn an_entry_that_cannot_be_read_is_named() {
+fn corrupt_entry_is_reported_with_its_key() {
     let mut store = store_of(b"a", &[1, 2]);
     let prefix = partition_prefix(Token::of_key(b"a"), b"a");
     let key = [&prefix[..], &row_suffix(&clustering(&[2]))].concat();
@@ -304,7 +304,7 @@ fn an_entry_that_cannot_be_read_is_named() {
     assert!(matches!(error, ReadError::CorruptKey { .. }), "{error}");
 }
 
-/// Reads page by page, and checks of every page that it keeps its limits and moves on.
+/// Reads all pages, and checks that each respects its limits and makes progress.
 fn read_pages(store: &Store, command: &ReadCommand) -> Vec<LivePartition> {
     let mut pages = Vec::new();
     let mut next = command.clone();
@@ -335,7 +335,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(512))]
 
     #[test]
-    fn a_read_gives_what_the_model_gives(
+    fn read_matches_model(
         mutations in any_mutations(), command in any_command(), purge in 0u32..112,
     ) {
         let command = ReadCommand { purge_before_secs: purge, ..command };
@@ -345,7 +345,7 @@ proptest! {
     }
 
     #[test]
-    fn pages_put_together_are_the_whole_read(
+    fn paged_read_matches_model(
         mutations in any_mutations(), command in any_command(), limits in any_limits(),
     ) {
         let command = ReadCommand { limits, ..command };
@@ -365,7 +365,7 @@ proptest! {
     }
 
     #[test]
-    fn points_and_slices_around_them_give_the_same(
+    fn point_reads_match_equivalent_slices(
         mutations in any_mutations(), command in any_command(),
     ) {
         let store = Store::of(&mutations);
@@ -396,7 +396,7 @@ proptest! {
     }
 
     #[test]
-    fn a_sweep_changes_no_answer_of_then_or_later(
+    fn sweep_does_not_change_later_reads(
         mutations in any_mutations(), command in any_command(), limits in any_limits(),
         purge in 85u32..112, earlier in 0u32..10, purge_earlier in 0u32..10,
     ) {
@@ -422,7 +422,7 @@ const fn source(column: ColumnId, is_static: bool) -> Source {
     }
 }
 
-/// Tests of the columns that [`any_mutations`] writes: one with a value, one with an element.
+/// Generates filters on the columns that [`any_mutations`] writes: one simple column and one collection.
 fn any_choice() -> impl Strategy<Value = Choice> {
     let values = proptest::collection::vec(0u8..2, 0..2).prop_map(Bytes::from);
     let comparison = prop_oneof![
@@ -445,7 +445,7 @@ fn any_choice() -> impl Strategy<Value = Choice> {
             comparison,
         });
     (proptest::collection::vec(test, 0..3), any::<bool>()).prop_map(|(tests, is_count)| Choice {
-        // As a partition without rows is one only when nothing is asked of rows.
+        // A partition without rows counts as a row only if no predicate restricts rows.
         has_static_rows: tests.iter().all(|test| test.source.is_of_partition()),
         tests,
         indexed: 0,
@@ -460,7 +460,7 @@ fn any_choice() -> impl Strategy<Value = Choice> {
 }
 
 #[test]
-fn a_replica_with_the_row_and_one_with_the_static_value_differ() {
+fn digests_differ_when_row_and_static_value_are_on_different_replicas() {
     let of = |suffix: Bytes, wanted: &'static [u8]| {
         let mut write = mutation(&Bytes::from_static(b"a"));
         let cell = crate::Cell {
@@ -501,8 +501,8 @@ fn a_replica_with_the_row_and_one_with_the_static_value_differ() {
     }
 }
 
-/// What a choice must pick, looked for in the rows as they are.
-fn picked_plainly(store: &Store, command: &ReadCommand, choice: &Choice) -> Vec<(Bytes, Bytes)> {
+/// Returns the rows that a filter must select, by evaluating it on an unfiltered read.
+fn filter_naively(store: &Store, command: &ReadCommand, choice: &Choice) -> Vec<(Bytes, Bytes)> {
     let plain = ReadCommand {
         choice: None,
         ..command.clone()
@@ -548,8 +548,8 @@ fn picked_plainly(store: &Store, command: &ReadCommand, choice: &Choice) -> Vec<
     picked
 }
 
-/// What was picked, page by page; of a count only how many.
-fn picked_in_pages(store: &Store, command: &ReadCommand) -> (Vec<(Bytes, Bytes)>, u64) {
+/// Returns the rows that a filtered read selects over all pages, and the total for a count query.
+fn filter_in_pages(store: &Store, command: &ReadCommand) -> (Vec<(Bytes, Bytes)>, u64) {
     let (mut picked, mut count) = (Vec::new(), 0);
     let mut next = command.clone();
     for _ in 0..200 {
@@ -576,19 +576,19 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(512))]
 
     #[test]
-    fn what_is_picked_is_what_a_plain_read_would_have_left(
+    fn filtered_read_matches_filtering_a_plain_read(
         mutations in any_mutations(), command in any_command(), choice in any_choice(),
         rows in 1u32..6, rows_read_max in 1u32..6,
     ) {
         let store = Store::of(&mutations);
-        let expected = picked_plainly(&store, &command, &choice);
+        let expected = filter_naively(&store, &command, &choice);
         let is_count = choice.wanted == Wanted::Count;
         let command = ReadCommand {
             choice: Some(Choice { rows_read_max, ..choice }),
             limits: Limits { rows: if is_count { u32::MAX } else { rows }, ..UNLIMITED },
             ..command
         };
-        let (picked, count) = picked_in_pages(&store, &command);
+        let (picked, count) = filter_in_pages(&store, &command);
         if is_count {
             prop_assert_eq!(count, expected.len() as u64);
         } else {
@@ -597,7 +597,7 @@ proptest! {
     }
 
     #[test]
-    fn replicas_whose_candidates_agree_would_pick_the_same_together(
+    fn equal_candidate_digests_imply_the_merged_filter_result(
         both in any_mutations(), one in any_mutations(), other in any_mutations(),
         command in any_command(), choice in any_choice(), differ in any::<bool>(),
     ) {
@@ -605,7 +605,7 @@ proptest! {
             let all: Vec<Mutation> = both.iter().chain(more).cloned().collect();
             Store::of(&all)
         };
-        // Replicas that differ in little agree now and then.
+        // Keep the differences small, so that the replicas sometimes agree.
         let (one, other) = (&one[..one.len().min(1)], &other[..other.len().min(usize::from(differ))]);
         let command = ReadCommand { choice: Some(choice.clone()), ..command };
         let (a, b) = (with(one).read(&command), with(other).read(&command));

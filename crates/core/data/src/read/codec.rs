@@ -1,4 +1,4 @@
-//! Read commands, replies and positions as bytes (`docs/formats/read-reply.md`).
+//! The wire encoding of read commands, replies and positions (`docs/formats/read-reply.md`).
 
 use super::Choice;
 use super::Chosen;
@@ -14,10 +14,10 @@ use crate::ReadCommand;
 use crate::ReadTarget;
 use crate::RowDigest;
 use crate::Slice;
-use crate::fragment::bytes_in::BytesIn;
-use crate::fragment::bytes_in::Damage;
-use crate::fragment::bytes_in::put_sized;
-use crate::fragment::bytes_in::put_varint;
+use crate::fragment::reader::ByteReader;
+use crate::fragment::reader::DecodeError;
+use crate::fragment::reader::put_sized;
+use crate::fragment::reader::put_varint;
 use bytes::Bytes;
 use quorate_types::Epoch;
 use quorate_types::NowInSeconds;
@@ -26,12 +26,12 @@ use quorate_types::Token;
 use quorate_types::TokenRange;
 use uuid::Uuid;
 
-/// The version byte of what we write.
+/// The format version that is written.
 const VERSION: u8 = 1;
-/// Of commands that pick rows out, and of the replies to them.
-const VERSION_OF_CHOICES: u8 = 2;
-/// Of replies that are the keys of candidates.
-const VERSION_OF_KEYS: u8 = 3;
+/// The version byte of filtered commands and their replies.
+const VERSION_FILTERED: u8 = 2;
+/// The version byte of replies that contain candidate keys.
+const VERSION_KEYS: u8 = 3;
 
 const TARGET_PARTITION: u8 = 0;
 const TARGET_RANGE: u8 = 1;
@@ -40,32 +40,32 @@ const TARGET_COPY: u8 = 3;
 const TARGET_REGISTERS: u8 = 4;
 const TARGET_POINTS: u8 = 5;
 
-/// A count from a peer reserves no more room than this.
+/// The maximum capacity that is preallocated for a count received from a peer.
 const RESERVED_MAX: usize = 1024;
-/// Room for the command of a point read with a key of usual length.
+/// The initial buffer capacity, enough for a point read with a key of typical length.
 const COMMAND_BYTES_USUAL: usize = 192;
 
-/// Bytes that are no read command, reply, position or digest.
+/// The error for bytes that are not a valid read command, reply, position or digest.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("read message is corrupt at byte {offset}: expected {what}")]
 pub struct CorruptReadMessage {
-    /// Where reading stopped.
+    /// The byte offset at which decoding failed.
     pub offset: usize,
-    /// What was expected there.
+    /// A description of the expected content.
     pub what: &'static str,
 }
 
-impl From<Damage> for CorruptReadMessage {
-    fn from(damage: Damage) -> Self {
+impl From<DecodeError> for CorruptReadMessage {
+    fn from(error: DecodeError) -> Self {
         Self {
-            offset: damage.offset,
-            what: damage.what,
+            offset: error.offset,
+            what: error.what,
         }
     }
 }
 
 impl ReadCommand {
-    /// The bytes between nodes. Slices in which nothing can lie are left out.
+    /// Returns the wire encoding. Empty slices are omitted.
     pub fn encode(&self) -> Bytes {
         let mut out = Vec::with_capacity(COMMAND_BYTES_USUAL);
         out.push(version_with(self.choice.is_some()));
@@ -122,7 +122,7 @@ impl ReadCommand {
         reason = "the command keeps shares of the bytes"
     )]
     pub fn decode(bytes: Bytes) -> Result<Self, CorruptReadMessage> {
-        let (mut input, has_choice) = open_versioned(&bytes, VERSION_OF_CHOICES)?;
+        let (mut input, has_choice) = open_versioned(&bytes, VERSION_FILTERED)?;
         let table = TableId(Uuid::from_bytes(input.array("a table")?));
         let epoch = Epoch(input.varint("an epoch")?);
         let now = NowInSeconds(u32::from_be_bytes(input.array("the present second")?));
@@ -156,7 +156,7 @@ impl ReadCommand {
 }
 
 impl Position {
-    /// The bytes between nodes, and inside a client's paging state.
+    /// Returns the encoding that is used between nodes and in a client's paging state.
     pub fn encode(&self) -> Bytes {
         let mut out = vec![VERSION];
         self.put(&mut out);
@@ -182,8 +182,8 @@ impl Position {
         put_varint(u64::from(self.rows_seen), out);
     }
 
-    fn read(input: &mut BytesIn<'_>, bytes: &Bytes) -> Result<Self, Damage> {
-        let off_the_ring = input.damage("a token that is on the ring");
+    fn read(input: &mut ByteReader<'_>, bytes: &Bytes) -> Result<Self, DecodeError> {
+        let off_the_ring = input.error("a token that is on the ring");
         let sorted = input.array("a token")?;
         let token = Token::from_sorted_bytes(sorted);
         if token.to_sorted_bytes() != sorted {
@@ -199,11 +199,11 @@ impl Position {
 }
 
 impl DataReply {
-    /// The bytes between nodes.
+    /// Returns the wire encoding.
     pub fn encode(&self) -> Bytes {
-        let mut out = Vec::with_capacity(self.room());
+        let mut out = Vec::with_capacity(self.capacity_hint());
         out.push(match &self.chosen {
-            Some(chosen) if chosen.is_keys => VERSION_OF_KEYS,
+            Some(chosen) if chosen.is_keys => VERSION_KEYS,
             chosen => version_with(chosen.is_some()),
         });
         put_varint(self.partitions.len() as u64, &mut out);
@@ -232,7 +232,7 @@ impl DataReply {
         reason = "the reply keeps shares of the bytes"
     )]
     pub fn decode(bytes: Bytes) -> Result<Self, CorruptReadMessage> {
-        let (mut input, is_chosen) = open_versioned(&bytes, VERSION_OF_KEYS)?;
+        let (mut input, is_chosen) = open_versioned(&bytes, VERSION_KEYS)?;
         let count = input.count("a count of partitions")?;
         let mut partitions = Vec::with_capacity(count.min(RESERVED_MAX));
         for _ in 0..count {
@@ -257,70 +257,69 @@ impl DataReply {
 }
 
 impl RowDigest {
-    /// The bytes between nodes.
+    /// Returns the wire encoding.
     pub const fn encode(self) -> [u8; 16] {
         self.0.to_be_bytes()
     }
 
     /// Reads [`RowDigest::encode`].
     pub fn decode(bytes: &[u8]) -> Result<Self, CorruptReadMessage> {
-        let mut input = BytesIn::new(bytes);
+        let mut input = ByteReader::new(bytes);
         let digest = u128::from_be_bytes(input.array("a digest")?);
         input.end()?;
         Ok(Self(digest))
     }
 }
 
-fn open(bytes: &[u8]) -> Result<BytesIn<'_>, Damage> {
-    let mut input = BytesIn::new(bytes);
-    let damage = input.damage("version 1");
+fn open(bytes: &[u8]) -> Result<ByteReader<'_>, DecodeError> {
+    let mut input = ByteReader::new(bytes);
+    let error = input.error("version 1");
     match input.byte("a version")? {
         VERSION => Ok(input),
-        _ => Err(damage),
+        _ => Err(error),
     }
 }
 
 const fn version_with(is_choice: bool) -> u8 {
-    if is_choice {
-        VERSION_OF_CHOICES
-    } else {
-        VERSION
-    }
+    if is_choice { VERSION_FILTERED } else { VERSION }
 }
 
-/// Whether a choice, or what came of one, follows at the end.
-fn open_versioned(bytes: &[u8], last: u8) -> Result<(BytesIn<'_>, bool), Damage> {
+/// Reads the version byte. Also returns whether a filter or a filter summary follows at the end of the message.
+fn open_versioned(bytes: &[u8], last: u8) -> Result<(ByteReader<'_>, bool), DecodeError> {
     let version = bytes.first().unwrap_or(&VERSION);
-    if !(VERSION_OF_CHOICES..=last).contains(version) {
+    if !(VERSION_FILTERED..=last).contains(version) {
         return Ok((open(bytes)?, false));
     }
-    let mut input = BytesIn::new(bytes);
+    let mut input = ByteReader::new(bytes);
     input.byte("a version")?;
     Ok((input, true))
 }
 
-fn read_chosen(input: &mut BytesIn<'_>, bytes: &Bytes) -> Result<Box<Chosen>, Damage> {
+fn read_chosen(input: &mut ByteReader<'_>, bytes: &Bytes) -> Result<Box<Chosen>, DecodeError> {
     Ok(Box::new(Chosen {
         count: input.varint("a count of rows")?,
         candidates: RowDigest(u128::from_be_bytes(input.array("a digest")?)),
         rows_read: input.varint_u32("a count of rows read")?,
         read_to: read_position(input, bytes)?,
         is_whole: true,
-        is_keys: bytes.first() == Some(&VERSION_OF_KEYS),
+        is_keys: bytes.first() == Some(&VERSION_KEYS),
     }))
 }
 
-pub(super) fn read_bool(input: &mut BytesIn<'_>, what: &'static str) -> Result<bool, Damage> {
-    let damage = input.damage(what);
+pub(super) fn read_bool(
+    input: &mut ByteReader<'_>,
+    what: &'static str,
+) -> Result<bool, DecodeError> {
+    let error = input.error(what);
     match input.byte(what)? {
         0 => Ok(false),
         1 => Ok(true),
-        _ => Err(damage),
+        _ => Err(error),
     }
 }
 
-fn read_target(input: &mut BytesIn<'_>, bytes: &Bytes) -> Result<ReadTarget, Damage> {
-    let damage = input.damage("a target");
+fn read_target(input: &mut ByteReader<'_>, bytes: &Bytes) -> Result<ReadTarget, DecodeError> {
+    let error = input.error("a target");
     match input.byte("a target")? {
         TARGET_PARTITION => Ok(ReadTarget::Partition(
             input.sized_shared(bytes, "a partition key")?,
@@ -341,23 +340,23 @@ fn read_target(input: &mut BytesIn<'_>, bytes: &Bytes) -> Result<ReadTarget, Dam
                 suffixes.collect::<Result<_, _>>()?,
             ))
         }
-        _ => Err(damage),
+        _ => Err(error),
     }
 }
 
 fn read_points(
-    input: &mut BytesIn<'_>,
+    input: &mut ByteReader<'_>,
     bytes: &Bytes,
     range: TokenRange,
-) -> Result<Vec<Point>, Damage> {
+) -> Result<Vec<Point>, DecodeError> {
     let mut points: Vec<Point> = Vec::new();
     for _ in 0..input.count("a count of partitions")? {
-        let damage = input.damage("a partition of the range after the one before it");
+        let error = input.error("a partition of the range after the one before it");
         let key = input.sized_shared(bytes, "a partition key")?;
         let token = Token::of_key(&key);
         let is_next = |last: &Point| (last.token, &last.key) < (token, &key);
         if !range.contains(token) || !points.last().is_none_or(is_next) {
-            return Err(damage);
+            return Err(error);
         }
         let slices = read_slices(input, bytes)?;
         points.push(Point { token, key, slices });
@@ -380,38 +379,38 @@ fn put_range(target: u8, range: TokenRange, out: &mut Vec<u8>) {
     out.extend_from_slice(&range.end().value().to_be_bytes());
 }
 
-fn read_range(input: &mut BytesIn<'_>) -> Result<TokenRange, Damage> {
-    let damage = input.damage("a token range");
+fn read_range(input: &mut ByteReader<'_>) -> Result<TokenRange, DecodeError> {
+    let error = input.error("a token range");
     let start = i64::from_be_bytes(input.array("a token")?);
     let end = i64::from_be_bytes(input.array("a token")?);
     let end_is_a_token = end != i64::MIN;
     let range = TokenRange::new(start, Token::new(end));
-    range.filter(|_| end_is_a_token).ok_or(damage)
+    range.filter(|_| end_is_a_token).ok_or(error)
 }
 
-fn read_slices(input: &mut BytesIn<'_>, bytes: &Bytes) -> Result<Vec<Slice>, Damage> {
+fn read_slices(input: &mut ByteReader<'_>, bytes: &Bytes) -> Result<Vec<Slice>, DecodeError> {
     let count = input.count("a count of slices")?;
     let mut slices: Vec<Slice> = Vec::with_capacity(count.min(RESERVED_MAX));
     for _ in 0..count {
-        let damage = input.damage("a slice after the one before it");
+        let error = input.error("a slice after the one before it");
         let slice = Slice {
             start: Bound(input.sized_shared(bytes, "a start bound")?),
             end: Bound(input.sized_shared(bytes, "an end bound")?),
         };
         let overlaps = |last: &Slice| last.end > slice.start;
         if slice.is_empty() || slices.last().is_some_and(overlaps) {
-            return Err(damage);
+            return Err(error);
         }
         slices.push(slice);
     }
     Ok(slices)
 }
 
-fn read_entry(input: &mut BytesIn<'_>, bytes: &Bytes) -> Result<Entry, Damage> {
-    let damage = input.damage("the kind of an entry");
+fn read_entry(input: &mut ByteReader<'_>, bytes: &Bytes) -> Result<Entry, DecodeError> {
+    let error = input.error("the kind of an entry");
     let suffix = input.sized_shared(bytes, "an entry's suffix")?;
     if EntryKind::check_suffix(&suffix).is_err() {
-        return Err(damage);
+        return Err(error);
     }
     let fragment = input.sized_shared(bytes, "an entry's fragment")?;
     Ok(Entry { suffix, fragment })
@@ -424,7 +423,10 @@ fn put_position(position: Option<&Position>, out: &mut Vec<u8>) {
     }
 }
 
-fn read_position(input: &mut BytesIn<'_>, bytes: &Bytes) -> Result<Option<Position>, Damage> {
+fn read_position(
+    input: &mut ByteReader<'_>,
+    bytes: &Bytes,
+) -> Result<Option<Position>, DecodeError> {
     if read_bool(input, "whether a position follows")? {
         Position::read(input, bytes).map(Some)
     } else {

@@ -1,16 +1,16 @@
-//! What two replicas' answers are compared by (semantics 4.2).
+//! Read digests, by which the coordinator compares the replies of replicas (semantics 4.2).
 //!
-//! Replicas may rightly differ in the second they noted for a tombstone, and in whether a sweep has
-//! already made a tombstone of an expired cell. Content is what is left when that is left out.
+//! Replicas may legitimately differ in a tombstone's local deletion time, and in whether a sweep has already converted
+//! an expired cell into a tombstone. The digest covers a reply's *content*, which excludes these differences.
 
 use crate::DataReply;
 use crate::ReadCommand;
 use crate::RowDigest;
 use crate::fragment::CellStateRef;
-use crate::fragment::bytes_in::put_sized;
-use crate::fragment::bytes_in::put_varint;
 use crate::fragment::codec;
 use crate::fragment::codec::ItemRef;
+use crate::fragment::reader::put_sized;
+use crate::fragment::reader::put_varint;
 use quorate_types::NowInSeconds;
 
 const LIVENESS: u8 = 1;
@@ -23,13 +23,13 @@ const UNREADABLE: u8 = 7;
 const WITH_PATH: u8 = 0x80;
 
 impl DataReply {
-    /// The digest that replicas compare: equal when they have the same to say to `command`.
+    /// Returns the digest of the reply. Replies to `command` with the same content have the same digest.
     pub fn digest(&self, command: &ReadCommand) -> RowDigest {
-        let mut content = Vec::with_capacity(self.room());
+        let mut content = Vec::with_capacity(self.capacity_hint());
         if let Some(chosen) = &self.chosen {
             content.extend_from_slice(&chosen.candidates.encode());
             if let Some(position) = &self.stopped_at {
-                // Not how many live rows came before it: candidates are what counts.
+                // `rows_seen` is excluded, because only candidates must agree.
                 put_sized(&position.key, &mut content);
                 put_sized(&position.suffix, &mut content);
             }
@@ -61,7 +61,7 @@ pub(crate) fn murmur3(content: &[u8]) -> u128 {
     hash.expect("reading from memory cannot fail")
 }
 
-/// Whether two fragments say the same to a read at `now`.
+/// Returns whether two fragments have the same content for a read at `now`.
 pub(crate) fn has_same_content(a: &[u8], b: &[u8], now: NowInSeconds) -> bool {
     if a == b {
         return true;
@@ -74,7 +74,8 @@ pub(crate) fn has_same_content(a: &[u8], b: &[u8], now: NowInSeconds) -> bool {
     content(a) == content(b)
 }
 
-/// Ends itself: items start with their kind, and zero follows the last. An empty row has none.
+/// Appends the content of a fragment in self-delimiting form: each item starts with its kind, and a zero follows the
+/// last. An empty row appends nothing.
 pub(crate) fn put_content(fragment: &[u8], now: NowInSeconds, out: &mut Vec<u8>) {
     let start = out.len();
     if put_items(fragment, now, out).is_none() {

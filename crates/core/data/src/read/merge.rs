@@ -1,15 +1,13 @@
-//! Several replicas' replies to one read become one, and what each of them lacks (R7).
+//! Merges the replies of several replicas to one read, and computes each replica's read repair (R7).
 //!
-//! Every reply is authoritative up to its `stopped_at`, and in each partition up to where the
-//! partition's own limit of rows ended it. So the merge walks the entries of all replies in the
-//! order of the read and stops where the first of them knows no more, or where the merged rows
-//! reach a limit.
+//! A reply is authoritative up to its `stopped_at`, and within a partition up to the row at which the per-partition
+//! limit ended it. The merge walks the entries of all replies in read order. It stops where the first reply ceases to
+//! be authoritative, or where the merged rows reach a limit.
 //!
 //! # Invariants
 //!
-//! * **RM1** The result says of the places before its `stopped_at` what one replica would that has
-//!   everything.
-//! * **RM2** Repairs hold nothing beyond that, and nothing for replicas that already say the same.
+//! * **RM1** Before its `stopped_at`, the result equals the reply of a replica that has all the data.
+//! * **RM2** Repairs contain nothing beyond that position, and nothing for replicas that already have the same content.
 
 mod partition;
 
@@ -20,7 +18,7 @@ use crate::PartitionData;
 use crate::Position;
 use crate::ReadCommand;
 use crate::ReadTarget;
-use crate::read::window::compare_places;
+use crate::read::window::compare_suffixes;
 use bytes::Bytes;
 use partition::MergedPartition;
 use partition::PartitionReply;
@@ -28,10 +26,10 @@ use partition::merge_partition;
 use quorate_types::Token;
 use std::cmp::Ordering;
 
-/// What the replies say together.
+/// The result of merging replies.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct MergedRead {
-    /// Normalized; an exact prefix of what one replica that has everything would answer.
+    /// The normalized reply: an exact prefix of the reply of a replica that has all the data.
     pub reply: DataReply,
     /// For each reply, by partition key: the entries to send to its replica.
     pub repairs: Vec<Vec<(Bytes, Vec<Entry>)>>,
@@ -68,24 +66,24 @@ pub fn merge_replies(
         let partition = merge_partition(command, window, &parts, rows_wanted)?;
         let stops_here = first_stop.is_some_and(|stop| (stop.token, &stop.key) == (token, &key));
         if let Some(position) = merged.take(command, token, &key, partition, stops_here) {
-            // A stop of a reply's own says nothing beyond this one.
+            // This position is no later than any reply's own stop position.
             merged.reply.stopped_at = unless_read_whole(command, position);
             return Ok(merged);
         }
     }
-    let stop = first_stop.map(|stop| after_silence(command, stop));
+    let stop = first_stop.map(|stop| stop_in_empty_partition(command, stop));
     merged.reply.stopped_at = stop.and_then(|stop| unless_read_whole(command, stop));
     Ok(merged)
 }
 
-/// A single partition has nothing behind its end.
+/// Returns `None` if `stop` is the end of a single-partition read, because nothing can follow.
 fn unless_read_whole(command: &ReadCommand, stop: Position) -> Option<Position> {
     let is_single = matches!(command.target, ReadTarget::Partition(_));
     (!is_single || stop.suffix != Position::END).then_some(stop)
 }
 
-/// Where a reply stopped in a partition of which none has anything to say: no row of it counts.
-fn after_silence(command: &ReadCommand, stop: &Position) -> Position {
+/// Returns the stop position for a partition in which no reply has entries. None of its rows on this page count.
+fn stop_in_empty_partition(command: &ReadCommand, stop: &Position) -> Position {
     let before = command.window(stop.token, &stop.key);
     Position {
         rows_seen: before.map_or(stop.rows_seen, |window| window.rows_seen),
@@ -96,7 +94,7 @@ fn after_silence(command: &ReadCommand, stop: &Position) -> Position {
 fn compare_positions(reversed: bool, a: &Position, b: &Position) -> Ordering {
     (a.token, &a.key)
         .cmp(&(b.token, &b.key))
-        .then_with(|| compare_places(reversed, &a.suffix, &b.suffix))
+        .then_with(|| compare_suffixes(reversed, &a.suffix, &b.suffix))
 }
 
 /// One reply, read from front to back.
@@ -122,7 +120,7 @@ impl<'r> Source<'r> {
         self.next = next.map(|partition| (Token::of_key(&partition.key), partition));
     }
 
-    /// What this reply says of the partition, and how far it knows it.
+    /// Returns this reply's entries for the partition, and its stop position if that lies in the partition.
     fn take(&mut self, token: Token, key: &Bytes) -> Result<PartitionReply<'r>, CorruptFragment> {
         let stop = self
             .stopped_at
@@ -150,7 +148,7 @@ impl<'r> Source<'r> {
     }
 }
 
-/// The first partition, in ring order, that a reply has still to say something of.
+/// Returns the first partition, in token order, that any reply still has entries for.
 fn next_partition(sources: &[Source<'_>]) -> Option<(Token, Bytes)> {
     let next = sources.iter().filter_map(|source| source.next);
     let next = next.map(|(token, partition)| (token, &partition.key)).min();
@@ -158,7 +156,7 @@ fn next_partition(sources: &[Source<'_>]) -> Option<(Token, Bytes)> {
 }
 
 impl MergedRead {
-    /// Takes a merged partition in; gives back where the read stops, when it stops here.
+    /// Appends a merged partition. Returns the stop position if the read stops in this partition.
     fn take(
         &mut self,
         command: &ReadCommand,

@@ -1,4 +1,5 @@
-//! The nearest rows so far: on a replica their keys, at the coordinator the rows, tested and measured as the level read them.
+//! Collects the top-k rows of a nearest-neighbour search. A replica collects only keys. The coordinator collects whole
+//! rows, which it filters and scores after reading them at the query's consistency level.
 
 use super::Nearest;
 use crate::DataReply;
@@ -14,10 +15,10 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 
-/// What the rows that were found may take.
+/// The maximum total size of the collected rows.
 const FOUND_BYTES_MAX: usize = 64 << 20;
 
-/// A row by how near it is, then by its partition key and suffix: the nearest sorts first.
+/// The sort key of a row: its score, partition key and suffix. The nearest row sorts first.
 pub type Ranked = (Reverse<Closeness>, Bytes, Bytes);
 
 /// The nearest of the rows that were offered.
@@ -28,7 +29,7 @@ pub struct NearestRows {
     count: usize,
     rows: BTreeMap<Ranked, Vec<Entry>>,
     bytes: usize,
-    /// Whether fewer are kept than were wanted, for their bytes.
+    /// Whether the size limit reduced the number of rows below the requested count.
     pub(crate) is_cut: bool,
 }
 
@@ -38,7 +39,7 @@ fn bytes_of(((_, key, suffix), entries): &(Ranked, Vec<Entry>)) -> usize {
 }
 
 impl NearestRows {
-    /// None so far.
+    /// Creates an empty collection.
     pub fn new(wanted: &Nearest) -> Self {
         Self {
             wanted: wanted.clone(),
@@ -50,13 +51,13 @@ impl NearestRows {
         }
     }
 
-    /// How near the farthest of them is, once there are as many as are wanted.
+    /// Returns the score of the farthest row, or `None` until the requested number of rows is collected.
     pub fn farthest(&self) -> Option<Closeness> {
         let ((Reverse(closeness), ..), _) = self.rows.last_key_value()?;
         (self.rows.len() >= self.count).then_some(*closeness)
     }
 
-    /// Takes a row in, if it is among the nearest.
+    /// Adds a row if it is among the nearest.
     pub(crate) fn offer(
         &mut self,
         closeness: Closeness,
@@ -81,7 +82,8 @@ impl NearestRows {
         self.bytes -= self.rows.pop_last().as_ref().map_or(0, bytes_of);
     }
 
-    /// Wants no more of them than fit into so many bytes, and one.
+    /// Drops the farthest rows, and lowers the requested count, until the rest fit into `bytes_max`. Keeps at least one
+    /// row.
     pub(crate) fn keep_within(&mut self, bytes_max: usize) {
         while self.bytes > bytes_max && self.rows.len() > 1 {
             self.drop_farthest();
@@ -89,19 +91,19 @@ impl NearestRows {
         }
     }
 
-    /// Takes in those rows of a reply that are not `failing`, which names those of a partition by suffix.
+    /// Offers the rows of a reply, except those whose suffixes `failing` returns for their partition.
     ///
     /// # Errors
-    /// A row is damaged, or the nearest take too much memory.
+    /// Fails if a row is corrupt, if the collected rows exceed the size limit, or if `failing` fails.
     pub fn take(
         &mut self,
         reply: &DataReply,
         now: NowInSeconds,
         failing: impl Fn(&PartitionData) -> Result<BTreeSet<Bytes>, RequestError>,
     ) -> Result<(), RequestError> {
-        let damaged =
-            |damage| RequestError::Server(format!("a replica sent a corrupt row: {damage}"));
-        // Of their own, or a few rows would keep many replies in memory.
+        let corrupt =
+            |error| RequestError::Server(format!("a replica sent a corrupt row: {error}"));
+        // Copy the bytes, because otherwise a few rows would keep many replies in memory.
         let copy = |entry: &Entry| Entry {
             suffix: Bytes::copy_from_slice(&entry.suffix),
             fragment: Bytes::copy_from_slice(&entry.fragment),
@@ -115,7 +117,7 @@ impl NearestRows {
             };
             let statics = of_kind(EntryKind::Static).next().map(copy);
             for row in of_kind(EntryKind::Row).filter(|row| !failing.contains(&row.suffix)) {
-                let Some(vector) = self.wanted.vector_in(&row.fragment, now).map_err(damaged)?
+                let Some(vector) = self.wanted.vector_in(&row.fragment, now).map_err(corrupt)?
                 else {
                     continue;
                 };
@@ -131,25 +133,25 @@ impl NearestRows {
         Ok(())
     }
 
-    /// Forgets them.
+    /// Removes all rows.
     pub fn clear(&mut self) {
         self.rows.clear();
         self.bytes = 0;
     }
 
-    /// What they take in memory.
+    /// Returns the total size of the rows, in bytes.
     pub const fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// The rows, the nearest first, each as a partition of its own.
+    /// Returns the rows, nearest first, each as a separate partition.
     pub fn into_rows(self) -> Vec<PartitionData> {
         let rows = self.rows.into_iter();
         rows.map(|((_, key, _), entries)| PartitionData { key, entries })
             .collect()
     }
 
-    /// The same, with their closeness in the place of what they hold.
+    /// Like `into_rows`, but with each row's score in place of its fragment.
     pub(crate) fn into_keys(self) -> Vec<PartitionData> {
         let key = |(Reverse(closeness), key, suffix): Ranked| {
             let fragment = Bytes::copy_from_slice(&closeness.0.to_be_bytes());

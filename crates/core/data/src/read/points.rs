@@ -1,4 +1,4 @@
-//! Rows that are read by their keys, in many partitions at once: those that replicas have named.
+//! Multi-partition point reads, which fetch the rows whose keys replicas have returned.
 
 use crate::DataReply;
 use crate::EntryKind;
@@ -13,22 +13,22 @@ use quorate_types::TokenRange;
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 
-/// Candidates whose keys one replica sends at once.
+/// The maximum number of candidate keys in one reply.
 const KEYS_MAX: u32 = 2_000;
 
-/// What is read of one partition.
+/// The rows to read in one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Point {
     /// The token of its key.
     pub token: Token,
     /// Its key.
     pub key: Bytes,
-    /// Its rows, in storage order; none: those of the command.
+    /// The rows, in storage order. If empty, the command's slices apply.
     pub slices: Vec<Slice>,
 }
 
 impl ReadCommand {
-    /// Asks for the keys of the lead's candidates, instead of what was picked out of them.
+    /// Changes a filtered read to return the keys of the lead's candidates instead of the matching rows.
     pub fn ask_for_keys(&mut self) {
         let Some(choice) = &mut self.choice else {
             return;
@@ -42,7 +42,8 @@ impl ReadCommand {
         choice.tests.truncate(1);
     }
 
-    /// The plain read of the candidates of all these replies, as far as each of them has come; and how far that is.
+    /// Returns an unfiltered read of the candidates in all `replies` up to their earliest stop position, and that
+    /// position.
     pub fn of_candidates(&self, replies: &[DataReply]) -> (Self, Option<Position>) {
         let stops = replies.iter().filter_map(|reply| reply.stopped_at.as_ref());
         let stop = stops.min().cloned();
@@ -60,8 +61,8 @@ impl ReadCommand {
         (self.of_points(self.target.tokens(), keys), stop)
     }
 
-    /// The plain read of these rows, which lie in the range, by partition key and suffix. What is no row's suffix stands for all
-    /// that the command reads of the partition.
+    /// Returns an unfiltered read of the rows with these partition keys and suffixes, which must lie in `range`. A
+    /// suffix that is not a row's stands for all of the command's slices in that partition.
     #[must_use]
     pub fn of_points(
         &self,

@@ -1,4 +1,4 @@
-//! Replies as rows, for those who make results of them.
+//! Decodes the live rows of a reply, for building query results.
 
 use crate::CellState;
 use crate::CorruptFragment;
@@ -8,7 +8,7 @@ use crate::Row;
 use bytes::Bytes;
 use quorate_types::NowInSeconds;
 
-/// What is alive in one partition of a reply.
+/// The live data in one partition of a reply.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LivePartition {
     /// The partition key's bytes.
@@ -20,11 +20,11 @@ pub struct LivePartition {
     pub rows: Vec<(Bytes, Row)>,
 }
 
-/// Reads a partition of a reply that [`read`](crate::partition::read) or
-/// [`merge_replies`](crate::read::merge_replies) made (so that its deletions are carried out).
+/// Decodes the live data of a partition. The reply must come from [`read`](crate::partition::read) or
+/// [`merge_replies`](crate::read::merge_replies), which have already applied its tombstones.
 ///
-/// A partition in which a reply stopped (its `stopped_at` names it) may have rows beyond: whether
-/// it is one with only static content shows when it was read to its end.
+/// The partition in which a reply stopped (see `stopped_at`) may have further rows. Whether it has only static content
+/// is known only after it has been read to its end.
 pub fn live_rows(
     data: &PartitionData,
     now: NowInSeconds,

@@ -1,7 +1,7 @@
-//! Which part of a partition a read still has to do, or has done.
+//! Read windows: the slices of a partition that a read has covered or must still cover.
 //!
-//! Places are suffixes: a row's is just after that row in the order of the read, [`Position::END`]
-//! is after everything, and anything else is before the first row.
+//! Positions within a partition are represented as suffixes. A row's suffix is just after that row in read order,
+//! [`Position::END`] is after everything, and any other suffix is before the first row.
 
 use crate::Bound;
 use crate::EntryKind;
@@ -14,15 +14,15 @@ use quorate_types::Token;
 use std::borrow::Cow;
 use std::cmp::Ordering;
 
-/// A place among the rows of one partition.
+/// A position among the rows of one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Place<'a> {
+enum RowPosition<'a> {
     Start,
     After(&'a [u8]),
     End,
 }
 
-impl<'a> Place<'a> {
+impl<'a> RowPosition<'a> {
     fn of_suffix(suffix: &'a [u8]) -> Self {
         match suffix.split_first() {
             Some((&kind, clustering)) if kind == EntryKind::Row.byte() => Self::After(clustering),
@@ -32,21 +32,21 @@ impl<'a> Place<'a> {
     }
 }
 
-/// Which of two places of a partition comes first in the order of the read.
-pub(crate) fn compare_places(reversed: bool, a: &[u8], b: &[u8]) -> Ordering {
-    let rank = |place| match place {
-        Place::Start => 0,
-        Place::After(_) => 1,
-        Place::End => 2,
+/// Compares two positions within a partition in read order.
+pub(crate) fn compare_suffixes(reversed: bool, a: &[u8], b: &[u8]) -> Ordering {
+    let rank = |position| match position {
+        RowPosition::Start => 0,
+        RowPosition::After(_) => 1,
+        RowPosition::End => 2,
     };
-    match (Place::of_suffix(a), Place::of_suffix(b)) {
-        (Place::After(a), Place::After(b)) if reversed => b.cmp(a),
-        (Place::After(a), Place::After(b)) => a.cmp(b),
+    match (RowPosition::of_suffix(a), RowPosition::of_suffix(b)) {
+        (RowPosition::After(a), RowPosition::After(b)) if reversed => b.cmp(a),
+        (RowPosition::After(a), RowPosition::After(b)) => a.cmp(b),
         (a, b) => rank(a).cmp(&rank(b)),
     }
 }
 
-/// What a read has to do in one partition.
+/// The part of one partition that remains to be read.
 #[derive(Debug, Clone)]
 pub(crate) struct Window<'c> {
     /// The rows to read, in storage order.
@@ -56,7 +56,7 @@ pub(crate) struct Window<'c> {
 }
 
 impl ReadCommand {
-    /// `None`: nothing is left to do there.
+    /// Returns the window of a partition, or `None` if nothing in it remains to be read.
     pub(crate) fn window(&self, token: Token, key: &[u8]) -> Option<Window<'_>> {
         let slices = match &self.target {
             ReadTarget::Points(_, points) => self.slices_among(points, token, key)?,
@@ -75,7 +75,7 @@ impl ReadCommand {
             Ordering::Equal => {
                 let is_done = after.suffix == Position::END
                     || after.rows_seen >= self.limits.rows_per_partition.max(1);
-                let slices = clip(slices, after_place(self.reversed, &after.suffix));
+                let slices = clip(slices, bounds_after(self.reversed, &after.suffix));
                 (!is_done).then_some(Window {
                     slices: Cow::Owned(slices),
                     rows_seen: after.rows_seen,
@@ -97,33 +97,35 @@ impl ReadCommand {
 }
 
 impl Window<'_> {
-    /// What of it lies before the place; all of it, when it was read to its end.
+    /// Returns the slices up to `stopped_after`, or all slices if the window was read to its end.
     pub(crate) fn until(&self, reversed: bool, stopped_after: Option<&[u8]>) -> Cow<'_, [Slice]> {
-        let Some(place) = stopped_after else {
+        let Some(position) = stopped_after else {
             return Cow::Borrowed(&self.slices);
         };
-        let bounds = match Place::of_suffix(place) {
-            Place::Start => return Cow::Borrowed(&[]),
-            Place::End => return Cow::Borrowed(&self.slices),
-            Place::After(clustering) if reversed => (Some(Bound::just_before(clustering)), None),
-            Place::After(clustering) => (None, Some(Bound::just_after(clustering))),
+        let bounds = match RowPosition::of_suffix(position) {
+            RowPosition::Start => return Cow::Borrowed(&[]),
+            RowPosition::End => return Cow::Borrowed(&self.slices),
+            RowPosition::After(clustering) if reversed => {
+                (Some(Bound::just_before(clustering)), None)
+            }
+            RowPosition::After(clustering) => (None, Some(Bound::just_after(clustering))),
         };
         Cow::Owned(clip(&self.slices, bounds))
     }
 
-    /// Whether no row is left to read after the place.
-    pub(crate) fn is_done_after(&self, reversed: bool, place: &[u8]) -> bool {
-        matches!(Place::of_suffix(place), Place::End)
-            || clip(&self.slices, after_place(reversed, place)).is_empty()
+    /// Returns whether no row of the window can follow the position.
+    pub(crate) fn is_done_after(&self, reversed: bool, position: &[u8]) -> bool {
+        matches!(RowPosition::of_suffix(position), RowPosition::End)
+            || clip(&self.slices, bounds_after(reversed, position)).is_empty()
     }
 }
 
-fn after_place(reversed: bool, place: &[u8]) -> (Option<Bound>, Option<Bound>) {
-    match Place::of_suffix(place) {
-        Place::Start => (None, None),
-        Place::End => (Some(Bound::TOP), None),
-        Place::After(clustering) if reversed => (None, Some(Bound::just_before(clustering))),
-        Place::After(clustering) => (Some(Bound::just_after(clustering)), None),
+fn bounds_after(reversed: bool, position: &[u8]) -> (Option<Bound>, Option<Bound>) {
+    match RowPosition::of_suffix(position) {
+        RowPosition::Start => (None, None),
+        RowPosition::End => (Some(Bound::TOP), None),
+        RowPosition::After(clustering) if reversed => (None, Some(Bound::just_before(clustering))),
+        RowPosition::After(clustering) => (Some(Bound::just_after(clustering)), None),
     }
 }
 

@@ -1,8 +1,8 @@
-//! What of a row is alive, what may be forgotten, and what a sweep may rewrite (semantics 1.3, 1.8,
-//! 1.9).
+//! Removes shadowed data and purgeable tombstones from a row, for reads ([`normalize`]) and for tombstone GC
+//! (`sweep`) (semantics 1.3, 1.8, 1.9).
 //!
-//! Nothing here looks at other entries: the deletion that covers the row (the greatest of its
-//! partition's and of the range tombstones over it) comes in.
+//! These functions do not read other entries. The caller supplies the covering tombstone: the greatest of the partition
+//! tombstone and the range tombstones over the row.
 
 use crate::CorruptFragment;
 use crate::Tombstone;
@@ -10,7 +10,7 @@ use crate::fragment::CellRef;
 use crate::fragment::CellStateRef;
 use crate::fragment::Expiring;
 use crate::fragment::codec;
-use crate::fragment::codec::Covers;
+use crate::fragment::codec::ActiveTombstones;
 use crate::fragment::codec::FragmentWriter;
 use crate::fragment::codec::Head;
 use crate::fragment::codec::ItemRef;
@@ -18,20 +18,20 @@ use crate::fragment::codec::Items;
 use bytes::Bytes;
 use quorate_types::NowInSeconds;
 
-/// What [`normalize`] found.
+/// The properties of a row after [`normalize`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RowVerdict {
-    /// Whether the row is to be seen (semantics 1.3.3): its liveness is, or any cell.
+    /// Whether the row is visible (semantics 1.3.3): its liveness or at least one cell is live.
     pub live: bool,
-    /// Whether nothing is left to say of it.
+    /// Whether nothing remains of the row, not even a tombstone.
     pub empty: bool,
-    /// Deletions and dead cells that are left, for the guard of semantics 4.9.
+    /// The number of remaining tombstones and dead cells, for the tombstone limit (semantics 4.9).
     pub tombstones: u32,
 }
 
-/// Appends to `out` what survives of a row under the deletion `covering` it (of its partition or a
-/// range), without tombstones older than `purge_before_secs`. Expired cells stay as they are until
-/// they may be purged. On an error `out` is as it was.
+/// Appends to `out` the part of a row that survives the `covering` partition or range tombstone, without tombstones
+/// older than `purge_before_secs`. Expired cells are kept unchanged until they may be purged. On an error, `out` is
+/// unchanged.
 pub fn normalize(
     fragment: &[u8],
     covering: Option<Tombstone>,
@@ -39,111 +39,111 @@ pub fn normalize(
     purge_before_secs: u32,
     out: &mut Vec<u8>,
 ) -> Result<RowVerdict, CorruptFragment> {
-    let judge = Judge {
+    let rules = PurgeRules {
         now,
         purge_before_secs,
         rewrites_expired: false,
     };
-    let survey = judge.survey(fragment, covering)?;
-    if survey.changes {
-        survey.write(judge, out)?;
+    let analysis = rules.analyze(fragment, covering)?;
+    if analysis.changes {
+        analysis.write(rules, out)?;
     } else {
         out.extend_from_slice(fragment);
     }
-    Ok(survey.verdict)
+    Ok(analysis.verdict)
 }
 
-/// What a sweep does with one entry.
+/// The action that a sweep takes on one entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SweepVerdict {
-    /// Nothing to gain.
+    /// Leave the entry unchanged.
     Keep,
     /// Store these bytes instead.
     Rewrite(Bytes),
-    /// Nothing is left of it.
+    /// Delete the entry.
     Drop,
 }
 
-/// What a sweep, which sees every version of an entry, leaves of it: no shadowed data, no
-/// purgeable tombstones, and tombstones in the place of expired cells. No read whose second is
-/// `now` or later, and whose purge second is `purge_before_secs` or later, sees a difference.
+/// Computes the tombstone GC action for a fully merged entry: removes shadowed data and purgeable tombstones, and
+/// converts expired cells into tombstones. The change is invisible to every read whose time is at least `now` and whose
+/// purge time is at least `purge_before_secs`.
 pub fn sweep(
     fragment: &[u8],
     covering: Option<Tombstone>,
     now: NowInSeconds,
     purge_before_secs: u32,
 ) -> Result<SweepVerdict, CorruptFragment> {
-    let judge = Judge {
+    let rules = PurgeRules {
         now,
         purge_before_secs,
         rewrites_expired: true,
     };
-    let survey = judge.survey(fragment, covering)?;
-    if survey.verdict.empty {
+    let analysis = rules.analyze(fragment, covering)?;
+    if analysis.verdict.empty {
         return Ok(SweepVerdict::Drop);
     }
-    if !survey.changes {
+    if !analysis.changes {
         return Ok(SweepVerdict::Keep);
     }
     let mut out = Vec::with_capacity(fragment.len());
-    survey.write(judge, &mut out)?;
+    analysis.write(rules, &mut out)?;
     Ok(SweepVerdict::Rewrite(Bytes::from(out)))
 }
 
 impl Expiring {
-    /// Whether it is over.
+    /// Returns whether the TTL has run out at `now`.
     #[inline]
     pub const fn has_expired(self, now: NowInSeconds) -> bool {
         now.0 >= self.expiry
     }
 
-    /// The second it was written at: from here gc_grace counts once it has expired.
+    /// Returns the second at which the data was written. Once it has expired, `gc_grace` counts from this time.
     #[inline]
     pub const fn written_secs(self) -> u32 {
         self.expiry.saturating_sub(self.ttl)
     }
 }
 
-/// What becomes of an item.
-enum Fate<'a> {
+/// The classification of an item.
+enum ItemStatus<'a> {
     Live,
     Dead,
     Rewritten(CellRef<'a>),
     Dropped,
 }
 
-/// The seconds by which items are judged.
+/// The rules by which items are expired and purged.
 #[derive(Clone, Copy)]
-struct Judge {
+struct PurgeRules {
     now: NowInSeconds,
     purge_before_secs: u32,
     rewrites_expired: bool,
 }
 
-/// A fragment read once, and what is to be written of it.
-struct Survey<'a> {
+/// The result of a first pass over a fragment, from which the normalized fragment can be written.
+struct Analysis<'a> {
     head: Head,
     items: Items<'a>,
-    covers: Covers,
+    active: ActiveTombstones,
     verdict: RowVerdict,
-    /// Whether what is written differs from what was read.
+    /// Whether the normalized fragment differs from the input.
     changes: bool,
 }
 
-impl Judge {
-    fn survey(
+impl PurgeRules {
+    fn analyze(
         self,
         fragment: &[u8],
         covering: Option<Tombstone>,
-    ) -> Result<Survey<'_>, CorruptFragment> {
+    ) -> Result<Analysis<'_>, CorruptFragment> {
         let covering = covering.map(|covering| self.at_its_timestamp(covering));
         let (before, items) = codec::open(fragment)?;
-        let covers = Covers::new(before.deletion.max(covering));
+        let active = ActiveTombstones::new(before.deletion.max(covering));
         let head = self.head(&before, covering);
-        let mut survey = Survey {
+        let mut analysis = Analysis {
             head,
             items,
-            covers,
+            active,
             verdict: RowVerdict {
                 live: self.is_live(&head),
                 empty: head.is_empty(),
@@ -151,42 +151,44 @@ impl Judge {
             },
             changes: head != before,
         };
-        let verdict = &mut survey.verdict;
-        let (mut items, mut covers) = (survey.items.clone(), covers);
+        let verdict = &mut analysis.verdict;
+        let (mut items, mut active) = (analysis.items.clone(), active);
         let mut column_deletions = 0;
         while let Some(item) = items.next()? {
             let is_column = matches!(item, ItemRef::ColumnDeletion(..));
-            match self.fate(item, &mut covers) {
-                Fate::Dead if is_column => {
+            match self.classify(item, &mut active) {
+                ItemStatus::Dead if is_column => {
                     column_deletions += 1;
                     verdict.empty = false;
                 }
-                Fate::Live => {
+                ItemStatus::Live => {
                     verdict.live = true;
                     verdict.empty = false;
                 }
-                Fate::Dead => {
+                ItemStatus::Dead => {
                     verdict.tombstones = verdict.tombstones.saturating_add(1);
                     verdict.empty = false;
                 }
-                Fate::Rewritten(_) => {
+                ItemStatus::Rewritten(_) => {
                     verdict.tombstones = verdict.tombstones.saturating_add(1);
                     verdict.empty = false;
-                    survey.changes = true;
+                    analysis.changes = true;
                 }
-                Fate::Dropped => survey.changes = true,
+                ItemStatus::Dropped => analysis.changes = true,
             }
         }
         if !verdict.live {
-            // Whoever writes a collection anew leaves one: in a live row it costs a reader nothing.
+            // Overwriting a collection always writes a column deletion. In a live row it costs nothing to read.
             verdict.tombstones = verdict.tombstones.saturating_add(column_deletions);
         }
-        Ok(survey)
+        Ok(analysis)
     }
 
-    /// Replicas may differ in the second they noted for a deletion. So to a read one that is told covers
-    /// all others of its timestamp, whatever their second. One that is not told any more must not hide
-    /// a later one that is; nor may a sweep forget that one.
+    /// Returns the covering tombstone to compare with.
+    ///
+    /// Replicas may differ in a tombstone's local deletion time. In a read, a tombstone that the reply includes
+    /// therefore covers all others with its timestamp, regardless of their local deletion time. A purgeable tombstone
+    /// must not hide a later one that is not purgeable, and a sweep must not drop that later one either.
     const fn at_its_timestamp(self, covering: Tombstone) -> Tombstone {
         if self.rewrites_expired || self.may_purge(covering.local_deletion_secs) {
             return covering;
@@ -226,9 +228,9 @@ impl Judge {
     }
 
     #[inline]
-    fn fate<'a>(self, item: ItemRef<'a>, covers: &mut Covers) -> Fate<'a> {
-        if !covers.leaves(&item) {
-            return Fate::Dropped;
+    fn classify<'a>(self, item: ItemRef<'a>, active: &mut ActiveTombstones) -> ItemStatus<'a> {
+        if !active.survives(&item) {
+            return ItemStatus::Dropped;
         }
         let cell = match item {
             ItemRef::ColumnDeletion(_, tombstone) => {
@@ -237,18 +239,20 @@ impl Judge {
             ItemRef::Cell(cell) => cell,
         };
         match cell.state {
-            CellStateRef::Live(_) => Fate::Live,
-            CellStateRef::Expiring(_, expiring) if !expiring.has_expired(self.now) => Fate::Live,
+            CellStateRef::Live(_) => ItemStatus::Live,
+            CellStateRef::Expiring(_, expiring) if !expiring.has_expired(self.now) => {
+                ItemStatus::Live
+            }
             CellStateRef::Expiring(_, expiring) => {
                 let local_deletion_secs = expiring.written_secs();
                 match self.dead(local_deletion_secs) {
-                    Fate::Dead if self.rewrites_expired => Fate::Rewritten(CellRef {
+                    ItemStatus::Dead if self.rewrites_expired => ItemStatus::Rewritten(CellRef {
                         state: CellStateRef::Tombstone {
                             local_deletion_secs,
                         },
                         ..cell
                     }),
-                    fate => fate,
+                    status => status,
                 }
             }
             CellStateRef::Tombstone {
@@ -257,24 +261,24 @@ impl Judge {
         }
     }
 
-    const fn dead<'a>(self, local_deletion_secs: u32) -> Fate<'a> {
+    const fn dead<'a>(self, local_deletion_secs: u32) -> ItemStatus<'a> {
         if self.may_purge(local_deletion_secs) {
-            Fate::Dropped
+            ItemStatus::Dropped
         } else {
-            Fate::Dead
+            ItemStatus::Dead
         }
     }
 }
 
-impl Survey<'_> {
-    fn write(&self, judge: Judge, out: &mut Vec<u8>) -> Result<(), CorruptFragment> {
+impl Analysis<'_> {
+    fn write(&self, rules: PurgeRules, out: &mut Vec<u8>) -> Result<(), CorruptFragment> {
         let mut writer = FragmentWriter::new(&self.head, out);
-        let (mut items, mut covers) = (self.items.clone(), self.covers);
+        let (mut items, mut active) = (self.items.clone(), self.active);
         while let Some(item) = items.next()? {
-            match judge.fate(item, &mut covers) {
-                Fate::Live | Fate::Dead => writer.item(&item),
-                Fate::Rewritten(cell) => writer.item(&ItemRef::Cell(cell)),
-                Fate::Dropped => {}
+            match rules.classify(item, &mut active) {
+                ItemStatus::Live | ItemStatus::Dead => writer.item(&item),
+                ItemStatus::Rewritten(cell) => writer.item(&ItemRef::Cell(cell)),
+                ItemStatus::Dropped => {}
             }
         }
         Ok(())

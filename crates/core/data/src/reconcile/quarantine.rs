@@ -1,45 +1,44 @@
-//! Merging for a storage engine, whose merge must not fail: what cannot be read is kept as it is.
+//! An infallible merge for storage engines, which quarantines undecodable fragments instead of failing.
 //!
-//! A quarantine is a set of unreadable byte strings beside one readable fragment. Merging unites
-//! the sets and merges the fragments; a string that has become readable (a newer version of this
-//! program knows its format) leaves the set. So it is as associative as the plain merge.
+//! A quarantined value is one readable fragment plus a set of unreadable byte strings. Merging unites the sets and
+//! merges the fragments. A string leaves the set once it becomes readable, because a newer release knows its format.
+//! This merge is therefore associative, like the plain one.
 //!
 //! ```text
 //! ff · length · readable fragment · { length · unreadable bytes }*   ascending
 //! ```
 
 use super::Merger;
-use crate::fragment::bytes_in::BytesIn;
-use crate::fragment::bytes_in::Damage;
-use crate::fragment::bytes_in::put_sized;
+use crate::fragment::reader::ByteReader;
+use crate::fragment::reader::DecodeError;
+use crate::fragment::reader::put_sized;
 use std::collections::BTreeSet;
 
 /// The version byte of quarantined bytes.
 pub(crate) const QUARANTINE_VERSION: u8 = 0xFF;
 
-/// [`crate::CorruptFragment`]'s `what` for bytes that [`merge_or_quarantine`] could not read and
-/// kept.
+/// The `what` of a [`crate::CorruptFragment`] for a value that [`merge_or_quarantine`] has quarantined.
 pub const QUARANTINED: &str = "a fragment that can be read (these bytes are quarantined)";
 
-/// Quarantined bytes, taken apart.
+/// The parts of a quarantined value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Quarantined<'a> {
-    /// The merge of all that could be read; the empty row when nothing could.
+    /// The merge of all readable fragments, or the empty row if there were none.
     pub readable: &'a [u8],
-    /// What could not, in ascending order.
+    /// The unreadable byte strings, in ascending order.
     pub unreadable: Vec<&'a [u8]>,
 }
 
 impl<'a> Quarantined<'a> {
-    /// Takes apart what [`merge_or_quarantine`] wrote; `None` when these bytes are not quarantined.
+    /// Parses the result of [`merge_or_quarantine`]. Returns `None` if it is not a quarantined value.
     pub fn parse(bytes: &'a [u8]) -> Option<Self> {
         (bytes.first() == Some(&QUARANTINE_VERSION))
-            .then(|| Self::take_apart(bytes).ok())
+            .then(|| Self::decode(bytes).ok())
             .flatten()
     }
 
-    fn take_apart(bytes: &'a [u8]) -> Result<Self, Damage> {
-        let mut input = BytesIn::new(bytes);
+    fn decode(bytes: &'a [u8]) -> Result<Self, DecodeError> {
+        let mut input = ByteReader::new(bytes);
         input.byte("a version")?;
         let readable = input.sized("a readable fragment")?;
         let mut unreadable = Vec::new();
@@ -53,9 +52,9 @@ impl<'a> Quarantined<'a> {
     }
 }
 
-/// Merges what a storage engine holds of one row; never fails and never drops. Fragments that
-/// cannot be read are kept as they are beside the merge of those that can, under a version byte of
-/// their own; reading such bytes is a [`crate::CorruptFragment`] that says [`QUARANTINED`].
+/// Merges the stored versions of one row without failing or dropping data. Unreadable fragments are kept unchanged
+/// beside the merge of the readable ones, under a special version byte. Decoding such a value fails with a
+/// [`crate::CorruptFragment`] whose `what` is [`QUARANTINED`].
 pub fn merge_or_quarantine<'a>(
     existing: Option<&'a [u8]>,
     operands: impl Iterator<Item = &'a [u8]>,
@@ -70,7 +69,7 @@ pub fn merge_or_quarantine<'a>(
     let singly = first.into_iter().chain(second).filter(|_| !is_begun);
     for fragment in singly.chain(fragments) {
         if merger.push(fragment).is_err() {
-            take_in(fragment, &mut merger, &mut unreadable);
+            merge_readable_parts(fragment, &mut merger, &mut unreadable);
         }
     }
     if unreadable.is_empty() {
@@ -85,7 +84,11 @@ pub fn merge_or_quarantine<'a>(
 }
 
 /// Merges all readable parts of `bytes`, to whatever depth they are quarantined, and keeps the rest.
-fn take_in<'a>(bytes: &'a [u8], merger: &mut Merger, unreadable: &mut BTreeSet<&'a [u8]>) {
+fn merge_readable_parts<'a>(
+    bytes: &'a [u8],
+    merger: &mut Merger,
+    unreadable: &mut BTreeSet<&'a [u8]>,
+) {
     let mut left = vec![bytes];
     while let Some(bytes) = left.pop() {
         if merger.push(bytes).is_ok() {

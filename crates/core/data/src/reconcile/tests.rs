@@ -1,4 +1,4 @@
-//! The vectors of reconciliation, and the laws of merging.
+//! Test vectors for reconciliation, and property tests of the merge laws.
 
 use super::*;
 use crate::CellState;
@@ -31,7 +31,7 @@ fn check_winner(left: &Cell, right: &Cell, winner: &Cell) {
 }
 
 #[test]
-fn the_vectors_of_cell_against_cell_hold() {
+fn cell_reconciliation_matches_test_vectors() {
     let int = i32::to_be_bytes;
     let v = |n: i32| live(1, 10, &int(n));
     let e = |ttl, expiry, n: i32| expiring(1, 10, ttl, expiry, &int(n));
@@ -83,7 +83,7 @@ fn liveness_prefers_later_then_expiring_then_the_later_written() {
     }
 }
 
-/// Whether a reader at this second sees the row that these writes make, in any order.
+/// Returns whether the row that these writes produce is visible at `now`. Also checks that their order is irrelevant.
 fn is_seen(writes: &[&Row], now: u32) -> bool {
     let row = merge(writes);
     let reversed: Vec<&Row> = writes.iter().rev().copied().collect();
@@ -94,7 +94,7 @@ fn is_seen(writes: &[&Row], now: u32) -> bool {
 }
 
 #[test]
-fn an_inserted_row_stays_without_its_values_and_an_updated_one_does_not() {
+fn row_without_live_cells_is_visible_only_if_inserted() {
     let null = update([dead(1, 20, 100)]);
     assert!(is_seen(&[&insert(10, [live(1, 10, b"v")]), &null], 100));
     assert!(is_seen(&[&update([live(1, 10, b"v")])], 100));
@@ -103,7 +103,7 @@ fn an_inserted_row_stays_without_its_values_and_an_updated_one_does_not() {
 }
 
 #[test]
-fn an_insert_with_a_ttl_goes_and_what_was_updated_without_one_keeps_the_row() {
+fn update_without_ttl_keeps_an_expired_insert_visible() {
     let inserted = Row {
         liveness: Some(Liveness {
             timestamp: 10,
@@ -123,7 +123,7 @@ fn an_insert_with_a_ttl_goes_and_what_was_updated_without_one_keeps_the_row() {
 }
 
 #[test]
-fn a_deletion_covers_what_was_written_at_its_timestamp_and_before() {
+fn tombstone_covers_equal_and_older_timestamps() {
     let row = insert(10, [live(1, 10, b"a"), live(2, 11, b"b")]);
     assert_eq!(
         merge(&[&row, &deleted(10, 100)]),
@@ -198,7 +198,7 @@ fn a_row_deletion_that_the_covering_one_supersedes_is_dropped() {
 }
 
 #[test]
-fn an_expired_cell_may_be_purged_by_the_second_of_its_write() {
+fn expired_cell_is_purged_by_its_write_time() {
     let row = update([expiring(1, 10, 20, 120, b"v"), dead(2, 10, 100)]).encode();
     let check = |now: u32, purge_before: u32, live: bool, tombstones: u32, empty: bool| {
         let verdict = normalize(&row, None, NowInSeconds(now), purge_before, &mut Vec::new());
@@ -220,7 +220,7 @@ fn an_expired_cell_may_be_purged_by_the_second_of_its_write() {
 }
 
 #[test]
-fn a_sweep_turns_expired_cells_into_tombstones_of_their_writing() {
+fn sweep_converts_expired_cells_to_tombstones() {
     let row = update([expiring(1, 10, 20, 120, b"long value"), live(2, 9, b"x")]).encode();
     let swept = |covering, now, purge| sweep(&row, covering, NowInSeconds(now), purge).unwrap();
     assert_eq!(swept(None, 119, 50), SweepVerdict::Keep);
@@ -232,12 +232,12 @@ fn a_sweep_turns_expired_cells_into_tombstones_of_their_writing() {
 }
 
 #[test]
-fn what_cannot_be_read_is_kept_beside_what_can() {
+fn unreadable_fragments_are_quarantined() {
     let row = insert(10, [live(1, 10, b"v")]).encode();
     let future = [2, 7, 7];
     let bytes = merge_or_quarantine(Some(&row), [&future[..], &[]].into_iter());
-    let damage = crate::FragmentView::parse(&bytes).unwrap_err();
-    assert_eq!(damage.what, QUARANTINED);
+    let error = crate::FragmentView::parse(&bytes).unwrap_err();
+    assert_eq!(error.what, QUARANTINED);
     let parts = Quarantined::parse(&bytes).unwrap();
     assert_eq!(parts.readable, &row[..]);
     assert_eq!(parts.unreadable, [&[][..], &future]);
@@ -326,7 +326,7 @@ proptest! {
     }
 
     #[test]
-    fn an_error_changes_nothing(row in any_row(), bytes in near_fragment()) {
+    fn failed_merge_leaves_output_unchanged(row in any_row(), bytes in near_fragment()) {
         let row = row.encode();
         let mut out = vec![7];
         if merge_fragments(&row, &bytes, &mut out).is_err() {
@@ -348,7 +348,7 @@ proptest! {
         more in vec(any::<usize>(), 0..4),
         shift in 0usize..6,
     ) {
-        // Damage may happen to look like a quarantine: then it is taken apart, as it should be.
+        // Corrupt bytes may happen to look like a quarantined value, and are then correctly parsed as one.
         prop_assume!(fragments.iter().all(|bytes| Quarantined::parse(bytes).is_none()));
         let all = merge_grouped(&fragments, &[]);
         prop_assert_eq!(&merge_grouped(&fragments, &splits), &all);
@@ -369,7 +369,7 @@ proptest! {
     }
 
     #[test]
-    fn no_bytes_make_a_storage_merge_panic(
+    fn storage_merge_never_panics(
         a in vec(prop_oneof![Just(0xFF), 0u8..4, any::<u8>()], 0..24),
         b in vec(prop_oneof![Just(0xFF), 0u8..4, any::<u8>()], 0..24),
     ) {
@@ -379,7 +379,7 @@ proptest! {
     }
 
     #[test]
-    fn what_is_left_is_left_again_and_says_the_same(
+    fn normalize_is_idempotent_and_verdict_matches_result(
         row in any_row(), covering in proptest::option::of(any_tombstone()),
         now in 85u32..115, purge in 85u32..115,
     ) {
@@ -393,7 +393,7 @@ proptest! {
             CellState::Tombstone { .. } => false,
         };
         let dead = left.cells.iter().filter(|cell| !is_live(cell)).count();
-        // Those of columns count where nothing is alive.
+        // Column deletions count only if the row is not live.
         let of_columns = if verdict.live { 0 } else { left.column_deletions.len() };
         let tombstones = dead + of_columns + usize::from(left.deletion.is_some());
         prop_assert_eq!(verdict.tombstones, u32::try_from(tombstones).unwrap());

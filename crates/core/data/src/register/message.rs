@@ -1,12 +1,15 @@
-//! What nodes say to one another of registers, as bytes: each message is its fields in order.
+//! Internode messages for lightweight transactions (LWTs), and their wire encoding.
+//!
+//! A coordinator sends a request to the partition's LWT leader, which runs Paxos rounds by sending `Prepare` and
+//! `Propose` to the replicas. Each message is encoded as a version byte followed by its fields in order.
 
 use super::Fate;
 use super::RequestId;
 use crate::Entry;
-use crate::fragment::bytes_in::BytesIn;
-use crate::fragment::bytes_in::Damage;
-use crate::fragment::bytes_in::put_sized;
-use crate::fragment::bytes_in::put_varint;
+use crate::fragment::reader::ByteReader;
+use crate::fragment::reader::DecodeError;
+use crate::fragment::reader::put_sized;
+use crate::fragment::reader::put_varint;
 use bytes::Bytes;
 use quorate_types::Ballot;
 use quorate_types::ConsistencyLevel;
@@ -16,224 +19,226 @@ use quorate_types::NowInSeconds;
 use quorate_types::TableId;
 use uuid::Uuid;
 
-/// Bytes that are no message about registers.
+/// The error for bytes that are not a valid LWT message.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("Paxos message is corrupt at byte {offset}: expected {what}")]
 pub struct CorruptMessage {
-    /// Where reading stopped.
+    /// The byte offset at which decoding failed.
     pub offset: usize,
-    /// What was expected there.
+    /// A description of the expected content.
     pub what: &'static str,
 }
 
-/// Which register.
+/// Identifies a Paxos instance: a partition and, optionally, a datacenter.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Place {
-    /// Of which table.
+    /// The table.
     pub table: TableId,
-    /// Of which partition, by its key's bytes.
+    /// The serialized partition key.
     pub key: Bytes,
-    /// The datacenter whose replicas have it for themselves (LOCAL_SERIAL); `None`: that of all replicas (SERIAL).
+    /// The datacenter for `LOCAL_SERIAL`, or `None` for `SERIAL`, which involves all replicas.
     pub datacenter: Option<Bytes>,
 }
 
-/// What a node asks of another.
+/// An LWT message from one node to another.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Message {
-    /// To the partition's home: have this done.
+    /// A request from a coordinator to the partition's leader.
     Ask(Ask),
-    /// To a replica.
+    /// Paxos phase 1, sent to a replica.
     Prepare(Prepare),
-    /// To a replica.
+    /// Paxos phase 2, sent to a replica.
     Propose(Propose),
 }
 
-/// What is answered.
+/// The reply to an LWT message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reply {
-    /// Of a home.
+    /// The leader's reply to a request.
     Answer(Answer),
-    /// To a prepare.
+    /// A successful reply to a prepare.
     Promise(Promise),
-    /// A ballot that is in the way: a next try must exceed it.
+    /// The round is preempted by this ballot, which the next attempt must exceed.
     Outbid(Ballot),
-    /// To a propose: it is durable, and applied if it was decided.
+    /// A successful reply to a propose: the proposal is durable, and applied if it was decided.
     Accepted,
 }
 
-/// Promise nothing smaller any more, and say what there is.
+/// Asks a replica to reject lower ballots from now on, and to return its state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Prepare {
-    /// Which register.
+    /// The Paxos instance.
     pub place: Place,
     /// The epoch that the round is planned under.
     pub epoch: Epoch,
     /// The ballot.
     pub ballot: Ballot,
-    /// The last change that the proposer has decided itself: rows of later ones are to be sent.
+    /// The ballot of the last proposal that the proposer itself decided. The replica sends the rows of a later one.
     pub knows: Ballot,
-    /// Requests whose fate is asked for.
+    /// The requests whose outcomes the replica should report.
     pub requests: Vec<RequestId>,
-    /// Read commands whose rows are asked for.
+    /// Encoded read commands for the replica to execute.
     pub reads: Vec<Bytes>,
 }
 
-/// It is promised.
+/// A replica's promise, with its state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Promise {
-    /// The fragment of the register.
+    /// The fragment of the Paxos state.
     pub register: Option<Bytes>,
-    /// What is stored where the last decided change wrote, when the proposer has not decided that itself.
+    /// The stored entries that the last decided proposal wrote, unless the proposer decided it itself.
     pub last: Vec<Entry>,
     /// A data reply to each command.
     pub rows: Vec<Bytes>,
-    /// What is known of each request.
+    /// The outcome of each queried request, if known.
     pub fates: Vec<Option<Fate>>,
-    /// Of requests named at or before this (microseconds) some may be forgotten.
+    /// The outcomes of requests created at or before this time (in microseconds) may have been discarded.
     pub remembers_since: u64,
 }
 
-/// Accept a change.
+/// Asks a replica to accept a proposal.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Propose {
-    /// Which register.
+    /// The Paxos instance.
     pub place: Place,
     /// The ballot.
     pub ballot: Ballot,
-    /// The change, as it is to be applied.
+    /// The encoded mutation to apply.
     pub mutation: Bytes,
 }
 
-/// A request, or what became of one, for the partition's home.
+/// A request to the partition's leader: a read, a conditional write or an outcome query.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Ask {
-    /// Which register.
+    /// The Paxos instance.
     pub place: Place,
-    /// Its name.
+    /// The request ID.
     pub id: RequestId,
-    /// Whether another home, or this one earlier, may have it.
+    /// Whether the request may have been sent before, to this leader or another.
     pub was_sent: bool,
-    /// Whether it may be sent to another home.
+    /// Whether the request may be redirected to another leader.
     pub may_move: bool,
     /// The epoch that it was planned under.
     pub epoch: Epoch,
-    /// How many replicas must have applied what it writes.
+    /// The consistency level for the commit.
     pub level: ConsistencyLevel,
-    /// Which datacenter is local to that level.
+    /// The local datacenter for that consistency level.
     pub datacenter: Bytes,
-    /// How long the client waits, microseconds.
+    /// The client's timeout, in microseconds.
     pub patience: u64,
-    /// What is wanted.
+    /// The operation to perform.
     pub wish: Wish,
 }
 
-/// What is wanted of a home.
+/// The operation that a leader is asked to perform.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Wish {
-    /// The rows that this read command asks for, as all requests see them that are answered by now.
+    /// A serial read with this encoded command. It reflects every request that has already been answered.
     Read(Bytes),
-    /// That these statements are carried out if all of their conditions hold.
+    /// A conditional write: execute the statements if all their conditions hold.
     Write {
-        /// By which second conditions, expiry and times to live count, in every try.
+        /// The time for conditions, expiry and TTLs. It is the same in every attempt.
         now: NowInSeconds,
-        /// The client's node's clock, milliseconds since 1970.
+        /// The coordinator's clock, in milliseconds since 1970.
         now_millis: i64,
         /// Whether they were given as a batch.
         is_batch: bool,
-        /// What to do.
+        /// The statements to execute.
         statements: Vec<Statement>,
     },
-    /// To know what became of it; that nothing becomes of it any more, if nothing has.
+    /// Resolves the outcome of the request. If it has not been applied, this ensures that it never will be.
     Settle,
 }
 
 /// A statement and its values.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Statement {
-    /// The id under which it was prepared; its plan is kept then.
+    /// The prepared statement ID, if any, under which the plan is cached.
     pub prepared: Option<[u8; 16]>,
-    /// CQL.
+    /// The CQL text.
     pub text: String,
-    /// The keyspace of names without one.
+    /// The keyspace for unqualified names.
     pub keyspace: Option<String>,
-    /// One for each marker.
+    /// One value for each bind marker.
     pub values: Vec<Given>,
 }
 
-/// A value for a marker.
+/// The value of a bind marker.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Given {
     /// Not set.
     Unset,
     /// CQL's null.
     Null,
-    /// Of the marker's type.
+    /// A serialized value of the marker's type.
     Value(Bytes),
 }
 
-/// How an answer came about.
+/// Execution details that accompany the leader's answer.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Told {
-    /// Under which ballot, when there was one.
+    /// The ballot of the round, if there was one.
     pub ballot: Option<Ballot>,
     /// Round trips between replicas.
     pub round_trips: u32,
-    /// How often others were in the way.
+    /// The number of times that other proposers preempted the request.
     pub contentions: u32,
-    /// Replicas that had promised, accepted or applied it, whichever came last.
+    /// The number of replicas that responded in the last phase reached: promise, accept or apply.
     pub received: u32,
-    /// How many are needed for that.
+    /// The number of replicas that this phase requires.
     pub block_for: u32,
-    /// Who had.
+    /// The replicas that responded.
     pub hosts: Vec<HostId>,
-    /// When the steps C4 to C8 were done, as far as they were, microseconds since the home has it.
+    /// The completion times of steps C4 to C8, as far as they were reached, in microseconds since the leader received
+    /// the request.
     pub steps: Vec<u64>,
 }
 
-/// What became of a request.
+/// The leader's answer to a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Answer {
-    /// It is applied, on as many replicas as its level says.
+    /// The write was applied on as many replicas as its consistency level requires.
     Applied(Told),
-    /// It is applied, and too few replicas have said that they hold it.
+    /// The write was applied, but too few replicas have acknowledged it.
     AppliedLate(Told),
-    /// Nothing was written. An encoded data reply: the rows that were asked for, or that conditions were judged by.
+    /// Nothing was written. Holds an encoded data reply: the rows of a read, or those on which the conditions were
+    /// evaluated.
     Shown(Bytes, Told),
-    /// No majority in time. Nothing was written, nor will be.
+    /// No majority was reached in time. The write was not applied and never will be.
     Nothing(Told),
-    /// It may be applied, now or later, or not.
+    /// The outcome is unknown: the write may have been applied, or may be applied later.
     Unknown(Told),
-    /// Nobody can tell any more what became of it.
+    /// The outcome can no longer be determined.
     Forgotten,
-    /// Nothing was done, for its name is too old or too new to be judged. It may be asked under another one.
+    /// Nothing was done, because the request ID is too old or too new. The request may be retried with a new ID.
     Anew,
-    /// Nothing was done: that node is the partition's home.
+    /// Nothing was done, because the given node is the partition's leader.
     Elsewhere(HostId),
     /// Too few replicas are up. Nothing was done.
     Unavailable {
         /// The level that cannot be reached.
         level: ConsistencyLevel,
-        /// Replicas it needs.
+        /// The number of replicas required.
         required: u32,
         /// Replicas alive.
         alive: u32,
     },
-    /// Too much waits for the partition. Nothing was done.
+    /// The partition's queue is full. Nothing was done.
     Overloaded,
-    /// It makes no sense for what is there. Nothing was done.
+    /// The request is invalid. Nothing was done.
     Invalid(String),
-    /// The home failed. Nothing was done.
+    /// The leader failed. Nothing was done.
     Failed(String),
 }
 
-/// Something that messages are made of.
+/// A value that can be encoded as a field of a message.
 pub(super) trait Field: Sized {
     fn put(&self, out: &mut Vec<u8>);
-    /// Values are slices of `whole`, which is being read.
-    fn take(input: &mut BytesIn<'_>, whole: &Bytes) -> Result<Self, Damage>;
+    /// Decodes the field. Byte values are slices of `whole`, which must be the input being read.
+    fn take(input: &mut ByteReader<'_>, whole: &Bytes) -> Result<Self, DecodeError>;
 }
 
-/// Structs as their fields in order.
+/// Implements `Field` for structs, which are encoded as their fields in order.
 macro_rules! fields {
     ($($name:ident { $($field:ident),* })*) => {$(
         impl Field for $name {
@@ -241,7 +246,7 @@ macro_rules! fields {
                 $(self.$field.put(out);)*
             }
 
-            fn take(input: &mut BytesIn<'_>, whole: &Bytes) -> Result<Self, Damage> {
+            fn take(input: &mut ByteReader<'_>, whole: &Bytes) -> Result<Self, DecodeError> {
                 Ok(Self { $($field: Field::take(input, whole)?),* })
             }
         }
@@ -266,7 +271,7 @@ impl Field for u64 {
         put_varint(*self, out);
     }
 
-    fn take(input: &mut BytesIn<'_>, _: &Bytes) -> Result<Self, Damage> {
+    fn take(input: &mut ByteReader<'_>, _: &Bytes) -> Result<Self, DecodeError> {
         input.varint("a number")
     }
 }
@@ -276,7 +281,7 @@ impl Field for u32 {
         put_varint(u64::from(*self), out);
     }
 
-    fn take(input: &mut BytesIn<'_>, _: &Bytes) -> Result<Self, Damage> {
+    fn take(input: &mut ByteReader<'_>, _: &Bytes) -> Result<Self, DecodeError> {
         input.varint_u32("a number")
     }
 }
@@ -286,7 +291,7 @@ impl Field for i64 {
         out.extend_from_slice(&self.to_be_bytes());
     }
 
-    fn take(input: &mut BytesIn<'_>, _: &Bytes) -> Result<Self, Damage> {
+    fn take(input: &mut ByteReader<'_>, _: &Bytes) -> Result<Self, DecodeError> {
         input.array("a number").map(Self::from_be_bytes)
     }
 }
@@ -296,12 +301,12 @@ impl Field for bool {
         out.push(u8::from(*self));
     }
 
-    fn take(input: &mut BytesIn<'_>, _: &Bytes) -> Result<Self, Damage> {
-        let damage = input.damage("a boolean");
+    fn take(input: &mut ByteReader<'_>, _: &Bytes) -> Result<Self, DecodeError> {
+        let error = input.error("a boolean");
         match input.byte("a boolean")? {
             0 => Ok(false),
             1 => Ok(true),
-            _ => Err(damage),
+            _ => Err(error),
         }
     }
 }
@@ -311,7 +316,7 @@ impl Field for [u8; 16] {
         out.extend_from_slice(self);
     }
 
-    fn take(input: &mut BytesIn<'_>, _: &Bytes) -> Result<Self, Damage> {
+    fn take(input: &mut ByteReader<'_>, _: &Bytes) -> Result<Self, DecodeError> {
         input.array("an id")
     }
 }
@@ -321,7 +326,7 @@ impl Field for Bytes {
         put_sized(self, out);
     }
 
-    fn take(input: &mut BytesIn<'_>, whole: &Bytes) -> Result<Self, Damage> {
+    fn take(input: &mut ByteReader<'_>, whole: &Bytes) -> Result<Self, DecodeError> {
         input.sized_shared(whole, "bytes")
     }
 }
@@ -331,10 +336,10 @@ impl Field for String {
         put_sized(self.as_bytes(), out);
     }
 
-    fn take(input: &mut BytesIn<'_>, _: &Bytes) -> Result<Self, Damage> {
-        let damage = input.damage("a text");
+    fn take(input: &mut ByteReader<'_>, _: &Bytes) -> Result<Self, DecodeError> {
+        let error = input.error("a text");
         let bytes = input.sized("a text")?.to_vec();
-        Self::from_utf8(bytes).map_err(|_| damage)
+        Self::from_utf8(bytes).map_err(|_| error)
     }
 }
 
@@ -346,7 +351,7 @@ impl<T: Field> Field for Option<T> {
         }
     }
 
-    fn take(input: &mut BytesIn<'_>, whole: &Bytes) -> Result<Self, Damage> {
+    fn take(input: &mut ByteReader<'_>, whole: &Bytes) -> Result<Self, DecodeError> {
         let is_there = bool::take(input, whole)?;
         is_there.then(|| T::take(input, whole)).transpose()
     }
@@ -360,7 +365,7 @@ impl<T: Field> Field for Vec<T> {
         }
     }
 
-    fn take(input: &mut BytesIn<'_>, whole: &Bytes) -> Result<Self, Damage> {
+    fn take(input: &mut ByteReader<'_>, whole: &Bytes) -> Result<Self, DecodeError> {
         let count = input.count("a count")?;
         (0..count).map(|_| T::take(input, whole)).collect()
     }
@@ -372,12 +377,12 @@ impl<A: Field, B: Field> Field for (A, B) {
         self.1.put(out);
     }
 
-    fn take(input: &mut BytesIn<'_>, whole: &Bytes) -> Result<Self, Damage> {
+    fn take(input: &mut ByteReader<'_>, whole: &Bytes) -> Result<Self, DecodeError> {
         Ok((A::take(input, whole)?, B::take(input, whole)?))
     }
 }
 
-/// Others in terms of those above.
+/// Implements `Field` for a type by converting it to and from another field type.
 macro_rules! as_field {
     ($($name:ty as $other:ty: $into:expr, $from:expr;)*) => {$(
         impl Field for $name {
@@ -386,10 +391,10 @@ macro_rules! as_field {
                 into(self).put(out);
             }
 
-            fn take(input: &mut BytesIn<'_>, whole: &Bytes) -> Result<Self, Damage> {
-                let damage = input.damage(stringify!($name));
+            fn take(input: &mut ByteReader<'_>, whole: &Bytes) -> Result<Self, DecodeError> {
+                let error = input.error(stringify!($name));
                 let from: fn($other) -> Option<Self> = $from;
-                from(Field::take(input, whole)?).ok_or(damage)
+                from(Field::take(input, whole)?).ok_or(error)
             }
         }
     )*};
@@ -409,7 +414,7 @@ as_field! {
     };
 }
 
-/// Enums as the number of their variant and what it holds.
+/// Implements `Field` for enums, which are encoded as a tag followed by the variant's fields.
 macro_rules! variants {
     ($($name:ident { $($tag:literal $variant:ident $(($($held:ident),+))? $({$($field:ident),+})?,)* })*) => {$(
         impl Field for $name {
@@ -423,15 +428,15 @@ macro_rules! variants {
                 }
             }
 
-            fn take(input: &mut BytesIn<'_>, whole: &Bytes) -> Result<Self, Damage> {
-                let damage = input.damage(stringify!($name));
+            fn take(input: &mut ByteReader<'_>, whole: &Bytes) -> Result<Self, DecodeError> {
+                let error = input.error(stringify!($name));
                 match input.byte(stringify!($name))? {
                     $($tag => {
                         $($(let $held = Field::take(input, whole)?;)+)?
                         $($(let $field = Field::take(input, whole)?;)+)?
                         Ok(Self::$variant $(($($held),+))? $({$($field),+})?)
                     })*
-                    _ => Err(damage),
+                    _ => Err(error),
                 }
             }
         }
@@ -476,9 +481,9 @@ variants! {
     }
 }
 
-/// The version byte of what we write.
+/// The format version that is written.
 const VERSION: u8 = 1;
-/// Room for a message about one small row: growing to that from nothing takes six allocations.
+/// The initial buffer capacity, enough for a message about one small row. Growing to it would take six allocations.
 const USUAL_BYTES: usize = 512;
 
 fn encode(message: &impl Field) -> Bytes {
@@ -489,10 +494,10 @@ fn encode(message: &impl Field) -> Bytes {
 }
 
 fn decode<T: Field>(bytes: &Bytes) -> Result<T, CorruptMessage> {
-    let mut input = BytesIn::new(bytes);
-    let read = |input: &mut BytesIn<'_>| {
+    let mut input = ByteReader::new(bytes);
+    let read = |input: &mut ByteReader<'_>| {
         if input.byte("a version")? != VERSION {
-            return Err(Damage {
+            return Err(DecodeError {
                 offset: 0,
                 what: "version 1",
             });
@@ -501,39 +506,40 @@ fn decode<T: Field>(bytes: &Bytes) -> Result<T, CorruptMessage> {
         input.end()?;
         Ok(message)
     };
-    read(&mut input).map_err(|damage| CorruptMessage {
-        offset: damage.offset,
-        what: damage.what,
+    read(&mut input).map_err(|error| CorruptMessage {
+        offset: error.offset,
+        what: error.what,
     })
 }
 
 impl Message {
-    /// The bytes between nodes.
+    /// Returns the wire encoding.
     pub fn encode(&self) -> Bytes {
         encode(self)
     }
 
-    /// Reads [`Message::encode`]. What it holds are slices of `bytes`.
+    /// Decodes the result of [`Message::encode`]. Byte fields are slices of `bytes`.
     pub fn decode(bytes: &Bytes) -> Result<Self, CorruptMessage> {
         decode(bytes)
     }
 }
 
 impl Reply {
-    /// The bytes between nodes.
+    /// Returns the wire encoding.
     pub fn encode(&self) -> Bytes {
         encode(self)
     }
 
-    /// Reads [`Reply::encode`]. What it holds are slices of `bytes`.
+    /// Decodes the result of [`Reply::encode`]. Byte fields are slices of `bytes`.
     pub fn decode(bytes: &Bytes) -> Result<Self, CorruptMessage> {
         decode(bytes)
     }
 }
 
-/// What a client needs to ask what became of a request: which register, and its name. Clients pass it on as a blob.
+/// A ticket lets a client query the outcome of a request. It is an opaque blob of the Paxos instance and the request
+/// ID.
 impl Place {
-    /// The ticket of a request of this register.
+    /// Returns the ticket of a request in this Paxos instance.
     pub fn ticket(&self, request: RequestId) -> Bytes {
         encode(&(self.clone(), request))
     }
@@ -621,7 +627,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_survive_their_bytes_and_no_part_of_them_is_one() {
+    fn messages_round_trip_and_prefixes_are_rejected() {
         for message in samples() {
             let bytes = message.encode();
             assert_eq!(Message::decode(&bytes), Ok(message));
@@ -662,7 +668,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ticket_names_a_register_and_a_request() {
+    fn ticket_round_trips() {
         let ticket = place().ticket(id());
         assert_eq!(Place::of_ticket(&ticket), Ok((place(), id())));
     }

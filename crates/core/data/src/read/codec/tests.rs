@@ -1,9 +1,9 @@
-//! Commands, replies and positions survive their bytes.
+//! Tests that commands, replies and positions round-trip through their encodings.
 
 use super::*;
 use crate::fragment::samples::*;
 use crate::key::row_suffix;
-use crate::partition::world::*;
+use crate::partition::test_support::*;
 use proptest::collection::vec;
 use proptest::prelude::*;
 
@@ -19,7 +19,7 @@ fn position() -> Position {
 }
 
 #[test]
-fn the_worked_examples_are_our_bytes() {
+fn encoding_matches_documented_examples() {
     let command = ReadCommand {
         choice: None,
         table: TableId(Uuid::from_u128(0x0102_0304_0506_0708_090a_0b0c_0d0e_0f10)),
@@ -89,7 +89,7 @@ fn slices_that_overlap_or_descend_are_refused_and_empty_ones_are_not_sent() {
 
 proptest! {
     #[test]
-    fn messages_survive_their_bytes_and_truncations_are_refused(
+    fn messages_round_trip_and_truncations_are_rejected(
         mutations in any_mutations(), command in any_command(), limits in any_limits(),
     ) {
         let test = crate::read::Test {
@@ -122,7 +122,7 @@ proptest! {
     }
 
     #[test]
-    fn no_bytes_make_decoding_or_what_follows_it_panic(
+    fn corrupt_read_messages_never_cause_a_panic(
         mutations in any_mutations(), command in any_command(),
         changes in vec((any::<prop::sample::Index>(), any::<u8>()), 0..6),
         random in vec(any::<u8>(), 0..30),

@@ -1,4 +1,4 @@
-//! One partition of several replies.
+//! Merges one partition across several replies, and computes its read repairs.
 
 use crate::CorruptFragment;
 use crate::Entry;
@@ -15,129 +15,129 @@ use crate::key::static_suffix;
 use crate::partition::RangeTombstones;
 use crate::read::has_same_content;
 use crate::read::window::Window;
-use crate::read::window::compare_places;
+use crate::read::window::compare_suffixes;
 use crate::reconcile::Merger;
 use crate::reconcile::RowVerdict;
 use crate::reconcile::normalize;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
-/// What one reply says of the partition.
+/// One reply's part of the partition.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct PartitionReply<'r> {
     pub(super) entries: &'r [Entry],
-    /// Where in this partition the reply stopped, when it did.
+    /// The suffix at which the reply stopped, if it stopped in this partition.
     pub(super) stopped_after: Option<&'r Bytes>,
 }
 
-/// What they say together.
+/// The result of merging a partition.
 #[derive(Debug, Default)]
 pub(super) struct MergedPartition {
     pub(super) entries: Vec<Entry>,
-    /// For each reply.
+    /// The entries that each reply's replica lacks.
     pub(super) repairs: Vec<Vec<Entry>>,
     /// Rows that count against the limits; one when only the static row is live.
     pub(super) counted_rows: u32,
-    /// Rows of the partition that count, those of earlier pages too.
+    /// The partition's live rows, including those of earlier pages.
     pub(super) rows_seen: u32,
-    /// Where it ends, when that is not its end and not its own limit of rows.
+    /// The suffix at which the merge stopped, unless it reached the end of the partition or the per-partition limit.
     pub(super) stopped_after: Option<Bytes>,
 }
 
-/// A reply's part, sorted out.
+/// One reply's entries for the partition, grouped by kind.
 #[derive(Default)]
-struct Sorted<'r> {
+struct GroupedEntries<'r> {
     deletion: Option<Tombstone>,
     ranges: BTreeMap<&'r Bytes, Tombstone>,
     static_row: Option<&'r Bytes>,
     rows: &'r [Entry],
 }
 
-/// Merges what the replies say, up to `rows_wanted` live rows.
+/// Merges the replies for one partition, up to `rows_wanted` live rows.
 pub(super) fn merge_partition(
     command: &ReadCommand,
     window: Window<'_>,
     replies: &[PartitionReply<'_>],
     rows_wanted: u32,
 ) -> Result<MergedPartition, CorruptFragment> {
-    let sorted = replies
+    let grouped = replies
         .iter()
-        .map(|reply| sort_out(command, reply.entries))
+        .map(|reply| group_entries(command, reply.entries))
         .collect::<Result<Vec<_>, _>>()?;
     let mut end = Position::END;
-    for (reply, sorted) in replies.iter().zip(&sorted) {
-        if let Some(known) = known_until(command, reply, sorted, window.rows_seen)?
-            && compare_places(command.reversed, &known, &end).is_lt()
+    for (reply, grouped) in replies.iter().zip(&grouped) {
+        if let Some(known) = authoritative_until(command, reply, grouped, window.rows_seen)?
+            && compare_suffixes(command.reversed, &known, &end).is_lt()
         {
             end = known;
         }
     }
-    let deletion = sorted.iter().filter_map(|sorted| sorted.deletion).max();
+    let deletion = grouped.iter().filter_map(|grouped| grouped.deletion).max();
     let merge = PartitionMerge {
         command,
         deletion,
-        ranges: united_ranges(&sorted)?,
-        replies: sorted,
+        ranges: united_ranges(&grouped)?,
+        replies: grouped,
         window,
     };
     merge.merge(&end, rows_wanted)
 }
 
-fn sort_out<'r>(
+fn group_entries<'r>(
     command: &ReadCommand,
     entries: &'r [Entry],
-) -> Result<Sorted<'r>, CorruptFragment> {
-    let damage = |what| CorruptFragment { offset: 0, what };
-    let mut sorted = Sorted::default();
+) -> Result<GroupedEntries<'r>, CorruptFragment> {
+    let error = |what| CorruptFragment { offset: 0, what };
+    let mut grouped = GroupedEntries::default();
     let mut previous: Option<&Entry> = None;
     for (index, entry) in entries.iter().enumerate() {
-        let kind = EntryKind::of_suffix(&entry.suffix).ok_or(damage("the kind of an entry"))?;
+        let kind = EntryKind::of_suffix(&entry.suffix).ok_or(error("the kind of an entry"))?;
         let ascends = previous.is_none_or(|previous| {
             if kind == EntryKind::Row {
-                compare_places(command.reversed, &previous.suffix, &entry.suffix).is_lt()
+                compare_suffixes(command.reversed, &previous.suffix, &entry.suffix).is_lt()
             } else {
                 previous.suffix < entry.suffix
             }
         });
         if !ascends {
-            return Err(damage("a reply whose entries are in the order of the read"));
+            return Err(error("a reply whose entries are in the order of the read"));
         }
         previous = Some(entry);
         match kind {
             EntryKind::Header => {
-                sorted.deletion = FragmentView::parse(&entry.fragment)?.deletion();
+                grouped.deletion = FragmentView::parse(&entry.fragment)?.deletion();
             }
             EntryKind::RangeTombstone => {
                 if let Some(deletion) = FragmentView::parse(&entry.fragment)?.deletion() {
-                    sorted.ranges.insert(&entry.suffix, deletion);
+                    grouped.ranges.insert(&entry.suffix, deletion);
                 }
             }
-            EntryKind::Static => sorted.static_row = Some(&entry.fragment),
-            EntryKind::Register => return Err(damage("an entry that reads show")),
+            EntryKind::Static => grouped.static_row = Some(&entry.fragment),
+            EntryKind::Register => return Err(error("an entry that reads show")),
             EntryKind::Row => {
-                if sorted.rows.is_empty() {
-                    sorted.rows = entries.get(index..).unwrap_or_default();
+                if grouped.rows.is_empty() {
+                    grouped.rows = entries.get(index..).unwrap_or_default();
                 }
             }
         }
     }
-    Ok(sorted)
+    Ok(grouped)
 }
 
-/// How far a reply knows the partition: to where it stopped, else to the row at which the
-/// partition had all the rows it may have, else to its end (`None`).
-fn known_until(
+/// Returns the suffix up to which a reply is authoritative: the row that reached the per-partition limit, or else the
+/// reply's stop position. Returns `None` if it is authoritative for the whole partition.
+fn authoritative_until(
     command: &ReadCommand,
     reply: &PartitionReply<'_>,
-    sorted: &Sorted<'_>,
+    grouped: &GroupedEntries<'_>,
     rows_seen: u32,
 ) -> Result<Option<Bytes>, CorruptFragment> {
     let limit = command.limits.rows_per_partition.max(1);
-    let may_be_full = rows_seen as usize + sorted.rows.len() >= limit as usize;
-    if may_be_full && let Some(last) = sorted.rows.last() {
+    let may_be_full = rows_seen as usize + grouped.rows.len() >= limit as usize;
+    if may_be_full && let Some(last) = grouped.rows.last() {
         let mut live_rows = rows_seen;
-        for row in sorted.rows {
-            let verdict = judge(command, &row.fragment, None, &mut Vec::new())?;
+        for row in grouped.rows {
+            let verdict = normalize_for_merge(command, &row.fragment, None, &mut Vec::new())?;
             live_rows = live_rows.saturating_add(u32::from(verdict.live));
         }
         if live_rows >= limit {
@@ -147,7 +147,7 @@ fn known_until(
     Ok(reply.stopped_after.cloned())
 }
 
-fn united_ranges(replies: &[Sorted<'_>]) -> Result<RangeTombstones, CorruptFragment> {
+fn united_ranges(replies: &[GroupedEntries<'_>]) -> Result<RangeTombstones, CorruptFragment> {
     let mut united: BTreeMap<&Bytes, Tombstone> = BTreeMap::new();
     for (suffix, tombstone) in replies.iter().flat_map(|reply| &reply.ranges) {
         let greatest = united.entry(suffix).or_insert(*tombstone);
@@ -164,13 +164,13 @@ fn united_ranges(replies: &[Sorted<'_>]) -> Result<RangeTombstones, CorruptFragm
     Ok(RangeTombstones::new(ranges))
 }
 
-fn judge(
+fn normalize_for_merge(
     command: &ReadCommand,
     fragment: &[u8],
     covering: Option<Tombstone>,
     out: &mut Vec<u8>,
 ) -> Result<RowVerdict, CorruptFragment> {
-    // Replicas have left out what all may forget. What one still tells, others may have missed.
+    // Purge nothing. Replicas have omitted the tombstones that all may purge, and others may lack the remaining ones.
     normalize(fragment, covering, command.now, 0, out)
 }
 
@@ -188,7 +188,7 @@ fn deletion_entry(suffix: Bytes, deletion: Tombstone) -> Entry {
 struct PartitionMerge<'c, 'r> {
     command: &'c ReadCommand,
     window: Window<'c>,
-    replies: Vec<Sorted<'r>>,
+    replies: Vec<GroupedEntries<'r>>,
     deletion: Option<Tombstone>,
     ranges: RangeTombstones,
 }
@@ -228,7 +228,7 @@ impl PartitionMerge<'_, '_> {
         Ok(merged)
     }
 
-    /// The header and the range tombstones that matter for what was read.
+    /// Adds the partition tombstone and the range tombstones that affect the rows read, and their repairs.
     fn merge_deletions(&self, stopped_after: Option<&[u8]>, merged: &mut MergedPartition) {
         let header = self.deletion;
         let window = self.window.until(self.command.reversed, stopped_after);
@@ -269,7 +269,7 @@ impl PartitionMerge<'_, '_> {
             .extend(ranges.map(|(suffix, tombstone)| deletion_entry(suffix, tombstone)));
     }
 
-    /// Merges rows up to `end` or a limit; gives back how many are live and where it stopped.
+    /// Merges rows up to `end` or a limit. Returns the number of live rows and the stop position.
     fn merge_rows(
         &self,
         end: &Bytes,
@@ -284,11 +284,11 @@ impl PartitionMerge<'_, '_> {
         let mut live_rows = 0;
         loop {
             let heads = left.iter().filter_map(|rows| rows.first());
-            let next = heads.min_by(|a, b| compare_places(reversed, &a.suffix, &b.suffix));
+            let next = heads.min_by(|a, b| compare_suffixes(reversed, &a.suffix, &b.suffix));
             let Some(suffix) = next.map(|entry| entry.suffix.clone()) else {
                 break;
             };
-            if compare_places(reversed, &suffix, end).is_gt() {
+            if compare_suffixes(reversed, &suffix, end).is_gt() {
                 break;
             }
             let versions: Vec<Option<&Bytes>> = left
@@ -314,12 +314,12 @@ impl PartitionMerge<'_, '_> {
         Ok((live_rows, self.stop_after(end.clone())))
     }
 
-    /// A stop at this place is one only when something can follow it in the partition.
-    fn stop_after(&self, place: Bytes) -> Option<Bytes> {
-        Some(place).filter(|place| !self.window.is_done_after(self.command.reversed, place))
+    /// Returns the suffix as a stop position, or `None` if no row of the window can follow it.
+    fn stop_after(&self, suffix: Bytes) -> Option<Bytes> {
+        Some(suffix).filter(|suffix| !self.window.is_done_after(self.command.reversed, suffix))
     }
 
-    /// Merges the versions of one entry, and notes who lacks what of it.
+    /// Merges the versions of one entry, and adds the result to the repairs of each replica that differs from it.
     fn merge_entry(
         &self,
         suffix: &Bytes,
@@ -335,7 +335,7 @@ impl PartitionMerge<'_, '_> {
             return Ok((false, None));
         }
         let mut merged = Vec::new();
-        let verdict = judge(self.command, merger.finish(), covering, &mut merged)?;
+        let verdict = normalize_for_merge(self.command, merger.finish(), covering, &mut merged)?;
         if verdict.empty {
             return Ok((false, None));
         }
@@ -349,16 +349,15 @@ impl PartitionMerge<'_, '_> {
             fragment: same.cloned().unwrap_or_else(|| Bytes::from(merged)),
         };
         for (own, repairs) in versions.iter().zip(repairs) {
-            if !self.says_the_same(*own, &entry.fragment, covering)? {
+            if !self.is_up_to_date(*own, &entry.fragment, covering)? {
                 repairs.push(entry.clone());
             }
         }
         Ok((verdict.live, Some(entry)))
     }
 
-    /// Whether a replica that has `own` needs nothing but the deletions that cover the entry to
-    /// say what `merged` does.
-    fn says_the_same(
+    /// Returns whether `own`, with the covering tombstone applied, has the same content as `merged`.
+    fn is_up_to_date(
         &self,
         own: Option<&Bytes>,
         merged: &Bytes,
@@ -371,7 +370,7 @@ impl PartitionMerge<'_, '_> {
             return Ok(true);
         }
         let mut left = Vec::new();
-        judge(self.command, own, covering, &mut left)?;
+        normalize_for_merge(self.command, own, covering, &mut left)?;
         Ok(has_same_content(&left, merged, self.command.now))
     }
 }

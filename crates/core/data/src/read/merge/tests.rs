@@ -9,7 +9,7 @@ use crate::fragment::samples::*;
 use crate::key::header_suffix;
 use crate::key::hidden_clustering;
 use crate::key::row_suffix;
-use crate::partition::world::*;
+use crate::partition::test_support::*;
 use crate::read::LivePartition;
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -71,8 +71,8 @@ fn row_of(store: &mut Store, row: u8, fragment: &crate::Row) {
 }
 
 #[test]
-fn rows_behind_the_first_stop_wait_for_the_next_read() {
-    // Replica 0 has rows 1 and 2 and stops there; replica 1 knows that they are deleted.
+fn merge_ends_at_earliest_stop_position() {
+    // Replica 0 has rows 1 and 2 and stops there; replica 1 has their tombstones.
     let (mut one, mut other) = (Store::default(), Store::default());
     for row in 1..5 {
         row_of(&mut one, row, &insert(10, []));
@@ -103,7 +103,7 @@ fn rows_behind_the_first_stop_wait_for_the_next_read() {
 }
 
 #[test]
-fn what_nodes_note_for_themselves_is_merged_without_a_stop_after_each_partition() {
+fn hidden_rows_are_merged_without_stopping_after_each_partition() {
     let writes = [b"a", b"b", b"c"].map(|key| {
         let mut write = mutation(&Bytes::from_static(key));
         for clustering in [clustering(&[1]), hidden_clustering(&[7; 16])] {
@@ -139,7 +139,7 @@ fn a_repair_with_a_range_tombstone_announces_it() {
 }
 
 #[test]
-fn what_a_repaired_deletion_covers_is_not_repaired_beside_it() {
+fn read_repair_omits_rows_covered_by_repaired_tombstone() {
     let mut stores = [Store::default(), Store::default()];
     row_of(&mut stores[0], 1, &insert(10, []));
     let mut write = mutation(&Bytes::from_static(b"a"));
@@ -157,7 +157,7 @@ fn what_a_repaired_deletion_covers_is_not_repaired_beside_it() {
 }
 
 #[test]
-fn a_replica_whose_row_says_the_same_under_a_repaired_deletion_gets_only_that() {
+fn read_repair_sends_only_the_tombstone_if_the_row_then_matches() {
     let row = update([live(0, 10, b"old"), at_path(b"p", live(1, 20, b"new"))]);
     let mut stores = [Store::default(), Store::default()];
     for store in &mut stores {
@@ -172,7 +172,7 @@ fn a_replica_whose_row_says_the_same_under_a_repaired_deletion_gets_only_that() 
 }
 
 #[test]
-fn a_partition_that_one_replica_cut_at_its_own_limit_is_known_no_further() {
+fn merge_stops_where_a_replica_reached_the_per_partition_limit() {
     let (mut one, mut other) = (Store::default(), Store::default());
     for row in 1..4 {
         row_of(&mut one, row, &insert(10, []));
@@ -196,8 +196,8 @@ fn a_partition_that_one_replica_cut_at_its_own_limit_is_known_no_further() {
 }
 
 #[test]
-fn a_partition_that_is_full_is_not_read_on_where_a_reply_stopped_in_it() {
-    // Row 2 is as many bytes as one replica may answer; both rows together are all there may be.
+fn partition_at_its_limit_is_not_resumed() {
+    // Row 2 alone reaches the byte limit; rows 1 and 2 together reach the per-partition limit.
     let (mut one, mut other) = (Store::default(), Store::default());
     row_of(&mut one, 2, &insert(10, [live(0, 10, &[7; 200])]));
     row_of(&mut one, 3, &insert(10, []));
@@ -220,9 +220,8 @@ fn a_partition_that_is_full_is_not_read_on_where_a_reply_stopped_in_it() {
 }
 
 #[test]
-fn a_partition_that_is_full_ends_a_read_of_it_wherever_a_reply_stopped() {
-    // The first replica knows that row 1 lives, the other one that an older version of it does not,
-    // and stops there for the bytes of it.
+fn per_partition_limit_ends_a_single_partition_read() {
+    // The first replica has row 1 live. The second has an older tombstone for it, and stops there at the byte limit.
     let (mut one, mut other) = (Store::default(), Store::default());
     row_of(&mut one, 1, &update([live(0, 17, b"")]));
     row_of(&mut other, 1, &update([dead(0, 15, 92)]));
@@ -247,7 +246,7 @@ fn a_partition_that_is_full_ends_a_read_of_it_wherever_a_reply_stopped() {
 }
 
 #[test]
-fn replicas_that_differ_in_what_a_sweep_did_need_no_repair() {
+fn swept_and_unswept_replicas_need_no_repair() {
     let mut stores = [Store::default(), Store::default()];
     for store in &mut stores {
         row_of(store, 1, &update([expiring(0, 10, 10, 90, b"v")]));
@@ -262,7 +261,7 @@ fn replicas_that_differ_in_what_a_sweep_did_need_no_repair() {
 }
 
 #[test]
-fn replicas_that_noted_other_seconds_for_one_deletion_agree_on_what_it_covers() {
+fn digests_converge_despite_different_local_deletion_times() {
     let mut stores = [Store::default(), Store::default()];
     for (store, noted_secs) in stores.iter_mut().zip([92, 96]) {
         row_of(store, 1, &deleted(10, 93));
@@ -275,7 +274,7 @@ fn replicas_that_noted_other_seconds_for_one_deletion_agree_on_what_it_covers() 
         write.insert(header_suffix(), &deleted(10, noted_secs));
         store.apply(&write);
     }
-    // The second at which the older note may be forgotten, the one between them, and the newer one.
+    // Purge times around each of the local deletion times.
     for purge_before_secs in [0, 92, 93, 94, 96, 97] {
         let command = ReadCommand {
             purge_before_secs,
@@ -297,7 +296,7 @@ fn no_replies_are_an_empty_complete_result() {
 }
 
 #[test]
-fn a_reply_out_of_order_is_damage() {
+fn unsorted_reply_is_rejected() {
     let mut store = Store::default();
     row_of(&mut store, 1, &insert(10, []));
     row_of(&mut store, 2, &insert(10, []));
@@ -317,7 +316,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(512))]
 
     #[test]
-    fn merged_replies_are_the_answer_of_a_replica_that_has_everything(
+    fn merged_replies_match_a_read_of_the_union(
         mutations in any_mutations(), received in vec(any::<u16>(), 1..4),
         command in any_command(), rows_per_partition in prop_oneof![1u32..4, Just(u32::MAX)],
     ) {
@@ -336,7 +335,7 @@ proptest! {
     }
 
     #[test]
-    fn reading_on_gives_all_there_is_and_leaves_the_replicas_equal(
+    fn paged_read_repair_returns_all_rows_and_converges_replicas(
         mutations in any_mutations(), received in vec(any::<u16>(), 1..4),
         command in any_command(), limits in any_limits(),
     ) {
@@ -370,11 +369,11 @@ proptest! {
             let mut repair = mutation(key);
             repair.entries.clone_from(entries);
             prop_assert!(Mutation::decode(repair.encode()).is_ok());
-            let told = merged.reply.partitions.iter().find(|partition| partition.key == *key);
+            let returned = merged.reply.partitions.iter().find(|partition| partition.key == *key);
             for entry in entries {
                 let kind = EntryKind::of_suffix(&entry.suffix).unwrap();
-                let is_told = told.is_some_and(|told| told.entries.contains(entry));
-                prop_assert!(is_told || kind == EntryKind::Header, "{:?}", entry);
+                let is_returned = returned.is_some_and(|returned| returned.entries.contains(entry));
+                prop_assert!(is_returned || kind == EntryKind::Header, "{:?}", entry);
             }
         }
     }
@@ -413,8 +412,8 @@ proptest! {
     }
 }
 
-/// A reply as rows, with what replicas may differ in made equal: dead cells are dead, and nobody
-/// knows since when.
+/// Returns a reply as rows, with legitimate differences removed: expired cells become tombstones, and local deletion
+/// times become zero.
 fn content(reply: &DataReply, command: &ReadCommand) -> Vec<(Bytes, Bytes, crate::Row)> {
     use crate::CellState;
     let entries = reply.partitions.iter().flat_map(|partition| {

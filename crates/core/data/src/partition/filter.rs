@@ -1,10 +1,10 @@
-//! A read that picks out rows: what it has picked, and the digest of those it could have.
+//! Replica-side filtering: evaluates predicates during a scan, and computes the digest of the candidate rows.
 
 use crate::CorruptFragment;
 use crate::PartitionData;
 use crate::Position;
 use crate::RowDigest;
-use crate::fragment::bytes_in::put_sized;
+use crate::fragment::reader::put_sized;
 use crate::index::vector_hash;
 use crate::read::Choice;
 use crate::read::Chosen;
@@ -17,36 +17,36 @@ use bytes::Bytes;
 use quorate_types::NowInSeconds;
 use quorate_types::Token;
 
-/// Of the keys of the nearest rows in one reply.
+/// The maximum size of the keys in a reply to a nearest-neighbour search.
 const NEAREST_BYTES_MAX: usize = 4 << 20;
 
-/// What is known of a read under way beside its rows.
+/// The filtering state of a read in progress.
 #[derive(Debug)]
-pub(super) struct Choosing<'c> {
+pub(super) struct FilterState<'c> {
     pub(super) choice: &'c Choice,
     now: NowInSeconds,
     digest: u128,
     count: u64,
-    /// Live rows that were candidates,
+    /// The number of live rows that were candidates.
     pub(super) candidates: u32,
-    /// and the rows and partitions that were not.
-    passed_over: u32,
-    /// Whether an index names the rows: then what it names in vain must not decide where a reply stops.
+    /// The number of rows and partitions that were not candidates.
+    skipped: u32,
+    /// Whether an index supplies the rows. If so, stale entries must not influence where the reply stops.
     pub(super) is_by_index: bool,
-    /// Whether the reply ends, however little it has read.
+    /// Whether the reply must end, regardless of the number of rows read.
     pub(super) is_done: bool,
-    /// The tests that the partition's key and static row fulfil.
-    held_by_partition: u64,
-    /// Whether the digest has heard of the partition.
-    is_partition_told: bool,
+    /// A bit mask of the predicates that the partition key and static row satisfy.
+    partition_matches: u64,
+    /// Whether the digest already includes the current partition's key and static row.
+    is_partition_digested: bool,
     last: Option<(Token, Bytes)>,
     content: Vec<u8>,
     pub(super) nearest: Option<NearestRows>,
-    /// Of the row that was looked at last.
+    /// The hash of the vector in the row that was evaluated last.
     pub(super) vector_hash: Option<[u8; 8]>,
 }
 
-/// A live row, or a static one that stands alone.
+/// A live row, or the static row of a partition without rows.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Candidate<'a> {
     pub(super) key: &'a [u8],
@@ -55,7 +55,7 @@ pub(super) struct Candidate<'a> {
     pub(super) fragment: &'a [u8],
 }
 
-impl<'c> Choosing<'c> {
+impl<'c> FilterState<'c> {
     pub(super) fn new(choice: &'c Choice, now: NowInSeconds) -> Box<Self> {
         Box::new(Self {
             choice,
@@ -63,11 +63,11 @@ impl<'c> Choosing<'c> {
             digest: 0,
             count: 0,
             candidates: 0,
-            passed_over: 0,
+            skipped: 0,
             is_by_index: false,
             is_done: false,
-            held_by_partition: 0,
-            is_partition_told: false,
+            partition_matches: 0,
+            is_partition_digested: false,
             last: None,
             content: Vec::new(),
             nearest: choice.nearest().map(NearestRows::new),
@@ -76,33 +76,29 @@ impl<'c> Choosing<'c> {
     }
 
     const fn rows_read(&self) -> u32 {
-        let passed_over = if self.is_by_index {
-            0
-        } else {
-            self.passed_over
-        };
-        self.candidates.saturating_add(passed_over)
+        let skipped = if self.is_by_index { 0 } else { self.skipped };
+        self.candidates.saturating_add(skipped)
     }
 
     pub(super) const fn has_read_enough(&self) -> bool {
         self.is_done || self.rows_read() >= self.choice.rows_read_max
     }
 
-    /// Goes into a partition with this live static row, or an empty one. Gives back whether its rows are to be read.
+    /// Enters a partition. `statics` is its live static row, or empty. Returns whether its rows must be read.
     pub(super) fn enter(&mut self, key: &[u8], statics: &[u8]) -> Result<bool, CorruptFragment> {
         let choice = self.choice;
-        self.held_by_partition =
-            choice.held(statics, self.now, Source::Static)? | choice.held_by_keys(key, None);
-        match self.lead_holds_of_partition() {
+        self.partition_matches = choice.match_mask(statics, self.now, Source::Static)?
+            | choice.key_match_mask(key, None);
+        match self.partition_matches_lead() {
             None => return Ok(true),
-            Some(false) => self.passed_over = self.passed_over.saturating_add(1),
+            Some(false) => self.skipped = self.skipped.saturating_add(1),
             Some(true) if choice.wanted == Wanted::Keys => {
                 self.candidates = self.candidates.saturating_add(1);
             }
             Some(true) => {
-                // Another replica may have its rows, and not what makes them candidates.
+                // Another replica may have the rows but lack the static value that makes them candidates.
                 if choice.is_compared && !statics.is_empty() {
-                    self.tell(key, statics, None);
+                    self.add_to_digest(key, statics, None);
                 }
                 return Ok(true);
             }
@@ -110,34 +106,35 @@ impl<'c> Choosing<'c> {
         Ok(false)
     }
 
-    /// `None`: there is no lead, or it is one of rows.
-    pub(super) fn lead_holds_of_partition(&self) -> Option<bool> {
+    /// Returns whether the partition satisfies the lead predicate, or `None` if there is no partition-level lead.
+    pub(super) fn partition_matches_lead(&self) -> Option<bool> {
         let is_of_partition = self.choice.lead()?.source.is_of_partition();
-        is_of_partition.then_some(self.held_by_partition & 1 != 0)
+        is_of_partition.then_some(self.partition_matches & 1 != 0)
     }
 
-    /// Whether a live row is picked.
-    pub(super) fn picks(&mut self, row: Candidate<'_>) -> Result<bool, CorruptFragment> {
+    /// Evaluates a live row, and returns whether it belongs in the reply. A nearest-neighbour search collects its rows
+    /// separately and returns `false`.
+    pub(super) fn selects(&mut self, row: Candidate<'_>) -> Result<bool, CorruptFragment> {
         let choice = self.choice;
-        let held = self.held_by_partition
-            | choice.held(row.fragment, self.now, Source::Row)?
-            | choice.held_by_keys(row.key, Some(row.suffix));
-        if choice.is_candidate(held) {
+        let match_mask = self.partition_matches
+            | choice.match_mask(row.fragment, self.now, Source::Row)?
+            | choice.key_match_mask(row.key, Some(row.suffix));
+        if choice.is_candidate(match_mask) {
             self.candidates = self.candidates.saturating_add(1);
             if choice.is_compared {
-                self.tell(row.key, row.statics, Some((row.suffix, row.fragment)));
+                self.add_to_digest(row.key, row.statics, Some((row.suffix, row.fragment)));
             }
         } else {
-            self.passed_over = self.passed_over.saturating_add(1);
+            self.skipped = self.skipped.saturating_add(1);
         }
-        let is_picked = held == choice.all();
-        self.count += u64::from(is_picked);
+        let is_selected = match_mask == choice.all();
+        self.count += u64::from(is_selected);
         let (Some(nearest), Some(rows)) = (choice.nearest(), &mut self.nearest) else {
-            return Ok(is_picked);
+            return Ok(is_selected);
         };
         let vector = nearest.vector_in(row.fragment, self.now)?;
         self.vector_hash = vector.filter(|_| self.is_by_index).map(vector_hash);
-        if let Some(vector) = vector.filter(|_| is_picked) {
+        if let Some(vector) = vector.filter(|_| is_selected) {
             rows.offer(
                 rows.probe.closeness(vector),
                 (row.key, row.suffix),
@@ -148,11 +145,11 @@ impl<'c> Choosing<'c> {
         Ok(false)
     }
 
-    fn tell(&mut self, key: &[u8], statics: &[u8], row: Option<(&[u8], &[u8])>) {
+    fn add_to_digest(&mut self, key: &[u8], statics: &[u8], row: Option<(&[u8], &[u8])>) {
         self.content.clear();
         self.content.extend_from_slice(&self.digest.to_be_bytes());
-        if !self.is_partition_told {
-            self.is_partition_told = true;
+        if !self.is_partition_digested {
+            self.is_partition_digested = true;
             put_sized(key, &mut self.content);
             put_content(statics, self.now, &mut self.content);
         }
@@ -163,14 +160,14 @@ impl<'c> Choosing<'c> {
         self.digest = murmur3(&self.content);
     }
 
-    /// The partition was left.
+    /// Resets the per-partition state, and records the partition as the last one read.
     pub(super) fn leave(&mut self, token: Token, key: &Bytes) {
-        self.held_by_partition = 0;
-        self.is_partition_told = false;
+        self.partition_matches = 0;
+        self.is_partition_digested = false;
         self.last = Some((token, key.clone()));
     }
 
-    /// Puts the nearest rows among the partitions, if those were wanted.
+    /// Returns the filter's summary. For a nearest-neighbour search, also appends the keys found to `partitions`.
     pub(super) fn finish(self, partitions: &mut Vec<PartitionData>) -> Chosen {
         let after = |(token, key)| Position::after_partition(token, key, 0);
         let is_count = self.choice.wanted == Wanted::Count;

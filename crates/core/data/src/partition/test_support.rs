@@ -1,5 +1,4 @@
-//! For tests: a small world of writes, a store of their fragments, and a naive model that answers
-//! reads by looking at everything.
+//! Test support: generators for writes and reads, a fake store, and a naive model that answers reads by brute force.
 
 use super::*;
 use crate::Bound;
@@ -81,18 +80,18 @@ impl Store {
     }
 
     pub(crate) fn read(&self, command: &ReadCommand) -> DataReply {
-        // What goes over the wire is what is answered.
+        // Round-trip the command and the reply through their wire encodings.
         let command = ReadCommand::decode(command.encode()).unwrap();
         let reply = read(self, &command).unwrap();
         DataReply::decode(reply.encode()).unwrap()
     }
 
-    /// Puts bytes in the place of an entry, as damage would.
+    /// Overwrites an entry with raw bytes, to simulate corruption.
     pub(crate) fn put(&mut self, key: Vec<u8>, fragment: Vec<u8>) {
         self.pairs.insert(key, fragment);
     }
 
-    /// Sweeps every entry under what covers it.
+    /// Sweeps every entry, applying the tombstones that cover it.
     pub(crate) fn sweep(&mut self, now: NowInSeconds, purge_before_secs: u32) {
         let model = Model::of_store(self);
         let entries = std::mem::take(&mut self.pairs);
@@ -195,7 +194,7 @@ impl ModelPartition {
     }
 }
 
-/// What is live of a row under a deletion, said plainly; `None`: not to be seen.
+/// Returns the live part of a row under a tombstone, or `None` if the row is not visible.
 pub(crate) fn live_of(row: &Row, covering: Option<Tombstone>, now: u32) -> Option<Row> {
     let covering = Row {
         deletion: covering,
@@ -260,7 +259,7 @@ impl Model {
                     .ranges
                     .extend(row.deletion.map(|deletion| (slice, deletion)));
             }
-            // No reader of rows sees it.
+            // Paxos state is invisible to reads.
             EntryKind::Register => {}
             EntryKind::Static => partition.static_row = merge_rows(&partition.static_row, &row),
             EntryKind::Row => {
@@ -271,7 +270,7 @@ impl Model {
         }
     }
 
-    /// What a read without `limits.rows` and `after` gives.
+    /// Returns the expected result of a read, ignoring `limits.rows` and `after`.
     pub(crate) fn read(&self, command: &ReadCommand) -> Vec<LivePartition> {
         let now = command.now.0;
         let is_meant = |token: Token, key: &Bytes| match &command.target {
@@ -315,7 +314,7 @@ pub(crate) fn live_part(reply: &DataReply, command: &ReadCommand) -> Vec<LivePar
         .collect()
 }
 
-/// Pages put together; a partition that is continued says its static row again.
+/// Concatenates pages. A partition that spans pages repeats its static row.
 pub(crate) fn join(pages: Vec<Vec<LivePartition>>) -> Vec<LivePartition> {
     let mut joined: Vec<LivePartition> = Vec::new();
     for partition in pages.into_iter().flatten() {
@@ -330,7 +329,7 @@ pub(crate) fn join(pages: Vec<Vec<LivePartition>>) -> Vec<LivePartition> {
     joined
 }
 
-/// Rows that count: a partition with only a live static row counts one.
+/// Counts rows as limits do: a partition with only a live static row counts as one.
 pub(crate) fn count(partitions: &[LivePartition]) -> usize {
     partitions
         .iter()

@@ -1,25 +1,25 @@
-//! Which versions of a row leave nothing of those before: a store may put them in their place, without looking at them.
+//! Detects writes that completely overwrite a row, so that a store can use a put instead of a merge, without reading.
 //!
-//! A version that is newer than all before it, and says something of all that any of them spoke of, is what merging it
-//! with them gives, byte for byte. What rows of a table ever spoke of, and how new their versions are, fits into
-//! some kilobytes: rows that share a place there count as one.
+//! If a version is newer than all earlier versions and writes every column that any of them wrote, merging it with them
+//! yields the same version, byte for byte. `Versions` tracks the written columns and the newest timestamps of a whole
+//! table in a few kilobytes. Rows that hash to the same slot are treated as one row.
 
 use super::codec;
 use super::codec::ItemRef;
 use crate::CorruptFragment;
 use std::ops::BitOr;
 
-/// Places for rows. Versions that overtake each other on their way find none of a neighbour's between them, as a rule.
-const PLACES: usize = 1 << 10;
+/// The number of timestamp slots. It is large enough that reordered writes to different rows rarely share a slot.
+const SLOTS: usize = 1 << 10;
 
-/// What rows speak of: a bit for each of the first columns, as long as they are simple.
+/// A bit set of the parts of a row that were written: the liveness, and each of the first 62 columns if it is simple.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Topics(u64);
+struct ColumnSet(u64);
 
-impl Topics {
+impl ColumnSet {
     const NONE: Self = Self(0);
     const LIVENESS: Self = Self(1 << 62);
-    /// Whatever else there is: collections, deletions, further columns.
+    /// Everything else: collections, deletions and higher-numbered columns.
     const OTHERS: Self = Self(1 << 63);
 
     const fn column(number: u16) -> Self {
@@ -35,7 +35,7 @@ impl Topics {
     }
 }
 
-impl BitOr for Topics {
+impl BitOr for ColumnSet {
     type Output = Self;
 
     fn bitor(self, other: Self) -> Self {
@@ -45,9 +45,9 @@ impl BitOr for Topics {
 
 /// One version of a row.
 struct Version {
-    topics: Topics,
+    columns: ColumnSet,
     deletes_row: bool,
-    /// Timestamps of what it says.
+    /// The range of the version's timestamps.
     oldest: i64,
     newest: i64,
 }
@@ -56,35 +56,35 @@ impl Version {
     fn of(fragment: &[u8]) -> Result<Self, CorruptFragment> {
         let (head, mut items) = codec::open(fragment)?;
         let mut version = Self {
-            topics: Topics::NONE,
+            columns: ColumnSet::NONE,
             deletes_row: head.deletion.is_some(),
             oldest: i64::MAX,
             newest: i64::MIN,
         };
         if let Some(liveness) = head.liveness {
-            version.says(Topics::LIVENESS, liveness.timestamp);
+            version.add(ColumnSet::LIVENESS, liveness.timestamp);
         }
         if let Some(deletion) = head.deletion {
-            version.says(Topics::OTHERS, deletion.deleted_at);
+            version.add(ColumnSet::OTHERS, deletion.deleted_at);
         }
         while let Some(item) = items.next()? {
             match item {
                 ItemRef::ColumnDeletion(_, deletion) => {
-                    version.says(Topics::OTHERS, deletion.deleted_at);
+                    version.add(ColumnSet::OTHERS, deletion.deleted_at);
                 }
                 ItemRef::Cell(cell) if cell.path.is_some() => {
-                    version.says(Topics::OTHERS, cell.timestamp);
+                    version.add(ColumnSet::OTHERS, cell.timestamp);
                 }
                 ItemRef::Cell(cell) => {
-                    version.says(Topics::column(cell.column.0), cell.timestamp);
+                    version.add(ColumnSet::column(cell.column.0), cell.timestamp);
                 }
             }
         }
         Ok(version)
     }
 
-    fn says(&mut self, topic: Topics, timestamp: i64) {
-        self.topics = self.topics | topic;
+    fn add(&mut self, column: ColumnSet, timestamp: i64) {
+        self.columns = self.columns | column;
         self.oldest = self.oldest.min(timestamp);
         self.newest = self.newest.max(timestamp);
     }
@@ -95,61 +95,62 @@ pub fn newest_timestamp(fragment: &[u8]) -> Result<i64, CorruptFragment> {
     Version::of(fragment).map(|version| version.newest)
 }
 
-/// All versions of the rows of a table, as far as it matters to the next one.
+/// A conservative summary of all writes to a table, for deciding whether the next write overwrites its row.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Versions {
-    topics: Topics,
-    /// No timestamp is newer.
+    columns: ColumnSet,
+    /// An upper bound on all timestamps.
     newest: i64,
-    /// The same, of the rows that share a place; empty until the first is written.
-    places: Vec<i64>,
+    /// The upper bound for the rows in each slot. Empty until the first write.
+    slots: Vec<i64>,
 }
 
 impl Versions {
-    /// Of a table without rows.
-    pub const NONE: Self = Self::with(Topics::NONE, i64::MIN);
-    /// Of a table of which nothing is known: nothing will ever be said to replace what is there.
-    pub const UNKNOWN: Self = Self::with(Topics::OTHERS, i64::MAX);
+    /// The summary of an empty table.
+    pub const NONE: Self = Self::with(ColumnSet::NONE, i64::MIN);
+    /// The summary of a table with unknown contents. No write is ever reported as an overwrite.
+    pub const UNKNOWN: Self = Self::with(ColumnSet::OTHERS, i64::MAX);
 
-    const fn with(topics: Topics, newest: i64) -> Self {
+    const fn with(columns: ColumnSet, newest: i64) -> Self {
         Self {
-            topics,
+            columns,
             newest,
-            places: Vec::new(),
+            slots: Vec::new(),
         }
     }
 
-    /// Notes a version of the row with this hash. Whether it replaces all before it: merged with them, it stays as it is.
+    /// Records a write to the row with hash `row`. Returns whether it overwrites all earlier versions, so that merging
+    /// would leave it unchanged.
     #[must_use]
     pub fn note(&mut self, row: u32, fragment: &[u8]) -> bool {
         let Ok(version) = Version::of(fragment) else {
             *self = Self::UNKNOWN;
             return false;
         };
-        if self.places.is_empty() {
-            self.places = vec![self.newest; PLACES];
+        if self.slots.is_empty() {
+            self.slots = vec![self.newest; SLOTS];
         }
-        let Some(newest) = self.places.get_mut(row as usize % PLACES) else {
+        let Some(newest) = self.slots.get_mut(row as usize % SLOTS) else {
             return false;
         };
-        let speaks_of_all = version.deletes_row
-            || !version.topics.include(Topics::OTHERS) && version.topics.include(self.topics);
-        let replaces = speaks_of_all && version.oldest > *newest;
+        let covers_all_columns = version.deletes_row
+            || !version.columns.include(ColumnSet::OTHERS) && version.columns.include(self.columns);
+        let replaces = covers_all_columns && version.oldest > *newest;
         *newest = version.newest.max(*newest);
         self.newest = version.newest.max(self.newest);
-        self.topics = self.topics | version.topics;
+        self.columns = self.columns | version.columns;
         replaces
     }
 
-    /// To be kept with the rows, so that a store goes on where it was.
+    /// Encodes the summary, to be stored with the rows so that it survives a restart.
     pub const fn to_bytes(&self) -> [u8; 16] {
-        (((self.topics.0 as u128) << 64) | (self.newest as u64 as u128)).to_be_bytes()
+        (((self.columns.0 as u128) << 64) | (self.newest as u64 as u128)).to_be_bytes()
     }
 
-    /// What [`Versions::to_bytes`] gave, or a little more: all rows count as having been written last.
+    /// Decodes the result of [`Versions::to_bytes`]. Every slot conservatively gets the table's newest timestamp.
     pub const fn from_bytes(bytes: [u8; 16]) -> Self {
         let both = u128::from_be_bytes(bytes);
-        Self::with(Topics((both >> 64) as u64), both as u64 as i64)
+        Self::with(ColumnSet((both >> 64) as u64), both as u64 as i64)
     }
 }
 
@@ -167,7 +168,7 @@ mod tests {
     use proptest::prelude::*;
     use std::collections::BTreeMap;
 
-    /// Rows as tables mostly see them: written whole or in part, one second after the other or nearly so.
+    /// Generates typical writes: whole or partial rows, with roughly ascending timestamps.
     fn usual_row(at: i64) -> impl Strategy<Value = Row> {
         let timestamp = at * 3 - 5..at * 3 + 5;
         (timestamp, 0u8..16, 0u8..8).prop_map(|(at, columns, kind)| {
@@ -182,12 +183,12 @@ mod tests {
     }
 
     fn history() -> impl Strategy<Value = Vec<(u32, Row)>> {
-        let place = 0u32..2;
-        let usual = (1i64..30).map(|at| (place.clone(), usual_row(at)).boxed());
+        let slot = 0u32..2;
+        let usual = (1i64..30).map(|at| (slot.clone(), usual_row(at)).boxed());
         let usual: Vec<_> = usual.collect();
         let strange = vec(
             (
-                place.clone(),
+                slot.clone(),
                 any_row().prop_filter("a row's", |row| !row.has_range_tombstones),
             ),
             0..3,
@@ -199,8 +200,7 @@ mod tests {
         })
     }
 
-    /// Writes versions of rows, of which those with one number are the same, and stops the store once in between; how
-    /// many replaced what was there.
+    /// Applies numbered row versions, simulating a restart before write `stops_at`. Returns the number of overwrites.
     fn replaced(rows: &[(u32, Row)], stops_at: usize) -> usize {
         let mut store: BTreeMap<u32, Vec<u8>> = BTreeMap::new();
         let (mut versions, mut replaced) = (Versions::NONE, 0);
@@ -222,7 +222,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_replaces_a_row_is_what_merging_gives(rows in history(), stops_at in 0usize..30) {
+        fn detected_overwrite_equals_merge_result(rows in history(), stops_at in 0usize..30) {
             replaced(&rows, stops_at);
         }
     }
@@ -232,13 +232,13 @@ mod tests {
     }
 
     #[test]
-    fn rows_that_are_inserted_whole_replace_those_before() {
+    fn whole_row_inserts_are_overwrites() {
         let rows = [(0, whole(1)), (0, whole(2)), (1, whole(3)), (0, whole(4))];
         assert_eq!(replaced(&rows, 3), 4);
     }
 
     #[test]
-    fn what_is_late_or_partial_or_unknown_replaces_nothing() {
+    fn late_partial_or_unknown_writes_are_not_overwrites() {
         let mut versions = Versions::NONE;
         assert!(versions.note(0, &whole(5).encode()));
         assert!(!versions.note(0, &whole(4).encode()), "late");

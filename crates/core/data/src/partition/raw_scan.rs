@@ -1,9 +1,9 @@
-//! Entries as they are stored, for a replica that is to have them too.
+//! Raw scans for streaming: returns entries and Paxos state as stored, for transfer to another replica.
 //!
 //! # Invariants
 //!
-//! * **CY1** No page holds a row that another entry deletes: that deletion may have come with no other page, since the source had
-//!   forgotten it then.
+//! * **CY1** No page contains a row that another entry's tombstone covers. The source may have purged that tombstone
+//!   when the other pages were read, so the receiver may never get it.
 
 use super::PairCursor;
 use super::Pairs;
@@ -26,10 +26,10 @@ use quorate_types::Token;
 use quorate_types::TokenRange;
 use std::ops::Range;
 
-/// Entries that are passed over before a partition's register is looked up.
+/// The number of entries to step over before seeking to a partition's Paxos state.
 const STEPS_MAX: u32 = 8;
 
-/// The entries of a token range, but for registers, up to the command's limit of bytes.
+/// Returns a page of the entries in a token range, except Paxos state, up to the command's byte limit.
 pub(super) fn copy<P: Pairs>(
     pairs: &P,
     command: &ReadCommand,
@@ -39,22 +39,23 @@ pub(super) fn copy<P: Pairs>(
         return Ok(reply);
     }
     // CY1
-    let judged = ReadCommand {
+    let normalized = ReadCommand {
         target: ReadTarget::Range(range),
         purge_before_secs: 0,
         ..command.clone()
     };
-    read(pairs, &judged)
+    read(pairs, &normalized)
 }
 
-/// A page of which nothing is decoded; `None`: one of its partitions has a header, and so deletions of other entries.
+/// Returns a page without decoding its fragments. Returns `None` if one of its partitions has a header, and may
+/// therefore have tombstones that cover other entries.
 fn as_stored<P: Pairs>(
     pairs: &P,
     command: &ReadCommand,
     range: TokenRange,
 ) -> Result<Option<DataReply>, ReadError<P::Error>> {
-    let mut reply = Gathered::default();
-    // Before the rows: a sweep takes a header after all that it deletes.
+    let mut reply = ReplyBuilder::default();
+    // Check the header before reading the rows: a sweep purges a header only after all data that it covers.
     if let Some(after) = &command.after {
         let header = [
             &partition_prefix(after.token, &after.key)[..],
@@ -69,7 +70,7 @@ fn as_stored<P: Pairs>(
         return Ok(Some(reply.finish(None)));
     };
     while let Some((storage_key, fragment)) = cursor.item().map_err(ReadError::Store)? {
-        let (token, key, suffix) = taken_apart(storage_key)?;
+        let (token, key, suffix) = split_storage_key(storage_key)?;
         match EntryKind::of_suffix(suffix) {
             Some(EntryKind::Header) => return Ok(None),
             Some(EntryKind::Register) => {}
@@ -89,19 +90,19 @@ fn as_stored<P: Pairs>(
     Ok(Some(reply.finish(None)))
 }
 
-/// The registers of a token range, of as many partitions as the command's limits allow rows.
+/// Returns a page of the Paxos state in a token range. The command's row limit applies to the partitions visited.
 pub(super) fn registers<P: Pairs>(
     pairs: &P,
     command: &ReadCommand,
     range: TokenRange,
 ) -> Result<DataReply, ReadError<P::Error>> {
-    let mut reply = Gathered::default();
+    let mut reply = ReplyBuilder::default();
     let Some(mut cursor) = cursor(pairs, command, range) else {
         return Ok(reply.finish(None));
     };
     let mut partitions = 0;
     while let Some((storage_key, _)) = cursor.item().map_err(ReadError::Store)? {
-        let (token, key, suffix) = taken_apart(storage_key)?;
+        let (token, key, suffix) = split_storage_key(storage_key)?;
         let prefix = storage_key.get(..storage_key.len() - suffix.len());
         let register = [prefix.unwrap_or_default(), &register_suffix()].concat();
         let is_before = |cursor: &P::Cursor<'_>| {
@@ -132,7 +133,7 @@ pub(super) fn registers<P: Pairs>(
     Ok(reply.finish(None))
 }
 
-/// Stands at the first entry that is left to read; `None`: there can be none.
+/// Returns a cursor at the first unread entry, or `None` if the remaining key range is empty.
 fn cursor<'p, P: Pairs>(
     pairs: &'p P,
     command: &ReadCommand,
@@ -140,40 +141,40 @@ fn cursor<'p, P: Pairs>(
 ) -> Option<P::Cursor<'p>> {
     let (mut lower, upper) = token_bounds(range);
     if let Some(after) = &command.after {
-        let mut place = partition_prefix(after.token, &after.key);
-        place.extend_from_slice(&after.suffix);
+        let mut resume_key = partition_prefix(after.token, &after.key);
+        resume_key.extend_from_slice(&after.suffix);
         // The first key that can follow.
-        place.push(0);
-        lower = lower.max(place);
+        resume_key.push(0);
+        lower = lower.max(resume_key);
     }
-    let has_room = upper.as_ref().is_none_or(|upper| lower < *upper);
-    has_room.then(|| {
+    let is_nonempty = upper.as_ref().is_none_or(|upper| lower < *upper);
+    is_nonempty.then(|| {
         let mut cursor = pairs.cursor(&lower, upper.as_deref());
         cursor.seek(&lower);
         cursor
     })
 }
 
-fn taken_apart<E>(storage_key: &[u8]) -> Result<(Token, Bytes, &[u8]), ReadError<E>> {
+fn split_storage_key<E>(storage_key: &[u8]) -> Result<(Token, Bytes, &[u8]), ReadError<E>> {
     split_key(storage_key).map_err(|source| ReadError::CorruptKey {
         key: Bytes::copy_from_slice(storage_key),
         source,
     })
 }
 
-/// All entries of a reply in one buffer.
+/// Collects the entries of a reply in a single buffer.
 #[derive(Default)]
-struct Gathered {
+struct ReplyBuilder {
     buffer: Vec<u8>,
     partitions: Vec<(Bytes, Vec<[Range<usize>; 2]>)>,
-    /// About what the reply takes.
+    /// The approximate size of the reply.
     bytes: usize,
 }
 
-/// What a partition or an entry takes beside its bytes.
+/// The assumed overhead of a partition or an entry, in addition to its data.
 const OVERHEAD_BYTES: usize = 64;
 
-impl Gathered {
+impl ReplyBuilder {
     fn take(&mut self, key: &Bytes, suffix: &[u8], fragment: &[u8]) {
         let start = self.buffer.len();
         self.buffer.extend_from_slice(suffix);
@@ -243,7 +244,7 @@ mod tests {
         }
     }
 
-    /// Partitions of up to 20 rows, some with older deletions before them, each with a register behind.
+    /// Returns partitions of up to 20 rows, each with Paxos state and some with older tombstones.
     fn table() -> MemoryTable {
         let mut table = MemoryTable::default();
         for key in 0..20 {
@@ -287,7 +288,7 @@ mod tests {
             for partition in reply.partitions {
                 let id = TableId(Uuid::from_u128(1));
                 let written = Mutation::of_copy(id, Epoch(1), partition).encode();
-                // What the log of the other replica replays.
+                // Round-trip the mutation, as commit log replay on the receiver would.
                 copy.apply(&Mutation::decode(written).unwrap());
             }
             command.after = reply.stopped_at;
@@ -298,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_that_begins_behind_a_deletion_holds_nothing_that_it_deletes() {
+    fn resumed_page_omits_rows_covered_by_partition_tombstone() {
         let (mut table, mut one) = (MemoryTable::default(), mutation(1));
         let [newer, older] = [1, 2].map(|clustering| row_suffix(&[0x40, clustering, 0x38]));
         one.insert(newer, &deleted(9));
@@ -306,7 +307,7 @@ mod tests {
         let target = ReadTarget::Copy(TokenRange::FULL);
         let mut command = ReadCommand::all_of((one.table, one.epoch), target, NowInSeconds(0), 1);
         command.after = read(&table, &command).unwrap().stopped_at;
-        // What a sweep had taken is back: the source has lost power.
+        // Purged entries reappear, as after a power failure on the source.
         one.insert(header_suffix(), &deleted(5));
         one.insert(older.clone(), &deleted(1));
         table.apply(&one);
@@ -316,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn pages_of_entries_and_registers_together_are_the_table() {
+    fn streamed_entries_and_paxos_state_cover_the_table() {
         let table = table();
         for (rows, reply_bytes) in [(3, 100), (u32::MAX, u32::MAX), (1, 1)] {
             let limits = Limits {

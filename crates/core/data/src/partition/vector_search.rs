@@ -1,14 +1,17 @@
-//! The search in a vector index: the short copies in the most promising lists say how near their rows can be at most, and rows are
-//! read, the most promising first, until none that is left can be among the nearest.
+//! Approximate nearest-neighbour (ANN) search in an inverted-list vector index.
 //!
-//! So the answer is exact for the lists that were read. More are read while too few rows pass the tests.
+//! The quantized vectors in the closest lists give an upper bound on each row's score. Rows are read in descending
+//! order of that bound, until no remaining row can be among the nearest.
+//!
+//! The result is therefore exact for the lists that were read. More lists are read while too few rows match the
+//! predicates.
 
 use super::PairCursor;
 use super::Pairs;
 use super::ReadError;
 use super::indexed::Built;
+use super::indexed::IndexLookup;
 use super::indexed::SUSPECTS_MAX;
-use super::indexed::Served;
 use super::indexed::partition_of;
 use super::indexed::split_term;
 use super::scan::PartitionScan;
@@ -25,9 +28,9 @@ use crate::read::Source;
 use crate::vector::Closeness;
 use std::collections::BinaryHeap;
 
-/// Of all entries, one in so many is looked at.
-const SHARE: u64 = 20;
-/// Keys of entries that are kept before their rows are read.
+/// A search examines at least one in this many index entries.
+const PROBE_DIVISOR: u64 = 20;
+/// The maximum size of the entry keys that are buffered before their rows are read.
 const PENDING_BYTES_MAX: usize = 4 << 20;
 /// Reading this many bytes of a static row counts like reading one more row.
 const STATIC_BYTES_PER_ROW: usize = 2_048;
@@ -36,12 +39,13 @@ const STATIC_BYTES_PER_ROW: usize = 2_048;
 #[derive(Debug, Default)]
 struct Pending {
     keys: Vec<u8>,
-    /// How near at most, and where the key stands.
+    /// Each entry's upper bound on the score, and the start and end of its key in `keys`.
     entries: Vec<(Closeness, usize, usize)>,
 }
 
-/// Looks for the nearest rows in their index. `false`: there is none, the lead finds few enough rows to measure them all, or so few
-/// pass the tests that a scan costs less; what was read counts for nothing then.
+/// Searches the vector index for the nearest rows. Returns `false` if there is no such index, if the lead predicate
+/// matches few enough rows to score them all, or if so few rows match that a scan is cheaper. The caller must then
+/// discard `scan`.
 pub(super) fn read_nearest<P: Pairs>(
     pairs: &P,
     scan: &mut Scan<'_>,
@@ -63,7 +67,9 @@ pub(super) fn read_nearest<P: Pairs>(
     let (Some(built), Some(probe)) = (built, scan.nearest().map(|rows| rows.probe.clone())) else {
         return Ok(false);
     };
-    if let Some(lead) = choice.lead().and_then(|lead| Served::of(lead, indexes))
+    if let Some(lead) = choice
+        .lead()
+        .and_then(|lead| IndexLookup::of(lead, indexes))
         && lead
             .count(pairs, VECTORS_EXACT_MAX)?
             .is_some_and(|count| count <= VECTORS_EXACT_MAX)
@@ -72,7 +78,7 @@ pub(super) fn read_nearest<P: Pairs>(
     }
     scan.count_only_candidates();
     let (from, to) = token_bounds(*range);
-    let enough = VECTORS_EXACT_MAX.max(built.entries / SHARE);
+    let enough = VECTORS_EXACT_MAX.max(built.entries / PROBE_DIVISOR);
     let (mut pending, mut seen) = (Pending::default(), 0);
     let mut rows_left = choice.rows_read_max;
     for list in built.generation.centres.lists_for(&probe) {
@@ -80,11 +86,11 @@ pub(super) fn read_nearest<P: Pairs>(
         let end = built.generation.key(&[&list_start(list), &[0xFF; 9]]);
         let mut cursor = pairs.cursor(&start, Some(&end));
         cursor.seek(&start);
-        while let Some((key, short)) = cursor.item().map_err(ReadError::Store)? {
+        while let Some((key, quantized)) = cursor.item().map_err(ReadError::Store)? {
             let (_, row) = split_term(key, VECTOR_TERM_BYTES)?;
             if row >= &from[..] && to.as_deref().is_none_or(|to| row < to) {
                 seen += 1;
-                pending.add(key, probe.at_most(short), scan);
+                pending.add(key, probe.at_most(quantized), scan);
             }
             cursor.next();
             if pending.keys.len() > PENDING_BYTES_MAX
@@ -118,7 +124,7 @@ impl Pending {
         }
     }
 
-    /// Reads their rows as long as it is worth it; `false`: more than are left would have to be.
+    /// Reads the pending rows while they can improve the result. Returns `false` if that would exceed `rows_left`.
     fn read<P: Pairs>(
         &mut self,
         pairs: &P,
@@ -131,7 +137,7 @@ impl Pending {
         while let Some((at_most, start, end)) = entries.pop()
             && Some(at_most) > farthest(scan)
         {
-            // Each row of a partition pays for its deletions of ranges again; a scan would once.
+            // A partition's range tombstones are read again for each of its rows, whereas a scan would read them once.
             let cost = 1 + std::mem::take(&mut scan.ranges_read) / 8;
             let Some(left) = rows_left.checked_sub(cost) else {
                 return Ok(false);
@@ -160,7 +166,7 @@ impl Pending {
                 suspects.extend(Suspect::of(entry.to_vec(), row_at));
             }
             scan.close(partition)?;
-            // Rows are read in no order: there is no place to go on from.
+            // Rows are not read in key order, so there is no position to resume from.
             (scan.tombstones, scan.stopped_at) = (0, None);
         }
         Ok(true)

@@ -1,14 +1,14 @@
-//! One condition on one column, as replicas test it; and its bytes.
+//! Single-column predicates: their evaluation on replicas and their wire encoding.
 
 use super::codec::read_bool;
 use crate::ColumnId;
 use crate::EntryKind;
 use crate::analyzer::Analyzer;
 use crate::analyzer::TokenSearch;
-use crate::fragment::bytes_in::BytesIn;
-use crate::fragment::bytes_in::Damage;
-use crate::fragment::bytes_in::put_sized;
-use crate::fragment::bytes_in::put_varint;
+use crate::fragment::reader::ByteReader;
+use crate::fragment::reader::DecodeError;
+use crate::fragment::reader::put_sized;
+use crate::fragment::reader::put_varint;
 use crate::text::Folding;
 use crate::text::Pattern;
 use bytes::Bytes;
@@ -17,67 +17,67 @@ use quorate_value::Scalar;
 use quorate_value::ordered::decode_component;
 use quorate_value::partition_key_components;
 
-/// One test of one column that rows or partitions have.
+/// A predicate on one column of a row or partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Test {
     /// The column.
     pub source: Source,
-    /// Which of its cells.
+    /// The cells of the column that are tested.
     pub part: TestedPart,
-    /// The type of what is compared, without names of user types.
+    /// The type of the compared values, without the names of user types.
     pub cql_type: CqlType,
-    /// What is done to a text before; the values of the comparison have that behind them.
+    /// The normalization that is applied to text before the comparison. The operands are already normalized.
     pub folding: Folding,
-    /// What it must be.
+    /// The operator and its operands.
     pub comparison: Comparison,
 }
 
-/// Where the values of a column stand.
+/// The location of a column's values.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Source {
-    /// In cells of the row.
+    /// A regular column.
     Row(ColumnId),
-    /// In cells of the partition.
+    /// A static column.
     Static(ColumnId),
-    /// In the clustering, as the last of these columns: their types, and whether they descend.
+    /// A clustering column. Holds the type and descending flag of each clustering column up to and including this one.
     Clustering(Vec<(CqlType, bool)>),
-    /// In the partition key, as this one of so many components.
+    /// A partition key column. Holds its position and the number of key components.
     PartitionKey(u16, u16),
 }
 
-/// Which cells of a column are looked at: one that fits is enough.
+/// The cells of a column that a predicate tests. One matching cell is enough.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TestedPart {
-    /// All that there are.
+    /// The values of all cells.
     Any,
-    /// The one with this path.
+    /// The value of the cell with this path.
     Path(Bytes),
-    /// All, by their paths instead of their values.
+    /// The paths of all cells.
     Keys,
 }
 
-/// What a value must be.
+/// The condition that a value must satisfy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Comparison {
-    /// Whatever it likes.
+    /// Any value matches.
     Anything,
-    /// One of these.
+    /// The value equals one of these.
     OneOf(Vec<Bytes>),
-    /// Between these; each says whether it belongs to the range itself.
+    /// The value lies between a lower and an upper bound. The flag is true for an inclusive bound.
     Between(Option<(Bytes, bool)>, Option<(Bytes, bool)>),
-    /// A text like this.
+    /// The text matches a LIKE pattern.
     Like(Pattern),
     /// A text with a matching token.
     Tokens(TokenSearch),
 }
 
 impl Source {
-    /// Whether all rows of a partition share it.
+    /// Returns whether all rows of a partition share the column's value.
     pub const fn is_of_partition(&self) -> bool {
         matches!(self, Self::Static(_) | Self::PartitionKey(..))
     }
 
-    /// The column, when it has cells.
+    /// Returns the column ID, or `None` for a key column.
     pub(crate) const fn column(&self) -> Option<ColumnId> {
         match self {
             Self::Row(column) | Self::Static(column) => Some(*column),
@@ -85,7 +85,7 @@ impl Source {
         }
     }
 
-    /// Whether it is the same column: user types may have got more fields for one of the two.
+    /// Returns whether both refer to the same column. Types are ignored, because a user type may have gained fields.
     pub(crate) fn is(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Clustering(one), Self::Clustering(other)) => one.len() == other.len(),
@@ -93,7 +93,7 @@ impl Source {
         }
     }
 
-    /// The value of a key column.
+    /// Extracts the value of a key column from a partition key or row suffix.
     pub(crate) fn of_keys(&self, key: &[u8], suffix: &[u8]) -> Option<Bytes> {
         match self {
             Self::Row(_) | Self::Static(_) => None,
@@ -114,7 +114,7 @@ impl Source {
 }
 
 impl Comparison {
-    /// Whether a value of this type is so.
+    /// Returns whether a value of this type satisfies the comparison.
     pub fn holds(&self, cql_type: &CqlType, value: &[u8]) -> bool {
         let compare = |other: &Bytes| cql_type.compare(value, other);
         match self {
@@ -150,12 +150,12 @@ const ANYTHING: u8 = 0;
 const ONE_OF: u8 = 1;
 const BETWEEN: u8 = 2;
 const LIKE: u8 = 3;
-/// From format level 4.
+/// Requires format version 4 or later.
 const TOKENS: u8 = 4;
 /// The folding stands in the upper half of the comparison's byte.
 const FOLDING_SHIFT: u8 = 4;
 
-// As in the metadata.
+// Type codes, the same as in the metadata format.
 const LIST: u16 = 0x20;
 const MAP: u16 = 0x21;
 const SET: u16 = 0x22;
@@ -165,7 +165,7 @@ const FROZEN: u16 = 0x41;
 const TYPE_DEPTH_MAX: usize = 128;
 
 impl Test {
-    /// Whether it holds of a cell, or of the value of a key column.
+    /// Returns whether a cell, or the value of a key column, matches the predicate.
     pub(crate) fn fits(&self, path: Option<&[u8]>, value: &[u8]) -> bool {
         let holds = |wire: &[u8]| {
             let folded = self.folding.apply(wire);
@@ -241,17 +241,17 @@ impl Test {
         }
     }
 
-    pub(super) fn read(input: &mut BytesIn<'_>, bytes: &Bytes) -> Result<Self, Damage> {
+    pub(super) fn read(input: &mut ByteReader<'_>, bytes: &Bytes) -> Result<Self, DecodeError> {
         let source = read_source(input)?;
         let cql_type = read_type(input, TYPE_DEPTH_MAX)?;
-        let wrong_part = input.damage("which cells are tested");
+        let wrong_part = input.error("which cells are tested");
         let part = match input.byte("which cells are tested")? {
             ANY => TestedPart::Any,
             KEYS => TestedPart::Keys,
             PATH => TestedPart::Path(input.sized_shared(bytes, "a path")?),
             _ => return Err(wrong_part),
         };
-        let wrong = input.damage("a comparison");
+        let wrong = input.error("a comparison");
         let byte = input.byte("a comparison")?;
         let folding = Folding::from_byte(byte >> FOLDING_SHIFT);
         let comparison = match byte ^ folding.to_byte() << FOLDING_SHIFT {
@@ -271,7 +271,7 @@ impl Test {
                         return Ok(None);
                     }
                     let value = input.sized_shared(bytes, "a value")?;
-                    Ok::<_, Damage>(Some((value, read_bool(input, "whether it is inside")?)))
+                    Ok::<_, DecodeError>(Some((value, read_bool(input, "whether it is inside")?)))
                 };
                 Comparison::Between(end()?, end()?)
             }
@@ -294,15 +294,15 @@ fn put_all(values: &[impl AsRef<[u8]>], out: &mut Vec<u8>) {
     }
 }
 
-fn read_all(input: &mut BytesIn<'_>, bytes: &Bytes) -> Result<Vec<Bytes>, Damage> {
+fn read_all(input: &mut ByteReader<'_>, bytes: &Bytes) -> Result<Vec<Bytes>, DecodeError> {
     let count = input.count("a count of values")?;
     (0..count)
         .map(|_| input.sized_shared(bytes, "a value"))
         .collect()
 }
 
-fn read_pattern(input: &mut BytesIn<'_>, bytes: &Bytes) -> Result<Pattern, Damage> {
-    let wrong = input.damage("a pattern");
+fn read_pattern(input: &mut ByteReader<'_>, bytes: &Bytes) -> Result<Pattern, DecodeError> {
+    let wrong = input.error("a pattern");
     let pieces = read_all(input, bytes)?.into_iter();
     let pieces = pieces.map(|piece| String::from_utf8(piece.into()).map_err(|_| wrong));
     Ok(Pattern {
@@ -310,9 +310,9 @@ fn read_pattern(input: &mut BytesIn<'_>, bytes: &Bytes) -> Result<Pattern, Damag
     })
 }
 
-fn read_source(input: &mut BytesIn<'_>) -> Result<Source, Damage> {
+fn read_source(input: &mut ByteReader<'_>) -> Result<Source, DecodeError> {
     let number = input.varint_u16("a column")?;
-    let wrong = input.damage("the kind of a column");
+    let wrong = input.error("the kind of a column");
     Ok(match input.byte("the kind of a column")? {
         ROW => Source::Row(ColumnId(number)),
         STATIC => Source::Static(ColumnId(number)),
@@ -322,7 +322,7 @@ fn read_source(input: &mut BytesIn<'_>) -> Result<Source, Damage> {
                 let cql_type = read_type(input, TYPE_DEPTH_MAX)?;
                 Ok((cql_type, read_bool(input, "an order")?))
             });
-            Source::Clustering(columns.collect::<Result<_, Damage>>()?)
+            Source::Clustering(columns.collect::<Result<_, DecodeError>>()?)
         }
         _ => return Err(wrong),
     })
@@ -348,8 +348,8 @@ fn put_type(cql_type: &CqlType, out: &mut Vec<u8>) {
     }
 }
 
-fn read_type(input: &mut BytesIn<'_>, depth_left: usize) -> Result<CqlType, Damage> {
-    let wrong = input.damage("a type");
+fn read_type(input: &mut ByteReader<'_>, depth_left: usize) -> Result<CqlType, DecodeError> {
+    let wrong = input.error("a type");
     let code = input.varint_u16("a type")?;
     if let Some(scalar) = Scalar::from_code(code) {
         return Ok(scalar.into());

@@ -1,10 +1,12 @@
-//! What a replica picks out of the rows that it reads, so that only those travel which are wanted.
+//! Replica-side filters, which evaluate predicates on the replica so that only matching rows are transferred.
 //!
-//! Among several replicas no test can be trusted: of two columns one replica may have the newer value of the
-//! one, and another that of the other. So each also tells a digest of its **candidates**: the live rows for
-//! which the first test holds. Where those agree, what is picked out of them is right, since the cell that wins lies on some replica and
-//! wins there too. Where they differ, the coordinator reads rows as they are: all of them, or, when an index serves the first test, which is
-//! then the **lead**, those that any replica has for a candidate.
+//! With several replicas, a local evaluation alone is unreliable: one replica may have the newer value of one column,
+//! and another replica that of a second column. Each replica therefore also returns a digest of its **candidates**: the
+//! live rows that match the first predicate. If the digests agree, the filtered result is correct, because the winning
+//! cell is on some replica and wins there too.
+//!
+//! If the digests differ, the coordinator reads unfiltered rows. When an index serves the first predicate, which is
+//! then called the **lead**, it reads only the rows that are candidates on some replica. Otherwise it reads all rows.
 
 use super::Source;
 use super::Test;
@@ -15,84 +17,85 @@ use crate::ColumnId;
 use crate::CorruptFragment;
 use crate::Position;
 use crate::RowDigest;
-use crate::fragment::bytes_in::BytesIn;
-use crate::fragment::bytes_in::Damage;
-use crate::fragment::bytes_in::put_sized;
-use crate::fragment::bytes_in::put_varint;
 use crate::fragment::codec;
 use crate::fragment::codec::ItemRef;
+use crate::fragment::reader::ByteReader;
+use crate::fragment::reader::DecodeError;
+use crate::fragment::reader::put_sized;
+use crate::fragment::reader::put_varint;
 use crate::vector::Similarity;
 use bytes::Bytes;
 use quorate_types::NowInSeconds;
 
-/// What is picked out.
+/// A replica-side filter: the predicates and the form of the output.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Choice {
-    /// All that must hold of a row; at most [`Choice::TESTS_MAX`].
+    /// The predicates, all of which a row must match. At most [`Choice::TESTS_MAX`].
     pub tests: Vec<Test>,
-    /// How many of the first of them an index serves. Whether a replica has that index yet changes no answer.
+    /// The number of leading predicates that an index serves. The result does not depend on whether a replica has built
+    /// that index yet.
     pub indexed: u8,
-    /// What is told of the rows.
+    /// The form of the output.
     pub wanted: Wanted,
     /// Whether a partition with nothing but static values counts as a row.
     pub has_static_rows: bool,
     /// Whether candidates will be compared with those of other replicas.
     pub is_compared: bool,
-    /// Live rows after which a reply is cut short, whatever was picked out of them.
+    /// The number of live rows examined after which the reply stops, regardless of how many matched.
     pub rows_read_max: u32,
 }
 
-/// What a replica tells of what it picks.
+/// The output of a filtered read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Wanted {
-    /// The rows.
+    /// The matching rows.
     Rows,
-    /// How many there are.
+    /// The number of matching rows.
     Count,
-    /// The keys of the lead's candidates, with empty fragments; of a lead that partitions have, these without entries.
+    /// The keys of the lead's candidates, with empty fragments. For a partition-level lead, partitions without entries.
     Keys,
-    /// The keys of the nearest, the nearest first, each as a partition of its own, with its closeness for a fragment. The count
-    /// is one when they are fewer than were asked for only because their keys are long.
+    /// The keys of the nearest rows, nearest first. Each is a separate partition, with its score as the fragment. The
+    /// reply's count is 1 if rows were omitted only because their keys are too long.
     Nearest(Box<Nearest>),
-    /// Nothing but, as their count, which of the tests that an index serves has the fewest entries.
+    /// No rows. The reply's count is the position of the indexed predicate with the fewest index entries.
     Lead,
 }
 
-/// Which rows are nearest.
+/// The parameters of a nearest-neighbour search.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Nearest {
-    /// A column of rows. Those without a value are near nothing.
+    /// The vector column, which must be a regular column. Rows without a value are never returned.
     pub column: ColumnId,
-    /// What makes vectors near.
+    /// The similarity function.
     pub similarity: Similarity,
-    /// What they are to be near.
+    /// The query vector.
     pub vector: Bytes,
-    /// How many are wanted; at most [`Nearest::COUNT_MAX`].
+    /// The number of rows to return, at most [`Nearest::COUNT_MAX`].
     pub count: u32,
 }
 
-/// What a reply that was picked out says beside its rows.
+/// The summary that accompanies the rows of a filtered reply.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Chosen {
-    /// How many rows were picked, when their number was wanted.
+    /// The number of matching rows for a count. Nearest-neighbour and lead requests give it other meanings.
     pub count: u64,
-    /// Of the candidates; zero when nobody compares.
+    /// The digest of the candidates, or zero if replicas are not compared.
     pub candidates: RowDigest,
-    /// Live rows that were looked at; where an index found them, only candidates count.
+    /// The number of live rows examined. If an index supplied them, only candidates count.
     pub rows_read: u32,
-    /// After the last partition that was looked at.
+    /// The position after the last partition examined.
     pub read_to: Option<Position>,
-    /// Whether all of the reply was picked: not where replicas differed and rows came as they are.
+    /// Whether the whole reply is filtered. It is not if a digest mismatch caused an unfiltered read.
     pub is_whole: bool,
     /// Whether it answers [`Wanted::Keys`].
     pub is_keys: bool,
 }
 
 impl Nearest {
-    /// Of one reply.
+    /// The maximum number of rows in one reply.
     pub const COUNT_MAX: u32 = 16_384;
 
-    /// The vector of a row.
+    /// Returns the live vector in a row, if any.
     pub(crate) fn vector_in<'f>(
         &self,
         fragment: &'f [u8],
@@ -137,26 +140,26 @@ const COUNT: u8 = 1;
 const KEYS: u8 = 2;
 const NEAREST: u8 = 3;
 const LEAD: u8 = 4;
-/// Added to those when indexes serve tests.
+/// A flag that is combined with the output codes above if indexes serve predicates.
 const INDEXED: u8 = 0x10;
 
 impl Choice {
-    /// Tests that one choice may have.
+    /// The maximum number of predicates in a filter.
     pub const TESTS_MAX: usize = 64;
 
-    /// The test by which rows are found.
+    /// Returns the lead: the predicate whose index is used to find rows.
     pub fn lead(&self) -> Option<&Test> {
         self.tests.first().filter(|_| self.indexed > 0)
     }
 
-    /// Makes another test that an index serves the lead.
+    /// Makes the predicate at position `test` the lead, if an index serves it.
     pub fn let_lead(&mut self, test: usize) {
         if test < usize::from(self.indexed).min(self.tests.len()) {
             self.tests.swap(0, test);
         }
     }
 
-    /// What is looked for, if it is the nearest rows.
+    /// Returns the search parameters if this is a nearest-neighbour search.
     pub fn nearest(&self) -> Option<&Nearest> {
         match &self.wanted {
             Wanted::Nearest(nearest) => Some(nearest),
@@ -164,50 +167,56 @@ impl Choice {
         }
     }
 
-    /// The tests that some cell of a fragment fulfils, by bit.
-    pub(crate) fn held(
+    /// Returns a bit mask of the predicates that some live cell of the fragment satisfies.
+    pub(crate) fn match_mask(
         &self,
         fragment: &[u8],
         now: NowInSeconds,
         source: fn(ColumnId) -> Source,
     ) -> Result<u64, CorruptFragment> {
-        let mut held = 0;
+        let mut match_mask = 0;
         if self.tests.is_empty() {
-            return Ok(held);
+            return Ok(match_mask);
         }
         each_live(fragment, now, |cell, value| {
             let source = source(cell.column);
             for (bit, test) in self.tests.iter().enumerate() {
                 if test.source == source && test.fits(cell.path, value) {
-                    held |= 1 << bit;
+                    match_mask |= 1 << bit;
                 }
             }
         })?;
-        Ok(held)
+        Ok(match_mask)
     }
 
-    /// The tests of key columns that hold, by bit: of a row's clustering, or without one of the partition key.
-    pub(crate) fn held_by_keys(&self, key: &[u8], suffix: Option<&[u8]>) -> u64 {
+    /// Returns a bit mask of the satisfied predicates on key columns: clustering columns if `suffix` is given,
+    /// otherwise partition key columns.
+    pub(crate) fn key_match_mask(&self, key: &[u8], suffix: Option<&[u8]>) -> u64 {
         let holds = |test: &Test| {
             let is_meant = test.source.is_of_partition() == suffix.is_none();
             let value = is_meant.then(|| test.source.of_keys(key, suffix.unwrap_or_default()));
             value.flatten().is_some_and(|value| test.fits(None, &value))
         };
         let tests = self.tests.iter().enumerate();
-        tests.fold(0, |held, (bit, test)| held | u64::from(holds(test)) << bit)
+        tests.fold(0, |match_mask, (bit, test)| {
+            match_mask | u64::from(holds(test)) << bit
+        })
     }
 
-    /// All tests, by bit.
+    /// Returns the bit mask of all predicates.
     pub(crate) fn all(&self) -> u64 {
         let unused = Self::TESTS_MAX - self.tests.len().min(Self::TESTS_MAX);
         u64::MAX.checked_shr(unused as u32).unwrap_or(0)
     }
 
-    /// Whether a row that fulfils these tests is a candidate. What the partition has is no property of the row:
-    /// one replica may have it, and another the row. Only as a lead it chooses, and then whole partitions are candidates.
-    pub(crate) fn is_candidate(&self, held: u64) -> bool {
+    /// Returns whether a row that satisfies the predicates in this bit mask is a candidate.
+    ///
+    /// A partition-level value is not a property of the row: one replica may have the value and another the row. Such a
+    /// predicate therefore restricts candidates only as the lead, and then whole partitions are candidates.
+    pub(crate) fn is_candidate(&self, match_mask: u64) -> bool {
         let first = self.tests.first();
-        held & 1 != 0 || first.is_none_or(|test| self.indexed == 0 && test.source.is_of_partition())
+        match_mask & 1 != 0
+            || first.is_none_or(|test| self.indexed == 0 && test.source.is_of_partition())
     }
 
     pub(super) fn put(&self, out: &mut Vec<u8>) {
@@ -237,8 +246,8 @@ impl Choice {
         }
     }
 
-    pub(super) fn read(input: &mut BytesIn<'_>, bytes: &Bytes) -> Result<Self, Damage> {
-        let wrong = input.damage("a filter mode");
+    pub(super) fn read(input: &mut ByteReader<'_>, bytes: &Bytes) -> Result<Self, DecodeError> {
+        let wrong = input.error("a filter mode");
         let wanted = input.byte("a filter mode")?;
         let indexed = (wanted & INDEXED != 0).then(|| input.byte("a predicate count"));
         let indexed = indexed.transpose()?.unwrap_or(0);
@@ -253,7 +262,7 @@ impl Choice {
         let has_static_rows = read_bool(input, "a boolean")?;
         let is_compared = read_bool(input, "a boolean")?;
         let rows_read_max = input.varint_u32("a limit of rows read")?;
-        let too_many = input.damage("at most 64 predicates");
+        let too_many = input.error("at most 64 predicates");
         let count = input.count("a predicate count")?;
         if count > Self::TESTS_MAX || usize::from(indexed) > count {
             return Err(too_many);
@@ -270,9 +279,9 @@ impl Choice {
     }
 }
 
-fn read_nearest(input: &mut BytesIn<'_>, bytes: &Bytes) -> Result<Box<Nearest>, Damage> {
+fn read_nearest(input: &mut ByteReader<'_>, bytes: &Bytes) -> Result<Box<Nearest>, DecodeError> {
     let column = ColumnId(input.varint_u16("a column")?);
-    let wrong = input.damage("a similarity");
+    let wrong = input.error("a similarity");
     let similarity = match input.byte("a similarity")? {
         0 => Similarity::Cosine,
         1 => Similarity::Euclidean,
@@ -280,7 +289,7 @@ fn read_nearest(input: &mut BytesIn<'_>, bytes: &Bytes) -> Result<Box<Nearest>, 
         _ => return Err(wrong),
     };
     let vector = input.sized_shared(bytes, "a vector")?;
-    let too_many = input.damage("a count of rows");
+    let too_many = input.error("a count of rows");
     let count = input.varint_u32("a count of rows")?;
     if count > Nearest::COUNT_MAX {
         return Err(too_many);
