@@ -1,41 +1,41 @@
-//! What can go wrong in an engine, variant by variant, and what state each leaves behind.
+//! Storage engine errors, and the state that each leaves behind.
 
 use bytes::Bytes;
 use quorate_types::FailureReason;
 use quorate_types::TableId;
 use quorate_types::Token;
 
-/// Why the engine refused or failed.
+/// The reason that the engine rejected or failed an operation.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum EngineError {
-    /// No such table here (yet, or any more). Nothing was done.
+    /// The table does not exist on this node yet, or was dropped. Nothing was done.
     #[error("table {0} is unknown to this node")]
     UnknownTable(TableId),
     /// The mutation was planned before its table was truncated. Nothing was done.
     #[error("table {0} was truncated after the write began")]
     Stale(TableId),
-    /// What is stored cannot be read; other replicas have it. Nothing was changed.
+    /// Stored data is corrupt on this replica. Other replicas can still serve it. Nothing was changed.
     #[error("table {table} contains a corrupt entry: {what} (storage key 0x{key:x})")]
     Corrupt {
-        /// In which table.
+        /// The affected table.
         table: TableId,
-        /// Under which storage key; empty when RocksDB did not say.
+        /// The storage key, or empty if RocksDB did not report it.
         key: Bytes,
-        /// What is wrong.
+        /// A description of the corruption.
         what: String,
     },
-    /// A read met more tombstones than it may.
+    /// A read exceeded its tombstone limit.
     #[error("read {tombstones} tombstones and {live_rows} live rows of table {table}")]
     TooManyTombstones {
-        /// Of which table.
+        /// The affected table.
         table: TableId,
-        /// Tombstones seen when it was refused.
+        /// The number of tombstones read when the limit was exceeded.
         tombstones: u32,
-        /// Live rows seen till then.
+        /// The number of live rows read until then.
         live_rows: u32,
-        /// The token of the partition it was in.
+        /// The token of the partition being read.
         token: Token,
-        /// The key of the partition it was in.
+        /// The key of the partition being read.
         partition: Bytes,
     },
     /// The mutation does not fit in the log. Nothing was done.
@@ -43,15 +43,15 @@ pub enum EngineError {
         "the mutation is {bytes} bytes, which exceeds the commit log's limit of {bytes_max} bytes"
     )]
     TooLarge {
-        /// Its bytes.
+        /// The size of the mutation.
         bytes: usize,
-        /// What may be.
+        /// The maximum size.
         bytes_max: usize,
     },
-    /// Too much waits already. Nothing was done.
+    /// A queue is full or memory is low. Nothing was done.
     #[error("{0}")]
     Overloaded(&'static str),
-    /// No room on the disk. Nothing was acknowledged; writes are taken again when there is room.
+    /// The disk is full. Nothing was acknowledged. Writes are accepted again when space is available.
     #[error("the disk is full: {0}")]
     DiskFull(String),
     /// The engine is closed or closing. Nothing was done.
@@ -70,7 +70,7 @@ pub enum EngineError {
 }
 
 impl EngineError {
-    /// As the protocol's failure codes say it.
+    /// Returns the native protocol's failure code for this error.
     pub const fn reason(&self) -> FailureReason {
         match self {
             Self::UnknownTable(_) => FailureReason::IncompatibleSchema,
@@ -87,7 +87,7 @@ impl EngineError {
         }
     }
 
-    /// Whether nothing was done because there was too much to do.
+    /// Returns whether the operation was rejected, without any effect, because of overload.
     pub const fn is_overloaded(&self) -> bool {
         matches!(self, Self::Overloaded(_))
     }

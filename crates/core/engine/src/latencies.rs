@@ -1,15 +1,15 @@
-//! How long things took, in fixed buckets: two for each power of two, from 64 µs to 16.8 s.
+//! Latency histograms with fixed buckets: two for each power of two, from 64 µs to 16.8 s.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-/// The last one is for whatever took longer.
+/// The number of buckets. The last one has no upper bound.
 const BUCKETS: usize = 38;
-/// Of the first bucket, the exponent of its bound in microseconds.
+/// The base-2 logarithm of the first bucket's upper bound in microseconds.
 const FIRST: u32 = 6;
 
-/// A [`Distribution`] that threads share.
+/// A thread-safe [`Distribution`].
 #[derive(Debug)]
 pub struct Latencies {
     counts: [AtomicU64; BUCKETS],
@@ -25,7 +25,7 @@ impl Default for Latencies {
     }
 }
 
-/// Counts durations; never grows.
+/// A fixed-size histogram of durations.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Distribution {
     counts: [u64; BUCKETS],
@@ -47,13 +47,13 @@ fn bucket_of(micros: u64) -> usize {
         return 0;
     }
     let power = below.ilog2();
-    // Which half of the way to the next power.
+    // Selects the lower or upper half of the interval up to the next power of two.
     let half = below >> (power - 1) & 1;
     let bucket = 2 * (power - FIRST) as usize + half as usize + 1;
     bucket.min(BUCKETS - 1)
 }
 
-/// The longest duration that a bucket counts, seconds; `None` for the last one.
+/// Returns a bucket's inclusive upper bound in seconds, or `None` for the last bucket.
 fn bound_of(bucket: usize) -> Option<f64> {
     let (power, half) = (bucket / 2, bucket % 2);
     let micros = (2 + half as u64) << (power as u32 + FIRST - 1);
@@ -61,7 +61,7 @@ fn bound_of(bucket: usize) -> Option<f64> {
 }
 
 impl Latencies {
-    /// Counts one.
+    /// Records one duration.
     pub fn record(&self, took: Duration) {
         let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
         if let Some(count) = self.counts.get(bucket_of(micros)) {
@@ -70,7 +70,7 @@ impl Latencies {
         self.micros.fetch_add(micros, Relaxed);
     }
 
-    /// What was counted so far.
+    /// Returns a snapshot of the histogram.
     pub fn so_far(&self) -> Distribution {
         Distribution {
             counts: self.counts.each_ref().map(|count| count.load(Relaxed)),
@@ -80,7 +80,7 @@ impl Latencies {
 }
 
 impl Distribution {
-    /// Counts one.
+    /// Records one duration.
     pub fn record(&mut self, took: Duration) {
         let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
         if let Some(count) = self.counts.get_mut(bucket_of(micros)) {
@@ -89,7 +89,7 @@ impl Distribution {
         self.micros = self.micros.wrapping_add(micros);
     }
 
-    /// Takes in what another one has counted.
+    /// Adds the counts of another histogram.
     pub fn add(&mut self, other: &Self) {
         for (sum, count) in self.counts.iter_mut().zip(&other.counts) {
             *sum += count;
@@ -97,7 +97,7 @@ impl Distribution {
         self.micros = self.micros.wrapping_add(other.micros);
     }
 
-    /// How many took at most so many seconds, for each bound; `None`: all.
+    /// Returns each bucket's upper bound in seconds and its cumulative count. The last bound is `None`.
     pub fn cumulated(&self) -> impl Iterator<Item = (Option<f64>, u64)> {
         let counts = self.counts.iter().enumerate();
         counts.scan(0, |sum, (bucket, count)| {
@@ -106,7 +106,7 @@ impl Distribution {
         })
     }
 
-    /// How long all took together.
+    /// Returns the sum of all recorded durations, in seconds.
     pub fn seconds(&self) -> f64 {
         self.micros as f64 / 1e6
     }
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn everything_is_counted_once() {
+    fn histogram_counts_each_duration_once() {
         let (latencies, mut sum) = (Latencies::default(), Distribution::default());
         for millis in 0..30 {
             latencies.record(Duration::from_millis(1 << millis));

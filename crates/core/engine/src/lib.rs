@@ -1,7 +1,7 @@
-//! What a node asks of whatever keeps its rows: the trait [`Engine`] and its nouns.
+//! The storage engine interface: the [`Engine`] trait and the types in its signatures.
 //!
-//! Decides nothing. The engine on disk (`io/storage`) and the one in memory on which the simulator runs
-//! implement the trait as it is, so that the drivers above them are the same code.
+//! The disk engine (`io/storage`) and the simulator's in-memory engine both implement the trait, so the node's services
+//! run the same code on either. This crate contains no storage logic.
 
 mod error;
 mod latencies;
@@ -28,14 +28,14 @@ use std::time::Duration;
 
 /// The rows, hints and logs of one node. Futures complete when the effect is durable.
 pub trait Engine: Send + Sync + 'static {
-    /// Makes a mutation durable (as the log's mode says) and visible. The work starts with
-    /// the call, not with the first poll.
+    /// Makes a mutation visible, and durable as the commit log's sync mode specifies. The work starts with the call,
+    /// not with the first poll.
     fn apply(
         &self,
         mutation: EncodedMutation,
     ) -> impl Future<Output = Result<(), EngineError>> + Send + 'static;
 
-    /// What its disk has room for.
+    /// Returns the classes of writes that the free disk space allows.
     fn room(&self) -> Room {
         Room::Everything
     }
@@ -81,26 +81,27 @@ pub trait Engine: Send + Sync + 'static {
     /// Keeps background work from treating cells as expired after `now`, whatever the system clock shows.
     fn limit_expiry(&self, _now: NowInSeconds) {}
 
-    /// Answers a read.
+    /// Executes a read.
     fn read(
         &self,
         command: ReadCommand,
     ) -> impl Future<Output = Result<DataReply, EngineError>> + Send + 'static;
 
-    /// Follows the schema: empties tables that were truncated, makes room for new ones, drops those that are gone, takes over
-    /// changed options. Waits for the disk (milliseconds per changed table).
+    /// Applies the schema: empties truncated tables, creates new ones, drops absent ones and applies changed options.
+    /// Takes milliseconds of disk I/O per changed table.
     ///
-    /// A table is emptied once for each TRUNCATE, durably: no crash at any point brings its rows back, and what was planned before
-    /// is refused from then on.
+    /// Each TRUNCATE empties its table once, durably: no crash brings the rows back, and mutations planned before it
+    /// are rejected from then on.
     ///
     /// # Errors
-    /// What the disk says. Tables changed till then stay changed; call it again.
+    /// Fails on a disk error. The changes made until then remain, and the call can be repeated.
     fn set_tables(
         &self,
         tables: Vec<Arc<TableSchema>>,
     ) -> impl Future<Output = Result<(), EngineError>> + Send;
 
-    /// Forgets the rows of a table in these ranges, durably: no crash brings them back. Nobody may write there meanwhile.
+    /// Durably deletes a table's rows in these ranges, so that no crash brings them back. The ranges must not be
+    /// written to meanwhile.
     fn clear(
         &self,
         table: TableId,
@@ -111,15 +112,16 @@ pub trait Engine: Send + Sync + 'static {
     fn flush(&self, table: Option<TableId>)
     -> impl Future<Output = Result<(), EngineError>> + Send;
 
-    /// A mark of a token range of a table that stays as it is until something is written there. All that was
-    /// acknowledged before is durable then, whatever the log's mode.
+    /// Returns a mark that stays the same until the table is written to in this token range. All writes acknowledged
+    /// before the call are then durable, regardless of the sync mode.
     fn write_mark(
         &self,
         table: TableId,
         range: TokenRange,
     ) -> impl Future<Output = Result<WriteMark, EngineError>> + Send;
 
-    /// Takes dead data of a token range off the disk. Writes go on meanwhile.
+    /// Runs a sweep (tombstone GC) over a token range, which removes shadowed data, expired values and purgeable
+    /// tombstones from the disk. Writes continue meanwhile.
     fn sweep(
         &self,
         table: TableId,
@@ -127,10 +129,10 @@ pub trait Engine: Send + Sync + 'static {
         policy: PurgePolicy,
     ) -> impl Future<Output = Result<SweepReport, EngineError>> + Send;
 
-    /// Writes a table's files anew, without what was overwritten.
+    /// Compacts a table's files, which removes overwritten data.
     fn compact(&self, table: TableId) -> impl Future<Output = Result<(), EngineError>> + Send;
 
-    /// Numbers of a table.
+    /// Returns the statistics of a table.
     fn table_stats(&self, table: TableId) -> TableStats;
 
     /// Estimates the number and size of a table's partitions in `ranges` by reading a sample of them.
@@ -140,7 +142,7 @@ pub trait Engine: Send + Sync + 'static {
         ranges: Vec<TokenRange>,
     ) -> impl Future<Output = Result<PartitionEstimate, EngineError>> + Send;
 
-    /// How far an index of a table is, by its id. An engine without indexes scans, and answers the same.
+    /// Returns the build state of an index, given its ID. An engine without indexes scans, with the same results.
     fn index_state(&self, _table: TableId, _index: Epoch) -> IndexState {
         IndexState::default()
     }
@@ -152,55 +154,55 @@ pub trait Engine: Send + Sync + 'static {
         None
     }
 
-    /// Keeps a mutation for a node that missed it.
+    /// Stores a mutation for a node that missed it.
     fn store_hint(
         &self,
         target: HostId,
         hint: Hint,
     ) -> impl Future<Output = Result<(), EngineError>> + Send + 'static;
 
-    /// The oldest hints that were not delivered yet, each with the position after it: at least one if
-    /// there is one, and no more than about `bytes_max`.
+    /// Returns the oldest undelivered hints, each with the position after it. Returns about `bytes_max` at most, but at
+    /// least one hint if there is any.
     fn hints(
         &self,
         target: HostId,
         bytes_max: usize,
     ) -> impl Future<Output = Result<Vec<(HintPosition, Hint)>, EngineError>> + Send;
 
-    /// Forgets the hints up to a position that [`Engine::hints`] gave.
+    /// Deletes the hints up to a position that [`Engine::hints`] returned.
     fn hints_delivered(
         &self,
         target: HostId,
         up_to: HintPosition,
     ) -> impl Future<Output = Result<(), EngineError>> + Send;
 
-    /// What is kept, by target.
+    /// Returns a summary of the stored hints for each target.
     fn hint_summary(&self) -> Vec<HintSummary>;
 
-    /// Completes when a failure has left the state on disk unknown, with what failed: no write is
-    /// taken until the engine is opened again.
+    /// Completes, with the reason, when a failure has left the state on disk unknown. The engine then rejects all
+    /// writes until it is reopened.
     fn poisoned(&self) -> impl Future<Output = String> + Send;
 
-    /// The clean end: refuses new writes, answers those taken in, makes everything durable. The next
-    /// start replays nothing.
+    /// Shuts down cleanly: rejects new writes, completes the accepted ones and makes everything durable. The next start
+    /// replays nothing.
     fn close(&self) -> impl Future<Output = Result<(), EngineError>> + Send;
 }
 
-/// What a disk has room for, each with all that comes before it.
+/// The disk admission level: the writes that the free space allows. Each level includes those before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Room {
-    /// No write at all. Tables can be dropped or truncated.
+    /// No writes. Tables can still be dropped or truncated.
     Nothing,
     /// Writes that only delete.
     Deletions,
-    /// What other replicas have and this one lacks: reads wait for that.
+    /// Repair writes, which reads may be waiting for.
     Repairs,
-    /// New rows, hints, ranges that move here.
+    /// All writes, including new rows, hints and streamed ranges.
     Everything,
 }
 
 impl Room {
-    /// Whether there is room for something.
+    /// Checks that this level allows writes of the class `wanted`.
     ///
     /// # Errors
     /// [`EngineError::DiskFull`].
@@ -216,48 +218,49 @@ impl Room {
 /// A mutation kept for a replica that missed it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Hint {
-    /// When the write was made, milliseconds since 1970.
+    /// The time of the write, in milliseconds since 1970.
     pub created_millis: u64,
-    /// The table's gc_grace then: later than that the hint must not be delivered.
+    /// The table's `gc_grace` at that time. The hint must not be delivered after this period.
     pub gc_grace_secs: u32,
     /// The encoded mutation.
     pub mutation: Bytes,
 }
 
-/// The place after a hint, among the hints of its target.
+/// The position after a hint, within the hints of its target.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct HintPosition {
-    /// Which file, in the order they were written.
+    /// The file number. Numbers ascend in the order of writing.
     pub file: u64,
     /// The offset after the hint.
     pub offset: u64,
 }
 
-/// What is kept for one target.
+/// A summary of the stored hints for one target.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HintSummary {
-    /// For whom.
+    /// The node that missed the writes.
     pub target: HostId,
-    /// Files they lie in.
+    /// The number of hint files.
     pub files: u64,
     /// Hints not yet delivered.
     pub hints: u64,
-    /// Bytes of their files.
+    /// The total size of the files.
     pub bytes: u64,
-    /// When the oldest was made, milliseconds since 1970.
+    /// The creation time of the oldest hint, in milliseconds since 1970.
     pub oldest_millis: Option<u64>,
 }
 
 /// See [`Engine::write_mark`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct WriteMark {
-    /// A random number of each time that the engine is opened: what an earlier one forgot was not asked for since.
+    /// The engine's incarnation: a random number chosen at each opening. Write numbers are not persistent, so marks
+    /// from different incarnations never compare equal.
     pub life: u64,
-    /// The number of the last write in that time.
+    /// The sequence number of the last write in this incarnation.
     pub write: u64,
 }
 
-/// Numbers of one table on this node.
+/// The statistics of one table on this node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct TableStats {
     /// Entries (rows, static rows, deletions), as RocksDB estimates them.
@@ -266,45 +269,45 @@ pub struct TableStats {
     pub bytes_on_disk: u64,
     /// Bytes of memtables.
     pub memtable_bytes: u64,
-    /// Files.
+    /// The number of files.
     pub files: u64,
     /// Reads since the start.
     pub reads: u64,
-    /// Deletions that clients' reads had to step over.
+    /// The number of tombstones that client reads stepped over.
     pub tombstones_read: u64,
     /// Mutations applied since the start.
     pub writes: u64,
     /// Sweeps since the start.
     pub sweeps: u64,
-    /// Entries that they dropped or made smaller.
+    /// The number of entries that sweeps dropped or shrank.
     pub swept_entries: u64,
 }
 
-/// An index on this node.
+/// The build state of an index on this node.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct IndexState {
-    /// Whether it has all entries, so that reads use it.
+    /// Whether the index is complete, so that reads use it.
     pub is_built: bool,
-    /// The share of the ring that is done, while it is built or built anew, or waits for that.
+    /// The completed fraction of the ring, while a build or rebuild is running or pending.
     pub building: Option<f64>,
-    /// Entries that were written for it since its last build began.
+    /// The number of entries written since the last build began.
     pub entries_written: u64,
 }
 
-/// What may go.
+/// Specifies the data that a sweep may purge.
 #[derive(Clone)]
 pub struct PurgePolicy {
-    /// By which second expiry is judged.
+    /// The time at which expiry is evaluated.
     pub now: NowInSeconds,
-    /// Tombstones made before this second may go, if the table's gc_grace allows it too.
+    /// Tombstones created before this second may be purged, if the table's `gc_grace` also allows it.
     pub purge_before_secs: u32,
-    /// Whether that still holds: asked again and again in the moment in which something goes. A range that moves meanwhile may get rows
-    /// after their deletion.
+    /// Returns whether the policy is still valid, and is called immediately before each purge. A range that starts to
+    /// move during the sweep may receive rows that are older than their tombstones.
     pub still_holds: Arc<dyn Fn() -> bool + Send + Sync>,
 }
 
 impl PurgePolicy {
-    /// Whatever the table's gc_grace allows.
+    /// Returns a policy that purges everything the table's `gc_grace` allows.
     pub fn after_gc_grace(now: NowInSeconds) -> Self {
         Self {
             now,
@@ -314,19 +317,19 @@ impl PurgePolicy {
     }
 }
 
-/// What a sweep did.
+/// The statistics of a sweep.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct SweepReport {
     /// Entries looked at.
     pub entries_read: u64,
-    /// Entries of which nothing is left.
+    /// Entries that were deleted entirely.
     pub entries_dropped: u64,
-    /// Entries that lost a part.
+    /// Entries from which some data was removed.
     pub entries_rewritten: u64,
-    /// Deletions of partitions and ranges that could go and were kept, since the partition was
-    /// being written or cannot be read wholly. The next sweep tries again.
+    /// Purgeable partition and range tombstones that were kept because the partition was being written or is partly
+    /// corrupt. The next sweep tries again.
     pub tombstones_postponed: u64,
-    /// Entries that cannot be read; they stay.
+    /// Corrupt entries, which are kept.
     pub entries_corrupt: u64,
 }
 
@@ -341,7 +344,7 @@ impl AddAssign for SweepReport {
 }
 
 impl SweepReport {
-    /// Entries that went, or lost a part.
+    /// Returns the number of entries that were dropped or rewritten.
     pub const fn entries_purged(&self) -> u64 {
         self.entries_dropped + self.entries_rewritten
     }
