@@ -1,16 +1,15 @@
-//! W7: how mutations that are in the log become visible.
+//! W7: applies logged mutations to RocksDB, which makes them visible.
 //!
-//! Decides what one turn of the log does: one `WriteBatch` for all mutations of the batch,
-//! with each touched table's new position in the same `WriteBatch`, then the acknowledgements.
-//! Truncations, dropped tables, sweeps and the log's trimming take their turn between mutations.
-//! Appending and syncing is the commit log's.
+//! The commit log appends and syncs a batch of items, then passes it to `ApplySink`. The sink puts all its mutations,
+//! and the new log position of each table that they touch, into one `WriteBatch`, and then acknowledges them. Control
+//! operations (truncations, table drops, sweeps and log trimming) run between mutations.
 //!
 //! ```text
-//!   callers ──submit──▶ queue ──▶ append all · sync · apply (here) · answer all
+//!   callers ──submit──▶ queue ──▶ append all · sync · apply (here) · acknowledge all
 //! ```
 //!
-//! So a write is answered after it was logged and applied (**E1**), and what a table's files hold says by its
-//! position where the log goes on (**E2**).
+//! A write is therefore acknowledged after it is logged and applied (**E1**), and the position in a table's files is
+//! the point at which replay must start (**E2**).
 
 mod control;
 
@@ -20,10 +19,10 @@ use crate::index::put_all;
 use crate::trim::RESUME_PERIOD;
 use crate::trim::resume_after_full_disk;
 pub(crate) use control::Control;
-pub(crate) use control::Turn;
-pub(crate) use control::forget_dirty;
+pub(crate) use control::WriterContext;
+pub(crate) use control::mark_clean;
+pub(crate) use control::run_on_writer;
 pub(crate) use control::submit_control;
-pub(crate) use control::take_turn;
 use std::time::Duration;
 use std::time::Instant;
 
@@ -57,27 +56,27 @@ use std::sync::atomic::Ordering::AcqRel;
 use std::sync::atomic::Ordering::Relaxed;
 use std::thread;
 
-/// A larger mutation takes so long to be synced that threads with other requests leave it to the log's own.
+/// Larger mutations take so long to sync that request threads leave them to the writer thread.
 const QUICK_BYTES_MAX: usize = 64 << 10;
 
-/// What is submitted to the log.
+/// An item in the commit log's queue.
 pub(crate) enum Item {
     Write(Write),
     Control(Control),
 }
 
-/// A mutation, taken apart on the thread of its caller.
+/// A mutation that was prepared on its caller's thread.
 pub(crate) struct Write {
     pub(crate) table: Arc<Table>,
     pub(crate) entries: PreparedEntries,
     pub(crate) ack: Ack,
 }
 
-/// The entries of a mutation and what their keys start with.
+/// The entries of a mutation, and their partition prefix.
 pub(crate) struct PreparedEntries {
     prefix: Vec<u8>,
     mutation: EncodedMutation,
-    /// What they add to the table's indexes.
+    /// The index entries that were derived from the mutation.
     derived: Option<Box<Derived>>,
 }
 
@@ -95,8 +94,8 @@ impl PreparedEntries {
         self.derived.as_ref().map_or(0, |it| it.entries.bytes())
     }
 
-    /// Adds them to a batch: what replaces all that the table has of a row or register as such, which spares every reader the
-    /// search for older versions, everything else as merges.
+    /// Adds the entries to a batch. A row or Paxos state that overwrites all its earlier versions is written as a put,
+    /// which saves readers the search for older versions. Everything else is written as a merge operand.
     pub(crate) fn stage(
         &self,
         table: &Table,
@@ -106,9 +105,9 @@ impl PreparedEntries {
     ) {
         let (row, register) = (EntryKind::Row.byte(), EntryKind::Register.byte());
         let mut entries = self.mutation.entries.iter();
-        // Readers of rows pass a register over.
+        // Row reads skip Paxos state, so it does not disable the rows-only optimization.
         if entries.any(|entry| ![Some(&row), Some(&register)].contains(&entry.suffix.first())) {
-            table.note_more_than_rows();
+            table.mark_has_non_rows();
         }
         let mut versions = table.versions();
         for entry in &self.mutation.entries {
@@ -126,7 +125,7 @@ impl PreparedEntries {
                 batch.merge_cf(family, key.as_slice(), &entry.fragment);
             }
         }
-        // IX4: the indexes may be others than when it was prepared.
+        // IX4: the indexes may have changed since the mutation was prepared.
         if let Some(derived) = self.derived.as_ref().filter(|it| it.is_current(table)) {
             put_all(&derived.entries, family, batch);
         } else if let Some(derived) = Derived::of(table, &self.prefix, &self.mutation) {
@@ -135,47 +134,47 @@ impl PreparedEntries {
     }
 }
 
-/// Whom to tell.
+/// The recipient of a write's acknowledgement.
 pub(crate) enum Ack {
-    One(Told),
+    One(Completion),
     Many(Arc<ManyAck>),
 }
 
-type Tell = Box<dyn FnOnce(Result<(), EngineError>) + Send>;
+type Callback = Box<dyn FnOnce(Result<(), EngineError>) + Send>;
 
-/// Who hears what became of a write, once, whatever it is.
-pub(crate) struct Told {
-    tell: Option<Tell>,
+/// A write's completion callback. It is called exactly once: with an error if it is dropped without a result.
+pub(crate) struct Completion {
+    callback: Option<Callback>,
     health: Arc<Health>,
 }
 
-impl Told {
+impl Completion {
     pub(crate) fn new(
         health: &Arc<Health>,
-        tell: impl FnOnce(Result<(), EngineError>) + Send + 'static,
+        callback: impl FnOnce(Result<(), EngineError>) + Send + 'static,
     ) -> Self {
         Self {
-            tell: Some(Box::new(tell)),
+            callback: Some(Box::new(callback)),
             health: Arc::clone(health),
         }
     }
 
-    fn tell(mut self, result: Result<(), EngineError>) {
-        if let Some(tell) = self.tell.take() {
-            tell(result);
+    fn complete(mut self, result: Result<(), EngineError>) {
+        if let Some(callback) = self.callback.take() {
+            callback(result);
         }
     }
 }
 
-impl Drop for Told {
+impl Drop for Completion {
     fn drop(&mut self) {
-        if let Some(tell) = self.tell.take() {
-            tell(Err(self.health.why_unanswered()));
+        if let Some(callback) = self.callback.take() {
+            callback(Err(self.health.dropped_write_error()));
         }
     }
 }
 
-/// One answer for several mutations: the first error, or that all are applied.
+/// One acknowledgement for several mutations: success if all are applied, otherwise the first error.
 pub(crate) struct ManyAck {
     left: AtomicUsize,
     answer: Mutex<ManyAnswer>,
@@ -183,11 +182,11 @@ pub(crate) struct ManyAck {
 
 struct ManyAnswer {
     error: Option<EngineError>,
-    done: Option<Told>,
+    done: Option<Completion>,
 }
 
 impl ManyAck {
-    pub(crate) fn new(count: usize, done: Told) -> Arc<Self> {
+    pub(crate) fn new(count: usize, done: Completion) -> Arc<Self> {
         Arc::new(Self {
             left: AtomicUsize::new(count),
             answer: Mutex::new(ManyAnswer {
@@ -201,36 +200,36 @@ impl ManyAck {
 impl Ack {
     pub(crate) fn answer(self, result: Result<(), EngineError>) {
         match self {
-            Self::One(told) => told.tell(result),
+            Self::One(completion) => completion.complete(result),
             Self::Many(many) => {
                 let mut answer = many.answer.lock().unwrap_or_else(PoisonError::into_inner);
                 if let Err(error) = result {
                     answer.error.get_or_insert(error);
                 }
                 if many.left.fetch_sub(1, AcqRel) == 1
-                    && let Some(told) = answer.done.take()
+                    && let Some(completion) = answer.done.take()
                 {
-                    told.tell(answer.error.take().map_or(Ok(()), Err));
+                    completion.complete(answer.error.take().map_or(Ok(()), Err));
                 }
             }
         }
     }
 }
 
-/// What of a table is in memtables only.
+/// The log range of a table's unflushed writes.
 #[derive(Debug, Clone)]
 pub(crate) struct Dirty {
     pub(crate) table: Arc<Table>,
-    /// Before the oldest record that no file holds.
+    /// A position at or before the oldest unflushed record.
     pub(crate) from: LogPosition,
-    /// The position that its newest batch stored.
+    /// The position that the table's newest batch stored.
     pub(crate) applied: LogPosition,
 }
 
-/// The tables with something in memtables only.
+/// The tables that have unflushed writes.
 pub(crate) type DirtyTables = BTreeMap<TableId, Dirty>;
 
-/// Notes that a table's memtable holds the records from `from` on, and its position `applied`.
+/// Records that a table's memtable holds the records from `from` on, and the position `applied`.
 pub(crate) fn note_dirty(
     dirty: &mut DirtyTables,
     table: &Arc<Table>,
@@ -253,24 +252,24 @@ pub(crate) fn note_dirty(
         });
 }
 
-/// What the log's turns do to the engine.
+/// Applies the commit log's batches to RocksDB.
 pub(crate) struct ApplySink {
     state: Arc<State>,
     options: WriteOptions,
-    /// Those of a turn that must not wait.
-    quick_options: WriteOptions,
+    /// The write options for a batch that must not block.
+    nonblocking_options: WriteOptions,
     batch: WriteBatch,
     key: Vec<u8>,
     acks: Vec<Ack>,
     touched: Vec<Touched>,
     dirty: DirtyTables,
-    /// What the sweep at work must know of writes.
+    /// Tracks the partitions written during the current sweep.
     watch: Option<SweepWatch>,
     segment: u64,
     /// The position of the last staged record.
     last_staged: LogPosition,
-    /// Tells the trimmer that a segment was begun.
-    rolled: Box<dyn Fn() + Send>,
+    /// Notifies the trimmer that a new segment was started.
+    on_new_segment: Box<dyn Fn() + Send>,
 }
 
 /// A table with entries in the batch that is being staged.
@@ -284,14 +283,14 @@ impl ApplySink {
     pub(crate) fn new(
         state: Arc<State>,
         dirty: DirtyTables,
-        rolled: impl Fn() + Send + 'static,
+        on_new_segment: impl Fn() + Send + 'static,
     ) -> Self {
-        let mut quick_options = write_options();
-        quick_options.set_no_slowdown(true);
+        let mut nonblocking_options = write_options();
+        nonblocking_options.set_no_slowdown(true);
         Self {
             state,
             options: write_options(),
-            quick_options,
+            nonblocking_options,
             batch: WriteBatch::default(),
             key: Vec::new(),
             acks: Vec::new(),
@@ -300,7 +299,7 @@ impl ApplySink {
             watch: None,
             segment: 0,
             last_staged: LogPosition::START,
-            rolled: Box::new(rolled),
+            on_new_segment: Box::new(on_new_segment),
         }
     }
 
@@ -340,8 +339,8 @@ impl ApplySink {
         }
     }
 
-    /// Writes what was staged, `end` being after all of it, and answers; unless RocksDB wants writes to wait,
-    /// and this must not.
+    /// Writes and acknowledges the staged mutations, all of which precede `end`. Returns `Applied::Later` if RocksDB
+    /// cannot accept them now and `may_wait` is false.
     fn commit(&mut self, end: LogPosition, may_wait: bool) -> Applied {
         let Some(result) = self.write_staged(end, may_wait) else {
             return Applied::Later;
@@ -363,7 +362,7 @@ impl ApplySink {
         Applied::Now
     }
 
-    /// `None`: RocksDB took nothing, since it would have had to wait.
+    /// Returns `None` if nothing was written because the write would have blocked.
     fn write_staged(
         &mut self,
         end: LogPosition,
@@ -384,7 +383,7 @@ impl ApplySink {
         let options = if may_wait {
             &self.options
         } else {
-            &self.quick_options
+            &self.nonblocking_options
         };
         loop {
             let failure = match self.state.db.write_opt(&self.batch, options) {
@@ -404,7 +403,7 @@ impl ApplySink {
         }
     }
 
-    /// Lets others see how far the log is.
+    /// Publishes the log's progress to other threads.
     fn publish(&mut self, log: &CommitLog) {
         let end = log.end();
         self.state.log.set_end(end);
@@ -412,12 +411,12 @@ impl ApplySink {
         if end.segment != self.segment {
             self.segment = end.segment;
             publish_segments(&self.state, log);
-            (self.rolled)();
+            (self.on_new_segment)();
         }
     }
 }
 
-/// Lets others see how large the log is.
+/// Publishes the log's size and oldest segment to other threads.
 pub(crate) fn publish_segments(state: &State, log: &CommitLog) {
     let segments = log.segments();
     let bytes = segments.iter().map(|segment| segment.bytes_on_disk).sum();
@@ -460,7 +459,7 @@ impl Sink for ApplySink {
     fn must_sync(item: &Item) -> bool {
         match item {
             Item::Write(write) => write.entries.mutation.has_register(),
-            // Whoever takes a turn may rely on all that came before it.
+            // A control operation may rely on all earlier writes being durable.
             Item::Control(_) => true,
         }
     }
@@ -492,7 +491,7 @@ impl Sink for ApplySink {
                 Item::Write(write) => self.stage(write, position),
                 Item::Control(control) => {
                     self.commit(position, true);
-                    control.run(&mut self.turn(log, position));
+                    control.run(&mut self.context(log, position));
                 }
             }
         }
@@ -518,7 +517,7 @@ impl Sink for ApplySink {
     }
 }
 
-/// After a panic in a turn no more writes are taken, and nobody would hear of it.
+/// Poisons the engine after a panic in a commit batch. Otherwise writes would stop without any report.
 impl Drop for ApplySink {
     fn drop(&mut self) {
         if thread::panicking() {
@@ -529,8 +528,12 @@ impl Drop for ApplySink {
 }
 
 impl ApplySink {
-    fn turn<'a>(&'a mut self, log: &'a mut CommitLog, position: LogPosition) -> Turn<'a> {
-        Turn {
+    fn context<'a>(
+        &'a mut self,
+        log: &'a mut CommitLog,
+        position: LogPosition,
+    ) -> WriterContext<'a> {
+        WriterContext {
             state: &self.state,
             log,
             position,

@@ -1,7 +1,7 @@
 //! Small durable files: the node's identity, its metadata log.
 //!
-//! Decides only that a file is replaced wholly or not at all, and that bytes that changed on disk
-//! are noticed. Knows nothing of what is in them. Works before an engine is opened.
+//! Files are replaced atomically, and a checksum detects corruption. Their contents are opaque to this module. The
+//! store can be used before an engine is opened.
 //!
 //! ```text
 //! file = bytes · crc32(bytes) (4, big endian)
@@ -45,7 +45,7 @@ impl BlobStore {
             .spawn(move || {
                 for write in queue {
                     let written = write_checked(&write.path, &write.bytes);
-                    // Nobody waits any more: nothing to tell.
+                    // Sending fails only if the caller has stopped waiting.
                     let _ = write.done.send(written);
                 }
             })?;
@@ -55,7 +55,7 @@ impl BlobStore {
     /// Reads a blob; `None` when it was never written.
     ///
     /// # Errors
-    /// `InvalidData` when its checksum is wrong, and what the disk says.
+    /// Returns `InvalidData` if the checksum does not match, or the I/O error.
     pub fn load(&self, name: &str) -> io::Result<Option<Vec<u8>>> {
         read_checked(&self.path(name)?)
     }
@@ -106,7 +106,7 @@ pub(crate) fn write_checked(path: &Path, bytes: &[u8]) -> io::Result<()> {
     }
 }
 
-/// Reads what [`write_checked`] wrote; `None` when there is no such file.
+/// Reads a file written by [`write_checked`]. Returns `None` if it does not exist.
 pub(crate) fn read_checked(path: &Path) -> io::Result<Option<Vec<u8>>> {
     let mut bytes = match fs::read(path) {
         Ok(bytes) => bytes,
@@ -127,7 +127,7 @@ pub(crate) fn read_checked(path: &Path) -> io::Result<Option<Vec<u8>>> {
     Ok(Some(bytes))
 }
 
-/// Makes the names in a directory durable.
+/// Makes a directory's entries durable.
 pub(crate) fn sync_directory(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn a_changed_byte_is_noticed() {
+    fn corrupt_blob_fails_its_checksum() {
         let directory = tempfile::tempdir().unwrap();
         let store = BlobStore::open(directory.path()).unwrap();
         block_on(store.persist("log", vec![7; 100])).unwrap();

@@ -1,9 +1,9 @@
-//! Forgetting the rows of token ranges that this node does not replicate, or is about to.
+//! Range cleanup: deletes the rows of token ranges that this node no longer replicates, or is about to stream.
 //!
-//! Decides that they stay forgotten: the deletion is in files, and with it the position in the log up to which the table's files say
-//! everything, before anybody relies on it. And that their space comes back, whether the table is ever written again or not.
+//! The deletion is flushed, together with the table's log position, before the caller relies on it, so replay cannot
+//! restore the rows. Their disk space is reclaimed even if the table is never written again.
 
-use crate::apply::Turn;
+use crate::apply::WriterContext;
 use crate::error;
 use crate::rocks::POSITION_KEY;
 use crate::rocks::position_value;
@@ -17,18 +17,18 @@ use rocksdb::IteratorMode;
 use rocksdb::WriteBatch;
 use std::sync::Arc;
 
-/// Before the keys of the last token only.
+/// The encoding of the maximum token. Only that token's keys sort after it.
 const LAST_TOKEN: [u8; 8] = [0xFF; 8];
 
-/// Before [`clear`]: gives up the files that hold nothing but these ranges. That may uncover older versions of their rows, which
-/// nobody reads; afterwards it could take the deletion along.
+/// Deletes the files that lie entirely within the ranges. This may uncover older row versions, which are never read.
+/// Must run before [`clear`], because afterwards it could remove the range deletion too.
 pub(crate) fn drop_files(state: &State, table: &Table, ranges: &[TokenRange]) {
     for_space(state, table, ranges, |family, lower, upper| {
         state.db.delete_file_in_range_cf(family, lower, upper)
     });
 }
 
-/// After [`clear`] and its flush: has the files that hold other ranges too written anew, when there is nothing more urgent.
+/// Schedules a low-priority compaction of the files that also hold other ranges. Runs after [`clear`] and its flush.
 pub(crate) fn compact_soon(state: &State, table: &Table, ranges: &[TokenRange]) {
     for_space(state, table, ranges, |family, lower, upper| {
         state
@@ -37,7 +37,7 @@ pub(crate) fn compact_soon(state: &State, table: &Table, ranges: &[TokenRange]) 
     });
 }
 
-/// Does something with the bounds of each range that only saves space.
+/// Calls `act` with the key bounds of each range. A failure is only logged, because `act` merely reclaims space.
 fn for_space(
     state: &State,
     table: &Table,
@@ -60,13 +60,13 @@ fn for_space(
     }
 }
 
-/// Deletes all entries of these ranges, in a turn of the writer thread. The caller flushes the table then.
+/// Deletes all entries in these ranges. Runs on the writer thread. The caller must then flush the table.
 pub(crate) fn clear(
-    turn: &Turn<'_>,
+    context: &WriterContext<'_>,
     table: &Table,
     ranges: &[TokenRange],
 ) -> Result<(), EngineError> {
-    let db = &turn.state.db;
+    let db = &context.state.db;
     let Some(family) = table.handle(db).filter(|_| !table.is_dropped()) else {
         return Err(EngineError::UnknownTable(table.id));
     };
@@ -84,8 +84,8 @@ pub(crate) fn clear(
             batch.delete_cf(&family, key);
         }
     }
-    let position = position_value(table, turn.position);
+    let position = position_value(table, context.position);
     batch.put_cf(&family, POSITION_KEY, position);
-    let written = db.write_opt(&batch, turn.options);
-    written.map_err(|error| turn.state.health.rocksdb_failed("write", &error))
+    let written = db.write_opt(&batch, context.options);
+    written.map_err(|error| context.state.health.rocksdb_failed("write", &error))
 }

@@ -1,4 +1,4 @@
-//! What the operator decides about the engine. Knows nothing of files' contents.
+//! The storage engine's settings, and the layout of its directory.
 
 use crate::blob::sync_directory;
 use quorate_commitlog::LogConfig;
@@ -11,8 +11,8 @@ use std::thread;
 pub use quorate_commitlog::DamagePolicy;
 pub use quorate_commitlog::SyncMode;
 
-/// Where the engine lives and how it behaves. [`EngineConfig::new`] gives defaults for a small
-/// machine: an idle engine stays far below 100 MB.
+/// The engine's location and settings. [`EngineConfig::new`] returns defaults for a small machine: an idle engine stays
+/// far below 100 MB.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EngineConfig {
     /// The engine's own directory; created when absent.
@@ -21,45 +21,45 @@ pub struct EngineConfig {
     pub log: LogSettings,
     /// Memory of RocksDB.
     pub memory: MemorySettings,
-    /// Threads that wait for the disk in the place of callers.
+    /// The number of threads for reads that may block on the disk.
     pub read_threads: usize,
     /// Hints for other nodes.
     pub hints: HintSettings,
-    /// Files of tables that are open at once.
+    /// The maximum number of open SST files.
     pub table_files_max: i32,
-    /// With less than this free on the disk, new rows are refused; `None`: by the size of the disk.
+    /// New rows are rejected while less disk space than this is free. `None` derives the value from the disk's size.
     pub disk_free_bytes_min: Option<u64>,
 }
 
-/// When writes are acknowledged and how much log is kept.
+/// The commit log's durability and size settings.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogSettings {
-    /// When an acknowledgement may be given.
+    /// Determines when writes are synced and acknowledged.
     pub sync_mode: SyncMode,
     /// Size of a segment's file. A mutation may take half of it.
     pub segment_bytes: u32,
-    /// What opening does about damage that no crash explains.
+    /// The action to take on opening if the log has corruption that a crash cannot explain.
     pub damage_policy: DamagePolicy,
-    /// Over this, memtables are flushed so that old segments can go. Also what a start after a
-    /// crash replays at most, roughly.
+    /// The log size above which memtables are flushed so that old segments can be deleted. It also roughly bounds the
+    /// replay after a crash.
     pub bytes_max: u64,
 }
 
-/// How much memory the engine may take.
+/// The engine's memory limits.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemorySettings {
     /// Uncompressed blocks, indexes and filters of all tables.
     pub block_cache_bytes: usize,
     /// Memtables of all tables together.
     pub write_buffer_bytes: usize,
-    /// Writes that wait for the log; as much again of hints.
+    /// The maximum size of the writes queued for the commit log. The hint queue has the same limit.
     pub queue_bytes: usize,
 }
 
-/// How hints are kept.
+/// The settings for hint files.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HintSettings {
-    /// A file that has grown to this is followed by another.
+    /// The size at which a new hint file is started.
     pub file_bytes_max: u64,
 }
 
@@ -90,7 +90,7 @@ impl EngineConfig {
         }
     }
 
-    /// Bytes of the largest mutation that the commit log has room for.
+    /// Returns the size of the largest mutation that fits into the commit log.
     pub fn mutation_bytes_max(&self) -> usize {
         self.log_config().record_bytes_max() as usize
     }
@@ -98,12 +98,12 @@ impl EngineConfig {
     pub(crate) fn log_config(&self) -> LogConfig {
         let mut config = LogConfig::new(self.directory.join("commitlog"));
         config.segment_bytes = self.log.segment_bytes;
-        config.sync_mode = planted_sync_mode(self.log.sync_mode);
+        config.sync_mode = effective_sync_mode(self.log.sync_mode);
         config.damage_policy = self.log.damage_policy;
         config
     }
 
-    /// Whether an engine was opened in its directory before, and the files of its tables are still there.
+    /// Returns whether the directory contains the table files of a previously opened engine.
     pub fn has_tables(&self) -> bool {
         self.rocksdb_directory().join("CURRENT").exists()
     }
@@ -128,15 +128,15 @@ impl EngineConfig {
         self.directory.join("lost-writes")
     }
 
-    pub(crate) fn spare_file(&self) -> PathBuf {
+    pub(crate) fn reserve_file(&self) -> PathBuf {
         self.directory.join("spare")
     }
 
-    /// Deletes rows, hints and the node's small files: it is a new one then. The small files go last, and all at once, so that
-    /// after a crash they still say that this is to be done.
+    /// Deletes the rows, hints and state files, which makes this a new node. The state files are removed last and
+    /// atomically, so after a crash they still show that the erase must be repeated.
     ///
     /// # Errors
-    /// What the disk says.
+    /// Fails on an I/O error.
     pub fn erase(&self) -> io::Result<()> {
         let gone = |removed: io::Result<()>| match removed {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
@@ -169,7 +169,7 @@ pub(crate) fn blobs_directory(directory: &Path) -> PathBuf {
     directory.join("blobs")
 }
 
-/// What an acknowledgement of this mode is worth, as a sentence for the log.
+/// Describes the durability guarantee of a sync mode, as a sentence for the log.
 pub(crate) fn guarantee(mode: SyncMode) -> String {
     match mode {
         SyncMode::Group => "acknowledged writes survive power loss: group commit".to_owned(),
@@ -186,14 +186,14 @@ pub(crate) fn guarantee(mode: SyncMode) -> String {
     }
 }
 
-/// The mode as configured; with the planted bug, one that acknowledges before any sync.
+/// Returns the configured mode. With the injected bug, returns a mode that acknowledges before any sync.
 #[cfg(not(feature = "planted-ack-before-sync"))]
-fn planted_sync_mode(mode: SyncMode) -> SyncMode {
+fn effective_sync_mode(mode: SyncMode) -> SyncMode {
     mode
 }
 
 #[cfg(feature = "planted-ack-before-sync")]
-fn planted_sync_mode(_: SyncMode) -> SyncMode {
+fn effective_sync_mode(_: SyncMode) -> SyncMode {
     SyncMode::Periodic {
         interval: std::time::Duration::from_secs(3_600),
     }

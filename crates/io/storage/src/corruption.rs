@@ -4,7 +4,7 @@
 //! intact, but its compactions are paused, because each would fail on the same file. The node later discards the
 //! table and fetches it from other replicas.
 
-use crate::apply::Turn;
+use crate::apply::WriterContext;
 use crate::state::State;
 use crate::table::Table;
 use crate::table::table_of_family;
@@ -78,8 +78,8 @@ pub(crate) fn isolate(state: &State) {
 }
 
 /// Empties a table without reading it. Its corrupt file is kept in the quarantine directory for inspection.
-pub(crate) fn discard(turn: &mut Turn<'_>, table: &Table) -> Result<(), EngineError> {
-    let state = turn.state;
+pub(crate) fn discard(context: &mut WriterContext<'_>, table: &Table) -> Result<(), EngineError> {
+    let state = context.state;
     if table.is_dropped() {
         return Err(EngineError::UnknownTable(table.id));
     }
@@ -97,8 +97,8 @@ pub(crate) fn discard(turn: &mut Turn<'_>, table: &Table) -> Result<(), EngineEr
     }
     let last = state.truncations.of(table.id);
     let truncation = Truncation {
-        position: turn.position,
+        position: context.position,
         epoch: last.map_or(table.truncated(), |last| last.epoch),
     };
-    empty(state, turn.dirty, table, truncation)
+    empty(state, context.dirty, table, truncation)
 }

@@ -1,18 +1,21 @@
-//! The engine on disk, verb by verb: one line of what happens, and where.
+//! `DiskEngine`: the implementation of `Engine` on the commit log and RocksDB.
+//!
+//! This module starts and stops the engine's threads and delegates each operation: writes to `apply`, reads to `read`,
+//! tombstone GC to `sweep` and hints to `hints`. Rare, long operations each run on a thread of their own.
 
 use crate::Counts;
 use crate::EngineConfig;
 use crate::Space;
 use crate::apply::Ack;
 use crate::apply::ApplySink;
+use crate::apply::Completion;
 use crate::apply::Item;
 use crate::apply::ManyAck;
 use crate::apply::PreparedEntries;
-use crate::apply::Told;
-use crate::apply::Turn;
 use crate::apply::Write;
-use crate::apply::forget_dirty;
-use crate::apply::take_turn;
+use crate::apply::WriterContext;
+use crate::apply::mark_clean;
+use crate::apply::run_on_writer;
 use crate::clear::clear;
 use crate::clear::compact_soon;
 use crate::clear::drop_files;
@@ -29,13 +32,13 @@ use crate::read::read;
 use crate::read::spawn_readers;
 use crate::rocks::changeable_options;
 use crate::signal::Signal;
-use crate::space::check_room_for_tables;
+use crate::space::check_space_for_schema_change;
 use crate::space::spawn_watcher;
 use crate::state::State;
 use crate::stats::Figures;
-use crate::stats::SAMPLED;
+use crate::stats::SAMPLE_PERIOD;
+use crate::stats::engine_stats;
 use crate::stats::estimate_partitions;
-use crate::stats::figures;
 use crate::stats::table_stats;
 use crate::sweep;
 use crate::table::Table;
@@ -82,9 +85,8 @@ use std::time::Duration;
 use std::time::Instant;
 use tokio::sync::oneshot;
 
-/// The rows and hints of one node. A clone is a handle to the same engine; when the last one is
-/// dropped its threads end as in a crash: what is in the log is found again, nothing is flushed.
-/// [`DiskEngine::close`] is the clean end.
+/// The rows and hints of one node. A clone is a handle to the same engine. Dropping the last handle stops the threads
+/// without flushing, as in a crash, and the next start replays the log. [`DiskEngine::close`] shuts down cleanly.
 #[derive(Clone)]
 pub struct DiskEngine {
     inner: Arc<Inner>,
@@ -96,11 +98,11 @@ struct Inner {
     readers: Arc<Readers>,
     hints: Hints,
     trim_signal: Arc<Signal>,
-    /// The disk is watched until this is told, or gone.
+    /// Stops the disk space monitor when it is signalled or dropped.
     stop_watching: mpsc::Sender<()>,
     threads: Mutex<Vec<JoinHandle<()>>>,
-    /// One change of the tables at a time.
-    tables_turn: Mutex<()>,
+    /// Serializes schema changes.
+    schema_lock: Mutex<()>,
     /// Held while partitions are sampled, so that concurrent queries do not start a thread each.
     sampling: tokio::sync::Mutex<()>,
     record_bytes_max: usize,
@@ -112,7 +114,7 @@ impl DiskEngine {
     /// have none; tables on disk that are not among them are left for [`DiskEngine::set_tables`].
     ///
     /// # Errors
-    /// When the log is damaged or in use, and what the disk says.
+    /// Fails if the commit log is corrupt or in use, or on an I/O error.
     pub fn open(
         config: EngineConfig,
         tables: &[Arc<TableSchema>],
@@ -125,7 +127,7 @@ impl DiskEngine {
             dirty,
             report,
         } = open_files(config, tables)?;
-        // After the log, whose directory is locked.
+        // Open the hints after the commit log, which locks the directory.
         let hints = Hints::open(&state.config)?;
         let trim_signal = Arc::new(Signal::default());
         let rolled = Arc::clone(&trim_signal);
@@ -146,7 +148,7 @@ impl DiskEngine {
                 trim_signal: Arc::clone(&trim_signal),
                 stop_watching,
                 threads: Mutex::new(Vec::new()),
-                tables_turn: Mutex::new(()),
+                schema_lock: Mutex::new(()),
                 sampling: tokio::sync::Mutex::new(()),
                 record_bytes_max,
                 lost_writes: report.lost_writes.clone(),
@@ -166,36 +168,37 @@ impl DiskEngine {
         Ok((engine, report))
     }
 
-    /// Lets other threads take turns of the log when they have nothing else to do, so that nobody has to be woken for a
-    /// write. Whoever writes something is asked with `will_take_turn` whether it calls
-    /// [`DiskEngine::take_turn`] before it waits for anything.
+    /// Lets otherwise idle threads run commit batches, so that a write need not wake the writer thread.
+    /// `will_take_turn` is called on each submitting thread, and returns whether that thread will call
+    /// [`DiskEngine::take_turn`] before it blocks.
     pub fn share_turns(&self, will_take_turn: fn() -> bool) {
         self.inner.writer.share_turns(will_take_turn);
     }
 
-    /// How long a turn had better wait for more to be written, so that it shares one sync.
+    /// Returns the group commit delay: the time to wait for more writes, so that they share one sync.
     pub fn waits_for_company(&self) -> Duration {
         self.inner.writer.waits_for_company()
     }
 
-    /// Makes durable what was written, applies and answers it: all that waits, without waiting for anything but
-    /// one quick sync. Gives back whether there is more: the caller takes another turn soon.
+    /// Runs one commit batch on the calling thread: syncs, applies and acknowledges the queued writes. Blocks for one
+    /// short sync at most. Returns whether more writes are queued, in which case the caller must call it again soon.
     pub fn take_turn(&self) -> bool {
         self.inner.writer.take_turn()
     }
 
-    /// As [`DiskEngine::apply`] for several mutations, each a record of its own, with one answer: when
-    /// all are applied, or the first error. Others may be applied even so.
+    /// Like [`DiskEngine::apply`] for several mutations, each in its own log record. Succeeds if all are applied.
+    /// Otherwise returns the first error, and the other mutations may still have been applied.
     pub fn apply_many(
         &self,
         mutations: Vec<EncodedMutation>,
     ) -> impl Future<Output = Result<(), EngineError>> + Send + use<> {
         let (done, answer) = oneshot::channel();
-        let told = Told::new(&self.inner.state.health, |result| drop(done.send(result)));
+        let completion =
+            Completion::new(&self.inner.state.health, |result| drop(done.send(result)));
         if mutations.is_empty() {
-            Ack::One(told).answer(Ok(()));
+            Ack::One(completion).answer(Ok(()));
         } else {
-            let many = ManyAck::new(mutations.len(), told);
+            let many = ManyAck::new(mutations.len(), completion);
             for mutation in mutations {
                 self.submit(mutation, Ack::Many(Arc::clone(&many)));
             }
@@ -203,24 +206,28 @@ impl DiskEngine {
         answered(answer)
     }
 
-    /// As [`Engine::apply`]; `told` hears of the end, once, on whatever thread that comes. It must not wait.
+    /// Like [`Engine::apply`], but calls `on_complete` once with the result, on any thread. The callback must not
+    /// block.
     pub fn apply_then(
         &self,
         mutation: EncodedMutation,
-        told: impl FnOnce(Result<(), EngineError>) + Send + 'static,
+        on_complete: impl FnOnce(Result<(), EngineError>) + Send + 'static,
     ) {
         thread_local!(static WRITES: Cell<u64> = const { Cell::new(0) });
         let state = &self.inner.state;
-        let told = if WRITES.replace(WRITES.get() + 1).is_multiple_of(SAMPLED) {
+        let completion = if WRITES
+            .replace(WRITES.get() + 1)
+            .is_multiple_of(SAMPLE_PERIOD)
+        {
             let (begun, counts) = (Instant::now(), Arc::clone(&state.counts));
-            Told::new(&state.health, move |applied| {
+            Completion::new(&state.health, move |applied| {
                 counts.writes.record(begun.elapsed());
-                told(applied);
+                on_complete(applied);
             })
         } else {
-            Told::new(&state.health, told)
+            Completion::new(&state.health, on_complete)
         };
-        self.submit(mutation, Ack::One(told));
+        self.submit(mutation, Ack::One(completion));
     }
 
     fn submit(&self, mutation: EncodedMutation, ack: Ack) {
@@ -242,7 +249,7 @@ impl DiskEngine {
         }
     }
 
-    /// The table that a mutation may be written to now.
+    /// Returns the mutation's table, or the reason that the write must be rejected.
     fn writable_table(&self, mutation: &EncodedMutation) -> Result<Arc<Table>, EngineError> {
         let state = &self.inner.state;
         state.health.check_writable()?;
@@ -258,7 +265,7 @@ impl DiskEngine {
     /// the disk.
     ///
     /// # Errors
-    /// When the name is taken or none, and what the disk says.
+    /// Fails if the name is invalid or already in use, or on an I/O error.
     pub fn snapshot(&self, name: &str) -> Result<PathBuf, EngineError> {
         let state = &self.inner.state;
         let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
@@ -280,30 +287,30 @@ impl DiskEngine {
         Ok(path)
     }
 
-    /// Numbers of the whole engine.
+    /// Returns the statistics of the whole engine.
     pub fn figures(&self) -> Figures {
-        figures(&self.inner.state)
+        engine_stats(&self.inner.state)
     }
 
-    /// How many more bytes of rows it takes, if its disk says so.
+    /// Returns the number of bytes that can be written before new rows are rejected, if the disk reports its size.
     pub fn free_bytes(&self) -> Option<u64> {
         let config = &self.inner.state.config;
         let space = Space::of(&config.directory).ok()?;
         Some(space.free_bytes.saturating_sub(space.mark(config)))
     }
 
-    /// What it has counted.
+    /// Returns the engine's counters and latency histograms.
     pub fn counts(&self) -> &Counts {
         &self.inner.state.counts
     }
 
-    /// Bytes of blocks that are kept in memory.
+    /// Returns the memory used by the block cache, in bytes.
     pub fn cache_bytes(&self) -> usize {
         self.inner.state.shared.cache_bytes()
     }
 
-    /// Gives the cache another size. While memory `is_short`, large writes and reads are refused as overloaded, and all writes if
-    /// flushes are behind; until this is called again.
+    /// Resizes the block cache and sets the memory pressure state until the next call. While `is_short` is true, large
+    /// writes and reads are rejected as overloaded, and so are all writes if flushes are behind.
     pub fn fit_memory(&self, cache_bytes: usize, is_short: bool) {
         let state = &self.inner.state;
         state.shared.resize_cache(cache_bytes);
@@ -312,7 +319,7 @@ impl DiskEngine {
         state.health.memtables_full.store(is_full, Relaxed);
     }
 
-    /// Forgets all hints for a target.
+    /// Deletes all hints for a target.
     pub fn discard_hints(
         &self,
         target: HostId,
@@ -320,7 +327,7 @@ impl DiskEngine {
         self.inner.hints.discard(target)
     }
 
-    /// Runs what waits for the disk on a thread of its own: rare and long.
+    /// Runs a rare, long, blocking operation on a new thread.
     fn on_thread<T, W>(
         &self,
         name: &str,
@@ -337,7 +344,7 @@ impl DiskEngine {
             if let Err(error) = &result {
                 inner.state.health.corrupt_files.report(&error.to_string());
             }
-            // Before the answer: whoever waits for it may want the directory for itself.
+            // Release the engine before replying, because the caller may then reopen its directory.
             drop(inner);
             drop(done.send(result));
         });
@@ -359,7 +366,7 @@ impl Engine for DiskEngine {
         self.on_thread("tables", move |inner| inner.set_tables(&tables))
     }
 
-    // W6 log: whoever takes the next turn appends and syncs, W7 follows in it.
+    // W6 log: the next commit batch appends and syncs the mutation, and W7 follows in the same batch.
     fn apply(
         &self,
         mutation: EncodedMutation,
@@ -418,8 +425,8 @@ impl Engine for DiskEngine {
     fn discard(&self, table: TableId) -> impl Future<Output = Result<(), EngineError>> + Send {
         self.on_thread("discard", move |inner| {
             let table = inner.state.table(table)?;
-            take_turn(&inner.state, &inner.writer, move |turn| {
-                corruption::discard(turn, &table)
+            run_on_writer(&inner.state, &inner.writer, move |context| {
+                corruption::discard(context, &table)
             })
         })
     }
@@ -448,8 +455,8 @@ impl Engine for DiskEngine {
             let table = inner.state.table(table)?;
             drop_files(&inner.state, &table, &ranges);
             let (cleared, of) = (Arc::clone(&table), ranges.clone());
-            take_turn(&inner.state, &inner.writer, move |turn| {
-                clear(turn, &cleared, &of)
+            run_on_writer(&inner.state, &inner.writer, move |context| {
+                clear(context, &cleared, &of)
             })?;
             inner.state.flush(&table)?;
             compact_soon(&inner.state, &table, &ranges);
@@ -474,11 +481,11 @@ impl Engine for DiskEngine {
     ) -> impl Future<Output = Result<WriteMark, EngineError>> + Send {
         self.on_thread("mark", move |inner| {
             let table = inner.state.table(table)?;
-            // Between the turns of writes: what was noted is there to be read.
-            let write = take_turn(&inner.state, &inner.writer, move |_| {
+            // Read the mark between commit batches, so that every write that it counts is visible.
+            let write = run_on_writer(&inner.state, &inner.writer, move |_| {
                 Ok(table.written.last_in(range))
             })?;
-            let life = inner.state.life;
+            let life = inner.state.incarnation;
             Ok(WriteMark { life, write })
         })
     }
@@ -542,7 +549,8 @@ impl Engine for DiskEngine {
         target: HostId,
         hint: Hint,
     ) -> impl Future<Output = Result<(), EngineError>> + Send + 'static {
-        // Old ones are written again, so that their files can go; the node keeps no new ones then.
+        // Allowed on a nearly full disk, because old hints are rewritten so that their files can be deleted. The node
+        // stores no new hints in that state.
         let has_room = self.room().check(Room::Deletions);
         let stored = has_room.map(|()| self.inner.hints.store(target, &hint));
         async move { stored?.await }
@@ -578,17 +586,17 @@ impl Engine for DiskEngine {
     }
 }
 
-/// Drops a table's column family; the table is in the map no more.
-fn drop_family(turn: &mut Turn<'_>, table: &Table) -> Result<(), EngineError> {
-    let state = turn.state;
+/// Drops the column family of a table that has already been removed from the table map.
+fn drop_family(context: &mut WriterContext<'_>, table: &Table) -> Result<(), EngineError> {
+    let state = context.state;
     let oldest_segment = state.log.oldest_segment.load(Relaxed);
     state
         .truncations
-        .record_drop(table.id, turn.position, |id, position| {
+        .record_drop(table.id, context.position, |id, position| {
             position.segment < oldest_segment && state.stored_table(id).is_none()
         })?;
     table.mark_dropped();
-    forget_dirty(turn.dirty, table);
+    mark_clean(context.dirty, table);
     state
         .db
         .drop_cf(&table.family)
@@ -616,9 +624,9 @@ impl Inner {
     fn set_tables(&self, tables: &[Arc<TableSchema>]) -> Result<(), EngineError> {
         let state = &self.state;
         state.health.check_running()?;
-        check_room_for_tables(&state.config)?;
-        let _turn = self
-            .tables_turn
+        check_space_for_schema_change(&state.config)?;
+        let _guard = self
+            .schema_lock
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
         let kept: BTreeSet<TableId> = tables.iter().map(|schema| schema.id).collect();
@@ -629,7 +637,7 @@ impl Inner {
         }
         let is_stored = |schema: &&Arc<TableSchema>| state.stored_table(schema.id).is_some();
         let (stored, new): (Vec<_>, Vec<_>) = tables.iter().partition(is_stored);
-        // Those first that may make room.
+        // Existing tables come first, because truncating them may free disk space.
         for schema in stored.into_iter().chain(new) {
             let table = if let Some(table) = state.stored_table(schema.id) {
                 update_table(state, &table, schema);
@@ -642,12 +650,14 @@ impl Inner {
             let epoch = schema.truncated;
             if table.truncated() < epoch {
                 let table = Arc::clone(&table);
-                take_turn(state, &self.writer, move |turn| {
-                    turn.truncate(&table, epoch)
+                run_on_writer(state, &self.writer, move |context| {
+                    context.truncate(&table, epoch)
                 })?;
             }
-            if index::is_behind(&table) {
-                take_turn(state, &self.writer, move |turn| index::follow(turn, &table))?;
+            if index::differs_from_schema(&table) {
+                run_on_writer(state, &self.writer, move |context| {
+                    index::apply_schema(context, &table)
+                })?;
             }
         }
         Ok(())
@@ -661,11 +671,11 @@ impl Inner {
             .unwrap_or_else(PoisonError::into_inner)
             .remove(&table.id);
         let dropping = Arc::clone(&table);
-        let dropped = take_turn(state, &self.writer, move |turn| {
-            drop_family(turn, &dropping)
+        let dropped = run_on_writer(state, &self.writer, move |context| {
+            drop_family(context, &dropping)
         });
         if dropped.is_err() && table.handle(&state.db).is_some() {
-            // For the next try.
+            // Restore the table so that the drop can be retried.
             state
                 .tables
                 .write()
@@ -687,13 +697,13 @@ impl Inner {
             return Ok(());
         }
         if self.state.health.disk_full.load(Relaxed) {
-            // A turn may be waiting for room.
+            // A commit batch may be blocked until there is disk space.
             return Err(EngineError::DiskFull(
                 "memtables were not flushed; their data will be replayed from the commit log at the next start".to_owned(),
             ));
         }
-        let written = take_turn(&self.state, &self.writer, |_| Ok(()));
-        // Also when the log has failed: files then save what was acknowledged before its sync.
+        let written = run_on_writer(&self.state, &self.writer, |_| Ok(()));
+        // Flush even if the log has failed, to save the writes that were acknowledged before their sync.
         let flushed = written.and(self.flush_all());
         let flushed = flushed.and_then(|()| trim(&self.state, &self.writer));
         self.stop();
@@ -701,7 +711,7 @@ impl Inner {
         flushed
     }
 
-    /// Ends all threads; what was taken in is finished.
+    /// Stops all threads after the accepted writes have completed.
     fn stop(&self) {
         self.state.health.mark_stopped();
         self.writer.shutdown();

@@ -1,10 +1,10 @@
-//! Failures of files, of RocksDB and of the commit log in the engine's words.
+//! Converts I/O, RocksDB and commit log errors into `EngineError`.
 
 use quorate_commitlog::LogError;
 use quorate_engine::EngineError;
 use std::io::ErrorKind;
 
-/// What an operation on files failed with.
+/// Converts the error of a file operation.
 pub(crate) fn io(action: &str, path: &std::path::Path, source: &std::io::Error) -> EngineError {
     of_file(
         format!("failed to {action} {}: {source}", path.display()),
@@ -23,7 +23,7 @@ fn of_file(message: String, source: &std::io::Error) -> EngineError {
     }
 }
 
-/// What RocksDB failed with, when no table is to be named.
+/// Converts a RocksDB error that is not specific to a table.
 pub(crate) fn rocksdb(action: &str, source: &rocksdb::Error) -> EngineError {
     if is_disk_full(source) {
         EngineError::DiskFull(source.to_string())
@@ -32,7 +32,7 @@ pub(crate) fn rocksdb(action: &str, source: &rocksdb::Error) -> EngineError {
     }
 }
 
-/// Why a record was not logged.
+/// Converts the error of a commit log append.
 pub(crate) fn of_append(error: &LogError) -> EngineError {
     match error {
         LogError::Oversized { bytes, bytes_max } => EngineError::TooLarge {
@@ -44,7 +44,7 @@ pub(crate) fn of_append(error: &LogError) -> EngineError {
     }
 }
 
-/// Whether RocksDB failed for want of space.
+/// Returns whether RocksDB failed because the disk is full.
 pub(crate) fn is_disk_full(error: &rocksdb::Error) -> bool {
     error.kind() == rocksdb::ErrorKind::IOError && error.as_ref().contains("No space left")
 }

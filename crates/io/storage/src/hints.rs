@@ -1,8 +1,8 @@
-//! Hints: mutations kept for nodes that missed them.
+//! Hint storage: keeps mutations for nodes that missed them.
 //!
-//! Decides how hints rest on disk and when a file of them may go; whether a mutation is hinted and
-//! when it is sent is decided in `core/coordinator` and `app/node`. One thread does all of it, so
-//! stores that queue while it syncs share the next sync.
+//! This module stores hints on disk and deletes their files after delivery. `core/coordinator` and `app/node` decide
+//! when to store and send a hint. One thread does all the I/O, so hints that are queued during a sync share the next
+//! one.
 //!
 //! ```text
 //! hints/<host id>/00000000000000000007.hints   records: created (8) · gc_grace (4) · mutation
@@ -11,7 +11,7 @@
 //!
 //! # Invariants
 //!
-//! * **E7** A stored hint is answered after its sync, and is there until it is delivered or discarded.
+//! * **E7** A hint is acknowledged only after it is synced, and is kept until it is delivered or discarded.
 
 mod files;
 mod worker;
@@ -37,12 +37,12 @@ use std::thread::JoinHandle;
 use tokio::sync::oneshot;
 use worker::HintWorker;
 
-/// Stores that may wait for the hint thread.
+/// The maximum number of jobs queued for the hint thread.
 const QUEUE_MAX: usize = 8_192;
-/// What precedes the mutation in a record.
+/// The size of the fields that precede the mutation in a record.
 const HEADER_BYTES: usize = 12;
 
-/// A hint as a record of its file.
+/// Encodes a hint as a file record.
 fn encode(hint: &Hint) -> Bytes {
     let mut record = BytesMut::with_capacity(HEADER_BYTES + hint.mutation.len());
     record.extend_from_slice(&hint.created_millis.to_be_bytes());
@@ -64,7 +64,7 @@ fn decode(record: &Bytes) -> Option<Hint> {
 
 type Reply<T> = oneshot::Sender<Result<T, EngineError>>;
 
-/// What the hint thread is asked.
+/// A request to the hint thread.
 enum HintJob {
     Store {
         target: HostId,
@@ -90,7 +90,7 @@ enum HintJob {
 
 type Summaries = Arc<Mutex<BTreeMap<HostId, HintSummary>>>;
 
-/// The engine's side of the hint thread.
+/// The engine's handle to the hint thread.
 pub(crate) struct Hints {
     jobs: Mutex<Option<mpsc::SyncSender<HintJob>>>,
     queued_bytes: Arc<AtomicUsize>,
@@ -100,12 +100,12 @@ pub(crate) struct Hints {
 }
 
 impl Hints {
-    /// Reads what is there and starts the thread.
+    /// Loads the existing hint files and starts the thread.
     pub(crate) fn open(config: &EngineConfig) -> Result<Self, EngineError> {
         let summaries = Summaries::default();
         let queued_bytes = Arc::new(AtomicUsize::new(0));
         let directory = config.hints_directory();
-        forget_hints_if_planted(&directory);
+        delete_hints_if_bug_injected(&directory);
         let mut worker = HintWorker::open(
             directory.clone(),
             config.hints.file_bytes_max,
@@ -133,7 +133,7 @@ impl Hints {
     ) -> impl Future<Output = Result<(), EngineError>> + Send + use<> {
         let record = encode(hint);
         let created_millis = hint.created_millis;
-        self.ask(record.len(), move |done| HintJob::Store {
+        self.request(record.len(), move |done| HintJob::Store {
             target,
             created_millis,
             record,
@@ -146,7 +146,7 @@ impl Hints {
         target: HostId,
         bytes_max: usize,
     ) -> impl Future<Output = Result<Vec<(HintPosition, Hint)>, EngineError>> + Send + use<> {
-        self.ask(0, move |done| HintJob::Read {
+        self.request(0, move |done| HintJob::Read {
             target,
             bytes_max,
             done,
@@ -158,7 +158,7 @@ impl Hints {
         target: HostId,
         up_to: HintPosition,
     ) -> impl Future<Output = Result<(), EngineError>> + Send + use<> {
-        self.ask(0, move |done| HintJob::Delivered {
+        self.request(0, move |done| HintJob::Delivered {
             target,
             up_to,
             done,
@@ -169,7 +169,7 @@ impl Hints {
         &self,
         target: HostId,
     ) -> impl Future<Output = Result<(), EngineError>> + Send + use<> {
-        self.ask(0, move |done| HintJob::Discard { target, done })
+        self.request(0, move |done| HintJob::Discard { target, done })
     }
 
     pub(crate) fn summary(&self) -> Vec<HintSummary> {
@@ -198,7 +198,7 @@ impl Hints {
         }
     }
 
-    fn ask<T, J>(
+    fn request<T, J>(
         &self,
         bytes: usize,
         job: J,
@@ -237,10 +237,10 @@ impl Hints {
 }
 
 #[cfg(not(feature = "planted-drop-hints"))]
-fn forget_hints_if_planted(_: &std::path::Path) {}
+fn delete_hints_if_bug_injected(_: &std::path::Path) {}
 
 #[cfg(feature = "planted-drop-hints")]
-fn forget_hints_if_planted(directory: &std::path::Path) {
+fn delete_hints_if_bug_injected(directory: &std::path::Path) {
     drop(std::fs::remove_dir_all(directory));
 }
 

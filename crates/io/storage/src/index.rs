@@ -1,22 +1,26 @@
-//! The indexes of a table on this node: which generations its writes carry entries for, and which of them reads may use.
+//! The secondary indexes of a table on this node: tracks the generations that writes must maintain, and those that
+//! reads may use.
 //!
-//! Entries lie in the table's own column family (`docs/formats/index-entry.md`), and so does what is known of each generation: files
-//! hold all of it up to one moment, and replay goes on from there. What an entry is, is decided in `quorate_data::index`.
+//! A generation is one complete set of an index's entries, and each rebuild creates a new one. Its entries and its
+//! build state are stored in the table's own column family (`docs/formats/index-entry.md`). The files therefore hold a
+//! consistent state up to one log position, from which replay continues. `quorate_data::index` defines the entries.
 //!
 //! # Invariants
 //!
-//! * **IX4** From the turn in which a generation begins until the one in which it is deleted, every write carries its entries.
-//! * **IX5** Which generations there are changes in turns of the log only: here before a generation is deleted, and after it is whole.
+//! * **IX4** From the control operation that creates a generation until the one that deletes it, every write includes
+//!   its entries.
+//! * **IX5** The set of generations changes only in control operations. In memory, a generation is removed before its
+//!   entries are deleted, and becomes readable only after all its entries are written.
 
 mod build;
-mod clean;
+mod cleanup;
 
 pub(crate) use build::spawn_indexer;
-pub(crate) use clean::Suspects;
+pub(crate) use cleanup::CleanupQueue;
 
-use crate::apply::Turn;
+use crate::apply::WriterContext;
 use crate::error;
-use crate::pairs::Stop;
+use crate::pairs::ReadStop;
 use crate::pairs::StoredPairs;
 use crate::pairs::Tier;
 use crate::rocks::write_options;
@@ -47,79 +51,79 @@ use std::sync::PoisonError;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// The key of the first row that there can be.
+/// The smallest possible row key.
 const ROWS_START: [u8; 8] = 1_u64.to_be_bytes();
-/// Behind a generation's prefix: its centres. No term begins so.
-const CENTRES: &[u8] = &[0xFF];
-/// And after all of its keys.
+/// The key suffix, after a generation's prefix, that stores its centroids. No term begins with this byte.
+const CENTROIDS: &[u8] = &[0xFF];
+/// A key suffix that sorts after all keys of a generation.
 const END: &[u8] = &[0xFF, 0];
 
 type Family<'db> = Arc<BoundColumnFamily<'db>>;
 
 /// The indexes of a table at one moment.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Indexes(Vec<Kept>);
+pub(crate) struct Indexes(Vec<LocalIndex>);
 
-/// An index of the schema.
+/// An index of the schema, with its local generations.
 #[derive(Debug, Clone)]
-struct Kept {
+struct LocalIndex {
     index: Index,
-    /// What reads use.
-    whole: Option<Arc<Held>>,
-    /// What is being built.
-    next: Option<Arc<Held>>,
+    /// The complete generation, which reads use.
+    complete: Option<Arc<LocalGeneration>>,
+    /// The generation that is being built.
+    next: Option<Arc<LocalGeneration>>,
 }
 
-/// A generation.
+/// The in-memory state of a generation.
 #[derive(Debug)]
-struct Held {
+struct LocalGeneration {
     number: u32,
     generation: Generation,
-    /// Entries that were put, also those that were there already.
+    /// The number of entries written, including those that already existed.
     written: AtomicU64,
-    record: Mutex<Record>,
+    record: Mutex<GenerationRecord>,
 }
 
-/// What stands under the prefix of a generation.
+/// The persistent state of a generation, stored with its prefix as the key.
 #[derive(Debug, Clone, Default)]
-struct Record {
-    /// Entries that were put.
+struct GenerationRecord {
+    /// The number of entries written.
     written: u64,
-    /// When so many are, it is looked at whether building anew is worth it.
-    look_at: u64,
-    /// Vectors that its centres were chosen for.
+    /// The value of `written` at which to check whether a rebuild is worthwhile.
+    rebuild_check_at: u64,
+    /// The number of vectors for which the centroids were trained.
     trained: u64,
-    /// The first key of the table that the build has not read; empty: it is whole.
-    goes_on_at: Vec<u8>,
+    /// The first key that the build has not read yet. Empty if the build is complete.
+    resume_key: Vec<u8>,
 }
 
-/// The entries of a mutation.
+/// The index entries derived from a mutation.
 pub(crate) struct Derived {
     of: Arc<Indexes>,
     pub(crate) entries: Entries,
 }
 
-impl Record {
+impl GenerationRecord {
     fn encode(&self) -> Vec<u8> {
-        let numbers = [self.written, self.look_at, self.trained].map(u64::to_be_bytes);
-        [numbers.as_flattened(), &self.goes_on_at].concat()
+        let numbers = [self.written, self.rebuild_check_at, self.trained].map(u64::to_be_bytes);
+        [numbers.as_flattened(), &self.resume_key].concat()
     }
 
     fn decode(bytes: &[u8]) -> Option<Self> {
-        let (numbers, goes_on_at) = bytes.split_at_checked(24)?;
+        let (numbers, resume_key) = bytes.split_at_checked(24)?;
         let numbers = <[[u8; 8]; 3]>::try_from(numbers.as_chunks().0).ok()?;
-        let [written, look_at, trained] = numbers.map(u64::from_be_bytes);
+        let [written, rebuild_check_at, trained] = numbers.map(u64::from_be_bytes);
         Some(Self {
             written,
-            look_at,
+            rebuild_check_at,
             trained,
-            goes_on_at: goes_on_at.to_vec(),
+            resume_key: resume_key.to_vec(),
         })
     }
 }
 
-impl Held {
-    fn new(index: Epoch, number: u32, centres: Centres, record: Record) -> Arc<Self> {
+impl LocalGeneration {
+    fn new(index: Epoch, number: u32, centres: Centres, record: GenerationRecord) -> Arc<Self> {
         Arc::new(Self {
             number,
             generation: Generation::new(index, number, centres),
@@ -128,7 +132,7 @@ impl Held {
         })
     }
 
-    fn record(&self) -> MutexGuard<'_, Record> {
+    fn record(&self) -> MutexGuard<'_, GenerationRecord> {
         self.record.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -137,7 +141,7 @@ impl Held {
     }
 
     fn is_due(&self) -> bool {
-        self.written() >= self.record().look_at
+        self.written() >= self.record().rebuild_check_at
     }
 
     fn delete(&self, family: &Family<'_>, batch: &mut WriteBatch) {
@@ -146,93 +150,96 @@ impl Held {
     }
 }
 
-impl Kept {
-    fn generations(&self) -> impl Iterator<Item = &Arc<Held>> {
-        self.whole.iter().chain(&self.next)
+impl LocalIndex {
+    fn generations(&self) -> impl Iterator<Item = &Arc<LocalGeneration>> {
+        self.complete.iter().chain(&self.next)
     }
 
     fn built(&self) -> Option<Built<'_>> {
-        self.whole.as_ref().map(|held| Built {
+        self.complete.as_ref().map(|stored| Built {
             index: &self.index,
-            generation: &held.generation,
-            entries: held.written(),
+            generation: &stored.generation,
+            entries: stored.written(),
         })
     }
 }
 
 impl Indexes {
-    /// Those of a schema, with the generations that there are of them here.
-    fn following(&self, schema: Option<&TableSchema>) -> Self {
+    /// Returns the indexes of a schema, keeping their existing generations.
+    fn with_schema(&self, schema: Option<&TableSchema>) -> Self {
         let indexes = schema.into_iter().flat_map(|table| {
             let indexes = table.indexes.iter();
             indexes.filter_map(move |index| index.held(table))
         });
-        let kept = indexes.map(|index| {
+        let local = indexes.map(|index| {
             let known = self.find(index.id);
-            Kept {
-                whole: known.and_then(|known| known.whole.clone()),
+            LocalIndex {
+                complete: known.and_then(|known| known.complete.clone()),
                 next: known.and_then(|known| known.next.clone()),
                 index,
             }
         });
-        Self(kept.collect())
+        Self(local.collect())
     }
 
-    fn find(&self, id: Epoch) -> Option<&Kept> {
-        self.0.iter().find(|kept| kept.index.id == id)
+    fn find(&self, id: Epoch) -> Option<&LocalIndex> {
+        self.0.iter().find(|local| local.index.id == id)
     }
 
-    fn find_mut(&mut self, id: Epoch) -> Option<&mut Kept> {
-        self.0.iter_mut().find(|kept| kept.index.id == id)
+    fn find_mut(&mut self, id: Epoch) -> Option<&mut LocalIndex> {
+        self.0.iter_mut().find(|local| local.index.id == id)
     }
 
     pub(crate) const fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Those that have all entries.
+    /// Returns the fully built indexes.
     pub(crate) fn built(&self) -> Vec<Built<'_>> {
-        self.0.iter().filter_map(Kept::built).collect()
+        self.0.iter().filter_map(LocalIndex::built).collect()
     }
 
-    /// How many generations there are: about as many entries a row has.
+    /// Returns the number of generations, which approximates the number of index entries per row.
     pub(crate) fn generation_count(&self) -> usize {
-        self.0.iter().flat_map(Kept::generations).count()
+        self.0.iter().flat_map(LocalIndex::generations).count()
     }
 
-    /// The same indexes of a table whose column family is new.
+    /// Returns the same indexes without generations, for a new column family.
     pub(crate) fn emptied(&self) -> Self {
-        let unbuilt = |kept: &Kept| Kept {
-            index: kept.index.clone(),
-            whole: None,
+        let unbuilt = |local: &LocalIndex| LocalIndex {
+            index: local.index.clone(),
+            complete: None,
             next: None,
         };
         Self(self.0.iter().map(unbuilt).collect())
     }
 
     pub(crate) fn state(&self, id: Epoch) -> IndexState {
-        let Some(kept) = self.find(id) else {
+        let Some(local) = self.find(id) else {
             return IndexState::default();
         };
-        let reached = kept.next.as_ref().map(|next| {
-            let token = next.record().goes_on_at.first_chunk().copied();
+        let reached = local.next.as_ref().map(|next| {
+            let token = next.record().resume_key.first_chunk().copied();
             token.map_or(u64::MAX, u64::from_be_bytes) as f64 / u64::MAX as f64
         });
-        let waits = kept.whole.as_ref().is_none_or(|whole| whole.is_due());
+        let waits = local
+            .complete
+            .as_ref()
+            .is_none_or(|complete| complete.is_due());
         IndexState {
-            is_built: kept.whole.is_some(),
+            is_built: local.complete.is_some(),
             building: reached.or(waits.then_some(0.0)),
-            entries_written: kept.generations().last().map_or(0, |it| it.written()),
+            entries_written: local.generations().last().map_or(0, |it| it.written()),
         }
     }
 }
 
 impl Derived {
-    /// `None`: the table has no index.
+    /// Derives the index entries of a mutation. Returns `None` if the table has no index.
     pub(crate) fn of(table: &Table, prefix: &[u8], mutation: &Mutation) -> Option<Box<Self>> {
         let (of, mut entries) = (table.indexes()?, Entries::default());
-        for kept in &of.0 {
-            for held in kept.generations() {
+        for local in &of.0 {
+            for stored in local.generations() {
                 let before = entries.count();
                 for entry in &mutation.entries {
                     let row = IndexedRow {
@@ -241,18 +248,18 @@ impl Derived {
                         suffix: &entry.suffix,
                         fragment: &entry.fragment,
                     };
-                    // What has expired by this node's clock may not have by a reader's.
-                    let index = &kept.index;
-                    index.add_entries(&held.generation, row, NowInSeconds(0), &mut entries);
+                    // Ignore expiry: data that has expired by this node's clock may still be live by a reader's.
+                    let index = &local.index;
+                    index.add_entries(&stored.generation, row, NowInSeconds(0), &mut entries);
                 }
                 let count = (entries.count() - before) as u64;
-                held.written.fetch_add(count, Relaxed);
+                stored.written.fetch_add(count, Relaxed);
             }
         }
         Some(Box::new(Self { of, entries }))
     }
 
-    /// Whether they are what the table's indexes want now.
+    /// Returns whether the entries were derived for the table's current indexes.
     pub(crate) fn is_current(&self, table: &Table) -> bool {
         table.has_indexes(&self.of)
     }
@@ -264,16 +271,16 @@ pub(crate) fn put_all(entries: &Entries, family: &Family<'_>, batch: &mut WriteB
     }
 }
 
-fn failed(stop: Stop) -> EngineError {
+fn failed(stop: ReadStop) -> EngineError {
     match stop {
-        Stop::Failed(error) => error,
-        Stop::WouldBlock => {
+        ReadStop::Failed(error) => error,
+        ReadStop::WouldBlock => {
             EngineError::Io("internal error: an index read would have blocked".to_owned())
         }
     }
 }
 
-/// A table as it is now.
+/// Returns a snapshot of a table.
 fn pairs_of<'db>(state: &'db State, table: &Table) -> Result<StoredPairs<'db>, EngineError> {
     let family = table.handle(&state.db).filter(|_| !table.is_dropped());
     let family = family.ok_or(EngineError::UnknownTable(table.id))?;
@@ -287,29 +294,35 @@ fn pairs_of<'db>(state: &'db State, table: &Table) -> Result<StoredPairs<'db>, E
     ))
 }
 
-/// Finds the generations of a table's indexes, before its writes are replayed. Those of other indexes go: they would miss these writes.
-pub(crate) fn recall(state: &State, table: &Table) -> Result<(), EngineError> {
-    let mut indexes = Indexes::default().following(table.schema().as_deref());
+/// Loads the generations of a table's indexes before its writes are replayed. Generations of unknown indexes are
+/// deleted, because they would miss these writes.
+pub(crate) fn load_generations(state: &State, table: &Table) -> Result<(), EngineError> {
+    let mut indexes = Indexes::default().with_schema(table.schema().as_deref());
     let pairs = pairs_of(state, table)?;
     let mut cursor = pairs.scan(&INDEXES_START, Some(&ROWS_START));
     cursor.seek(&INDEXES_START);
     let mut batch = WriteBatch::default();
     while let Some((key, value)) = cursor.item().map_err(failed)? {
         let prefix = key.get(..Generation::PREFIX_BYTES).unwrap_or(key).to_vec();
-        let record = Record::decode(value).filter(|_| key == prefix);
-        let mut kept = indexes.0.iter_mut();
-        let kept = kept.find(|kept| key.starts_with(&Generation::start_of(kept.index.id)));
+        let record = GenerationRecord::decode(value).filter(|_| key == prefix);
+        let mut local = indexes.0.iter_mut();
+        let local = local.find(|local| key.starts_with(&Generation::start_of(local.index.id)));
         let end = [&prefix, END].concat();
-        if let (Some(kept), Some(record), Some(number)) = (kept, record, key.last_chunk()) {
-            let centres = pairs.get(&[&prefix, CENTRES].concat()).map_err(failed)?;
+        if let (Some(local), Some(record), Some(number)) = (local, record, key.last_chunk()) {
+            let centres = pairs.get(&[&prefix, CENTROIDS].concat()).map_err(failed)?;
             let centres = Centres(centres.unwrap_or_else(Bytes::new));
-            let place = if record.goes_on_at.is_empty() {
-                &mut kept.whole
+            let slot = if record.resume_key.is_empty() {
+                &mut local.complete
             } else {
-                &mut kept.next
+                &mut local.next
             };
             let number = u32::from_be_bytes(*number);
-            *place = Some(Held::new(kept.index.id, number, centres, record));
+            *slot = Some(LocalGeneration::new(
+                local.index.id,
+                number,
+                centres,
+                record,
+            ));
         } else {
             batch.delete_range_cf(pairs.family(), &prefix, &end);
         }
@@ -323,55 +336,57 @@ pub(crate) fn recall(state: &State, table: &Table) -> Result<(), EngineError> {
     written.map_err(|error| error::rocksdb("write", &error))
 }
 
-/// Changes which indexes or generations a table has (**IX5**), together with what that writes. Gives back the generations that were
-/// deleted.
+/// Changes a table's indexes or generations (**IX5**), and writes the accompanying batch. Returns the generations that
+/// were deleted.
 fn change(
-    turn: &Turn<'_>,
+    context: &WriterContext<'_>,
     table: &Table,
     edit: impl FnOnce(&mut Indexes, &Family<'_>, &mut WriteBatch),
-) -> Result<Vec<Arc<Held>>, EngineError> {
-    let family = table.handle(&turn.state.db).filter(|_| !table.is_dropped());
+) -> Result<Vec<Arc<LocalGeneration>>, EngineError> {
+    let family = table
+        .handle(&context.state.db)
+        .filter(|_| !table.is_dropped());
     let family = family.ok_or(EngineError::UnknownTable(table.id))?;
     let before = table.indexes().unwrap_or_default();
     let (mut after, mut batch) = (Indexes::clone(&before), WriteBatch::default());
     edit(&mut after, &family, &mut batch);
-    let stays = |held: &Arc<Held>| {
-        let mut all = after.0.iter().flat_map(Kept::generations);
-        all.any(|other| Arc::ptr_eq(held, other))
+    let stays = |stored: &Arc<LocalGeneration>| {
+        let mut all = after.0.iter().flat_map(LocalIndex::generations);
+        all.any(|other| Arc::ptr_eq(stored, other))
     };
-    let gone = before.0.iter().flat_map(Kept::generations);
-    let gone: Vec<_> = gone.filter(|held| !stays(held)).cloned().collect();
-    for held in &gone {
-        held.delete(&family, &mut batch);
+    let gone = before.0.iter().flat_map(LocalIndex::generations);
+    let gone: Vec<_> = gone.filter(|stored| !stays(stored)).cloned().collect();
+    for stored in &gone {
+        stored.delete(&family, &mut batch);
     }
     table.set_indexes(Arc::new(after));
-    write(turn, &batch).inspect_err(|_| table.set_indexes(before))?;
+    write(context, &batch).inspect_err(|_| table.set_indexes(before))?;
     Ok(gone)
 }
 
-fn write(turn: &Turn<'_>, batch: &WriteBatch) -> Result<(), EngineError> {
+fn write(context: &WriterContext<'_>, batch: &WriteBatch) -> Result<(), EngineError> {
     if batch.is_empty() {
         return Ok(());
     }
-    let written = turn.state.db.write_opt(batch, turn.options);
-    written.map_err(|error| turn.state.health.rocksdb_failed("write", &error))
+    let written = context.state.db.write_opt(batch, context.options);
+    written.map_err(|error| context.state.health.rocksdb_failed("write", &error))
 }
 
-/// Whether a table's schema has other indexes than its writes carry entries for, or knows more of their types.
-pub(crate) fn is_behind(table: &Table) -> bool {
+/// Returns whether the indexes in the table's schema, or their types, differ from those that writes maintain.
+pub(crate) fn differs_from_schema(table: &Table) -> bool {
     let known = table.indexes().unwrap_or_default();
-    let wanted = known.following(table.schema().as_deref());
-    let of = |kept: &'_ Kept| kept.index.clone();
+    let wanted = known.with_schema(table.schema().as_deref());
+    let of = |local: &'_ LocalIndex| local.index.clone();
     !wanted.0.iter().map(of).eq(known.0.iter().map(of))
 }
 
-/// Takes over the indexes of a table's schema. New ones are built later; the entries of those that were dropped go now.
-pub(crate) fn follow(turn: &Turn<'_>, table: &Table) -> Result<(), EngineError> {
+/// Applies the indexes of a table's schema. New indexes are built later; the entries of dropped ones are deleted now.
+pub(crate) fn apply_schema(context: &WriterContext<'_>, table: &Table) -> Result<(), EngineError> {
     let schema = table.schema();
-    let gone = change(turn, table, |all, _, _| {
-        *all = all.following(schema.as_deref());
+    let gone = change(context, table, |all, _, _| {
+        *all = all.with_schema(schema.as_deref());
     })?;
     table.suspects.note_deleted(gone);
-    turn.state.indexer.request();
+    context.state.indexer.request();
     Ok(())
 }

@@ -1,27 +1,26 @@
-//! The engine: commit log and RocksDB.
+//! The disk storage engine: the commit log and RocksDB.
 //!
-//! Decides how the rows of one node rest: which bytes are durable before a write is answered
-//! (`apply`), which version of a row a read sees (`read`), when dead data may go (`sweep`),
-//! and what a node that was killed finds again (`open`). It also keeps the hints for other nodes
-//! (`hints`) and the node's small durable files ([`BlobStore`]). The only crate that knows
-//! RocksDB. It knows nothing of clusters, consistency levels or CQL; how versions merge is decided
-//! in `quorate_data::reconcile`, how bytes become durable in `quorate_commitlog`.
+//! This crate stores the rows of one node. It makes writes durable and visible (`apply`), executes reads (`read`), runs
+//! tombstone GC, which is called a sweep (`sweep`), and recovers after a crash (`open`). It also stores the hints for
+//! other nodes (`hints`) and the node's small durable files ([`BlobStore`]).
+//!
+//! It is the only crate that uses RocksDB, and it does not depend on clusters, consistency levels or CQL.
+//! `quorate_data::reconcile` merges row versions, and `quorate_commitlog` makes records durable.
 //!
 //! Start with [`DiskEngine`], then `apply` (the write path), `read` (the read path), `open`.
 //!
 //! # Invariants
 //!
-//! * **E1** A write is answered after its record was synced (as the mode says) and after reads see
-//!   it.
-//! * **E2** What a column family's files hold is exactly what the log held before the position
-//!   stored in the same files; replay starts there.
-//! * **E3** Only whoever has the turn of the log writes rows to RocksDB. Truncations and sweeps have theirs on
-//!   the log's own thread.
-//! * **E4** Rows are stored as merge operands, but for those that merging would leave as they are
-//!   (`quorate_data::reconcile::Versions`): these are put. Otherwise only a sweep puts or deletes, after reading the
-//!   whole history of the key on the writer thread. Entries of indexes are no rows: they are put and deleted (`index`).
-//! * **E10** What is in the log is applied, however long that has to wait for room, or the engine ends. Were it refused, a node
-//!   could promise that it has not got what its next start replays.
+//! * **E1** A write is acknowledged after its record is synced, as the sync mode specifies, and after reads can see it.
+//! * **E2** A column family's files hold exactly the log's records before the position that is stored in the same
+//!   files. Replay starts there.
+//! * **E3** Only the thread that runs the current commit batch writes rows to RocksDB. Truncations and sweeps run on
+//!   the commit log's writer thread.
+//! * **E4** Rows are stored as merge operands, except that a row which merging would leave unchanged
+//!   (`quorate_data::reconcile::Versions`) is put. Otherwise only a sweep puts or deletes, after reading the whole
+//!   history of the key on the writer thread. Index entries are not rows: they are put and deleted (`index`).
+//! * **E10** A logged write is applied, however long it must wait for disk space, or the engine stops. If it were
+//!   rejected, a node could promise that it lacks a write which its next start replays.
 
 mod apply;
 mod blob;
@@ -44,7 +43,7 @@ mod sweep;
 mod table;
 mod trim;
 mod truncation;
-mod written;
+mod write_tracker;
 
 pub use blob::BlobStore;
 pub use config::DamagePolicy;

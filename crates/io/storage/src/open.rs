@@ -1,9 +1,8 @@
-//! How an engine starts: log, RocksDB, interrupted truncations, replay, threads.
+//! Engine startup: opens the commit log and RocksDB, finishes interrupted truncations, and replays the log.
 //!
-//! Decides which log records are applied again: those of a table that its files do not hold (**E2**)
-//! and that no truncation came after. Records of tables that are neither in the schema nor on disk
-//! are skipped and counted; a table that is on disk is kept, in the schema or not, until
-//! [`DiskEngine::set_tables`](quorate_engine::Engine::set_tables) says otherwise.
+//! A record is replayed if its table's files do not hold it (**E2**) and no truncation followed it. Records of tables
+//! that are neither in the schema nor on disk are skipped and counted. A table on disk is kept, even if it is not in
+//! the schema, until [`DiskEngine::set_tables`](quorate_engine::Engine::set_tables) drops it.
 
 use crate::EngineConfig;
 use crate::apply::DirtyTables;
@@ -14,14 +13,14 @@ use crate::blob::write_checked;
 use crate::config::guarantee;
 use crate::error;
 use crate::index;
-use crate::rocks::Background;
+use crate::rocks::BackgroundListener;
 use crate::rocks::POSITION_KEY;
 use crate::rocks::Shared;
+use crate::rocks::load_contents_summary;
 use crate::rocks::position_value;
-use crate::rocks::recall_contents;
 use crate::rocks::write_options;
 use crate::signal::Signal;
-use crate::space::make_room_for_start;
+use crate::space::free_space_for_start;
 use crate::state::Health;
 use crate::state::LogState;
 use crate::state::State;
@@ -63,32 +62,32 @@ use std::time::Instant;
 /// Bytes of records applied in one `WriteBatch` during replay.
 const REPLAY_BATCH_BYTES: usize = 1 << 20;
 
-/// What opening found and did.
+/// The results of opening the engine.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct OpenReport {
-    /// Records applied again.
+    /// The number of records replayed.
     pub records_replayed: u64,
-    /// Records that the tables' files hold already, or that a truncation came after.
+    /// The number of records skipped because they were already flushed or their table was truncated afterwards.
     pub records_durable: u64,
     /// Records of tables that are not known any more.
     pub records_of_unknown_tables: u64,
-    /// Records that are no mutation this program can read.
+    /// The number of records that could not be decoded.
     pub records_corrupt: u64,
-    /// Where the log stopped in the middle of a write: normal after a crash.
+    /// A description of the incomplete write at the end of the log, which is normal after a crash.
     pub torn_tail: Option<String>,
-    /// What of the log was left out.
+    /// Descriptions of the corrupt parts of the log that were skipped.
     pub damage: Vec<String>,
     /// Why acknowledged writes may be missing, as found by this or an earlier opening.
     pub lost_writes: Option<String>,
     /// Truncations that a crash had interrupted.
     pub truncations_finished: u64,
-    /// How long it took.
+    /// The time that opening took.
     pub duration: Duration,
-    /// What an acknowledgement is worth from now on, as a sentence.
+    /// A sentence that describes the durability guarantee of the sync mode.
     pub guarantee: String,
 }
 
-/// What opening hands to the threads.
+/// The state that opening passes to the engine's threads.
 pub(crate) struct Opened {
     pub(crate) state: Arc<State>,
     pub(crate) log: CommitLog,
@@ -96,7 +95,7 @@ pub(crate) struct Opened {
     pub(crate) report: OpenReport,
 }
 
-/// Opens or creates the engine's files and brings RocksDB to where the log is.
+/// Opens or creates the engine's files, and replays the commit log into RocksDB.
 pub(crate) fn open_files(
     config: EngineConfig,
     tables: &[Arc<TableSchema>],
@@ -104,7 +103,7 @@ pub(crate) fn open_files(
     let started = Instant::now();
     fs::create_dir_all(&config.directory)
         .map_err(|error| error::io("create", &config.directory, &error))?;
-    make_room_for_start(&config);
+    free_space_for_start(&config);
     // First, since it locks the directory.
     let (mut log, replay) =
         CommitLog::open(config.log_config()).map_err(|error| refused(&error))?;
@@ -129,22 +128,22 @@ pub(crate) fn open_files(
     state.log.acknowledged.store(start.ordinal(), Relaxed);
     finish_truncations(&state, &mut report)?;
     for table in state.all_tables() {
-        match index::recall(&state, &table) {
+        match index::load_generations(&state, &table) {
             Err(error) if state.health.corrupt_files.report(&error.to_string()) => {}
             recalled => recalled?,
         }
     }
-    let mut dirty = Replaying::new(&state)?.run(replay, &mut report)?;
+    let mut dirty = Replayer::new(&state)?.run(replay, &mut report)?;
     if report.records_corrupt > 0 {
         record_lost_writes(&state.config, "a commit log record could not be decoded")?;
     }
-    go_on_after_known_positions(&state, &mut log)?;
+    advance_log_past_known_positions(&state, &mut log)?;
     let path = state.config.lost_writes_file();
     let reason = read_checked(&path).map_err(|error| error::io("read", &path, &error))?;
     report.lost_writes = reason.map(|reason| String::from_utf8_lossy(&reason).into_owned());
     for schema in tables {
         if let Some(table) = state.stored_table(schema.id) {
-            // The crash came between the entry of the metadata log and what follows from it.
+            // Apply a TRUNCATE that reached the metadata log but not the engine before a crash.
             let (position, epoch) = (log.end(), schema.truncated);
             truncate(&state, &mut dirty, &table, Truncation { position, epoch })?;
         }
@@ -204,7 +203,7 @@ fn open_rocksdb(
     let health = Arc::new(Health::default());
     let mut options = shared.database_options();
     options.set_max_open_files(config.table_files_max);
-    options.add_event_listener(Background(Arc::clone(&health)));
+    options.add_event_listener(BackgroundListener(Arc::clone(&health)));
     let db = DB::open_cf_descriptors(&options, &path, families)
         .map_err(|error| error::rocksdb("open RocksDB", &error))?;
     let state = State {
@@ -216,10 +215,10 @@ fn open_rocksdb(
         health,
         log: LogState::default(),
         counts: Arc::default(),
-        sweep_turn: Mutex::new(()),
+        sweep_lock: Mutex::new(()),
         indexer: Signal::default(),
         expiry_limit_secs: AtomicU32::new(u32::MAX),
-        life: RandomState::new().build_hasher().finish(),
+        incarnation: RandomState::new().build_hasher().finish(),
     };
     for (id, truncation) in state.truncations.all() {
         let legacy = schemas
@@ -231,7 +230,7 @@ fn open_rocksdb(
     }
     for table in state.all_tables() {
         if let Some(family) = table.handle(&state.db)
-            && let Err(error) = recall_contents(&state.db, &family, &table)
+            && let Err(error) = load_contents_summary(&state.db, &family, &table)
         {
             if !state.health.corrupt_files.report(error.as_ref()) {
                 return Err(error::rocksdb("read", &error));
@@ -257,7 +256,7 @@ fn families_on_disk(shared: &Shared, path: &Path) -> Result<Vec<String>, EngineE
         .map_err(|error| error::rocksdb("list column families", &error))
 }
 
-/// A table whose files are all older than its truncation was not emptied before the crash.
+/// Finishes interrupted truncations. A table whose files all predate its truncation was not emptied before the crash.
 fn finish_truncations(state: &State, report: &mut OpenReport) -> Result<(), EngineError> {
     for (id, truncation) in state.truncations.all() {
         let Some(table) = state.stored_table(id) else {
@@ -272,10 +271,11 @@ fn finish_truncations(state: &State, report: &mut OpenReport) -> Result<(), Engi
     Ok(())
 }
 
-/// Files and truncations remember how far the log was. When it was lost, or its end never reached
-/// the disk, it goes on behind all of that: what is logged from now on is taken neither for what
-/// files hold already nor for what a truncation came after.
-fn go_on_after_known_positions(state: &State, log: &mut CommitLog) -> Result<(), EngineError> {
+/// Advances the log beyond all positions recorded in table files and truncations.
+///
+/// The log can be behind them if it was lost or its end never reached the disk. New records would then be mistaken for
+/// flushed or truncated ones during replay.
+fn advance_log_past_known_positions(state: &State, log: &mut CommitLog) -> Result<(), EngineError> {
     let truncations = state.truncations.all();
     let mut known = truncations.values().map(|last| last.position).max();
     for table in state.all_tables() {
@@ -290,11 +290,11 @@ fn go_on_after_known_positions(state: &State, log: &mut CommitLog) -> Result<(),
     log.go_on_after(known).map_err(|error| refused(&error))
 }
 
-/// Applies log records again.
-struct Replaying<'a> {
+/// Replays commit log records.
+struct Replayer<'a> {
     state: &'a State,
     options: WriteOptions,
-    /// Up to where each table's files go.
+    /// The position at which replay starts for each table.
     files: BTreeMap<TableId, LogPosition>,
     dirty: DirtyTables,
     batch: WriteBatch,
@@ -302,7 +302,7 @@ struct Replaying<'a> {
     touched: BTreeMap<TableId, LogPosition>,
 }
 
-impl<'a> Replaying<'a> {
+impl<'a> Replayer<'a> {
     fn new(state: &'a State) -> Result<Self, EngineError> {
         let mut files = BTreeMap::new();
         for table in state.all_tables() {
@@ -359,7 +359,7 @@ impl<'a> Replaying<'a> {
             return corrupt(position, report);
         };
         if mutation.epoch < table.truncated() {
-            // It was refused when it was written.
+            // The mutation was rejected as stale when it was first written.
             report.records_durable += 1;
             return;
         }

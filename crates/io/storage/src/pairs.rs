@@ -1,8 +1,8 @@
-//! One table as sorted pairs, for `quorate_data::partition`.
+//! Adapts a RocksDB column family to the `Pairs` trait of `quorate_data::partition`.
 //!
-//! Decides how a read looks at RocksDB: one snapshot per read, none for a single look-up, bounds on every
-//! cursor, prefix filters when a cursor stays within one token. With [`Tier::Cache`] it never waits for a disk
-//! and never works long: it stops with [`Stop::WouldBlock`] instead.
+//! Each read uses one snapshot, except a single lookup, which needs none. Cursors have bounds, and use prefix filters
+//! when they stay within one token. With [`Tier::Cache`], a read that needs the disk or too many steps stops with
+//! [`ReadStop::WouldBlock`].
 
 use crate::error;
 use crate::rocks::ENTRIES_START;
@@ -23,24 +23,24 @@ use std::sync::Arc;
 /// Steps that a read may take on its caller's thread.
 const INLINE_STEPS_MAX: u32 = 1_024;
 
-/// How far down a read may look.
+/// The storage levels that a read may access.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Tier {
     /// Memtables and cached blocks.
     Cache,
-    /// Everywhere. Blocks read for a long scan are not cached.
+    /// All levels, including the disk. Long scans do not fill the block cache.
     Disk {
         /// Whether blocks read are cached.
         fill_cache: bool,
     },
 }
 
-/// Why a read of pairs stopped.
+/// The reason that a read from RocksDB stopped.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Stop {
-    /// The cache does not have it, or it takes long.
+pub(crate) enum ReadStop {
+    /// The data is not cached, or the read exceeded its step limit.
     WouldBlock,
-    /// It failed.
+    /// The read failed.
     Failed(EngineError),
 }
 
@@ -51,11 +51,11 @@ pub(crate) struct StoredPairs<'db> {
     family: Arc<BoundColumnFamily<'db>>,
     tier: Tier,
     holds_only_rows: bool,
-    /// Of each cursor; `None`: as many as it takes.
+    /// The step limit of each cursor, or `None` for no limit.
     steps_max: Option<u32>,
     // Before `snapshot`: refers to it, so it must be dropped first.
     get_options: ReadOptions,
-    /// `None`: a single row of a table that holds only rows is looked up.
+    /// `None` if the read needs no snapshot, such as a single-row lookup in a table that holds only rows.
     snapshot: Option<SnapshotWithThreadMode<'db, DB>>,
 }
 
@@ -80,19 +80,19 @@ impl<'db> StoredPairs<'db> {
         }
     }
 
-    /// For a reader who sees to it that the table holds only rows.
+    /// Enables the rows-only optimization. The caller must ensure that the table holds only rows.
     pub(crate) const fn of_only_rows(mut self) -> Self {
         self.holds_only_rows = true;
         self
     }
 
-    /// Its cursors stop with [`Stop::WouldBlock`] after so many steps.
+    /// Makes cursors stop with [`ReadStop::WouldBlock`] after `steps` steps.
     pub(crate) const fn within(mut self, steps: u32) -> Self {
         self.steps_max = Some(steps);
         self
     }
 
-    /// What it reads stays in the cache.
+    /// Makes reads fill the block cache.
     pub(crate) fn filling_cache(mut self) -> Self {
         if let Tier::Disk { fill_cache } = &mut self.tier {
             *fill_cache = true;
@@ -105,14 +105,14 @@ impl<'db> StoredPairs<'db> {
         &self.family
     }
 
-    /// A cursor over whatever lies between two keys, tokens and partitions alike.
+    /// Returns a cursor over a key range, which may span tokens and partitions.
     pub(crate) fn scan(&self, lower: &[u8], upper: Option<&[u8]>) -> StoredCursor<'_> {
         let mut options = options(self.tier, self.snapshot.as_ref());
         let within_a_token = lower
             .get(..PREFIX_BYTES)
             .is_some_and(|token| upper.is_some_and(|upper| upper.starts_with(token)));
         options.set_total_order_seek(!within_a_token);
-        // The position key is no entry.
+        // Exclude the position key, which is not an entry.
         options.set_iterate_lower_bound(lower.max(ENTRIES_START.as_slice()));
         if let Some(upper) = upper {
             options.set_iterate_upper_bound(upper);
@@ -138,7 +138,7 @@ fn options(tier: Tier, snapshot: Option<&SnapshotWithThreadMode<'_, DB>>) -> Rea
 }
 
 impl Pairs for StoredPairs<'_> {
-    type Error = Stop;
+    type Error = ReadStop;
     type Cursor<'a>
         = StoredCursor<'a>
     where
@@ -148,7 +148,7 @@ impl Pairs for StoredPairs<'_> {
         self.holds_only_rows
     }
 
-    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Stop> {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, ReadStop> {
         self.db
             .get_pinned_cf_opt(&self.family, key, &self.get_options)
             .map(|value| value.map(|value| Bytes::copy_from_slice(&value)))
@@ -160,11 +160,11 @@ impl Pairs for StoredPairs<'_> {
     }
 }
 
-/// A place in a table.
+/// A cursor over a table.
 pub(crate) struct StoredCursor<'a> {
     table: TableId,
     raw: DBRawIteratorWithThreadMode<'a, DB>,
-    /// `None`: as many as it takes.
+    /// The remaining steps, or `None` for no limit.
     steps_left: Option<u32>,
 }
 
@@ -181,7 +181,7 @@ impl StoredCursor<'_> {
 }
 
 impl PairCursor for StoredCursor<'_> {
-    type Error = Stop;
+    type Error = ReadStop;
 
     fn seek(&mut self, key: &[u8]) {
         self.count_step();
@@ -207,9 +207,9 @@ impl PairCursor for StoredCursor<'_> {
         }
     }
 
-    fn item(&self) -> Result<Option<(&[u8], &[u8])>, Stop> {
+    fn item(&self) -> Result<Option<(&[u8], &[u8])>, ReadStop> {
         if !self.may_step() {
-            return Err(Stop::WouldBlock);
+            return Err(ReadStop::WouldBlock);
         }
         if let Some(item) = self.raw.item() {
             return Ok(Some(item));
@@ -221,16 +221,18 @@ impl PairCursor for StoredCursor<'_> {
     }
 }
 
-/// What RocksDB's error means for a read of one table.
-pub(crate) fn stop(table: TableId, key: &[u8], error: &rocksdb::Error) -> Stop {
+/// Converts the RocksDB error of a table read.
+pub(crate) fn stop(table: TableId, key: &[u8], error: &rocksdb::Error) -> ReadStop {
     match error.kind() {
-        rocksdb::ErrorKind::Incomplete => Stop::WouldBlock,
-        rocksdb::ErrorKind::Corruption => Stop::Failed(EngineError::Corrupt {
+        rocksdb::ErrorKind::Incomplete => ReadStop::WouldBlock,
+        rocksdb::ErrorKind::Corruption => ReadStop::Failed(EngineError::Corrupt {
             table,
             key: Bytes::copy_from_slice(key),
             what: error.to_string(),
         }),
-        rocksdb::ErrorKind::ColumnFamilyDropped => Stop::Failed(EngineError::UnknownTable(table)),
-        _ => Stop::Failed(error::rocksdb("read", error)),
+        rocksdb::ErrorKind::ColumnFamilyDropped => {
+            ReadStop::Failed(EngineError::UnknownTable(table))
+        }
+        _ => ReadStop::Failed(error::rocksdb("read", error)),
     }
 }

@@ -1,15 +1,14 @@
-//! R6: how a replica answers a read.
+//! R6: executes a read on this replica.
 //!
-//! Decides on which thread: short reads look at memtables and cached blocks on their caller's
-//! thread; what is not there, and what is long, goes to a few threads that may wait for the disk. Copies and comparisons of whole
-//! ranges have one thread of their own: no client waits behind them.
-//! What the answer is, is decided in `quorate_data::partition`.
+//! Short reads run on the caller's thread against memtables and cached blocks. Cache misses and long reads go to a pool
+//! of read threads, which may block on the disk. Bulk reads for streaming and repair have a separate thread, so that
+//! clients never queue behind them. `quorate_data::partition` computes the reply.
 
-use crate::pairs::Stop;
+use crate::pairs::ReadStop;
 use crate::pairs::StoredPairs;
 use crate::pairs::Tier;
 use crate::state::State;
-use crate::stats::SAMPLED;
+use crate::stats::SAMPLE_PERIOD;
 use crate::table::Table;
 use bytes::Bytes;
 use quorate_data::DataReply;
@@ -36,33 +35,33 @@ use tokio::sync::oneshot;
 
 /// Reads of a partition that ask for more rows than this go to the read threads at once.
 const INLINE_ROWS_MAX: u32 = 256;
-/// Reads that may wait for a read thread.
+/// The maximum number of reads in each queue.
 const QUEUE_MAX: usize = 4_096;
 
 // R6 read the replica.
-/// Answers a read: here when memory has it, else on a read thread.
+/// Executes a read: inline if it is short and its data is in memory, otherwise on a read thread.
 pub(crate) async fn read(
     state: Arc<State>,
     readers: Arc<Readers>,
     command: ReadCommand,
 ) -> Result<DataReply, EngineError> {
     let table = state.table(command.table)?;
-    // E10: the log may have more than is seen here.
+    // E10: in a poisoned engine, the log may contain writes that were not applied.
     state.health.check_not_poisoned()?;
     let number = table.counters.reads.fetch_add(1, Relaxed);
-    let sampled = (number.is_multiple_of(SAMPLED) && !is_bulk(&command)).then(Instant::now);
+    let sampled = (number.is_multiple_of(SAMPLE_PERIOD) && !is_bulk(&command)).then(Instant::now);
     let counts = &state.counts;
     if is_short(&command) {
-        match answer(&state, &table, &command, Tier::Cache) {
+        match execute(&state, &table, &command, Tier::Cache) {
             Ok(reply) => {
                 if let Some(begun) = sampled {
                     counts.reads.record(begun.elapsed());
-                    counts.cache_hits.fetch_add(SAMPLED, Relaxed);
+                    counts.cache_hits.fetch_add(SAMPLE_PERIOD, Relaxed);
                 }
                 return Ok(reply);
             }
-            Err(Stop::Failed(error)) => return Err(error),
-            Err(Stop::WouldBlock) => {
+            Err(ReadStop::Failed(error)) => return Err(error),
+            Err(ReadStop::WouldBlock) => {
                 counts.cache_misses.fetch_add(1, Relaxed);
             }
         }
@@ -103,7 +102,7 @@ fn is_short(command: &ReadCommand) -> bool {
     }
 }
 
-/// Whether other nodes ask for all that there is: no client may read so much at once.
+/// Returns whether this is a bulk read for streaming or repair. Clients cannot issue such unlimited reads.
 const fn is_bulk(command: &ReadCommand) -> bool {
     match command.target {
         ReadTarget::Copy(_) | ReadTarget::Registers(_) => true,
@@ -112,16 +111,16 @@ const fn is_bulk(command: &ReadCommand) -> bool {
     }
 }
 
-fn answer(
+fn execute(
     state: &State,
     table: &Table,
     command: &ReadCommand,
     tier: Tier,
-) -> Result<DataReply, Stop> {
+) -> Result<DataReply, ReadStop> {
     let read = |is_one_row: bool| {
         let family = table
             .handle(&state.db)
-            .ok_or(Stop::Failed(EngineError::UnknownTable(table.id)))?;
+            .ok_or(ReadStop::Failed(EngineError::UnknownTable(table.id)))?;
         let snapshot = (!is_one_row).then(|| state.db.snapshot());
         let pairs = StoredPairs::new(&state.db, table.id, family, tier, snapshot);
         let mut tombstones = 0;
@@ -135,7 +134,7 @@ fn answer(
         reply.map_err(|error| refused(table.id, error))
     };
     if wants_indexes(command)
-        && let Some(reply) = answer_by_indexes(state, table, command, tier)?
+        && let Some(reply) = execute_indexed(state, table, command, tier)?
     {
         return Ok(reply);
     }
@@ -152,15 +151,15 @@ fn wants_indexes(command: &ReadCommand) -> bool {
     choice.is_some_and(|choice| choice.indexed > 0 || choice.nearest().is_some())
 }
 
-/// `None`: a scan has to do.
-fn answer_by_indexes(
+/// Executes a read through the table's indexes. Returns `None` if a scan is needed.
+fn execute_indexed(
     state: &State,
     table: &Table,
     command: &ReadCommand,
     tier: Tier,
-) -> Result<Option<DataReply>, Stop> {
+) -> Result<Option<DataReply>, ReadStop> {
     if tier == Tier::Cache && !asks_for_one_row(command) {
-        return Err(Stop::WouldBlock);
+        return Err(ReadStop::WouldBlock);
     }
     let read = |has_only_rows: bool| loop {
         let Some(indexes) = table.indexes() else {
@@ -168,9 +167,9 @@ fn answer_by_indexes(
         };
         let family = table
             .handle(&state.db)
-            .ok_or(Stop::Failed(EngineError::UnknownTable(table.id)))?;
+            .ok_or(ReadStop::Failed(EngineError::UnknownTable(table.id)))?;
         let snapshot = Some(state.db.snapshot());
-        // IX5: then the snapshot has all their entries.
+        // IX5: if the indexes are unchanged after the snapshot was taken, it contains all their entries.
         if !table.has_indexes(&indexes) {
             continue;
         }
@@ -196,9 +195,9 @@ fn asks_for_one_row(command: &ReadCommand) -> bool {
     is_partition && matches!(&command.slices[..], [slice] if slice.as_point().is_some())
 }
 
-pub(crate) fn refused(table: TableId, error: ReadError<Stop>) -> Stop {
+pub(crate) fn refused(table: TableId, error: ReadError<ReadStop>) -> ReadStop {
     let corrupt = |key: Bytes, what: String| EngineError::Corrupt { table, key, what };
-    Stop::Failed(match error {
+    ReadStop::Failed(match error {
         ReadError::Store(stop) => return stop,
         ReadError::CorruptFragment { key, source } => corrupt(key, source.to_string()),
         ReadError::CorruptKey { key, source } => corrupt(key, source.to_string()),
@@ -271,7 +270,7 @@ impl Readers {
         Ok(())
     }
 
-    /// Lets the threads end; reads that wait are not answered.
+    /// Stops the read threads. Queued reads are dropped.
     pub(crate) fn stop(&self) {
         let mut queue = self.lock();
         queue.stopping = true;
@@ -316,27 +315,27 @@ pub(crate) fn spawn_readers(
         let name = if is_bulk { "read ranges" } else { "read" };
         thread::Builder::new().name(name.to_owned()).spawn(move || {
             while let Some(job) = readers.take(is_bulk) {
-                // Whoever asked hears that it failed; others still want this thread.
-                drop(catch_unwind(AssertUnwindSafe(|| answer_job(&state, job))));
+                // After a panic the caller gets an error, and the thread continues with other reads.
+                drop(catch_unwind(AssertUnwindSafe(|| run_job(&state, job))));
             }
         })
     };
     (0..=count.max(1)).map(spawn).collect()
 }
 
-fn answer_job(state: &State, job: Job) {
+fn run_job(state: &State, job: Job) {
     if job.done.is_closed() {
-        // Whoever asked has given up.
+        // The caller has stopped waiting.
         return;
     }
     let fill_cache = matches!(
         job.command.target,
         ReadTarget::Partition(_) | ReadTarget::Entries(..) | ReadTarget::Points(..)
     );
-    let reply = match answer(state, &job.table, &job.command, Tier::Disk { fill_cache }) {
+    let reply = match execute(state, &job.table, &job.command, Tier::Disk { fill_cache }) {
         Ok(reply) => state.health.check_memory(|| reply.bytes()).map(|()| reply),
-        Err(Stop::Failed(error)) => Err(error),
-        Err(Stop::WouldBlock) => Err(EngineError::Io(
+        Err(ReadStop::Failed(error)) => Err(error),
+        Err(ReadStop::WouldBlock) => Err(EngineError::Io(
             "internal error: a disk read would have blocked".to_owned(),
         )),
     };

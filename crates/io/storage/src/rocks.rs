@@ -1,7 +1,7 @@
-//! RocksDB as we set it up: options, the merge operator, the reserved position key.
+//! RocksDB configuration: options, the merge operator and the reserved position key.
 //!
-//! Decides nothing about rows: the merge is `quorate_data`'s. Everything that depends on how
-//! RocksDB behaves is here or in [`crate::pairs`].
+//! The merge itself is implemented in `quorate_data`. Code that depends on RocksDB's behaviour belongs here or in
+//! [`crate::pairs`].
 //!
 //! ```text
 //! key in a column family                        value
@@ -46,25 +46,25 @@ use std::panic::catch_unwind;
 use std::sync::Arc;
 use std::thread;
 
-/// Where a column family says up to which log position its entries go. Shorter than a token, so no
-/// entry has this key, and before every entry.
+/// The key that stores the log position up to which a column family has been applied. It is shorter than a token, so it
+/// differs from every entry's key, and it sorts before all of them.
 pub(crate) const POSITION_KEY: [u8; 1] = [0];
 /// After [`POSITION_KEY`] and before or at every entry.
 pub(crate) const ENTRIES_START: [u8; 2] = [0, 0];
-/// Bytes of a token, by which prefix filters go.
+/// The length of a token, which is the prefix for prefix filters.
 pub(crate) const PREFIX_BYTES: usize = 8;
 
 /// The name is stored in the database: a change of it is a change of format.
 const MERGE_OPERATOR: &str = "quorate.rows.1";
 
-/// More than any disk has. RocksDB may take so much more than there is, but must keep it free of compactions: they are held back,
-/// and nothing ever fails because of the limit.
-const BEYOND_BYTES: u64 = 1 << 60;
-/// By so much compactions are nicer than requests: on a busy processor they get a third of what those do. With much less they
-/// would fall behind, and writes wait for them.
+/// A size larger than any disk. It is added both to RocksDB's space limit and to the buffer that compactions must leave
+/// free. The limit then delays compactions, but never makes an operation fail.
+const SPACE_LIMIT_OFFSET_BYTES: u64 = 1 << 60;
+/// The nice value of compaction threads. On a busy CPU they get a third of a request thread's time. With much less they
+/// would fall behind and stall writes.
 const COMPACTION_NICENESS: i32 = 5;
 
-/// What all column families share.
+/// The resources that all column families share.
 pub(crate) struct Shared {
     cache: Cache,
     files: SstFileManager,
@@ -75,7 +75,7 @@ pub(crate) struct Shared {
 impl Shared {
     pub(crate) fn new(memory: &MemorySettings) -> Self {
         let files = SstFileManager::new();
-        files.set_compaction_buffer_size(BEYOND_BYTES);
+        files.set_compaction_buffer_size(SPACE_LIMIT_OFFSET_BYTES);
         Self {
             files,
             cache: Cache::new_hyper_clock_cache(memory.block_cache_bytes, 0),
@@ -91,7 +91,7 @@ impl Shared {
         self.cache.get_usage()
     }
 
-    /// It gives up blocks when it takes in others.
+    /// Sets the block cache's capacity. Excess blocks are evicted as new ones are inserted.
     pub(crate) fn resize_cache(&self, bytes: usize) {
         self.cache.clone().set_capacity(bytes);
     }
@@ -101,9 +101,11 @@ impl Shared {
         self.write_buffers.get_usage() > self.write_buffer_bytes
     }
 
-    /// Compactions begin as long as their files together are not larger than this.
+    /// Allows compactions to start while the total size of their files is at most `bytes`.
     pub(crate) fn allow_compactions(&self, bytes: u64) {
-        let allowed = BEYOND_BYTES + self.files.get_total_size() + bytes.min(BEYOND_BYTES);
+        let allowed = SPACE_LIMIT_OFFSET_BYTES
+            + self.files.get_total_size()
+            + bytes.min(SPACE_LIMIT_OFFSET_BYTES);
         self.files.set_max_allowed_space_usage(allowed);
     }
 
@@ -113,14 +115,14 @@ impl Shared {
         options.create_if_missing(true);
         options.set_write_buffer_manager(&self.write_buffers);
         options.set_sst_file_manager(&self.files);
-        // A file takes the room that it needs, not what it might.
+        // Do not preallocate, so that a file uses only the space that it needs.
         options.set_allow_fallocate(false);
         let cores = thread::available_parallelism().map_or(2, usize::from);
         options.set_max_background_jobs(i32::try_from(cores.clamp(2, 8)).unwrap_or(2));
         // One thread writes, with merges: parallel insertion would only cost.
         options.set_allow_concurrent_memtable_write(false);
         options.set_enable_write_thread_adaptive_yield(false);
-        // The commit log has what memtables hold. Closing flushes by itself, table by table.
+        // The commit log covers the memtables. A clean shutdown flushes each table explicitly.
         options.set_avoid_flush_during_shutdown(true);
         options.set_bytes_per_sync(1 << 20);
         options.set_keep_log_file_num(3);
@@ -137,13 +139,13 @@ impl Shared {
         options.set_prefix_extractor(SliceTransform::create_fixed_prefix(PREFIX_BYTES));
         options.set_write_buffer_size((self.write_buffer_bytes / 2).clamp(1 << 16, 64 << 20));
         options.set_max_write_buffer_number(4);
-        // A row that is written again and again: the next write merges what the memtable holds of it.
+        // For a frequently written row, a write merges the operands that have accumulated in the memtable.
         options.set_max_successive_merges(4);
-        // An idle table costs one of these.
+        // An idle table uses one arena block.
         options.set_arena_block_size(64 << 10);
         options.set_level_compaction_dynamic_level_bytes(true);
         options.set_target_file_size_base(32 << 20);
-        // The entries of an index that is used as a queue: a seek steps over all that were deleted.
+        // Compact runs of deletions. In an index that is used as a queue, every seek would step over them.
         options.add_compact_on_deletion_collector_factory(32_768, 16_384, 0.0);
         let (compression, bottommost) = compression(schema);
         options.set_compression_type(compression);
@@ -168,7 +170,7 @@ impl Shared {
     }
 }
 
-/// Bits that give the false positive rate the table asks for.
+/// Returns the Bloom filter bits per key for the table's false positive rate.
 fn bloom_bits_per_key(schema: Option<&TableSchema>) -> Option<f64> {
     let chance = schema.map_or(0.01, |schema| schema.options.bloom_filter_fp_chance);
     if chance >= 1.0 {
@@ -193,7 +195,7 @@ fn compression(schema: Option<&TableSchema>) -> (DBCompressionType, DBCompressio
     }
 }
 
-/// Names and values for `set_options`: what of [`Shared::family_options`] can change while open.
+/// Returns the options of [`Shared::family_options`] that can change at runtime, as arguments for `set_options`.
 pub(crate) fn changeable_options(schema: &TableSchema) -> [(&'static str, &'static str); 2] {
     let name = |compression| match compression {
         DBCompressionType::Lz4 => "kLZ4Compression",
@@ -215,8 +217,8 @@ fn merge_partial(_key: &[u8], _: Option<&[u8]>, operands: &MergeOperands) -> Opt
     merge(None, operands)
 }
 
-/// A panic must not cross into C++, and a wrong merge must not be written: should the merge panic,
-/// RocksDB is told that it failed, keeps every operand and stops writing.
+/// The merge operator. A panic must not unwind into C++, and a wrong result must not be written. A panic is therefore
+/// reported as a failed merge, after which RocksDB keeps all operands and stops writing.
 fn merge(existing: Option<&[u8]>, operands: &MergeOperands) -> Option<Vec<u8>> {
     let merged = catch_unwind(AssertUnwindSafe(|| {
         merge_or_quarantine(existing, operands.iter())
@@ -227,11 +229,11 @@ fn merge(existing: Option<&[u8]>, operands: &MergeOperands) -> Option<Vec<u8>> {
     merged.ok()
 }
 
-/// Hears of flushes and compactions. Most of their failures make RocksDB refuse writes until it is opened again; a full disk
-/// passes.
-pub(crate) struct Background(pub(crate) Arc<Health>);
+/// Listens for flush and compaction events. Most background errors make RocksDB reject writes until it is reopened, but
+/// a full disk is recoverable.
+pub(crate) struct BackgroundListener(pub(crate) Arc<Health>);
 
-impl EventListener for Background {
+impl EventListener for BackgroundListener {
     fn on_compaction_begin(&self, _: &CompactionJobInfo) {
         thread_local!(static IS_NICE: Cell<bool> = const { Cell::new(false) });
         // Linux has a priority for each thread, and this one only compacts.
@@ -259,14 +261,14 @@ impl EventListener for Background {
     }
 }
 
-/// How everything is written: the commit log is the write-ahead log.
+/// Returns the options for all writes. RocksDB's WAL is disabled, because the commit log replaces it.
 pub(crate) fn write_options() -> WriteOptions {
     let mut options = WriteOptions::new();
     options.disable_wal(true);
     options
 }
 
-/// Up to which position the column family's *files* go; `None` when nothing was flushed yet.
+/// Returns the log position that the column family's *files* have reached, or `None` if nothing was flushed yet.
 pub(crate) fn durable_position(
     db: &DB,
     family: &Arc<BoundColumnFamily<'_>>,
@@ -278,8 +280,8 @@ pub(crate) fn durable_position(
     Ok(position.copied().map(LogPosition::from_bytes))
 }
 
-/// What [`POSITION_KEY`] says when a table's entries go up to `end`: the position, whether all are rows, and what is
-/// known of their versions.
+/// Returns the value of [`POSITION_KEY`] for a table that is applied up to `end`: the position, the rows-only flag and
+/// the version summaries.
 pub(crate) fn position_value(table: &Table, end: LogPosition) -> [u8; 45] {
     let mut value = [0; 45];
     let versions = table.versions();
@@ -295,8 +297,8 @@ pub(crate) fn position_value(table: &Table, end: LogPosition) -> [u8; 45] {
     value
 }
 
-/// Tells a table what is known of its files.
-pub(crate) fn recall_contents(
+/// Restores a table's rows-only flag and version summaries from its files.
+pub(crate) fn load_contents_summary(
     db: &DB,
     family: &Arc<BoundColumnFamily<'_>>,
     table: &Table,
@@ -304,7 +306,7 @@ pub(crate) fn recall_contents(
     // Without a position nothing was ever flushed.
     if let Some(stored) = db.get_pinned_cf(family, POSITION_KEY)? {
         if stored.get(12) != Some(&1) {
-            table.note_more_than_rows();
+            table.mark_has_non_rows();
         }
         let versions = |from| {
             let stored = stored.get(from..).and_then(<[u8]>::first_chunk);

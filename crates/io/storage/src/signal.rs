@@ -1,4 +1,4 @@
-//! How threads that work now and then are woken and stopped. Decides nothing.
+//! A signal for waking and stopping periodic background threads.
 
 use std::sync::Condvar;
 use std::sync::Mutex;
@@ -9,18 +9,18 @@ use std::time::Duration;
 /// Wakes and stops a thread.
 #[derive(Debug, Default)]
 pub(crate) struct Signal {
-    wanted: Mutex<Wanted>,
+    flags: Mutex<Flags>,
     changed: Condvar,
 }
 
 #[derive(Debug, Default)]
-struct Wanted {
+struct Flags {
     work: bool,
     stop: bool,
 }
 
 impl Signal {
-    /// Asks it to look for work.
+    /// Wakes the thread to check for work.
     pub(crate) fn request(&self) {
         self.lock().work = true;
         self.changed.notify_one();
@@ -31,20 +31,20 @@ impl Signal {
         self.changed.notify_one();
     }
 
-    fn lock(&self) -> MutexGuard<'_, Wanted> {
-        self.wanted.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, Flags> {
+        self.flags.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits for a request or the time; whether to go on.
+    /// Waits for a request or until `period` has passed. Returns `false` if the thread must stop.
     pub(crate) fn wait(&self, period: Duration) -> bool {
-        let wanted = self.lock();
-        let idle = |wanted: &mut Wanted| !wanted.work && !wanted.stop;
-        let mut wanted = self
+        let flags = self.lock();
+        let idle = |flags: &mut Flags| !flags.work && !flags.stop;
+        let mut flags = self
             .changed
-            .wait_timeout_while(wanted, period, idle)
+            .wait_timeout_while(flags, period, idle)
             .unwrap_or_else(PoisonError::into_inner)
             .0;
-        wanted.work = false;
-        !wanted.stop
+        flags.work = false;
+        !flags.stop
     }
 }

@@ -1,17 +1,19 @@
-//! Stops writes before RocksDB meets a full disk, and lets them in again.
+//! Disk space admission: rejects writes before RocksDB runs out of space, and admits them again when space is freed.
+//!
+//! The diagram shows the accepted writes by free space, relative to a threshold (the mark).
 //!
 //! ```text
 //!   free:  0 ──────── ¼ ─────────── ¾ ───────── mark ──── 1⅕ ────▶
-//!           nothing    deletions     repairs     as it was  everything
+//!           nothing    deletions     repairs     unchanged  everything
 //! ```
 //!
-//! Flushes and compactions have what is left; a compaction begins only when its files fit. A spare file is given up when somebody
-//! else has taken the rest, so that tables can still be dropped and the node be started.
+//! The remaining space is for flushes and compactions, and a compaction starts only if its files fit. A reserve file is
+//! deleted if another process fills the disk, so that tables can still be dropped and the node can start.
 
 use crate::EngineConfig;
 use crate::corruption;
 use crate::state::State;
-use crate::stats::figures;
+use crate::stats::engine_stats;
 use crate::stats::note_stall;
 use nix::fcntl::FallocateFlags;
 use nix::fcntl::fallocate;
@@ -29,32 +31,32 @@ use std::thread;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-/// Between two looks at the disk.
-const LOOK_INTERVAL: Duration = Duration::from_millis(100);
-/// What memtables may come to.
+/// The interval between checks of the free space.
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// The maximum space that flushing the memtables is assumed to need.
 const FLUSHED_BYTES_MAX: u64 = 256 << 20;
-/// What one compaction may need.
+/// The maximum space that one compaction is assumed to need.
 const COMPACTED_BYTES_MAX: u64 = 2 << 30;
 const MARK_BYTES_MAX: u64 = 20 << 30;
-/// What RocksDB may write when a table is made or dropped.
+/// The space that RocksDB may need to create or drop a table.
 const TABLE_CHANGE_BYTES: u64 = 1 << 20;
-/// With a few more files that are not compacted RocksDB makes writers wait, and DROP behind them.
-const CHOKING_FILES: u64 = 12;
+/// The number of level 0 files at which RocksDB is close to stalling writes, which would also block DROP.
+const LEVEL0_FILES_NEAR_STALL: u64 = 12;
 
-/// A disk, as `df` shows it: without what is kept for others.
+/// The space of a disk as `df` shows it, excluding reserved blocks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Space {
-    /// What this process could still write.
+    /// The bytes that are available to this process.
     pub free_bytes: u64,
-    /// That and what is taken.
+    /// The available bytes plus the used bytes.
     pub size_bytes: u64,
 }
 
 impl Space {
-    /// Of the disk that a directory is on.
+    /// Returns the space of the disk that contains `directory`.
     ///
     /// # Errors
-    /// What the disk says; `Unsupported` when it tells no size.
+    /// Returns the I/O error, or `Unsupported` if the file system reports no size.
     pub fn of(directory: &Path) -> io::Result<Self> {
         let known = statvfs(directory)?;
         if known.blocks() == 0 {
@@ -68,7 +70,8 @@ impl Space {
         })
     }
 
-    /// With less than this free, new rows are refused: a twentieth, and more of a small disk.
+    /// Returns the free space below which new rows are rejected. The default is 5% of the disk, and more on a small
+    /// one.
     pub(crate) fn mark(self, config: &EngineConfig) -> u64 {
         let least = FLUSHED_BYTES_MAX.min(self.size_bytes / 4);
         let usual = (self.size_bytes / 20).clamp(least, MARK_BYTES_MAX);
@@ -76,13 +79,13 @@ impl Space {
     }
 }
 
-/// From here on all writes are taken again.
-const fn upper(mark: u64) -> u64 {
+/// Returns the free space at which all writes are accepted again.
+const fn resume_threshold(mark: u64) -> u64 {
     mark.saturating_add(mark / 5)
 }
 
-fn room_after(before: Room, free: u64, mark: u64) -> Room {
-    if free >= upper(mark) || free >= mark && before == Room::Everything {
+fn next_admission(before: Room, free: u64, mark: u64) -> Room {
+    if free >= resume_threshold(mark) || free >= mark && before == Room::Everything {
         Room::Everything
     } else if free >= mark / 4 * 3 {
         Room::Repairs
@@ -93,15 +96,15 @@ fn room_after(before: Room, free: u64, mark: u64) -> Room {
     }
 }
 
-/// Before an engine is opened, which needs room: the spare file is made again if there is enough.
-pub(crate) fn make_room_for_start(config: &EngineConfig) {
+/// Deletes the reserve file if space is low, because opening the engine needs some. The monitor recreates it later.
+pub(crate) fn free_space_for_start(config: &EngineConfig) {
     if Space::of(&config.directory).is_ok_and(|space| space.free_bytes < space.mark(config)) {
-        give_up_spare(config);
+        delete_reserve(config);
     }
 }
 
-/// RocksDB does not get over a table that was half made.
-pub(crate) fn check_room_for_tables(config: &EngineConfig) -> Result<(), EngineError> {
+/// Checks that there is space for a schema change. RocksDB cannot recover from a partly created column family.
+pub(crate) fn check_space_for_schema_change(config: &EngineConfig) -> Result<(), EngineError> {
     if Space::of(&config.directory).is_ok_and(|space| space.free_bytes < TABLE_CHANGE_BYTES) {
         return Err(EngineError::DiskFull(
             "schema changes cannot be applied on this node".to_owned(),
@@ -110,16 +113,16 @@ pub(crate) fn check_room_for_tables(config: &EngineConfig) -> Result<(), EngineE
     Ok(())
 }
 
-fn give_up_spare(config: &EngineConfig) {
-    if fs::remove_file(config.spare_file()).is_ok() {
+fn delete_reserve(config: &EngineConfig) {
+    if fs::remove_file(config.reserve_file()).is_ok() {
         tracing::warn!(
             "the disk is full: deleted the reserve file so that tables can still be dropped or truncated"
         );
     }
 }
 
-fn make_spare(config: &EngineConfig, bytes: u64) -> io::Result<()> {
-    let file = File::create(config.spare_file())?;
+fn create_reserve(config: &EngineConfig, bytes: u64) -> io::Result<()> {
+    let file = File::create(config.reserve_file())?;
     Ok(fallocate(
         file,
         FallocateFlags::empty(),
@@ -128,27 +131,27 @@ fn make_spare(config: &EngineConfig, bytes: u64) -> io::Result<()> {
     )?)
 }
 
-/// Looks at the disk now, and again and again until it is told to `stop`.
+/// Checks the free space now, and starts a thread that repeats the check until it receives `stop`.
 pub(crate) fn spawn_watcher(
     state: Arc<State>,
     stop: mpsc::Receiver<()>,
 ) -> io::Result<JoinHandle<()>> {
-    let mut has_spare = false;
-    look(&state, &mut has_spare);
+    let mut has_reserve = false;
+    check_space(&state, &mut has_reserve);
     thread::Builder::new()
         .name("space".to_owned())
         .spawn(move || {
-            while stop.recv_timeout(LOOK_INTERVAL) == Err(RecvTimeoutError::Timeout) {
-                look(&state, &mut has_spare);
-                note_stall(&state, LOOK_INTERVAL);
+            while stop.recv_timeout(CHECK_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+                check_space(&state, &mut has_reserve);
+                note_stall(&state, CHECK_INTERVAL);
                 corruption::isolate(&state);
             }
         })
 }
 
-fn look(state: &State, has_spare: &mut bool) {
+fn check_space(state: &State, has_reserve: &mut bool) {
     let config = &state.config;
-    // A disk that does not answer shows in the next write.
+    // If the disk is failing, the next write reports it.
     let Ok(space) = Space::of(&config.directory) else {
         return;
     };
@@ -156,12 +159,12 @@ fn look(state: &State, has_spare: &mut bool) {
     let for_compactions = free.saturating_sub((mark / 4).min(FLUSHED_BYTES_MAX));
     state.shared.allow_compactions(for_compactions);
     let before = state.health.room();
-    let room = if is_choked(state, for_compactions) {
+    let room = if is_compaction_starved(state, for_compactions) {
         Room::Nothing
     } else {
-        room_after(before, free, mark)
+        next_admission(before, free, mark)
     };
-    state.health.set_room(room);
+    state.health.set_admission(room);
     if room == Room::Everything && before != room {
         tracing::info!(
             free_bytes = free,
@@ -176,32 +179,32 @@ fn look(state: &State, has_spare: &mut bool) {
         };
         tracing::error!(
             free_bytes = free,
-            required_bytes = upper(mark),
+            required_bytes = resume_threshold(mark),
             still_accepted,
             "the disk is nearly full: rejecting writes until space is freed"
         );
     }
-    let spare = (mark / 2).min(FLUSHED_BYTES_MAX);
+    let reserve = (mark / 2).min(FLUSHED_BYTES_MAX);
     if room == Room::Nothing {
-        give_up_spare(config);
-        *has_spare = false;
-    } else if !*has_spare
-        && free >= upper(mark).saturating_add(spare)
-        && !is_choked(state, for_compactions.saturating_sub(spare))
+        delete_reserve(config);
+        *has_reserve = false;
+    } else if !*has_reserve
+        && free >= resume_threshold(mark).saturating_add(reserve)
+        && !is_compaction_starved(state, for_compactions.saturating_sub(reserve))
     {
-        *has_spare = true;
-        if let Err(error) = make_spare(config, spare) {
+        *has_reserve = true;
+        if let Err(error) = create_reserve(config, reserve) {
             tracing::warn!(%error, "failed to create the reserve file; if the disk fills up, dropping or truncating tables may fail");
         }
     }
 }
 
-/// Whether files pile up for which there may be no room to compact them.
-fn is_choked(state: &State, for_compactions: u64) -> bool {
+/// Returns whether level 0 files are accumulating while there may be too little space to compact them.
+fn is_compaction_starved(state: &State, for_compactions: u64) -> bool {
     for_compactions < COMPACTED_BYTES_MAX && {
-        let figures = figures(state);
-        figures.level0_files_max >= CHOKING_FILES
-            && figures.compaction_pending_bytes > for_compactions
+        let stats = engine_stats(state);
+        stats.level0_files_max >= LEVEL0_FILES_NEAR_STALL
+            && stats.compaction_pending_bytes > for_compactions
     }
 }
 
@@ -210,7 +213,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn writes_stop_at_the_mark_and_go_on_a_fifth_above_it() {
+    fn writes_stop_at_the_threshold_and_resume_20_percent_above_it() {
         let mut room = Room::Everything;
         for (free, expected) in [
             (100, Room::Everything),
@@ -221,13 +224,13 @@ mod tests {
             (120, Room::Everything),
             (101, Room::Everything),
         ] {
-            room = room_after(room, free, 100);
+            room = next_admission(room, free, 100);
             assert_eq!(room, expected, "{free}");
         }
     }
 
     #[test]
-    fn the_mark_is_a_twentieth_of_all_but_the_smallest_and_the_largest_disks() {
+    fn default_threshold_is_5_percent_within_limits() {
         let mark = |size_bytes| {
             Space {
                 free_bytes: 0,

@@ -1,7 +1,6 @@
-//! What the engine's threads share: the database, the tables, the engine's health.
+//! The state that the engine's threads share: the database, the table map and the engine's health.
 //!
-//! Decides which tables are there and when writes are refused altogether. Each thread's own work is
-//! in its own file.
+//! `State` looks up, creates and flushes tables. `Health` determines whether writes are accepted.
 
 use crate::Counts;
 use crate::EngineConfig;
@@ -33,7 +32,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 use tokio::sync::SetOnce;
 
-/// While memory is short, no larger write is taken, and no larger reply kept.
+/// The maximum size of a write or read reply while memory is low.
 const SMALL_BYTES_MAX: usize = 16 << 10;
 
 /// One per engine, shared by its threads.
@@ -47,16 +46,16 @@ pub(crate) struct State {
     pub(crate) log: LogState,
     pub(crate) counts: Arc<Counts>,
     /// One sweep at a time.
-    pub(crate) sweep_turn: Mutex<()>,
+    pub(crate) sweep_lock: Mutex<()>,
     /// For the thread that builds and cleans indexes.
     pub(crate) indexer: Signal,
-    /// A random number: see [`quorate_engine::WriteMark`].
-    pub(crate) life: u64,
+    /// The engine's incarnation, a random number: see [`quorate_engine::WriteMark`].
+    pub(crate) incarnation: u64,
     /// See [`quorate_engine::Engine::limit_expiry`].
     pub(crate) expiry_limit_secs: AtomicU32,
 }
 
-/// What turns let others know of the log.
+/// The commit log's progress, which commit batches publish for other threads.
 #[derive(Debug, Default)]
 pub(crate) struct LogState {
     /// Bytes of the segments' files.
@@ -71,32 +70,32 @@ pub(crate) struct LogState {
     sync_began: Mutex<Option<Instant>>,
 }
 
-/// Whether writes are taken.
+/// The conditions that determine whether writes are accepted.
 #[derive(Debug, Default)]
 pub(crate) struct Health {
     poisoned: SetOnce<String>,
     pub(crate) corrupt_files: CorruptFiles,
     closing: AtomicBool,
     stopped: AtomicBool,
-    /// RocksDB found no room; it is asked to go on from time to time.
+    /// Whether RocksDB ran out of disk space. Resuming it is attempted periodically.
     pub(crate) disk_full: AtomicBool,
-    /// How many kinds of writes the disk has no room for.
-    lacks_room: AtomicU8,
-    /// The process is near the limit of its memory,
+    /// The number of write classes that are rejected for lack of disk space.
+    rejected_write_classes: AtomicU8,
+    /// Whether the process is near its memory limit.
     pub(crate) memory_short: AtomicBool,
-    /// and memtables have more of it than is theirs.
+    /// Whether memory is low and the memtables also exceed their budget.
     pub(crate) memtables_full: AtomicBool,
 }
 
 impl State {
-    /// The table of an id that the schema knows.
+    /// Returns a table that is in the schema.
     pub(crate) fn table(&self, id: TableId) -> Result<Arc<Table>, EngineError> {
         self.stored_table(id)
             .filter(|table| table.is_known())
             .ok_or(EngineError::UnknownTable(id))
     }
 
-    /// The table of an id, whether the schema knows it or not.
+    /// Returns a stored table, even if it is not in the schema.
     pub(crate) fn stored_table(&self, id: TableId) -> Option<Arc<Table>> {
         self.tables
             .read()
@@ -132,8 +131,8 @@ impl State {
             .map_err(|error| error::rocksdb("create column family", &error))
     }
 
-    /// Empties a table: an empty column family in the place of the old one. Only on the writer
-    /// thread, or before it runs. Readers at work see the table as it was.
+    /// Empties a table by replacing its column family. Must run on the writer thread, or before that starts. Reads in
+    /// progress still see the old contents.
     pub(crate) fn replace_family(&self, table: &Table) -> Result<(), EngineError> {
         if let Some(indexes) = table.indexes() {
             table.set_indexes(Arc::new(indexes.emptied()));
@@ -154,7 +153,7 @@ impl State {
         };
         let mut options = FlushOptions::default();
         options.set_wait(true);
-        // Without room, compactions that it would wait for may never come.
+        // With little disk space, the compactions that the flush would wait for may never run.
         options.set_allow_write_stall(self.health.room() < Room::Everything);
         match self.db.flush_cf_opt(&family, &options) {
             Err(error) if !table.is_dropped() => Err(self.health.rocksdb_failed("flush", &error)),
@@ -199,7 +198,7 @@ impl LogState {
         *self.end.lock().unwrap_or_else(PoisonError::into_inner) = Some(end);
     }
 
-    /// Everything before it was applied.
+    /// Returns the position before which all records have been applied.
     pub(crate) fn applied_to(&self) -> LogPosition {
         let end = *self.end.lock().unwrap_or_else(PoisonError::into_inner);
         end.unwrap_or(LogPosition::START)
@@ -207,7 +206,7 @@ impl LogState {
 }
 
 impl Health {
-    /// Whether a write may be tried.
+    /// Checks that the engine currently accepts writes.
     pub(crate) fn check_writable(&self) -> Result<(), EngineError> {
         self.check_not_poisoned()?;
         if self.closing.load(Relaxed) {
@@ -226,7 +225,8 @@ impl Health {
         self.room().check(Room::Deletions)
     }
 
-    /// Whether so many bytes may wait in a queue. Peers ask too, whose clients this node does not count.
+    /// Rejects large requests while memory is low. This also covers requests from peers, whose clients this node's
+    /// admission control does not count.
     pub(crate) fn check_memory(&self, bytes: impl FnOnce() -> usize) -> Result<(), EngineError> {
         if self.memory_short.load(Relaxed) && bytes() > SMALL_BYTES_MAX {
             return Err(EngineError::Overloaded("the node is low on memory"));
@@ -234,9 +234,9 @@ impl Health {
         Ok(())
     }
 
-    /// As the marks of the disk say.
+    /// Returns the admission level that the disk space monitor has set.
     pub(crate) fn room(&self) -> Room {
-        match self.lacks_room.load(Relaxed) {
+        match self.rejected_write_classes.load(Relaxed) {
             0 => Room::Everything,
             1 => Room::Repairs,
             2 => Room::Deletions,
@@ -244,12 +244,12 @@ impl Health {
         }
     }
 
-    pub(crate) fn set_room(&self, room: Room) {
-        self.lacks_room
+    pub(crate) fn set_admission(&self, room: Room) {
+        self.rejected_write_classes
             .store(Room::Everything as u8 - room as u8, Relaxed);
     }
 
-    /// Whether what is on disk is known.
+    /// Checks that no failure has left the state on disk unknown.
     pub(crate) fn check_not_poisoned(&self) -> Result<(), EngineError> {
         match self.poisoned.get() {
             Some(reason) => Err(EngineError::Poisoned(reason.clone())),
@@ -257,15 +257,15 @@ impl Health {
         }
     }
 
-    /// Why a write that was taken in was never answered.
-    pub(crate) fn why_unanswered(&self) -> EngineError {
+    /// Returns the error for an accepted write that was dropped without a result.
+    pub(crate) fn dropped_write_error(&self) -> EngineError {
         match self.poisoned.get() {
             Some(reason) => EngineError::Poisoned(reason.clone()),
             None => EngineError::Closed,
         }
     }
 
-    /// Waits for the failure after which no write is taken, and says what it was.
+    /// Waits until the engine is poisoned, and returns the reason.
     pub(crate) async fn poisoned(&self) -> String {
         self.poisoned.wait().await.clone()
     }
@@ -276,22 +276,22 @@ impl Health {
             other => other.to_string(),
         };
         if self.poisoned.set(reason).is_ok() {
-            tracing::error!("{}", self.why_unanswered());
+            tracing::error!("{}", self.dropped_write_error());
         }
     }
 
-    /// Refuses writes from now on; whether this was the first time.
+    /// Rejects writes from now on. Returns whether this is the first call.
     pub(crate) fn start_closing(&self) -> bool {
         !self.closing.swap(true, Relaxed)
     }
 
-    /// The log takes nothing more.
+    /// Records that the commit log accepts no more items.
     pub(crate) fn mark_stopped(&self) {
         self.closing.store(true, Relaxed);
         self.stopped.store(true, Relaxed);
     }
 
-    /// Whether the log takes anything.
+    /// Checks that the commit log still accepts items.
     pub(crate) fn check_running(&self) -> Result<(), EngineError> {
         self.check_not_poisoned()?;
         if self.stopped.load(Relaxed) {
@@ -300,7 +300,7 @@ impl Health {
         Ok(())
     }
 
-    /// What a failed write of RocksDB means: a full disk passes, anything else does not.
+    /// Handles a failed RocksDB write. A full disk is recoverable; any other error poisons the engine.
     pub(crate) fn rocksdb_failed(&self, action: &str, error: &rocksdb::Error) -> EngineError {
         let error = error::rocksdb(action, error);
         if matches!(error, EngineError::DiskFull(_)) {

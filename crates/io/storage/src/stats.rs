@@ -1,6 +1,6 @@
-//! Numbers of the engine and of its tables. Decides nothing.
+//! Statistics of the engine and its tables.
 
-use crate::pairs::Stop;
+use crate::pairs::ReadStop;
 use crate::pairs::StoredPairs;
 use crate::pairs::Tier;
 use crate::read::refused;
@@ -17,27 +17,28 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-/// One of so many reads and writes is looked at: the clock costs too much for all. A prime, so that no rhythm of requests fits it.
-pub(crate) const SAMPLED: u64 = 31;
+/// One in this many reads and writes is timed, because reading the clock for all is too expensive. It is prime so that
+/// it does not align with periodic request patterns.
+pub(crate) const SAMPLE_PERIOD: u64 = 31;
 
-/// What the engine has counted since it was opened.
+/// The engine's counters since it was opened.
 #[derive(Debug, Default)]
 pub struct Counts {
-    /// How long a sample of the reads took.
+    /// The latency of sampled reads.
     pub reads: Latencies,
-    /// How long a sample of the writes took, with their wait for the log.
+    /// The latency of sampled writes, including the wait for the commit log.
     pub writes: Latencies,
-    /// How long syncs of the log took.
+    /// The latency of commit log syncs.
     pub syncs: Latencies,
-    /// Short reads that memory had the answer for, estimated by the sample,
+    /// The number of short reads that were served from memory, estimated from the sample.
     pub cache_hits: AtomicU64,
-    /// and the others.
+    /// The number of short reads that had to move to a read thread.
     pub cache_misses: AtomicU64,
-    /// How long RocksDB has slowed writes down or stopped them, milliseconds.
+    /// The time for which RocksDB has slowed or stopped writes, in milliseconds.
     pub stalled_millis: AtomicU64,
 }
 
-/// Looks whether writes are held back now, and takes that for the time since the last look.
+/// Adds `since`, the time since the last check, to the stall time if RocksDB is stalling writes now.
 pub(crate) fn note_stall(state: &State, since: Duration) {
     let is_set = |name| matches!(state.db.property_int_value(name), Ok(Some(1..)));
     if is_set(properties::IS_WRITE_STOPPED) || is_set(properties::ACTUAL_DELAYED_WRITE_RATE) {
@@ -46,23 +47,23 @@ pub(crate) fn note_stall(state: &State, since: Duration) {
     }
 }
 
-/// Numbers of the engine as a whole.
+/// Statistics of the whole engine.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Figures {
     /// Bytes of the commit log's files.
     pub log_bytes: u64,
-    /// Bytes of blocks that are kept in memory.
+    /// The memory used by the block cache, in bytes.
     pub cache_bytes: u64,
     /// Bytes of memtables.
     pub memtable_bytes: u64,
-    /// Files that were flushed and not compacted, of the table that has most.
+    /// The largest number of level 0 files (flushed but not compacted) in any table.
     pub level0_files_max: u64,
-    /// Bytes that compactions are behind.
+    /// The estimated compaction backlog, in bytes.
     pub compaction_pending_bytes: u64,
 }
 
-pub(crate) fn figures(state: &State) -> Figures {
-    let mut figures = Figures {
+pub(crate) fn engine_stats(state: &State) -> Figures {
+    let mut stats = Figures {
         log_bytes: state.log.bytes.load(Relaxed),
         cache_bytes: state.shared.cache_bytes() as u64,
         ..Figures::default()
@@ -76,14 +77,14 @@ pub(crate) fn figures(state: &State) -> Figures {
             let value = state.db.property_int_value_cf(&family, name);
             value.ok().flatten().unwrap_or(0)
         };
-        figures.memtable_bytes += property(properties::CUR_SIZE_ALL_MEM_TABLES);
-        figures.compaction_pending_bytes += property(properties::ESTIMATE_PENDING_COMPACTION_BYTES);
-        // This one is told as text.
+        stats.memtable_bytes += property(properties::CUR_SIZE_ALL_MEM_TABLES);
+        stats.compaction_pending_bytes += property(properties::ESTIMATE_PENDING_COMPACTION_BYTES);
+        // RocksDB provides this property only as a string.
         let files = state.db.property_value_cf(&family, &level0);
         let files = files.ok().flatten().and_then(|files| files.parse().ok());
-        figures.level0_files_max = figures.level0_files_max.max(files.unwrap_or(0));
+        stats.level0_files_max = stats.level0_files_max.max(files.unwrap_or(0));
     }
-    figures
+    stats
 }
 
 pub(crate) fn table_stats(state: &State, table: &Table) -> TableStats {
@@ -125,7 +126,7 @@ pub(crate) fn estimate_partitions(
     let pairs = StoredPairs::new(&state.db, table.id, family, tier, None);
     let estimate = partition::estimate_partitions(&pairs, ranges, entries);
     estimate.map_err(|error| match refused(table.id, error) {
-        Stop::Failed(error) => error,
-        Stop::WouldBlock => EngineError::Io("the partition sample is incomplete".to_owned()),
+        ReadStop::Failed(error) => error,
+        ReadStop::WouldBlock => EngineError::Io("the partition sample is incomplete".to_owned()),
     })
 }

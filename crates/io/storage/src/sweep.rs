@@ -1,11 +1,10 @@
-//! How dead data leaves the disk.
+//! Tombstone GC, called a sweep: removes shadowed data, expired values and purgeable tombstones from the disk.
 //!
-//! Decides which entries a sweep looks at and in which order tombstones go; whether an entry is
-//! dead is decided in `quorate_data::reconcile`. A sweep reads ahead on its own thread, from a
-//! snapshot, and only collects candidates; each candidate is read again and decided on the writer
-//! thread, where nothing can be written in between. Its puts and deletes are therefore younger than
-//! all they replace and older than all that comes: none of RocksDB's sequence rules can revive what
-//! they hide. See `docs/decisions/0002-tombstone-gc-through-the-writer.md`.
+//! This module scans the entries and orders the removal of tombstones; `quorate_data::reconcile` determines which data
+//! is dead. A sweep proceeds in legs. In each leg it scans a snapshot on its own thread and only collects candidates.
+//! The writer thread then reads each candidate again and purges it, with no write in between. The sweep's puts and
+//! deletes are therefore newer than everything they replace and older than all later writes, so RocksDB's sequence
+//! number rules cannot revive the data that they hide. See `docs/decisions/0002-tombstone-gc-through-the-writer.md`.
 //!
 //! ```text
 //!   leg:  watch writes ─▶ snapshot ─▶ scan partitions ─▶ candidates ─▶ writer: read, decide, write
@@ -15,9 +14,10 @@
 //!
 //! # Invariants
 //!
-//! * **E5** A tombstone that covers other keys (a partition's, a range's) goes only after every
-//!   entry it covers was swept, and only when the partition was not written since the leg began.
-//! * **E6** Nothing younger than the table's gc_grace is purged, whatever the caller asks for; and nothing once the caller takes that back.
+//! * **E5** A partition or range tombstone is purged only after every entry that it covers was swept, and only if the
+//!   partition has not been written since the leg began.
+//! * **E6** Nothing newer than the table's `gc_grace` is purged, regardless of the caller's policy, and nothing is
+//!   purged once the caller revokes the policy.
 
 mod chunk;
 mod scan;
@@ -42,7 +42,7 @@ use std::sync::Arc;
 use std::sync::PoisonError;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// The second before which tombstones of this table may go.
+/// Returns the second before which this table's tombstones may be purged.
 #[cfg(not(feature = "planted-purge-early"))]
 fn purge_before(policy: &PurgePolicy, schema: &TableSchema) -> u32 {
     let allowed = policy.now.0.saturating_sub(schema.options.gc_grace_secs());
@@ -54,7 +54,7 @@ fn purge_before(_: &PurgePolicy, _: &TableSchema) -> u32 {
     u32::MAX
 }
 
-/// Sweeps a range of a table and gives the disk space back. Takes as long as it takes.
+/// Sweeps a range of a table and reclaims the disk space. Blocks until it is done.
 pub(crate) fn sweep(
     state: &State,
     writer: &LogWriter<ApplySink>,
@@ -78,8 +78,8 @@ fn sweep_entries(
     range: TokenRange,
 ) -> Result<SweepReport, EngineError> {
     let schema = table.schema().ok_or(EngineError::UnknownTable(table.id))?;
-    let _turn = state
-        .sweep_turn
+    let _guard = state
+        .sweep_lock
         .lock()
         .unwrap_or_else(PoisonError::into_inner);
     let purge_before_secs = purge_before(policy, &schema);
@@ -101,8 +101,8 @@ fn sweep_entries(
     Ok(report)
 }
 
-/// Writes the files of a range anew: what was swept comes together with what it hides, and both leave the disk. `None`: the whole
-/// table.
+/// Compacts a range, or the whole table if `range` is `None`. This merges a sweep's deletes with the data that they
+/// hide, and removes both from the disk.
 pub(crate) fn compact_range(
     state: &State,
     table: &Table,
@@ -120,9 +120,9 @@ pub(crate) fn compact_range(
         None => (None, None),
     };
     let mut options = CompactOptions::default();
-    // Other tables' compactions go on beside it.
+    // Allow other compactions to run concurrently.
     options.set_exclusive_manual_compaction(false);
     state.db.compact_range_cf_opt(&family, start, end, &options);
-    // RocksDB's interface does not say whether it worked; a failure shows in the next write.
+    // RocksDB's API does not report the result. A failure shows in the next write.
     Ok(())
 }

@@ -1,11 +1,10 @@
-//! One table of the engine: its column family, its counters, and whether it is still there.
+//! The engine's state for one table: its column family, schema, indexes and counters.
 //!
-//! Decides how a table's column family is found while a truncation replaces it. Knows nothing of
-//! what is stored.
+//! A truncation replaces the column family, so access to its handle is synchronized here.
 
+use crate::index::CleanupQueue;
 use crate::index::Indexes;
-use crate::index::Suspects;
-use crate::written::Written;
+use crate::write_tracker::WriteTracker;
 use quorate_cluster::TableSchema;
 use quorate_data::reconcile::Versions;
 use quorate_types::Epoch;
@@ -25,10 +24,10 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::Ordering::Release;
 use uuid::Uuid;
 
-/// [`Table::dirty_segment`] of a table of which nothing waits to be flushed.
+/// The [`Table::dirty_segment`] of a table without unflushed writes.
 pub(crate) const CLEAN: u64 = u64::MAX;
 
-/// A column family and what is known of its table.
+/// A column family and the in-memory state of its table.
 #[derive(Debug)]
 pub(crate) struct Table {
     pub(crate) id: TableId,
@@ -39,26 +38,26 @@ pub(crate) struct Table {
     gate: RwLock<()>,
     /// Set on the writer thread when the column family is dropped for good.
     dropped: AtomicBool,
-    /// Twice the number of truncations, and one more when there is more than rows.
+    /// Twice the number of truncations, plus one if the table holds entries other than rows.
     contents: AtomicU64,
-    /// The epoch of its last truncation; written in turns of the log.
+    /// The epoch of the last truncation. Written only in commit batches.
     truncated: AtomicU64,
-    /// Written in turns of the log.
+    /// The version summaries for detecting overwrites. Written only in commit batches.
     versions: Mutex<AllVersions>,
-    /// The segment of the oldest record that is in no file yet; written in turns of the log.
+    /// The segment of the oldest unflushed record. Written only in commit batches.
     pub(crate) dirty_segment: AtomicU64,
     pub(crate) counters: Counters,
-    pub(crate) written: Written,
-    /// Written in turns of the log.
+    pub(crate) written: WriteTracker,
+    /// The table's indexes. Written only in commit batches.
     indexes: RwLock<Arc<Indexes>>,
-    /// Whether there are any: tables without take no lock.
+    /// Whether the table has indexes, so that tables without any need not take the lock.
     is_indexed: AtomicBool,
-    pub(crate) suspects: Suspects,
+    pub(crate) suspects: CleanupQueue,
     /// The name of the first corrupt file found in the current column family.
     corrupt_file: Mutex<Option<String>>,
 }
 
-/// All versions of what a table holds, as far as the next ones must know.
+/// The version summaries of a table's rows and Paxos state, for detecting overwrites.
 #[derive(Debug)]
 pub(crate) struct AllVersions {
     pub(crate) rows: Versions,
@@ -72,7 +71,7 @@ impl AllVersions {
     };
 }
 
-/// What was done since the start.
+/// A table's operation counts since the engine was opened.
 #[derive(Debug, Default)]
 pub(crate) struct Counters {
     pub(crate) reads: AtomicU64,
@@ -95,15 +94,15 @@ impl Table {
             versions: Mutex::new(AllVersions::NONE),
             dirty_segment: AtomicU64::new(CLEAN),
             counters: Counters::default(),
-            written: Written::default(),
+            written: WriteTracker::default(),
             indexes: RwLock::default(),
             is_indexed: AtomicBool::new(false),
-            suspects: Suspects::default(),
+            suspects: CleanupQueue::default(),
             corrupt_file: Mutex::default(),
         }
     }
 
-    /// `None`: it has none.
+    /// Returns the table's indexes, or `None` if it has none.
     #[inline]
     pub(crate) fn indexes(&self) -> Option<Arc<Indexes>> {
         let indexes = || self.indexes.read().unwrap_or_else(PoisonError::into_inner);
@@ -112,7 +111,7 @@ impl Table {
             .then(|| Arc::clone(&indexes()))
     }
 
-    /// Whether these still are its indexes.
+    /// Returns whether `known` is still the table's current set of indexes.
     pub(crate) fn has_indexes(&self, known: &Arc<Indexes>) -> bool {
         let indexes = self.indexes.read().unwrap_or_else(PoisonError::into_inner);
         Arc::ptr_eq(&indexes, known)
@@ -130,7 +129,7 @@ impl Table {
         db.cf_handle(&self.family)
     }
 
-    /// Does something during which the column family may be missing.
+    /// Runs `replace`, during which the column family may be missing, while lookups of its handle are blocked.
     pub(crate) fn replace_family<E>(
         &self,
         replace: impl FnOnce() -> Result<(), E>,
@@ -155,7 +154,7 @@ impl Table {
 
     /// Turns off the optimizations that depend on the stored summary of the table's contents.
     pub(crate) fn assume_any_contents(&self) {
-        self.note_more_than_rows();
+        self.mark_has_non_rows();
         *self.versions() = AllVersions {
             rows: Versions::UNKNOWN,
             registers: Versions::UNKNOWN,
@@ -166,27 +165,27 @@ impl Table {
         self.versions.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Notes that something else than rows comes into the table: a deletion of a partition or of a range, or static
-    /// values. Must be called before anybody can see it.
-    pub(crate) fn note_more_than_rows(&self) {
+    /// Records that the table receives an entry other than a row: a partition or range tombstone, or a static row. Must
+    /// be called before that entry becomes visible.
+    pub(crate) fn mark_has_non_rows(&self) {
         if self.contents.load(Relaxed).is_multiple_of(2) {
             self.contents.fetch_or(1, AcqRel);
         }
     }
 
-    /// Whether it has held only rows since it was last empty.
+    /// Returns whether the table has held only rows since it was last empty.
     pub(crate) fn holds_only_rows(&self) -> bool {
         self.contents.load(Acquire).is_multiple_of(2)
     }
 
-    /// Reads it in a way that needs it to hold only rows from the beginning to the end; `None`: it did not.
+    /// Runs a read that relies on the table holding only rows. Returns `None` if that was not true throughout.
     pub(crate) fn read_only_rows<R>(&self, read: impl FnOnce() -> R) -> Option<R> {
         let before = self.contents.load(Acquire);
         if !before.is_multiple_of(2) {
             return None;
         }
         let reply = read();
-        // What came meanwhile may have deleted what was read, and been overwritten.
+        // A concurrent tombstone may cover the data that was read, and may itself have been truncated since.
         (self.contents.load(Acquire) == before).then_some(reply)
     }
 
@@ -216,7 +215,7 @@ impl Table {
         self.dropped.store(true, Relaxed);
     }
 
-    /// The epoch of its last truncation: what was planned earlier is refused.
+    /// Returns the epoch of the last truncation. Mutations planned before it are rejected.
     pub(crate) fn truncated(&self) -> Epoch {
         Epoch(self.truncated.load(Acquire))
     }
@@ -225,7 +224,7 @@ impl Table {
         self.truncated.store(epoch.0, Release);
     }
 
-    /// How often it was truncated since the start.
+    /// Returns the number of truncations since the engine was opened.
     pub(crate) fn generation(&self) -> u64 {
         self.contents.load(Acquire) / 2
     }

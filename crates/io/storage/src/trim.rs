@@ -1,12 +1,12 @@
-//! Keeps the commit log short, and asks RocksDB to go on after a full disk.
+//! The trimmer thread: deletes obsolete commit log segments, and resumes RocksDB after a full disk.
 //!
-//! Decides when memtables are flushed for the log's sake: when the log exceeds its cap, the tables
-//! that hold back its oldest segments. Which segments may go is decided on the writer thread.
+//! When the log exceeds its size limit, the trimmer flushes the tables that still need its oldest segments. The writer
+//! thread determines which segments can be deleted.
 
 use crate::apply::ApplySink;
-use crate::apply::Turn;
+use crate::apply::WriterContext;
 use crate::apply::publish_segments;
-use crate::apply::take_turn;
+use crate::apply::run_on_writer;
 use crate::error;
 use crate::signal::Signal;
 use crate::state::State;
@@ -29,7 +29,7 @@ const PERIOD: Duration = if cfg!(test) {
 } else {
     Duration::from_secs(10)
 };
-/// How often it asks RocksDB to go on.
+/// The interval between attempts to resume RocksDB.
 pub(crate) const RESUME_PERIOD: Duration = Duration::from_secs(1);
 
 /// Starts the thread.
@@ -63,7 +63,8 @@ pub(crate) fn resume_after_full_disk(state: &State) {
     }
 }
 
-/// Discards what is not needed; over the cap, flushes what holds the log back and tries again.
+/// Deletes obsolete segments. If the log still exceeds its limit, flushes the tables that need the oldest segments and
+/// tries again.
 pub(crate) fn trim(state: &State, writer: &LogWriter<ApplySink>) -> Result<(), EngineError> {
     discard(state, writer)?;
     let cap = state.config.log.bytes_max;
@@ -71,7 +72,7 @@ pub(crate) fn trim(state: &State, writer: &LogWriter<ApplySink>) -> Result<(), E
     if bytes <= cap || state.health.room() == Room::Nothing {
         return Ok(());
     }
-    // Some room to spare, so that not every segment causes small flushes.
+    // Trim to three quarters of the limit, so that not every new segment causes small flushes.
     let excess = bytes - cap / 4 * 3;
     let segments = excess.div_ceil(u64::from(state.config.log.segment_bytes).max(1));
     let last = state.log.oldest_segment.load(Relaxed) + segments.saturating_sub(1);
@@ -85,41 +86,43 @@ pub(crate) fn trim(state: &State, writer: &LogWriter<ApplySink>) -> Result<(), E
 
 fn discard(state: &State, writer: &LogWriter<ApplySink>) -> Result<(), EngineError> {
     let durable = durable_positions(state)?;
-    take_turn(state, writer, move |turn| discard_before(turn, &durable))
+    run_on_writer(state, writer, move |context| {
+        discard_before(context, &durable)
+    })
 }
 
-/// Discards log segments, given how far the files of dirty tables go.
+/// Deletes log segments, given the flushed position of each dirty table.
 fn discard_before(
-    turn: &mut Turn<'_>,
+    context: &mut WriterContext<'_>,
     durable: &[(TableId, LogPosition)],
 ) -> Result<(), EngineError> {
     for (table, position) in durable {
-        let Some(dirty) = turn.dirty.get_mut(table) else {
+        let Some(dirty) = context.dirty.get_mut(table) else {
             continue;
         };
         if *position >= dirty.applied {
             dirty.table.set_dirty_segment(CLEAN);
-            turn.dirty.remove(table);
+            context.dirty.remove(table);
         } else {
             dirty.from = dirty.from.max(*position);
             dirty.table.set_dirty_segment(dirty.from.segment);
         }
     }
-    let oldest = turn.dirty.values().map(|dirty| dirty.from).min();
-    let needed = oldest.unwrap_or(turn.position).min(turn.position);
-    let discarded = turn
+    let oldest = context.dirty.values().map(|dirty| dirty.from).min();
+    let needed = oldest.unwrap_or(context.position).min(context.position);
+    let discarded = context
         .log
         .discard_before(needed)
         .map_err(|error| error::of_append(&error))
-        .inspect_err(|error| turn.state.health.poison(error))?;
+        .inspect_err(|error| context.state.health.poison(error))?;
     if discarded > 0 {
         tracing::debug!(discarded, before = %needed, "log segments discarded");
-        publish_segments(turn.state, turn.log);
+        publish_segments(context.state, context.log);
     }
     Ok(())
 }
 
-/// How far the files of each dirty table go.
+/// Returns the flushed position of each dirty table.
 fn durable_positions(state: &State) -> Result<Vec<(TableId, LogPosition)>, EngineError> {
     let mut positions = Vec::new();
     for table in state.all_tables() {

@@ -1,13 +1,13 @@
-//! Which tables were truncated, by which epoch, and up to where in the log.
+//! Truncation records: the epoch and log position of each table's last TRUNCATE.
 //!
-//! Decides that nothing logged or planned before a truncation comes back, whatever crashes when: the record is
-//! durable before the data goes, replay skips what lies before it, and opening finishes what a
-//! crash interrupted. The bytes: `table (16) · log position (12) · epoch (8)`, repeated.
+//! No write that was logged or planned before a truncation may reappear after a crash. The record is therefore durable
+//! before the data is deleted, replay skips the writes before it, and opening finishes an interrupted truncation. The
+//! file format is `table (16) · log position (12) · epoch (8)`, repeated.
 //!
 //! The legacy format has the same layout, with a time in place of the epoch: see [`Truncation::legacy_millis`].
 
 use crate::apply::DirtyTables;
-use crate::apply::forget_dirty;
+use crate::apply::mark_clean;
 use crate::blob::read_checked;
 use crate::blob::write_checked;
 use crate::error;
@@ -31,9 +31,9 @@ const LEGACY_MILLIS_MIN: u64 = 1_000_000_000_000;
 /// The last truncation of a table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Truncation {
-    /// Records before it are gone.
+    /// The table's log records before this position are obsolete.
     pub(crate) position: LogPosition,
-    /// Of the TRUNCATE: what was planned earlier is refused.
+    /// The epoch of the TRUNCATE. Mutations planned before it are rejected.
     pub(crate) epoch: Epoch,
 }
 
@@ -48,15 +48,15 @@ impl Truncation {
     }
 }
 
-/// The file of truncations and what it says.
+/// The truncations file and its contents.
 #[derive(Debug)]
 pub(crate) struct Truncations {
     path: PathBuf,
     by_table: Mutex<BTreeMap<TableId, Truncation>>,
 }
 
-/// Forgets all rows of a table, once for each epoch, in a turn of the writer thread or before there is one. The record of the
-/// truncation comes first: from then on a start finishes what a crash leaves.
+/// Deletes all rows of a table, once for each epoch. Must run on the writer thread, or before that starts. The
+/// truncation is recorded first, so that the next start can finish it after a crash.
 pub(crate) fn truncate(
     state: &State,
     dirty: &mut DirtyTables,
@@ -82,11 +82,11 @@ pub(crate) fn empty(
     truncation: Truncation,
 ) -> Result<(), EngineError> {
     state.truncations.record(table.id, truncation)?;
-    // With the record on disk and the old rows in place nothing may be written any more.
+    // If the truncation is recorded but the old rows remain, no further write may be accepted.
     state
         .replace_family(table)
         .inspect_err(|error| state.health.poison(error))?;
-    forget_dirty(dirty, table);
+    mark_clean(dirty, table);
     Ok(())
 }
 
@@ -108,7 +108,7 @@ impl Truncations {
         self.lock().clone()
     }
 
-    /// Remembers a truncation; durable when it returns.
+    /// Durably records a truncation.
     pub(crate) fn record(&self, table: TableId, truncation: Truncation) -> Result<(), EngineError> {
         self.change(|by_table| {
             by_table.insert(table, truncation);
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_recorded_is_loaded_again() {
+    fn truncation_records_survive_a_reload() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("truncations");
         let (one, two) = (

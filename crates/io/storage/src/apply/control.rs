@@ -1,7 +1,7 @@
-//! What is done between the mutations of a turn of the log: whatever must be serial with writes. It may take long, so
-//! only the log's own thread does it.
+//! Control operations: work that must be serialized with writes, and runs between the mutations of a commit batch.
 //!
-//! Decides when a turn is taken, not what is done in it: that is with whoever asks for one.
+//! A control operation may take long, so it runs only on the commit log's writer thread. This module schedules the
+//! operations; their callers define them.
 
 use super::ApplySink;
 use super::DirtyTables;
@@ -22,16 +22,16 @@ use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
-/// One turn: called once, with the log's own thread's things or with why there is no turn.
+/// A queued control operation. It is called once, with the writer's context or with the error that prevents it.
 pub(crate) struct Control(Box<Act>);
 
-type Act = dyn FnOnce(Result<&mut Turn<'_>, EngineError>) + Send;
+type Act = dyn FnOnce(Result<&mut WriterContext<'_>, EngineError>) + Send;
 
-/// The writer thread's things, for one control item.
-pub(crate) struct Turn<'a> {
+/// The writer thread's state, lent to one control operation.
+pub(crate) struct WriterContext<'a> {
     pub(crate) state: &'a State,
     pub(crate) log: &'a mut CommitLog,
-    /// Everything logged before it was applied, nothing from it on.
+    /// All records before this position have been applied, and none from it on.
     pub(crate) position: LogPosition,
     pub(crate) dirty: &'a mut DirtyTables,
     pub(crate) watch: &'a mut Option<SweepWatch>,
@@ -39,17 +39,17 @@ pub(crate) struct Turn<'a> {
 }
 
 impl Control {
-    /// Does something in its turn and tells what came of it, on the log's own thread.
+    /// Creates an operation that runs `act` and passes the result to `on_complete`, both on the writer thread.
     pub(crate) fn new<T>(
-        act: impl FnOnce(&mut Turn<'_>) -> Result<T, EngineError> + Send + 'static,
-        tell: impl FnOnce(Result<T, EngineError>) + Send + 'static,
+        act: impl FnOnce(&mut WriterContext<'_>) -> Result<T, EngineError> + Send + 'static,
+        on_complete: impl FnOnce(Result<T, EngineError>) + Send + 'static,
     ) -> Self {
-        Self(Box::new(|turn| tell(turn.and_then(act))))
+        Self(Box::new(|context| on_complete(context.and_then(act))))
     }
 
-    pub(crate) fn run(self, turn: &mut Turn<'_>) {
-        match turn.state.health.check_not_poisoned() {
-            Ok(()) => (self.0)(Ok(turn)),
+    pub(crate) fn run(self, context: &mut WriterContext<'_>) {
+        match context.state.health.check_not_poisoned() {
+            Ok(()) => (self.0)(Ok(context)),
             Err(error) => self.refuse(error),
         }
     }
@@ -59,8 +59,8 @@ impl Control {
     }
 }
 
-impl Turn<'_> {
-    /// Forgets all rows of a table, for a TRUNCATE of this epoch.
+impl WriterContext<'_> {
+    /// Deletes all rows of a table, for the TRUNCATE with this epoch.
     pub(crate) fn truncate(&mut self, table: &Table, epoch: Epoch) -> Result<(), EngineError> {
         let position = self.position;
         let truncation = Truncation { position, epoch };
@@ -68,14 +68,14 @@ impl Turn<'_> {
     }
 }
 
-/// Forgets that a table has anything in memtables only: its records are not needed any more.
-pub(crate) fn forget_dirty(dirty: &mut DirtyTables, table: &Table) {
+/// Marks a table as having no unflushed writes, so that its log records are no longer needed.
+pub(crate) fn mark_clean(dirty: &mut DirtyTables, table: &Table) {
     dirty.remove(&table.id);
     table.set_dirty_segment(CLEAN);
 }
 
-/// Queues a control item. Waits while the queue is full: what takes a turn is rare, and whoever
-/// asks for it runs on a thread of its own.
+/// Queues a control operation. Blocks while the queue is full, which is acceptable because such operations are rare and
+/// their callers run on dedicated threads.
 pub(crate) fn submit_control(
     state: &State,
     writer: &LogWriter<ApplySink>,
@@ -95,16 +95,16 @@ pub(crate) fn submit_control(
     }
 }
 
-/// Does something in its turn and waits for what comes of it.
-pub(crate) fn take_turn<T: Send + 'static>(
+/// Runs `act` on the writer thread, and blocks until it returns.
+pub(crate) fn run_on_writer<T: Send + 'static>(
     state: &State,
     writer: &LogWriter<ApplySink>,
-    act: impl FnOnce(&mut Turn<'_>) -> Result<T, EngineError> + Send + 'static,
+    act: impl FnOnce(&mut WriterContext<'_>) -> Result<T, EngineError> + Send + 'static,
 ) -> Result<T, EngineError> {
     let (sender, answer) = mpsc::channel();
     let control = Control::new(act, move |result| drop(sender.send(result)));
     submit_control(state, writer, control)?;
     answer
         .recv()
-        .unwrap_or_else(|_| Err(state.health.why_unanswered()))
+        .unwrap_or_else(|_| Err(state.health.dropped_write_error()))
 }

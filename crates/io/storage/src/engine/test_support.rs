@@ -1,4 +1,4 @@
-//! What the tests of several files share: tables, mutations, engines in temporary places.
+//! Shared test helpers: schemas, mutations, read commands and engines in temporary directories.
 
 use crate::DiskEngine;
 use crate::EngineConfig;
@@ -74,14 +74,14 @@ pub(crate) fn schema(number: u128, gc_grace_secs: u32) -> Arc<TableSchema> {
     Arc::new(TableSchema::from_definition(&definition, Epoch(1)).unwrap())
 }
 
-/// The same after a TRUNCATE of this epoch.
+/// Returns the schema after a TRUNCATE with this epoch.
 pub(crate) fn truncated(schema: &TableSchema, epoch: u64) -> Arc<TableSchema> {
     let mut emptied = schema.clone();
     emptied.truncated = Epoch(epoch);
     emptied.into()
 }
 
-/// Has table 1 truncated.
+/// Truncates table 1.
 pub(crate) fn truncate(engine: &DiskEngine, epoch: u64) {
     let tables = engine.inner.state.all_tables();
     let schemas = tables.iter().filter_map(|table| table.schema());
@@ -189,7 +189,7 @@ pub(crate) fn point(table: u128, key: &[u8], c: i32) -> ReadCommand {
     )
 }
 
-/// The value of `v` in a row, as an engine answers it.
+/// Reads the value of `v` in a row through the engine.
 pub(crate) fn value(engine: &DiskEngine, table: u128, key: &[u8], c: i32) -> Option<Bytes> {
     let reply = block_on(engine.read(point(table, key, c))).unwrap();
     let partition = reply.partitions.first()?;

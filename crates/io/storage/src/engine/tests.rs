@@ -47,7 +47,7 @@ fn until(what: &str, holds: impl Fn() -> bool) {
     }
 }
 
-fn place() -> TempDir {
+fn temp_dir() -> TempDir {
     tempfile::tempdir().unwrap()
 }
 
@@ -57,23 +57,23 @@ fn apply(engine: &DiskEngine, mutation: EncodedMutation) {
 
 #[test]
 fn replay_does_not_restore_the_rows_of_a_dropped_table_with_the_same_id() {
-    let place = place();
+    let dir = temp_dir();
     let tables = [schema(1, 0)];
-    let (engine, _) = open(place.path(), &tables);
+    let (engine, _) = open(dir.path(), &tables);
     apply(&engine, insert(1, b"k", 1, b"dropped", 1));
     block_on(engine.set_tables(Vec::new())).unwrap();
     block_on(engine.set_tables(tables.to_vec())).unwrap();
     apply(&engine, insert(1, b"k", 2, b"new", 1));
     drop(engine);
-    let (engine, _) = open(place.path(), &tables);
+    let (engine, _) = open(dir.path(), &tables);
     assert_eq!(value(&engine, 1, b"k", 1), None);
     assert_eq!(value(&engine, 1, b"k", 2).as_deref(), Some(&b"new"[..]));
 }
 
 #[test]
 fn a_write_is_read_back_at_once() {
-    let place = place();
-    let (engine, report) = open(place.path(), &[schema(1, 0)]);
+    let dir = temp_dir();
+    let (engine, report) = open(dir.path(), &[schema(1, 0)]);
     assert_eq!(report.records_replayed, 0);
     apply(&engine, insert(1, b"k", 1, b"old", 10));
     apply(&engine, insert(1, b"k", 1, b"new", 20));
@@ -89,8 +89,8 @@ fn a_write_is_read_back_at_once() {
 
 #[test]
 fn partition_estimate_counts_each_partition_once_across_files_and_memtables() {
-    let place = place();
-    let (engine, _) = open(place.path(), &[schema(1, 0)]);
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &[schema(1, 0)]);
     for rows in [0..10, 10..20] {
         block_on(engine.flush(None)).unwrap();
         let writes = rows.flat_map(|c| (0..30_u8).map(move |key| insert(1, &[key], c, b"v", 1)));
@@ -100,7 +100,7 @@ fn partition_estimate_counts_each_partition_once_across_files_and_memtables() {
     assert_eq!(block_on(estimate).unwrap().partitions, 30);
 }
 
-/// What a replica accepts, with and without the rows.
+/// Returns the mutation for an accepted proposal. A decided one includes the rows.
 fn accepted(micros: u64, is_decided: bool) -> EncodedMutation {
     let mut rows = mutation(1, b"k");
     let value = micros.to_be_bytes();
@@ -124,9 +124,9 @@ fn accepted(micros: u64, is_decided: bool) -> EncodedMutation {
 }
 
 #[test]
-fn of_a_register_the_largest_ballot_stays() {
-    let place = place();
-    let (mut engine, _) = open(place.path(), &[schema(1, 0)]);
+fn paxos_state_keeps_the_highest_ballot() {
+    let dir = temp_dir();
+    let (mut engine, _) = open(dir.path(), &[schema(1, 0)]);
     let target = ReadTarget::Entries(Bytes::from_static(b"k"), vec![register_suffix()]);
     let mut largest = (0, false);
     for (number, (micros, is_decided)) in [
@@ -151,7 +151,7 @@ fn of_a_register_the_largest_ballot_stays() {
         assert_eq!((register.ballot.micros, register.is_decided), largest);
         if number % 3 == 1 {
             drop(engine);
-            (engine, _) = open(place.path(), &[schema(1, 0)]);
+            (engine, _) = open(dir.path(), &[schema(1, 0)]);
         }
     }
     assert_eq!(
@@ -160,17 +160,17 @@ fn of_a_register_the_largest_ballot_stays() {
     );
 }
 
-/// Whoever says that it has accepted something must not forget it, in periodic mode neither.
+/// An acceptor must not lose an accepted proposal, even in periodic sync mode.
 #[test]
 fn registers_are_synced_in_every_mode() {
-    let place = place();
-    let (engine, _) = open(place.path(), &[schema(1, 0)]);
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &[schema(1, 0)]);
     let must_sync = |mutation| {
         let table = engine.inner.state.table(table_id(1)).unwrap();
         ApplySink::must_sync(&Item::Write(Write {
             entries: PreparedEntries::new(&table, mutation),
             table,
-            ack: Ack::One(Told::new(&engine.inner.state.health, drop)),
+            ack: Ack::One(Completion::new(&engine.inner.state.health, drop)),
         }))
     };
     assert!(must_sync(accepted(1, false)) && must_sync(accepted(1, true)));
@@ -178,15 +178,15 @@ fn registers_are_synced_in_every_mode() {
 }
 
 #[test]
-fn a_mark_is_taken_after_a_sync_in_every_mode() {
-    let turn = crate::apply::Control::new(|_| Ok(()), drop);
-    assert!(ApplySink::must_sync(&Item::Control(turn)));
+fn control_operations_are_synced_in_every_mode() {
+    let control = crate::apply::Control::new(|_| Ok(()), drop);
+    assert!(ApplySink::must_sync(&Item::Control(control)));
 }
 
 #[test]
-fn many_mutations_get_one_answer() {
-    let place = place();
-    let (engine, _) = open(place.path(), &[schema(1, 0)]);
+fn apply_many_returns_one_result() {
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &[schema(1, 0)]);
     let mutations = (0..100).map(|c| insert(1, b"k", c, b"v", 1)).collect();
     block_on(engine.apply_many(mutations)).unwrap();
     assert_eq!(value(&engine, 1, b"k", 99).unwrap(), "v");
@@ -198,9 +198,9 @@ fn many_mutations_get_one_answer() {
 }
 
 #[test]
-fn what_cannot_be_written_is_refused_by_type() {
-    let place = place();
-    let (engine, _) = open(place.path(), &[schema(1, 0)]);
+fn unknown_table_and_oversized_mutation_return_typed_errors() {
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &[schema(1, 0)]);
     let refused = |mutation| block_on(engine.apply(mutation)).unwrap_err();
     assert_eq!(
         refused(insert(2, b"k", 1, b"v", 1)),
@@ -216,16 +216,16 @@ fn what_cannot_be_written_is_refused_by_type() {
 }
 
 #[test]
-fn a_cold_read_finds_what_is_on_disk() {
-    let place = place();
-    let (engine, _) = open(place.path(), &[schema(1, 0)]);
+fn cold_read_finds_flushed_rows() {
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &[schema(1, 0)]);
     let mutations = (0..2_000)
         .map(|key: i32| insert(1, &key.to_be_bytes(), 1, &[7; 300], 1))
         .collect();
     block_on(engine.apply_many(mutations)).unwrap();
     block_on(engine.close()).unwrap();
     drop(engine);
-    let (engine, report) = open(place.path(), &[schema(1, 0)]);
+    let (engine, report) = open(dir.path(), &[schema(1, 0)]);
     assert_eq!(report.records_replayed, 0);
     for key in [0i32, 999, 1_999] {
         assert_eq!(
@@ -240,8 +240,8 @@ fn a_cold_read_finds_what_is_on_disk() {
 
 #[test]
 fn a_closed_engine_takes_no_writes_and_replays_nothing() {
-    let place = place();
-    let (engine, _) = open(place.path(), &[schema(1, 0)]);
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &[schema(1, 0)]);
     for c in 0..50 {
         apply(&engine, insert(1, b"k", c, b"v", 1));
     }
@@ -250,7 +250,7 @@ fn a_closed_engine_takes_no_writes_and_replays_nothing() {
     let refused = block_on(engine.apply(insert(1, b"k", 50, b"v", 1)));
     assert_eq!(refused, Err(EngineError::Closed));
     drop(engine);
-    let (engine, report) = open(place.path(), &[schema(1, 0)]);
+    let (engine, report) = open(dir.path(), &[schema(1, 0)]);
     assert_eq!(report.records_replayed, 0);
     assert_eq!(report.records_durable, 50);
     assert_eq!(value(&engine, 1, b"k", 49).unwrap(), "v");
@@ -259,18 +259,18 @@ fn a_closed_engine_takes_no_writes_and_replays_nothing() {
 
 #[test]
 fn a_directory_is_not_opened_twice() {
-    let place = place();
-    let (engine, _) = open(place.path(), &[]);
-    let refused = DiskEngine::open(config(place.path()), &[]).unwrap_err();
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &[]);
+    let refused = DiskEngine::open(config(dir.path()), &[]).unwrap_err();
     assert!(matches!(refused, EngineError::Log(_)), "{refused}");
     drop(engine);
-    open(place.path(), &[]);
+    open(dir.path(), &[]);
 }
 
 #[test]
-fn a_dropped_table_takes_its_rows_with_it_and_its_records_are_counted() {
-    let place = place();
-    let (engine, _) = open(place.path(), &[schema(1, 0)]);
+fn dropped_table_loses_its_rows_and_replay_counts_its_records() {
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &[schema(1, 0)]);
     block_on(engine.set_tables(vec![schema(1, 0), schema(2, 0)])).unwrap();
     apply(&engine, insert(1, b"k", 1, b"one", 1));
     apply(&engine, insert(2, b"k", 1, b"two", 1));
@@ -279,7 +279,7 @@ fn a_dropped_table_takes_its_rows_with_it_and_its_records_are_counted() {
     assert_eq!(refused, Err(EngineError::UnknownTable(table_id(2))));
     assert_eq!(value(&engine, 1, b"k", 1).unwrap(), "one");
     drop(engine);
-    let (engine, report) = open(place.path(), &[schema(1, 0)]);
+    let (engine, report) = open(dir.path(), &[schema(1, 0)]);
     assert_eq!(report.records_of_unknown_tables, 1);
     assert_eq!(report.records_replayed, 1);
     block_on(engine.set_tables(vec![schema(1, 0), schema(2, 0)])).unwrap();
@@ -288,13 +288,13 @@ fn a_dropped_table_takes_its_rows_with_it_and_its_records_are_counted() {
 }
 
 #[test]
-fn a_table_that_opening_was_not_told_of_keeps_its_records() {
-    let place = place();
-    let (engine, _) = open(place.path(), &[schema(1, 0)]);
+fn stored_table_missing_from_the_schema_is_still_replayed() {
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &[schema(1, 0)]);
     block_on(engine.set_tables(vec![schema(1, 0), schema(2, 0)])).unwrap();
     apply(&engine, insert(2, b"k", 1, b"two", 1));
     drop(engine);
-    let (engine, report) = open(place.path(), &[schema(1, 0)]);
+    let (engine, report) = open(dir.path(), &[schema(1, 0)]);
     assert_eq!(report.records_replayed, 1);
     let unknown = block_on(engine.read(whole_table(2))).unwrap_err();
     assert_eq!(unknown, EngineError::UnknownTable(table_id(2)));
@@ -303,9 +303,9 @@ fn a_table_that_opening_was_not_told_of_keeps_its_records() {
 }
 
 #[test]
-fn writers_at_once_all_get_their_answer() {
-    let place = place();
-    let (engine, _) = open(place.path(), &[schema(1, 0), schema(2, 0)]);
+fn concurrent_writes_are_all_acknowledged() {
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &[schema(1, 0), schema(2, 0)]);
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
         .build()
@@ -337,8 +337,8 @@ fn writers_at_once_all_get_their_answer() {
 
 #[test]
 fn the_log_stays_below_its_cap() {
-    let place = place();
-    let mut config = config(place.path());
+    let dir = temp_dir();
+    let mut config = config(dir.path());
     config.log.bytes_max = 4 << 20;
     let (engine, _) = DiskEngine::open(config, &[schema(1, 0), schema(2, 0)]).unwrap();
     // The table that is written once would hold back the whole log.
@@ -354,7 +354,7 @@ fn the_log_stays_below_its_cap() {
         engine.inner.state.log.bytes.load(Relaxed) <= 5 << 20
     });
     drop(engine);
-    let (engine, _) = open(place.path(), &[schema(1, 0), schema(2, 0)]);
+    let (engine, _) = open(dir.path(), &[schema(1, 0), schema(2, 0)]);
     assert_eq!(value(&engine, 2, b"k", 1).unwrap(), "two");
     for round in 0..40 {
         assert_eq!(value(&engine, 1, &[round], 49).unwrap(), [9; 8_000][..]);
@@ -362,9 +362,9 @@ fn the_log_stays_below_its_cap() {
 }
 
 #[test]
-fn a_snapshot_holds_what_was_there_when_it_was_taken() {
-    let place = place();
-    let (engine, _) = open(place.path(), &[schema(1, 0)]);
+fn snapshot_excludes_later_writes() {
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &[schema(1, 0)]);
     apply(&engine, insert(1, b"k", 1, b"before", 1));
     let snapshot = engine.snapshot("monday").unwrap();
     apply(&engine, insert(1, b"k", 1, b"after", 2));
@@ -376,7 +376,7 @@ fn a_snapshot_holds_what_was_there_when_it_was_taken() {
     let (restored, _) = open(other.path(), &[schema(1, 0)]);
     assert_eq!(value(&restored, 1, b"k", 1).unwrap(), "before");
     assert_eq!(value(&engine, 1, b"k", 1).unwrap(), "after");
-    // Its positions are those of another log: new writes survive a crash all the same.
+    // The snapshot's positions refer to another log. New writes must still survive a crash.
     apply(&restored, insert(1, b"k", 1, b"newer", 3));
     drop(restored);
     let (restored, _) = open(other.path(), &[schema(1, 0)]);
@@ -384,9 +384,9 @@ fn a_snapshot_holds_what_was_there_when_it_was_taken() {
 }
 
 #[test]
-fn a_corrupt_entry_is_named_and_the_others_are_read() {
-    let place = place();
-    let (engine, _) = open(place.path(), &[schema(1, 0)]);
+fn corrupt_entry_is_reported_and_other_rows_stay_readable() {
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &[schema(1, 0)]);
     apply(&engine, insert(1, b"good", 1, b"v", 1));
     apply(&engine, insert(1, b"bad", 1, b"v", 1));
     let table = engine.inner.state.table(table_id(1)).unwrap();
@@ -413,7 +413,7 @@ fn a_corrupt_entry_is_named_and_the_others_are_read() {
 }
 
 #[test]
-fn the_guarantee_is_said_in_a_sentence() {
+fn durability_guarantee_describes_the_sync_mode() {
     let sentence = |mode| crate::config::guarantee(mode);
     assert_eq!(
         sentence(SyncMode::Group),
@@ -424,16 +424,16 @@ fn the_guarantee_is_said_in_a_sentence() {
 }
 
 #[test]
-fn reads_wait_for_no_disk_on_the_callers_thread() {
-    let place = place();
-    let (engine, _) = open(place.path(), &[schema(1, 0)]);
+fn inline_reads_never_block_on_the_disk() {
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &[schema(1, 0)]);
     let keys = (0..1_000u32).map(u32::to_be_bytes);
     let mutations = keys.map(|key| insert(1, &key, 1, &[7; 300], 1)).collect();
     block_on(engine.apply_many(mutations)).unwrap();
     block_on(engine.close()).unwrap();
     drop(engine);
-    let (engine, _) = open(place.path(), &[schema(1, 0)]);
-    // Nobody else can answer, so only what is cached is: the blocks that opening has read.
+    let (engine, _) = open(dir.path(), &[schema(1, 0)]);
+    // Without read threads, only the blocks that opening has cached can be served.
     engine.inner.readers.stop();
     let answered = (0..1_000u32)
         .filter(|key| block_on(engine.read(point(1, &key.to_be_bytes(), 1))).is_ok())
@@ -460,17 +460,17 @@ fn copy_tree(from: &Path, to: &Path) {
 }
 
 #[test]
-fn damage_in_the_middle_of_the_log_refuses_the_start() {
-    let place = place();
-    let (engine, _) = open(place.path(), &[schema(1, 0)]);
+fn corruption_inside_the_log_prevents_startup() {
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &[schema(1, 0)]);
     for c in 0..10 {
         apply(&engine, insert(1, b"k", c, b"UNMISTAKABLE", 1));
     }
     drop(engine);
-    crash::flip(&place.path().join("commitlog"), b"UNMISTAKABLE", 4);
-    let error = DiskEngine::open(config(place.path()), &[schema(1, 0)]).unwrap_err();
+    crash::flip(&dir.path().join("commitlog"), b"UNMISTAKABLE", 4);
+    let error = DiskEngine::open(config(dir.path()), &[schema(1, 0)]).unwrap_err();
     assert!(error.to_string().contains("corrupt at segment"), "{error}");
-    let mut skipping = config(place.path());
+    let mut skipping = config(dir.path());
     skipping.log.damage_policy = DamagePolicy::Skip;
     let (engine, report) = DiskEngine::open(skipping, &[schema(1, 0)]).unwrap();
     assert_eq!((report.records_replayed, report.damage.len()), (4, 1));
@@ -478,9 +478,9 @@ fn damage_in_the_middle_of_the_log_refuses_the_start() {
 }
 
 #[test]
-fn a_single_look_up_counts_only_if_nothing_but_rows_came_meanwhile() {
-    let place = place();
-    let (engine, _) = open(place.path(), &[schema(1, 0)]);
+fn rows_only_read_is_discarded_after_a_concurrent_tombstone() {
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &[schema(1, 0)]);
     let table = engine.inner.state.table(table_id(1)).unwrap();
     let delete = || {
         let mut change = mutation(1, b"k");
@@ -505,7 +505,7 @@ fn a_single_look_up_counts_only_if_nothing_but_rows_came_meanwhile() {
     });
     assert_eq!((after_deletion, read()), (None, None));
     truncate(&engine, 1);
-    // Empty, it holds only rows again; but not the same ones.
+    // After the truncation the table holds only rows again, but the read must still be discarded.
     let after_both = table.read_only_rows(|| {
         delete();
         truncate(&engine, 2);
@@ -515,10 +515,10 @@ fn a_single_look_up_counts_only_if_nothing_but_rows_came_meanwhile() {
 }
 
 #[test]
-fn a_table_remembers_that_it_holds_more_than_rows() {
-    let place = place();
+fn rows_only_flag_survives_restarts_until_truncation() {
+    let dir = temp_dir();
     for is_flushed in [false, true] {
-        let (engine, _) = open(place.path(), &[schema(1, 0)]);
+        let (engine, _) = open(dir.path(), &[schema(1, 0)]);
         let table = engine.inner.state.table(table_id(1)).unwrap();
         apply(&engine, insert(1, b"k", 1, b"v", 10));
         assert_eq!(table.holds_only_rows(), !is_flushed);
@@ -530,7 +530,7 @@ fn a_table_remembers_that_it_holds_more_than_rows() {
             block_on(engine.flush(None)).unwrap();
         }
     }
-    let (engine, _) = open(place.path(), &[schema(1, 0)]);
+    let (engine, _) = open(dir.path(), &[schema(1, 0)]);
     let table = engine.inner.state.table(table_id(1)).unwrap();
     assert!(!table.holds_only_rows());
     truncate(&engine, 1);
@@ -538,9 +538,9 @@ fn a_table_remembers_that_it_holds_more_than_rows() {
 }
 
 #[test]
-fn the_space_of_forgotten_ranges_comes_back_without_further_writes() {
-    let place = place();
-    let (engine, _) = open(place.path(), &[schema(1, 0)]);
+fn cleared_ranges_free_disk_space_without_further_writes() {
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &[schema(1, 0)]);
     let keys = || (0_u32..2_000).map(u32::to_be_bytes);
     let incompressible = |key| {
         let factor = 0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835_u128;

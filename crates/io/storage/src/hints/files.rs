@@ -1,7 +1,7 @@
 //! The hint files of one target.
 //!
-//! Decides where reading goes on and which files are done with. What cannot be read is named and
-//! passed over: a lost hint is repaired, a stuck target is not.
+//! Tracks the delivery position and deletes fully delivered files. Corrupt hints are logged and skipped, because repair
+//! restores a lost hint, whereas a stuck queue would block all later ones.
 
 use super::decode;
 use crate::blob::read_checked;
@@ -29,14 +29,14 @@ pub(super) struct TargetFiles {
     directory: PathBuf,
     /// By number, oldest first.
     files: BTreeMap<u64, FileState>,
-    /// Everything before it was delivered.
+    /// The delivery position: all hints before it have been delivered.
     mark: HintPosition,
     writer: Option<(u64, RecordFileWriter)>,
-    /// Never used twice while we run: positions of files that are gone stay in the past.
+    /// The next file number. Numbers are not reused while the engine runs, so positions in deleted files stay obsolete.
     next_file: u64,
 }
 
-/// What of a file is still to be delivered.
+/// The statistics of a file's undelivered hints.
 #[derive(Debug, Clone, Copy, Default)]
 struct FileState {
     hints: u64,
@@ -129,7 +129,7 @@ impl TargetFiles {
         }
     }
 
-    /// Hints from the mark on, oldest first: at least one when there is one.
+    /// Returns undelivered hints, oldest first. Returns at least one if there is any.
     pub(super) fn read(
         &mut self,
         bytes_max: usize,
@@ -147,8 +147,7 @@ impl TargetFiles {
             }
         }
         if hints.is_empty() && !self.files.is_empty() {
-            // Nothing readable is left in any of them. A mark in the next file, whose number is
-            // not taken yet, hides nothing.
+            // No file has a readable hint left. Moving the position to the next, unused file number skips nothing else.
             let passed = HintPosition {
                 file: self.next_file,
                 offset: 0,
@@ -158,7 +157,7 @@ impl TargetFiles {
         Ok(hints)
     }
 
-    /// Moves the mark and lets go of files before it.
+    /// Advances the delivery position and deletes the files before it.
     pub(super) fn delivered(&mut self, up_to: HintPosition) -> Result<(), EngineError> {
         if up_to <= self.mark {
             return Ok(());
@@ -170,7 +169,7 @@ impl TargetFiles {
             }
         }
         if self.files.is_empty() {
-            // No files, no mark.
+            // Without files, no delivery position is needed.
             return self.remove_directory();
         }
         let mut mark = [0; 16];
@@ -181,14 +180,14 @@ impl TargetFiles {
         write_checked(&path, &mark).map_err(|error| error::io("write", &path, &error))
     }
 
-    /// Forgets all hints.
+    /// Deletes all hints.
     pub(super) fn discard(&mut self) -> Result<(), EngineError> {
         self.writer = None;
         self.files.clear();
         self.remove_directory()
     }
 
-    /// `None` when there are no hints.
+    /// Returns `None` if there are no hints.
     pub(super) fn summary(&self, target: HostId) -> Option<HintSummary> {
         (!self.files.is_empty()).then(|| HintSummary {
             target,
@@ -203,7 +202,7 @@ impl TargetFiles {
         })
     }
 
-    /// Counts what of a file is after the mark, and removes it when that is nothing.
+    /// Counts a file's undelivered hints, and deletes the file if there are none.
     fn count(&mut self, number: u64) -> Result<(), EngineError> {
         let mut state = FileState {
             bytes: fs::metadata(self.path(number)).map_or(0, |file| file.len()),
@@ -285,7 +284,7 @@ impl TargetFiles {
     }
 }
 
-/// Makes a target's directory; its name is durable.
+/// Durably creates a target's directory.
 fn make_directory(directory: &Path) -> Result<(), EngineError> {
     if directory.is_dir() {
         return Ok(());
@@ -303,7 +302,7 @@ fn number_of(path: &Path) -> Option<u64> {
         .ok()
 }
 
-/// Without a mark that can be read, hints are delivered again: harmless.
+/// Loads the delivery position. If it is unreadable, hints are delivered again, which is harmless.
 fn load_mark(directory: &Path) -> HintPosition {
     let path = directory.join(MARK);
     let bytes = read_checked(&path).unwrap_or_else(|error| {

@@ -1,4 +1,4 @@
-//! Hints survive restarts, torn tails and damage.
+//! Tests that hints survive restarts, torn tails and corruption.
 
 use super::*;
 use crate::engine::test_support::*;
@@ -27,8 +27,8 @@ fn numbers(hints: &[(HintPosition, Hint)]) -> Vec<u64> {
 
 #[test]
 fn hints_are_delivered_oldest_first_and_page_by_page() {
-    let place = tempfile::tempdir().unwrap();
-    let (engine, _) = open(place.path(), &[]);
+    let dir = tempfile::tempdir().unwrap();
+    let (engine, _) = open(dir.path(), &[]);
     for number in 0..100 {
         block_on(engine.store_hint(target(1), hint(number))).unwrap();
     }
@@ -52,9 +52,9 @@ fn hints_are_delivered_oldest_first_and_page_by_page() {
     }
     assert_eq!(seen, (0..100).collect::<Vec<_>>());
     assert_eq!(engine.hint_summary().len(), 1);
-    let directory = place.path().join("hints").join(target(1).to_string());
+    let directory = dir.path().join("hints").join(target(1).to_string());
     assert!(!directory.exists());
-    // And on it goes.
+    // New hints can be stored after the directory was removed.
     block_on(engine.store_hint(target(1), hint(100))).unwrap();
     let page = block_on(engine.hints(target(1), 1)).unwrap();
     assert_eq!(numbers(&page), [100]);
@@ -64,20 +64,20 @@ fn hints_are_delivered_oldest_first_and_page_by_page() {
 }
 
 #[test]
-fn hints_survive_a_crash_and_so_does_what_was_delivered() {
-    let place = tempfile::tempdir().unwrap();
-    let (engine, _) = open(place.path(), &[]);
+fn hints_and_delivery_position_survive_a_crash() {
+    let dir = tempfile::tempdir().unwrap();
+    let (engine, _) = open(dir.path(), &[]);
     for number in 0..60 {
         block_on(engine.store_hint(target(1), hint(number))).unwrap();
     }
     let page = block_on(engine.hints(target(1), 160 * 25)).unwrap();
     assert_eq!(page.len(), 25);
     block_on(engine.hints_delivered(target(1), page[24].0)).unwrap();
-    // An older position moves nothing back.
+    // An older position must not move the delivery position back.
     block_on(engine.hints_delivered(target(1), page[3].0)).unwrap();
     let before = engine.hint_summary();
     drop(engine);
-    let (engine, _) = open(place.path(), &[]);
+    let (engine, _) = open(dir.path(), &[]);
     assert_eq!(engine.hint_summary(), before);
     assert_eq!(before[0].hints, 35);
     assert_eq!(before[0].oldest_millis, Some(1_025));
@@ -87,14 +87,14 @@ fn hints_survive_a_crash_and_so_does_what_was_delivered() {
 }
 
 #[test]
-fn a_torn_or_damaged_file_costs_only_what_cannot_be_read() {
-    let place = tempfile::tempdir().unwrap();
-    let (engine, _) = open(place.path(), &[]);
+fn torn_or_corrupt_file_loses_only_unreadable_hints() {
+    let dir = tempfile::tempdir().unwrap();
+    let (engine, _) = open(dir.path(), &[]);
     for number in 0..20 {
         block_on(engine.store_hint(target(1), hint(number))).unwrap();
     }
     drop(engine);
-    let directory = place.path().join("hints").join(target(1).to_string());
+    let directory = dir.path().join("hints").join(target(1).to_string());
     let mut files: Vec<_> = fs::read_dir(&directory)
         .unwrap()
         .map(|entry| entry.unwrap().path())
@@ -109,7 +109,7 @@ fn a_torn_or_damaged_file_costs_only_what_cannot_be_read() {
     bytes[damaged] ^= 0x40;
     bytes.truncate(bytes.len() - 10);
     fs::write(file, bytes).unwrap();
-    let (engine, _) = open(place.path(), &[]);
+    let (engine, _) = open(dir.path(), &[]);
     let page = block_on(engine.hints(target(1), usize::MAX)).unwrap();
     let expected: Vec<u64> = (0..19).filter(|number| *number != 5).collect();
     assert_eq!(numbers(&page), expected);
@@ -120,9 +120,9 @@ fn a_torn_or_damaged_file_costs_only_what_cannot_be_read() {
 }
 
 #[test]
-fn hints_stored_at_once_are_all_kept() {
-    let place = tempfile::tempdir().unwrap();
-    let (engine, _) = open(place.path(), &[]);
+fn concurrently_stored_hints_are_all_kept() {
+    let dir = tempfile::tempdir().unwrap();
+    let (engine, _) = open(dir.path(), &[]);
     let stores: Vec<_> = (0..500)
         .map(|number| engine.store_hint(target(u128::from(number % 3)), hint(number)))
         .collect();
@@ -130,7 +130,7 @@ fn hints_stored_at_once_are_all_kept() {
         block_on(store).unwrap();
     }
     drop(engine);
-    let (engine, _) = open(place.path(), &[]);
+    let (engine, _) = open(dir.path(), &[]);
     let kept: u64 = engine
         .hint_summary()
         .iter()
@@ -140,11 +140,11 @@ fn hints_stored_at_once_are_all_kept() {
 }
 
 #[test]
-fn a_target_of_which_nothing_can_be_read_is_let_go() {
-    let place = tempfile::tempdir().unwrap();
-    let (engine, _) = open(place.path(), &[]);
+fn unreadable_hints_are_deleted_and_new_ones_accepted() {
+    let dir = tempfile::tempdir().unwrap();
+    let (engine, _) = open(dir.path(), &[]);
     block_on(engine.store_hint(target(1), hint(1))).unwrap();
-    let directory = place.path().join("hints").join(target(1).to_string());
+    let directory = dir.path().join("hints").join(target(1).to_string());
     let file = fs::read_dir(&directory).unwrap().next().unwrap().unwrap();
     let mut bytes = fs::read(file.path()).unwrap();
     let header = bytes.len() - 200;
@@ -155,6 +155,6 @@ fn a_target_of_which_nothing_can_be_read_is_let_go() {
     block_on(engine.store_hint(target(1), hint(2))).unwrap();
     assert_eq!(numbers(&block_on(engine.hints(target(1), 1)).unwrap()), [2]);
     drop(engine);
-    let (engine, _) = open(place.path(), &[]);
+    let (engine, _) = open(dir.path(), &[]);
     assert_eq!(numbers(&block_on(engine.hints(target(1), 1)).unwrap()), [2]);
 }

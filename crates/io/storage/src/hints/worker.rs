@@ -1,4 +1,4 @@
-//! The hint thread: takes what is queued, appends, syncs once per file, answers.
+//! The hint thread: takes a batch of queued jobs, appends the hints, syncs each file once, and replies.
 
 use super::HintJob;
 use super::Reply;
@@ -20,8 +20,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::mpsc;
 use uuid::Uuid;
 
-/// Jobs taken per turn.
-const TURN_MAX: usize = 1_024;
+/// The maximum number of further jobs that are batched with the first.
+const BATCH_MAX: usize = 1_024;
 
 pub(super) struct HintWorker {
     directory: PathBuf,
@@ -29,13 +29,13 @@ pub(super) struct HintWorker {
     targets: BTreeMap<HostId, TargetFiles>,
     summaries: Summaries,
     queued_bytes: Arc<AtomicUsize>,
-    /// Appended since the last sync, and whom to answer.
+    /// The targets that were appended to since the last sync.
     unsynced: BTreeSet<HostId>,
     waiting: Vec<(HostId, Reply<()>)>,
 }
 
 impl HintWorker {
-    /// Finds the hints that are there.
+    /// Loads the existing hint files.
     pub(super) fn open(
         directory: PathBuf,
         file_bytes_max: u64,
@@ -68,11 +68,11 @@ impl HintWorker {
         Ok(worker)
     }
 
-    /// Until the engine lets go of the queue.
+    /// Processes jobs until the engine drops the queue's sender.
     pub(super) fn run(&mut self, queue: &mpsc::Receiver<HintJob>) {
         while let Ok(first) = queue.recv() {
             self.job(first);
-            for job in queue.try_iter().take(TURN_MAX) {
+            for job in queue.try_iter().take(BATCH_MAX) {
                 self.job(job);
             }
             self.sync();
@@ -149,7 +149,7 @@ impl HintWorker {
         Ok(())
     }
 
-    /// Makes durable what was appended and answers for it.
+    /// Syncs the appended hints and acknowledges them.
     fn sync(&mut self) {
         let mut failed = BTreeMap::new();
         for target in std::mem::take(&mut self.unsynced) {

@@ -1,30 +1,33 @@
-//! The thread that builds indexes while their tables are in use, builds them anew when that is worth it, and has them cleaned.
+//! The indexer thread: builds indexes online, rebuilds them when that is worthwhile, and removes stale entries.
 //!
 //! ```text
-//!   new ──begin──▶ being built ──the last row──▶ whole ──many entries were written──▶ counted ──most are stale, or lists too long──▶ begin
+//!   new ──begin──▶ building ──last row──▶ complete ──many entries written──▶ count live entries
+//!                     ▲                                                              │
+//!                     └─────────────── mostly stale, or lists too long ──────────────┘
 //! ```
 //!
-//! Rows are read here, from snapshots; their entries go through the writer thread. A row that has changed since has got its own (**IX4**).
-//! The thread pauses as long as it has worked.
+//! The thread reads rows from snapshots and writes their entries through the writer thread. A row that has changed
+//! since the snapshot has written its own entries (**IX4**). The thread throttles itself by pausing for as long as it
+//! has worked.
 //!
 //! # Invariants
 //!
-//! * **IX6** How far a build has come is written in one batch with the entries up to there.
+//! * **IX6** A build's progress is written in the same batch as the entries up to that point.
 
-use super::CENTRES;
-use super::Held;
+use super::CENTROIDS;
+use super::GenerationRecord;
+use super::LocalGeneration;
 use super::ROWS_START;
-use super::Record;
 use super::change;
-use super::clean::clean;
-use super::clean::long_ago;
+use super::cleanup::clean;
+use super::cleanup::expiry_cutoff;
 use super::failed;
 use super::pairs_of;
 use super::put_all;
 use super::write;
 use crate::apply::ApplySink;
-use crate::apply::Turn;
-use crate::apply::take_turn;
+use crate::apply::WriterContext;
+use crate::apply::run_on_writer;
 use crate::state::State;
 use crate::table::Table;
 use quorate_commitlog::LogWriter;
@@ -49,16 +52,16 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 use std::time::Instant;
 
-/// How often it looks without being asked to.
+/// The interval between checks that were not requested.
 const PERIOD: Duration = Duration::from_secs(1);
-/// After a failure.
+/// The delay after a failure.
 const RETRY_PAUSE: Duration = Duration::from_secs(10);
-/// Rows whose entries the writer thread puts in one turn, unless those take more bytes.
+/// The maximum number of rows whose entries are written in one control operation. `CHUNK_BYTES` limits their size.
 const CHUNK_ROWS: usize = 256;
 const CHUNK_BYTES: usize = 128 << 10;
 /// Chunks that are read from one snapshot.
 const LEG_CHUNKS: usize = 64;
-/// Fewer stale entries are not worth a build.
+/// The minimum number of stale entries that justifies a rebuild.
 const STALE_MIN: u64 = 50_000;
 
 /// Starts the thread.
@@ -71,7 +74,7 @@ pub(crate) fn spawn_indexer(
         while state.indexer.wait(period) {
             period = PERIOD;
             for table in state.all_tables() {
-                match keep_up(&state, &writer, &table) {
+                match maintain(&state, &writer, &table) {
                     Ok(()) | Err(EngineError::Closed | EngineError::UnknownTable(_)) => {}
                     Err(error) => {
                         tracing::warn!(table = %table.id, %error, "failed to build or clean up the table's indexes; will retry");
@@ -84,56 +87,56 @@ pub(crate) fn spawn_indexer(
     thread::Builder::new().name("index".to_owned()).spawn(run)
 }
 
-/// Does all that the indexes of a table wait for.
-fn keep_up(
+/// Runs the pending cleanup and builds of a table's indexes.
+fn maintain(
     state: &State,
     writer: &LogWriter<ApplySink>,
     table: &Arc<Table>,
 ) -> Result<(), EngineError> {
     clean(state, writer, table)?;
-    for kept in table.indexes().iter().flat_map(|indexes| &indexes.0) {
-        let mut work = Work {
+    for local in table.indexes().iter().flat_map(|indexes| &indexes.0) {
+        let mut job = IndexJob {
             state,
             writer,
             table,
-            id: kept.index.id,
-            life: table.generation(),
-            rested: Instant::now(),
+            id: local.index.id,
+            table_generation: table.generation(),
+            last_pause: Instant::now(),
         };
-        match work.keep_up() {
-            Ok(()) | Err(Halt::Void) => {}
-            Err(Halt::Failed(error)) => return Err(error),
+        match job.maintain() {
+            Ok(()) | Err(JobError::Cancelled) => {}
+            Err(JobError::Failed(error)) => return Err(error),
         }
     }
     Ok(())
 }
 
-/// Why work ends early.
-enum Halt {
+/// The reason that index maintenance ended early.
+enum JobError {
     /// The index was dropped, or its table truncated.
-    Void,
+    Cancelled,
     Failed(EngineError),
 }
 
-impl From<EngineError> for Halt {
+impl From<EngineError> for JobError {
     fn from(error: EngineError) -> Self {
         Self::Failed(error)
     }
 }
 
-/// Work on one index.
-struct Work<'a> {
+/// A maintenance job for one index.
+struct IndexJob<'a> {
     state: &'a State,
     writer: &'a LogWriter<ApplySink>,
     table: &'a Arc<Table>,
     id: Epoch,
-    /// How often the table had been truncated.
-    life: u64,
-    rested: Instant,
+    /// The table's generation (its truncation count) when the job began.
+    table_generation: u64,
+    last_pause: Instant,
 }
 
-/// With so many entries that count, and so many written, when to look again.
-fn next_look(index: &Index, record: &Record, live: u64) -> u64 {
+/// Returns the value of `written` at which to check for a rebuild again, given the number of `live` entries.
+fn next_rebuild_check(index: &Index, record: &GenerationRecord, live: u64) -> u64 {
     let until_stale = (3 * live + STALE_MIN).saturating_sub(record.written);
     let mut step = until_stale.max(live / 2).max(STALE_MIN);
     if let IndexedPart::Vector(_) = index.part {
@@ -143,34 +146,34 @@ fn next_look(index: &Index, record: &Record, live: u64) -> u64 {
     record.written + step
 }
 
-/// Vectors that a generation's lists are good for.
-fn vectors_max(record: &Record) -> u64 {
+/// Returns the number of vectors above which a generation's centroids must be retrained.
+fn vectors_max(record: &GenerationRecord) -> u64 {
     VECTORS_EXACT_MAX.max(4 * record.trained)
 }
 
-impl Work<'_> {
-    /// As it is now.
-    fn kept(&self) -> Result<super::Kept, Halt> {
+impl IndexJob<'_> {
+    /// Returns the current state of the index.
+    fn local(&self) -> Result<super::LocalIndex, JobError> {
         let indexes = self.table.indexes().unwrap_or_default();
-        let kept = indexes
+        let local = indexes
             .find(self.id)
-            .filter(|_| self.table.generation() == self.life);
-        kept.cloned().ok_or(Halt::Void)
+            .filter(|_| self.table.generation() == self.table_generation);
+        local.cloned().ok_or(JobError::Cancelled)
     }
 
-    fn keep_up(&mut self) -> Result<(), Halt> {
-        let kept = self.kept()?;
-        let next = match (kept.next, &kept.whole) {
+    fn maintain(&mut self) -> Result<(), JobError> {
+        let local = self.local()?;
+        let next = match (local.next, &local.complete) {
             (Some(next), _) => next,
-            (None, Some(whole)) if !whole.is_due() => {
-                // Or a node that is often started would never get there.
-                let record = whole.record().clone();
-                if whole.written() - record.written > 1_000.max(record.written / 64) {
-                    self.save(whole, record, Entries::default())?;
+            (None, Some(complete)) if !complete.is_due() => {
+                // Persist the count, because otherwise a node that restarts often would never reach the threshold.
+                let record = complete.record().clone();
+                if complete.written() - record.written > 1_000.max(record.written / 64) {
+                    self.save(complete, record, Entries::default())?;
                 }
                 return Ok(());
             }
-            (None, whole) => match self.begin(&kept.index, whole.as_ref())? {
+            (None, complete) => match self.begin(&local.index, complete.as_ref())? {
                 Some(next) => next,
                 None => return Ok(()),
             },
@@ -178,12 +181,12 @@ impl Work<'_> {
         self.build(&next)
     }
 
-    /// Begins a generation, unless the one that there is will do.
+    /// Starts a new generation, unless the existing one is good enough.
     fn begin(
         &mut self,
         index: &Index,
-        whole: Option<&Arc<Held>>,
-    ) -> Result<Option<Arc<Held>>, Halt> {
+        complete: Option<&Arc<LocalGeneration>>,
+    ) -> Result<Option<Arc<LocalGeneration>>, JobError> {
         let similarity = match index.part {
             IndexedPart::Vector(similarity) => Some(similarity),
             IndexedPart::Values
@@ -191,75 +194,77 @@ impl Work<'_> {
             | IndexedPart::Entries
             | IndexedPart::Tokens(_) => None,
         };
-        let written = whole.map(|whole| whole.written());
+        let written = complete.map(|complete| complete.written());
         let (mut live, mut sample) = (0, Sample::default());
-        if whole.is_some() || similarity.is_some() {
+        if complete.is_some() || similarity.is_some() {
             let any = Generation::new(self.id, 0, Centres::default());
             self.walk(&any, ROWS_START.to_vec(), |_, entries, _| {
                 live += entries.count() as u64;
                 let vectors = entries.iter().filter(|_| similarity.is_some());
-                vectors.for_each(|(_, short)| sample.offer(short));
+                vectors.for_each(|(_, quantized)| sample.offer(quantized));
                 Ok(())
             })?;
         }
-        if let Some((whole, written)) = whole.zip(written) {
-            let mut record = whole.record().clone();
+        if let Some((complete, written)) = complete.zip(written) {
+            let mut record = complete.record().clone();
             let has_outgrown = similarity.is_some() && live > vectors_max(&record);
             if !has_outgrown && written < 3 * live + STALE_MIN {
                 record.written = written;
-                record.look_at = next_look(index, &record, live);
-                return self.save(whole, record, Entries::default()).map(|()| None);
+                record.rebuild_check_at = next_rebuild_check(index, &record, live);
+                return self
+                    .save(complete, record, Entries::default())
+                    .map(|()| None);
             }
         }
-        let mut record = Record {
-            goes_on_at: ROWS_START.to_vec(),
-            ..Record::default()
+        let mut record = GenerationRecord {
+            resume_key: ROWS_START.to_vec(),
+            ..GenerationRecord::default()
         };
         let mut centres = Centres::default();
         if let Some(similarity) = similarity.filter(|_| live > VECTORS_EXACT_MAX) {
-            centres = sample.centres(similarity, || self.rest())?;
+            centres = sample.centres(similarity, || self.throttle())?;
             record.trained = live;
         }
-        let number = whole.map_or(0, |whole| whole.number.wrapping_add(1));
-        let next = Held::new(self.id, number, centres, record);
-        let (id, held) = (self.id, Arc::clone(&next));
-        self.in_turn(move |turn, table| {
-            change(turn, table, |indexes, family, batch| {
-                let generation = &held.generation;
-                batch.put_cf(family, generation.prefix, held.record().encode());
-                batch.put_cf(family, generation.key(&[CENTRES]), &generation.centres.0);
-                if let Some(kept) = indexes.find_mut(id) {
-                    kept.next = Some(held);
+        let number = complete.map_or(0, |complete| complete.number.wrapping_add(1));
+        let next = LocalGeneration::new(self.id, number, centres, record);
+        let (id, stored) = (self.id, Arc::clone(&next));
+        self.on_writer(move |context, table| {
+            change(context, table, |indexes, family, batch| {
+                let generation = &stored.generation;
+                batch.put_cf(family, generation.prefix, stored.record().encode());
+                batch.put_cf(family, generation.key(&[CENTROIDS]), &generation.centres.0);
+                if let Some(local) = indexes.find_mut(id) {
+                    local.next = Some(stored);
                 }
             })
         })?;
         Ok(Some(next))
     }
 
-    fn build(&mut self, next: &Arc<Held>) -> Result<(), Halt> {
+    fn build(&mut self, next: &Arc<LocalGeneration>) -> Result<(), JobError> {
         let mut record = next.record().clone();
         self.walk(
             &next.generation,
-            record.goes_on_at.clone(),
-            |work, entries, goes_on_at| {
+            record.resume_key.clone(),
+            |job, entries, resume_key| {
                 next.written.fetch_add(entries.count() as u64, Relaxed);
-                // After the last chunk only its end is missing.
-                record.goes_on_at = goes_on_at.unwrap_or_else(|| vec![0xFF; 9]);
-                work.save(next, record.clone(), entries)
+                // After the last chunk, record a key beyond all rows, so that only the completion remains.
+                record.resume_key = resume_key.unwrap_or_else(|| vec![0xFF; 9]);
+                job.save(next, record.clone(), entries)
             },
         )?;
-        record.goes_on_at.clear();
+        record.resume_key.clear();
         record.written = next.written();
-        record.look_at = next_look(&self.kept()?.index, &record, record.written);
-        let (id, held, entries) = (self.id, Arc::clone(next), record.written);
-        let gone = self.in_turn(move |turn, table| {
-            let gone = change(turn, table, |indexes, family, batch| {
-                batch.put_cf(family, held.generation.prefix, record.encode());
-                if let Some(kept) = indexes.find_mut(id) {
-                    (kept.whole, kept.next) = (Some(Arc::clone(&held)), None);
+        record.rebuild_check_at = next_rebuild_check(&self.local()?.index, &record, record.written);
+        let (id, stored, entries) = (self.id, Arc::clone(next), record.written);
+        let gone = self.on_writer(move |context, table| {
+            let gone = change(context, table, |indexes, family, batch| {
+                batch.put_cf(family, stored.generation.prefix, record.encode());
+                if let Some(local) = indexes.find_mut(id) {
+                    (local.complete, local.next) = (Some(Arc::clone(&stored)), None);
                 }
             })?;
-            *held.record() = record;
+            *stored.record() = record;
             Ok(gone)
         })?;
         self.table.suspects.note_deleted(gone);
@@ -270,52 +275,59 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// Writes entries together with the record that counts on them (**IX6**).
-    fn save(&self, held: &Arc<Held>, mut record: Record, entries: Entries) -> Result<(), Halt> {
-        let held = Arc::clone(held);
-        self.in_turn(move |turn, table| {
-            let family = table.handle(&turn.state.db);
+    /// Writes entries atomically with the progress record that depends on them (**IX6**).
+    fn save(
+        &self,
+        stored: &Arc<LocalGeneration>,
+        mut record: GenerationRecord,
+        entries: Entries,
+    ) -> Result<(), JobError> {
+        let stored = Arc::clone(stored);
+        self.on_writer(move |context, table| {
+            let family = table.handle(&context.state.db);
             let family = family.ok_or(EngineError::UnknownTable(table.id))?;
             let mut batch = WriteBatch::default();
-            record.written = held.written();
-            batch.put_cf(&family, held.generation.prefix, record.encode());
+            record.written = stored.written();
+            batch.put_cf(&family, stored.generation.prefix, record.encode());
             if cfg!(feature = "planted-progress-apart") {
-                write(turn, &batch)?;
-                turn.state.flush(table)?;
+                write(context, &batch)?;
+                context.state.flush(table)?;
             }
             put_all(&entries, &family, &mut batch);
-            write(turn, &batch)?;
-            *held.record() = record;
+            write(context, &batch)?;
+            *stored.record() = record;
             Ok(())
         })
     }
 
-    /// Does something on the writer thread, if the work is not void by then.
-    fn in_turn<T: Send + 'static>(
+    /// Runs `act` on the writer thread, unless the index was dropped or the table truncated by then.
+    fn on_writer<T: Send + 'static>(
         &self,
-        act: impl FnOnce(&Turn<'_>, &Table) -> Result<T, EngineError> + Send + 'static,
-    ) -> Result<T, Halt> {
+        act: impl FnOnce(&WriterContext<'_>, &Table) -> Result<T, EngineError> + Send + 'static,
+    ) -> Result<T, JobError> {
         self.state.health.room().check(Room::Everything)?;
-        let (table, id, life) = (Arc::clone(self.table), self.id, self.life);
-        let done = take_turn(self.state, self.writer, move |turn| {
+        let (table, id, table_generation) =
+            (Arc::clone(self.table), self.id, self.table_generation);
+        let done = run_on_writer(self.state, self.writer, move |context| {
             let is_there = table.indexes().is_some_and(|all| all.find(id).is_some());
-            let holds = is_there && table.generation() == life && !table.is_dropped();
-            holds.then(|| act(turn, &table)).transpose()
+            let holds = is_there && table.generation() == table_generation && !table.is_dropped();
+            holds.then(|| act(context, &table)).transpose()
         });
-        done?.ok_or(Halt::Void)
+        done?.ok_or(JobError::Cancelled)
     }
 
-    /// Gives the entries of all rows from a key on, chunk by chunk, each with the key that comes next.
+    /// Passes the entries of all rows from `from` on to `take` in chunks, each with the key at which to resume.
     fn walk(
         &mut self,
         generation: &Generation,
         mut from: Vec<u8>,
-        mut take: impl FnMut(&Self, Entries, Option<Vec<u8>>) -> Result<(), Halt>,
-    ) -> Result<(), Halt> {
+        mut take: impl FnMut(&Self, Entries, Option<Vec<u8>>) -> Result<(), JobError>,
+    ) -> Result<(), JobError> {
         loop {
             let pairs = pairs_of(self.state, self.table)?;
-            // After the snapshot: its types know all fields that rows have there.
-            let (index, now) = (self.kept()?.index, long_ago(self.state));
+            // Fetch the index after the snapshot, so that its user types have all the fields of the rows in the
+            // snapshot.
+            let (index, now) = (self.local()?.index, expiry_cutoff(self.state));
             let mut cursor = pairs.scan(&from, None);
             cursor.seek(&from);
             for _ in 0..LEG_CHUNKS {
@@ -324,7 +336,7 @@ impl Work<'_> {
                     && rows < CHUNK_ROWS
                     && entries.bytes() < CHUNK_BYTES
                 {
-                    // No read finds a row whose key cannot be read.
+                    // Skip a row with a corrupt key, because no read can find it.
                     if let Ok((_, partition, suffix)) = split_key(key) {
                         let row = IndexedRow {
                             key: &partition,
@@ -343,22 +355,22 @@ impl Work<'_> {
                     return Ok(());
                 };
                 from = next;
-                self.rest()?;
+                self.throttle()?;
             }
             for table in self.state.all_tables() {
-                // Its own turn tells of a failure.
+                // A failure is reported when that table's own maintenance runs.
                 drop(clean(self.state, self.writer, &table));
             }
         }
     }
 
-    /// Pauses as long as it has worked, once that is worth a pause.
-    fn rest(&mut self) -> Result<(), Halt> {
-        let worked = self.rested.elapsed();
+    /// Throttles the job: after at least 5 ms of work, pauses for the same time, up to 100 ms.
+    fn throttle(&mut self) -> Result<(), JobError> {
+        let worked = self.last_pause.elapsed();
         if worked >= Duration::from_millis(5) {
             thread::sleep(worked.min(Duration::from_millis(100)));
-            self.rested = Instant::now();
-            self.kept()?;
+            self.last_pause = Instant::now();
+            self.local()?;
         }
         Ok(self.state.health.check_writable()?)
     }

@@ -1,6 +1,6 @@
-//! The writer thread's part of a sweep: candidates are read again, decided and written.
+//! The writer thread's part of a sweep: reads the candidates again, and drops or rewrites them.
 
-use crate::apply::Turn;
+use crate::apply::WriterContext;
 use crate::error;
 use crate::rocks::PREFIX_BYTES;
 use crate::table::Table;
@@ -16,11 +16,11 @@ use rocksdb::WriteBatch;
 use std::collections::HashSet;
 use std::sync::Arc;
 
-/// Partitions remembered as written; more count as all.
+/// The maximum number of written partitions to track. Beyond it, all partitions count as written.
 const WRITTEN_MAX: usize = 65_536;
 
-/// Which partitions of a table were written since a leg of a sweep began. Kept by token: two
-/// partitions of one token are both taken for written.
+/// The partitions of a table that were written since the current leg of a sweep began. They are tracked by token, so
+/// partitions with the same token all count as written.
 #[derive(Debug)]
 pub(crate) struct SweepWatch {
     table: TableId,
@@ -29,9 +29,9 @@ pub(crate) struct SweepWatch {
 }
 
 impl SweepWatch {
-    /// Starts noting the partitions of a table that are written; the table's generation.
-    pub(crate) fn begin(turn: &mut Turn<'_>, table: &Table) -> u64 {
-        *turn.watch = Some(Self {
+    /// Starts tracking the written partitions of a table. Returns the table's generation.
+    pub(crate) fn begin(context: &mut WriterContext<'_>, table: &Table) -> u64 {
+        *context.watch = Some(Self {
             table: table.id,
             written: HashSet::new(),
             overflowed: false,
@@ -39,7 +39,7 @@ impl SweepWatch {
         table.generation()
     }
 
-    /// Notes a write to the partition of a key.
+    /// Records a write to the partition of a storage key.
     pub(crate) fn note_write(&mut self, table: TableId, key: &[u8]) {
         if table != self.table || self.overflowed {
             return;
@@ -58,34 +58,34 @@ impl SweepWatch {
     }
 }
 
-/// An entry that a scan found something to sweep in.
+/// An entry in which the scan found data to purge.
 #[derive(Debug)]
 pub(crate) struct Candidate {
     pub(crate) key: Vec<u8>,
-    /// A deletion that covers it, as the scan found it. Only sweeps take deletions away, and there
-    /// is only this one: it still holds.
+    /// The covering tombstone that the scan found. It is still valid, because only sweeps remove tombstones and only
+    /// one sweep runs at a time.
     pub(crate) covering: Option<Tombstone>,
     pub(crate) what: CandidateKind,
 }
 
-/// What it is.
+/// The kind of a candidate entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum CandidateKind {
-    /// A row or static row: its own history decides.
+    /// A row or static row, which can be swept independently of other entries.
     Row,
-    /// A row that no statement reaches: it goes as soon as it has expired.
+    /// A hidden row, which is purged as soon as it has expired.
     Hidden,
-    /// A range tombstone: what it covers must be gone (**E5**).
+    /// A range tombstone. The data that it covers must be purged first (**E5**).
     RangeTombstone,
     /// A partition's header (**E5**).
     Header {
-        /// No range tombstone is left, so the mark that announces them can go.
+        /// Whether no range tombstone remains, so that the header's flag can be cleared.
         clear_mark: bool,
     },
 }
 
 impl CandidateKind {
-    /// Before which second deletions may go, if the table's rows say `purge_before_secs`.
+    /// Returns the purge time for this kind of entry, given that of the table's rows.
     pub(crate) const fn purge_before_secs(self, purge_before_secs: u32) -> u32 {
         match self {
             Self::Hidden => u32::MAX,
@@ -94,37 +94,37 @@ impl CandidateKind {
     }
 }
 
-/// Some candidates of one table.
+/// A batch of candidates from one table.
 pub(crate) struct SweepChunk {
     pub(crate) table: Arc<Table>,
-    /// The table's generation when the leg began: after a truncation nothing of it holds.
+    /// The table's generation when the leg began. A truncation invalidates the chunk.
     pub(crate) generation: u64,
     pub(crate) policy: PurgePolicy,
     pub(crate) candidates: Vec<Candidate>,
 }
 
-/// What became of them.
+/// The results of sweeping a chunk.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct SweepCounts {
     pub(crate) dropped: u64,
     pub(crate) rewritten: u64,
     pub(crate) postponed: u64,
     pub(crate) corrupt: u64,
-    /// The table was truncated or dropped meanwhile, or what may go does not hold any more: nothing was done.
-    pub(crate) is_over: bool,
+    /// Whether nothing was done, because the table was truncated or dropped or the purge policy was revoked.
+    pub(crate) is_cancelled: bool,
 }
 
 impl SweepChunk {
-    /// Only on the writer thread.
-    pub(crate) fn run(&self, turn: &Turn<'_>) -> Result<SweepCounts, EngineError> {
-        let (state, watch) = (turn.state, turn.watch.as_ref());
+    /// Sweeps the candidates. Must run on the writer thread.
+    pub(crate) fn run(&self, context: &WriterContext<'_>) -> Result<SweepCounts, EngineError> {
+        let (state, watch) = (context.state, context.watch.as_ref());
         let mut counts = SweepCounts::default();
         let is_same = !self.table.is_dropped() && self.table.generation() == self.generation;
         let family = (is_same && (self.policy.still_holds)())
             .then(|| self.table.handle(&state.db))
             .flatten();
         let Some(family) = family else {
-            counts.is_over = true;
+            counts.is_cancelled = true;
             return Ok(counts);
         };
         let mut batch = WriteBatch::default();
@@ -158,7 +158,7 @@ impl SweepChunk {
         if !batch.is_empty() {
             state
                 .db
-                .write_opt(&batch, turn.options)
+                .write_opt(&batch, context.options)
                 .map_err(|error| state.health.rocksdb_failed("write", &error))?;
         }
         Ok(counts)
@@ -188,7 +188,7 @@ impl SweepChunk {
     }
 }
 
-/// A header's verdict when the mark of range tombstones goes too.
+/// Returns the verdict for a header whose range tombstone flag is also cleared.
 fn without_mark(stored: &[u8], verdict: SweepVerdict) -> Result<SweepVerdict, CorruptFragment> {
     let left = match &verdict {
         SweepVerdict::Keep => stored,

@@ -1,4 +1,4 @@
-//! The reading part of a sweep: partition by partition, which entries have something to sweep.
+//! The scan phase of a sweep: finds, partition by partition, the entries that have data to purge.
 //!
 //! Runs on its own thread and writes nothing.
 
@@ -9,10 +9,10 @@ use super::chunk::SweepChunk;
 use super::chunk::SweepWatch;
 use crate::apply::ApplySink;
 use crate::apply::Control;
-use crate::apply::Turn;
+use crate::apply::WriterContext;
+use crate::apply::run_on_writer;
 use crate::apply::submit_control;
-use crate::apply::take_turn;
-use crate::pairs::Stop;
+use crate::pairs::ReadStop;
 use crate::pairs::StoredPairs;
 use crate::pairs::Tier;
 use crate::state::State;
@@ -35,9 +35,9 @@ use quorate_types::TokenRange;
 use quorate_value::text::Hex;
 use std::sync::Arc;
 
-/// Entries read from one snapshot; a leg ends with the partition in which it reads so many.
+/// The number of entries to read from one snapshot. A leg ends after the partition in which it reaches this number.
 const LEG_ENTRIES: u64 = 16_384;
-/// Candidates that the writer thread decides in one turn: well under a millisecond.
+/// The number of candidates in one control operation, which then takes well under a millisecond.
 const CHUNK_ENTRIES: usize = 128;
 
 /// Sweeps all entries of a range.
@@ -55,7 +55,7 @@ pub(super) fn scan(
         policy,
         generation: 0,
         candidates: Vec::new(),
-        is_over: false,
+        is_cancelled: false,
         report: SweepReport::default(),
     };
     let (mut from, upper) = token_bounds(range);
@@ -66,9 +66,9 @@ pub(super) fn scan(
             Err(error) => break Err(error),
         }
     };
-    // A writer that is gone watches nothing any more.
-    let unwatch = |turn: &mut Turn<'_>| {
-        *turn.watch = None;
+    // The error can be ignored, because a stopped writer tracks no writes.
+    let unwatch = |context: &mut WriterContext<'_>| {
+        *context.watch = None;
         Ok(())
     };
     let _ = submit_control(state, writer, Control::new(unwatch, drop));
@@ -82,22 +82,22 @@ struct Sweeper<'a> {
     policy: PurgePolicy,
     generation: u64,
     candidates: Vec<Candidate>,
-    is_over: bool,
+    is_cancelled: bool,
     report: SweepReport,
 }
 
-/// A partition as far as it was read.
+/// The scan state of the current partition.
 #[derive(Default)]
 struct PartitionScan {
     prefix: Vec<u8>,
     deletion: Option<Tombstone>,
     header: Option<HeaderScan>,
     ranges: Vec<RangeScan>,
-    /// Of `ranges`, the first that begins after the row that was read last.
+    /// The index of the first of `ranges` that starts after the last row read.
     ranges_begun: usize,
-    /// Of `ranges`, those that the row that was read last lies in, or may.
+    /// The indexes of the `ranges` that may cover the last row read.
     ranges_open: Vec<usize>,
-    /// Something in it cannot be read: it may be covered by any tombstone of the partition.
+    /// Whether the partition has a corrupt entry, which any of its tombstones might cover.
     unreadable: bool,
 }
 
@@ -115,9 +115,9 @@ struct RangeScan {
 }
 
 impl Sweeper<'_> {
-    /// Sweeps from a key on; where to go on, if there is more.
+    /// Sweeps one leg, starting at `from`. Returns the key at which to continue, if any.
     fn leg(&mut self, from: &[u8], upper: Option<&[u8]>) -> Result<Option<Vec<u8>>, EngineError> {
-        // Before the snapshot: a write is in one or noted by the other.
+        // Start tracking before the snapshot is taken, so that every write is either in the snapshot or tracked.
         self.watch()?;
         let family = self
             .table
@@ -138,14 +138,14 @@ impl Sweeper<'_> {
             if !in_partition && self.report.entries_read - entries_before >= LEG_ENTRIES {
                 let next = key.to_vec();
                 self.send()?;
-                return Ok((!self.is_over).then_some(next));
+                return Ok((!self.is_cancelled).then_some(next));
             }
             self.report.entries_read += 1;
             self.entry(&mut partition, key, fragment);
             if self.candidates.len() >= CHUNK_ENTRIES {
                 self.send()?;
             }
-            if self.is_over {
+            if self.is_cancelled {
                 return Ok(None);
             }
             cursor.next();
@@ -159,13 +159,13 @@ impl Sweeper<'_> {
 
     fn watch(&mut self) -> Result<(), EngineError> {
         let table = Arc::clone(&self.table);
-        self.generation = take_turn(self.state, self.writer, move |turn| {
-            Ok(SweepWatch::begin(turn, &table))
+        self.generation = run_on_writer(self.state, self.writer, move |context| {
+            Ok(SweepWatch::begin(context, &table))
         })?;
         Ok(())
     }
 
-    /// Has the candidates decided and swept on the writer thread.
+    /// Sweeps the collected candidates on the writer thread.
     fn send(&mut self) -> Result<(), EngineError> {
         if self.candidates.is_empty() {
             return Ok(());
@@ -176,16 +176,16 @@ impl Sweeper<'_> {
             policy: self.policy.clone(),
             candidates: std::mem::take(&mut self.candidates),
         };
-        let counts = take_turn(self.state, self.writer, move |turn| chunk.run(turn))?;
+        let counts = run_on_writer(self.state, self.writer, move |context| chunk.run(context))?;
         self.report.entries_dropped += counts.dropped;
         self.report.entries_rewritten += counts.rewritten;
         self.report.tombstones_postponed += counts.postponed;
         self.report.entries_corrupt += counts.corrupt;
-        self.is_over |= counts.is_over;
+        self.is_cancelled |= counts.is_cancelled;
         Ok(())
     }
 
-    /// Reads one entry into its partition.
+    /// Processes one entry of the current partition.
     fn entry(&mut self, current: &mut Option<PartitionScan>, key: &[u8], fragment: &[u8]) {
         if current.is_none() {
             let Ok((_, _, suffix)) = split_key(key) else {
@@ -214,7 +214,7 @@ impl Sweeper<'_> {
                 let covering = partition.covering(clustering);
                 self.row(key, fragment, covering, CandidateKind::Row)
             }
-            // It says what became of requests, whatever became of their rows.
+            // Paxos state records the outcomes of requests, which must be kept even if their rows are deleted.
             Some(EntryKind::Register) => Ok(()),
             None => Err("unknown entry kind".to_owned()),
         };
@@ -294,7 +294,7 @@ impl Sweeper<'_> {
         Ok(())
     }
 
-    /// After the last entry of a partition: its covering tombstones (**E5**).
+    /// Adds the partition's range tombstones and header as candidates, after all its other entries (**E5**).
     fn finish(&mut self, partition: PartitionScan) {
         let purgeable = partition.ranges.iter().filter(|range| range.purgeable);
         let all_ranges_go = purgeable.clone().count() == partition.ranges.len();
@@ -326,7 +326,7 @@ impl Sweeper<'_> {
 }
 
 impl PartitionScan {
-    /// The deletion over a row. Rows must be asked for in their order.
+    /// Returns the tombstone that covers a row. Must be called in clustering order.
     fn covering(&mut self, clustering: &[u8]) -> Option<Tombstone> {
         while let Some(next) = self.ranges.get(self.ranges_begun) {
             if next.slice.start.0.as_ref() >= clustering {
@@ -347,10 +347,10 @@ impl PartitionScan {
     }
 }
 
-fn failed(stop: Stop) -> EngineError {
+fn failed(stop: ReadStop) -> EngineError {
     match stop {
-        Stop::Failed(error) => error,
-        Stop::WouldBlock => {
+        ReadStop::Failed(error) => error,
+        ReadStop::WouldBlock => {
             EngineError::Io("internal error: a disk scan would have blocked".to_owned())
         }
     }

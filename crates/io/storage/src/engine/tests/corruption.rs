@@ -25,10 +25,10 @@ fn write_corrupt_file(directory: &Path, fraction: f64) {
 fn a_corrupt_table_is_reported_and_can_be_discarded() {
     // The first block also holds the log position, which opening reads.
     for fraction in [0.01, 0.5] {
-        let place = place();
-        write_corrupt_file(place.path(), fraction);
+        let dir = temp_dir();
+        write_corrupt_file(dir.path(), fraction);
         let tables = [schema(1, 0), schema(2, 0)];
-        let (engine, _) = open(place.path(), &tables);
+        let (engine, _) = open(dir.path(), &tables);
         drop(block_on(engine.read(whole_table(1))));
         until("the table is reported", || {
             engine.corrupt_tables() == [table_id(1)]
@@ -43,14 +43,12 @@ fn a_corrupt_table_is_reported_and_can_be_discarded() {
         apply(&engine, insert(1, b"k", 0, b"after", 1));
         assert_eq!(engine.corrupt_tables(), []);
         assert_eq!(
-            fs::read_dir(place.path().join("quarantine"))
-                .unwrap()
-                .count(),
+            fs::read_dir(dir.path().join("quarantine")).unwrap().count(),
             1
         );
         drop(engine);
 
-        let (engine, _) = open(place.path(), &tables);
+        let (engine, _) = open(dir.path(), &tables);
         assert_eq!(value(&engine, 1, b"k", ROWS), None);
         assert_eq!(value(&engine, 1, b"k", 0).as_deref(), Some(&b"after"[..]));
     }
@@ -58,9 +56,9 @@ fn a_corrupt_table_is_reported_and_can_be_discarded() {
 
 #[test]
 fn a_compaction_that_finds_corruption_does_not_stop_writes() {
-    let place = place();
-    write_corrupt_file(place.path(), 0.5);
-    let (engine, _) = open(place.path(), &[schema(1, 0)]);
+    let dir = temp_dir();
+    write_corrupt_file(dir.path(), 0.5);
+    let (engine, _) = open(dir.path(), &[schema(1, 0)]);
     let write_file = |number| {
         apply(&engine, insert(1, b"k", 0, b"v", number));
         block_on(engine.flush(None)).unwrap();

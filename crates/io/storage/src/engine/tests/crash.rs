@@ -1,36 +1,36 @@
-//! What is found again after a crash: an engine that is dropped without closing has flushed
-//! nothing, so all that was not flushed before comes from the log.
+//! Crash recovery tests. An engine that is dropped without closing flushes nothing, so all unflushed writes must be
+//! replayed from the commit log.
 
 use super::*;
 use quorate_types::Epoch;
 
-/// Flips a bit of the `nth` place (from 0; a large number: the last) where `pattern` occurs in the
-/// files of a directory, in the order of their names.
+/// Flips a bit in the `nth` occurrence of `pattern` in a directory's files, in name order. `nth` counts from 0, and a
+/// value that is too large selects the last occurrence.
 pub(super) fn flip(directory: &Path, pattern: &[u8], nth: usize) {
     let mut files: Vec<PathBuf> = fs::read_dir(directory)
         .unwrap()
         .map(|entry| entry.unwrap().path())
         .collect();
     files.sort();
-    let mut places = Vec::new();
+    let mut occurrences = Vec::new();
     for file in files {
         let bytes = fs::read(&file).unwrap();
         let found = bytes
             .windows(pattern.len())
             .enumerate()
             .filter(|(_, window)| *window == pattern);
-        places.extend(found.map(|(offset, _)| (file.clone(), offset)));
+        occurrences.extend(found.map(|(offset, _)| (file.clone(), offset)));
     }
-    let (file, offset) = places.get(nth.min(places.len() - 1)).unwrap();
+    let (file, offset) = occurrences.get(nth.min(occurrences.len() - 1)).unwrap();
     let mut bytes = fs::read(file).unwrap();
     bytes[*offset] ^= 1;
     fs::write(file, bytes).unwrap();
 }
 
 #[test]
-fn everything_answered_is_there_after_a_crash() {
-    let place = place();
-    let (engine, _) = open(place.path(), &[schema(1, 0)]);
+fn acknowledged_writes_survive_a_crash() {
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &[schema(1, 0)]);
     for c in 0..30 {
         apply(&engine, insert(1, b"k", c, b"v", 1));
         if c == 10 {
@@ -38,22 +38,22 @@ fn everything_answered_is_there_after_a_crash() {
         }
     }
     drop(engine);
-    let (engine, report) = open(place.path(), &[schema(1, 0)]);
-    // Exactly what was not in files.
+    let (engine, report) = open(dir.path(), &[schema(1, 0)]);
+    // Exactly the unflushed records are replayed.
     assert_eq!((report.records_replayed, report.records_durable), (19, 11));
     for c in 0..30 {
         assert_eq!(value(&engine, 1, b"k", c).unwrap(), "v");
     }
     drop(engine);
-    let (_, again) = open(place.path(), &[schema(1, 0)]);
+    let (_, again) = open(dir.path(), &[schema(1, 0)]);
     assert_eq!((again.records_replayed, again.records_durable), (19, 11));
 }
 
 #[test]
 fn tables_are_replayed_each_from_its_own_position() {
-    let place = place();
+    let dir = temp_dir();
     let tables = [schema(1, 0), schema(2, 0)];
-    let (engine, _) = open(place.path(), &tables);
+    let (engine, _) = open(dir.path(), &tables);
     for c in 0..10 {
         apply(&engine, insert(1, b"k", c, b"v", 1));
         apply(&engine, insert(2, b"k", c, b"v", 1));
@@ -65,7 +65,7 @@ fn tables_are_replayed_each_from_its_own_position() {
         }
     }
     drop(engine);
-    let (engine, report) = open(place.path(), &tables);
+    let (engine, report) = open(dir.path(), &tables);
     assert_eq!((report.records_replayed, report.records_durable), (7, 13));
     for c in 0..10 {
         assert_eq!(value(&engine, 1, b"k", c).unwrap(), "v");
@@ -73,12 +73,12 @@ fn tables_are_replayed_each_from_its_own_position() {
     }
 }
 
-/// An acknowledged record is one that a crash cannot take away: if the log could tell us that it
-/// was torn rather than damaged, it had not been synced. The image of the disk is a copy.
+/// An acknowledged record must have been synced. The test corrupts it in a copy of the log: if opening reports a torn
+/// tail instead of corruption, the record had not been synced.
 #[test]
 fn an_acknowledged_write_had_been_synced() {
-    let place = place();
-    let (engine, _) = open(place.path(), &[schema(1, 0)]);
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &[schema(1, 0)]);
     let mut round = 0;
     for count in [1, 1, 3, 20] {
         for _ in 0..count {
@@ -86,11 +86,11 @@ fn an_acknowledged_write_had_been_synced() {
             let value = format!("VALUE-{round:04}-OF-A-ROUND");
             apply(&engine, insert(1, b"k", round, value.as_bytes(), 1));
         }
-        // The mark that says so leaves with the next write.
+        // The sync marker is written with the next write.
         apply(&engine, insert(1, b"k", 0, b"next", 1));
         let image = tempfile::tempdir().unwrap();
         copy_tree(
-            &place.path().join("commitlog"),
+            &dir.path().join("commitlog"),
             &image.path().join("commitlog"),
         );
         let pattern = format!("VALUE-{round:04}-OF-A-ROUND");
@@ -109,15 +109,15 @@ fn an_acknowledged_write_had_been_synced() {
 }
 
 #[test]
-fn a_torn_tail_takes_only_what_was_never_answered() {
-    let place = place();
-    let (engine, _) = open(place.path(), &[schema(1, 0)]);
+fn torn_tail_loses_no_acknowledged_write() {
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &[schema(1, 0)]);
     for c in 0..5 {
         apply(&engine, insert(1, b"k", c, b"v", 1));
     }
     drop(engine);
     // Half a record after the last sync.
-    let log = place.path().join("commitlog");
+    let log = dir.path().join("commitlog");
     let segment = fs::read_dir(&log)
         .unwrap()
         .map(|entry| entry.unwrap().path())
@@ -130,15 +130,15 @@ fn a_torn_tail_takes_only_what_was_never_answered() {
     bytes[end + 16..end + 80].fill(0xAB);
     assert_ne!(before, bytes);
     fs::write(&segment, bytes).unwrap();
-    let (engine, report) = open(place.path(), &[schema(1, 0)]);
+    let (engine, report) = open(dir.path(), &[schema(1, 0)]);
     assert_eq!(report.records_replayed, 5);
     assert_eq!(value(&engine, 1, b"k", 4).unwrap(), "v");
 }
 
 #[test]
 fn a_truncated_table_stays_empty_after_a_crash() {
-    let place = place();
-    let (engine, _) = open(place.path(), &[schema(1, 0)]);
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &[schema(1, 0)]);
     apply(&engine, insert(1, b"k", 1, b"flushed", 1));
     block_on(engine.flush(None)).unwrap();
     apply(&engine, insert(1, b"k", 2, b"logged", 1));
@@ -150,7 +150,7 @@ fn a_truncated_table_stays_empty_after_a_crash() {
     apply(&engine, insert(1, b"k", 3, b"after", 1));
     drop(engine);
     for _ in 0..2 {
-        let (engine, _) = open(place.path(), &[schema(1, 0)]);
+        let (engine, _) = open(dir.path(), &[schema(1, 0)]);
         assert_eq!(value(&engine, 1, b"k", 1), None);
         assert_eq!(block_on(engine.apply(planned_before.clone())), stale);
         assert_eq!(value(&engine, 1, b"k", 2), None);
@@ -159,15 +159,15 @@ fn a_truncated_table_stays_empty_after_a_crash() {
 }
 
 #[test]
-fn a_truncation_that_only_the_metadata_log_knows_of_is_done_at_the_start() {
-    let place = place();
-    let (engine, _) = open(place.path(), &[schema(1, 0)]);
+fn truncation_known_only_to_the_metadata_is_applied_at_startup() {
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &[schema(1, 0)]);
     apply(&engine, insert(1, b"k", 1, b"flushed", 1));
     block_on(engine.flush(None)).unwrap();
     apply(&engine, insert(1, b"k", 2, b"logged", 1));
     drop(engine);
     for start in 0..3 {
-        let (engine, _) = open(place.path(), &[truncated(&schema(1, 0), 1)]);
+        let (engine, _) = open(dir.path(), &[truncated(&schema(1, 0), 1)]);
         assert_eq!(value(&engine, 1, b"k", 1), None);
         assert_eq!(value(&engine, 1, b"k", 2), None);
         for c in 10..10 + start {
@@ -178,23 +178,23 @@ fn a_truncation_that_only_the_metadata_log_knows_of_is_done_at_the_start() {
 }
 
 #[test]
-fn a_truncation_that_a_crash_cut_short_is_finished() {
-    let place = place();
-    let (engine, _) = open(place.path(), &[schema(1, 0), schema(2, 0)]);
+fn interrupted_truncation_is_finished_at_startup() {
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &[schema(1, 0), schema(2, 0)]);
     apply(&engine, insert(1, b"k", 1, b"flushed", 1));
     apply(&engine, insert(2, b"k", 1, b"other", 1));
     block_on(engine.flush(None)).unwrap();
     apply(&engine, insert(1, b"k", 2, b"logged", 1));
-    // The crash comes after the record of the truncation, before the rows went.
+    // Simulate a crash after the truncation is recorded and before the rows are deleted.
     let state = &engine.inner.state;
-    take_turn(state, &engine.inner.writer, |_| Ok(())).unwrap();
+    run_on_writer(state, &engine.inner.writer, |_| Ok(())).unwrap();
     let truncation = crate::truncation::Truncation {
         position: state.log.applied_to(),
         epoch: Epoch(1),
     };
     state.truncations.record(table_id(1), truncation).unwrap();
     drop(engine);
-    let (engine, report) = open(place.path(), &[schema(1, 0), schema(2, 0)]);
+    let (engine, report) = open(dir.path(), &[schema(1, 0), schema(2, 0)]);
     assert_eq!(report.truncations_finished, 1);
     assert_eq!(value(&engine, 1, b"k", 1), None);
     assert_eq!(value(&engine, 1, b"k", 2), None);
@@ -202,43 +202,43 @@ fn a_truncation_that_a_crash_cut_short_is_finished() {
     apply(&engine, insert(1, b"k", 3, b"after", 1));
     block_on(engine.flush(None)).unwrap();
     drop(engine);
-    let (engine, report) = open(place.path(), &[schema(1, 0), schema(2, 0)]);
+    let (engine, report) = open(dir.path(), &[schema(1, 0), schema(2, 0)]);
     assert_eq!(report.truncations_finished, 0);
     assert_eq!(value(&engine, 1, b"k", 3).unwrap(), "after");
 }
 
 #[test]
-fn a_log_that_lost_its_tail_hides_no_later_write() {
-    let place = place();
-    let (engine, _) = open(place.path(), &[schema(1, 0)]);
+fn writes_after_a_lost_log_are_replayed() {
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &[schema(1, 0)]);
     for c in 0..20 {
         apply(&engine, insert(1, b"k", c, b"v", 1));
     }
     block_on(engine.flush(None)).unwrap();
     drop(engine);
-    // All of the log is gone; the files say they hold a position that the new log has not reached.
-    fs::remove_dir_all(place.path().join("commitlog")).unwrap();
-    let (engine, _) = open(place.path(), &[schema(1, 0)]);
+    // The whole log is lost, so the table's files hold a position that the new log has not reached.
+    fs::remove_dir_all(dir.path().join("commitlog")).unwrap();
+    let (engine, _) = open(dir.path(), &[schema(1, 0)]);
     apply(&engine, insert(1, b"k", 100, b"new", 1));
     drop(engine);
-    let (engine, report) = open(place.path(), &[schema(1, 0)]);
+    let (engine, report) = open(dir.path(), &[schema(1, 0)]);
     assert_eq!(report.records_replayed, 1);
     assert_eq!(value(&engine, 1, b"k", 100).unwrap(), "new");
     assert_eq!(value(&engine, 1, b"k", 19).unwrap(), "v");
 }
 
 #[test]
-fn a_truncation_empties_its_table_once_whatever_happens_to_the_log() {
-    let place = place();
-    let (engine, _) = open(place.path(), &[schema(1, 0)]);
+fn truncation_is_not_repeated_after_a_lost_log() {
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &[schema(1, 0)]);
     apply(&engine, insert(1, b"k", 1, b"old", 1));
     truncate(&engine, 1);
     apply(&engine, insert(1, b"k", 2, b"young", 1));
     block_on(engine.close()).unwrap();
     drop(engine);
-    fs::remove_dir_all(place.path().join("commitlog")).unwrap();
+    fs::remove_dir_all(dir.path().join("commitlog")).unwrap();
     for start in 3..6 {
-        let (engine, report) = open(place.path(), &[schema(1, 0)]);
+        let (engine, report) = open(dir.path(), &[schema(1, 0)]);
         assert_eq!(report.truncations_finished, 0);
         assert_eq!(value(&engine, 1, b"k", 1), None);
         for c in 2..start {
@@ -253,11 +253,11 @@ fn a_truncation_empties_its_table_once_whatever_happens_to_the_log() {
 }
 
 #[test]
-fn a_crash_during_writes_loses_no_answered_write() {
-    let place = place();
+fn crash_during_writes_loses_no_acknowledged_write() {
+    let dir = temp_dir();
     let mut answered: Vec<Vec<u8>> = Vec::new();
     for round in 0u8..6 {
-        let (engine, _) = open(place.path(), &[schema(1, 0)]);
+        let (engine, _) = open(dir.path(), &[schema(1, 0)]);
         for key in &answered {
             assert_eq!(value(&engine, 1, key, 0).unwrap(), "v");
         }
@@ -266,7 +266,7 @@ fn a_crash_during_writes_loses_no_answered_write() {
             .map(|key| (key.clone(), engine.apply(insert(1, &key, 0, b"v", 1))))
             .collect();
         for (index, (key, write)) in pending.into_iter().enumerate() {
-            // The engine goes while the later half is on its way.
+            // The engine is dropped while the second half of the writes is in flight.
             if index < 50 {
                 block_on(write).unwrap();
                 answered.push(key);

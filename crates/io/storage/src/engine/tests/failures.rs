@@ -1,13 +1,13 @@
-//! An engine that can write no more says so, and keeps what it acknowledged.
+//! Tests that an engine that can no longer write reports the failure and keeps its acknowledged writes.
 
 use super::*;
 use crate::apply::Ack;
 use crate::apply::ApplySink;
+use crate::apply::Completion;
 use crate::apply::Control;
 use crate::apply::DirtyTables;
 use crate::apply::Item;
 use crate::apply::PreparedEntries;
-use crate::apply::Told;
 use crate::apply::Write;
 use crate::apply::submit_control;
 use quorate_commitlog::Applied;
@@ -25,11 +25,11 @@ fn write_until_refused(engine: &DiskEngine) -> (i32, EngineError) {
 }
 
 #[test]
-fn a_failed_log_is_told_and_files_keep_what_was_answered() {
-    let place = place();
-    let (engine, _) = open(place.path(), &[schema(1, 0)]);
-    // The next segment cannot be made, and what is in this one is lost.
-    fs::remove_dir_all(place.path().join("commitlog")).unwrap();
+fn log_failure_poisons_the_engine_and_close_flushes_acknowledged_writes() {
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &[schema(1, 0)]);
+    // The next segment cannot be created, and the current one is lost.
+    fs::remove_dir_all(dir.path().join("commitlog")).unwrap();
     let (answered, refused) = write_until_refused(&engine);
     assert!(answered > 50, "{answered}");
     assert!(matches!(refused, EngineError::Poisoned(_)), "{refused}");
@@ -37,18 +37,18 @@ fn a_failed_log_is_told_and_files_keep_what_was_answered() {
     assert!(reason.contains("No such file"), "{reason}");
     assert!(block_on(engine.close()).is_err());
     drop(engine);
-    let (engine, _) = open(place.path(), &[schema(1, 0)]);
+    let (engine, _) = open(dir.path(), &[schema(1, 0)]);
     for c in 0..answered {
         assert!(value(&engine, 1, b"k", c).is_some(), "{c} of {answered}");
     }
 }
 
 #[test]
-fn a_flush_that_fails_in_the_background_is_told_without_another_write() {
-    let place = place();
-    let (engine, _) = open(place.path(), &[schema(1, 0)]);
+fn background_flush_failure_poisons_the_engine_without_another_write() {
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &[schema(1, 0)]);
     apply(&engine, insert(1, b"k", 1, b"v", 1));
-    fs::rename(place.path().join("rocksdb"), place.path().join("gone")).unwrap();
+    fs::rename(dir.path().join("rocksdb"), dir.path().join("gone")).unwrap();
     let state = &engine.inner.state;
     let table = state.table(table_id(1)).unwrap();
     let mut in_background = FlushOptions::default();
@@ -60,12 +60,11 @@ fn a_flush_that_fails_in_the_background_is_told_without_another_write() {
 }
 
 #[test]
-fn what_is_in_the_log_when_the_disk_gets_full_waits_for_room() {
-    let place = place();
-    let (engine, _) = open(place.path(), &[schema(1, 0)]);
+fn logged_write_waits_for_disk_space() {
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &[schema(1, 0)]);
     apply(&engine, insert(1, b"k", 1, b"before", 1));
-    let next_files =
-        || (1..200).map(|number| place.path().join(format!("rocksdb/{number:06}.sst")));
+    let next_files = || (1..200).map(|number| dir.path().join(format!("rocksdb/{number:06}.sst")));
     for file in next_files() {
         std::os::unix::fs::symlink("/dev/full", file).unwrap();
     }
@@ -73,13 +72,15 @@ fn what_is_in_the_log_when_the_disk_gets_full_waits_for_room() {
         block_on(engine.flush(None)),
         Err(EngineError::DiskFull(_))
     ));
-    // It was taken in a moment earlier.
-    let (state, (tell, told)) = (&engine.inner.state, mpsc::channel());
+    // Simulate a write that was accepted just before the disk became full.
+    let (state, (result_tx, result_rx)) = (&engine.inner.state, mpsc::channel());
     let table = state.table(table_id(1)).unwrap();
     let write = Write {
         entries: PreparedEntries::new(&table, insert(1, b"k", 2, b"logged", 1)),
         table,
-        ack: Ack::One(Told::new(&state.health, move |end| drop(tell.send(end)))),
+        ack: Ack::One(Completion::new(&state.health, move |end| {
+            drop(result_tx.send(end));
+        })),
     };
     // The writer sets the flag again when RocksDB refuses the write.
     state.health.disk_full.store(false, Relaxed);
@@ -91,15 +92,15 @@ fn what_is_in_the_log_when_the_disk_gets_full_waits_for_room() {
         // RocksDB deletes them too.
         drop(fs::remove_file(file));
     }
-    assert_eq!(told.recv_timeout(HANG_LIMIT), Ok(Ok(())), "E10");
+    assert_eq!(result_rx.recv_timeout(HANG_LIMIT), Ok(Ok(())), "E10");
     assert_eq!(value(&engine, 1, b"k", 1).unwrap(), "before");
     assert_eq!(value(&engine, 1, b"k", 2).unwrap(), "logged");
 }
 
 #[test]
-fn a_writer_that_panicked_is_told() {
-    let place = place();
-    let (engine, _) = open(place.path(), &[schema(1, 0)]);
+fn writer_panic_poisons_the_engine() {
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &[schema(1, 0)]);
     let panics = Control::new(|_| Ok(()), |_| panic!("as asked"));
     let (state, writer) = (&engine.inner.state, &engine.inner.writer);
     submit_control(state, writer, panics).unwrap();
@@ -109,9 +110,9 @@ fn a_writer_that_panicked_is_told() {
 }
 
 #[test]
-fn a_turn_never_waits_for_room_in_memtables() {
-    let place = place();
-    let (engine, _) = open(place.path(), &[schema(1, 0)]);
+fn commit_batch_on_a_request_thread_never_blocks_on_a_write_stall() {
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &[schema(1, 0)]);
     apply(&engine, insert(1, b"k", 1, b"before", 1));
     let state = &engine.inner.state;
     let family = state.table(table_id(1)).unwrap().handle(&state.db).unwrap();
@@ -124,17 +125,17 @@ fn a_turn_never_waits_for_room_in_memtables() {
     };
     stall("1");
     block_on(engine.flush(None)).unwrap();
-    // After a slow sync the log's thread takes every turn, so check the sink directly as well.
+    // After a slow sync the writer thread runs every commit batch, so check the sink directly as well.
     let table = state.table(table_id(1)).unwrap();
     let items = vec![Item::Write(Write {
         entries: PreparedEntries::new(&table, insert(1, b"k", 4, b"direct", 1)),
         table,
-        ack: Ack::One(Told::new(&state.health, drop)),
+        ack: Ack::One(Completion::new(&state.health, drop)),
     })];
     let mut sink = ApplySink::new(Arc::clone(state), DirtyTables::new(), || {});
     let (applied_tx, applied) = mpsc::channel();
     let without_waiting = Control::new(
-        move |turn| Ok(sink.apply(turn.log, items, &[turn.position], Ok(()), false)),
+        move |context| Ok(sink.apply(context.log, items, &[context.position], Ok(()), false)),
         move |outcome| drop(applied_tx.send(outcome)),
     );
     submit_control(state, &engine.inner.writer, without_waiting).unwrap();
@@ -143,13 +144,13 @@ fn a_turn_never_waits_for_room_in_memtables() {
         panic!("the sink waited");
     };
     assert_eq!(applied, Ok(Applied::Later));
-    // From here on the test takes the turns, as a thread that runs requests does.
+    // From here on the test runs the commit batches, as a request thread does.
     engine.share_turns(|| true);
     let (first, second) = (
         engine.apply(insert(1, b"k", 2, b"first", 1)),
         engine.apply(insert(1, b"k", 3, b"second", 1)),
     );
-    // The stall lasts until this test ends it, so a turn that waits for room does not return.
+    // The stall lasts until this test ends it, so a commit batch that blocks on it never returns.
     let (done, is_done) = mpsc::channel();
     thread::scope(|scope| {
         scope.spawn(|| {
@@ -174,15 +175,15 @@ fn a_turn_never_waits_for_room_in_memtables() {
 
 #[test]
 fn a_large_write_is_left_to_the_logs_own_thread() {
-    let place = place();
-    let (engine, _) = open(place.path(), &[schema(1, 0)]);
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &[schema(1, 0)]);
     let state = &engine.inner.state;
     let is_long = |bytes: usize| {
         let table = state.table(table_id(1)).unwrap();
         ApplySink::is_long(&Item::Write(Write {
             entries: PreparedEntries::new(&table, insert(1, b"k", 1, &vec![7; bytes], 1)),
             table,
-            ack: Ack::One(Told::new(&state.health, drop)),
+            ack: Ack::One(Completion::new(&state.health, drop)),
         }))
     };
     assert!(is_long(70_000));

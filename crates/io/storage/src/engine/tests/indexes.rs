@@ -1,4 +1,5 @@
-//! Indexes beside writes, crashes and truncations: a read by an index is a scan's, and uses the index once that is whole.
+//! Tests indexes under concurrent writes, crashes and truncations. An indexed read must match a scan, and must use the
+//! index once it is built.
 
 use super::*;
 use quorate_cluster::IndexSchema;
@@ -19,7 +20,7 @@ use std::sync::atomic::AtomicBool;
 
 const INDEX: Epoch = Epoch(2);
 
-/// Table 1 with an index of what [`insert`] writes.
+/// Returns table 1 with an index on the column that [`insert`] writes.
 fn indexed() -> Arc<TableSchema> {
     let mut table = TableSchema::clone(&schema(1, 0));
     table.indexes.push(IndexSchema {
@@ -49,7 +50,8 @@ fn until_built(engine: &DiskEngine) {
     until("it is built", || state(engine).building.is_none());
 }
 
-/// How many rows have the value, by the index and by a scan alike; and whether no others were read for them.
+/// Returns the number of rows with the value, and whether the indexed read examined no other rows. Checks that the
+/// index and a scan agree.
 fn find(engine: &DiskEngine, value: u8) -> (usize, bool) {
     let read = |indexed| {
         let test = Test {
@@ -80,7 +82,7 @@ fn find(engine: &DiskEngine, value: u8) -> (usize, bool) {
     (rows, found.chosen.unwrap().rows_read as usize == rows)
 }
 
-/// Keys of indexes that the table has.
+/// Returns the number of index keys in the table.
 fn entries(engine: &DiskEngine) -> usize {
     let state = &engine.inner.state;
     let table = state.table(table_id(1)).unwrap();
@@ -93,9 +95,9 @@ fn entries(engine: &DiskEngine) -> usize {
 }
 
 #[test]
-fn a_build_misses_no_write_beside_it() {
-    let place = place();
-    let (engine, _) = open(place.path(), &[schema(1, 0)]);
+fn index_build_includes_concurrent_writes() {
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &[schema(1, 0)]);
     write(&engine, 0..20_000, |key| (key % 3) as u8, 1);
     let is_built = AtomicBool::new(false);
     thread::scope(|scope| {
@@ -112,17 +114,19 @@ fn a_build_misses_no_write_beside_it() {
 }
 
 #[test]
-fn what_was_prepared_before_an_index_was_begun_gets_its_entries() {
-    let place = place();
-    let (engine, _) = open(place.path(), &[schema(1, 0)]);
+fn write_prepared_before_index_creation_is_indexed() {
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &[schema(1, 0)]);
     write(&engine, 0..10, |_| 0, 1);
     let table = engine.inner.state.table(table_id(1)).unwrap();
     let entries = PreparedEntries::new(&table, insert(1, b"late", 0, &[1], 1));
     block_on(engine.set_tables(vec![indexed()])).unwrap();
     until_built(&engine);
-    let (tell, told) = mpsc::channel();
-    let told_then = Told::new(&engine.inner.state.health, move |end| drop(tell.send(end)));
-    let ack = Ack::One(told_then);
+    let (result_tx, result_rx) = mpsc::channel();
+    let completion = Completion::new(&engine.inner.state.health, move |end| {
+        drop(result_tx.send(end));
+    });
+    let ack = Ack::One(completion);
     assert!(
         engine
             .inner
@@ -134,14 +138,14 @@ fn what_was_prepared_before_an_index_was_begun_gets_its_entries() {
             }))
             .is_ok()
     );
-    told.recv().unwrap().unwrap();
+    result_rx.recv().unwrap().unwrap();
     assert_eq!(find(&engine, 1), (1, true), "IX4");
 }
 
 #[test]
-fn a_build_goes_on_where_its_files_say_after_each_crash() {
-    let place = place();
-    let (mut engine, _) = open(place.path(), &[schema(1, 0)]);
+fn index_build_resumes_from_flushed_progress_after_a_crash() {
+    let dir = temp_dir();
+    let (mut engine, _) = open(dir.path(), &[schema(1, 0)]);
     write(&engine, 0..30_000, |key| (key % 3) as u8, 1);
     block_on(engine.set_tables(vec![indexed()])).unwrap();
     let progress = |engine: &DiskEngine| state(engine).building.unwrap_or(1.0);
@@ -150,7 +154,7 @@ fn a_build_goes_on_where_its_files_say_after_each_crash() {
         block_on(engine.flush(None)).unwrap();
         write(&engine, 40_000 + round..40_001 + round, |_| 9, 1);
         drop(engine);
-        engine = open(place.path(), &[indexed()]).0;
+        engine = open(dir.path(), &[indexed()]).0;
         assert!(progress(&engine) >= share);
     }
     until_built(&engine);
@@ -163,31 +167,31 @@ fn a_build_goes_on_where_its_files_say_after_each_crash() {
 }
 
 #[test]
-fn an_index_that_a_start_did_not_know_of_is_built_anew() {
-    let place = place();
-    let (engine, _) = open(place.path(), &[indexed()]);
+fn index_missing_from_the_schema_at_startup_is_rebuilt() {
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &[indexed()]);
     write(&engine, 0..10, |_| 0, 1);
     until_built(&engine);
     block_on(engine.flush(None)).unwrap();
     write(&engine, 10..15, |_| 1, 1);
     drop(engine);
-    let (engine, _) = open(place.path(), &[schema(1, 0)]);
+    let (engine, _) = open(dir.path(), &[schema(1, 0)]);
     block_on(engine.close()).unwrap();
     drop(engine);
-    let (engine, _) = open(place.path(), &[indexed()]);
+    let (engine, _) = open(dir.path(), &[indexed()]);
     until_built(&engine);
     assert_eq!(find(&engine, 1), (5, true));
 }
 
 #[test]
-fn readers_clean_what_has_moved_on_and_nothing_that_came_back() {
-    let place = place();
-    let (engine, _) = open(place.path(), &[indexed()]);
+fn index_cleanup_deletes_stale_entries_and_keeps_rewritten_ones() {
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &[indexed()]);
     until_built(&engine);
     let empty = entries(&engine);
     write(&engine, 0..300, |_| 0, 1);
     write(&engine, 0..300, |_| 1, 2);
-    // They come back after they were judged, before the writer thread comes to them.
+    // The old values return after their entries were found stale, but before the writer thread deletes them.
     let (go, wait) = mpsc::channel::<()>();
     let (state, writer) = (&engine.inner.state, &engine.inner.writer);
     let (blocked, is_blocked) = mpsc::channel();
@@ -214,12 +218,12 @@ fn readers_clean_what_has_moved_on_and_nothing_that_came_back() {
 }
 
 #[test]
-fn an_index_of_mostly_stale_entries_is_built_anew_and_a_dropped_one_leaves_nothing() {
-    let place = place();
-    let (engine, _) = open(place.path(), &[indexed()]);
+fn mostly_stale_index_is_rebuilt_and_dropped_index_is_deleted() {
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &[indexed()]);
     until_built(&engine);
     let empty = entries(&engine);
-    // It is looked at after every 50,000 entries: with the last write of these, however fast they come.
+    // The rebuild check runs every 50,000 entries, which is at the last of these writes regardless of their speed.
     let entries_after = |values: Range<u8>| {
         for value in values {
             write(&engine, 0..1_000, |_| value, value.into());
@@ -236,9 +240,9 @@ fn an_index_of_mostly_stale_entries_is_built_anew_and_a_dropped_one_leaves_nothi
 }
 
 #[test]
-fn a_truncation_in_the_middle_of_a_build_leaves_a_whole_index() {
-    let place = place();
-    let (engine, _) = open(place.path(), &[schema(1, 0)]);
+fn truncation_during_a_build_leaves_a_complete_index() {
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &[schema(1, 0)]);
     write(&engine, 0..20_000, |_| 0, 1);
     block_on(engine.set_tables(vec![indexed()])).unwrap();
     until("it gets on", || {

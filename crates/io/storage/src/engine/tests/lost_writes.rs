@@ -4,10 +4,10 @@ use super::*;
 
 #[test]
 fn the_log_position_survives_crashes_trimming_and_dropped_tables() {
-    let place = place();
+    let dir = temp_dir();
     let mut position = 0;
     for round in 0..8 {
-        let (engine, _) = open(place.path(), &[schema(1, 0)]);
+        let (engine, _) = open(dir.path(), &[schema(1, 0)]);
         assert_eq!(engine.lost_writes(), None);
         assert!(engine.log_position() >= position, "round {round}");
         let before = engine.log_position();
@@ -30,23 +30,23 @@ fn the_log_position_survives_crashes_trimming_and_dropped_tables() {
 
 #[test]
 fn a_missing_log_is_reported_even_if_nothing_was_flushed() {
-    let place = place();
-    let (engine, _) = open(place.path(), &[schema(1, 0)]);
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &[schema(1, 0)]);
     apply(&engine, insert(1, b"k", 1, b"v", 1));
     let position = engine.log_position();
     drop(engine);
-    fs::remove_dir_all(place.path().join("commitlog")).unwrap();
-    let (engine, _) = open(place.path(), &[schema(1, 0)]);
+    fs::remove_dir_all(dir.path().join("commitlog")).unwrap();
+    let (engine, _) = open(dir.path(), &[schema(1, 0)]);
     assert!(engine.lost_writes().is_some());
     assert!(engine.log_position() < position);
     drop(engine);
 
-    let (engine, _) = open(place.path(), &[schema(1, 0)]);
+    let (engine, _) = open(dir.path(), &[schema(1, 0)]);
     assert!(
         engine.lost_writes().is_some(),
         "a restart must not hide the loss"
     );
     block_on(engine.clear_lost_writes()).unwrap();
     drop(engine);
-    assert_eq!(open(place.path(), &[schema(1, 0)]).0.lost_writes(), None);
+    assert_eq!(open(dir.path(), &[schema(1, 0)]).0.lost_writes(), None);
 }

@@ -1,5 +1,5 @@
-//! Random histories against the table in memory that the simulator runs on. The engine flushes, compacts, sweeps,
-//! crashes, closes, truncates and loses its log meanwhile; what a read answers must not depend on it.
+//! Compares the engine with the simulator's in-memory table over random histories. Flushes, compactions, sweeps,
+//! crashes, restarts, truncations and a lost log must not make their reads differ.
 
 use super::*;
 use bytes::Bytes;
@@ -30,7 +30,7 @@ const GC_GRACE_SECS: u32 = 40;
 #[derive(Debug, Clone)]
 enum Step {
     Write(Vec<Change>),
-    Read(Reading),
+    Read(ReadSpec),
     Flush,
     Sweep {
         later_secs: u32,
@@ -40,7 +40,7 @@ enum Step {
     Close,
     LoseLog,
     Truncate,
-    /// Forgets a partition's token, or all.
+    /// Clears the token of one partition, or the whole ring.
     Clear(Option<u8>),
 }
 
@@ -48,7 +48,7 @@ enum Step {
 struct Change {
     partition: u8,
     kind: ChangeKind,
-    /// Added to the time of the last sweep: what comes after it is younger than what it purged.
+    /// An offset from the base timestamp of the last sweep, so that later writes are newer than the purged data.
     timestamp: i64,
     second: u32,
 }
@@ -65,7 +65,7 @@ enum ChangeKind {
 }
 
 #[derive(Debug, Clone)]
-struct Reading {
+struct ReadSpec {
     partition: Option<u8>,
     from: i32,
     rows: i32,
@@ -94,7 +94,7 @@ fn change() -> impl Strategy<Value = Change> {
     })
 }
 
-fn reading() -> impl Strategy<Value = Reading> {
+fn read_spec() -> impl Strategy<Value = ReadSpec> {
     (
         proptest::option::weighted(0.7, 0u8..4),
         0i32..12,
@@ -105,7 +105,7 @@ fn reading() -> impl Strategy<Value = Reading> {
         0u32..30,
     )
         .prop_map(
-            |(partition, from, rows, points, reversed, limit, later_secs)| Reading {
+            |(partition, from, rows, points, reversed, limit, later_secs)| ReadSpec {
                 partition,
                 from,
                 rows,
@@ -120,7 +120,7 @@ fn reading() -> impl Strategy<Value = Reading> {
 fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
         12 => proptest::collection::vec(change(), 1..6).prop_map(Step::Write),
-        6 => reading().prop_map(Step::Read),
+        6 => read_spec().prop_map(Step::Read),
         2 => Just(Step::Flush),
         2 => (0u32..60).prop_map(|later_secs| Step::Sweep { later_secs }),
         1 => Just(Step::Compact),
@@ -132,26 +132,26 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-struct World {
-    place: TempDir,
+struct Harness {
+    dir: TempDir,
     engine: Option<DiskEngine>,
     model: MemoryTable,
-    /// Seconds; only grows.
+    /// The current time in seconds. It never decreases.
     now: u32,
-    /// Timestamps of writes begin here.
+    /// The base timestamp of writes.
     epoch: i64,
-    /// What the last sweep may have purged: reads must not ask for more.
+    /// The purge time of the last sweep. Reads must not use an earlier one.
     purged_before: u32,
-    /// Also the epoch of what is written.
+    /// The number of truncations, which is also the epoch of new writes.
     truncations: u64,
 }
 
-impl World {
+impl Harness {
     fn new() -> Self {
-        let place = place();
-        let (engine, _) = open(place.path(), &[schema(1, GC_GRACE_SECS)]);
+        let dir = temp_dir();
+        let (engine, _) = open(dir.path(), &[schema(1, GC_GRACE_SECS)]);
         Self {
-            place,
+            dir,
             engine: Some(engine),
             model: MemoryTable::default(),
             now: 10_000,
@@ -167,7 +167,7 @@ impl World {
 
     fn reopen(&mut self) {
         self.engine = None;
-        let (engine, _) = open(self.place.path(), &[schema(1, GC_GRACE_SECS)]);
+        let (engine, _) = open(self.dir.path(), &[schema(1, GC_GRACE_SECS)]);
         self.engine = Some(engine);
     }
 
@@ -183,9 +183,9 @@ impl World {
                     self.model.apply(mutation);
                 }
             }
-            Step::Read(reading) => {
-                self.now += reading.later_secs;
-                self.compare(&self.command(&reading));
+            Step::Read(read_spec) => {
+                self.now += read_spec.later_secs;
+                self.compare(&self.command(&read_spec));
             }
             Step::Flush => block_on(self.engine().flush(None)).unwrap(),
             Step::Sweep { later_secs } => {
@@ -203,7 +203,7 @@ impl World {
             Step::LoseLog => {
                 block_on(self.engine().close()).unwrap();
                 self.engine = None;
-                fs::remove_dir_all(self.place.path().join("commitlog")).unwrap();
+                fs::remove_dir_all(self.dir.path().join("commitlog")).unwrap();
                 self.reopen();
             }
             Step::Truncate => {
@@ -304,28 +304,28 @@ impl World {
         mutation
     }
 
-    fn command(&self, reading: &Reading) -> ReadCommand {
-        let target = match reading.partition {
+    fn command(&self, read_spec: &ReadSpec) -> ReadCommand {
+        let target = match read_spec.partition {
             Some(partition) => ReadTarget::Partition(Bytes::from(vec![partition])),
             None => ReadTarget::Range(TokenRange::FULL),
         };
-        let slices = if reading.points {
-            let rows = reading.from..=reading.from + reading.rows;
+        let slices = if read_spec.points {
+            let rows = read_spec.from..=read_spec.from + read_spec.rows;
             rows.map(|c| Slice::point(&clustering(c))).collect()
-        } else if reading.rows == 0 {
+        } else if read_spec.rows == 0 {
             vec![Slice::everything()]
         } else {
-            vec![slice(reading.from, reading.rows)]
+            vec![slice(read_spec.from, read_spec.rows)]
         };
         let mut command = command(1, target, slices);
-        command.reversed = reading.reversed;
+        command.reversed = read_spec.reversed;
         command.now = NowInSeconds(self.now);
         command.purge_before_secs = self.now - GC_GRACE_SECS;
-        command.limits.rows = reading.limit;
+        command.limits.rows = read_spec.limit;
         command
     }
 
-    /// Reads all pages from both.
+    /// Reads all pages from the engine and the model, and compares them.
     fn compare(&self, command: &ReadCommand) {
         assert!(command.purge_before_secs >= self.purged_before);
         let mut command = command.clone();
@@ -351,7 +351,7 @@ impl World {
     }
 }
 
-/// With tombstones in the place of expired cells: a sweep may have put them there or not.
+/// Converts expired cells into tombstones, because a sweep may or may not have done so.
 fn swept(mut reply: DataReply, command: &ReadCommand) -> DataReply {
     for partition in &mut reply.partitions {
         for entry in &mut partition.entries {
@@ -387,19 +387,19 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 24, max_shrink_iters: 300, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn reads_answer_as_the_same_table_in_memory_does(
+    fn reads_match_the_in_memory_model(
         steps in proptest::collection::vec(step(), 1..40)
     ) {
-        let mut world = World::new();
+        let mut harness = Harness::new();
         for step in steps {
-            world.step(step);
+            harness.step(step);
         }
         for reversed in [false, true] {
-            let reading = Reading {
+            let read_spec = ReadSpec {
                 partition: None, from: 0, rows: 0, points: false, reversed, limit: 2, later_secs: 0,
             };
-            let command = world.command(&reading);
-            world.compare(&command);
+            let command = harness.command(&read_spec);
+            harness.compare(&command);
         }
     }
 }

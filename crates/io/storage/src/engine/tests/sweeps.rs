@@ -1,4 +1,4 @@
-//! What a sweep may take and what it must leave.
+//! Tests which data a sweep (tombstone GC) purges and which it must keep.
 
 use super::*;
 use quorate_data::EncodedMutation;
@@ -69,9 +69,9 @@ fn stored_entries(engine: &DiskEngine) -> usize {
 }
 
 #[test]
-fn a_tombstone_stays_until_its_grace_is_over() {
-    let place = place();
-    let (engine, _) = open(place.path(), &[schema(1, GC_GRACE_SECS)]);
+fn tombstone_is_kept_until_gc_grace_ends() {
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &[schema(1, GC_GRACE_SECS)]);
     apply(&engine, insert(1, b"row", 1, b"v", 10));
     apply(&engine, delete_row(b"row", 1, 20, 1_000));
     apply(&engine, insert(1, b"partition", 1, b"v", 10));
@@ -94,9 +94,9 @@ fn a_tombstone_stays_until_its_grace_is_over() {
 }
 
 #[test]
-fn a_caller_cannot_shorten_the_grace() {
-    let place = place();
-    let (engine, _) = open(place.path(), &[schema(1, GC_GRACE_SECS)]);
+fn purge_policy_cannot_shorten_gc_grace() {
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &[schema(1, GC_GRACE_SECS)]);
     apply(&engine, delete_row(b"k", 1, 20, 1_000));
     let early = PurgePolicy {
         purge_before_secs: u32::MAX,
@@ -121,9 +121,9 @@ fn a_caller_cannot_shorten_the_grace() {
 }
 
 #[test]
-fn disk_space_comes_back() {
-    let place = place();
-    let (engine, _) = open(place.path(), &[schema(1, GC_GRACE_SECS)]);
+fn sweep_reclaims_disk_space() {
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &[schema(1, GC_GRACE_SECS)]);
     let mut noise = 12_345u64;
     let mut block = || {
         // Bytes that do not compress.
@@ -164,12 +164,12 @@ fn disk_space_comes_back() {
 }
 
 #[test]
-fn what_was_swept_does_not_return_after_a_crash() {
-    let place = place();
-    let (engine, _) = open(place.path(), &[schema(1, 0)]);
+fn swept_data_does_not_reappear_after_a_crash() {
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &[schema(1, 0)]);
     let reopen = |engine: DiskEngine| {
         drop(engine);
-        open(place.path(), &[schema(1, 0)]).0
+        open(dir.path(), &[schema(1, 0)]).0
     };
     apply(&engine, insert(1, b"k", 1, b"v", 10));
     apply(&engine, insert(1, b"k", 2, b"v", 10));
@@ -187,9 +187,9 @@ fn what_was_swept_does_not_return_after_a_crash() {
 }
 
 #[test]
-fn a_range_tombstone_and_its_mark_go_together() {
-    let place = place();
-    let (engine, _) = open(place.path(), &[schema(1, GC_GRACE_SECS)]);
+fn range_tombstone_is_purged_with_its_header_flag() {
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &[schema(1, GC_GRACE_SECS)]);
     apply(&engine, insert(1, b"k", 1, b"old", 10));
     apply(&engine, delete_everything(b"k", 20, 1_000));
     apply(&engine, insert(1, b"k", 2, b"young", 30));
@@ -206,9 +206,9 @@ fn a_range_tombstone_and_its_mark_go_together() {
 }
 
 #[test]
-fn a_sweep_beside_writers_takes_nothing_alive() {
-    let place = place();
-    let (engine, _) = open(place.path(), &[schema(1, 0)]);
+fn sweep_with_concurrent_writes_keeps_live_data() {
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &[schema(1, 0)]);
     let stop = Arc::new(AtomicBool::new(false));
     let (started, has_started) = mpsc::channel();
     let sweeper = {
@@ -247,14 +247,14 @@ fn a_sweep_beside_writers_takes_nothing_alive() {
 
 #[test]
 fn a_late_write_under_a_purgeable_deletion_keeps_the_deletion() {
-    let place = place();
-    let (engine, _) = open(place.path(), &[schema(1, 0)]);
+    let dir = temp_dir();
+    let (engine, _) = open(dir.path(), &[schema(1, 0)]);
     apply(&engine, delete_partition(b"k", 20, 1_000));
     let table = engine.inner.state.table(table_id(1)).unwrap();
     let (state, writer) = (&engine.inner.state, &engine.inner.writer);
     let watched = Arc::clone(&table);
-    let generation = take_turn(state, writer, move |turn| {
-        Ok(sweep::SweepWatch::begin(turn, &watched))
+    let generation = run_on_writer(state, writer, move |context| {
+        Ok(sweep::SweepWatch::begin(context, &watched))
     })
     .unwrap();
     // After the sweep looked, before it purges.
@@ -262,16 +262,16 @@ fn a_late_write_under_a_purgeable_deletion_keeps_the_deletion() {
     let mut key = quorate_data::key::partition_prefix(Token::of_key(b"k"), b"k");
     key.extend_from_slice(&header_suffix());
     let chunk = || sweep::SweepChunk::of_header(&table, generation, key.clone());
-    let counts = take_turn(state, writer, {
+    let counts = run_on_writer(state, writer, {
         let chunk = chunk();
-        move |turn| chunk.run(turn)
+        move |context| chunk.run(context)
     });
     assert_eq!(counts.unwrap().postponed, 1);
     assert_eq!(value(&engine, 1, b"k", 1), None);
     truncate(&engine, 1);
-    let counts = take_turn(state, writer, {
+    let counts = run_on_writer(state, writer, {
         let chunk = chunk();
-        move |turn| chunk.run(turn)
+        move |context| chunk.run(context)
     });
-    assert!(counts.unwrap().is_over);
+    assert!(counts.unwrap().is_cancelled);
 }

@@ -1,4 +1,4 @@
-//! Which parts of a table were written since the engine was opened: what was not need not be compared with other replicas again.
+//! Tracks which token ranges of a table were written since the engine was opened, so that repair can skip the others.
 
 use crate::rocks::PREFIX_BYTES;
 use quorate_types::TokenRange;
@@ -6,19 +6,20 @@ use std::sync::OnceLock;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// The ring is noted in so many parts, by the first bits of the sorted token.
+/// The number of leading bits of the sorted token that select a part of the ring.
 const PART_BITS: u32 = 12;
 
-/// The number of the last write in each part of the ring. Noted and read in turns of the log, one after the other.
+/// The sequence number of the last write in each part of the ring. Accessed only in commit batches, so never
+/// concurrently.
 #[derive(Debug, Default)]
-pub(crate) struct Written {
+pub(crate) struct WriteTracker {
     last: AtomicU64,
-    /// Made with the first write: most tables of a large schema have none.
+    /// Allocated on the first write, because most tables of a large schema are never written.
     parts: OnceLock<Box<[AtomicU64]>>,
 }
 
-impl Written {
-    /// Notes a write to the partition of a key.
+impl WriteTracker {
+    /// Records a write to the partition of a storage key.
     pub(crate) fn note(&self, key: &[u8]) {
         let parts = self
             .parts
@@ -30,7 +31,7 @@ impl Written {
         }
     }
 
-    /// The number of the last write in a range, or beside it.
+    /// Returns the sequence number of the last write in the parts of the ring that overlap `range`.
     pub(crate) fn last_in(&self, range: TokenRange) -> u64 {
         let Some(parts) = self.parts.get() else {
             return 0;
@@ -58,7 +59,7 @@ mod tests {
 
     #[test]
     fn a_write_changes_the_mark_of_its_own_range_alone() {
-        let written = Written::default();
+        let written = WriteTracker::default();
         let ranges = [(i64::MIN, -1), (-1, 1 << 60), (1 << 60, i64::MAX)];
         let ranges = ranges.map(|(start, end)| TokenRange::new(start, Token::new(end)).unwrap());
         let marks = || ranges.map(|range| written.last_in(range));

@@ -1,13 +1,14 @@
-//! How stale entries go that reads have found: each is judged again on the writer thread, where nothing can be written in between.
+//! Deletes the stale index entries that reads have found. Each entry is checked again on the writer thread, where no
+//! write can intervene.
 
 use super::END;
-use super::Held;
+use super::LocalGeneration;
 use super::pairs_of;
 use super::write;
 use crate::apply::ApplySink;
-use crate::apply::Turn;
-use crate::apply::take_turn;
-use crate::pairs::Stop;
+use crate::apply::WriterContext;
+use crate::apply::run_on_writer;
+use crate::pairs::ReadStop;
 use crate::pairs::StoredPairs;
 use crate::state::State;
 use crate::table::Table;
@@ -28,120 +29,120 @@ use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 use std::time::SystemTime;
 
-/// Entries that the writer thread judges in one turn.
+/// The maximum number of entries that are checked in one control operation.
 const CHUNK_ENTRIES: usize = 128;
-/// Dead rows and deletions of ranges that are stepped over for one of them: all writes wait meanwhile.
+/// The maximum number of dead rows and range tombstones to step over for one entry. All writes wait meanwhile.
 const STEPS_MAX: u32 = 128;
-/// Of the keys that wait; the next read finds the others again.
-const WAITING_BYTES_MAX: usize = 2 << 20;
-/// By so much a coordinator's clock may be behind this node's, and it still finds what has not expired for it.
-const CLOCKS_APART_SECS: u32 = 60;
+/// The maximum size of the queued keys. A later read finds the dropped ones again.
+const PENDING_BYTES_MAX: usize = 2 << 20;
+/// The tolerated clock skew. A coordinator that is this far behind still finds the data that is live by its clock.
+const CLOCK_SKEW_SECS: u32 = 60;
 
-/// What of a table's indexes waits to be cleaned up.
+/// The pending cleanup of a table's indexes.
 #[derive(Debug, Default)]
-pub(crate) struct Suspects(Mutex<Waiting>);
+pub(crate) struct CleanupQueue(Mutex<PendingCleanup>);
 
 #[derive(Debug, Default)]
-struct Waiting {
+struct PendingCleanup {
     entries: BTreeSet<Suspect>,
     bytes: usize,
     /// Generations whose deletion is in memtables, where it slows every read.
-    deleted: Vec<Arc<Held>>,
+    deleted: Vec<Arc<LocalGeneration>>,
 }
 
-impl Suspects {
-    fn lock(&self) -> MutexGuard<'_, Waiting> {
+impl CleanupQueue {
+    fn lock(&self) -> MutexGuard<'_, PendingCleanup> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn add(&self, suspects: Vec<Suspect>) {
-        let mut waiting = self.lock();
+        let mut pending = self.lock();
         for suspect in suspects {
             let bytes = suspect.key().len();
-            if waiting.bytes < WAITING_BYTES_MAX && waiting.entries.insert(suspect) {
-                waiting.bytes += bytes;
+            if pending.bytes < PENDING_BYTES_MAX && pending.entries.insert(suspect) {
+                pending.bytes += bytes;
             }
         }
     }
 
-    pub(super) fn note_deleted(&self, generations: Vec<Arc<Held>>) {
+    pub(super) fn note_deleted(&self, generations: Vec<Arc<LocalGeneration>>) {
         self.lock().deleted.extend(generations);
     }
 }
 
-/// The second by which what has expired needs no entry.
-pub(super) fn long_ago(state: &State) -> NowInSeconds {
+/// Returns the expiry cutoff: data that has expired by this time needs no index entry.
+pub(super) fn expiry_cutoff(state: &State) -> NowInSeconds {
     let since = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
     let now = u32::try_from(since.as_secs()).unwrap_or(u32::MAX);
     let now = now.min(state.expiry_limit_secs.load(Ordering::Relaxed));
-    NowInSeconds(now.saturating_sub(CLOCKS_APART_SECS))
+    NowInSeconds(now.saturating_sub(CLOCK_SKEW_SECS))
 }
 
-/// Deletes what is stale of all that waits, and has the space of deleted generations given back.
+/// Deletes the queued entries that are stale, and reclaims the space of deleted generations.
 pub(super) fn clean(
     state: &State,
     writer: &LogWriter<ApplySink>,
     table: &Arc<Table>,
 ) -> Result<(), EngineError> {
-    let waiting = std::mem::take(&mut *table.suspects.lock());
-    if !waiting.deleted.is_empty() {
+    let pending = std::mem::take(&mut *table.suspects.lock());
+    if !pending.deleted.is_empty() {
         state.flush(table)?;
         let pairs = pairs_of(state, table)?;
-        for held in waiting.deleted {
-            let [from, to] = [&[][..], END].map(|end| Some(held.generation.key(&[end])));
+        for stored in pending.deleted {
+            let [from, to] = [&[][..], END].map(|end| Some(stored.generation.key(&[end])));
             if let Err(error) = state.db.suggest_compact_range_cf(pairs.family(), from, to) {
                 tracing::warn!(table = %table.id, %error, "failed to free the disk space of obsolete index entries; a later compaction will free it");
             }
         }
     }
-    let mut entries = waiting.entries.into_iter().peekable();
+    let mut entries = pending.entries.into_iter().peekable();
     while entries.peek().is_some() && state.health.room() >= Room::Deletions {
-        // Here first: the writer thread is spared those that stay, and the wait for the disk.
+        // Check on this thread first, which saves the writer thread the valid entries and the disk reads.
         let pairs = pairs_of(state, table)?.filling_cache().within(STEPS_MAX);
         let chunk = stale(state, &pairs, table, entries.by_ref().take(CHUNK_ENTRIES))?;
         if !chunk.is_empty() {
             let table = Arc::clone(table);
-            take_turn(state, writer, move |turn| delete(turn, &table, chunk))?;
+            run_on_writer(state, writer, move |context| delete(context, &table, chunk))?;
         }
     }
     Ok(())
 }
 
-/// Those that their rows do not need.
+/// Returns the entries that their rows no longer need.
 pub(super) fn stale(
     state: &State,
     pairs: &StoredPairs<'_>,
     table: &Table,
     suspects: impl Iterator<Item = Suspect>,
 ) -> Result<Vec<Suspect>, EngineError> {
-    let (indexes, now) = (table.indexes().unwrap_or_default(), long_ago(state));
+    let (indexes, now) = (table.indexes().unwrap_or_default(), expiry_cutoff(state));
     let (built, mut stale) = (indexes.built(), Vec::new());
     for suspect in suspects {
         let is_its = |built: &&Built<'_>| suspect.key().starts_with(&built.generation.prefix);
-        let judged = built.iter().find(is_its);
-        match judged.map(|built| is_stale(pairs, *built, &suspect, now)) {
+        let owner = built.iter().find(is_its);
+        match owner.map(|built| is_stale(pairs, *built, &suspect, now)) {
             Some(Ok(true)) => stale.push(suspect),
-            Some(Err(ReadError::Store(Stop::Failed(error)))) => return Err(error),
-            // What cannot be read, or not quickly, may need it.
+            Some(Err(ReadError::Store(ReadStop::Failed(error)))) => return Err(error),
+            // Keep the entry if its row is corrupt or too expensive to read.
             Some(Ok(false) | Err(_)) | None => {}
         }
     }
     Ok(stale)
 }
 
-/// Only on the writer thread.
+/// Checks the entries again and deletes the stale ones. Must run on the writer thread.
 pub(super) fn delete(
-    turn: &Turn<'_>,
+    context: &WriterContext<'_>,
     table: &Table,
     mut suspects: Vec<Suspect>,
 ) -> Result<(), EngineError> {
-    let pairs = pairs_of(turn.state, table)?.within(STEPS_MAX);
+    let pairs = pairs_of(context.state, table)?.within(STEPS_MAX);
     if !cfg!(feature = "planted-clean-unjudged") {
-        suspects = stale(turn.state, &pairs, table, suspects.into_iter())?;
+        suspects = stale(context.state, &pairs, table, suspects.into_iter())?;
     }
     let mut batch = WriteBatch::default();
     for suspect in suspects {
         batch.delete_cf(pairs.family(), suspect.key());
     }
-    write(turn, &batch)
+    write(context, &batch)
 }
