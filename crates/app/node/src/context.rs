@@ -65,7 +65,7 @@ use tokio::sync::oneshot;
 /// The reason for not serving until startup has a more specific one.
 pub(crate) const STARTING: &str = "the node is starting";
 /// How often the log says what a start waits for.
-const WAIT_SAID_EVERY: Duration = Duration::from_secs(10);
+const WAIT_LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Locks a mutex whose data stays usable after a panic.
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -123,7 +123,7 @@ struct Inner<W: World> {
     requests: Requests,
     metrics: Metrics,
     /// Where peers are reached, as far as it was looked up since something may have changed that.
-    ways: ArcSwap<BTreeMap<HostId, Arc<Destination>>>,
+    routes: ArcSwap<BTreeMap<HostId, Arc<Destination>>>,
     in_flight: AtomicUsize,
     serving: AtomicBool,
     /// What keeps a node that starts from serving clients; `None` once it does.
@@ -157,7 +157,7 @@ impl<W: World> NodeContext<W> {
             latencies: Mutex::new(LatencyTracker::new()),
             requests: Requests::default(),
             metrics: Metrics::default(),
-            ways: ArcSwap::default(),
+            routes: ArcSwap::default(),
             in_flight: AtomicUsize::new(0),
             serving: AtomicBool::new(false),
             waits_for: ArcSwapOption::from_pointee(STARTING.to_owned()),
@@ -301,11 +301,11 @@ impl<W: World> NodeContext<W> {
 
     /// Returns whether requests should be sent to a node: it is reachable and not fenced.
     pub(crate) fn is_peer_up(&self, host: HostId) -> bool {
-        self.who_is_up()(host)
+        self.liveness_check()(host)
     }
 
     /// Tells of nodes whether requests should be sent to them now.
-    pub(crate) fn who_is_up(&self) -> impl Fn(HostId) -> bool {
+    pub(crate) fn liveness_check(&self) -> impl Fn(HostId) -> bool {
         let now = self.now();
         move |host| {
             if host == self.me() {
@@ -317,35 +317,35 @@ impl<W: World> NodeContext<W> {
     }
 
     /// As [`Self::destination_of`], remembered for a moment: requests ask again and again.
-    fn way_to(&self, host: HostId) -> Option<Arc<Destination>> {
-        if let Some(way) = self.0.ways.load().get(&host) {
-            return Some(Arc::clone(way));
+    fn route_to(&self, host: HostId) -> Option<Arc<Destination>> {
+        if let Some(route) = self.0.routes.load().get(&host) {
+            return Some(Arc::clone(route));
         }
-        let way = Arc::new(self.destination_of(host)?);
-        self.0.ways.rcu(|ways| {
-            let mut ways = BTreeMap::clone(ways);
-            ways.insert(host, Arc::clone(&way));
-            ways
+        let route = Arc::new(self.destination_of(host)?);
+        self.0.routes.rcu(|routes| {
+            let mut routes = BTreeMap::clone(routes);
+            routes.insert(host, Arc::clone(&route));
+            routes
         });
-        Some(way)
+        Some(route)
     }
 
     /// An address may have changed. One that is remembered just now, as it was before, lasts until the next message of the
     /// gossip.
-    pub(crate) fn forget_ways(&self) {
-        self.0.ways.store(Arc::default());
+    pub(crate) fn clear_routes(&self) {
+        self.0.routes.store(Arc::default());
     }
 
     /// The way to a node of this cluster; `None` when its address is not known.
     pub(crate) fn destination_of(&self, host: HostId) -> Option<Destination> {
         Some(Destination {
             host: Some(host),
-            ..self.whoever_is_at(self.address_of(host)?)
+            ..self.destination_at(self.address_of(host)?)
         })
     }
 
     /// The way to an address, for words that any node may answer.
-    pub(crate) fn whoever_is_at(&self, address: Endpoint) -> Destination {
+    pub(crate) fn destination_at(&self, address: Endpoint) -> Destination {
         Destination {
             address,
             host: None,
@@ -438,7 +438,7 @@ impl<W: World> NodeContext<W> {
     }
 
     /// A number that a node has told of itself.
-    pub(crate) fn told_by(&self, host: HostId, what: ApplicationState) -> Option<u64> {
+    pub(crate) fn gossiped_number(&self, host: HostId, what: ApplicationState) -> Option<u64> {
         let gossip = self.gossip();
         gossip.endpoint(host)?.value(what)?.parse().ok()
     }
@@ -481,32 +481,32 @@ impl<W: World> NodeContext<W> {
     }
 
     /// Waits until the requests in progress are answered, at most `patience`.
-    pub(crate) async fn wait_for_requests(&self, patience: Duration) {
-        let ends = self.now().after(patience);
+    pub(crate) async fn wait_for_requests(&self, timeout: Duration) {
+        let ends = self.now().after(timeout);
         while self.inner().in_flight.load(Ordering::Relaxed) > 0 && self.now() < ends {
             self.world().sleep(Duration::from_millis(10)).await;
         }
     }
 
     /// What was read of a replica, in mutations that the log of another one has room for.
-    pub(crate) fn in_pieces(&self, mutation: Mutation) -> Vec<Mutation> {
+    pub(crate) fn split_mutation(&self, mutation: Mutation) -> Vec<Mutation> {
         mutation.pieces(self.config().mutation_bytes_max)
     }
 
     /// Whether this node is the first replica of a range that is up.
-    pub(crate) fn is_first_of(&self, table: &TableSchema, range: TokenRange) -> bool {
+    pub(crate) fn is_first_live_replica(&self, table: &TableSchema, range: TokenRange) -> bool {
         let set = self.peek().replicas_in(table.id, range.end());
-        let is_up = self.who_is_up();
+        let is_up = self.liveness_check();
         let mut replicas = set.iter().flat_map(|set| set.natural.iter());
         let first = replicas.find(|one| is_up(one.host_id));
         first.is_some_and(|first| first.host_id == self.me())
     }
 
     /// Says in the log now and then what is waited for, and keeps it for whoever asks a node that does not serve.
-    pub(crate) fn note_wait(&self, said: &mut Option<Monotonic>, what: String) {
+    pub(crate) fn log_wait(&self, last_logged: &mut Option<Monotonic>, what: String) {
         let now = self.now();
-        if said.is_none_or(|said| now.since(said) >= WAIT_SAID_EVERY) {
-            *said = Some(now);
+        if last_logged.is_none_or(|last_logged| now.since(last_logged) >= WAIT_LOG_INTERVAL) {
+            *last_logged = Some(now);
             tracing::warn!("{what}");
         }
         // One that has served answers operators whatever it waits for.

@@ -262,7 +262,7 @@ impl Metrics {
     }
 
     /// Another node answered a read.
-    pub fn heard_peer(&self, host: HostId, took: Duration) {
+    pub fn record_peer_latency(&self, host: HostId, took: Duration) {
         thread_local!(static HEARD: Cell<u64> = const { Cell::new(0) });
         if !HEARD.replace(HEARD.get() + 1).is_multiple_of(PEERS_SAMPLED) {
             return;

@@ -32,8 +32,8 @@ use crate::membership::peer_progress::PeerProgress;
 use crate::membership::readiness::ReadinessProbe;
 use crate::metrics::samples::Samples;
 use crate::replica::LocalReplica;
-use crate::replica::acceptor::Registers;
-use crate::replica::watermarks::RangeKnowledge;
+use crate::replica::acceptor::Acceptor;
+use crate::replica::watermarks::RepairState;
 use crate::services::counters::CounterService;
 use crate::services::counters::Counters;
 use crate::services::lwt::LwtService;
@@ -99,8 +99,8 @@ use std::time::Duration;
 /// The parts of a node that are loaded from its blobs.
 pub(crate) struct StoredState {
     pub(crate) counters: Counters,
-    pub(crate) registers: Registers,
-    pub(crate) knowledge: RangeKnowledge,
+    pub(crate) registers: Acceptor,
+    pub(crate) repair_state: RepairState,
     pub(crate) fence: Fence,
     pub(crate) peer_progress: PeerProgress,
 }
@@ -168,7 +168,7 @@ impl<W: World> Node<W> {
         let replica = LocalReplica::new(
             &context,
             stored.registers,
-            stored.knowledge,
+            stored.repair_state,
             counters.clone(),
         );
         let metadata_service =
@@ -372,8 +372,8 @@ impl<W: World> Node<W> {
     }
 
     /// Waits until the requests in progress are answered, at most `patience`.
-    pub fn wait_for_requests(&self, patience: Duration) -> impl Future<Output = ()> {
-        self.0.context.wait_for_requests(patience)
+    pub fn wait_for_requests(&self, timeout: Duration) -> impl Future<Output = ()> {
+        self.0.context.wait_for_requests(timeout)
     }
 
     /// Whether a node takes no new rows; of others that is known a few rounds of the gossip later.

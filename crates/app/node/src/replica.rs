@@ -13,7 +13,7 @@ use crate::World;
 use crate::context::NodeContext;
 use crate::context::peer_calls::PeerFailure;
 use crate::metrics::Dropped;
-use acceptor::Registers;
+use acceptor::Acceptor;
 use quorate_cluster::Access;
 use quorate_data::DataReply;
 use quorate_data::EncodedMutation;
@@ -34,7 +34,7 @@ use std::future::Future;
 use std::ops::Deref;
 use std::sync::Arc;
 use tokio::sync::oneshot;
-use watermarks::RangeKnowledge;
+use watermarks::RepairState;
 
 /// Receives the changes of local data that invalidate the state of the counter leader.
 pub(crate) trait CounterListener<W: World>: Send + Sync {
@@ -51,8 +51,8 @@ pub(crate) struct LocalReplica<W: World>(Arc<LocalReplicaInner<W>>);
 
 struct LocalReplicaInner<W: World> {
     context: NodeContext<W>,
-    registers: Registers,
-    knowledge: RangeKnowledge,
+    registers: Acceptor,
+    repair_state: RepairState,
     counter_listener: Arc<dyn CounterListener<W>>,
 }
 
@@ -67,14 +67,14 @@ impl<W: World> Deref for LocalReplica<W> {
 impl<W: World> LocalReplica<W> {
     pub(crate) fn new(
         context: &NodeContext<W>,
-        registers: Registers,
-        knowledge: RangeKnowledge,
+        registers: Acceptor,
+        repair_state: RepairState,
         counter_listener: Arc<dyn CounterListener<W>>,
     ) -> Self {
         Self(Arc::new(LocalReplicaInner {
             context: context.clone(),
             registers,
-            knowledge,
+            repair_state,
             counter_listener,
         }))
     }
@@ -84,7 +84,7 @@ impl<W: World> LocalReplica<W> {
     }
 
     /// Returns the Paxos acceptor for LWTs.
-    pub(crate) fn registers(&self) -> &Registers {
+    pub(crate) fn registers(&self) -> &Acceptor {
         &self.0.registers
     }
 
@@ -97,7 +97,7 @@ impl<W: World> LocalReplica<W> {
         deadline: Deadline,
     ) -> Result<(), PeerFailure> {
         let (table, rows) = (lacking.table, lacking.entries.len());
-        for piece in self.in_pieces(lacking) {
+        for piece in self.split_mutation(lacking) {
             if host == self.me() {
                 self.apply_repair(piece.into(), read_at).await?;
             } else {
@@ -116,10 +116,11 @@ impl<W: World> LocalReplica<W> {
         access: Access,
         mutation: EncodedMutation,
     ) -> Result<(), PeerFailure> {
-        let (tell, told) = oneshot::channel();
+        let (reply_tx, reply_rx) = oneshot::channel();
         // Whoever waited may have gone.
-        self.apply_planned_then(access, mutation, |applied| drop(tell.send(applied)));
-        told.await
+        self.apply_planned_then(access, mutation, |applied| drop(reply_tx.send(applied)));
+        reply_rx
+            .await
             .unwrap_or_else(|_| Err(EngineError::Closed.into()))
     }
 
@@ -128,22 +129,22 @@ impl<W: World> LocalReplica<W> {
         &self,
         access: Access,
         mutation: EncodedMutation,
-        told: impl FnOnce(Result<(), PeerFailure>) + Send + 'static,
+        on_complete: impl FnOnce(Result<(), PeerFailure>) + Send + 'static,
     ) {
         let plan = (mutation.table, mutation.epoch);
         let range = || TokenRange::only(mutation.token());
         let Some(admitted) = self.admit_planned(access, plan, range) else {
-            return told(Err(PeerFailure::stale()));
+            return on_complete(Err(PeerFailure::stale()));
         };
-        let node = self.clone();
+        let replica = self.clone();
         let room = match access {
             Access::Read => Room::Repairs,
             Access::Write => Room::Everything,
         };
         self.apply_here_then(mutation, room, move |applied| {
-            told(match applied {
+            on_complete(match applied {
                 // What came to be known meanwhile counts too.
-                Ok(()) if !node.is_still(admitted) => Err(PeerFailure::stale()),
+                Ok(()) if !replica.is_still_valid(admitted) => Err(PeerFailure::stale()),
                 applied => applied.map_err(PeerFailure::from),
             });
         });
@@ -155,15 +156,15 @@ impl<W: World> LocalReplica<W> {
         let plan = (command.table, command.epoch);
         let admitted = self.admit_planned(Access::Read, plan, range);
         let admitted = admitted.ok_or_else(PeerFailure::stale)?;
-        let reply = self.engine().read(self.of_these_rows(command)).await?;
-        if !self.is_still(admitted) {
+        let reply = self.engine().read(self.limit_purge_cutoff(command)).await?;
+        if !self.is_still_valid(admitted) {
             return Err(PeerFailure::stale());
         }
         Ok(reply)
     }
 
     /// A read of what lies here of a table that others replicate too: of its deletions, only those that are known to all are left out.
-    pub(crate) fn of_these_rows(&self, mut command: ReadCommand) -> ReadCommand {
+    pub(crate) fn limit_purge_cutoff(&self, mut command: ReadCommand) -> ReadCommand {
         if command.purge_before_secs > 0 {
             let metadata = self.peek();
             let table = metadata.table_by_id(command.table);
@@ -192,7 +193,7 @@ impl<W: World> LocalReplica<W> {
     }
 
     /// Whether the disk has room for a mutation of a kind. One that only deletes needs less.
-    fn check_room(&self, mutation: &Mutation, wanted: Room) -> Result<(), EngineError> {
+    fn check_disk_space(&self, mutation: &Mutation, wanted: Room) -> Result<(), EngineError> {
         let room = self.engine().room();
         let wanted = if room < wanted && mutation.only_deletes() {
             Room::Deletions
@@ -208,12 +209,12 @@ impl<W: World> LocalReplica<W> {
         &self,
         mutation: EncodedMutation,
     ) -> impl Future<Output = Result<(), EngineError>> + Send + 'static {
-        let (tell, told) = oneshot::channel();
+        let (reply_tx, reply_rx) = oneshot::channel();
         // Whoever waited may have gone.
         self.apply_here_then(mutation, Room::Everything, |applied| {
-            drop(tell.send(applied));
+            drop(reply_tx.send(applied));
         });
-        async move { told.await.unwrap_or(Err(EngineError::Closed)) }
+        async move { reply_rx.await.unwrap_or(Err(EngineError::Closed)) }
     }
 
     /// As [`Self::apply_here`]; `told` hears of the end, once, on whatever thread that comes. It must not wait.
@@ -221,29 +222,29 @@ impl<W: World> LocalReplica<W> {
         &self,
         mutation: EncodedMutation,
         room: Room,
-        told: impl FnOnce(Result<(), EngineError>) + Send + 'static,
+        on_complete: impl FnOnce(Result<(), EngineError>) + Send + 'static,
     ) {
-        if let Err(full) = self.check_room(&mutation, room) {
-            return told(Err(full));
+        if let Err(full) = self.check_disk_space(&mutation, room) {
+            return on_complete(Err(full));
         }
         if mutation.has_register() {
-            let (node, fates) = (self.clone(), fates_in(&mutation));
+            let (replica, fates) = (self.clone(), fates_in(&mutation));
             return self.world().apply_then(mutation, move |applied| {
                 if applied.is_ok() {
-                    node.inner().registers.note(&node, fates);
+                    replica.inner().registers.note(&replica, fates);
                 }
-                told(applied);
+                on_complete(applied);
             });
         }
         let metadata = self.current_metadata();
         let table = metadata.table_by_id(mutation.table);
         if table.is_some_and(|table| !table.is_counter()) || !may_delete(&mutation) {
-            return self.world().apply_then(mutation, told);
+            return self.world().apply_then(mutation, on_complete);
         }
-        let node = self.clone();
+        let replica = self.clone();
         self.world().apply_then(mutation, move |applied| {
-            node.inner().counter_listener.rows_deleted();
-            told(applied);
+            replica.inner().counter_listener.rows_deleted();
+            on_complete(applied);
         });
     }
 }

@@ -88,7 +88,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 /// The nodes of one test, and their time.
 #[derive(Clone, Default)]
-pub(crate) struct Town(Arc<Shared>);
+pub(crate) struct TestCluster(Arc<Shared>);
 
 #[derive(Default)]
 struct Shared {
@@ -110,12 +110,16 @@ struct Time {
 }
 
 /// Runs a test with this many nodes that know one another.
-pub(crate) fn with_nodes<T>(count: u32, test: impl AsyncFnOnce(&Town) -> T) -> T {
+pub(crate) fn with_nodes<T>(count: u32, test: impl AsyncFnOnce(&TestCluster) -> T) -> T {
     with_datacenters(count, 0, test)
 }
 
 /// As [`with_nodes`]: the first ones stand in `dc1`, the others in `dc2`.
-pub(crate) fn with_datacenters<T>(near: u32, far: u32, test: impl AsyncFnOnce(&Town) -> T) -> T {
+pub(crate) fn with_datacenters<T>(
+    near: u32,
+    far: u32,
+    test: impl AsyncFnOnce(&TestCluster) -> T,
+) -> T {
     with_config(near, far, &NodeConfig::default(), test)
 }
 
@@ -124,28 +128,28 @@ pub(crate) fn with_config<T>(
     near: u32,
     far: u32,
     config: &NodeConfig,
-    test: impl AsyncFnOnce(&Town) -> T,
+    test: impl AsyncFnOnce(&TestCluster) -> T,
 ) -> T {
-    let (town, count) = (Town::default(), near + far);
-    town.run(async {
+    let (cluster, count) = (TestCluster::default(), near + far);
+    cluster.run(async {
         let mut metadata = Metadata::empty("test");
         for number in 1..=count {
             let identity = identity(number, if number <= near { "dc1" } else { "dc2" });
             let node = Node::open(
-                TestWorld::new(town.clone(), identity.host_id),
+                TestWorld::new(cluster.clone(), identity.host_id),
                 identity,
                 config.clone(),
             );
             let node = node.await.unwrap();
             metadata = metadata.apply(&joining(&node, number)).unwrap().0;
-            lock(&town.0.nodes).push(node);
+            lock(&cluster.0.nodes).push(node);
         }
-        town.tell(&metadata);
+        cluster.tell(&metadata);
         for number in 1..=count {
-            town.node(number).context().set_serving(true);
-            town.set_up(number, true);
+            cluster.node(number).context().set_serving(true);
+            cluster.set_up(number, true);
         }
-        test(&town).await
+        test(&cluster).await
     })
 }
 
@@ -195,7 +199,7 @@ fn joining(node: &Node<TestWorld>, number: u32) -> Transformation {
     }
 }
 
-impl Town {
+impl TestCluster {
     pub(crate) fn nodes(&self) -> Vec<Node<TestWorld>> {
         lock(&self.0.nodes).clone()
     }
@@ -229,7 +233,7 @@ impl Town {
                 let liveness = node.context().liveness();
                 liveness.set(host(number), up, node.now());
                 node.context()
-                    .follow_clock(host(number), up.then(|| node.world().unix_micros()));
+                    .observe_peer_clock(host(number), up.then(|| node.world().unix_micros()));
             }
         }
     }
@@ -237,12 +241,12 @@ impl Town {
     /// Every node takes over this state.
     pub(crate) fn tell(&self, metadata: &Metadata) {
         for node in self.nodes() {
-            Self::tell_one(&node, metadata);
+            Self::publish_on(&node, metadata);
         }
     }
 
     /// A node takes over this state.
-    pub(crate) fn tell_one(node: &Node<TestWorld>, metadata: &Metadata) {
+    pub(crate) fn publish_on(node: &Node<TestWorld>, metadata: &Metadata) {
         let published = node
             .metadata_service()
             .publish(metadata.clone())
@@ -306,7 +310,7 @@ impl Town {
         self.execute_named(number, text, level, None).await
     }
 
-    /// As [`Town::execute`], as an operation.
+    /// As [`TestCluster::execute`], as an operation.
     pub(crate) async fn execute_named(
         &self,
         number: u32,
@@ -335,7 +339,7 @@ impl Town {
     pub(crate) fn sleep(&self, duration: Duration) -> Sleep {
         let due = lock(&self.0.time).now_micros + duration.as_micros() as u64;
         Sleep {
-            town: self.clone(),
+            cluster: self.clone(),
             due,
         }
     }
@@ -391,7 +395,7 @@ impl Wake for Woken {
 }
 
 pub(crate) struct Sleep {
-    town: Town,
+    cluster: TestCluster,
     due: u64,
 }
 
@@ -399,7 +403,7 @@ impl Future for Sleep {
     type Output = ();
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
-        let mut time = lock(&self.town.0.time);
+        let mut time = lock(&self.cluster.0.time);
         if time.now_micros >= self.due {
             return Poll::Ready(());
         }
@@ -413,16 +417,16 @@ impl Future for Sleep {
 /// The outside of one node.
 #[derive(Clone)]
 pub(crate) struct TestWorld {
-    town: Town,
+    cluster: TestCluster,
     me: HostId,
     engine: Arc<TestEngine>,
     blobs: Arc<Mutex<BTreeMap<String, Bytes>>>,
 }
 
 impl TestWorld {
-    fn new(town: Town, me: HostId) -> Self {
+    fn new(cluster: TestCluster, me: HostId) -> Self {
         Self {
-            town,
+            cluster,
             me,
             engine: Arc::default(),
             blobs: Arc::default(),
@@ -434,26 +438,26 @@ impl World for TestWorld {
     type Engine = TestEngine;
 
     fn monotonic(&self) -> Monotonic {
-        Monotonic(lock(&self.town.0.time).now_micros)
+        Monotonic(lock(&self.cluster.0.time).now_micros)
     }
 
     fn unix_micros(&self) -> i64 {
-        let time = lock(&self.town.0.time);
+        let time = lock(&self.cluster.0.time);
         WALL_BEGIN_MICROS + time.now_micros as i64 - time.behind_micros
     }
 
     fn random(&self) -> u64 {
-        let mut time = lock(&self.town.0.time);
+        let mut time = lock(&self.cluster.0.time);
         time.sequence += 1;
         time.sequence.wrapping_mul(0x9E37_79B9_7F4A_7C15)
     }
 
     fn sleep(&self, duration: Duration) -> impl Future<Output = ()> + Send + 'static {
-        self.town.sleep(duration)
+        self.cluster.sleep(duration)
     }
 
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        lock(&self.town.0.time).spawned.push(Box::pin(task));
+        lock(&self.cluster.0.time).spawned.push(Box::pin(task));
     }
 
     fn call(
@@ -463,24 +467,24 @@ impl World for TestWorld {
         timeout: Duration,
         request: PeerRequest,
     ) -> impl Future<Output = Result<Answered, CallError>> + Send + 'static {
-        let nodes = self.town.nodes();
+        let nodes = self.cluster.nodes();
         let called = nodes
             .into_iter()
             .find(|node| node.identity().internode == to.address);
-        let town = self.town.clone();
+        let cluster = self.cluster.clone();
         let is_silent = called
             .as_ref()
-            .is_some_and(|node| lock(&town.0.silent).contains(&node.me()));
-        let (tell, told) = oneshot::channel();
+            .is_some_and(|node| lock(&cluster.0.silent).contains(&node.me()));
+        let (reply_tx, reply_rx) = oneshot::channel();
         if let Some(called) = called.filter(|_| !is_silent) {
-            town.ask(called, (self.me, standing, timeout, request), tell);
+            cluster.ask(called, (self.me, standing, timeout, request), reply_tx);
         }
         async move {
             if is_silent {
-                town.sleep(timeout).await;
+                cluster.sleep(timeout).await;
                 return Err(CallError::TimedOut);
             }
-            told.await.map_err(|_| CallError::Unreachable)
+            reply_rx.await.map_err(|_| CallError::Unreachable)
         }
     }
 

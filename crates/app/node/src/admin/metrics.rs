@@ -111,7 +111,7 @@ impl<W: World> MetricsReader<W> {
 
     fn read_cluster(&self, samples: &mut Samples) {
         let metadata = self.current_metadata();
-        let is_up = self.who_is_up();
+        let is_up = self.liveness_check();
         samples.put(&catalogue::BUILD_INFO, &[&self.identity().build], 1.0);
         if let Some(me) = metadata.nodes.get(&self.me()) {
             samples.put(&catalogue::NODE_STATE, &[me.state.name()], 1.0);
@@ -200,7 +200,7 @@ impl<W: World> MetricsReader<W> {
         let block_for = BlockFor::read(level, strategy, replicas, datacenter).ok()?;
         let natural = replicas.natural.iter().map(Arc::as_ref);
         let here: Vec<_> = natural.filter(|one| block_for.counts(one)).collect();
-        let is_up = self.who_is_up();
+        let is_up = self.liveness_check();
         let up = || here.iter().copied().filter(|one| is_up(one.host_id));
         Some(if here.is_empty() {
             return None;

@@ -21,7 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// How long a node that stops waits for hints to be stored.
-const LATE_WRITES_PATIENCE: Duration = Duration::from_secs(5);
+const LATE_WRITES_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often a node says how much it holds.
 const LOAD_INTERVAL: Duration = Duration::from_secs(20);
 
@@ -117,7 +117,7 @@ impl<W: World> Admin<W> {
         if host == self.me() {
             return Some(self.load());
         }
-        self.told_by(host, ApplicationState::Load)
+        self.gossiped_number(host, ApplicationState::Load)
     }
 
     /// Bytes of rows on this node.
@@ -196,7 +196,7 @@ impl<W: World> Admin<W> {
     pub(crate) async fn drain(&self) -> Result<(), EngineError> {
         self.set_serving(false);
         self.gossiper().gossip_shutdown();
-        self.hint_late_writes(LATE_WRITES_PATIENCE).await;
+        self.hint_late_writes(LATE_WRITES_TIMEOUT).await;
         self.engine().close().await?;
         self.gossiper().peer_progress().close(self.gossiper()).await;
         if let Err(error) = self.counter_service().counters().close(self.world()).await {
@@ -210,11 +210,11 @@ impl<W: World> Admin<W> {
     }
 
     /// Tells the peers how much this node holds, and how much more it could, now and then.
-    pub(crate) async fn tell_load(self) {
+    pub(crate) async fn gossip_load(self) {
         loop {
             let load = self.load();
             self.gossip().set(ApplicationState::Load, load.to_string());
-            self.tell_room();
+            self.publish_free_space();
             self.world().sleep(LOAD_INTERVAL).await;
         }
     }

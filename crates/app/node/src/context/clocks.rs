@@ -17,7 +17,7 @@ use uuid::Uuid;
 
 /// A peer's clock is followed when it is ahead by no more than this: one that is broken must not
 /// carry the whole cluster into the future.
-const CLOCK_TRUSTED: Duration = Duration::from_millis(500);
+const CLOCK_SKEW_TRUSTED: Duration = Duration::from_millis(500);
 
 /// The wall clocks of the peers, as of their last gossip message.
 #[derive(Debug, Default)]
@@ -42,7 +42,7 @@ impl PeerClocks {
 }
 
 /// When something happened, microseconds since 1970, by the wall clock as it is now: what was wrong then may have been set right.
-pub(crate) fn moment_of<W: World>(world: &W, at: Monotonic) -> i64 {
+pub(crate) fn wall_time_of<W: World>(world: &W, at: Monotonic) -> i64 {
     let ago = world.monotonic().since(at).as_micros();
     let ago = i64::try_from(ago).unwrap_or(i64::MAX);
     world.unix_micros().saturating_sub(ago)
@@ -69,18 +69,18 @@ impl<W: World> NodeContext<W> {
     }
 
     /// A peer told how far it is: whatever lacks here is fetched, and later writes get later timestamps.
-    pub(crate) fn heard_standing(&self, from: HostId, standing: Standing) {
+    pub(crate) fn observe_header(&self, from: HostId, standing: Standing) {
         if standing.epoch > self.epoch() {
             self.report_newer_epoch(from, standing.epoch);
         }
-        self.heard_of_timestamp(standing.clock);
+        self.observe_timestamp(standing.clock);
     }
 
     /// Somebody has given this timestamp: later writes get later ones, if it is none of the far future.
-    pub(crate) fn heard_of_timestamp(&self, timestamp: WriteTimestamp) {
+    pub(crate) fn observe_timestamp(&self, timestamp: WriteTimestamp) {
         let clock = &self.inner().clock;
         if timestamp > clock.latest() {
-            let trusted = CLOCK_TRUSTED.as_micros() as i64;
+            let trusted = CLOCK_SKEW_TRUSTED.as_micros() as i64;
             clock.observe(timestamp, self.world().unix_micros(), trusted);
         }
     }
@@ -128,7 +128,7 @@ impl<W: World> NodeContext<W> {
     }
 
     /// A peer's wall clock showed this just now; `None`: the peer is gone.
-    pub(crate) fn follow_clock(&self, host: HostId, wall_micros: Option<i64>) {
+    pub(crate) fn observe_peer_clock(&self, host: HostId, wall_micros: Option<i64>) {
         // Whoever never joined is nobody to follow, and nobody to remember.
         if !self.current_metadata().nodes.contains_key(&host) {
             return;
@@ -146,7 +146,7 @@ impl<W: World> NodeContext<W> {
                 offsets.remove(&host);
             }
         }
-        let trusted = CLOCK_TRUSTED.as_micros() as i64;
+        let trusted = CLOCK_SKEW_TRUSTED.as_micros() as i64;
         let fastest = peers.values().filter(|ahead| **ahead <= trusted).max();
         self.inner().clock.follow(fastest.copied().unwrap_or(0));
     }

@@ -14,15 +14,15 @@ use std::task::Poll;
 use tokio::sync::oneshot;
 
 /// Saves the hand-over to another task in the usual case. Goes on in a task of its own when whoever waits goes away,
-/// or when [`GoOn`] says that others wait too. Gives `None` when it ended without a result.
-pub(crate) struct Unbroken<W: World, T> {
+/// or when [`Detach`] says that others wait too. Gives `None` when it ended without a result.
+pub(crate) struct DetachOnDrop<W: World, T> {
     work: Arc<Work<W>>,
     told: oneshot::Receiver<T>,
 }
 
 /// Lets work go on whatever becomes of the task that does it.
-pub(crate) trait GoOn: fmt::Debug + Send + Sync {
-    fn go_on_alone(&self);
+pub(crate) trait Detach: fmt::Debug + Send + Sync {
+    fn detach(&self);
 }
 
 struct Work<W> {
@@ -37,7 +37,7 @@ struct State {
     is_alone: bool,
 }
 
-impl<W: World, T: Send + 'static> Unbroken<W, T> {
+impl<W: World, T: Send + 'static> DetachOnDrop<W, T> {
     pub(crate) fn new(world: W, work: impl Future<Output = T> + Send + 'static) -> Self {
         let (tell, told) = oneshot::channel();
         let rest: BoxFuture<'static, ()> = Box::pin(async move {
@@ -52,7 +52,7 @@ impl<W: World, T: Send + 'static> Unbroken<W, T> {
         Self { work, told }
     }
 
-    pub(crate) fn handle(&self) -> Arc<dyn GoOn> {
+    pub(crate) fn handle(&self) -> Arc<dyn Detach> {
         self.work.clone()
     }
 }
@@ -69,8 +69,8 @@ impl<W> fmt::Debug for Work<W> {
     }
 }
 
-impl<W: World> GoOn for Work<W> {
-    fn go_on_alone(&self) {
+impl<W: World> Detach for Work<W> {
+    fn detach(&self) {
         let rest = {
             let mut state = self.lock();
             state.is_alone = true;
@@ -82,7 +82,7 @@ impl<W: World> GoOn for Work<W> {
     }
 }
 
-impl<W: World, T> Future for Unbroken<W, T> {
+impl<W: World, T> Future for DetachOnDrop<W, T> {
     type Output = Option<T>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<T>> {
@@ -102,9 +102,9 @@ impl<W: World, T> Future for Unbroken<W, T> {
     }
 }
 
-impl<W: World, T> Drop for Unbroken<W, T> {
+impl<W: World, T> Drop for DetachOnDrop<W, T> {
     fn drop(&mut self) {
-        self.work.go_on_alone();
+        self.work.detach();
     }
 }
 
@@ -115,13 +115,13 @@ mod tests {
     use futures_util::poll;
 
     #[test]
-    fn work_goes_on_when_nobody_polls_it() {
-        with_nodes(1, async |town| {
+    fn work_continues_after_its_future_is_dropped() {
+        with_nodes(1, async |cluster| {
             let begin = || {
                 let (go, wait) = oneshot::channel::<()>();
                 let (tell, done) = oneshot::channel();
-                let world = town.node(1).world().clone();
-                let work = Unbroken::new(world, async move {
+                let world = cluster.node(1).world().clone();
+                let work = DetachOnDrop::new(world, async move {
                     let _ = wait.await;
                     let _ = tell.send(());
                     7
@@ -130,7 +130,7 @@ mod tests {
             };
             let (go, mut work, done) = begin();
             assert!(poll!(&mut work).is_pending());
-            work.handle().go_on_alone();
+            work.handle().detach();
             go.send(()).unwrap();
             done.await.unwrap();
             assert_eq!(work.await, Some(7));

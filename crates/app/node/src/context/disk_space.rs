@@ -10,7 +10,7 @@ use quorate_types::HostId;
 use std::sync::Arc;
 
 /// What a full node says of its free bytes.
-const NO_ROOM: &str = "0";
+const DISK_FULL: &str = "0";
 
 impl<W: World> NodeContext<W> {
     /// Whether a node takes no new rows; of others that is known a few rounds of the gossip later.
@@ -22,9 +22,9 @@ impl<W: World> NodeContext<W> {
     }
 
     /// Tells the peers how many more bytes of rows this node takes.
-    pub(crate) fn tell_room(&self) {
+    pub(crate) fn publish_free_space(&self) {
         let free = if self.is_full(self.me()) {
-            Some(NO_ROOM.to_owned())
+            Some(DISK_FULL.to_owned())
         } else {
             self.world()
                 .free_bytes()
@@ -36,15 +36,15 @@ impl<W: World> NodeContext<W> {
     }
 
     /// Takes over who says that it is full, and says at once when that has changed here.
-    pub(crate) fn follow_room(&self) {
-        let has_said = self.told_by(self.me(), ApplicationState::Free) == Some(0);
+    pub(crate) fn refresh_full_peers(&self) {
+        let has_said = self.gossiped_number(self.me(), ApplicationState::Free) == Some(0);
         if has_said != self.is_full(self.me()) {
-            self.tell_room();
+            self.publish_free_space();
         }
         let gossip = self.gossip();
         let full = gossip
             .peers()
-            .filter(|(_, state, _)| state.value(ApplicationState::Free) == Some(NO_ROOM));
+            .filter(|(_, state, _)| state.value(ApplicationState::Free) == Some(DISK_FULL));
         self.inner()
             .full_peers
             .store(Arc::new(full.map(|(host, ..)| host).collect()));

@@ -25,7 +25,7 @@ const TABLES: usize = 16;
 pub(crate) trait InProgress: Send + Sync {
     /// Ends its waiting when its time is up; when the node stops, also that for replicas which no client waits for. Whether
     /// the engine is still needed for it.
-    fn look_at_time(self: Arc<Self>, now: Monotonic, is_stopping: bool) -> bool;
+    fn check_deadline(self: Arc<Self>, now: Monotonic, is_stopping: bool) -> bool;
 }
 
 /// Why a request has no result yet.
@@ -66,7 +66,7 @@ impl Requests {
 }
 
 /// Those that are not over.
-fn left_in(table: &Table) -> Vec<Arc<dyn InProgress>> {
+fn live_requests(table: &Table) -> Vec<Arc<dyn InProgress>> {
     table.iter().filter_map(Weak::upgrade).collect()
 }
 
@@ -100,26 +100,26 @@ impl<W: World> NodeContext<W> {
                 if table.is_empty() {
                     return;
                 }
-                left_in(&table)
+                live_requests(&table)
             };
             for request in left {
-                request.look_at_time(self.now(), requests.is_stopping());
+                request.check_deadline(self.now(), requests.is_stopping());
             }
         }
     }
 
     /// Has hints stored for all replicas that have not answered yet, and waits for that, at most
     /// `patience`.
-    pub(crate) async fn hint_late_writes(&self, patience: Duration) {
+    pub(crate) async fn hint_late_writes(&self, timeout: Duration) {
         let requests = &self.inner().requests;
         requests.is_stopping.store(true, Ordering::Release);
-        let ends = self.now().after(patience);
+        let ends = self.now().after(timeout);
         loop {
             let mut is_needed = false;
             for table in &requests.tables {
-                let left = left_in(&locked(table));
+                let left = live_requests(&locked(table));
                 for request in left {
-                    is_needed |= request.look_at_time(self.now(), true);
+                    is_needed |= request.check_deadline(self.now(), true);
                 }
             }
             if !is_needed || self.now() >= ends {
@@ -150,21 +150,21 @@ mod tests {
     }
 
     #[test]
-    fn a_read_goes_with_its_answer_and_a_write_when_its_late_replica_has_a_hint() {
-        with_nodes(3, async |town| {
-            town.create_table(3, DAY);
+    fn read_is_released_at_its_reply_and_write_after_its_late_replica_is_hinted() {
+        with_nodes(3, async |cluster| {
+            cluster.create_table(3, DAY);
             let eager = "ALTER TABLE ks.t WITH speculative_retry = 'ALWAYS'";
-            town.tell(&town.changed(eager));
-            town.silence(3, true);
-            let node = town.node(1);
+            cluster.tell(&cluster.changed(eager));
+            cluster.silence(3, true);
+            let node = cluster.node(1);
             let quorum = ConsistencyLevel::Quorum;
-            let read = town.execute(1, "SELECT v FROM ks.t WHERE k = 1", quorum);
+            let read = cluster.execute(1, "SELECT v FROM ks.t WHERE k = 1", quorum);
             read.await.unwrap();
             assert_eq!(noted(&node), (1, 0));
-            let write = town.execute(1, "INSERT INTO ks.t (k, v) VALUES (1, 1)", quorum);
+            let write = cluster.execute(1, "INSERT INTO ks.t (k, v) VALUES (1, 1)", quorum);
             write.await.unwrap();
             assert_eq!(noted(&node).1, 1);
-            town.sleep(node.config().write_timeout * 2).await;
+            cluster.sleep(node.config().write_timeout * 2).await;
             assert_eq!(noted(&node), (0, 0));
         });
     }

@@ -13,7 +13,7 @@ use std::time::Duration;
 const REFUSED_PAUSE: Duration = Duration::from_millis(500);
 /// How long a node that is down is waited for. What one alone has that loses ranges is lost without it; when one gains ranges, the
 /// movement is aborted.
-pub(crate) const PATIENCE: Duration = Duration::from_mins(10);
+pub(crate) const DOWN_NODE_TIMEOUT: Duration = Duration::from_mins(10);
 
 /// Liveness of the peers, read on every request.
 #[derive(Debug, Default)]
@@ -100,7 +100,7 @@ mod tests {
     use uuid::Uuid;
 
     #[test]
-    fn a_refused_connection_means_down_for_a_moment() {
+    fn refused_connection_marks_the_peer_down_briefly() {
         let (liveness, peer) = (Liveness::default(), HostId(Uuid::from_u128(1)));
         assert!(!liveness.is_up(peer, Monotonic(0)), "a stranger is not up");
         assert!(liveness.set(peer, true, Monotonic(0)));
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn downtime_counts_from_the_verdict() {
+    fn downtime_starts_when_gossip_marks_the_peer_down() {
         let (liveness, peer) = (Liveness::default(), HostId(Uuid::from_u128(1)));
         liveness.set(peer, true, Monotonic(0));
         liveness.set(peer, false, Monotonic(1_000));

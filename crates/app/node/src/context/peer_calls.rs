@@ -40,8 +40,8 @@ impl<W: World> NodeContext<W> {
         request: PeerRequest,
         deadline: Deadline,
     ) -> impl Future<Output = Result<PeerReply, PeerFailure>> + Send + 'static {
-        let (node, is_answer) = (self.clone(), request.answered_by());
-        let call = self.way_to(host).map(|to| {
+        let (context, is_answer) = (self.clone(), request.answered_by());
+        let call = self.route_to(host).map(|to| {
             let remaining = deadline.remaining(self.now());
             let to = Destination::clone(&to);
             self.world().call(to, self.standing(), remaining, request)
@@ -50,7 +50,7 @@ impl<W: World> NodeContext<W> {
             let Some(call) = call else {
                 return Err(not_found());
             };
-            node.judge(host, is_answer, call.await)
+            context.check_reply(host, is_answer, call.await)
         }
     }
 
@@ -61,20 +61,27 @@ impl<W: World> NodeContext<W> {
         request: PeerRequest,
         deadline: Deadline,
         wanted: Option<Wanted>,
-        told: impl FnOnce(Result<PeerReply, PeerFailure>) + Send + 'static,
+        on_complete: impl FnOnce(Result<PeerReply, PeerFailure>) + Send + 'static,
     ) {
-        let Some(to) = self.way_to(host) else {
-            return told(Err(not_found()));
+        let Some(to) = self.route_to(host) else {
+            return on_complete(Err(not_found()));
         };
-        let (node, is_answer) = (self.clone(), request.answered_by());
+        let (context, is_answer) = (self.clone(), request.answered_by());
         let remaining = deadline.remaining(self.now());
-        let told = move |answered| told(node.judge(host, is_answer, answered));
-        self.world()
-            .call_then(&to, self.standing(), remaining, request, wanted, told);
+        let on_complete =
+            move |answered| on_complete(context.check_reply(host, is_answer, answered));
+        self.world().call_then(
+            &to,
+            self.standing(),
+            remaining,
+            request,
+            wanted,
+            on_complete,
+        );
     }
 
     /// What an answer says, to whoever asked and of the peer.
-    fn judge(
+    fn check_reply(
         &self,
         host: HostId,
         is_answer: fn(&PeerReply) -> bool,
@@ -82,7 +89,7 @@ impl<W: World> NodeContext<W> {
     ) -> Result<PeerReply, PeerFailure> {
         let Answered { standing, reply } =
             answered.map_err(|error| self.call_failed(host, error))?;
-        self.heard_standing(host, standing);
+        self.observe_header(host, standing);
         match reply {
             PeerReply::Stale => Err(PeerFailure::stale()),
             PeerReply::Failed { reason, message } => Err(PeerFailure::new(reason, &message)),
@@ -117,7 +124,7 @@ impl<W: World> NodeContext<W> {
     }
 
     /// A failure as operators are told it: with the node whose it is.
-    pub(crate) fn blame(&self, host: HostId, mut failure: PeerFailure) -> PeerFailure {
+    pub(crate) fn name_peer_in(&self, host: HostId, mut failure: PeerFailure) -> PeerFailure {
         failure.message = format!("{}: {}", self.named(host), failure.message);
         failure
     }

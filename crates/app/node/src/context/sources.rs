@@ -7,29 +7,29 @@ use quorate_coordinator::Source;
 use quorate_types::HostId;
 
 /// Classifies a peer as a source for repair.
-pub(crate) fn source_of<W: World>(node: &NodeContext<W>, host: HostId) -> Source {
-    let is_dead = node
+pub(crate) fn source_of<W: World>(context: &NodeContext<W>, host: HostId) -> Source {
+    let is_dead = context
         .peek()
         .movement
         .as_ref()
         .is_some_and(|movement| movement.dead.contains(&host));
-    if !is_reachable(node, host) {
+    if !is_reachable(context, host) {
         // The operator has given the node up, so there is no point in waiting for it.
-        if is_dead || node.config().lost_for_good.contains(&host) {
+        if is_dead || context.config().lost_for_good.contains(&host) {
             Source::Incomplete
         } else {
             Source::Unreachable
         }
-    } else if node.is_fenced(host) {
+    } else if context.is_fenced(host) {
         Source::Incomplete
     } else {
         Source::Healthy
     }
 }
 
-pub(crate) fn is_reachable<W: World>(node: &NodeContext<W>, host: HostId) -> bool {
-    let is_up = node.gossip().is_up(host);
-    is_up && !node.has_condition(host, Condition::DiskStalled)
+pub(crate) fn is_reachable<W: World>(context: &NodeContext<W>, host: HostId) -> bool {
+    let is_up = context.gossip().is_up(host);
+    is_up && !context.has_condition(host, Condition::DiskStalled)
 }
 
 impl<W: World> NodeContext<W> {

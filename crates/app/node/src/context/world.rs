@@ -56,22 +56,22 @@ pub trait World: Clone + Send + Sync + 'static {
         timeout: Duration,
         request: PeerRequest,
         wanted: Option<Wanted>,
-        told: impl FnOnce(Result<Answered, CallError>) + Send + 'static,
+        on_complete: impl FnOnce(Result<Answered, CallError>) + Send + 'static,
     ) {
         // Only saves work.
         drop(wanted);
         let call = self.call(to.clone(), standing, timeout, request);
-        self.spawn(async move { told(call.await) });
+        self.spawn(async move { on_complete(call.await) });
     }
 
     /// Applies a mutation to this node's own rows; `told` as in [`World::call_then`].
     fn apply_then(
         &self,
         mutation: EncodedMutation,
-        told: impl FnOnce(Result<(), EngineError>) + Send + 'static,
+        on_complete: impl FnOnce(Result<(), EngineError>) + Send + 'static,
     ) {
         let applied = self.engine().apply(mutation);
-        self.spawn(async move { told(applied.await) });
+        self.spawn(async move { on_complete(applied.await) });
     }
 
     /// Tells a peer something and waits for nothing.

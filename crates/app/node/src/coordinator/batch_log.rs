@@ -15,7 +15,7 @@
 use crate::World;
 use crate::context::NodeContext;
 use crate::context::in_progress::Unanswered;
-use crate::coordinator::view_entries::is_pointer;
+use crate::coordinator::view_entries::is_view_entry;
 use crate::coordinator::write_path::Planned;
 use crate::coordinator::write_path::WriteRequest;
 use crate::coordinator::write_path::Writer;
@@ -119,9 +119,9 @@ impl<W: World> Writer<W> {
             // BL3
             let mutations = planned.iter().map(|one| Mutation::clone(&one.mutation));
             // Pointers are made anew: views may have come and gone.
-            let mut mutations = mutations.filter(|one| !is_pointer(first, one)).collect();
+            let mut mutations = mutations.filter(|one| !is_view_entry(first, one)).collect();
             if self
-                .add_pointers(&request.metadata, &mut mutations)
+                .add_view_entries(&request.metadata, &mut mutations)
                 .is_err()
             {
                 return Err(too_late);
@@ -161,12 +161,12 @@ impl<W: World> Writer<W> {
             Err(outdated) => Err(outdated),
         });
         let outcomes: Vec<_> = outcomes.collect::<Result<_, _>>()?;
-        let node = self.clone();
+        let service = self.clone();
         let forgotten = batch_tombstone(&key, timestamp, self.now_in_seconds().0);
         self.world().spawn(async move {
             let settled = join_all(writes.iter().map(|write| write.settled())).await;
             if !settled.contains(&false) {
-                node.forget_batch(keepers, forgotten).await; // BL2
+                service.remove_batch(keepers, forgotten).await; // BL2
             }
         });
         Ok(sum_up(request, outcomes)?)
@@ -230,7 +230,7 @@ impl<W: World> Writer<W> {
             .is_ok()
     }
 
-    async fn forget_batch(&self, keepers: Vec<HostId>, forgotten: Mutation) {
+    async fn remove_batch(&self, keepers: Vec<HostId>, forgotten: Mutation) {
         let forgotten = EncodedMutation::from(forgotten);
         let deadline = Deadline(self.now().after(self.config().write_timeout));
         join_all(
@@ -294,8 +294,8 @@ impl<W: World> BatchReplayer<W> {
             return Ok(());
         };
         if let Some((created_millis, mutations)) = read_batch(cell) {
-            let patience = self.config().write_timeout.as_millis() as u64 * 2;
-            if created_millis.saturating_add(patience) > self.unix_millis() {
+            let timeout = self.config().write_timeout.as_millis() as u64 * 2;
+            if created_millis.saturating_add(timeout) > self.unix_millis() {
                 return Ok(());
             }
             let replays = mutations
@@ -317,7 +317,7 @@ impl<W: World> BatchReplayer<W> {
     }
 
     /// Whether this node still holds batches that nobody finished.
-    pub(crate) async fn keeps_batches(&self) -> Result<bool, String> {
+    pub(crate) async fn has_stored_batches(&self) -> Result<bool, String> {
         let now = self.now_in_seconds();
         let reply = self.engine().read(every_batch(now)).await;
         let reply = reply.map_err(|error| error.to_string())?;

@@ -49,7 +49,7 @@ const REWRITTEN_AT_ONCE: usize = 512;
 
 /// What a write leaves behind for the replicas that miss it.
 #[derive(Debug, Clone)]
-pub(crate) struct HintWork {
+pub(crate) struct PendingHint {
     /// The encoded mutation.
     pub(crate) mutation: Bytes,
     pub(crate) created_millis: u64,
@@ -58,7 +58,7 @@ pub(crate) struct HintWork {
 
 /// What is known of kept hints without asking the engine on each write.
 #[derive(Debug, Default)]
-pub(crate) struct HintBook {
+pub(crate) struct HintState {
     /// Bytes kept for each target.
     bytes: Mutex<BTreeMap<HostId, u64>>,
     /// Who is being served.
@@ -68,7 +68,7 @@ pub(crate) struct HintBook {
 }
 
 // What these locks hold is whole between any two statements: a poisoned one is passed over.
-impl HintBook {
+impl HintState {
     /// Someone is back: look for hints now.
     pub(crate) fn dispatch_soon(&self) {
         self.wanted.notify_one();
@@ -92,7 +92,7 @@ impl Drop for InFlight<'_> {
 }
 
 /// Who is to get a hint.
-enum Way {
+enum HintRoute {
     /// Whom it is for, by the plan of this epoch.
     ToTarget(Epoch),
     /// Those who replicate the row now.
@@ -120,7 +120,7 @@ pub(crate) struct HintStore<W: World>(Arc<HintStoreInner<W>>);
 
 struct HintStoreInner<W: World> {
     context: NodeContext<W>,
-    hints: HintBook,
+    hints: HintState,
 }
 
 impl<W: World> Deref for HintStore<W> {
@@ -135,7 +135,7 @@ impl<W: World> HintStore<W> {
     pub(crate) fn new(context: &NodeContext<W>) -> Self {
         Self(Arc::new(HintStoreInner {
             context: context.clone(),
-            hints: HintBook::default(),
+            hints: HintState::default(),
         }))
     }
 
@@ -144,7 +144,7 @@ impl<W: World> HintStore<W> {
     }
 
     /// Returns the bookkeeping for stored hints.
-    pub(crate) fn hints(&self) -> &HintBook {
+    pub(crate) fn hints(&self) -> &HintState {
         &self.0.hints
     }
 }
@@ -212,20 +212,20 @@ impl<W: World> HintStore<W> {
     }
 
     /// Stores a hint durably, if the policy says so. Completes with what the write's machine is told.
-    pub(crate) fn keep_hint(
+    pub(crate) fn write_hint(
         &self,
         target: HostId,
-        work: HintWork,
+        work: PendingHint,
     ) -> impl Future<Output = Input> + Send + 'static {
-        let node = self.clone();
+        let service = self.clone();
         async move {
-            if let Err(refusal) = node.may_hint(target) {
+            if let Err(refusal) = service.may_hint(target) {
                 tracing::debug!(%target, ?refusal, "not storing a hint for this replica");
-                node.metrics().hints(HintFate::Refused, 1);
+                service.metrics().hints(HintFate::Refused, 1);
                 return Input::HintRefused(target);
             }
-            if node.is_full(node.me()) {
-                node.metrics().hints(HintFate::Refused, 1);
+            if service.is_full(service.me()) {
+                service.metrics().hints(HintFate::Refused, 1);
                 return Input::HintFailed(target);
             }
             let bytes = work.mutation.len() as u64;
@@ -234,13 +234,13 @@ impl<W: World> HintStore<W> {
                 gc_grace_secs: work.gc_grace_secs,
                 mutation: work.mutation,
             };
-            let book = &node.inner().hints;
+            let book = &service.inner().hints;
             let counted = InFlight::new(&book.in_flight);
             let stored = loop {
-                match node.engine().store_hint(target, hint.clone()).await {
+                match service.engine().store_hint(target, hint.clone()).await {
                     // Many replicas' writes may be late at once: each waits for its turn.
                     Err(error) if error.is_overloaded() => {
-                        node.world().sleep(STORE_RETRY_PAUSE).await;
+                        service.world().sleep(STORE_RETRY_PAUSE).await;
                     }
                     stored => break stored,
                 }
@@ -249,11 +249,11 @@ impl<W: World> HintStore<W> {
             match stored {
                 Ok(()) => {
                     *lock(&book.bytes).entry(target).or_default() += bytes;
-                    node.metrics().hints(HintFate::Stored, 1);
+                    service.metrics().hints(HintFate::Stored, 1);
                     Input::HintStored(target)
                 }
                 Err(failure) => {
-                    tracing::error!(target = node.named(target), %failure, "failed to store a hint; the replica will miss the write until it is repaired");
+                    tracing::error!(target = service.named(target), %failure, "failed to store a hint; the replica will miss the write until it is repaired");
                     Input::HintFailed(target)
                 }
             }
@@ -275,14 +275,14 @@ impl<W: World> HintDispatcher<W> {
     /// Delivers hints to whoever is up, until the node stops.
     pub(crate) async fn dispatch_hints(self) {
         while !self.requests().is_stopping() {
-            for (target, count) in self.refresh_hint_book() {
+            for (target, count) in self.refresh_backlogs() {
                 let is_due = self.is_peer_up(target) || self.has_left(target);
                 if is_due && lock(&self.hint_store().inner().hints.served).insert(target) {
-                    let node = self.clone();
+                    let service = self.clone();
                     self.world().spawn(async move {
-                        node.deliver_round(target, count).await;
-                        node.refresh_hint_book();
-                        lock(&node.hint_store().inner().hints.served).remove(&target);
+                        service.deliver_round(target, count).await;
+                        service.refresh_backlogs();
+                        lock(&service.hint_store().inner().hints.served).remove(&target);
                     });
                 }
             }
@@ -293,7 +293,7 @@ impl<W: World> HintDispatcher<W> {
     }
 
     /// Reads the engine's backlog and returns the targets that have one, with the number of hints.
-    fn refresh_hint_book(&self) -> Vec<(HostId, u64)> {
+    fn refresh_backlogs(&self) -> Vec<(HostId, u64)> {
         let backlogs = self.engine().hint_summary();
         let bytes = backlogs
             .iter()
@@ -327,7 +327,7 @@ impl<W: World> HintDispatcher<W> {
             let expired = page.iter().filter(|hint| self.has_expired(hint));
             let expired = expired.count() as u64;
             let bytes = bytes_of(&page);
-            let left = self.offer_page(target, page).await;
+            let left = self.deliver_page(target, page).await;
             let is_gone = !self.is_peer_up(target) && !self.has_left(target);
             let is_moving = self.current_metadata().movement.is_some();
             if !left.is_empty() && (is_gone || is_moving) {
@@ -363,13 +363,13 @@ impl<W: World> HintDispatcher<W> {
     }
 
     /// Sends one page; returns the hints that were not taken and may still be.
-    async fn offer_page(&self, target: HostId, page: Vec<Hint>) -> Vec<Hint> {
+    async fn deliver_page(&self, target: HostId, page: Vec<Hint>) -> Vec<Hint> {
         let deadline = Deadline(self.now().after(self.config().write_timeout));
         let live = page.into_iter().filter(|hint| !self.has_expired(hint));
         let sends = live.map(|hint| async move {
             let mutation = hint.mutation.clone();
-            let failure = match self.way_of(target, &hint) {
-                Way::ToTarget(epoch) => {
+            let failure = match self.route_of_hint(target, &hint) {
+                HintRoute::ToTarget(epoch) => {
                     let sent = self.writer().send_late(
                         target,
                         mutation,
@@ -378,9 +378,9 @@ impl<W: World> HintDispatcher<W> {
                     );
                     sent.await.err()?
                 }
-                Way::ToOthers if self.write_elsewhere(&hint).await => return None,
-                Way::ToOthers => PeerFailure::stale(),
-                Way::Later => return Some((hint, None)),
+                HintRoute::ToOthers if self.write_to_current_replicas(&hint).await => return None,
+                HintRoute::ToOthers => PeerFailure::stale(),
+                HintRoute::Later => return Some((hint, None)),
             };
             Some((hint, Some(failure)))
         });
@@ -397,22 +397,22 @@ impl<W: World> HintDispatcher<W> {
         left.into_iter().map(|(hint, _)| hint).collect()
     }
 
-    fn way_of(&self, target: HostId, hint: &Hint) -> Way {
+    fn route_of_hint(&self, target: HostId, hint: &Hint) -> HintRoute {
         let metadata = self.current_metadata();
         let replicas = Mutation::peek(&hint.mutation)
             .ok()
             .and_then(|(table, _, token)| metadata.replicas_in(table, token));
         match replicas {
-            _ if self.has_left(target) => Way::ToOthers,
-            Some(set) if set.next.is_some() => Way::Later,
-            Some(set) if !set.is_natural(target) => Way::ToOthers,
+            _ if self.has_left(target) => HintRoute::ToOthers,
+            Some(set) if set.next.is_some() => HintRoute::Later,
+            Some(set) if !set.is_natural(target) => HintRoute::ToOthers,
             // Whoever has a damaged hint, or one for a table that is gone, says so.
-            Some(_) | None => Way::ToTarget(metadata.epoch),
+            Some(_) | None => HintRoute::ToTarget(metadata.epoch),
         }
     }
 
     /// Whether nobody need try again.
-    async fn write_elsewhere(&self, hint: &Hint) -> bool {
+    async fn write_to_current_replicas(&self, hint: &Hint) -> bool {
         match Mutation::decode(hint.mutation.clone()) {
             Ok(mutation) => {
                 self.writer()

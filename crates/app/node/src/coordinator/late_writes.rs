@@ -28,9 +28,11 @@ impl<W: World> Writer<W> {
         deadline: Deadline,
     ) -> BoxFuture<'static, Result<(), PeerFailure>> {
         if host == self.me() {
-            let node = self.clone();
+            let writer = self.clone();
             return Box::pin(async move {
-                node.apply_late(host, mutation, created_millis, epoch).await
+                writer
+                    .apply_late(host, mutation, created_millis, epoch)
+                    .await
             });
         }
         let request = PeerRequest::Hint {
@@ -55,7 +57,7 @@ impl<W: World> Writer<W> {
     ) -> Result<(), PeerFailure> {
         let mutation = EncodedMutation::decode(mutation)?;
         self.metadata_service()
-            .know_plan(from, epoch.max(mutation.epoch))
+            .wait_for_plan_epoch(from, epoch.max(mutation.epoch))
             .await?;
         let metadata = self.current_metadata();
         let Some(schema) = metadata.table_by_id(mutation.table) else {
@@ -64,8 +66,8 @@ impl<W: World> Writer<W> {
         if predates_legacy_truncation(self.engine(), mutation.table, created_millis) {
             return Ok(());
         }
-        if self.lacks_pointers(&mutation) {
-            self.point_to_late(&metadata, &mutation).await?;
+        if self.lacks_view_entries(&mutation) {
+            self.write_entries_for_late(&metadata, &mutation).await?;
         }
         let range = || TokenRange::only(mutation.token());
         let admitted = self
@@ -88,13 +90,13 @@ impl<W: World> Writer<W> {
         }
         let proof = self
             .replica()
-            .newest_proof(mutation.table, TokenRange::only(token));
+            .newest_watermark(mutation.table, TokenRange::only(token));
         if can_resurrect && created_millis / 1_000 < u64::from(proof.purge_before_secs) {
             // All replicas were equal long after it was made; what deleted its rows may be forgotten.
             return Ok(());
         }
         match self.replica().apply_here(mutation).await {
-            Ok(()) | Err(EngineError::Stale(_)) if !self.replica().is_still(admitted) => {
+            Ok(()) | Err(EngineError::Stale(_)) if !self.replica().is_still_valid(admitted) => {
                 Err(PeerFailure::stale())
             }
             Ok(()) | Err(EngineError::Stale(_)) => Ok(()),

@@ -289,7 +289,7 @@ impl<W: World> Reader<W> {
         command: ReadCommand,
     ) -> Result<StartedRead<W>, RequestError> {
         // R3 plan: data from one, digests from the rest.
-        let plan = self.plan_read(request, keyspace, replicas, self.who_is_up())?;
+        let plan = self.plan_read(request, keyspace, replicas, self.liveness_check())?;
         let is_range = matches!(command.target, ReadTarget::Range(_));
         let repair = request.table.options.read_repair == ReadRepair::Blocking;
         let planned_after = self.now().since(request.started);
@@ -457,7 +457,7 @@ struct StartedRead<W: World> {
 
 /// One read in progress. Whoever waits for its answer keeps it; the connections to its replicas tell it what came over them.
 struct Running<W: World> {
-    node: Reader<W>,
+    reader: Reader<W>,
     started: Monotonic,
     deadline: Deadline,
     progress: Mutex<Progress>,
@@ -497,13 +497,13 @@ impl Progress {
 impl<W: World> Running<W> {
     /// Begins a read; gives what this node has to read itself.
     fn begin(
-        node: &Reader<W>,
+        reader: &Reader<W>,
         request: &ReadRequest,
         machine: Read,
         effects: Vec<Effect>,
     ) -> (Arc<Self>, Option<OwnRead>) {
         let running = Arc::new(Self {
-            node: node.clone(),
+            reader: reader.clone(),
             started: request.started,
             deadline: request.deadline,
             progress: Mutex::new(Progress {
@@ -516,8 +516,8 @@ impl<W: World> Running<W> {
             }),
         });
         let noted: Weak<Self> = Arc::downgrade(&running);
-        node.add_in_progress(noted);
-        let own = running.carry_out(running.lock(), effects);
+        reader.add_in_progress(noted);
+        let own = running.execute_effects(running.lock(), effects);
         (running, own)
     }
 
@@ -530,18 +530,18 @@ impl<W: World> Running<W> {
     async fn answered(
         self: &Arc<Self>,
         own: Option<OwnRead>,
-        patience: Option<Duration>,
+        timeout: Option<Duration>,
     ) -> Result<DataReply, Unanswered> {
-        let slow = patience.map(|patience| self.node.world().sleep(patience));
-        let own = own.map(|own| own.carry_out(&self.node));
+        let slow = timeout.map(|timeout| self.reader.world().sleep(timeout));
+        let own = own.map(|own| own.execute(&self.reader));
         let mut own = pin!(OptionFuture::from(own).fuse());
         let mut slow = pin!(OptionFuture::from(slow).fuse());
         poll_fn(|context| {
             if let Poll::Ready(Some(input)) = own.as_mut().poll(context) {
-                self.hear(input);
+                self.on_input(input);
             }
             if let Poll::Ready(Some(())) = slow.as_mut().poll(context) {
-                self.hear(Input::SpeculationDue);
+                self.on_input(Input::SpeculationDue);
             }
             let mut progress = self.lock();
             if let Some(answer) = progress.answer.take() {
@@ -553,30 +553,30 @@ impl<W: World> Running<W> {
         .await
     }
 
-    fn hear(self: &Arc<Self>, input: Input) {
-        let elapsed = self.node.now().since(self.started);
+    fn on_input(self: &Arc<Self>, input: Input) {
+        let elapsed = self.reader.now().since(self.started);
         let mut progress = self.lock();
         let is_slow = matches!(input, Input::SpeculationDue);
         let effects = progress.machine.on(elapsed, input);
         if is_slow && let [Effect::AskData(host) | Effect::AskDigest(host)] = effects[..] {
             progress.speculated = Some(host);
         }
-        if let Some(own) = self.carry_out(progress, effects) {
+        if let Some(own) = self.execute_effects(progress, effects) {
             let running = Arc::clone(self);
-            self.node
+            self.reader
                 .world()
-                .spawn(async move { running.hear(own.carry_out(&running.node).await) });
+                .spawn(async move { running.on_input(own.execute(&running.reader).await) });
         }
     }
 
     // R5 carry out.
     /// Does what the machine decided, all but what this node has to read itself.
-    fn carry_out(
+    fn execute_effects(
         self: &Arc<Self>,
         mut progress: MutexGuard<'_, Progress>,
         effects: Vec<Effect>,
     ) -> Option<OwnRead> {
-        let me = self.node.me();
+        let me = self.reader.me();
         let mut own = None;
         let mut asked = SmallVec::<[(HostId, PeerRequest); 3]>::new();
         let mut repairs = Vec::new();
@@ -596,11 +596,11 @@ impl<W: World> Running<W> {
                 Effect::Answer(outcome) => {
                     if outcome.is_ok() {
                         let machine = &progress.machine;
-                        let metrics = self.node.metrics();
+                        let metrics = self.reader.metrics();
                         metrics.read(machine.coverage(), machine.verdict());
                     }
                     if let Some(host) = progress.speculated {
-                        self.node
+                        self.reader
                             .metrics()
                             .speculated(outcome.is_ok() && progress.has_reply_of(host));
                     }
@@ -624,9 +624,9 @@ impl<W: World> Running<W> {
         }
         for (host, mutations) in repairs {
             let running = Arc::clone(self);
-            self.node.world().spawn(async move {
+            self.reader.world().spawn(async move {
                 let repaired = running.repair(host, mutations).await;
-                running.hear(match repaired {
+                running.on_input(match repaired {
                     Ok(()) => Input::Repaired(host),
                     Err(failure) => failed(host, &failure),
                 });
@@ -636,7 +636,7 @@ impl<W: World> Running<W> {
     }
 
     fn ask(self: &Arc<Self>, host: HostId, request: PeerRequest) {
-        let (asked, running) = (self.node.now(), Arc::downgrade(self));
+        let (asked, running) = (self.reader.now(), Arc::downgrade(self));
         let wanted: Wanted = running.clone();
         let told = move |answered| {
             // A read that was answered without this replica is over.
@@ -656,24 +656,25 @@ impl<W: World> Running<W> {
                 Err(failure) => failed(host, &failure),
             };
             if !matches!(input, Input::Failed(..) | Input::Stale(_)) {
-                let now = running.node.now();
+                let now = running.reader.now();
                 let took = now.since(asked);
-                running.node.latencies().record(now, host, took);
-                running.node.metrics().heard_peer(host, took);
+                running.reader.latencies().record(now, host, took);
+                running.reader.metrics().record_peer_latency(host, took);
             }
-            running.hear(input);
+            running.on_input(input);
         };
-        self.node
+        self.reader
             .ask_peer_then(host, request, self.deadline, Some(wanted), told);
     }
 
     /// Sends a replica what it lacks, also when nobody waits for that any more. Repairs are not hinted: the next read
     /// repairs again.
     async fn repair(&self, host: HostId, mutations: Vec<Mutation>) -> Result<(), PeerFailure> {
-        let node = &self.node;
+        let reader = &self.reader;
         let read_at = self.lock().machine.command().now;
         let send = |mutation| {
-            node.replica()
+            reader
+                .replica()
                 .send_repair(host, mutation, read_at, self.deadline)
         };
         let sends = mutations.into_iter().map(send);
@@ -696,10 +697,10 @@ struct OwnRead {
 }
 
 impl OwnRead {
-    async fn carry_out<W: World>(self, node: &Reader<W>) -> Input {
-        let host = node.me();
+    async fn execute<W: World>(self, reader: &Reader<W>) -> Input {
+        let host = reader.me();
         let digested = self.is_digest.then(|| self.command.clone());
-        match (node.replica().read_here(self.command).await, digested) {
+        match (reader.replica().read_here(self.command).await, digested) {
             (Ok(reply), Some(command)) => Input::Digest(host, reply.digest(&command)),
             (Ok(reply), None) => Input::Data(host, reply),
             (Err(failure), _) => {
@@ -716,9 +717,9 @@ impl OwnRead {
 }
 
 impl<W: World> InProgress for Running<W> {
-    fn look_at_time(self: Arc<Self>, now: Monotonic, _: bool) -> bool {
+    fn check_deadline(self: Arc<Self>, now: Monotonic, _: bool) -> bool {
         if self.deadline.0 <= now {
-            self.hear(Input::DeadlinePassed);
+            self.on_input(Input::DeadlinePassed);
         }
         false
     }

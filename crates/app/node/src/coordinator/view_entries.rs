@@ -23,12 +23,12 @@ use quorate_types::WriteType;
 use std::sync::Arc;
 
 /// Pointers that the node writes side by side when no client has chosen their number.
-pub(crate) const POINTERS_AT_ONCE: usize = 128;
+pub(crate) const ENTRIES_AT_ONCE: usize = 128;
 
 impl<W: World> Writer<W> {
     /// Adds the pointers that a request's mutations need; gives whether there are any.
     #[inline]
-    pub(crate) fn add_pointers(
+    pub(crate) fn add_view_entries(
         &self,
         metadata: &Metadata,
         mutations: &mut Vec<Mutation>,
@@ -36,14 +36,14 @@ impl<W: World> Writer<W> {
         if !metadata.has_views() {
             return Ok(false);
         }
-        let pointers = self.pointers_of(metadata, mutations)?;
+        let pointers = self.view_entries_of(metadata, mutations)?;
         let has_some = !pointers.is_empty();
         mutations.extend(view::mutations(metadata, pointers));
         Ok(has_some)
     }
 
     /// The pointers that a client's mutations need, or why those are refused.
-    pub(crate) fn pointers_of(
+    pub(crate) fn view_entries_of(
         &self,
         metadata: &Metadata,
         mutations: &[Mutation],
@@ -51,7 +51,7 @@ impl<W: World> Writer<W> {
         let (mut pointers, mut bytes) = (Vec::new(), 0);
         let bytes_max = self.config().mutation_bytes_max;
         for mutation in mutations {
-            for pointer in self.pointers_since(metadata, mutation, Epoch::NONE) {
+            for pointer in self.view_entries_since(metadata, mutation, Epoch::NONE) {
                 let pointer = pointer?;
                 // Each repeats keys that its mutation has once.
                 bytes += pointer.bytes();
@@ -67,7 +67,7 @@ impl<W: World> Writer<W> {
     }
 
     /// Those of a mutation in the views that were made after `epoch`.
-    fn pointers_since<'a>(
+    fn view_entries_since<'a>(
         &'a self,
         metadata: &'a Metadata,
         mutation: &'a Mutation,
@@ -79,19 +79,19 @@ impl<W: World> Writer<W> {
     }
 
     /// Whether a mutation was planned before a view of its table was made.
-    pub(crate) fn lacks_pointers(&self, mutation: &Mutation) -> bool {
+    pub(crate) fn lacks_view_entries(&self, mutation: &Mutation) -> bool {
         let metadata = self.peek();
         let mut later = metadata.views_since(mutation.table, mutation.epoch);
         later.next().is_some()
     }
 
     /// Writes the pointers that a late mutation lacks, before this replica applies it: the build may have passed its rows.
-    pub(crate) async fn point_to_late(
+    pub(crate) async fn write_entries_for_late(
         &self,
         metadata: &Arc<Metadata>,
         late: &Mutation,
     ) -> Result<(), PeerFailure> {
-        let written = self.point_to(metadata, late, late.epoch, ConsistencyLevel::Quorum);
+        let written = self.write_entries_for(metadata, late, late.epoch, ConsistencyLevel::Quorum);
         let failed = |error: RequestError| {
             let message =
                 format!("failed to write the materialized view entries for the mutation: {error}");
@@ -102,7 +102,7 @@ impl<W: World> Writer<W> {
 
     /// Writes the pointers of rows that a round is about to propose: from then on anybody may find them decided. Gives whether they
     /// have reached `level` too, which the round's clients wait for.
-    pub(crate) async fn point_to_proposed(
+    pub(crate) async fn write_entries_for_proposal(
         &self,
         metadata: &Arc<Metadata>,
         place: &Place,
@@ -115,46 +115,49 @@ impl<W: World> Writer<W> {
             Some(_) => ConsistencyLevel::LocalQuorum,
             None => ConsistencyLevel::Quorum,
         };
-        self.point_to(metadata, rows, Epoch::NONE, quorum).await?;
+        self.write_entries_for(metadata, rows, Epoch::NONE, quorum)
+            .await?;
         if [Any, One, quorum].contains(&level) {
             return Ok(true);
         }
-        let written = self.point_to(metadata, rows, Epoch::NONE, level).await;
+        let written = self
+            .write_entries_for(metadata, rows, Epoch::NONE, level)
+            .await;
         Ok(written.is_ok())
     }
 
     /// Writes the pointers of rows that nobody can refuse any more, in views made after `epoch`. What is too long for a key has none.
-    async fn point_to(
+    async fn write_entries_for(
         &self,
         metadata: &Arc<Metadata>,
         rows: &Mutation,
         epoch: Epoch,
         level: ConsistencyLevel,
     ) -> Result<(), RequestError> {
-        let mut pointers = self.pointers_since(metadata, rows, epoch).flatten();
+        let mut pointers = self.view_entries_since(metadata, rows, epoch).flatten();
         loop {
-            let some: Vec<Pointer> = pointers.by_ref().take(POINTERS_AT_ONCE).collect();
+            let some: Vec<Pointer> = pointers.by_ref().take(ENTRIES_AT_ONCE).collect();
             if some.is_empty() {
                 return Ok(());
             }
-            self.write_pointers(metadata, some, level).await?;
+            self.write_view_entries(metadata, some, level).await?;
         }
     }
 
-    pub(crate) async fn write_pointers(
+    pub(crate) async fn write_view_entries(
         &self,
         metadata: &Arc<Metadata>,
         pointers: Vec<Pointer>,
         level: ConsistencyLevel,
     ) -> Result<(), RequestError> {
         let mutations = view::mutations(metadata, pointers).into_iter();
-        let pieces = mutations.flat_map(|one| self.in_pieces(one)).collect();
-        let request = self.own_write(metadata, level);
+        let pieces = mutations.flat_map(|one| self.split_mutation(one)).collect();
+        let request = self.internal_write_request(metadata, level);
         self.write(&request, pieces).await.map(drop)
     }
 
     /// A write that begins now, and is no client's.
-    pub(crate) fn own_write(
+    pub(crate) fn internal_write_request(
         &self,
         metadata: &Arc<Metadata>,
         level: ConsistencyLevel,
@@ -193,7 +196,7 @@ pub(crate) const fn accepts_late_writes(table: &TableSchema) -> bool {
 }
 
 /// Whether a mutation is one of a view.
-pub(crate) fn is_pointer(metadata: &Metadata, mutation: &Mutation) -> bool {
+pub(crate) fn is_view_entry(metadata: &Metadata, mutation: &Mutation) -> bool {
     let table = metadata.table_by_id(mutation.table);
     table.is_some_and(|table| table.view.is_some())
 }

@@ -10,7 +10,7 @@ use crate::context::in_progress::InProgress;
 use crate::context::in_progress::Unanswered;
 use crate::context::peer_calls::PeerFailure;
 use crate::coordinator::hints::HintStore;
-use crate::coordinator::hints::HintWork;
+use crate::coordinator::hints::PendingHint;
 use crate::coordinator::hints::predates_legacy_truncation;
 use crate::coordinator::view_entries::accepts_late_writes;
 use crate::membership::metadata_log::MetadataService;
@@ -74,10 +74,10 @@ pub(crate) struct WriteRequest {
 /// A mutation that may be sent: nothing can refuse the request any more.
 #[derive(Clone)]
 pub(crate) struct Planned {
-    pub(crate) work: HintWork,
+    pub(crate) work: PendingHint,
     pub(crate) mutation: EncodedMutation,
     pub(crate) plan: WritePlan,
-    errand: Errand,
+    kind: WriteKind,
 }
 
 /// Coordinates writes, including logged batches and the view entries that a write requires.
@@ -194,7 +194,7 @@ impl<W: World> Writer<W> {
             let Ok(mut mutations) = running.mutation().map(|mutation| vec![mutation]) else {
                 return Err(too_late);
             };
-            match self.add_pointers(&request.metadata, &mut mutations) {
+            match self.add_view_entries(&request.metadata, &mut mutations) {
                 Ok(false) => {}
                 // Its table has got a view meanwhile.
                 Ok(true) => {
@@ -307,7 +307,7 @@ impl<W: World> Writer<W> {
             return false;
         };
         let planned = Planned {
-            errand: Errand::Late,
+            kind: WriteKind::Late,
             ..planned
         };
         Running::begin(self, request, planned).settled().await
@@ -355,10 +355,10 @@ impl<W: World> Writer<W> {
             &keyspace.replication,
             &replicas,
             &self.identity().datacenter,
-            self.who_is_up(),
+            self.liveness_check(),
         )?;
         self.hint_store().refuse_when_hints_overflow(&plan)?;
-        let work = HintWork {
+        let work = PendingHint {
             mutation: mutation.bytes().clone(),
             created_millis,
             gc_grace_secs: self.replica().grace_secs(table),
@@ -367,7 +367,7 @@ impl<W: World> Writer<W> {
             work,
             mutation,
             plan,
-            errand: Errand::New,
+            kind: WriteKind::New,
         })
     }
 
@@ -384,7 +384,7 @@ impl<W: World> Writer<W> {
             .keyspace(&table.keyspace)
             .map_err(|missing| RequestError::Invalid(missing.to_string()))?;
         let replicas = metadata.replicas(keyspace, Token::of_key(key));
-        let (strategy, is_up) = (&keyspace.replication, self.who_is_up());
+        let (strategy, is_up) = (&keyspace.replication, self.liveness_check());
         WritePlan::new(level, strategy, &replicas, datacenter, is_up)
     }
 
@@ -404,14 +404,14 @@ impl<W: World> Writer<W> {
         let plan = plan_at(request.level);
         let is_level_up = plan.is_ok();
         let planned = Planned {
-            work: HintWork {
+            work: PendingHint {
                 mutation: decided.bytes().clone(),
                 created_millis: since_millis,
                 gc_grace_secs: self.replica().grace_secs(table),
             },
             mutation: decided,
             plan: plan.or_else(|_| plan_at(ConsistencyLevel::Any))?,
-            errand: Errand::Decided(Arc::new(accepting)),
+            kind: WriteKind::Decided(Arc::new(accepting)),
         };
         Ok((Running::begin(self, request, planned), is_level_up))
     }
@@ -425,13 +425,13 @@ impl<W: World> Writer<W> {
         counted: EncodedMutation,
     ) -> Result<Option<Receipt>, Unanswered> {
         let planned = Planned {
-            work: HintWork {
+            work: PendingHint {
                 mutation: counted.bytes().clone(),
                 ..planned.work
             },
             mutation: counted,
             plan: planned.plan.clone(),
-            errand: Errand::Counted,
+            kind: WriteKind::Counted,
         };
         self.write_as_planned(request, planned).await.0
     }
@@ -451,7 +451,7 @@ pub(crate) type Accepting = BTreeMap<HostId, Shared<BoxFuture<'static, Option<Pr
 
 /// How a write comes to its replicas.
 #[derive(Clone)]
-enum Errand {
+enum WriteKind {
     /// It is decided: whoever accepts it has it.
     Decided(Arc<Accepting>),
     /// From a client.
@@ -465,9 +465,9 @@ enum Errand {
 /// One write in progress. Those who carry it out refer to it, and tell it what became of that: it goes on until each replica
 /// has the write or a hint, whether somebody waits or not.
 pub(crate) struct Running<W: World> {
-    node: Writer<W>,
-    work: HintWork,
-    errand: Errand,
+    writer: Writer<W>,
+    work: PendingHint,
+    kind: WriteKind,
     /// Of its plan.
     epoch: Epoch,
     started: Monotonic,
@@ -488,12 +488,12 @@ struct Progress {
 
 impl<W: World> Running<W> {
     // W5 carry out: every live replica gets the same bytes.
-    fn begin(node: &Writer<W>, request: &WriteRequest, planned: Planned) -> Arc<Self> {
+    fn begin(writer: &Writer<W>, request: &WriteRequest, planned: Planned) -> Arc<Self> {
         let (machine, effects) = Write::new(planned.plan, request.write_type);
         let running = Arc::new(Self {
-            node: node.clone(),
+            writer: writer.clone(),
             work: planned.work,
-            errand: planned.errand,
+            kind: planned.kind,
             epoch: request.metadata.epoch,
             started: request.started,
             deadline: request.deadline,
@@ -506,8 +506,8 @@ impl<W: World> Running<W> {
             }),
         });
         let noted: Weak<Self> = Arc::downgrade(&running);
-        node.add_in_progress(noted);
-        running.carry_out(running.lock(), effects, Some(planned.mutation));
+        writer.add_in_progress(noted);
+        running.execute_effects(running.lock(), effects, Some(planned.mutation));
         running
     }
 
@@ -517,15 +517,15 @@ impl<W: World> Running<W> {
     }
 
     // W4 coordinate: count, time out, decide hints.
-    fn hear(self: &Arc<Self>, input: Input) {
-        let elapsed = self.node.now().since(self.started);
+    fn on_input(self: &Arc<Self>, input: Input) {
+        let elapsed = self.writer.now().since(self.started);
         let mut progress = self.lock();
         let effects = progress.machine.on(elapsed, input);
-        self.carry_out(progress, effects, None);
+        self.execute_effects(progress, effects, None);
     }
 
     /// Does what the machine decided. `own` is for this node's engine.
-    fn carry_out(
+    fn execute_effects(
         self: &Arc<Self>,
         mut progress: MutexGuard<'_, Progress>,
         mut effects: Vec<Effect>,
@@ -534,8 +534,8 @@ impl<W: World> Running<W> {
         let ends = |effect: &mut Effect| matches!(effect, Effect::Answer(_) | Effect::PlanAgain(_));
         for effect in effects.extract_if(.., ends) {
             let machine = &progress.machine;
-            if effect == Effect::Answer(Ok(())) && !matches!(self.errand, Errand::Late) {
-                self.node.metrics().wrote(machine.coverage());
+            if effect == Effect::Answer(Ok(())) && !matches!(self.kind, WriteKind::Late) {
+                self.writer.metrics().wrote(machine.coverage());
             }
             progress.answer = Some(match effect {
                 Effect::Answer(outcome) => outcome.map_err(Unanswered::Failed),
@@ -555,7 +555,7 @@ impl<W: World> Running<W> {
         }
         // Whoever looks for something else looks again.
         let is_news =
-            is_over || progress.answer.is_some() || matches!(self.errand, Errand::Decided(_));
+            is_over || progress.answer.is_some() || matches!(self.kind, WriteKind::Decided(_));
         let waiting = is_news.then(|| progress.waiting.take()).flatten();
         // Whoever is asked may answer at once.
         drop(progress);
@@ -564,38 +564,41 @@ impl<W: World> Running<W> {
         }
         for effect in effects {
             match effect {
-                Effect::Send(host) => self.send(host, own.take_if(|_| host == self.node.me())),
-                Effect::Hint(host) => self.keep_hint(host),
+                Effect::Send(host) => self.send(host, own.take_if(|_| host == self.writer.me())),
+                Effect::Hint(host) => self.write_hint(host),
                 Effect::Answer(_) | Effect::PlanAgain(_) => {}
             }
         }
     }
 
     fn send(self: &Arc<Self>, host: HostId, own: Option<EncodedMutation>) {
-        let (node, running) = (&self.node, Arc::clone(self));
-        let sent = move |sent: Result<(), PeerFailure>| running.hear(became(host, sent));
-        if let Errand::Decided(accepting) = &self.errand
+        let (writer, running) = (&self.writer, Arc::clone(self));
+        let sent = move |sent: Result<(), PeerFailure>| running.on_input(input_for(host, sent));
+        if let WriteKind::Decided(accepting) = &self.kind
             && let Some(reply) = accepting.get(&host)
         {
             if reply.peek() == Some(&Some(ProposeReply::Accept)) {
                 return sent(Ok(()));
             }
             let (running, reply) = (Arc::clone(self), reply.clone());
-            return node.world().spawn(async move {
+            return writer.world().spawn(async move {
                 if reply.await == Some(ProposeReply::Accept) {
-                    running.hear(Input::Acknowledged(host));
+                    running.on_input(Input::Acknowledged(host));
                 } else {
                     // What is decided is applied, whatever else was promised.
                     running.send_late(host);
                 }
             });
         }
-        match (&self.errand, own) {
-            (Errand::New, Some(own)) => {
-                node.replica().apply_planned_then(Access::Write, own, sent);
+        match (&self.kind, own) {
+            (WriteKind::New, Some(own)) => {
+                writer
+                    .replica()
+                    .apply_planned_then(Access::Write, own, sent);
             }
-            (Errand::Decided(_), Some(own)) if !node.lacks_pointers(&own) => {
-                node.replica()
+            (WriteKind::Decided(_), Some(own)) if !writer.lacks_view_entries(&own) => {
+                writer
+                    .replica()
                     .apply_here_then(own, Room::Everything, move |applied| {
                         sent(match applied {
                             // It was decided before its table was truncated: nothing is left of it.
@@ -604,14 +607,14 @@ impl<W: World> Running<W> {
                         });
                     });
             }
-            (Errand::Counted, Some(own)) => {
+            (WriteKind::Counted, Some(own)) => {
                 let plan = (own.table, own.epoch);
                 let range = || TokenRange::only(own.token());
-                let admitted = node.replica().admit_planned(Access::Write, plan, range);
+                let admitted = writer.replica().admit_planned(Access::Write, plan, range);
                 sent(admitted.map(drop).ok_or_else(PeerFailure::stale));
             }
-            (Errand::New | Errand::Counted, None) => self.mutate(host),
-            (Errand::Late | Errand::Decided(_), _) => self.send_late(host),
+            (WriteKind::New | WriteKind::Counted, None) => self.mutate(host),
+            (WriteKind::Late | WriteKind::Decided(_), _) => self.send_late(host),
         }
     }
 
@@ -619,38 +622,38 @@ impl<W: World> Running<W> {
     fn send_late(self: &Arc<Self>, host: HostId) {
         let (running, work) = (Arc::clone(self), &self.work);
         let mutation = work.mutation.clone();
-        let sent = self.node.send_late(
+        let sent = self.writer.send_late(
             host,
             mutation,
             (work.created_millis, self.epoch),
             self.deadline,
         );
-        self.node.world().spawn(async move {
+        self.writer.world().spawn(async move {
             let mut outcome = sent.await;
-            if let (Errand::Decided(_), Err(failure)) = (&running.errand, &mut outcome) {
+            if let (WriteKind::Decided(_), Err(failure)) = (&running.kind, &mut outcome) {
                 // It is not planned again: the others may be enough, and this replica's hint goes wherever it must.
                 failure.is_stale = false;
             }
-            running.hear(became(host, outcome));
+            running.on_input(input_for(host, outcome));
         });
     }
 
     fn mutate(self: &Arc<Self>, host: HostId) {
         let running = Arc::clone(self);
         let told = move |answered: Result<_, PeerFailure>| {
-            running.hear(became(host, answered.map(drop)));
+            running.on_input(input_for(host, answered.map(drop)));
         };
         let request = PeerRequest::Mutate(self.work.mutation.clone());
-        self.node
+        self.writer
             .ask_peer_then(host, request, self.deadline, None, told);
     }
 
-    fn keep_hint(self: &Arc<Self>, host: HostId) {
+    fn write_hint(self: &Arc<Self>, host: HostId) {
         let running = Arc::clone(self);
-        let kept = self.node.hint_store().keep_hint(host, self.work.clone());
-        self.node
+        let kept = self.writer.hint_store().write_hint(host, self.work.clone());
+        self.writer
             .world()
-            .spawn(async move { running.hear(kept.await) });
+            .spawn(async move { running.on_input(kept.await) });
     }
 
     /// What is written.
@@ -665,8 +668,8 @@ impl<W: World> Running<W> {
     }
 
     /// Waits until this node has it, or has failed.
-    pub(crate) async fn done_here(&self) {
-        let me = self.node.me();
+    pub(crate) async fn done_locally(&self) {
+        let me = self.writer.me();
         self.until(|progress| progress.machine.is_done_with(me).then_some(()))
             .await;
     }
@@ -709,12 +712,12 @@ impl<W: World> Running<W> {
 }
 
 impl<W: World> InProgress for Running<W> {
-    fn look_at_time(self: Arc<Self>, now: Monotonic, is_stopping: bool) -> bool {
+    fn check_deadline(self: Arc<Self>, now: Monotonic, is_stopping: bool) -> bool {
         let (is_over, is_answered) = {
             let machine = &self.lock().machine;
             (machine.is_over(), machine.is_answered())
         };
-        let has_client = !is_answered && !matches!(self.errand, Errand::Late);
+        let has_client = !is_answered && !matches!(self.kind, WriteKind::Late);
         // Late replicas have their time from whoever asks them, and this node's own log takes as long as it takes. When the
         // node stops, whoever still owes an answer gets its hint at once.
         let is_due = if has_client {
@@ -723,14 +726,14 @@ impl<W: World> InProgress for Running<W> {
             is_stopping
         };
         if !is_over && is_due {
-            self.hear(Input::DeadlinePassed);
+            self.on_input(Input::DeadlinePassed);
         }
         !is_over
     }
 }
 
 /// What became of a write at one replica.
-fn became(host: HostId, outcome: Result<(), PeerFailure>) -> Input {
+fn input_for(host: HostId, outcome: Result<(), PeerFailure>) -> Input {
     match outcome {
         Ok(()) => Input::Acknowledged(host),
         Err(failure) if failure.is_stale => Input::Stale(host),

@@ -9,7 +9,7 @@
 
 use crate::World;
 use crate::context::NodeContext;
-use crate::context::liveness::PATIENCE;
+use crate::context::liveness::DOWN_NODE_TIMEOUT;
 use crate::context::lock;
 use bytes::Bytes;
 use quorate_cluster::Metadata;
@@ -37,7 +37,7 @@ pub(crate) struct Departure {
 impl Departure {
     fn observe(&mut self, now: Monotonic, is_in_contact: bool) {
         let last_contact = *self.last_contact.get_or_insert(now);
-        self.was_cut_off |= now.since(last_contact) > PATIENCE / 2;
+        self.was_cut_off |= now.since(last_contact) > DOWN_NODE_TIMEOUT / 2;
         if is_in_contact {
             self.last_contact = Some(now);
         }
@@ -165,10 +165,10 @@ mod tests {
 
     #[test]
     fn a_leaving_node_that_was_cut_off_does_not_erase_itself() {
-        for (absence, may_erase) in [(Duration::from_secs(30), true), (PATIENCE, false)] {
-            with_nodes(3, async |town| {
-                town.create_table(2, 0);
-                let node = town.node(3);
+        for (absence, may_erase) in [(Duration::from_secs(30), true), (DOWN_NODE_TIMEOUT, false)] {
+            with_nodes(3, async |cluster| {
+                cluster.create_table(2, 0);
+                let node = cluster.node(3);
                 let leave = LayoutChange::TakeOut {
                     hosts: BTreeSet::from([host(3)]),
                     are_dead: false,
@@ -177,9 +177,9 @@ mod tests {
                     .movements()
                     .plan_movement(&node.current_metadata(), &leave);
                 let mut metadata = planned.unwrap().1.unwrap();
-                town.tell(&metadata);
+                cluster.tell(&metadata);
                 node.departure_tracker().track_departure();
-                town.sleep(absence).await;
+                cluster.sleep(absence).await;
                 while let Some(movement) = metadata.movement.clone() {
                     let report = Transformation::Movement(MovementChange::Report {
                         movement: movement.id,
@@ -187,7 +187,7 @@ mod tests {
                         host: *movement.waits_for.first().unwrap(),
                     });
                     metadata = metadata.apply(&report).unwrap().0;
-                    town.tell(&metadata);
+                    cluster.tell(&metadata);
                 }
                 node.departure_tracker().note_retired().await;
                 let erases = may_start_anew(|name| node.world().load_blob(name));
@@ -197,14 +197,14 @@ mod tests {
     }
 
     #[test]
-    fn a_namesake_is_replaced_only_where_others_have_what_quorums_wrote() {
+    fn same_name_node_is_replaced_only_if_other_replicas_hold_all_quorum_writes() {
         for (replicas, down, is_lost) in [(3, 1, false), (3, 2, true), (2, 1, false), (1, 1, true)]
         {
-            with_nodes(3, async |town| {
-                town.create_table(replicas, 0);
-                (1..=down).for_each(|number| town.set_up(number, false));
+            with_nodes(3, async |cluster| {
+                cluster.create_table(replicas, 0);
+                (1..=down).for_each(|number| cluster.set_up(number, false));
                 assert_eq!(
-                    town.node(3).startup().would_lose_rows(host(1)).is_some(),
+                    cluster.node(3).startup().would_lose_rows(host(1)).is_some(),
                     is_lost,
                     "NS2: {down} of {replicas}"
                 );

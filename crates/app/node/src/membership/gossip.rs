@@ -32,7 +32,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// Between two rounds while a node that starts looks for its peers.
-pub(crate) const SETTLE_ROUND: Duration = Duration::from_millis(50);
+pub(crate) const STARTUP_GOSSIP_INTERVAL: Duration = Duration::from_millis(50);
 /// The blob with the generation of this node's last life.
 pub(crate) const GENERATION_BLOB: &str = "generation";
 /// Nodes that are named at most: where more are down there are other worries.
@@ -125,10 +125,10 @@ impl<W: World> Gossiper<W> {
 
     /// Gossips until every node that the metadata knows is up, so that a node that serves its first
     /// request knows whom to ask; nodes that are really down are waited for only so long.
-    pub(crate) async fn settle_gossip(&self) {
+    pub(crate) async fn wait_for_gossip(&self) {
         let ends = self
             .now()
-            .after(SETTLE_ROUND * 10 + self.config().gossip_interval * 2);
+            .after(STARTUP_GOSSIP_INTERVAL * 10 + self.config().gossip_interval * 2);
         while self.now() < ends {
             let metadata = self.current_metadata();
             if metadata
@@ -138,7 +138,7 @@ impl<W: World> Gossiper<W> {
                 return;
             }
             self.gossip_round();
-            self.world().sleep(SETTLE_ROUND).await;
+            self.world().sleep(STARTUP_GOSSIP_INTERVAL).await;
         }
     }
 
@@ -157,8 +157,8 @@ impl<W: World> Gossiper<W> {
     }
 
     pub(crate) fn gossip_round(&self) {
-        self.tell_missed();
-        self.follow_room();
+        self.publish_missed_peers();
+        self.refresh_full_peers();
         self.publish_conditions();
         self.refresh_impaired();
         self.engine()
@@ -170,18 +170,18 @@ impl<W: World> Gossiper<W> {
             let mut gossip = self.gossip();
             gossip.tick(now, wall, &mut || self.world().random(), &seeds)
         };
-        self.carry_out_gossip(effects, None);
+        self.execute_gossip_effects(effects, None);
     }
 
     /// A message came from the peer `host` that is reached at `from`.
-    pub(crate) fn gossip_heard(
+    pub(crate) fn receive_gossip(
         &self,
         host: HostId,
         from: &Endpoint,
         wall_micros: i64,
         message: Message,
     ) {
-        self.follow_clock(host, Some(wall_micros));
+        self.observe_peer_clock(host, Some(wall_micros));
         // Answers go to the address that this node names, other words to wherever it was heard of.
         if message == Message::Echo {
             // The peer had this node marked as down.
@@ -196,20 +196,20 @@ impl<W: World> Gossiper<W> {
         }
         let (now, wall) = (self.now(), WallSeconds(self.unix_millis() / 1_000));
         let effects = self.gossip().receive(now, wall, from, message);
-        self.forget_ways();
-        self.carry_out_gossip(effects, Some((host, from)));
+        self.clear_routes();
+        self.execute_gossip_effects(effects, Some((host, from)));
     }
 
     /// A connection to whoever is reached at `at` broke, or was refused.
     pub(crate) fn doubt(&self, at: &Endpoint, is_refused: bool) {
         let effects = self.gossip().doubt(self.now(), at, is_refused);
-        self.carry_out_gossip(effects, None);
+        self.execute_gossip_effects(effects, None);
     }
 
     /// Tells the peers that this node stops.
     pub(crate) fn gossip_shutdown(&self) {
         let effects = self.gossip().shut_down();
-        self.carry_out_gossip(effects, None);
+        self.execute_gossip_effects(effects, None);
     }
 
     /// Returns the peers that gossip expects at an address.
@@ -222,7 +222,7 @@ impl<W: World> Gossiper<W> {
     }
 
     /// Executes the effects. `sender` is the node whose message caused them, if any, and its address.
-    fn carry_out_gossip(&self, effects: Vec<Effect>, sender: Option<(HostId, &Endpoint)>) {
+    fn execute_gossip_effects(&self, effects: Vec<Effect>, sender: Option<(HostId, &Endpoint)>) {
         for effect in effects {
             match effect {
                 Effect::Send { to, message } => {
@@ -239,29 +239,29 @@ impl<W: World> Gossiper<W> {
                     };
                     // Gossip finds out who is there.
                     self.world()
-                        .send(&self.whoever_is_at(to), self.standing(), request);
+                        .send(&self.destination_at(to), self.standing(), request);
                 }
-                Effect::Up(host) => self.peer_verdict(host),
+                Effect::Up(host) => self.update_peer_liveness(host),
                 Effect::Down(host) => {
-                    self.follow_clock(host, None);
-                    self.peer_verdict(host);
+                    self.observe_peer_clock(host, None);
+                    self.update_peer_liveness(host);
                 }
                 Effect::Restarted(host) => tracing::debug!(%host, "a peer has restarted"),
-                Effect::StateChanged(host, state) => self.peer_says(host, state),
+                Effect::StateChanged(host, state) => self.on_peer_state_changed(host, state),
                 Effect::Impostor { from, generation } => {
                     self.raise_fence(Cause::LostWrites(format!(
                         "the peer at {from} knows a newer process with this node's host id (generation {generation})"
                     )));
                 }
                 Effect::Outlived(generation) => {
-                    let node = self.clone();
+                    let gossiper = self.clone();
                     self.world().spawn(async move {
-                        if let Err(message) = persist_generation(node.world(), generation).await {
+                        if let Err(message) = persist_generation(gossiper.world(), generation).await {
                             tracing::warn!(error = message, "failed to store the gossip generation; peers may ignore this node for a while after its next restart");
                         }
                         // The other process may have registered its own addresses.
-                        if !node.has_left(node.me()) {
-                            node.announce_addresses().await;
+                        if !gossiper.has_left(gossiper.me()) {
+                            gossiper.announce_addresses().await;
                         }
                     });
                 }
@@ -282,7 +282,7 @@ impl<W: World> Gossiper<W> {
 
     /// Takes over what gossip thinks of a peer now. Two threads may carry out effects side by side,
     /// so the verdict is read anew, under the gossip's lock.
-    fn peer_verdict(&self, host: HostId) {
+    fn update_peer_liveness(&self, host: HostId) {
         let (news, up) = {
             let gossip = self.gossip();
             let is_fenced = gossip
@@ -306,7 +306,7 @@ impl<W: World> Gossiper<W> {
         self.notify_change();
     }
 
-    fn peer_says(&self, host: HostId, state: ApplicationState) {
+    fn on_peer_state_changed(&self, host: HostId, state: ApplicationState) {
         let value = self
             .gossip()
             .endpoint(host)
@@ -315,12 +315,12 @@ impl<W: World> Gossiper<W> {
         match state {
             ApplicationState::Epoch => {
                 if let Ok(epoch) = value.parse() {
-                    self.metadata_service().heard_of_epoch(host, Epoch(epoch));
+                    self.metadata_service().observe_epoch(host, Epoch(epoch));
                 }
             }
             ApplicationState::Ready | ApplicationState::Draining => self.notify_change(),
             ApplicationState::Conditions => {
-                self.peer_verdict(host);
+                self.update_peer_liveness(host);
                 self.refresh_impaired();
             }
             ApplicationState::Missed => {
@@ -370,7 +370,7 @@ impl<W: World> Gossiper<W> {
         } else {
             tracing::warn!(conditions = names, "this node is unhealthy");
         }
-        self.carry_out_gossip(effects, None);
+        self.execute_gossip_effects(effects, None);
         self.refresh_impaired();
         self.notify_change();
     }
@@ -382,11 +382,11 @@ impl<W: World> Gossiper<W> {
     }
 
     /// Tells the peers who misses something by this node's account.
-    fn tell_missed(&self) {
+    fn publish_missed_peers(&self) {
         let backlogs = self.engine().hint_summary().into_iter();
         let backlogs = backlogs.filter(|backlog| backlog.hints > 0);
         let mut missed: BTreeSet<HostId> = backlogs.map(|backlog| backlog.target).collect();
-        let (metadata, is_up) = (self.current_metadata(), self.who_is_up());
+        let (metadata, is_up) = (self.current_metadata(), self.liveness_check());
         let hosts = metadata.present_nodes().map(|node| node.host_id);
         missed.extend(hosts.filter(|host| !is_up(*host)));
         let missed = missed.iter().take(MISSED_MAX);

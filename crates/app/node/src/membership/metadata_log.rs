@@ -301,7 +301,7 @@ pub(crate) trait MetadataListener: Send + Sync {
 
 impl<W: World> EpochListener for MetadataServiceInner<W> {
     fn peer_is_ahead(self: Arc<Self>, peer: HostId, epoch: Epoch) {
-        MetadataService(self).heard_of_epoch(peer, epoch);
+        MetadataService(self).observe_epoch(peer, epoch);
     }
 }
 
@@ -367,9 +367,9 @@ impl<W: World> MetadataService<W> {
     }
 
     async fn answer_log(&self, request: Request) -> Result<Reply, CommitError> {
-        let node = self.clone();
+        let service = self.clone();
         let answer = self
-            .on_own_task(async move { node.answer_locked(request).await })
+            .on_own_task(async move { service.answer_locked(request).await })
             .await;
         answer.unwrap_or_else(|| Err(CommitError::Disk("the node is shutting down".to_owned())))
     }
@@ -469,12 +469,12 @@ impl<W: World> MetadataService<W> {
     }
 
     /// Tries again until the engine has room for all tables.
-    async fn make_engine_follow(self) {
+    async fn retry_engine_schema(self) {
         loop {
             self.world().sleep(ENGINE_RETRY_PAUSE).await;
             // Under the log's lock: a schema that changes meanwhile must not be overtaken by this one.
             let _state = self.inner().log.state.lock().await;
-            if self.engine_follows(&self.current_metadata()).await {
+            if self.apply_schema_to_engine(&self.current_metadata()).await {
                 return;
             }
         }
@@ -531,7 +531,7 @@ impl<W: World> MetadataService<W> {
     }
 
     /// A peer is at this epoch: when that is news, whatever lacks here is fetched from it.
-    pub(crate) fn heard_of_epoch(&self, from: HostId, epoch: Epoch) {
+    pub(crate) fn observe_epoch(&self, from: HostId, epoch: Epoch) {
         let log = &self.inner().log;
         if epoch <= self.epoch() || from == self.me() {
             return;
@@ -540,18 +540,18 @@ impl<W: World> MetadataService<W> {
         if log.fetching.swap(true, Ordering::AcqRel) {
             return;
         }
-        let node = self.clone();
+        let service = self.clone();
         self.world().spawn(async move {
-            node.catch_up_with(from).await;
-            let is_behind = node.epoch() < epoch;
+            service.catch_up_with(from).await;
+            let is_behind = service.epoch() < epoch;
             if is_behind {
                 // It could not be had, or not be applied: every message will say so again.
-                node.world().sleep(FETCH_RETRY_PAUSE).await;
+                service.world().sleep(FETCH_RETRY_PAUSE).await;
             }
-            node.inner().log.fetching.store(false, Ordering::Release);
+            service.inner().log.fetching.store(false, Ordering::Release);
             if is_behind {
                 // Whoever waits may know another peer.
-                node.inner().log.moved.notify_waiters();
+                service.inner().log.moved.notify_waiters();
             }
         });
     }
@@ -562,14 +562,14 @@ impl<W: World> MetadataService<W> {
     }
 
     /// As [`Self::follow_to`], but waits for `patience` if that is longer.
-    async fn follow_within(&self, from: HostId, epoch: Epoch, patience: Duration) -> bool {
-        let mut late = pin!(self.world().sleep(ROUND_TIMEOUT.max(patience)));
+    async fn follow_within(&self, from: HostId, epoch: Epoch, timeout: Duration) -> bool {
+        let mut late = pin!(self.world().sleep(ROUND_TIMEOUT.max(timeout)));
         loop {
             let moved = pin!(self.inner().log.moved.notified());
             if self.epoch() >= epoch {
                 return true;
             }
-            self.heard_of_epoch(from, epoch);
+            self.observe_epoch(from, epoch);
             if let Either::Right(_) = select(moved, &mut late).await {
                 return self.epoch() >= epoch;
             }
@@ -578,8 +578,8 @@ impl<W: World> MetadataService<W> {
 
     /// Fetches from a peer the entries that lack here.
     async fn catch_up_with(&self, from: HostId) {
-        let node = self.clone();
-        self.on_own_task(async move { node.fetch_missing(from).await })
+        let service = self.clone();
+        self.on_own_task(async move { service.fetch_missing(from).await })
             .await;
     }
 
@@ -642,9 +642,9 @@ impl<W: World> MetadataService<W> {
         let has_truncated = metadata.truncated() > known.truncated();
         if metadata.schema_epoch != known.schema_epoch || has_truncated {
             self.metrics().keep_tables_of(&metadata);
-            while !self.engine_follows(&metadata).await {
+            while !self.apply_schema_to_engine(&metadata).await {
                 if !has_truncated {
-                    self.world().spawn(self.clone().make_engine_follow());
+                    self.world().spawn(self.clone().retry_engine_schema());
                     break;
                 }
                 self.world().sleep(ENGINE_RETRY_PAUSE).await;
@@ -664,11 +664,11 @@ impl<W: World> MetadataService<W> {
             .set(ApplicationState::Epoch, metadata.epoch.to_string());
         self.store_metadata(metadata);
         self.inner().log.moved.notify_waiters();
-        self.forget_ways();
+        self.clear_routes();
         self.notify_change();
     }
 
-    async fn engine_follows(&self, metadata: &Metadata) -> bool {
+    async fn apply_schema_to_engine(&self, metadata: &Metadata) -> bool {
         let followed = self.engine().set_tables(engine_tables(metadata)).await;
         if let Err(failure) = &followed {
             tracing::error!(%failure, epoch = metadata.epoch.0, "failed to apply a schema change to local storage; will retry");
@@ -677,13 +677,17 @@ impl<W: World> MetadataService<W> {
     }
 
     /// Before anything is done that a peer has planned: this node must know the state of that plan.
-    pub(crate) async fn know_plan(&self, from: HostId, epoch: Epoch) -> Result<(), PeerFailure> {
+    pub(crate) async fn wait_for_plan_epoch(
+        &self,
+        from: HostId,
+        epoch: Epoch,
+    ) -> Result<(), PeerFailure> {
         if epoch <= self.epoch() {
             return Ok(());
         }
         // No client is kept by this: the peer gives up when its request's time is over.
-        let patience = self.config().request_timeout() / 2;
-        if Box::pin(self.follow_within(from, epoch, patience)).await {
+        let timeout = self.config().request_timeout() / 2;
+        if Box::pin(self.follow_within(from, epoch, timeout)).await {
             return Ok(());
         }
         let message = format!(
@@ -785,7 +789,7 @@ mod tests {
     }
 
     #[test]
-    fn a_crash_between_state_and_log_leaves_a_node_that_follows_the_log() {
+    fn recovery_replays_the_log_after_a_crash_between_state_and_log_writes() {
         let (states, records) = states(4);
         let mut file = LogFile::default();
         records
@@ -806,7 +810,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_that_cannot_be_applied_is_told_before_it_is_kept() {
+    fn inapplicable_entry_is_rejected_before_it_is_stored() {
         let (states, _) = states(1);
         let state = states.last().unwrap();
         let refusal = |value: Bytes| apply(state, &value).unwrap_err();
@@ -828,7 +832,7 @@ mod tests {
     }
 
     #[test]
-    fn a_renewed_log_takes_the_newest_state_and_has_no_vote_for_what_it_may_have_forgotten() {
+    fn renewed_log_takes_the_newest_state_and_does_not_vote_on_possibly_lost_slots() {
         let (states, _) = states(3);
         let mut renewal = Renewal::new(ME, "test");
         assert_eq!(renewal.missing(), None, "nobody has told who must answer");

@@ -53,16 +53,18 @@ impl PeerProgress {
     /// Returns the reports to attach to a gossip message for these nodes.
     pub(crate) fn exchange_for<W: World>(
         &self,
-        node: &Gossiper<W>,
+        gossiper: &Gossiper<W>,
         hosts: &[HostId],
     ) -> ProgressExchange {
-        let fence = node.fence();
+        let fence = gossiper.fence();
         let is_checked = hosts.iter().all(|host| fence.has_checked(*host));
         let sender = (is_checked && !fence.is_raised()).then(|| Progress {
             incarnation: fence.incarnation,
-            generation: node.generation_of(node.me()).unwrap_or(Generation::NONE),
-            log_position: node.engine().log_position(),
-            epoch: node.epoch(),
+            generation: gossiper
+                .generation_of(gossiper.me())
+                .unwrap_or(Generation::NONE),
+            log_position: gossiper.engine().log_position(),
+            epoch: gossiper.epoch(),
         });
         let reports = lock(&self.reports);
         let recipients = hosts.iter().map(|host| (*host, reports.get(host).copied()));
@@ -76,27 +78,27 @@ impl PeerProgress {
     /// the sender as up.
     pub(crate) fn receive<W: World>(
         &self,
-        node: &Gossiper<W>,
+        gossiper: &Gossiper<W>,
         from: HostId,
         exchange: Option<&ProgressExchange>,
     ) {
         let Some(exchange) = exchange else {
             // An older release remembers nothing.
-            return node.fence().mark_checked(from);
+            return gossiper.fence().mark_checked(from);
         };
         let mut recipients = exchange.recipients.iter();
-        let Some((_, remembered)) = recipients.find(|(host, _)| *host == node.me()) else {
+        let Some((_, remembered)) = recipients.find(|(host, _)| *host == gossiper.me()) else {
             return;
         };
-        if remembered.is_some_and(|report| node.fence().reveals_loss(report)) {
-            node.raise_fence(Cause::LostWrites(format!(
+        if remembered.is_some_and(|report| gossiper.fence().reveals_loss(report)) {
+            gossiper.raise_fence(Cause::LostWrites(format!(
                 "the data directory is out of date: node {} has recorded later progress",
-                node.named(from)
+                gossiper.named(from)
             )));
         }
-        node.fence().mark_checked(from);
+        gossiper.fence().mark_checked(from);
         // A delayed message from an earlier run must not replace a newer report.
-        let generation = node.generation_of(from);
+        let generation = gossiper.generation_of(from);
         let Some(report) = exchange
             .sender
             .filter(|report| Some(report.generation) == generation)
@@ -114,29 +116,29 @@ impl PeerProgress {
     }
 
     /// Stores the reports whenever they have changed, until the node stops.
-    pub(crate) async fn persist_periodically<W: World>(node: Gossiper<W>) {
-        let progress = node.peer_progress();
+    pub(crate) async fn persist_periodically<W: World>(gossiper: Gossiper<W>) {
+        let progress = gossiper.peer_progress();
         let mut stored = Vec::new();
         loop {
             let (new_run, interval) = (
                 progress.new_run.notified(),
-                node.world().sleep(PERSIST_INTERVAL),
+                gossiper.world().sleep(PERSIST_INTERVAL),
             );
             select(pin!(new_run), pin!(interval)).await;
-            let current = progress.encode(&node);
-            if current != stored && Self::persist(&node, current.clone()).await {
+            let current = progress.encode(&gossiper);
+            if current != stored && Self::persist(&gossiper, current.clone()).await {
                 stored = current;
             }
         }
     }
 
     /// Stores the reports before a clean stop.
-    pub(crate) async fn close<W: World>(&self, node: &Gossiper<W>) {
-        Self::persist(node, self.encode(node)).await;
+    pub(crate) async fn close<W: World>(&self, gossiper: &Gossiper<W>) {
+        Self::persist(gossiper, self.encode(gossiper)).await;
     }
 
-    async fn persist<W: World>(node: &Gossiper<W>, encoded: Vec<u8>) -> bool {
-        let written = node.world().persist_blob(BLOB, encoded.into()).await;
+    async fn persist<W: World>(gossiper: &Gossiper<W>, encoded: Vec<u8>) -> bool {
+        let written = gossiper.world().persist_blob(BLOB, encoded.into()).await;
         if let Err(error) = &written {
             tracing::warn!(
                 error,
@@ -146,9 +148,11 @@ impl PeerProgress {
         written.is_ok()
     }
 
-    fn encode<W: World>(&self, node: &Gossiper<W>) -> Vec<u8> {
+    fn encode<W: World>(&self, gossiper: &Gossiper<W>) -> Vec<u8> {
         let reports = lock(&self.reports);
-        let members = reports.iter().filter(|(host, _)| !node.has_left(**host));
+        let members = reports
+            .iter()
+            .filter(|(host, _)| !gossiper.has_left(**host));
         let entries = members
             .flat_map(|(host, report)| host.0.into_bytes().into_iter().chain(report.encode()));
         entries.collect()

@@ -18,9 +18,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// After this a node that serves is ready whatever its peers say: one of them may be wrong for ever.
-const PATIENCE: Duration = Duration::from_mins(1);
+const READINESS_TIMEOUT: Duration = Duration::from_mins(1);
 /// One that reaches nobody waits for longer: what is wrong with it, a certificate for instance, would be wrong with the next one.
-const ALONE_PATIENCE: Duration = Duration::from_mins(10);
+const ISOLATION_TIMEOUT: Duration = Duration::from_mins(10);
 /// In so many rounds of the gossip every peer has heard of a start, and said what it thinks.
 const ROUNDS_HEARD: u32 = 4;
 
@@ -151,14 +151,14 @@ impl<W: World> ReadinessProbe<W> {
     /// Why a node that has served for so long had better be waited for. Peers that are down are no reason: whoever distributes
     /// clients needs this node all the more.
     fn is_early(&self, served: Duration) -> Option<String> {
-        let (metadata, is_up) = (self.current_metadata(), self.who_is_up());
+        let (metadata, is_up) = (self.current_metadata(), self.liveness_check());
         let others = metadata.present_nodes();
         let mut others = others.filter(|node| node.host_id != self.me()).peekable();
         others.peek()?;
-        if !others.any(|node| is_up(node.host_id)) && served < ALONE_PATIENCE {
+        if !others.any(|node| is_up(node.host_id)) && served < ISOLATION_TIMEOUT {
             return Some("the node cannot reach any other node".to_owned());
         }
-        if served >= PATIENCE {
+        if served >= READINESS_TIMEOUT {
             return None;
         }
         if served < self.config().gossip_interval * ROUNDS_HEARD {

@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn a_distribution_ends_with_all() {
+    fn histogram_ends_with_the_total_count() {
         let mut sum = Distribution::default();
         sum.record(Duration::from_micros(250));
         let mut samples = Samples::default();

@@ -5,13 +5,14 @@ use crate::testing::with_nodes;
 
 #[test]
 fn hundreds_of_tables_make_fewer_than_ten_thousand_series() {
-    with_nodes(1, async |town| {
-        town.create_table(1, 0);
+    with_nodes(1, async |cluster| {
+        cluster.create_table(1, 0);
         for number in 0..2 * NAMED_MAX {
-            town.tell(&town.changed(&format!("CREATE TABLE ks.t{number} (k int PRIMARY KEY)")));
+            cluster
+                .tell(&cluster.changed(&format!("CREATE TABLE ks.t{number} (k int PRIMARY KEY)")));
         }
         let mut samples = Samples::default();
-        town.node(1).read_metrics(&mut samples);
+        cluster.node(1).read_metrics(&mut samples);
         let text = samples.text();
         assert!(text.lines().count() < 10_000, "{}", text.lines().count());
         let of_others = "quorate_table_duration_seconds_bucket{keyspace=\"_others\",table=\"_others\",operation=\"read\"";
@@ -21,10 +22,10 @@ fn hundreds_of_tables_make_fewer_than_ten_thousand_series() {
 
 #[test]
 fn ranges_at_risk_is_exported_under_both_names() {
-    with_nodes(1, async |town| {
-        town.create_table(1, 0);
+    with_nodes(1, async |cluster| {
+        cluster.create_table(1, 0);
         let mut samples = Samples::default();
-        town.node(1).read_metrics(&mut samples);
+        cluster.node(1).read_metrics(&mut samples);
         let text = samples.text();
         for name in [
             "quorate_ranges_at_risk",

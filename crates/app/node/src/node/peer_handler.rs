@@ -125,7 +125,7 @@ impl<W: World> PeerHandler<W> {
     ) -> Result<(), PeerFailure> {
         let mutation = EncodedMutation::decode(mutation)?;
         self.metadata_service()
-            .know_plan(from, mutation.epoch)
+            .wait_for_plan_epoch(from, mutation.epoch)
             .await?;
         match read_at {
             // Rare: its state has no room beside that of a write.
@@ -142,10 +142,10 @@ impl<W: World> PeerHandler<W> {
     ) -> Result<(ReadCommand, DataReply), PeerFailure> {
         let command = ReadCommand::decode(command).map_err(PeerFailure::damaged)?;
         if let Some(table) = quorate_system::table_by_id(command.table) {
-            return self.read_own_table(table, command);
+            return self.read_local_system_table(table, command);
         }
         self.metadata_service()
-            .know_plan(from, command.epoch)
+            .wait_for_plan_epoch(from, command.epoch)
             .await?;
         let is_long = !matches!(
             command.target,
@@ -188,7 +188,7 @@ impl<W: World> PeerHandler<W> {
     }
 
     /// A system table as this node has it, for a peer that gathers all of them.
-    fn read_own_table(
+    fn read_local_system_table(
         &self,
         table: &TableSchema,
         command: ReadCommand,
@@ -204,7 +204,11 @@ impl<W: World> PeerHandler<W> {
     }
 
     /// Whether a certificate is that of the node that shows it. Its authority may vouch for others too.
-    fn believes(&self, caller: &Introduction, certificate: &Certificate) -> Result<(), String> {
+    fn verify_certificate(
+        &self,
+        caller: &Introduction,
+        certificate: &Certificate,
+    ) -> Result<(), String> {
         if !certificate.is_for_servers {
             return Err("the connecting node's certificate is for clients only; a node certificate must also allow server authentication".to_owned());
         }
@@ -304,7 +308,7 @@ impl<W: World> PeerHandler<W> {
                 let peer_progress = self.gossiper().peer_progress();
                 peer_progress.receive(self.gossiper(), from, progress.as_deref());
                 self.gossiper()
-                    .gossip_heard(from, &address, wall_micros, message);
+                    .receive_gossip(from, &address, wall_micros, message);
                 PeerReply::Done
             }
             PeerRequest::Metadata(request) => {
@@ -312,7 +316,7 @@ impl<W: World> PeerHandler<W> {
             }
             PeerRequest::MetadataSnapshot => self.metadata_service().metadata_snapshot(),
             PeerRequest::Register(message) => {
-                match self.lwt().answer_about_register(from, message).await {
+                match self.lwt().handle_lwt_message(from, message).await {
                     Ok(reply) => PeerReply::Register(reply.encode()),
                     Err(failure) => failed(failure),
                 }
@@ -324,7 +328,9 @@ impl<W: World> PeerHandler<W> {
                 errand,
             } => {
                 let told = async {
-                    self.metadata_service().know_plan(from, epoch).await?;
+                    self.metadata_service()
+                        .wait_for_plan_epoch(from, epoch)
+                        .await?;
                     self.replica()
                         .state_of_range((table, epoch), range, errand)
                         .await
@@ -381,7 +387,7 @@ impl<W: World> Handler for PeerHandler<W> {
             ));
         }
         if let Some(certificate) = certificate {
-            self.believes(caller, certificate)?;
+            self.verify_certificate(caller, certificate)?;
         }
         match caller.host {
             Some(wanted) if wanted != self.me() => Err(format!(
@@ -407,7 +413,7 @@ impl<W: World> Handler for PeerHandler<W> {
                 message: "the request timed out before the replica could start it".to_owned(),
             };
         }
-        self.heard_standing(from, standing);
+        self.observe_header(from, standing);
         if let Err(refusal) = self.check_fence(from, &request) {
             return match request {
                 // The coordinator then tries the next leader.
@@ -463,9 +469,9 @@ mod tests {
                 read_timeout: Duration::from_secs(read_secs),
                 ..NodeConfig::default()
             };
-            with_config(2, 0, &config, async |town| {
-                town.silence(2, true);
-                let node = town.node(1);
+            with_config(2, 0, &config, async |cluster| {
+                cluster.silence(2, true);
+                let node = cluster.node(1);
                 let unknown = node.context().epoch().next();
 
                 let begun = node.now();
@@ -479,7 +485,7 @@ mod tests {
                 let begun = node.now();
                 assert!(
                     node.metadata_service()
-                        .know_plan(host(2), unknown)
+                        .wait_for_plan_epoch(host(2), unknown)
                         .await
                         .is_err()
                 );
@@ -494,9 +500,9 @@ mod tests {
 
     /// What answers a request is moved about: more than this is copied byte by byte.
     #[test]
-    fn the_state_of_an_answer_is_small() {
-        with_nodes(1, async |town| {
-            let node = town.node(1);
+    fn the_future_of_a_peer_request_stays_small() {
+        with_nodes(1, async |cluster| {
+            let node = cluster.node(1);
             let standing = Handler::standing(&node);
             let request = PeerRequest::MetadataSnapshot;
             let answer = node.handle(node.me(), standing, Duration::ZERO, request);

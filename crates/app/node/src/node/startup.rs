@@ -23,15 +23,15 @@ use crate::coordinator::batch_log::BatchReplayer;
 use crate::coordinator::hints::HintDispatcher;
 use crate::membership::gossip::GENERATION_BLOB;
 use crate::membership::gossip::Gossiper;
-use crate::membership::gossip::SETTLE_ROUND;
+use crate::membership::gossip::STARTUP_GOSSIP_INTERVAL;
 use crate::membership::gossip::persist_generation;
 use crate::membership::metadata_log;
 use crate::membership::metadata_log::CommitError;
 use crate::membership::metadata_log::MetadataService;
 use crate::membership::peer_progress::PeerProgress;
 use crate::membership::readiness::ReadinessProbe;
-use crate::replica::acceptor::Registers;
-use crate::replica::watermarks::RangeKnowledge;
+use crate::replica::acceptor::Acceptor;
+use crate::replica::watermarks::RepairState;
 use crate::services::counters::CounterService;
 use crate::services::counters::Counters;
 use crate::services::movement::LayoutChange;
@@ -83,19 +83,19 @@ const RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// How long a node that comes in waits for others to come with it.
 const RANGES_PAUSE: Duration = Duration::from_secs(1);
 /// By then everybody has heard the last that a dead node said.
-const LAST_WORDS: Duration = Duration::from_secs(4);
+const HEARTBEAT_DELAY_MAX: Duration = Duration::from_secs(4);
 /// By then it is known that a node has died.
-const DEATH_NOTICED: Duration = Duration::from_secs(30);
+const FAILURE_DETECTION_DELAY: Duration = Duration::from_secs(30);
 /// How long a seed may take to answer.
 const SEED_TIMEOUT: Duration = Duration::from_secs(1);
 /// What a node hears that is not wanted any more.
 const LEFT: &str = "it was decommissioned, removed or replaced, or its join was aborted; start it with an empty data directory";
 /// Nobody has said that a namesake is dead: it is listened for this long.
-pub(crate) const NAMESAKE_SILENCE: Duration = Duration::from_mins(1);
+pub(crate) const SAME_NAME_SILENCE: Duration = Duration::from_mins(1);
 
 /// What a node that is to be replaced was heard to say, by this node or through others.
 #[derive(Debug, Default)]
-struct SignsOfLife {
+struct HeartbeatWatch {
     /// Since when it is listened for.
     begun: Monotonic,
     last: Option<(Generation, HeartbeatVersion)>,
@@ -104,19 +104,19 @@ struct SignsOfLife {
     count: u32,
 }
 
-impl SignsOfLife {
+impl HeartbeatWatch {
     /// Takes what is known of the node now; whether that says that it lives: two new signs in a row, long after everybody has heard
     /// the last words of a dead one.
-    fn hear(&mut self, now: Monotonic, sign: Option<(Generation, HeartbeatVersion)>) -> bool {
+    fn observe(&mut self, now: Monotonic, sign: Option<(Generation, HeartbeatVersion)>) -> bool {
         if sign <= self.last {
             return false;
         }
         let is_first = self.last.is_none();
         let silence = now.since(std::mem::replace(&mut self.heard, now));
         self.last = sign;
-        self.count = if is_first || now.since(self.begun) <= LAST_WORDS {
+        self.count = if is_first || now.since(self.begun) <= HEARTBEAT_DELAY_MAX {
             0
-        } else if silence > LAST_WORDS {
+        } else if silence > HEARTBEAT_DELAY_MAX {
             1
         } else {
             self.count + 1
@@ -343,8 +343,8 @@ impl<W: World> Node<W> {
         let stored = StoredState {
             fence: fence.map_err(StartError::Disk)?,
             counters: Counters::open(&world).await.map_err(StartError::Disk)?,
-            registers: Registers::open(&world).map_err(StartError::Disk)?,
-            knowledge: RangeKnowledge::load(&world, config.purge_delay)
+            registers: Acceptor::open(&world).map_err(StartError::Disk)?,
+            repair_state: RepairState::load(&world, config.purge_delay)
                 .map_err(StartError::Disk)?,
             peer_progress: PeerProgress::load(&world),
         };
@@ -377,7 +377,7 @@ impl<W: World> Startup<W> {
         };
         let original = Destination {
             host: Some(self.me()),
-            ..self.whoever_is_at(recorded.clone())
+            ..self.destination_at(recorded.clone())
         };
         let probe = PeerRequest::MetadataSnapshot;
         match self
@@ -416,12 +416,12 @@ impl<W: World> Startup<W> {
         self.world()
             .spawn(PeerProgress::persist_periodically(self.gossiper().clone()));
         self.world().spawn(Recovery::run(self.recovery().clone()));
-        let mut signs = SignsOfLife {
+        let mut heartbeats = HeartbeatWatch {
             begun: self.now(),
-            ..SignsOfLife::default()
+            ..HeartbeatWatch::default()
         };
         if !self.current_metadata().nodes.contains_key(&self.me()) {
-            self.join(&mut signs).await?;
+            self.join(&mut heartbeats).await?;
         } else if self.has_left(self.me()) {
             return Err(self.end_as_left().await);
         } else {
@@ -434,13 +434,15 @@ impl<W: World> Startup<W> {
             .spawn(self.executor().clone().cancel_abandoned_truncations());
         self.world()
             .spawn(self.movements().clone().follow_movements());
-        self.world().spawn(self.admin().clone().tell_load());
-        self.wait_for_ranges(&mut signs).await?;
-        self.gossiper().settle_gossip().await;
+        self.world().spawn(self.admin().clone().gossip_load());
+        self.wait_for_ranges(&mut heartbeats).await?;
+        self.gossiper().wait_for_gossip().await;
         self.wait_until_unfenced().await;
         if self.reaches_no_peer() {
             // No peer can confirm that this data directory is current, and the shards of an old copy are outdated.
-            self.counter_service().counters().begin_anew(self.world());
+            self.counter_service()
+                .counters()
+                .renew_shard_id(self.world());
         }
         // What was decided while this node was away.
         self.metadata_service().catch_up().await;
@@ -497,7 +499,7 @@ impl<W: World> Startup<W> {
         let seeds = &self.config().seeds;
         // By the names that all nodes are configured with, not by what they are here.
         let founder = seeds.iter().min().ok_or(StartError::NoSeeds)?;
-        let mut said = None;
+        let mut last_logged = None;
         loop {
             let own_names = self.inner().own_names.load_full();
             let is_me = |seed: &Endpoint| seed == me || own_names.contains(seed);
@@ -524,7 +526,7 @@ impl<W: World> Startup<W> {
             if self.config().found_cluster || (founds && silent.is_empty()) {
                 return self.found().await;
             }
-            self.note_wait(&mut said, wait_for_cluster(founds, founder, &silent));
+            self.log_wait(&mut last_logged, wait_for_cluster(founds, founder, &silent));
             self.world().sleep(RETRY_PAUSE).await;
         }
     }
@@ -532,7 +534,7 @@ impl<W: World> Startup<W> {
     /// The state that a seed knows, `Some(None)` when it knows no cluster, `None` when it says nothing.
     async fn ask_seed(&self, seed: &Endpoint) -> Option<Option<Bytes>> {
         let call = self.world().call(
-            self.whoever_is_at(seed.clone()),
+            self.destination_at(seed.clone()),
             self.standing(),
             SEED_TIMEOUT,
             PeerRequest::MetadataSnapshot,
@@ -570,25 +572,25 @@ impl<W: World> Startup<W> {
     /// Waits until a member has called this node, where others will.
     async fn wait_to_be_called(&self) {
         // A moment is no news.
-        let mut said = Some(self.now());
+        let mut last_logged = Some(self.now());
         while !self.gossiper().was_called().load(Ordering::Relaxed) {
             self.gossiper().gossip_round();
-            self.world().sleep(SETTLE_ROUND).await;
+            self.world().sleep(STARTUP_GOSSIP_INTERVAL).await;
             let me = &self.identity().internode;
             let what = format!(
                 "cannot join: no node of the cluster has connected to this node at {me}; check \
                  advertise_address, the firewall rules for that port and, with TLS, this node's \
                  certificate"
             );
-            self.note_wait(&mut said, what);
+            self.log_wait(&mut last_logged, what);
         }
     }
 
-    async fn join(&self, signs: &mut SignsOfLife) -> Result<(), StartError> {
+    async fn join(&self, heartbeats: &mut HeartbeatWatch) -> Result<(), StartError> {
         tracing::info!(cluster = self.config().cluster_name, "joining the cluster");
         self.wait_to_be_called().await;
-        signs.begun = self.now();
-        let mut said = None;
+        heartbeats.begun = self.now();
+        let mut last_logged = None;
         loop {
             self.refresh_from_seeds().await;
             if self.current_metadata().nodes.contains_key(&self.me()) {
@@ -598,16 +600,24 @@ impl<W: World> Startup<W> {
                 return Ok(());
             }
             let node = self.as_cluster_node();
-            let namesake = self.namesake().filter(|_| self.config().replaces.is_none());
-            if let Some(namesake) = namesake
-                && let Some(what) = self.wait_for_namesake(namesake, signs).await
+            let same_name_node = self
+                .same_name_node()
+                .filter(|_| self.config().replaces.is_none());
+            if let Some(same_name_node) = same_name_node
+                && let Some(what) = self
+                    .wait_for_same_name_node(same_name_node, heartbeats)
+                    .await
             {
-                self.note_wait(&mut said, what);
+                self.log_wait(&mut last_logged, what);
                 self.world().sleep(RANGES_PAUSE).await;
                 continue;
             }
-            let joining = match self.config().replaces.or(namesake.map(|(host, _)| host)) {
-                Some(dead) if self.lives(dead, signs) => {
+            let joining = match self
+                .config()
+                .replaces
+                .or(same_name_node.map(|(host, _)| host))
+            {
+                Some(dead) if self.is_alive(dead, heartbeats) => {
                     let why = format!(
                         "node {dead} is up and cannot be replaced; to decommission it, run `quorate admin leave` on it"
                     );
@@ -617,14 +627,16 @@ impl<W: World> Startup<W> {
                     let what = format!(
                         "node {dead} is leaving the cluster and cannot be replaced while that is in progress"
                     );
-                    self.note_wait(&mut said, what);
+                    self.log_wait(&mut last_logged, what);
                     self.world().sleep(RANGES_PAUSE).await;
                     continue;
                 }
-                Some(dead) if self.is_peer_up(dead) || self.now().since(signs.begun) < SILENCE => {
+                Some(dead)
+                    if self.is_peer_up(dead) || self.now().since(heartbeats.begun) < SILENCE =>
+                {
                     let what =
                         format!("waiting up to 30 seconds to confirm that node {dead} is down");
-                    self.note_wait(&mut said, what);
+                    self.log_wait(&mut last_logged, what);
                     self.world().sleep(RANGES_PAUSE).await;
                     continue;
                 }
@@ -655,20 +667,20 @@ impl<W: World> Startup<W> {
     }
 
     /// Why the place of a member with this node's name is not free yet.
-    async fn wait_for_namesake(
+    async fn wait_for_same_name_node(
         &self,
         (host, state): (HostId, NodeState),
-        signs: &mut SignsOfLife,
+        heartbeats: &mut HeartbeatWatch,
     ) -> Option<String> {
         let metadata = self.current_metadata();
         let is_deaf = !metadata
             .present_nodes()
             .any(|node| self.is_peer_up(node.host_id));
-        if self.lives(host, signs) || self.is_peer_up(host) || is_deaf {
-            signs.begun = self.now();
+        if self.is_alive(host, heartbeats) || self.is_peer_up(host) || is_deaf {
+            heartbeats.begun = self.now();
         }
-        let silence = self.now().since(signs.begun.max(signs.heard));
-        if let Some(left) = NAMESAKE_SILENCE.checked_sub(silence) {
+        let silence = self.now().since(heartbeats.begun.max(heartbeats.heard));
+        if let Some(left) = SAME_NAME_SILENCE.checked_sub(silence) {
             return Some(format!(
                 "this node has an empty data directory and the hostname of node {host}; it will \
                  replace that node unless that node responds within {} s",
@@ -686,9 +698,9 @@ impl<W: World> Startup<W> {
         Some(match self.give_up_join_of(host).await {
             Ok(()) => {
                 // It may have been about to replace another one, which is listened for next.
-                *signs = SignsOfLife {
+                *heartbeats = HeartbeatWatch {
                     begun: self.now(),
-                    ..SignsOfLife::default()
+                    ..HeartbeatWatch::default()
                 };
                 format!("removed node {host}, which had not finished joining under this hostname")
             }
@@ -707,16 +719,17 @@ impl<W: World> Startup<W> {
 
     /// Whether a node is alive beyond doubt: it says something new long after all have heard the last words of a dead one. One that
     /// is restarted meanwhile must not lose its place.
-    fn lives(&self, host: HostId, signs: &mut SignsOfLife) -> bool {
+    fn is_alive(&self, host: HostId, heartbeats: &mut HeartbeatWatch) -> bool {
         let now = self.now();
         let known = self.gossip().endpoint(host).cloned();
         let sign = known.map(|state| (state.generation, state.heartbeat));
-        signs.hear(now, sign) || self.is_peer_up(host) && now.since(signs.begun) > DEATH_NOTICED
+        heartbeats.observe(now, sign)
+            || self.is_peer_up(host) && now.since(heartbeats.begun) > FAILURE_DETECTION_DELAY
     }
 
     /// Waits until the movement with which this node comes in is over.
-    async fn wait_for_ranges(&self, signs: &mut SignsOfLife) -> Result<(), StartError> {
-        let mut said = None;
+    async fn wait_for_ranges(&self, heartbeats: &mut HeartbeatWatch) -> Result<(), StartError> {
+        let mut last_logged = None;
         loop {
             let moved = pin!(self.metadata_service().log().moved.notified());
             let metadata = self.current_metadata();
@@ -737,7 +750,7 @@ impl<W: World> Startup<W> {
                 }
                 None => "this node is about to start bootstrapping".to_owned(),
             };
-            self.note_wait(&mut said, what);
+            self.log_wait(&mut last_logged, what);
             let pause = pin!(self.world().sleep(RANGES_PAUSE));
             let has_moved = select(moved, pause).await;
             if matches!(has_moved, Either::Left(_)) || metadata.movement.is_some() {
@@ -752,10 +765,10 @@ impl<W: World> Startup<W> {
                 .all(|node| node.host_id == self.me() || !self.is_peer_up(node.host_id))
             {
                 // It hears nobody, so it knows nothing.
-                signs.begun = self.now();
+                heartbeats.begun = self.now();
             }
             if let Some(replaced) = replaced {
-                if self.lives(replaced, signs) {
+                if self.is_alive(replaced, heartbeats) {
                     // For good: it may be restarted one day, and must not be taken for dead then.
                     let out = LayoutChange::TakeOut {
                         hosts: BTreeSet::from([self.me()]),
@@ -769,7 +782,7 @@ impl<W: World> Startup<W> {
                         "node {replaced}, which this node was to replace, is up again"
                     )));
                 }
-                if self.now().since(signs.begun) < SILENCE {
+                if self.now().since(heartbeats.begun) < SILENCE {
                     continue;
                 }
             }
@@ -779,8 +792,8 @@ impl<W: World> Startup<W> {
                 are_dead: false,
             };
             if let Err(error) = self.movements().change_layout(&nobody_leaves, None).await {
-                self.note_wait(
-                    &mut said,
+                self.log_wait(
+                    &mut last_logged,
                     format!("this node cannot start bootstrapping yet: {error}"),
                 );
             }
@@ -801,7 +814,7 @@ impl<W: World> Startup<W> {
 
     /// The member whose place this node, which is new, takes since it has its name; first one that was still joining. An address is
     /// no name: it is dealt out again.
-    fn namesake(&self) -> Option<(HostId, NodeState)> {
+    fn same_name_node(&self) -> Option<(HostId, NodeState)> {
         let me = &self.identity().internode;
         if !self.config().replace_same_name || me.socket_address().is_some() {
             return None;
@@ -930,17 +943,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_dead_node_whose_last_words_are_late_is_not_alive() {
+    fn delayed_heartbeats_of_a_dead_node_do_not_count_as_alive() {
         let second = |secs| Monotonic::default().after(Duration::from_secs(secs));
         let sign = |heartbeat| Some((Generation(1), HeartbeatVersion(heartbeat)));
-        let lives = |heard: &[(u64, u64)]| {
-            let mut signs = SignsOfLife::default();
+        let is_alive = |heard: &[(u64, u64)]| {
+            let mut heartbeats = HeartbeatWatch::default();
             let mut heard = heard.iter();
-            heard.any(|(secs, heartbeat)| signs.hear(second(*secs), sign(*heartbeat)))
+            heard.any(|(secs, heartbeat)| heartbeats.observe(second(*secs), sign(*heartbeat)))
         };
-        assert!(!lives(&[(1, 5), (2, 6), (3, 7), (9, 7), (10, 7)]));
-        assert!(!lives(&[(6, 5), (7, 6)]), "the first was heard late");
-        assert!(!lives(&[(1, 5), (9, 6), (60, 7)]), "late words, far apart");
-        assert!(lives(&[(1, 5), (6, 9), (7, 10)]));
+        assert!(!is_alive(&[(1, 5), (2, 6), (3, 7), (9, 7), (10, 7)]));
+        assert!(!is_alive(&[(6, 5), (7, 6)]), "the first was heard late");
+        assert!(
+            !is_alive(&[(1, 5), (9, 6), (60, 7)]),
+            "late words, far apart"
+        );
+        assert!(is_alive(&[(1, 5), (6, 9), (7, 10)]));
     }
 }

@@ -16,12 +16,12 @@ mod outcomes;
 use super::LocalReplica;
 use crate::World;
 use crate::context::NodeContext;
-use crate::context::clocks::moment_of;
-use crate::context::detach_on_drop::Unbroken;
+use crate::context::clocks::wall_time_of;
+use crate::context::detach_on_drop::DetachOnDrop;
 use crate::replica::admission::Admitted;
 use bytes::Bytes;
 use ceiling::Ceiling;
-use outcomes::KnownFates;
+use outcomes::OutcomeCache;
 use quorate_cluster::Access;
 use quorate_data::DataReply;
 use quorate_data::EncodedMutation;
@@ -71,10 +71,10 @@ const SILENCE_MAX: Duration = Duration::from_secs(2);
 
 /// What this node has promised.
 #[derive(Debug)]
-pub(crate) struct Registers {
+pub(crate) struct Acceptor {
     open: Mutex<Open>,
     ceiling: Ceiling,
-    fates: Mutex<KnownFates>,
+    fates: Mutex<OutcomeCache>,
     /// When ranges moved last, microseconds: of what was decided before, this node may never have heard.
     moved: AtomicU64,
     begun: Monotonic,
@@ -137,7 +137,7 @@ impl From<Outbid> for Refusal {
     }
 }
 
-impl Registers {
+impl Acceptor {
     /// Takes all for promised that an earlier life may have promised.
     pub(crate) fn open<W: World>(world: &W) -> Result<Self, String> {
         let ceiling = Ceiling::open(world)?;
@@ -188,13 +188,13 @@ impl Registers {
     /// change; whatever was decided was named before it.
     fn remembers_since<W: World>(
         &self,
-        node: &LocalReplica<W>,
-        known: &KnownFates,
+        replica: &LocalReplica<W>,
+        known: &OutcomeCache,
         last: Ballot,
     ) -> u64 {
         // A clock that ran ahead once has named nothing that would still be taken. One that was behind at the start may be
         // right by now.
-        let begun = u64::try_from(moment_of(node.world(), self.begun)).unwrap_or(0);
+        let begun = u64::try_from(wall_time_of(replica.world(), self.begun)).unwrap_or(0);
         let last_name = begun.saturating_add(NAMED_AHEAD_MAX_MICROS);
         let before = self.ceiling.at_start().min(last_name);
         let moved = self.moved.load(Ordering::Acquire).min(last.micros);
@@ -202,41 +202,41 @@ impl Registers {
     }
 
     /// Notes what became of requests.
-    pub(crate) fn note<W: World>(&self, node: &LocalReplica<W>, fates: Fates) {
+    pub(crate) fn note<W: World>(&self, replica: &LocalReplica<W>, fates: Fates) {
         let mut known = self.fates.lock().unwrap_or_else(PoisonError::into_inner);
-        known.note(fates, unix_micros(node));
+        known.note(fates, unix_micros(replica));
     }
 
     /// What became of requests until now may be known to others only.
     pub(crate) async fn ranges_have_moved<W: World>(
         &self,
-        node: &LocalReplica<W>,
+        replica: &LocalReplica<W>,
     ) -> Result<(), String> {
-        let now = unix_micros(node);
+        let now = unix_micros(replica);
         self.moved.store(
             now.saturating_add(NAMED_AHEAD_MAX_MICROS),
             Ordering::Release,
         );
         // Also after the next start.
-        self.ceiling.cover(node, now).await
+        self.ceiling.cover(replica, now).await
     }
 
     /// Treats every ballot up to now as promised, and every outcome as possibly forgotten, after a loss of data.
     pub(crate) async fn assume_lost_promises<W: World>(
         &self,
-        node: &LocalReplica<W>,
+        replica: &LocalReplica<W>,
     ) -> Result<(), String> {
         {
             let mut open = self.lock();
-            open.floor = open.floor.max(unix_micros(node));
+            open.floor = open.floor.max(unix_micros(replica));
         }
-        self.ranges_have_moved(node).await
+        self.ranges_have_moved(replica).await
     }
 
     /// Promises a ballot, and reads what its proposer asks for.
     pub(crate) async fn prepare<W: World>(
         &self,
-        node: &LocalReplica<W>,
+        replica: &LocalReplica<W>,
         prepare: Prepare,
     ) -> Result<Given, Refusal> {
         let Prepare {
@@ -249,23 +249,24 @@ impl Registers {
         } = prepare;
         if ballot.micros <= self.ceiling.at_start() {
             // Others go on without it. Whoever it refused at once would have to take a ballot of the future.
-            let silence = self.silent_until.since(node.now());
-            node.world().sleep(silence).await;
+            let silence = self.silent_until.since(replica.now());
+            replica.world().sleep(silence).await;
         }
-        let turn = self.of(&place, unix_micros(node));
+        let turn = self.of(&place, unix_micros(replica));
         let mut promised = turn.lock().await;
-        let admitted = admit(node, &place, epoch)?;
-        let (fragment, register) = stored(node, &place).await?;
+        let admitted = admit(replica, &place, epoch)?;
+        let (fragment, register) = stored(replica, &place).await?;
         promised.0 = promised.0.max(register.promised);
         promised.prepare(register.accepted_ballot(), ballot)?;
         let named = requests.iter().map(|id| id.micros).max().unwrap_or(0);
-        self.cover(node, &place, epoch, ballot, named).await?; // RA1
+        self.cover(replica, &place, epoch, ballot, named).await?; // RA1
         let mut rows = Vec::with_capacity(reads.len());
         for command in reads {
             // RA2
             rows.push(
-                node.engine()
-                    .read(node.of_these_rows(command))
+                replica
+                    .engine()
+                    .read(replica.limit_purge_cutoff(command))
                     .await
                     .map_err(failed)?,
             );
@@ -273,12 +274,12 @@ impl Registers {
         let last = match &register.accepted {
             Some(last) if last.is_decided && last.ballot > knows => {
                 let suffixes = last.entries.iter().map(|entry| entry.suffix.clone());
-                entries(node, &place, suffixes.collect()).await?
+                entries(replica, &place, suffixes.collect()).await?
             }
             _ => Vec::new(),
         };
-        if !node.is_still(admitted) {
-            return Err(Refusal::Stale(node.me()));
+        if !replica.is_still_valid(admitted) {
+            return Err(Refusal::Stale(replica.me()));
         }
         drop(promised);
         let known = self.fates.lock().unwrap_or_else(PoisonError::into_inner);
@@ -287,72 +288,72 @@ impl Registers {
             last,
             rows,
             fates: requests.iter().map(|id| known.of(*id)).collect(),
-            remembers_since: self.remembers_since(node, &known, register.accepted_ballot()),
+            remembers_since: self.remembers_since(replica, &known, register.accepted_ballot()),
         })
     }
 
     /// Sees to it that a promise outlives this node's memory; `named`: when the last of its requests was.
     async fn cover<W: World>(
         &self,
-        node: &LocalReplica<W>,
+        replica: &LocalReplica<W>,
         place: &Place,
         epoch: Epoch,
         ballot: Ballot,
         named: u64,
     ) -> Result<(), Refusal> {
-        if self.ceiling.can_cover(node, ballot.micros) {
-            let covered = self.ceiling.cover(node, ballot.micros).await;
+        if self.ceiling.can_cover(replica, ballot.micros) {
+            let covered = self.ceiling.cover(replica, ballot.micros).await;
             return covered.map_err(Refusal::Failed);
         }
         // Its timestamps are of the future: no other partition shall suffer from that. The names of its requests are not, and
         // whoever starts again must know that it may have forgotten them.
-        let now = unix_micros(node);
+        let now = unix_micros(replica);
         let named = named.clamp(now, now.saturating_add(NAMED_AHEAD_MAX_MICROS));
-        let covered = self.ceiling.cover(node, named).await;
+        let covered = self.ceiling.cover(replica, named).await;
         covered.map_err(Refusal::Failed)?;
         let mut mutation = Mutation::new(place.table, epoch, place.key.clone());
         write_promise(&mut mutation, place.datacenter.as_ref(), ballot);
-        apply(node, mutation.into()).await
+        apply(replica, mutation.into()).await
     }
 
     /// Accepts a change: applies the mutation, unless something larger was promised.
     pub(crate) async fn propose<W: World>(
         &self,
-        node: &LocalReplica<W>,
+        replica: &LocalReplica<W>,
         place: Place,
         ballot: Ballot,
         mutation: EncodedMutation,
     ) -> Result<(), Refusal> {
-        let turn = self.of(&place, unix_micros(node));
+        let turn = self.of(&place, unix_micros(replica));
         let accept = {
-            let node = node.clone();
+            let replica = replica.clone();
             async move {
                 let mut promised = turn.lock().await;
-                let admitted = admit(&node, &place, mutation.epoch)?;
+                let admitted = admit(&replica, &place, mutation.epoch)?;
                 let accepted = if promised.is_of(ballot) {
                     Ballot::NONE
                 } else {
-                    let (_, register) = stored(&node, &place).await?;
+                    let (_, register) = stored(&replica, &place).await?;
                     // Nothing is waited for between admitting and applying: the build of a view relies on it.
-                    admit(&node, &place, mutation.epoch)?;
+                    admit(&replica, &place, mutation.epoch)?;
                     promised.0 = promised.0.max(register.promised);
                     register.accepted_ballot()
                 };
                 promised.propose(accepted, ballot)?;
-                apply(&node, mutation).await?;
-                if node.is_still(admitted) {
+                apply(&replica, mutation).await?;
+                if replica.is_still_valid(admitted) {
                     Ok(())
                 } else {
-                    Err(Refusal::Stale(node.me()))
+                    Err(Refusal::Stale(replica.me()))
                 }
             }
         };
         // RA3. The next step must find what this one has begun to write.
-        let accepted = Unbroken::new(node.world().clone(), accept).await;
+        let accepted = DetachOnDrop::new(replica.world().clone(), accept).await;
         accepted.unwrap_or_else(|| Err(Refusal::Failed("the node is stopping".to_owned())))?;
         // What is written here later shall win.
         let micros = i64::try_from(ballot.micros).unwrap_or(i64::MAX);
-        node.heard_of_timestamp(WriteTimestamp::saturating(micros));
+        replica.observe_timestamp(WriteTimestamp::saturating(micros));
         Ok(())
     }
 }
@@ -391,27 +392,30 @@ impl Open {
 }
 
 /// The wall clock, microseconds since 1970.
-pub(crate) fn unix_micros<W: World>(node: &NodeContext<W>) -> u64 {
-    u64::try_from(node.world().unix_micros()).unwrap_or(0)
+pub(crate) fn unix_micros<W: World>(replica: &NodeContext<W>) -> u64 {
+    u64::try_from(replica.world().unix_micros()).unwrap_or(0)
 }
 
 /// Whoever promises or accepts must be asked for that by the layout that is in effect.
 fn admit<W: World>(
-    node: &LocalReplica<W>,
+    replica: &LocalReplica<W>,
     place: &Place,
     epoch: Epoch,
 ) -> Result<Admitted, Refusal> {
-    if node.fence().is_raised() {
+    if replica.fence().is_raised() {
         return Err(Refusal::Failed("this replica is fenced".to_owned())); // FN1
     }
     let range = || TokenRange::only(Token::of_key(&place.key));
-    let admitted = node.admit_planned(Access::Write, (place.table, epoch), range);
-    admitted.ok_or(Refusal::Stale(node.me()))
+    let admitted = replica.admit_planned(Access::Write, (place.table, epoch), range);
+    admitted.ok_or(Refusal::Stale(replica.me()))
 }
 
-async fn apply<W: World>(node: &LocalReplica<W>, mutation: EncodedMutation) -> Result<(), Refusal> {
-    match node.apply_here(mutation).await {
-        Err(EngineError::Stale(_)) => Err(Refusal::Stale(node.me())),
+async fn apply<W: World>(
+    replica: &LocalReplica<W>,
+    mutation: EncodedMutation,
+) -> Result<(), Refusal> {
+    match replica.apply_here(mutation).await {
+        Err(EngineError::Stale(_)) => Err(Refusal::Stale(replica.me())),
         applied => applied.map_err(failed),
     }
 }
@@ -422,7 +426,7 @@ fn failed(error: impl std::error::Error) -> Refusal {
 
 /// Entries of a partition as they are stored here.
 pub(crate) async fn entries<W: World>(
-    node: &LocalReplica<W>,
+    replica: &LocalReplica<W>,
     place: &Place,
     suffixes: Vec<Bytes>,
 ) -> Result<Vec<Entry>, Refusal> {
@@ -443,17 +447,17 @@ pub(crate) async fn entries<W: World>(
         },
         after: None,
     };
-    let reply = node.engine().read(command).await.map_err(failed)?;
+    let reply = replica.engine().read(command).await.map_err(failed)?;
     let partitions = reply.partitions.into_iter();
     Ok(partitions.flat_map(|partition| partition.entries).collect())
 }
 
 /// The register of a partition as it is stored here.
 async fn stored<W: World>(
-    node: &LocalReplica<W>,
+    replica: &LocalReplica<W>,
     place: &Place,
 ) -> Result<(Option<Bytes>, Register), Refusal> {
-    let entries = entries(node, place, vec![register_suffix()]).await?;
+    let entries = entries(replica, place, vec![register_suffix()]).await?;
     let Some(entry) = entries.into_iter().next() else {
         return Ok((None, Register::NEW));
     };

@@ -36,7 +36,7 @@ impl<W: World> LocalReplica<W> {
     }
 
     /// Whether what was admitted still would be.
-    pub(crate) fn is_still(&self, admitted: Admitted) -> bool {
+    pub(crate) fn is_still_valid(&self, admitted: Admitted) -> bool {
         let metadata = self.peek();
         let Admitted {
             table,

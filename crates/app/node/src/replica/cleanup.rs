@@ -112,7 +112,7 @@ impl<W: World> LocalReplica<W> {
         &self,
         ranges: BTreeMap<TableId, Vec<TokenRange>>,
     ) -> Result<(), String> {
-        self.forget_proofs(&ranges).await?;
+        self.remove_watermarks(&ranges).await?;
         let cleared = ranges.into_iter().map(async |(table, ranges)| {
             match self.engine().clear(table, ranges).await {
                 // There is nothing to forget.

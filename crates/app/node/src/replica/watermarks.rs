@@ -40,7 +40,7 @@ pub(crate) const TRUST_MAX: Duration = Duration::from_hours(7 * 24);
 const CLOCKS_APART_MAX_SECS: u32 = 30;
 
 /// What a node knows of its ranges.
-pub(crate) struct RangeKnowledge {
+pub(crate) struct RepairState {
     proofs: ArcSwap<Proofs>,
     /// What was last read of a range, by table and end.
     pub(crate) scans: Mutex<BTreeMap<(TableId, Token), Scan>>,
@@ -61,7 +61,7 @@ pub(crate) struct Scan {
     pub(crate) begun: Monotonic,
 }
 
-impl RangeKnowledge {
+impl RepairState {
     pub(crate) fn load<W: World>(world: &W, delay: Duration) -> Result<Self, String> {
         let delay_secs = u32::try_from(delay.as_secs()).unwrap_or(u32::MAX);
         let kept = world.load_blob(BLOB)?;
@@ -88,8 +88,8 @@ impl RangeKnowledge {
 }
 
 impl<W: World> LocalReplica<W> {
-    pub(crate) fn knowledge(&self) -> &RangeKnowledge {
-        &self.inner().knowledge
+    pub(crate) fn repair_state(&self) -> &RepairState {
+        &self.inner().repair_state
     }
 
     /// The second before which deletions may be forgotten everywhere in a range: reads leave them out, sweeps take them off the disk.
@@ -102,7 +102,7 @@ impl<W: World> LocalReplica<W> {
         let now = self.now_in_seconds();
         let by_age = metadata.purge_by_age(table, now);
         by_age.unwrap_or_else(|| {
-            let proofs = self.knowledge().proofs.load();
+            let proofs = self.repair_state().proofs.load();
             proofs.purge_before(table.id, range, now)
         })
     }
@@ -121,30 +121,30 @@ impl<W: World> LocalReplica<W> {
     }
 
     /// The newest proof of a range.
-    pub(crate) fn newest_proof(&self, table: TableId, range: TokenRange) -> Proof {
-        self.knowledge().proofs.load().newest(table, range)
+    pub(crate) fn newest_watermark(&self, table: TableId, range: TokenRange) -> Proof {
+        self.repair_state().proofs.load().newest(table, range)
     }
 
     /// Makes durable what is known, so that nobody takes late what this node has forgotten the deletion of.
-    pub(crate) async fn keep_proofs(&self) -> Result<(), String> {
+    pub(crate) async fn persist_watermarks(&self) -> Result<(), String> {
         let metadata = self.current_metadata();
-        let knowledge = self.knowledge();
-        knowledge.change(|proofs| proofs.retain(|table| metadata.table_by_id(table).is_some()));
-        let bytes = knowledge.proofs.load().encode();
+        let repair_state = self.repair_state();
+        repair_state.change(|proofs| proofs.retain(|table| metadata.table_by_id(table).is_some()));
+        let bytes = repair_state.proofs.load().encode();
         self.world().persist_blob(BLOB, bytes.into()).await
     }
 
-    /// As [`Self::keep_proofs`], after a while, with all that come meanwhile: a node that had forgotten them would tell deletions that
+    /// As [`Self::persist_watermarks`], after a while, with all that come meanwhile: a node that had forgotten them would tell deletions that
     /// the others leave out, and be given them back, until the next comparison.
-    fn keep_proofs_soon(&self) {
-        if self.knowledge().is_keeping.swap(true, Ordering::Relaxed) {
+    fn persist_watermarks_soon(&self) {
+        if self.repair_state().is_keeping.swap(true, Ordering::Relaxed) {
             return;
         }
-        let node = self.clone();
+        let replica = self.clone();
         self.world().spawn(async move {
-            node.world().sleep(node.config().purge_delay / 2).await;
-            node.knowledge().is_keeping.store(false, Ordering::Relaxed);
-            if let Err(why) = node.keep_proofs().await {
+            replica.world().sleep(replica.config().purge_delay / 2).await;
+            replica.repair_state().is_keeping.store(false, Ordering::Relaxed);
+            if let Err(why) = replica.persist_watermarks().await {
                 tracing::warn!(why, "failed to store the repair times; after a restart, tombstone GC may wait for another repair");
             }
         });
@@ -153,7 +153,7 @@ impl<W: World> LocalReplica<W> {
     /// Notes of these tables that the deletions before a second are about to be forgotten by their age.
     pub(crate) fn note_ages(&self, tables: &[(TableId, u32)]) {
         let now = self.now_in_seconds();
-        self.knowledge().change(|proofs| {
+        self.repair_state().change(|proofs| {
             for (table, purge_before_secs) in tables {
                 let proof = Proof {
                     purge_before_secs: *purge_before_secs,
@@ -165,16 +165,16 @@ impl<W: World> LocalReplica<W> {
     }
 
     /// Before the rows of these ranges are forgotten: what was proved spoke of them.
-    pub(crate) async fn forget_proofs(
+    pub(crate) async fn remove_watermarks(
         &self,
         ranges: &BTreeMap<TableId, Vec<TokenRange>>,
     ) -> Result<(), String> {
-        self.knowledge().change(|proofs| {
+        self.repair_state().change(|proofs| {
             for (table, ranges) in ranges {
                 proofs.forget(*table, ranges);
             }
         });
-        self.keep_proofs().await
+        self.persist_watermarks().await
     }
 
     /// Applies what a read found to be lacking here.
@@ -184,7 +184,7 @@ impl<W: World> LocalReplica<W> {
         read_at: NowInSeconds,
     ) -> Result<(), PeerFailure> {
         let (table, token) = (mutation.table, mutation.token());
-        let proofs = self.knowledge().proofs.load_full();
+        let proofs = self.repair_state().proofs.load_full();
         if proofs.is_overtaken(table, token, read_at, self.now_in_seconds()) {
             let message = "the repair data was rejected as too old: tombstones that cover it may have been purged since it was read";
             return Err(PeerFailure::new(FailureReason::Timeout, message));
@@ -213,17 +213,17 @@ impl<W: World> LocalReplica<W> {
                     purge_before_secs: message.purge_before_secs,
                     came: NowInSeconds(now.0.saturating_sub(message.age_secs)),
                 };
-                self.knowledge()
+                self.repair_state()
                     .change(|proofs| proofs.note(table, range, proof, now));
-                self.keep_proofs_soon();
-                self.knowledge().failures().remove(&(table, range.end()));
+                self.persist_watermarks_soon();
+                self.repair_state().failures().remove(&(table, range.end()));
             }
         }
         let mark = self.engine().write_mark(table, range).await?;
-        if !self.is_still(admitted) {
+        if !self.is_still_valid(admitted) {
             return Err(PeerFailure::stale());
         }
-        let proof = self.newest_proof(table, range);
+        let proof = self.newest_watermark(table, range);
         Ok(RangeState {
             proof: ProofMessage {
                 purge_before_secs: proof.purge_before_secs,
@@ -236,7 +236,7 @@ impl<W: World> LocalReplica<W> {
 
     /// Whether replicas are as they were when all were equal.
     pub(crate) fn is_unchanged(&self, table: TableId, scan: &Scan) -> bool {
-        let scans = self.knowledge().scans.lock();
+        let scans = self.repair_state().scans.lock();
         let scans = scans.unwrap_or_else(PoisonError::into_inner);
         let last = scans.get(&(table, scan.range.end()));
         last.is_some_and(|last| {
@@ -247,13 +247,13 @@ impl<W: World> LocalReplica<W> {
     }
 
     /// Forgets what was read of ranges that are no more.
-    pub(crate) fn forget_old_scans(&self) {
+    pub(crate) fn expire_scans(&self) {
         let is_there = |table| self.peek().table_by_id(table).is_some();
-        self.knowledge()
+        self.repair_state()
             .failures()
             .retain(|(table, _), _| is_there(*table));
         let now = self.now();
-        let scans = self.knowledge().scans.lock();
+        let scans = self.repair_state().scans.lock();
         let mut scans = scans.unwrap_or_else(PoisonError::into_inner);
         scans.retain(|_, scan| now.since(scan.begun) < TRUST_MAX);
     }

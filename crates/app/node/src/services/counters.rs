@@ -26,8 +26,8 @@ mod catch_up;
 
 use crate::World;
 use crate::context::NodeContext;
-use crate::context::clocks::moment_of;
-use crate::context::detach_on_drop::Unbroken;
+use crate::context::clocks::wall_time_of;
+use crate::context::detach_on_drop::DetachOnDrop;
 use crate::context::in_progress::Unanswered;
 use crate::context::peer_calls::PeerFailure;
 use crate::context::world::random_bytes;
@@ -39,9 +39,9 @@ use crate::membership::metadata_log::MetadataService;
 use crate::replica::CounterListener;
 use crate::replica::LocalReplica;
 use arc_swap::ArcSwap;
-use batches::Told;
-use batches::Turns;
-use batches::Wish;
+use batches::BatchQueues;
+use batches::IncrementRequest;
+use batches::IncrementResult;
 use bytes::Bytes;
 use cache::KnownShards;
 use futures_util::StreamExt;
@@ -91,7 +91,7 @@ pub(crate) struct Counters {
     /// Shards that were last updated before this timestamp may have been deleted elsewhere (**CO4**).
     suspect_before: AtomicI64,
     known: KnownShards,
-    turns: Turns,
+    queues: BatchQueues,
 }
 
 /// What is left of the records of named operations that earlier lives made.
@@ -110,7 +110,7 @@ impl<W: World> CounterListener<W> for Counters {
     }
 
     fn ranges_cleared(&self, world: &W) {
-        self.begin_anew(world);
+        self.renew_shard_id(world);
     }
 }
 
@@ -194,7 +194,7 @@ impl Counters {
             lost_writes_at: AtomicI64::new(i64::MIN),
             suspect_before: AtomicI64::new(world.unix_micros()),
             known: KnownShards::default(),
-            turns: Turns::default(),
+            queues: BatchQueues::default(),
         })
     }
 
@@ -202,7 +202,7 @@ impl Counters {
     fn remembers_since<W: World>(&self, world: &W) -> i64 {
         let lost_at = match self.records {
             Records::All => i64::MIN,
-            Records::SinceStart(begun) => moment_of(world, begun),
+            Records::SinceStart(begun) => wall_time_of(world, begun),
             Records::None => i64::MAX,
         };
         let lost_at = lost_at.max(self.lost_writes_at.load(Ordering::Acquire));
@@ -221,7 +221,7 @@ impl Counters {
     }
 
     /// This node has forgotten shards that others may have of it (**CO3**).
-    pub(crate) fn begin_anew<W: World>(&self, world: &W) {
+    pub(crate) fn renew_shard_id<W: World>(&self, world: &W) {
         self.shard.store(Arc::new(random_bytes(world)));
     }
 
@@ -237,15 +237,15 @@ impl Counters {
 
     /// Starts new shards and distrusts the records of earlier operations, after a loss of data.
     pub(crate) fn assume_lost_writes<W: World>(&self, world: &W) {
-        self.begin_anew(world);
+        self.renew_shard_id(world);
         self.lost_writes_at
             .store(world.unix_micros(), Ordering::Release);
     }
 
     /// Notes that this node was out of contact and may have missed deletions (**CO4**).
-    pub(crate) fn suspect_missed_deletions<W: World>(&self, node: &NodeContext<W>) {
+    pub(crate) fn suspect_missed_deletions<W: World>(&self, service: &NodeContext<W>) {
         self.suspect_before
-            .fetch_max(node.next_timestamp().micros(), Ordering::AcqRel);
+            .fetch_max(service.next_timestamp().micros(), Ordering::AcqRel);
         self.known.forget();
     }
 
@@ -257,7 +257,7 @@ impl Counters {
     /// Has increments counted, each by its leader; once, if they have a name.
     pub(crate) async fn increment<W: World>(
         &self,
-        node: &CounterService<W>,
+        service: &CounterService<W>,
         request: &WriteRequest,
         increments: Vec<Mutation>,
         operation: Option<Operation>,
@@ -271,15 +271,19 @@ impl Counters {
             )));
         }
         // Whether enough replicas of all of them are alive is known before anything is counted.
-        let mut planned = node.writer().plan_writes(request, increments)?;
+        let mut planned = service.writer().plan_writes(request, increments)?;
         if planned.len() == 1
             && let Some(planned) = planned.pop()
         {
-            return self.increment_one(node, request, planned, operation).await;
+            return self
+                .increment_one(service, request, planned, operation)
+                .await;
         }
         let outcomes = planned.into_iter().map(async |planned| {
             let required = planned.plan.block_for.total();
-            let outcome = self.increment_one(node, request, planned, operation).await;
+            let outcome = self
+                .increment_one(service, request, planned, operation)
+                .await;
             outcome.map_err(|error| match error {
                 // Others may have been counted: that is no refusal of the whole.
                 RequestError::Unavailable { .. } | RequestError::Overloaded(_) => {
@@ -294,7 +298,7 @@ impl Counters {
     /// Has it counted by the first plan that its leaders take.
     async fn increment_one<W: World>(
         &self,
-        node: &CounterService<W>,
+        service: &CounterService<W>,
         request: &WriteRequest,
         mut planned: Planned,
         operation: Option<Operation>,
@@ -302,25 +306,25 @@ impl Counters {
         let mut request = request.clone();
         loop {
             let (increment, made) = (planned.work.mutation.clone(), planned.work.created_millis);
-            let counted = self.increment_as_planned(node, &request, planned, operation);
+            let counted = self.increment_as_planned(service, &request, planned, operation);
             let (host, too_late) = match counted.await {
                 Ok(receipt) => return Ok(receipt),
                 Err(Unanswered::Failed(error)) => return Err(error),
                 Err(Unanswered::Outdated(host, too_late)) => (host, too_late),
             };
-            if !node.writer().replan(&mut request, host).await {
+            if !service.writer().replan(&mut request, host).await {
                 return Err(too_late);
             }
             let increment = EncodedMutation::decode(increment)
                 .map_err(|damage| RequestError::Server(damage.to_string()))?;
             let increment = increment.planned_under(request.metadata.epoch);
-            planned = node.writer().plan_write(&request, increment, made)?;
+            planned = service.writer().plan_write(&request, increment, made)?;
         }
     }
 
     async fn increment_as_planned<W: World>(
         &self,
-        node: &CounterService<W>,
+        service: &CounterService<W>,
         request: &WriteRequest,
         planned: Planned,
         operation: Option<Operation>,
@@ -334,7 +338,7 @@ impl Counters {
             None => (None, None),
             Some(operation) if operation.is_repeated => {
                 // Boxed: it is rare, and large.
-                let asked = Box::pin(self.ask_replicas(node, request, &planned, operation));
+                let asked = Box::pin(self.ask_replicas(service, request, &planned, operation));
                 let (attempt, has_it) = asked.await?;
                 (Some(attempt), has_it)
             }
@@ -343,7 +347,7 @@ impl Counters {
                 (Some(Attempt { operation, ballot }), None)
             }
         };
-        let here = &node.identity().datacenter;
+        let here = &service.identity().datacenter;
         let replicas = request
             .metadata
             .replicas_in(planned.mutation.table, planned.mutation.token());
@@ -357,23 +361,23 @@ impl Counters {
         let mut leaders: Vec<&Arc<Replica>> = plan.contacts.iter().filter(can_lead).collect();
         leaders.sort_by_key(|replica| {
             (
-                node.is_impaired(replica.host_id),
+                service.is_impaired(replica.host_id),
                 replica.datacenter != *here,
             )
         });
         let mut is_refused = false;
         for leader in leaders {
-            if leader.host_id == node.me() {
+            if leader.host_id == service.me() {
                 if attempt.is_none() {
-                    return match lead(node, request, planned, None).await? {
+                    return match lead(service, request, planned, None).await? {
                         Led::Counted(receipt) => Ok(receipt),
-                        Led::NotHere if node.epoch() > request.metadata.epoch => {
-                            Err(Unanswered::Outdated(node.me(), too_many_wait()))
+                        Led::NotHere if service.epoch() > request.metadata.epoch => {
+                            Err(Unanswered::Outdated(service.me(), too_many_wait()))
                         }
                         Led::NotHere => Err(too_many_wait().into()),
                     };
                 }
-                let led = lead(node, request, planned.clone(), attempt).await?;
+                let led = lead(service, request, planned.clone(), attempt).await?;
                 if let Led::Counted(receipt) = led {
                     return Ok(receipt);
                 }
@@ -384,14 +388,14 @@ impl Counters {
                 level: request.level,
                 attempt,
             };
-            let asked = node.ask_peer(leader.host_id, message, request.deadline);
+            let asked = service.ask_peer(leader.host_id, message, request.deadline);
             let failure = match asked.await {
                 Ok(PeerReply::NotCounted) => {
                     is_refused = true;
                     continue;
                 }
                 Ok(_) => {
-                    let took = node.now().since(request.started);
+                    let took = service.now().since(request.started);
                     let receipt = || led_by(leader, took, request, (required, total));
                     return Ok(request.wants_receipt.then(receipt));
                 }
@@ -434,26 +438,26 @@ impl Counters {
     /// this attempt, and who has it already.
     async fn ask_replicas<W: World>(
         &self,
-        node: &CounterService<W>,
+        service: &CounterService<W>,
         request: &WriteRequest,
         planned: &Planned,
         operation: Operation,
     ) -> Result<(Attempt, Option<HostId>), RequestError> {
         let attempt = Attempt {
             operation: operation.id,
-            ballot: Some(node.next_timestamp().micros()),
+            ballot: Some(service.next_timestamp().micros()),
         };
         let ask = |replica: &Arc<Replica>| {
             let (host, mutation) = (replica.host_id, planned.work.mutation.clone());
             async move {
-                if host == node.me() {
+                if host == service.me() {
                     let promised = self
-                        .promise(node, mutation, attempt, request.deadline)
+                        .promise(service, mutation, attempt, request.deadline)
                         .await;
                     return (host, promised);
                 }
                 let message = PeerRequest::PromiseIncrement { mutation, attempt };
-                let asked = node.ask_peer(host, message, request.deadline).await;
+                let asked = service.ask_peer(host, message, request.deadline).await;
                 (host, asked.map(|reply| reply == PeerReply::Counted))
             }
         };
@@ -476,29 +480,34 @@ impl Counters {
     /// Whether an operation was counted here; else no earlier attempt at it will be.
     pub(crate) async fn promise<W: World>(
         &self,
-        node: &CounterService<W>,
+        service: &CounterService<W>,
         increment: Bytes,
         attempt: Attempt,
         deadline: Deadline,
     ) -> Result<bool, PeerFailure> {
         let increment = Mutation::decode(increment)?;
         let increments = Increments::of(&increment).map_err(PeerFailure::damaged)?;
-        let wish = Wish::Promise(increments, attempt);
+        let wish = IncrementRequest::Promise(increments, attempt);
         let place = (increment.table, increment.key);
-        let refused =
-            match within(node, deadline, self.turns.wait(node, place, wish, deadline)).await {
-                Some(Told::Promised) => return Ok(false),
-                Some(Told::WasCounted) => return Ok(true),
-                Some(Told::Refused(why) | Told::Failed(why)) => why,
-                Some(Told::Counted(_)) | None => "the counter update timed out".to_owned(),
-            };
+        let refused = match within(
+            service,
+            deadline,
+            self.queues.wait(service, place, wish, deadline),
+        )
+        .await
+        {
+            Some(IncrementResult::Promised) => return Ok(false),
+            Some(IncrementResult::WasCounted) => return Ok(true),
+            Some(IncrementResult::Refused(why) | IncrementResult::Failed(why)) => why,
+            Some(IncrementResult::Counted(_)) | None => "the counter update timed out".to_owned(),
+        };
         Err(PeerFailure::new(FailureReason::Unknown, &refused))
     }
 
     /// Leads an increment that a peer coordinates. Gives whether it is counted: if not, another may lead it.
     pub(crate) async fn lead_for<W: World>(
         &self,
-        node: &CounterService<W>,
+        service: &CounterService<W>,
         from: HostId,
         mutation: Bytes,
         level: ConsistencyLevel,
@@ -506,30 +515,32 @@ impl Counters {
         timeout: Duration,
     ) -> Result<bool, PeerFailure> {
         let increment = EncodedMutation::decode(mutation)?;
-        node.metadata_service()
-            .know_plan(from, increment.epoch)
+        service
+            .metadata_service()
+            .wait_for_plan_epoch(from, increment.epoch)
             .await?;
         let request = WriteRequest {
-            metadata: node.current_metadata(),
+            metadata: service.current_metadata(),
             level,
             write_type: WriteType::Counter,
-            timestamp: node.next_timestamp(),
-            started: node.now(),
-            deadline: Deadline(node.now().after(timeout)),
+            timestamp: service.next_timestamp(),
+            started: service.now(),
+            deadline: Deadline(service.now().after(timeout)),
             wants_receipt: false,
         };
         let replicas = request
             .metadata
             .replicas_in(increment.table, increment.token());
-        if replicas.is_some_and(|set| !set.is_natural(node.me())) {
+        if replicas.is_some_and(|set| !set.is_natural(service.me())) {
             return Err(PeerFailure::stale());
         }
         let lead = async {
             // Too few replicas: refused before it is counted.
-            let planned = node
-                .writer()
-                .plan_write(&request, increment, node.write_millis())?;
-            let led = lead(node, &request, planned, attempt).await?;
+            let planned =
+                service
+                    .writer()
+                    .plan_write(&request, increment, service.write_millis())?;
+            let led = lead(service, &request, planned, attempt).await?;
             Ok(matches!(led, Led::Counted(_)))
         };
         lead.await.map_err(|error| {
@@ -544,11 +555,11 @@ impl Counters {
 
 /// Waits as long as there is time.
 async fn within<W: World, T>(
-    node: &CounterService<W>,
+    service: &CounterService<W>,
     deadline: Deadline,
     work: impl Future<Output = T>,
 ) -> Option<T> {
-    let late = pin!(node.world().sleep(deadline.remaining(node.now())));
+    let late = pin!(service.world().sleep(deadline.remaining(service.now())));
     match select(pin!(work), late).await {
         Either::Left((done, _)) => Some(done),
         Either::Right(_) => None,
@@ -565,24 +576,24 @@ enum Led {
 /// Counts a planned increment here and brings it to the other replicas, also when that takes longer than anybody
 /// waits.
 async fn lead<W: World>(
-    node: &CounterService<W>,
+    service: &CounterService<W>,
     request: &WriteRequest,
     planned: Planned,
     attempt: Option<Attempt>,
 ) -> Result<Led, RequestError> {
     let required = planned.plan.block_for.total();
     let led = {
-        let (node, request) = (node.clone(), request.clone());
-        async move { count_and_write(&node, request, planned, attempt).await }
+        let (service, request) = (service.clone(), request.clone());
+        async move { count_and_write(&service, request, planned, attempt).await }
     };
-    let led = Unbroken::new(node.world().clone(), led);
-    let led = within(node, request.deadline, led).await.flatten();
+    let led = DetachOnDrop::new(service.world().clone(), led);
+    let led = within(service, request.deadline, led).await.flatten();
     led.unwrap_or_else(|| Err(unknown(request, required)))
 }
 
 /// Counts a planned increment here, and tells the other replicas by as many plans as it takes.
 async fn count_and_write<W: World>(
-    node: &CounterService<W>,
+    service: &CounterService<W>,
     mut request: WriteRequest,
     mut planned: Planned,
     attempt: Option<Attempt>,
@@ -591,7 +602,7 @@ async fn count_and_write<W: World>(
     loop {
         let result = match counted.take() {
             Some(result) => result,
-            None => match count(node, &request, &planned, attempt).await? {
+            None => match count(service, &request, &planned, attempt).await? {
                 Some(result) => result,
                 None => return Ok(Led::NotHere),
             },
@@ -602,13 +613,13 @@ async fn count_and_write<W: World>(
         } else {
             result.planned_under(request.metadata.epoch)
         };
-        let written = node.writer().write_counted(&request, &planned, sent);
+        let written = service.writer().write_counted(&request, &planned, sent);
         let (host, too_late) = match written.await {
             Ok(receipt) => return Ok(Led::Counted(receipt)),
             Err(Unanswered::Failed(error)) => return Err(error),
             Err(Unanswered::Outdated(host, too_late)) => (host, too_late),
         };
-        if !node.writer().replan(&mut request, host).await {
+        if !service.writer().replan(&mut request, host).await {
             return Err(too_late);
         }
         // After a TRUNCATE nothing is left of what was counted.
@@ -617,7 +628,7 @@ async fn count_and_write<W: World>(
         }
         let (increment, made) = (planned.mutation, planned.work.created_millis);
         let increment = increment.planned_under(request.metadata.epoch);
-        planned = node
+        planned = service
             .writer()
             .plan_write(&request, increment, made)
             .map_err(|_| too_late)?;
@@ -627,28 +638,28 @@ async fn count_and_write<W: World>(
 /// Counts a planned increment here; gives what every replica is to hear. `None`: nothing was
 /// counted, and may not be here.
 async fn count<W: World>(
-    node: &CounterService<W>,
+    service: &CounterService<W>,
     request: &WriteRequest,
     planned: &Planned,
     attempt: Option<Attempt>,
 ) -> Result<Option<EncodedMutation>, RequestError> {
     // What is asked for again may have been counted here: nobody else can lead it then.
-    if node.is_full(node.me()) && attempt.is_none_or(|attempt| attempt.ballot.is_none()) {
+    if service.is_full(service.me()) && attempt.is_none_or(|attempt| attempt.ballot.is_none()) {
         return Ok(None);
     }
     let increment = &planned.mutation;
     let place = (increment.table, increment.key.clone());
     let increments = Increments::of(increment)
         .map_err(|damage| RequestError::Server(format!("a counter update is corrupt: {damage}")))?;
-    let wish = Wish::Count(increments, attempt);
-    let turns = &node.inner().counters.turns;
-    match turns.wait(node, place, wish, request.deadline).await {
-        Told::Counted(counted) => Ok(Some(counted)),
-        Told::Refused(why) => {
+    let wish = IncrementRequest::Count(increments, attempt);
+    let queues = &service.inner().counters.queues;
+    match queues.wait(service, place, wish, request.deadline).await {
+        IncrementResult::Counted(counted) => Ok(Some(counted)),
+        IncrementResult::Refused(why) => {
             tracing::debug!(why, "this node declined to lead a counter update");
             Ok(None)
         }
-        Told::Failed(message) => {
+        IncrementResult::Failed(message) => {
             tracing::warn!(
                 error = message,
                 "a counter update failed and may or may not have been applied"
@@ -659,12 +670,14 @@ async fn count<W: World>(
                 block_for: 1,
                 write_type: WriteType::Counter,
                 failures: vec![(
-                    node.identity().internode.to_string(),
+                    service.identity().internode.to_string(),
                     FailureReason::Unknown,
                 )],
             })
         }
-        Told::Promised | Told::WasCounted => Err(unknown(request, planned.plan.block_for.total())),
+        IncrementResult::Promised | IncrementResult::WasCounted => {
+            Err(unknown(request, planned.plan.block_for.total()))
+        }
     }
 }
 

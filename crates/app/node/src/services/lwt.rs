@@ -34,7 +34,7 @@ use crate::services::prepared::CachedStatement;
 use crate::services::prepared::PreparedStatements;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use leader::Homes;
+use leader::LeaderQueues;
 use quorate_cluster::Metadata;
 use quorate_cluster::Replica;
 use quorate_cluster::TableSchema;
@@ -75,7 +75,7 @@ use std::time::Duration;
 use uuid::Uuid;
 
 /// How much longer than its client a home is waited for, so that it can say how far it came.
-const LAST_WORDS: Duration = Duration::from_millis(100);
+const REPLY_MARGIN: Duration = Duration::from_millis(100);
 /// What a serial read shows of one moment at most; what is longer comes as several.
 const ROUND_READ_BYTES: u32 = 4 << 20;
 /// How often a request may be given another name, or be sent from one home to another.
@@ -135,7 +135,7 @@ struct LwtServiceInner<W: World> {
     metadata_service: MetadataService<W>,
     replica: LocalReplica<W>,
     writer: Writer<W>,
-    homes: Homes,
+    leader_queues: LeaderQueues,
     prepared: Arc<PreparedStatements>,
 }
 
@@ -160,7 +160,7 @@ impl<W: World> LwtService<W> {
             metadata_service: metadata_service.clone(),
             replica: replica.clone(),
             writer: writer.clone(),
-            homes: Homes::default(),
+            leader_queues: LeaderQueues::default(),
             prepared,
         }))
     }
@@ -220,8 +220,8 @@ impl<W: World> LwtService<W> {
         wish: Wish,
         statements: &Statements,
     ) -> Result<(Outcome, Option<Receipt>), RequestError> {
-        let mut asking = Asking {
-            node: self,
+        let mut asking = LwtCall {
+            lwt: self,
             request,
             is_read: matches!(wish, Wish::Read(_)),
             id: name.map_or_else(|| self.new_request_id(), |name| name.id),
@@ -302,8 +302,8 @@ fn datacenter_bytes(name: &str) -> Bytes {
 }
 
 /// One request, while its home is looked for.
-struct Asking<'a, W: World> {
-    node: &'a LwtService<W>,
+struct LwtCall<'a, W: World> {
+    lwt: &'a LwtService<W>,
     request: &'a SerialRequest,
     is_read: bool,
     id: RequestId,
@@ -314,24 +314,24 @@ struct Asking<'a, W: World> {
     tried: Vec<HostId>,
 }
 
-impl<W: World> Asking<'_, W> {
+impl<W: World> LwtCall<'_, W> {
     /// Asks one home after another; gives the answer, and after how long the last was asked.
     async fn ask(
         &mut self,
         wish: Wish,
         statements: &Statements,
     ) -> Result<(Answer, Duration), RequestError> {
-        let (node, request) = (self.node, self.request);
+        let (lwt, request) = (self.lwt, self.request);
         let is_read = self.is_read;
         let (mut wanted, mut failed) = (None, None);
         for moves in 0..MOVES_MAX {
-            let sent_after = node.now().since(request.started);
+            let sent_after = lwt.now().since(request.started);
             let home = match wanted.take() {
                 Some(home) => Some(home),
-                None => self.next_home()?,
+                None => self.next_leader()?,
             };
             let Some(home) = home else { break };
-            let patience = request.deadline.remaining(node.now());
+            let patience = request.deadline.remaining(lwt.now());
             if patience.is_zero() {
                 break;
             }
@@ -342,12 +342,12 @@ impl<W: World> Asking<'_, W> {
                 may_move: moves < 2,
                 epoch: request.metadata.epoch,
                 level: request.level,
-                datacenter: datacenter_bytes(&node.identity().datacenter),
+                datacenter: datacenter_bytes(&lwt.identity().datacenter),
                 patience: u64::try_from(patience.as_micros()).unwrap_or(u64::MAX),
                 wish: wish.clone(),
             };
-            let answer = if home == node.me() {
-                node.ask_here(ask, statements.to_vec()).await
+            let answer = if home == lwt.me() {
+                lwt.submit_locally(ask, statements.to_vec()).await
             } else {
                 match self.ask_peer(home, ask).await {
                     Some(answer) => answer,
@@ -360,7 +360,7 @@ impl<W: World> Asking<'_, W> {
                     return Ok((Answer::Nothing(Told::default()), sent_after));
                 }
                 Answer::Anew => {
-                    self.id = node.new_request_id();
+                    self.id = lwt.new_request_id();
                     self.was_sent = false;
                 }
                 // Only who asks what came of a request hears that nobody knows.
@@ -388,15 +388,15 @@ impl<W: World> Asking<'_, W> {
             Some(message) => Answer::Failed(message),
             None => Answer::Nothing(told),
         };
-        Ok((answer, node.now().since(request.started)))
+        Ok((answer, lwt.now().since(request.started)))
     }
 
     /// `None`: it cannot be reached, or could not answer.
     async fn ask_peer(&mut self, home: HostId, ask: Ask) -> Option<Answer> {
-        let node = self.node;
-        let until = Deadline(self.request.deadline.0.after(LAST_WORDS));
+        let lwt = self.lwt;
+        let until = Deadline(self.request.deadline.0.after(REPLY_MARGIN));
         let message = PeerRequest::Register(Message::Ask(ask).encode());
-        match node.ask_peer(home, message, until).await {
+        match lwt.ask_peer(home, message, until).await {
             Ok(PeerReply::Register(reply)) => match Reply::decode(&reply) {
                 Ok(Reply::Answer(answer)) => return Some(answer),
                 Ok(_) => {
@@ -421,18 +421,17 @@ impl<W: World> Asking<'_, W> {
     }
 
     /// The first live replica that was not tried, in this datacenter if it has one; an impaired one last.
-    fn next_home(&self) -> Result<Option<HostId>, RequestError> {
-        let node = self.node;
+    fn next_leader(&self) -> Result<Option<HostId>, RequestError> {
+        let lwt = self.lwt;
         let electors = LwtService::<W>::electors(&self.request.metadata, &self.request.place)?;
-        let is_up = node.who_is_up();
+        let is_up = lwt.liveness_check();
         let live = || {
             let live = electors.replicas.iter();
             let live = live.filter(|one| is_up(one.host_id));
             live.filter(|one| !self.tried.contains(&one.host_id))
         };
-        let here = &node.identity().datacenter;
-        let home =
-            live().min_by_key(|one| (node.is_impaired(one.host_id), one.datacenter != *here));
+        let here = &lwt.identity().datacenter;
+        let home = live().min_by_key(|one| (lwt.is_impaired(one.host_id), one.datacenter != *here));
         if home.is_none() && !self.was_sent && self.tried.is_empty() {
             let required = electors.needed();
             return Err(RequestError::Unavailable {
@@ -526,7 +525,7 @@ impl<W: World> Asking<'_, W> {
         let request = self.request;
         let ballot = told.ballot.filter(|_| request.wants_receipt)?;
         let electors = LwtService::<W>::electors(&request.metadata, &request.place).ok()?;
-        let is_up = self.node.who_is_up();
+        let is_up = self.lwt.liveness_check();
         let wrote = told.steps.len() > 2;
         // By then the home had heard of those that it counted.
         let counted = told.steps.get(if wrote { 3 } else { 0 }).copied();

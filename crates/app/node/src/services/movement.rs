@@ -18,7 +18,7 @@ pub(crate) use layout::SILENCE;
 use crate::World;
 use crate::context::NodeContext;
 use crate::context::is_paused;
-use crate::context::liveness::PATIENCE;
+use crate::context::liveness::DOWN_NODE_TIMEOUT;
 use crate::coordinator::batch_log::BatchReplayer;
 use crate::coordinator::hints::HintStore;
 use crate::membership::departure::DepartureTracker;
@@ -27,9 +27,9 @@ use crate::replica::LocalReplica;
 use crate::replica::cleanup::Cleared;
 use crate::replica::cleanup::ranges_of;
 use crate::services::movement_progress::ProgressTracker;
-use crate::services::repair::session::Comparison;
-use crate::services::repair::session::Occasion;
 use crate::services::repair::session::RangeComparer;
+use crate::services::repair::session::RepairSession;
+use crate::services::repair::session::RepairTrigger;
 use futures_util::StreamExt;
 use futures_util::TryStreamExt;
 use futures_util::future::Either;
@@ -75,7 +75,7 @@ const PAGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Ranges that are copied or compared side by side.
 const RANGES_AT_ONCE: usize = 4;
 /// How long a node that has left still serves: drivers are told, and go elsewhere.
-const FAREWELL: Duration = Duration::from_secs(3);
+const RETIREMENT_PAUSE: Duration = Duration::from_secs(3);
 /// After something failed.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
@@ -250,7 +250,7 @@ impl<W: World> MovementService<W> {
                 self.take_part(&metadata, movement, host, gives_way).await
             } else {
                 stood_in_for.clear();
-                self.forget_lost_ranges().await
+                self.clean_up_lost_ranges().await
             };
             match done {
                 Err(why) => {
@@ -301,7 +301,7 @@ impl<W: World> MovementService<W> {
     }
 
     /// Says what keeps a table's rows from moving, and waits until it is worth another try.
-    async fn stumble(&self, table: &TableSchema, why: &str) {
+    async fn report_failure(&self, table: &TableSchema, why: &str) {
         let table = table.full_name();
         tracing::warn!(
             table,
@@ -329,20 +329,20 @@ impl<W: World> MovementService<W> {
     /// Takes no more clients after a while, and waits until nothing is owed to the others.
     pub(crate) async fn retire(&self) {
         if self.is_serving() {
-            self.world().sleep(FAREWELL).await;
+            self.world().sleep(RETIREMENT_PAUSE).await;
             self.stop_serving();
             // What is still under way may leave hints, also after its client was answered.
-            self.wait_for_requests(FAREWELL).await;
-            self.world().sleep(FAREWELL).await;
+            self.wait_for_requests(RETIREMENT_PAUSE).await;
+            self.world().sleep(RETIREMENT_PAUSE).await;
         }
-        let mut said = None;
+        let mut last_logged = None;
         loop {
             let hints = self.engine().hint_summary().into_iter();
             let hints: u64 = hints.map(|backlog| backlog.hints).sum();
-            match self.batch_replayer().keeps_batches().await {
+            match self.batch_replayer().has_stored_batches().await {
                 Ok(false) if hints == 0 => break,
-                Ok(_) => self.note_wait(
-                    &mut said,
+                Ok(_) => self.log_wait(
+                    &mut last_logged,
                     format!("this node has left the ring and is still delivering {hints} hints and any logged batches; do not stop it yet"),
                 ),
                 Err(why) => tracing::warn!(why, "failed to read the batch log; decommissioning cannot finish until it is readable"),
@@ -363,7 +363,7 @@ impl<W: World> MovementService<W> {
         if waits_for.contains(&self.me()) {
             return Some(self.me());
         }
-        let is_up = self.who_is_up();
+        let is_up = self.liveness_check();
         let mut members = metadata
             .nodes
             .values()
@@ -424,7 +424,7 @@ impl<W: World> MovementService<W> {
                         .range_is_copied(movement, (table.id, range))
                         .await
                 }
-                MovementStep::Settling => self.settle_range(movement, &table, range).await,
+                MovementStep::Settling => self.repair_moved_range(movement, &table, range).await,
             }
         });
         let parts: Vec<_> = parts.collect();
@@ -435,7 +435,7 @@ impl<W: World> MovementService<W> {
             if !gives_way {
                 pending::<()>().await;
             }
-            while !self.who_is_up()(host) {
+            while !self.liveness_check()(host) {
                 self.world().sleep(RETRY_PAUSE).await;
             }
         };
@@ -511,7 +511,7 @@ impl<W: World> MovementService<W> {
             match self.copy_page(&set, place, range, after.clone()).await {
                 Ok(None) => return Ok(()),
                 Ok(place) => after = place,
-                Err(why) => self.stumble(table, &why).await,
+                Err(why) => self.report_failure(table, &why).await,
             }
         }
         Ok(())
@@ -532,7 +532,7 @@ impl<W: World> MovementService<W> {
         };
         let page = self.copied_page(&set.natural, &command).await?;
         let bytes = page.bytes();
-        let pieces = |copied| self.in_pieces(Mutation::of_copy(table, epoch, copied));
+        let pieces = |copied| self.split_mutation(Mutation::of_copy(table, epoch, copied));
         let pieces: Vec<Mutation> = page.partitions.into_iter().flat_map(pieces).collect();
         let writes = pieces
             .into_iter()
@@ -553,7 +553,7 @@ impl<W: World> MovementService<W> {
         command: &ReadCommand,
     ) -> Result<DataReply, String> {
         let mut failed = "no replica that holds the range is up".to_owned();
-        let is_up = self.who_is_up();
+        let is_up = self.liveness_check();
         for source in sources.iter().filter(|source| is_up(source.host_id)) {
             let deadline = Deadline(self.now().after(PAGE_TIMEOUT));
             match self
@@ -562,14 +562,14 @@ impl<W: World> MovementService<W> {
                 .await
             {
                 Ok(page) => return Ok(page),
-                Err(failure) => failed = self.blame(source.host_id, failure).message,
+                Err(failure) => failed = self.name_peer_in(source.host_id, failure).message,
             }
         }
         Err(failed)
     }
 
     /// Compares the replicas of a range, those in effect and those to come.
-    async fn settle_range(
+    async fn repair_moved_range(
         &self,
         movement: Epoch,
         table: &TableSchema,
@@ -584,20 +584,20 @@ impl<W: World> MovementService<W> {
                 self.wait_while_paused().await;
                 continue;
             }
-            let compared = match self.settling_hosts(&metadata, &set) {
+            let compared = match self.repair_participants(&metadata, &set) {
                 Ok(hosts) => {
                     // A replica that is down may return with the rows of a corrupt block.
                     let is_complete = set
                         .all()
                         .all(|one| hosts.contains(&one.host_id) || is_dead(&metadata, one.host_id));
                     let may_skip = |host| is_complete && set.is_natural(host);
-                    let comparison = Comparison {
+                    let comparison = RepairSession {
                         only_read: spared(&set, &hosts, |host| self.is_full(host)),
-                        node: self.comparer(),
+                        comparer: self.comparer(),
                         table: table.id,
                         epoch: metadata.epoch,
                         hosts,
-                        occasion: Occasion::Settling,
+                        trigger: RepairTrigger::Settling,
                     };
                     let compared = comparison
                         .repair_around_corruption(&mut left, may_skip)
@@ -607,7 +607,7 @@ impl<W: World> MovementService<W> {
                 Err(why) => Err(why),
             };
             if let Err(why) = compared {
-                self.stumble(table, &why).await;
+                self.report_failure(table, &why).await;
             }
         }
         Ok(())
@@ -615,8 +615,12 @@ impl<W: World> MovementService<W> {
 
     /// The replicas that are compared: majorities of both layouts in each datacenter, whoever gains the range, and whoever loses it
     /// unless it is dead.
-    fn settling_hosts(&self, metadata: &Metadata, set: &ReplicaSet) -> Result<Vec<HostId>, String> {
-        let is_up = self.who_is_up();
+    fn repair_participants(
+        &self,
+        metadata: &Metadata,
+        set: &ReplicaSet,
+    ) -> Result<Vec<HostId>, String> {
+        let is_up = self.liveness_check();
         if let Some(datacenter) = lacks_majority(metadata, set, &is_up) {
             return Err(format!(
                 "waiting for a majority of the replicas in datacenter {datacenter} to be up"
@@ -624,7 +628,7 @@ impl<W: World> MovementService<W> {
         }
         let is_given_up = |host| {
             let down_for = self.liveness().down_for(host, self.now());
-            is_dead(metadata, host) || down_for > PATIENCE
+            is_dead(metadata, host) || down_for > DOWN_NODE_TIMEOUT
         };
         let losing = set.losing().filter(|one| !is_given_up(one.host_id));
         let mut needed = set.gaining().chain(losing);
@@ -639,27 +643,27 @@ impl<W: World> MovementService<W> {
     }
 
     /// Forgets, for the space, what others replicate.
-    async fn forget_lost_ranges(&self) -> Result<(), String> {
+    async fn clean_up_lost_ranges(&self) -> Result<(), String> {
         let cleared = Cleared::load(self.world())?;
         if cleared.lost_since == self.current_metadata().layout.changed {
             return Ok(());
         }
-        let node = self.clone();
+        let service = self.clone();
         let done = self.on_own_task(async move {
             // Whoever gains a range again waits for this.
-            let _state = node.metadata_service().log().hold().await;
-            let metadata = node.current_metadata();
+            let _state = service.metadata_service().log().hold().await;
+            let metadata = service.current_metadata();
             if metadata.movement.is_some() {
                 return Ok(());
             }
-            let me = node.me();
+            let me = service.me();
             let lost = ranges_of(&metadata, |set| !set.contains(me));
-            node.replica().clear(lost).await?;
+            service.replica().clear(lost).await?;
             let cleared = Cleared {
                 lost_since: metadata.layout.changed,
-                ..Cleared::load(node.world())?
+                ..Cleared::load(service.world())?
             };
-            cleared.persist(node.world()).await
+            cleared.persist(service.world()).await
         });
         done.await.unwrap_or(Ok(()))
     }

@@ -26,7 +26,7 @@ use uuid::Uuid;
 /// The blob with the movement and the ranges that were copied for it.
 const COPIED_BLOB: &str = "copied";
 /// How often the others hear of it, and how often it is kept.
-const NEWS_INTERVAL: Duration = Duration::from_secs(2);
+const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 /// What is told of an obstacle.
 const OBSTACLE_CHARS_MAX: usize = 300;
 
@@ -180,7 +180,7 @@ impl<W: World> ProgressTracker<W> {
             let one = copied.tables.entry(table).or_default();
             one.done += part.map_or(0.0, TokenRange::fraction);
             one.bytes += bytes as u64;
-            let is_due = now.since(copied.told) >= NEWS_INTERVAL;
+            let is_due = now.since(copied.told) >= REPORT_INTERVAL;
             is_due.then(|| {
                 copied.told = now;
                 copied.progress(now)
@@ -222,7 +222,7 @@ impl<W: World> ProgressTracker<W> {
             let copied = self.inner().copied.0.lock();
             let mut copied = copied.unwrap_or_else(PoisonError::into_inner);
             copied.done.insert(range);
-            if now.since(copied.kept) < NEWS_INTERVAL {
+            if now.since(copied.kept) < REPORT_INTERVAL {
                 return Ok(());
             }
             copied.kept = now;
@@ -267,7 +267,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_copied_counts_for_its_movement_alone() {
+    fn saved_progress_applies_only_to_its_own_movement() {
         let range = |start, end| TokenRange::new(start, Token::new(end)).unwrap();
         let table = TableId(Uuid::from_u128(7));
         let done = BTreeSet::from([(table, range(i64::MIN, -3)), (table, range(5, i64::MAX))]);
@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_left_is_told_from_what_was_copied() {
+    fn remaining_bytes_are_estimated_from_copied_bytes() {
         let copy = |wanted, done, bytes| TableCopy {
             wanted,
             done,

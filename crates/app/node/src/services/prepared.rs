@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn those_that_are_used_stay() {
+    fn recently_used_statements_are_not_evicted() {
         let statements = PreparedStatements::new(100, 1 << 20);
         let favourites: Vec<StatementId> = (0..10)
             .map(|number| statements.insert(statement(number)).unwrap().prepared.id)
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn all_together_take_no_more_than_they_may() {
+    fn cache_stays_within_its_byte_limit() {
         let statements = PreparedStatements::new(10_000, 100_000);
         let long = |number: u16| CachedStatement {
             text: format!("LIST ROLES OF r{number}{}", " ".repeat(20_000)),

@@ -19,9 +19,9 @@ use crate::membership::metadata_log::MetadataService;
 use crate::membership::metadata_log::VoteRecovery;
 use crate::replica::LocalReplica;
 use crate::services::counters::CounterService;
-use crate::services::repair::session::Comparison;
-use crate::services::repair::session::Occasion;
 use crate::services::repair::session::RangeComparer;
+use crate::services::repair::session::RepairSession;
+use crate::services::repair::session::RepairTrigger;
 use quorate_engine::Engine;
 use quorate_gossip::Generation;
 use quorate_types::Epoch;
@@ -40,7 +40,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// The service that lifts the fence.
 pub(crate) struct Recovery<W: World> {
-    node: RecoveryService<W>,
+    service: RecoveryService<W>,
     last_logged: Option<Monotonic>,
 }
 
@@ -107,14 +107,14 @@ impl<W: World> RecoveryService<W> {
 
 impl<W: World> Recovery<W> {
     /// Runs until the node stops.
-    pub(crate) async fn run(node: RecoveryService<W>) {
+    pub(crate) async fn run(service: RecoveryService<W>) {
         let mut recovery = Self {
-            node: node.clone(),
+            service: service.clone(),
             last_logged: None,
         };
         loop {
-            let corrupt = node.engine().corrupt_tables();
-            if let Some((_, attempt)) = node.fence().cause() {
+            let corrupt = service.engine().corrupt_tables();
+            if let Some((_, attempt)) = service.fence().cause() {
                 recovery.recover_everything(attempt).await;
             } else if let Some(table) = corrupt
                 .into_iter()
@@ -122,59 +122,59 @@ impl<W: World> Recovery<W> {
             {
                 recovery.rebuild(table).await;
             } else {
-                node.fence().work.notified().await;
+                service.fence().work.notified().await;
             }
         }
     }
 
     async fn recover_everything(&mut self, attempt: u64) {
-        let node = self.node.clone();
+        let service = self.service.clone();
         self.persist_fence().await;
-        for host in &node.config().lost_for_good {
-            if node.has_left(*host) {
+        for host in &service.config().lost_for_good {
+            if service.has_left(*host) {
                 tracing::warn!(%host, "--accept-data-loss names a node that is not in the cluster");
             } else {
                 tracing::warn!(%host, "--accept-data-loss: recovery will not wait for this node");
             }
         }
-        while node.gossip().is_superseded() {
+        while service.gossip().is_superseded() {
             self.wait("another process is running with this node's host id; stop one of them")
                 .await;
         }
-        node.gossiper().settle_gossip().await;
+        service.gossiper().wait_for_gossip().await;
         self.outlast_writes().await;
         let mut votes = VoteRecovery::default();
-        while let Err(reason) = node
+        while let Err(reason) = service
             .metadata_service()
             .recover_metadata_votes(&mut votes)
             .await
         {
             self.wait(&reason).await;
         }
-        node.fence().restore_votes(attempt);
-        let tables = node.tables("", "").into_iter().map(|table| table.id);
+        service.fence().restore_votes(attempt);
+        let tables = service.tables("", "").into_iter().map(|table| table.id);
         self.repair(tables.collect()).await;
         self.finish(attempt).await;
     }
 
     async fn rebuild(&mut self, table: TableId) {
-        let node = self.node.clone();
+        let service = self.service.clone();
         self.salvage(table).await;
-        let name = node
+        let name = service
             .peek()
             .table_by_id(table)
             .map(|table| table.full_name());
         let reason = format!("table {} has a corrupt file", name.unwrap_or_default());
-        node.gossiper().raise_fence(Cause::Rebuild(reason));
-        let Some((Cause::Rebuild(_), attempt)) = node.fence().cause() else {
+        service.gossiper().raise_fence(Cause::Rebuild(reason));
+        let Some((Cause::Rebuild(_), attempt)) = service.fence().cause() else {
             return;
         };
         self.outlast_writes().await;
         if !self.can_rebuild(table) {
             tracing::warn!("postponing the rebuild because another replica has become unhealthy");
-            node.fence().lift(attempt);
-            node.gossiper().publish_conditions();
-            return node.world().sleep(RETRY_PAUSE).await;
+            service.fence().lift(attempt);
+            service.gossiper().publish_conditions();
+            return service.world().sleep(RETRY_PAUSE).await;
         }
         self.persist_fence().await;
         self.repair(vec![table]).await;
@@ -182,17 +182,17 @@ impl<W: World> Recovery<W> {
     }
 
     async fn persist_fence(&mut self) {
-        while let Err(reason) = self.node.fence().persist(self.node.world()).await {
+        while let Err(reason) = self.service.fence().persist(self.service.world()).await {
             self.wait(&reason).await;
         }
     }
 
     /// Waits until the writes that this node acknowledged before the fence have reached the other replicas.
     async fn outlast_writes(&self) {
-        if self.node.current_metadata().present_nodes().count() > 1 {
-            self.node
+        if self.service.current_metadata().present_nodes().count() > 1 {
+            self.service
                 .world()
-                .sleep(self.node.config().write_timeout)
+                .sleep(self.service.config().write_timeout)
                 .await;
         }
     }
@@ -205,7 +205,7 @@ impl<W: World> Recovery<W> {
         let mut pending: BTreeMap<TableId, Vec<TokenRange>> = ranges.collect();
         loop {
             let mut obstacle = None;
-            for table in self.node.engine().corrupt_tables() {
+            for table in self.service.engine().corrupt_tables() {
                 if pending.contains_key(&table) && self.can_rebuild(table) {
                     obstacle = self.discard(table).await.err().or(obstacle);
                     pending.insert(table, self.ranges_of(table));
@@ -233,8 +233,11 @@ impl<W: World> Recovery<W> {
 
     async fn discard(&self, table: TableId) -> Result<(), String> {
         let everything = BTreeMap::from([(table, vec![TokenRange::FULL])]);
-        self.node.replica().forget_proofs(&everything).await?;
-        let discarded = self.node.engine().discard(table).await;
+        self.service
+            .replica()
+            .remove_watermarks(&everything)
+            .await?;
+        let discarded = self.service.engine().discard(table).await;
         discarded.map_err(|error| error.to_string())
     }
 
@@ -246,7 +249,7 @@ impl<W: World> Recovery<W> {
     ) -> Result<(), String> {
         while let Some(rest) = *left {
             // The ring may have changed, so that the parts of the range have different replicas.
-            let metadata = self.node.current_metadata();
+            let metadata = self.service.current_metadata();
             let part = metadata
                 .ranges()
                 .into_iter()
@@ -258,13 +261,13 @@ impl<W: World> Recovery<W> {
             };
             let mut left_of_part = None;
             let mut outcome = Ok(());
-            if set.contains(self.node.me()) {
-                let hosts = Sources::of(&self.node, &set).choose()?;
+            if set.contains(self.service.me()) {
+                let hosts = Sources::of(&self.service, &set).choose()?;
                 let comparison = self.comparison(table, metadata.epoch, hosts);
                 watermark::adopt(&comparison, part).await?;
                 left_of_part = Some(part);
                 let compared = comparison
-                    .repair_around_corruption(&mut left_of_part, |host| host != self.node.me())
+                    .repair_around_corruption(&mut left_of_part, |host| host != self.service.me())
                     .await;
                 outcome = compared.map_err(|failure| failure.message);
             }
@@ -276,19 +279,24 @@ impl<W: World> Recovery<W> {
     }
 
     /// Returns a comparison of this node, which comes first, with `others`.
-    fn comparison(&self, table: TableId, epoch: Epoch, others: Vec<HostId>) -> Comparison<'_, W> {
-        let node = &self.node;
-        Comparison {
+    fn comparison(
+        &self,
+        table: TableId,
+        epoch: Epoch,
+        others: Vec<HostId>,
+    ) -> RepairSession<'_, W> {
+        let service = &self.service;
+        RepairSession {
             only_read: others
                 .iter()
                 .copied()
-                .filter(|host| node.is_full(*host))
+                .filter(|host| service.is_full(*host))
                 .collect(),
-            node: node.comparer(),
+            comparer: service.comparer(),
             table,
             epoch,
-            hosts: std::iter::once(node.me()).chain(others).collect(),
-            occasion: Occasion::Asked,
+            hosts: std::iter::once(service.me()).chain(others).collect(),
+            trigger: RepairTrigger::Asked,
         }
     }
 
@@ -296,13 +304,13 @@ impl<W: World> Recovery<W> {
     /// writes at level ONE that reached no other replica.
     async fn salvage(&self, table: TableId) {
         for range in self.ranges_of(table) {
-            let metadata = self.node.current_metadata();
+            let metadata = self.service.current_metadata();
             let Some(set) = metadata.replicas_in(table, range.end()) else {
                 return;
             };
-            let others = Sources::of(&self.node, &set).healthy();
+            let others = Sources::of(&self.service, &set).healthy();
             let mut comparison = self.comparison(table, metadata.epoch, others);
-            comparison.only_read.push(self.node.me());
+            comparison.only_read.push(self.service.me());
             if let Err(failure) = comparison.repair_readable_parts(range).await {
                 tracing::warn!(
                     error = failure.message,
@@ -314,55 +322,62 @@ impl<W: World> Recovery<W> {
 
     /// Makes the repair durable, invalidates what depended on the lost writes, and lifts the fence.
     async fn finish(&mut self, attempt: u64) {
-        let node = self.node.clone();
+        let service = self.service.clone();
         let persist = async || {
-            node.engine()
+            service
+                .engine()
                 .flush(None)
                 .await
                 .map_err(|error| error.to_string())?;
-            node.replica()
+            service
+                .replica()
                 .registers()
-                .assume_lost_promises(node.replica())
+                .assume_lost_promises(service.replica())
                 .await?;
-            let generation = node.generation_of(node.me()).unwrap_or(Generation::NONE);
-            node.fence()
-                .persist_recovery(node.world(), generation, attempt)
+            let generation = service
+                .generation_of(service.me())
+                .unwrap_or(Generation::NONE);
+            service
+                .fence()
+                .persist_recovery(service.world(), generation, attempt)
                 .await
         };
         while let Err(reason) = persist().await {
             self.wait(&reason).await;
         }
-        node.counter_service()
+        service
+            .counter_service()
             .counters()
-            .assume_lost_writes(node.world());
-        node.fence().lift(attempt);
-        node.gossiper().publish_conditions();
+            .assume_lost_writes(service.world());
+        service.fence().lift(attempt);
+        service.gossiper().publish_conditions();
     }
 
     fn ranges_of(&self, table: TableId) -> Vec<TokenRange> {
-        let metadata = self.node.current_metadata();
+        let metadata = self.service.current_metadata();
         let ranges = metadata
             .table_by_id(table)
             .into_iter()
             .flat_map(|table| metadata.ranges_of(table));
-        let own = ranges.filter(|(_, set)| set.contains(self.node.me()));
+        let own = ranges.filter(|(_, set)| set.contains(self.service.me()));
         own.map(|(range, _)| range).collect()
     }
 
     /// **RC3**. A node's own system tables have no other replica.
     fn can_rebuild(&self, table: TableId) -> bool {
-        let metadata = self.node.current_metadata();
+        let metadata = self.service.current_metadata();
         metadata.table_by_id(table).is_some_and(|table| {
             let mut sets = metadata.ranges_of(table).into_iter().map(|(_, set)| set);
             sets.all(|set| {
-                !set.contains(self.node.me()) || Sources::of(&self.node, &set).allow_discarding()
+                !set.contains(self.service.me())
+                    || Sources::of(&self.service, &set).allow_discarding()
             })
         })
     }
 
     async fn wait(&mut self, reason: &str) {
         let message = format!("this node is fenced and cannot repair itself yet: {reason}");
-        self.node.note_wait(&mut self.last_logged, message);
-        self.node.world().sleep(RETRY_PAUSE).await;
+        self.service.log_wait(&mut self.last_logged, message);
+        self.service.world().sleep(RETRY_PAUSE).await;
     }
 }

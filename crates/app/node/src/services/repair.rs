@@ -18,9 +18,9 @@ use quorate_cluster::TableSchema;
 use quorate_types::HostId;
 use quorate_types::NowInSeconds;
 use quorate_types::TokenRange;
-use session::Comparison;
-use session::Occasion;
 use session::RangeComparer;
+use session::RepairSession;
+use session::RepairTrigger;
 use std::collections::BTreeSet;
 use std::future::ready;
 use std::ops::AddAssign;
@@ -123,7 +123,7 @@ impl<W: World> RepairService<W> {
         };
         loop {
             let mut due = self.ranges_to_repair(&self.tables("", ""));
-            due.retain(|(table, range)| self.is_first_of(table, *range));
+            due.retain(|(table, range)| self.is_first_live_replica(table, *range));
             if due.is_empty() {
                 self.world().sleep(interval.min(LOOK_INTERVAL)).await;
                 continue;
@@ -133,10 +133,10 @@ impl<W: World> RepairService<W> {
             due.rotate_left(begin);
             // What has waited longest comes first, and so at the same time of each round.
             due.sort_by_cached_key(|(table, range)| {
-                self.replica().newest_proof(table.id, *range).came
+                self.replica().newest_watermark(table.id, *range).came
             });
             let pause = interval / u32::try_from(due.len()).unwrap_or(u32::MAX);
-            self.replica().forget_old_scans();
+            self.replica().expire_scans();
             let mut sum = Repaired::default();
             let mut turn = self.now();
             for (table, range) in due {
@@ -146,8 +146,10 @@ impl<W: World> RepairService<W> {
                 if self.requests().is_stopping() {
                     return;
                 }
-                if self.is_first_of(&table, range) {
-                    sum += self.repair_range(&table, range, Occasion::Routine).await;
+                if self.is_first_live_replica(&table, range) {
+                    sum += self
+                        .repair_range(&table, range, RepairTrigger::Routine)
+                        .await;
                 }
             }
             tracing::info!(
@@ -167,12 +169,14 @@ impl<W: World> RepairService<W> {
         tables: &[Arc<TableSchema>],
     ) -> (u64, impl Stream<Item = Repaired> + Send + 'static + use<W>) {
         let ranges = self.ranges_to_repair(tables);
-        let (count, node) = (ranges.len() as u64, self.clone());
-        let begun = (node, ranges.into_iter(), Repaired::default());
-        let told = stream::unfold(begun, async |(node, mut ranges, mut sum)| {
+        let (count, service) = (ranges.len() as u64, self.clone());
+        let begun = (service, ranges.into_iter(), Repaired::default());
+        let told = stream::unfold(begun, async |(service, mut ranges, mut sum)| {
             let (table, range) = ranges.next()?;
-            sum += node.repair_range(&table, range, Occasion::Asked).await;
-            Some((sum, (node, ranges, sum)))
+            sum += service
+                .repair_range(&table, range, RepairTrigger::Asked)
+                .await;
+            Some((sum, (service, ranges, sum)))
         });
         (count, stream::iter([Repaired::default()]).chain(told))
     }
@@ -200,12 +204,12 @@ impl<W: World> RepairService<W> {
         let metadata = self.current_metadata();
         let ranges = metadata.ranges_of(table).into_iter();
         let shared = ranges.filter(|(_, set)| set.is_natural(self.me()) && set.natural.len() > 1);
-        let (is_up, now) = (self.who_is_up(), self.now_in_seconds());
+        let (is_up, now) = (self.liveness_check(), self.now_in_seconds());
         let mut known = Equality::default();
         let mut why = BTreeSet::new();
         for (range, set) in shared {
             known.ranges += 1;
-            let proof = self.replica().newest_proof(table.id, range);
+            let proof = self.replica().newest_watermark(table.id, range);
             if proof.came == NowInSeconds::default() {
                 known.unproved += 1;
             } else {
@@ -214,7 +218,7 @@ impl<W: World> RepairService<W> {
             }
             why.extend(
                 self.replica()
-                    .knowledge()
+                    .repair_state()
                     .failures()
                     .get(&(table.id, range.end()))
                     .cloned(),
@@ -255,7 +259,7 @@ impl<W: World> RepairService<W> {
         &self,
         table: &TableSchema,
         range: TokenRange,
-        occasion: Occasion,
+        trigger: RepairTrigger,
     ) -> Repaired {
         let mut left = Some(range);
         let mut sum = Repaired {
@@ -263,7 +267,7 @@ impl<W: World> RepairService<W> {
             ..Repaired::default()
         };
         let (mut tries, place) = (0, (table.id, range.end()));
-        self.replica().knowledge().failures().remove(&place);
+        self.replica().repair_state().failures().remove(&place);
         while let Some(rest) = left {
             let metadata = self.current_metadata();
             let Some(table) = metadata.table_by_id(table.id) else {
@@ -276,7 +280,7 @@ impl<W: World> RepairService<W> {
             let Some(set) = metadata.replicas_in(table.id, part.end()) else {
                 break;
             };
-            let is_up = self.who_is_up();
+            let is_up = self.liveness_check();
             let up = set.natural.iter().filter(|one| is_up(one.host_id));
             let hosts: Vec<HostId> = up.map(|one| one.host_id).collect();
             drop(is_up);
@@ -289,13 +293,13 @@ impl<W: World> RepairService<W> {
             // What is proved speaks of all who will have the range.
             let is_proof = is_whole && set.next.is_none();
             let gc_grace_secs = is_proof.then(|| self.replica().grace_secs(table));
-            let comparison = Comparison {
+            let comparison = RepairSession {
                 only_read,
-                node: self.comparer(),
+                comparer: self.comparer(),
                 table: table.id,
                 epoch: metadata.epoch,
                 hosts,
-                occasion,
+                trigger,
             };
             let mut left_of_part = Some(part);
             let compared = comparison.repair(&mut left_of_part, gc_grace_secs).await;
@@ -312,7 +316,10 @@ impl<W: World> RepairService<W> {
                     tries += 1;
                     if tries == TRIES {
                         sum.failed = 1;
-                        self.replica().knowledge().failures().insert(place, message);
+                        self.replica()
+                            .repair_state()
+                            .failures()
+                            .insert(place, message);
                         break;
                     }
                     self.world().sleep(RETRY_PAUSE).await;

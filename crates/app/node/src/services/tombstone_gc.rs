@@ -92,12 +92,12 @@ impl<W: World> TombstoneGc<W> {
         range: TokenRange,
         purge_before_secs: u32,
     ) -> Result<SweepReport, EngineError> {
-        let (node, of) = (self.clone(), Arc::clone(table));
+        let (service, of) = (self.clone(), Arc::clone(table));
         let policy = PurgePolicy {
             now: self.expiry_time(),
             purge_before_secs,
             still_holds: Arc::new(move || {
-                node.replica().purge_before(&node.peek(), &of, range) >= purge_before_secs
+                service.replica().purge_before(&service.peek(), &of, range) >= purge_before_secs
             }),
         };
         self.engine().sweep(table.id, range, policy).await
@@ -111,7 +111,10 @@ impl<W: World> TombstoneGc<W> {
         let (metadata, now) = (self.current_metadata(), self.expiry_time());
         let ages = tables.filter_map(|table| Some((table.id, metadata.purge_by_age(table, now)?)));
         self.replica().note_ages(&ages.collect::<Vec<_>>());
-        self.replica().keep_proofs().await.map_err(EngineError::Io)
+        self.replica()
+            .persist_watermarks()
+            .await
+            .map_err(EngineError::Io)
     }
 
     /// Sweeps what may be purged of a table on this node, then compacts it.

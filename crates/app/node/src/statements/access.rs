@@ -188,7 +188,7 @@ impl<W: World> AccessControl<W> {
                 }
                 Err(error) => {
                     let what = format!("cannot create the initial superuser yet: {error}");
-                    self.note_wait(&mut said, what);
+                    self.log_wait(&mut said, what);
                 }
             }
             self.world().sleep(RETRY_PAUSE).await;

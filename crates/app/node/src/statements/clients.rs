@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_is_listed_while_it_is_there() {
+    fn connection_is_listed_only_while_it_is_open() {
         let clients = Clients::default();
         let stays: Arc<dyn Connected> = Arc::new(Connection(1));
         clients.note(Arc::downgrade(&stays));

@@ -29,23 +29,23 @@ impl Functions {
     }
 
     /// Does work that calls functions, if its turn comes before the deadline.
-    pub(crate) async fn in_turn<W: World, T: Send + 'static>(
+    pub(crate) async fn with_permit<W: World, T: Send + 'static>(
         &self,
-        node: &NodeContext<W>,
+        context: &NodeContext<W>,
         deadline: Deadline,
         work: impl FnOnce(Arc<dyn Sandbox>) -> Result<T, RequestError> + Send + 'static,
     ) -> Result<T, RequestError> {
-        let sandbox = sandbox(node.world())?;
+        let sandbox = sandbox(context.world())?;
         let busy = || {
             let message = "the request timed out while waiting to run a user-defined function: the node is busy with other function calls";
             RequestError::Overloaded(message.to_owned())
         };
-        if deadline.has_passed(node.now()) {
+        if deadline.has_passed(context.now()) {
             return Err(busy());
         }
-        let turn = pin!(Arc::clone(&self.0).acquire_owned());
-        let late = pin!(node.world().sleep(deadline.0.since(node.now())));
-        let Either::Left((Ok(turn), _)) = select(turn, late).await else {
+        let permit = pin!(Arc::clone(&self.0).acquire_owned());
+        let late = pin!(context.world().sleep(deadline.0.since(context.now())));
+        let Either::Left((Ok(permit), _)) = select(permit, late).await else {
             return Err(busy());
         };
         // The simulator has no threads: there, time stands still meanwhile.
@@ -55,7 +55,7 @@ impl Functions {
         // The turn ends with the work, also when nobody waits for it any more.
         let done = runtime.spawn_blocking(move || {
             let done = work(sandbox);
-            drop(turn);
+            drop(permit);
             done
         });
         let done = done.await;

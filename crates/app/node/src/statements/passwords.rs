@@ -14,7 +14,7 @@ pub(crate) mod permits;
 
 pub(crate) use permits::at_once_max;
 
-use permits::Turns;
+use permits::Permits;
 use quorate_cluster::SaltedHash;
 use quorate_types::RequestError;
 use ring::hmac;
@@ -30,16 +30,16 @@ use tokio::sync::oneshot;
 const COST: u32 = 10;
 /// What a password is compared with when nobody has the name: nobody shall learn which names there
 /// are from how long the answer takes.
-const NOBODYS_HASH: &str = "$2a$10$N9qo8uLOickgx2ZMRZoMyeIjZAgcfl7p92ldGxad68LJZdL17lhWy";
+const DUMMY_HASH: &str = "$2a$10$N9qo8uLOickgx2ZMRZoMyeIjZAgcfl7p92ldGxad68LJZdL17lhWy";
 /// Hashes whose password was given lately, at most.
-const PROVEN_MAX: usize = 1_024;
+const VERIFIED_MAX: usize = 1_024;
 
 /// Bounds what passwords cost.
 #[derive(Debug)]
 pub(crate) struct Passwords {
     /// Known to this process only: with it, a password can be remembered without being kept.
     key: hmac::Key,
-    turns: Turns,
+    turns: Permits,
     known: Mutex<Known>,
 }
 
@@ -67,7 +67,7 @@ impl Passwords {
     pub(crate) fn new(secret: &[u8]) -> Self {
         Self {
             key: hmac::Key::new(hmac::HMAC_SHA256, secret),
-            turns: Turns::new(at_once_max()),
+            turns: Permits::new(at_once_max()),
             known: Mutex::default(),
         }
     }
@@ -98,7 +98,7 @@ impl Passwords {
             let parts = bcrypt::hash_with_salt(password, COST, salt).ok()?;
             SaltedHash::new(parts.format_for_version(bcrypt::Version::TwoA))
         };
-        let hashed = self.in_turn(attempt, true, work).await?;
+        let hashed = self.with_permit(attempt, true, work).await?;
         hashed.ok_or_else(|| {
             RequestError::Server("internal error: failed to hash the password".to_owned())
         })
@@ -111,7 +111,7 @@ impl Passwords {
         password: &str,
         hash: Option<&SaltedHash>,
     ) -> Result<bool, RequestError> {
-        let compared = hash.map_or(NOBODYS_HASH, SaltedHash::expose);
+        let compared = hash.map_or(DUMMY_HASH, SaltedHash::expose);
         // With the name in it, names that nobody has are compared one by one like those that somebody has.
         let digest = self.digest([attempt.name, compared, password]);
         loop {
@@ -153,14 +153,14 @@ impl Passwords {
         let _comparing = Comparing(self, digest);
         let (password, own_hash) = (password.to_owned(), hash.cloned());
         let work = move || {
-            let compared = own_hash.as_ref().map_or(NOBODYS_HASH, SaltedHash::expose);
+            let compared = own_hash.as_ref().map_or(DUMMY_HASH, SaltedHash::expose);
             // A hash that was given by hand may be none; then no password is its.
             bcrypt::verify(password, compared).unwrap_or(false) && own_hash.is_some()
         };
-        let is_right = self.in_turn(attempt, false, work).await?;
+        let is_right = self.with_permit(attempt, false, work).await?;
         let mut known = self.known();
         if let Some(hash) = hash.filter(|_| is_right) {
-            if known.proven.len() >= PROVEN_MAX {
+            if known.proven.len() >= VERIFIED_MAX {
                 known.proven.clear();
             }
             known.proven.insert(hash.expose().to_owned(), digest);
@@ -171,7 +171,7 @@ impl Passwords {
         Ok(is_right)
     }
 
-    async fn in_turn<T: Send + 'static>(
+    async fn with_permit<T: Send + 'static>(
         &self,
         attempt: Attempt<'_>,
         has_logged_in: bool,
@@ -179,8 +179,8 @@ impl Passwords {
     ) -> Result<T, RequestError> {
         // Which name it is stays secret: names that exist and names that do not wait alike.
         let [name, ..] = self.digest([attempt.name]);
-        let turn = self.turns.take(attempt.from, name, has_logged_in);
-        let turn = turn.await.ok_or_else(|| {
+        let permit = self.turns.take(attempt.from, name, has_logged_in);
+        let permit = permit.await.ok_or_else(|| {
             RequestError::Overloaded(
                 "too many login attempts are waiting for a password check; retry later".to_owned(),
             )
@@ -192,7 +192,7 @@ impl Passwords {
         // The turn ends with the work, also when nobody waits for it any more.
         let done = runtime.spawn_blocking(move || {
             let done = work();
-            drop(turn);
+            drop(permit);
             done
         });
         let done = done.await;
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_the_password_is_of_its_hash() {
+    async fn hash_matches_only_its_own_password() {
         let passwords = Passwords::new(b"key");
         let hash = hash(&passwords, "secret", 7).await;
         assert!(hash.expose().starts_with("$2a$10$"));
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_was_right_is_believed_at_once_until_the_hash_is_another() {
+    async fn verified_password_is_cached_until_the_hash_changes() {
         let passwords = Passwords::new(b"key");
         let old = hash(&passwords, "secret", 7).await;
         assert_eq!(passwords.is_of(ANN, "secret", Some(&old)).await, Ok(true));
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn many_who_give_the_same_password_wait_for_one_comparison() {
+    async fn concurrent_logins_with_the_same_password_share_one_verification() {
         let passwords = Passwords::new(b"key");
         let hash = hash(&passwords, "secret", 7).await;
         // Many more than may wait for a turn.
@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_waits_for_one_that_gave_up_compares_by_itself() {
+    fn waiter_verifies_the_password_itself_when_the_first_login_is_cancelled() {
         let mut builder = tokio::runtime::Builder::new_current_thread();
         let runtime = builder.max_blocking_threads(1).build().unwrap();
         runtime.block_on(async {

@@ -410,7 +410,7 @@ impl<W: World> Frontend for Executor<W> {
     ) -> Result<Login, RequestError> {
         // Logins have limits of their own, and keep nobody from asking. A node that was drained, or has left, still answers its operator.
         if self.waits_for().is_some() {
-            self.must_serve()?;
+            self.check_serving()?;
         }
         self.access().log_in(name, password, from).await
     }
@@ -528,7 +528,7 @@ impl<W: World> Drop for Counted<W> {
 }
 
 impl<W: World> Executor<W> {
-    fn must_serve(&self) -> Result<(), RequestError> {
+    fn check_serving(&self) -> Result<(), RequestError> {
         if self.is_serving() {
             return Ok(());
         }
@@ -560,7 +560,7 @@ impl<W: World> Executor<W> {
     /// Lets a request in, or refuses it: a queue that grows answers nobody in time.
     /// Whoever asks little is let in while others ask much.
     fn admit(&self, share: Option<&Share>) -> Result<Counted<W>, RequestError> {
-        self.must_serve()?;
+        self.check_serving()?;
         let in_flight = self.in_flight().fetch_add(1, Ordering::Relaxed);
         let counted = Counted(NodeContext::clone(self));
         let mut in_flight_max = self.config().requests_in_flight_max;

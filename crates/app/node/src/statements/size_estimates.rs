@@ -19,11 +19,11 @@ use quorate_types::TokenRange;
 
 /// Estimates the primary ranges of the tables that `commands` select. Other tables are not sampled.
 pub(crate) async fn size_estimates<W: World>(
-    node: &NodeContext<W>,
+    context: &NodeContext<W>,
     metadata: &Metadata,
     commands: &[ReadCommand],
 ) -> Vec<SizeEstimate> {
-    let primary = primary_fraction(metadata, node.me());
+    let primary = primary_fraction(metadata, context.me());
     let mut sizes = Vec::new();
     for keyspace in metadata.keyspaces.values() {
         for table in keyspace.tables.values() {
@@ -33,14 +33,14 @@ pub(crate) async fn size_estimates<W: World>(
             {
                 continue;
             }
-            let ranges = replicated_ranges(metadata, table, node.me());
+            let ranges = replicated_ranges(metadata, table, context.me());
             let replicated: f64 = ranges.iter().copied().map(TokenRange::fraction).sum();
             let share = if ranges.is_empty() {
                 0.0
             } else {
                 primary / replicated
             };
-            let estimate = sample(node, table, ranges).await;
+            let estimate = sample(context, table, ranges).await;
             sizes.push(SizeEstimate {
                 keyspace: table.keyspace.clone(),
                 table: table.name.clone(),
@@ -64,11 +64,11 @@ pub(super) fn replicated_ranges(
 
 /// Reports a table that cannot be read as empty, so that it does not hide the other tables.
 pub(super) async fn sample<W: World>(
-    node: &NodeContext<W>,
+    context: &NodeContext<W>,
     table: &TableSchema,
     ranges: Vec<TokenRange>,
 ) -> PartitionEstimate {
-    let estimate = node.engine().estimate_partitions(table.id, ranges).await;
+    let estimate = context.engine().estimate_partitions(table.id, ranges).await;
     estimate.unwrap_or_else(|error| {
         tracing::warn!(
             table = %table.full_name(),
@@ -81,34 +81,35 @@ pub(super) async fn sample<W: World>(
 
 #[cfg(test)]
 mod tests {
-    use crate::testing::Town;
+    use crate::testing::TestCluster;
     use crate::testing::with_nodes;
     use quorate_request::Outcome;
     use quorate_types::ConsistencyLevel;
     use std::fmt::Write;
 
     /// Creates `ks.wide` with ten rows in each partition, beside the empty table `ks.t`.
-    async fn fill(town: &Town, replicas: u32, partitions: u32) {
-        town.create_table(replicas, 86_400);
-        town.tell(&town.changed("CREATE TABLE ks.wide (k int, c int, PRIMARY KEY (k, c))"));
+    async fn fill(cluster: &TestCluster, replicas: u32, partitions: u32) {
+        cluster.create_table(replicas, 86_400);
+        cluster.tell(&cluster.changed("CREATE TABLE ks.wide (k int, c int, PRIMARY KEY (k, c))"));
         for k in 0..partitions {
             let mut batch = "BEGIN UNLOGGED BATCH ".to_owned();
             for c in 0..10 {
                 write!(batch, "INSERT INTO ks.wide (k, c) VALUES ({k}, {c}); ").unwrap();
             }
             batch.push_str("APPLY BATCH");
-            town.execute(1, &batch, ConsistencyLevel::All)
+            cluster
+                .execute(1, &batch, ConsistencyLevel::All)
                 .await
                 .unwrap();
         }
     }
 
     /// Adds up `partitions_count` over three nodes.
-    async fn total(town: &Town, from: &str) -> i64 {
+    async fn total(cluster: &TestCluster, from: &str) -> i64 {
         let query = format!("SELECT sum(partitions_count) FROM system.{from}");
         let mut total = 0;
         for node in 1..=3 {
-            let response = town.execute(node, &query, ConsistencyLevel::One).await;
+            let response = cluster.execute(node, &query, ConsistencyLevel::One).await;
             let Outcome::Rows(result) = response.unwrap().outcome else {
                 panic!("{query} returned no rows");
             };
@@ -121,30 +122,30 @@ mod tests {
     #[test]
     fn size_estimates_of_all_nodes_add_up_to_the_number_of_partitions() {
         for (replicas, partitions) in [(1, 200), (3, 200), (1, 4)] {
-            with_nodes(3, async |town| {
-                fill(town, replicas, partitions).await;
+            with_nodes(3, async |cluster| {
+                fill(cluster, replicas, partitions).await;
                 for from in [
                     "size_estimates",
                     "size_estimates WHERE keyspace_name = 'ks'",
                     "size_estimates WHERE keyspace_name = 'ks' AND table_name = 'wide'",
                     "table_estimates WHERE keyspace_name = 'ks' AND table_name = 'wide' AND range_type = 'primary'",
                 ] {
-                    let total = total(town, from).await;
+                    let total = total(cluster, from).await;
                     // Each node rounds its own part.
                     let error = total.abs_diff(i64::from(partitions));
                     assert!(error <= 1, "{from} with {replicas} replicas: {total}");
                 }
                 let empty = "size_estimates WHERE keyspace_name = 'ks' AND table_name = 't'";
-                assert_eq!(total(town, empty).await, 0);
+                assert_eq!(total(cluster, empty).await, 0);
             });
         }
     }
 
     #[test]
     fn tablestats_counts_all_partitions_that_the_node_replicates() {
-        with_nodes(3, async |town| {
-            fill(town, 3, 50).await;
-            let node = town.node(2);
+        with_nodes(3, async |cluster| {
+            fill(cluster, 3, 50).await;
+            let node = cluster.node(2);
             let metadata = node.current_metadata();
             let table = metadata.table("ks", "wide").unwrap();
             assert_eq!(node.estimate_partitions(table).await, 50);

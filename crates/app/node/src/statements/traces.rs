@@ -271,7 +271,7 @@ mod tests {
     use bytes::Bytes;
 
     #[test]
-    fn the_id_of_a_trace_names_its_node() {
+    fn trace_id_identifies_its_node() {
         let host = HostId(Uuid::from_u128(0x7788_0000_0000_0000_0000_1122_3344_5566));
         let id = event_id(1_700_000_000_000_000, 3, host.0);
         let target = ReadTarget::Partition(Bytes::copy_from_slice(id.as_bytes()));

@@ -40,7 +40,7 @@ const AT_ONCE: usize = 16;
 
 /// One search.
 struct Search<'a, W: World> {
-    node: &'a Reader<W>,
+    reader: &'a Reader<W>,
     request: &'a ReadRequest,
     keyspace: &'a Keyspace,
     command: &'a ReadCommand,
@@ -64,7 +64,7 @@ impl<W: World> Reader<W> {
         let pieces = Vec::from(ring_pieces(&request.metadata, keyspace, tokens, None));
         let mut block_for = 0;
         for (_, replicas) in &pieces {
-            let plan = self.plan_read(request, keyspace, replicas, self.who_is_up())?;
+            let plan = self.plan_read(request, keyspace, replicas, self.liveness_check())?;
             block_for = block_for.max(plan.contacts.len() as u32);
         }
         let read = NearestRead::new(&command, block_for > 1);
@@ -73,7 +73,7 @@ impl<W: World> Reader<W> {
         })?;
         let held = nearest.share.as_ref().map(Share::nothing);
         let search = Search {
-            node: self,
+            reader: self,
             request,
             keyspace,
             command: &command,
@@ -156,10 +156,10 @@ impl<W: World> Search<'_, W> {
         loop {
             let mut hosts = BTreeSet::new();
             for (_, replicas) in &self.pieces {
-                let is_up = self.node.who_is_up();
+                let is_up = self.reader.liveness_check();
                 let is_there = |host| is_up(host) && !failures.contains_key(&host);
                 match self
-                    .node
+                    .reader
                     .plan_read(self.request, self.keyspace, replicas, is_there)
                 {
                     Ok(plan) => hosts.extend(plan.contacts.iter().map(|one| one.host_id)),
@@ -172,8 +172,8 @@ impl<W: World> Search<'_, W> {
                 return Ok(());
             }
             let asked = join_all(hosts.iter().map(|host| self.ask(*host, command.clone())));
-            let left = self.request.deadline.remaining(self.node.now());
-            let time_is_up = pin!(self.node.world().sleep(left));
+            let left = self.request.deadline.remaining(self.reader.now());
+            let time_is_up = pin!(self.reader.world().sleep(left));
             let Either::Left((outcomes, _)) = select(pin!(asked), time_is_up).await else {
                 return Err(self.timeout().into());
             };
@@ -198,7 +198,7 @@ impl<W: World> Search<'_, W> {
         loop {
             let deadline = self.request.deadline;
             let reply = self
-                .node
+                .reader
                 .replica()
                 .read_from(host, &command, deadline)
                 .await?;
@@ -223,12 +223,12 @@ impl<W: World> Search<'_, W> {
     /// Reads at the level, to the end.
     async fn read(&self, replicas: &ReplicaSet, mut command: ReadCommand) -> Result<(), NotRead> {
         loop {
-            if self.request.deadline.has_passed(self.node.now()) {
+            if self.request.deadline.has_passed(self.reader.now()) {
                 return Err(self.timeout().into());
             }
-            let read = self
-                .node
-                .read_part(self.request, self.keyspace, replicas, command.clone());
+            let read =
+                self.reader
+                    .read_part(self.request, self.keyspace, replicas, command.clone());
             let (reply, part) = read.await?;
             let (found, receipt, held) = &mut *self.found();
             found.take_rows(&reply, |rows| self.filters.failing(rows))?;

@@ -1,6 +1,6 @@
 //! Reads of token ranges that lie on several sets of replicas.
 
-use crate::testing::Town;
+use crate::testing::TestCluster;
 use crate::testing::with_nodes;
 use bytes::Bytes;
 use quorate_cluster::Level;
@@ -20,7 +20,7 @@ use std::time::Duration;
 
 const DAY: u32 = 86_400;
 
-async fn page(town: &Town, page_size: u32) -> ResultSet {
+async fn page(cluster: &TestCluster, page_size: u32) -> ResultSet {
     let request = Execute {
         statement: Statement::Text("SELECT k FROM ks.t".to_owned()),
         values: Vec::new(),
@@ -30,7 +30,7 @@ async fn page(town: &Town, page_size: u32) -> ResultSet {
             ..Options::default()
         },
     };
-    match town.node(1).execute(request).await.unwrap().outcome {
+    match cluster.node(1).execute(request).await.unwrap().outcome {
         Outcome::Rows(rows) => rows,
         other => panic!("{other:?}"),
     }
@@ -38,33 +38,33 @@ async fn page(town: &Town, page_size: u32) -> ResultSet {
 
 #[test]
 fn deleted_rows_do_not_fill_a_page() {
-    with_nodes(3, async |town| {
-        town.create_table(1, DAY);
+    with_nodes(3, async |cluster| {
+        cluster.create_table(1, DAY);
         for key in 0..60 {
             let text = if key < 2 {
                 format!("INSERT INTO ks.t (k, v) VALUES ({key}, 1)")
             } else {
                 format!("DELETE FROM ks.t WHERE k = {key}")
             };
-            let written = town.execute(1, &text, ConsistencyLevel::One).await;
+            let written = cluster.execute(1, &text, ConsistencyLevel::One).await;
             written.unwrap();
         }
-        let all = page(town, 2).await;
+        let all = page(cluster, 2).await;
         assert_eq!(all.rows.len(), 2);
         assert!(all.paging_state.is_some(), "the page is full");
-        let short = page(town, 3).await;
+        let short = page(cluster, 3).await;
         assert_eq!((short.rows.len(), short.paging_state), (2, None));
-        let one = page(town, 1).await;
+        let one = page(cluster, 1).await;
         assert_eq!(one.rows.len(), 1);
         assert!(one.paging_state.is_some());
     });
 }
 
 #[test]
-fn drivers_learn_the_tokens() {
-    with_nodes(1, async |town| {
+fn system_tables_list_the_tokens_for_drivers() {
+    with_nodes(1, async |cluster| {
         let query = "SELECT tokens FROM system.local";
-        let answer = town.execute(1, query, ConsistencyLevel::One).await;
+        let answer = cluster.execute(1, query, ConsistencyLevel::One).await;
         let Outcome::Rows(found) = answer.unwrap().outcome else {
             panic!("no rows")
         };
@@ -73,21 +73,21 @@ fn drivers_learn_the_tokens() {
 }
 
 #[test]
-fn rows_of_a_table_that_was_truncated_are_not_read_by_an_old_plan() {
-    with_nodes(3, async |town| {
-        town.create_table(3, DAY);
+fn read_planned_before_a_truncation_returns_no_truncated_rows() {
+    with_nodes(3, async |cluster| {
+        cluster.create_table(3, DAY);
         let all = ConsistencyLevel::All;
         let insert = "INSERT INTO ks.t (k, v) VALUES (1, 1)";
-        town.execute(1, insert, all).await.unwrap();
-        assert_eq!(page(town, 10).await.rows.len(), 1);
-        let emptied = town.changed("TRUNCATE ks.t");
+        cluster.execute(1, insert, all).await.unwrap();
+        assert_eq!(page(cluster, 10).await.rows.len(), 1);
+        let emptied = cluster.changed("TRUNCATE ks.t");
         for number in [2, 3] {
-            Town::tell_one(&town.node(number), &emptied);
+            TestCluster::publish_on(&cluster.node(number), &emptied);
         }
-        let read = town.execute(1, "SELECT v FROM ks.t WHERE k = 1", all);
+        let read = cluster.execute(1, "SELECT v FROM ks.t WHERE k = 1", all);
         let told = async {
-            town.sleep(Duration::from_millis(50)).await;
-            Town::tell_one(&town.node(1), &emptied);
+            cluster.sleep(Duration::from_millis(50)).await;
+            TestCluster::publish_on(&cluster.node(1), &emptied);
         };
         let (read, ()) = futures_util::future::join(read, told).await;
         let Outcome::Rows(rows) = read.unwrap().outcome else {
@@ -98,7 +98,11 @@ fn rows_of_a_table_that_was_truncated_are_not_read_by_an_old_plan() {
 }
 
 /// Every row of a statement, by pages of this size, and how many pages there were.
-async fn every_page(town: &Town, text: &str, page_size: u32) -> (Vec<Option<Bytes>>, usize) {
+async fn every_page(
+    cluster: &TestCluster,
+    text: &str,
+    page_size: u32,
+) -> (Vec<Option<Bytes>>, usize) {
     let (mut found, mut pages, mut paging_state) = (Vec::new(), 0, None);
     loop {
         let request = Execute {
@@ -111,7 +115,7 @@ async fn every_page(town: &Town, text: &str, page_size: u32) -> (Vec<Option<Byte
                 ..Options::default()
             },
         };
-        let answer = town.node(1).execute(request).await.unwrap();
+        let answer = cluster.node(1).execute(request).await.unwrap();
         let Outcome::Rows(page) = answer.outcome else {
             panic!("no rows")
         };
@@ -127,62 +131,64 @@ async fn every_page(town: &Town, text: &str, page_size: u32) -> (Vec<Option<Byte
 
 #[test]
 fn aggregate_continues_on_the_next_page_when_its_last_read_runs_out_of_time() {
-    with_nodes(2, async |town| {
-        town.create_table(2, DAY);
-        town.tell(&town.changed("CREATE TABLE ks.big (k int, c int, v text, PRIMARY KEY (k, c))"));
+    with_nodes(2, async |cluster| {
+        cluster.create_table(2, DAY);
+        cluster.tell(
+            &cluster.changed("CREATE TABLE ks.big (k int, c int, v text, PRIMARY KEY (k, c))"),
+        );
         // Only two of these rows fit into the reply of a replica.
         let value = "x".repeat(600_000);
         for row in 0..12 {
             let insert = format!("INSERT INTO ks.big (k, c, v) VALUES (0, {row}, '{value}')");
-            let written = town.execute(1, &insert, ConsistencyLevel::All).await;
+            let written = cluster.execute(1, &insert, ConsistencyLevel::All).await;
             written.unwrap();
         }
         let count = "SELECT count(v) FROM ks.big WHERE k = 0";
         let twelve = [Some(Bytes::copy_from_slice(&12_i64.to_be_bytes()))];
-        assert_eq!(every_page(town, count, 100).await, (twelve.to_vec(), 1));
+        assert_eq!(every_page(cluster, count, 100).await, (twelve.to_vec(), 1));
 
         // The read timeout is 5 s. The third read of each page begins after 3.5 s and cannot finish.
-        town.set_latency(Duration::from_millis(1_750));
-        let (counted, pages) = every_page(town, count, 100).await;
+        cluster.set_latency(Duration::from_millis(1_750));
+        let (counted, pages) = every_page(cluster, count, 100).await;
         assert_eq!(counted, twelve);
         assert!(pages >= 3, "{pages} pages");
 
         // A page that has read nothing still fails.
-        town.set_latency(Duration::from_secs(6));
-        let failed = town.execute(1, count, ConsistencyLevel::All).await;
+        cluster.set_latency(Duration::from_secs(6));
+        let failed = cluster.execute(1, count, ConsistencyLevel::All).await;
         assert!(matches!(failed, Err(RequestError::ReadTimeout { .. })));
     });
 }
 
 /// Pieces of the ring are read side by side, more than are needed in the end.
 #[test]
-fn a_ring_in_many_pieces_is_read_in_order_and_nothing_twice() {
-    with_nodes(5, async |town| {
-        town.create_table(1, DAY);
+fn range_read_over_many_subranges_returns_each_row_once_in_order() {
+    with_nodes(5, async |cluster| {
+        cluster.create_table(1, DAY);
         for key in 0..300 {
             let insert = format!("INSERT INTO ks.t (k, v) VALUES ({key}, {})", key % 7);
             let one = ConsistencyLevel::One;
-            town.execute(1, &insert, one).await.unwrap();
+            cluster.execute(1, &insert, one).await.unwrap();
             if key % 3 == 0 {
                 let delete = format!("DELETE FROM ks.t WHERE k = {key}");
-                town.execute(1, &delete, one).await.unwrap();
+                cluster.execute(1, &delete, one).await.unwrap();
             }
         }
         let all = "SELECT k FROM ks.t";
-        let (expected, pages) = every_page(town, all, 1_000).await;
+        let (expected, pages) = every_page(cluster, all, 1_000).await;
         assert_eq!((expected.len(), pages), (200, 1));
         assert_eq!(expected.iter().collect::<BTreeSet<_>>().len(), 200);
         for page_size in [1, 7, 50, 199, 200] {
-            let (found, _) = every_page(town, all, page_size).await;
+            let (found, _) = every_page(cluster, all, page_size).await;
             assert_eq!(found, expected, "pages of {page_size}");
             let limited = format!("{all} LIMIT 90");
-            let (found, _) = every_page(town, &limited, page_size).await;
+            let (found, _) = every_page(cluster, &limited, page_size).await;
             assert_eq!(found, expected[..90], "pages of {page_size}");
             let filtered = format!("{all} WHERE v = 1 ALLOW FILTERING");
-            let (found, _) = every_page(town, &filtered, page_size).await;
+            let (found, _) = every_page(cluster, &filtered, page_size).await;
             let fits = (0..300).filter(|key| key % 3 != 0 && key % 7 == 1);
             assert_eq!(found.len(), fits.count(), "pages of {page_size}");
-            let (counted, _) = every_page(town, "SELECT count(*) FROM ks.t", page_size).await;
+            let (counted, _) = every_page(cluster, "SELECT count(*) FROM ks.t", page_size).await;
             assert_eq!(
                 counted,
                 [Some(Bytes::copy_from_slice(&200_i64.to_be_bytes()))]
@@ -192,19 +198,19 @@ fn a_ring_in_many_pieces_is_read_in_order_and_nothing_twice() {
 }
 
 #[test]
-fn the_nearest_rows_count_as_the_clients_memory_while_others_are_still_awaited() {
-    with_nodes(3, async |town| {
-        town.create_table(1, DAY);
+fn ann_rows_count_towards_client_memory_while_other_replies_are_pending() {
+    with_nodes(3, async |cluster| {
+        cluster.create_table(1, DAY);
         let table = "CREATE TABLE ks.near (k int PRIMARY KEY, v vector<float, 2>, t text)";
-        let mut metadata = town.changed(table);
+        let mut metadata = cluster.changed(table);
         metadata.level = Level::NEWEST;
-        town.tell(&metadata);
-        town.tell(&town.changed("CREATE INDEX ON ks.near (v) USING 'sai'"));
+        cluster.tell(&metadata);
+        cluster.tell(&cluster.changed("CREATE INDEX ON ks.near (v) USING 'sai'"));
         let long = "x".repeat(10_000);
         for key in 0..30 {
             let text =
                 format!("INSERT INTO ks.near (k, v, t) VALUES ({key}, [1, {key}], '{long}')");
-            let written = town.execute(1, &text, ConsistencyLevel::One).await;
+            let written = cluster.execute(1, &text, ConsistencyLevel::One).await;
             written.unwrap();
         }
         let share = Memory::new(64 << 20).share();
@@ -218,7 +224,7 @@ fn the_nearest_rows_count_as_the_clients_memory_while_others_are_still_awaited()
                 ..Options::default()
             },
         };
-        let (node, mut most) = (town.node(1), 0);
+        let (node, mut most) = (cluster.node(1), 0);
         let mut search = pin!(node.execute(request));
         let watched = poll_fn(|context| {
             most = most.max(share.used());

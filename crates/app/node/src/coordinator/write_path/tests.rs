@@ -3,7 +3,7 @@
 use super::*;
 use crate::NodeConfig;
 use crate::testing::Faults;
-use crate::testing::Town;
+use crate::testing::TestCluster;
 use crate::testing::host;
 use crate::testing::with_config;
 use crate::testing::with_nodes;
@@ -16,14 +16,15 @@ use std::time::Duration;
 const WEEK: u32 = 7 * 86_400;
 
 #[test]
-fn a_node_that_stops_leaves_hints_for_replicas_that_are_late() {
-    with_nodes(3, async |town| {
-        town.create_table(3, WEEK);
-        let node = town.node(1);
-        town.silence(3, true);
+fn stopping_node_stores_hints_for_late_replicas() {
+    with_nodes(3, async |cluster| {
+        cluster.create_table(3, WEEK);
+        let node = cluster.node(1);
+        cluster.silence(3, true);
         for key in 0..10 {
             let text = format!("INSERT INTO ks.t (k, v) VALUES ({key}, 1)");
-            town.execute(1, &text, ConsistencyLevel::Quorum)
+            cluster
+                .execute(1, &text, ConsistencyLevel::Quorum)
                 .await
                 .unwrap();
         }
@@ -36,41 +37,42 @@ fn a_node_that_stops_leaves_hints_for_replicas_that_are_late() {
 }
 
 #[test]
-fn a_replica_that_does_not_answer_in_time_gets_a_hint() {
-    with_nodes(3, async |town| {
-        town.create_table(3, WEEK);
-        let node = town.node(1);
-        town.silence(3, true);
-        town.execute(1, "DELETE FROM ks.t WHERE k = 1", ConsistencyLevel::Quorum)
+fn replica_that_times_out_gets_a_hint() {
+    with_nodes(3, async |cluster| {
+        cluster.create_table(3, WEEK);
+        let node = cluster.node(1);
+        cluster.silence(3, true);
+        cluster
+            .execute(1, "DELETE FROM ks.t WHERE k = 1", ConsistencyLevel::Quorum)
             .await
             .unwrap();
         assert_eq!(node.engine().hints_for(host(3)), 0);
-        town.sleep(node.config().write_timeout * 2).await;
+        cluster.sleep(node.config().write_timeout * 2).await;
         assert_eq!(node.engine().hints_for(host(3)), 1);
     });
 }
 
 #[test]
-fn a_node_whose_own_log_is_late_keeps_no_hint_for_itself() {
-    with_nodes(3, async |town| {
-        town.create_table(3, WEEK);
-        let node = town.node(1);
+fn node_with_a_slow_commit_log_stores_no_hint_for_itself() {
+    with_nodes(3, async |cluster| {
+        cluster.create_table(3, WEEK);
+        let node = cluster.node(1);
         node.engine().set_faults(Faults {
             writes_stall: true,
             ..Faults::default()
         });
         let write = "INSERT INTO ks.t (k, v) VALUES (1, 1)";
-        let written = town.execute(1, write, ConsistencyLevel::Quorum);
+        let written = cluster.execute(1, write, ConsistencyLevel::Quorum);
         written.await.unwrap();
-        town.sleep(node.config().write_timeout * 2).await;
+        cluster.sleep(node.config().write_timeout * 2).await;
         assert_eq!(node.engine().hints_for(host(1)), 0);
     });
 }
 
 #[test]
-fn a_receipt_says_who_had_acknowledged_when_the_client_could_be_answered() {
-    with_nodes(3, async |town| {
-        town.create_table(3, WEEK);
+fn receipt_lists_the_replicas_that_had_acknowledged_at_reply_time() {
+    with_nodes(3, async |cluster| {
+        cluster.create_table(3, WEEK);
         let write = Execute {
             statement: Statement::Text("INSERT INTO ks.t (k, v) VALUES (1, 1)".to_owned()),
             values: Vec::new(),
@@ -82,7 +84,13 @@ fn a_receipt_says_who_had_acknowledged_when_the_client_could_be_answered() {
             },
         };
         // Here all three acknowledge before the client's request goes on.
-        let receipt = town.node(1).execute(write).await.unwrap().receipt.unwrap();
+        let receipt = cluster
+            .node(1)
+            .execute(write)
+            .await
+            .unwrap()
+            .receipt
+            .unwrap();
         let replicas = receipt.replicas.iter();
         let said = replicas.filter(|replica| replica.answer.is_some()).count();
         assert_eq!((receipt.answered, said), (2, 2));
@@ -90,50 +98,50 @@ fn a_receipt_says_who_had_acknowledged_when_the_client_could_be_answered() {
 }
 
 #[test]
-fn a_write_by_an_old_plan_is_planned_again() {
-    with_nodes(3, async |town| {
-        let table = town.create_table(3, WEEK).id;
+fn write_with_a_stale_plan_is_replanned() {
+    with_nodes(3, async |cluster| {
+        let table = cluster.create_table(3, WEEK).id;
         let insert = |key| format!("INSERT INTO ks.t (k, v) VALUES ({key}, 1)");
         let quorum = ConsistencyLevel::Quorum;
-        town.execute(1, &insert(1), quorum).await.unwrap();
-        let emptied = town.changed("TRUNCATE ks.t");
+        cluster.execute(1, &insert(1), quorum).await.unwrap();
+        let emptied = cluster.changed("TRUNCATE ks.t");
         for number in [2, 3] {
-            Town::tell_one(&town.node(number), &emptied);
+            TestCluster::publish_on(&cluster.node(number), &emptied);
         }
         let text = insert(2);
-        let written = town.execute(1, &text, quorum);
+        let written = cluster.execute(1, &text, quorum);
         let told = async {
-            town.sleep(Duration::from_millis(50)).await;
-            assert_eq!(town.node(2).engine().count(table), 0, "refused");
-            Town::tell_one(&town.node(1), &emptied);
+            cluster.sleep(Duration::from_millis(50)).await;
+            assert_eq!(cluster.node(2).engine().count(table), 0, "refused");
+            TestCluster::publish_on(&cluster.node(1), &emptied);
         };
         let (written, ()) = futures_util::future::join(written, told).await;
         written.unwrap();
-        town.sleep(Duration::from_millis(50)).await;
-        for node in town.nodes() {
+        cluster.sleep(Duration::from_millis(50)).await;
+        for node in cluster.nodes() {
             assert_eq!(node.engine().count(table), 1);
         }
     });
 }
 
 #[test]
-fn a_replica_has_half_of_the_timeout_to_learn_what_a_write_was_planned_by() {
+fn replica_waits_half_of_the_timeout_for_the_epoch_of_a_write() {
     let config = NodeConfig {
         write_timeout: Duration::from_secs(8),
         read_timeout: Duration::from_secs(8),
         ..NodeConfig::default()
     };
     for (seconds, is_written) in [(3, true), (5, false)] {
-        with_config(2, 0, &config, async |town| {
-            town.create_table(2, WEEK);
-            let newer = town.changed("ALTER TABLE ks.t ADD w int");
-            Town::tell_one(&town.node(1), &newer);
+        with_config(2, 0, &config, async |cluster| {
+            cluster.create_table(2, WEEK);
+            let newer = cluster.changed("ALTER TABLE ks.t ADD w int");
+            TestCluster::publish_on(&cluster.node(1), &newer);
             let learning = async {
-                town.sleep(Duration::from_secs(seconds)).await;
-                Town::tell_one(&town.node(2), &newer);
+                cluster.sleep(Duration::from_secs(seconds)).await;
+                TestCluster::publish_on(&cluster.node(2), &newer);
             };
             let text = "INSERT INTO ks.t (k, w) VALUES (1, 1)";
-            let writing = town.execute(1, text, ConsistencyLevel::All);
+            let writing = cluster.execute(1, text, ConsistencyLevel::All);
             let (written, ()) = futures_util::future::join(writing, learning).await;
             assert_eq!(written.is_ok(), is_written, "{written:?}");
         });

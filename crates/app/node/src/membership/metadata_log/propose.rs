@@ -61,9 +61,9 @@ impl<W: World> MetadataService<W> {
         &self,
         transformation: Transformation,
     ) -> Result<(Change, Arc<Metadata>), CommitError> {
-        let node = self.clone();
+        let service = self.clone();
         let outcome = self
-            .on_own_task(async move { node.settle(transformation).await })
+            .on_own_task(async move { service.settle(transformation).await })
             .await;
         outcome.unwrap_or_else(|| Err(CommitError::Disk("the node is shutting down".to_owned())))
     }
@@ -137,7 +137,7 @@ impl<W: World> MetadataService<W> {
 
     /// No entry may leave the log to replicas of which too few are there: nobody could write the next one.
     pub(super) fn check_can_decide(&self, replicas: &BTreeSet<HostId>) -> Result<(), CommitError> {
-        let is_up = self.who_is_up();
+        let is_up = self.liveness_check();
         let up = replicas.iter().filter(|host| is_up(**host)).count();
         let needed = replicas.len() / 2 + 1;
         if up >= needed {
@@ -190,7 +190,7 @@ impl<W: World> MetadataService<W> {
         let mut proposer = Proposer::new(slot, ballot, acceptors, entry);
         let (sender, replies) = mpsc::unbounded_channel();
         let mut round = Round {
-            node: self.clone(),
+            service: self.clone(),
             slot,
             sender,
             replies,
@@ -219,7 +219,7 @@ impl<W: World> MetadataService<W> {
                 Action::Chosen { value, .. } => {
                     *seen = proposer.ballot_max();
                     self.learn(slot, value.clone()).await?;
-                    self.tell_everybody(slot, &value);
+                    self.broadcast_decision(slot, &value);
                     return Ok(Proposed::Decided);
                 }
                 Action::Preempted { .. } => {
@@ -248,7 +248,7 @@ impl<W: World> MetadataService<W> {
         }
     }
 
-    fn tell_everybody(&self, slot: Epoch, value: &Bytes) {
+    fn broadcast_decision(&self, slot: Epoch, value: &Bytes) {
         let metadata = self.current_metadata();
         for node in metadata
             .present_nodes()
@@ -271,11 +271,11 @@ impl<W: World> MetadataService<W> {
         let ends = self.now().after(ROUND_TIMEOUT).min(deadline.0);
         let metadata = self.current_metadata();
         let all = metadata.present_nodes().map(|node| node.host_id);
-        self.who_knows(epoch, all, Deadline(ends)).await;
+        self.peers_at_epoch(epoch, all, Deadline(ends)).await;
     }
 
     /// Has those of these nodes that are up take an epoch into use, and gives who has.
-    pub(crate) async fn who_knows(
+    pub(crate) async fn peers_at_epoch(
         &self,
         epoch: Epoch,
         hosts: impl Iterator<Item = HostId>,
@@ -350,7 +350,7 @@ impl Proposed {
 
 /// The messages of one round.
 struct Round<W: World> {
-    node: MetadataService<W>,
+    service: MetadataService<W>,
     slot: Epoch,
     sender: mpsc::UnboundedSender<(HostId, Option<Reply>)>,
     replies: mpsc::UnboundedReceiver<(HostId, Option<Reply>)>,
@@ -362,12 +362,13 @@ struct Round<W: World> {
 impl<W: World> Round<W> {
     fn send(&mut self, to: BTreeSet<HostId>, request: &Request) {
         for host in to {
-            let (node, request, deadline) = (self.node.clone(), request.clone(), self.deadline);
+            let (service, request, deadline) =
+                (self.service.clone(), request.clone(), self.deadline);
             let slot = self.slot;
             let sender = self.sender.clone();
             self.owing += 1;
-            self.node.world().spawn(async move {
-                let reply = node.ask_acceptor(host, slot, request, deadline).await;
+            self.service.world().spawn(async move {
+                let reply = service.ask_acceptor(host, slot, request, deadline).await;
                 // The round may be over.
                 let _ = sender.send((host, reply));
             });
@@ -379,8 +380,8 @@ impl<W: World> Round<W> {
         if self.owing == 0 {
             return None;
         }
-        let remaining = self.deadline.remaining(self.node.now());
-        let timer = Box::pin(self.node.world().sleep(remaining));
+        let remaining = self.deadline.remaining(self.service.now());
+        let timer = Box::pin(self.service.world().sleep(remaining));
         let next = Box::pin(self.replies.recv());
         match select(next, timer).await {
             Either::Left((reply, _)) => {

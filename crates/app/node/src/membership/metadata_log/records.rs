@@ -151,7 +151,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_log_survives_its_file_and_a_cut_one_is_refused() {
+    fn log_file_round_trips_and_a_truncated_one_is_rejected() {
         let mut file = LogFile::renewed(Epoch(3), Epoch(5));
         file.note(Record::Entry {
             slot: Epoch(4),

@@ -51,27 +51,28 @@ impl Ceiling {
         self.at_start
     }
 
-    pub(super) fn can_cover<W: World>(&self, node: &LocalReplica<W>, micros: u64) -> bool {
-        micros <= self.known() || micros <= unix_micros(node).saturating_add(Self::AHEAD_MICROS_MAX)
+    pub(super) fn can_cover<W: World>(&self, replica: &LocalReplica<W>, micros: u64) -> bool {
+        micros <= self.known()
+            || micros <= unix_micros(replica).saturating_add(Self::AHEAD_MICROS_MAX)
     }
 
     /// Completes when promises up to a moment are covered. The usual one is, long before it comes.
     pub(super) async fn cover<W: World>(
         &self,
-        node: &LocalReplica<W>,
+        replica: &LocalReplica<W>,
         micros: u64,
     ) -> Result<(), String> {
         if micros.saturating_add(LEFT_MICROS_MIN) <= self.known() {
             return Ok(());
         }
         if micros > self.known() {
-            return self.raise(node, micros).await;
+            return self.raise(replica, micros).await;
         }
         if self.turn.try_lock().is_ok() {
-            let node = node.clone();
-            node.world().clone().spawn(async move {
-                let ceiling = &node.inner().registers.ceiling;
-                if let Err(why) = ceiling.raise(&node, micros + LEFT_MICROS_MIN).await {
+            let replica = replica.clone();
+            replica.world().clone().spawn(async move {
+                let ceiling = &replica.inner().registers.ceiling;
+                if let Err(why) = ceiling.raise(&replica, micros + LEFT_MICROS_MIN).await {
                     tracing::warn!(why, "failed to store the upper bound of Paxos ballots; LWTs on this node may fail");
                 }
             });
@@ -79,14 +80,16 @@ impl Ceiling {
         Ok(())
     }
 
-    async fn raise<W: World>(&self, node: &LocalReplica<W>, micros: u64) -> Result<(), String> {
+    async fn raise<W: World>(&self, replica: &LocalReplica<W>, micros: u64) -> Result<(), String> {
         let _turn = self.turn.lock().await;
         if micros <= self.known() {
             return Ok(());
         }
-        let next = micros.max(unix_micros(node)).saturating_add(AHEAD_MICROS);
+        let next = micros
+            .max(unix_micros(replica))
+            .saturating_add(AHEAD_MICROS);
         let bytes = Bytes::copy_from_slice(&next.to_be_bytes());
-        node.world().persist_blob(BLOB, bytes).await?;
+        replica.world().persist_blob(BLOB, bytes).await?;
         self.known.store(next, Ordering::Release);
         Ok(())
     }

@@ -13,12 +13,12 @@ const COUNT_MAX: usize = 262_144;
 
 /// The fates of requests that were decided here, by their names and so by age.
 #[derive(Debug, Default)]
-pub(super) struct KnownFates {
+pub(super) struct OutcomeCache {
     fates: BTreeMap<RequestId, Fate>,
     remembers_since: u64,
 }
 
-impl KnownFates {
+impl OutcomeCache {
     pub(super) fn note(&mut self, fates: Fates, now_micros: u64) {
         self.fates.extend(fates);
         let kept = u64::try_from(KEPT.as_micros()).unwrap_or(u64::MAX);
@@ -57,8 +57,8 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_are_forgotten_and_that_is_known() {
-        let mut known = KnownFates::default();
+    fn oldest_outcomes_are_evicted_and_the_horizon_advances() {
+        let mut known = OutcomeCache::default();
         known.note(vec![(id(10), Fate::Applied), (id(20), Fate::Refused)], 30);
         assert_eq!(
             (known.of(id(10)), known.remembers_since()),

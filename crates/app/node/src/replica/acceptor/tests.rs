@@ -36,10 +36,10 @@ fn ballot(node: &Node<TestWorld>, later: i64) -> Ballot {
 }
 
 #[test]
-fn nothing_is_promised_twice() {
-    with_nodes(1, async |town| {
-        let place = place(town.create_table(1, DAY).id);
-        let node = town.node(1);
+fn ballot_is_not_promised_twice() {
+    with_nodes(1, async |cluster| {
+        let place = place(cluster.create_table(1, DAY).id);
+        let node = cluster.node(1);
         let registers = &node.replica().inner().registers;
         let first = ballot(&node, 10);
         registers
@@ -68,17 +68,17 @@ fn nothing_is_promised_twice() {
 }
 
 #[test]
-fn all_that_may_have_been_promised_is_when_it_starts_again() {
-    with_nodes(1, async |town| {
-        let place = place(town.create_table(1, DAY).id);
-        let node = town.node(1);
+fn restart_treats_all_ballots_up_to_the_ceiling_as_promised() {
+    with_nodes(1, async |cluster| {
+        let place = place(cluster.create_table(1, DAY).id);
+        let node = cluster.node(1);
         let first = ballot(&node, 10);
         let registers = &node.replica().inner().registers;
         registers
             .prepare(node.replica(), asked(&place, first))
             .await
             .unwrap();
-        let again = Registers::open(node.world()).unwrap();
+        let again = Acceptor::open(node.world()).unwrap();
         let refused = again
             .prepare(node.replica(), asked(&place, ballot(&node, 11)))
             .await;
@@ -92,18 +92,18 @@ fn all_that_may_have_been_promised_is_when_it_starts_again() {
 }
 
 #[test]
-fn a_promise_of_the_far_future_stands_in_the_partition() {
-    with_nodes(1, async |town| {
-        let place = place(town.create_table(1, DAY).id);
-        let node = town.node(1);
+fn promise_far_in_the_future_is_stored_in_the_partition() {
+    with_nodes(1, async |cluster| {
+        let place = place(cluster.create_table(1, DAY).id);
+        let node = cluster.node(1);
         let far = ballot(&node, 1_000_000_000_000);
         let registers = &node.replica().inner().registers;
         registers
             .prepare(node.replica(), asked(&place, far))
             .await
             .unwrap();
-        town.sleep(Duration::from_secs(5)).await;
-        let again = Registers::open(node.world()).unwrap();
+        cluster.sleep(Duration::from_secs(5)).await;
+        let again = Acceptor::open(node.world()).unwrap();
         let refused = again
             .prepare(node.replica(), asked(&place, ballot(&node, 0)))
             .await;
@@ -120,10 +120,10 @@ fn a_promise_of_the_far_future_stands_in_the_partition() {
 }
 
 #[test]
-fn old_promises_leave_memory_and_still_hold() {
-    with_nodes(1, async |town| {
-        let table = town.create_table(1, DAY).id;
-        let node = town.node(1);
+fn evicted_promises_are_still_honoured() {
+    with_nodes(1, async |cluster| {
+        let table = cluster.create_table(1, DAY).id;
+        let node = cluster.node(1);
         let registers = &node.replica().inner().registers;
         let first = ballot(&node, 0);
         let of = |key: u32| Place {
@@ -136,7 +136,7 @@ fn old_promises_leave_memory_and_still_hold() {
                 .await
                 .unwrap();
         }
-        town.sleep(PROMISE_KEPT * 2).await;
+        cluster.sleep(PROMISE_KEPT * 2).await;
         registers
             .prepare(node.replica(), asked(&of(u32::MAX), ballot(&node, 0)))
             .await
@@ -150,10 +150,10 @@ fn old_promises_leave_memory_and_still_hold() {
 }
 
 #[test]
-fn very_many_promises_do_not_fill_the_memory() {
-    with_nodes(1, async |town| {
-        let table = town.create_table(1, DAY).id;
-        let node = town.node(1);
+fn number_of_promises_in_memory_is_bounded() {
+    with_nodes(1, async |cluster| {
+        let table = cluster.create_table(1, DAY).id;
+        let node = cluster.node(1);
         let now = unix_micros(node.context());
         let mut open = Open {
             registers: HashMap::new(),
@@ -185,10 +185,10 @@ fn very_many_promises_do_not_fill_the_memory() {
 }
 
 #[test]
-fn nothing_else_of_a_message_stays_in_memory() {
-    with_nodes(1, async |town| {
-        let table = town.create_table(1, DAY).id;
-        let node = town.node(1);
+fn promise_does_not_retain_the_buffer_of_its_message() {
+    with_nodes(1, async |cluster| {
+        let table = cluster.create_table(1, DAY).id;
+        let node = cluster.node(1);
         let message = Bytes::from(vec![7; 1 << 20]);
         let place = Place {
             key: message.slice(..4),
@@ -206,20 +206,20 @@ fn nothing_else_of_a_message_stays_in_memory() {
 
 /// A clock that is behind when a node starts must not make it believe that it remembers.
 #[test]
-fn what_was_forgotten_is_known_when_the_clock_is_set_right() {
-    with_nodes(1, async |town| {
-        let place = place(town.create_table(1, DAY).id);
-        let node = town.node(1);
+fn outcome_horizon_is_correct_after_the_clock_is_corrected() {
+    with_nodes(1, async |cluster| {
+        let place = place(cluster.create_table(1, DAY).id);
+        let node = cluster.node(1);
         let registers = &node.replica().inner().registers;
         let first = ballot(&node, 0);
         registers
             .prepare(node.replica(), asked(&place, first))
             .await
             .unwrap();
-        town.set_clocks_behind(Duration::from_mins(1));
-        let again = Registers::open(node.world()).unwrap();
-        town.sleep(Duration::from_secs(5)).await;
-        town.set_clocks_behind(Duration::ZERO);
+        cluster.set_clocks_behind(Duration::from_mins(1));
+        let again = Acceptor::open(node.world()).unwrap();
+        cluster.sleep(Duration::from_secs(5)).await;
+        cluster.set_clocks_behind(Duration::ZERO);
         let given = again
             .prepare(node.replica(), asked(&place, ballot(&node, 0)))
             .await;

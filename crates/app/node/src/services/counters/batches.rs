@@ -2,8 +2,8 @@
 
 use super::CounterService;
 use crate::World;
-use crate::context::detach_on_drop::GoOn;
-use crate::context::detach_on_drop::Unbroken;
+use crate::context::detach_on_drop::Detach;
+use crate::context::detach_on_drop::DetachOnDrop;
 use crate::services::counters::cache::Era;
 use crate::services::counters::catch_up;
 use bytes::Bytes;
@@ -47,7 +47,7 @@ use tokio::sync::oneshot;
 /// Tombstones after which a leader refuses to read the counters that it shall change.
 const TOMBSTONES_MAX: u32 = 100_000;
 /// Rows that are counted together, but for the last request's.
-const TURN_ROWS_MAX: usize = 1_000;
+const BATCH_ROWS_MAX: usize = 1_000;
 /// Wishes that wait for one partition.
 const WAITING_MAX: usize = 10_000;
 
@@ -56,25 +56,25 @@ pub(super) type Place = (TableId, Bytes);
 
 /// Partitions whose turn it is, with what waits for the next one.
 #[derive(Debug, Default)]
-pub(super) struct Turns(Mutex<BTreeMap<Place, Line>>);
+pub(super) struct BatchQueues(Mutex<BTreeMap<Place, Queue>>);
 
 #[derive(Debug, Default)]
-struct Line {
+struct Queue {
     waiting: Vec<Waiting>,
     /// The first turn, as long as it is in the hands of whoever asked for it.
-    first: Option<Arc<dyn GoOn>>,
+    first: Option<Arc<dyn Detach>>,
 }
 
 #[derive(Debug)]
 struct Waiting {
-    wish: Wish,
+    wish: IncrementRequest,
     deadline: Deadline,
-    tell: oneshot::Sender<Told>,
+    tell: oneshot::Sender<IncrementResult>,
 }
 
 /// What is wished of a partition.
 #[derive(Debug)]
-pub(super) enum Wish {
+pub(super) enum IncrementRequest {
     /// That these are counted; once, if they have a name.
     Count(Increments, Option<Attempt>),
     /// That no earlier attempt is counted.
@@ -83,7 +83,7 @@ pub(super) enum Wish {
 
 /// What came of it.
 #[derive(Debug)]
-pub(super) enum Told {
+pub(super) enum IncrementResult {
     /// What is counted, now or by an earlier attempt: the other replicas are to hear it.
     Counted(EncodedMutation),
     /// No earlier attempt will be counted here.
@@ -96,32 +96,32 @@ pub(super) enum Told {
     Failed(String),
 }
 
-impl Turns {
+impl BatchQueues {
     /// Puts a wish in line; whoever finds no line takes the first turn itself.
     pub(super) fn wait<W: World>(
         &self,
-        node: &CounterService<W>,
+        service: &CounterService<W>,
         place: Place,
-        wish: Wish,
+        wish: IncrementRequest,
         deadline: Deadline,
-    ) -> impl Future<Output = Told> + use<W> {
+    ) -> impl Future<Output = IncrementResult> + use<W> {
         let given_up = || {
-            Told::Failed(
+            IncrementResult::Failed(
                 "the counter update timed out in the queue, or the node is shutting down"
                     .to_owned(),
             )
         };
         let (tell, told) = oneshot::channel();
         let first = {
-            let mut turns = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-            let mut line = match turns.entry(place) {
+            let mut queues = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut line = match queues.entry(place) {
                 btree_map::Entry::Occupied(line) => line,
                 btree_map::Entry::Vacant(line) => {
-                    let turn = first_turn(node.clone(), line.key().clone(), wish);
-                    let turn = Unbroken::new(node.world().clone(), turn);
-                    line.insert(Line {
+                    let turn = run_first_batch(service.clone(), line.key().clone(), wish);
+                    let turn = DetachOnDrop::new(service.world().clone(), turn);
+                    line.insert(Queue {
                         first: Some(turn.handle()),
-                        ..Line::default()
+                        ..Queue::default()
                     });
                     return Either::Left(turn.map(move |told| told.unwrap_or_else(given_up)));
                 }
@@ -136,21 +136,21 @@ impl Turns {
             } else {
                 let why = "too many counter updates are queued for this partition".to_owned();
                 // The receiver is here.
-                let _ = tell.send(Told::Refused(why));
+                let _ = tell.send(IncrementResult::Refused(why));
             }
             line.first.take()
         };
         if let Some(first) = first {
             // Others depend on it now.
-            first.go_on_alone();
+            first.detach();
         }
         Either::Right(told.map(move |told| told.unwrap_or_else(|_| given_up())))
     }
 
-    /// What waits for a partition, up to [`TURN_ROWS_MAX`]; nothing ends its line.
+    /// What waits for a partition, up to [`BATCH_ROWS_MAX`]; nothing ends its line.
     fn next(&self, place: &Place, now: Monotonic) -> Vec<Waiting> {
-        let mut turns = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let Some(line) = turns.get_mut(place) else {
+        let mut queues = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let Some(line) = queues.get_mut(place) else {
             return Vec::new();
         };
         // Nobody waits any more for what is too late; it is not counted.
@@ -162,65 +162,72 @@ impl Turns {
             // Of two attempts the second has to see the first one's record.
             let name = one.wish.attempt().map(|attempt| attempt.operation);
             let is_first = name.is_none_or(|name| names.insert(name));
-            let has_room = rows < TURN_ROWS_MAX && is_first;
+            let has_room = rows < BATCH_ROWS_MAX && is_first;
             rows += match &one.wish {
-                Wish::Count(increments, _) => increments.suffixes().count(),
-                Wish::Promise(..) => 1,
+                IncrementRequest::Count(increments, _) => increments.suffixes().count(),
+                IncrementRequest::Promise(..) => 1,
             };
             has_room
         };
         let count = line.waiting.iter().take_while(fits).count();
         let waiting: Vec<Waiting> = line.waiting.drain(..count).collect();
         if waiting.is_empty() {
-            turns.remove(place);
+            queues.remove(place);
         }
         waiting
     }
 }
 
 /// Does what is wished first, and leaves what waits by then to a task of its own.
-async fn first_turn<W: World>(node: CounterService<W>, place: Place, wish: Wish) -> Told {
-    let told = take_turn(&node, &place, &[wish]).await.pop();
-    let waiting = node.inner().counters.turns.next(&place, node.now());
+async fn run_first_batch<W: World>(
+    service: CounterService<W>,
+    place: Place,
+    wish: IncrementRequest,
+) -> IncrementResult {
+    let told = run_batch(&service, &place, &[wish]).await.pop();
+    let waiting = service.inner().counters.queues.next(&place, service.now());
     if !waiting.is_empty() {
-        let world = node.world().clone();
-        world.spawn(take_turns(node, place, waiting));
+        let world = service.world().clone();
+        world.spawn(run_batches(service, place, waiting));
     }
     told.unwrap_or_else(|| {
-        Told::Failed("internal error: the counter update ended without a result".to_owned())
+        IncrementResult::Failed(
+            "internal error: the counter update ended without a result".to_owned(),
+        )
     })
 }
 
 /// Does what waits for a partition, turn by turn, until nothing does.
-async fn take_turns<W: World>(node: CounterService<W>, place: Place, first: Vec<Waiting>) {
+async fn run_batches<W: World>(service: CounterService<W>, place: Place, first: Vec<Waiting>) {
     let mut waiting = first;
     while !waiting.is_empty() {
-        let (wishes, tells): (Vec<Wish>, Vec<_>) =
+        let (wishes, tells): (Vec<IncrementRequest>, Vec<_>) =
             waiting.into_iter().map(|one| (one.wish, one.tell)).unzip();
-        let told = take_turn(&node, &place, &wishes).await;
+        let told = run_batch(&service, &place, &wishes).await;
         for (tell, told) in tells.into_iter().zip(told) {
             // Whoever asked may have gone.
             let _ = tell.send(told);
         }
-        waiting = node.inner().counters.turns.next(&place, node.now());
+        waiting = service.inner().counters.queues.next(&place, service.now());
     }
 }
 
 /// Does what is wished together, and says what came of each wish.
-async fn take_turn<W: World>(
-    node: &CounterService<W>,
+async fn run_batch<W: World>(
+    service: &CounterService<W>,
     place: &Place,
-    wishes: &[Wish],
-) -> Vec<Told> {
+    wishes: &[IncrementRequest],
+) -> Vec<IncrementResult> {
     let counted = async {
         loop {
-            let epoch = node.epoch();
-            match count(node, place, wishes).await {
+            let epoch = service.epoch();
+            match count(service, place, wishes).await {
                 Ok(told) => return Ok(told),
-                Err(Trouble::Failed(why)) => return Err(why),
-                Err(Trouble::Truncated) => {
-                    node.metadata_service()
-                        .follow_to(node.me(), epoch.next())
+                Err(BatchError::Failed(why)) => return Err(why),
+                Err(BatchError::Truncated) => {
+                    service
+                        .metadata_service()
+                        .follow_to(service.me(), epoch.next())
                         .await
                 }
             };
@@ -233,20 +240,20 @@ async fn take_turn<W: World>(
         .unwrap_or_else(|_| Err("internal error: a batch of counter updates panicked".to_owned()));
     outcome.unwrap_or_else(|why| {
         // Whatever was tried may be there or not.
-        node.inner().counters.known.forget();
-        let failed = wishes.iter().map(|_| Told::Failed(why.clone()));
+        service.inner().counters.known.forget();
+        let failed = wishes.iter().map(|_| IncrementResult::Failed(why.clone()));
         failed.collect()
     })
 }
 
 /// Why nothing is counted.
-enum Trouble {
+enum BatchError {
     /// What was read is gone, and must not come back with the sum. Nothing was done.
     Truncated,
     Failed(String),
 }
 
-impl From<EngineError> for Trouble {
+impl From<EngineError> for BatchError {
     fn from(error: EngineError) -> Self {
         match error {
             EngineError::Stale(_) => Self::Truncated,
@@ -278,25 +285,25 @@ enum Before {
 
 /// Counts and promises what is wished, and makes that durable here (**CO2**).
 async fn count<W: World>(
-    node: &CounterService<W>,
+    service: &CounterService<W>,
     place: &Place,
-    wishes: &[Wish],
-) -> Result<Vec<Told>, Trouble> {
+    wishes: &[IncrementRequest],
+) -> Result<Vec<IncrementResult>, BatchError> {
     let (table, key) = place;
-    let metadata = node.current_metadata();
+    let metadata = service.current_metadata();
     let schema = metadata.table_by_id(*table);
-    let dropped = || Trouble::Failed("the table has been dropped".to_owned());
+    let dropped = || BatchError::Failed("the table has been dropped".to_owned());
     let schema = schema.ok_or_else(dropped)?;
-    let counters = &node.inner().counters;
+    let counters = &service.inner().counters;
     let known = &counters.known;
     let current_era = || known.era(**counters.shard.load(), schema.truncated);
     let mut era = current_era();
     let sum;
     // In the usual case one is counted alone, and nothing is copied.
-    let mut increments = if let [Wish::Count(one, _)] = wishes {
+    let mut increments = if let [IncrementRequest::Count(one, _)] = wishes {
         one
     } else {
-        sum = Increments::sum(wishes.iter().filter_map(Wish::increments));
+        sum = Increments::sum(wishes.iter().filter_map(IncrementRequest::increments));
         &sum
     };
     let has_names = wishes.iter().any(|wish| wish.attempt().is_some());
@@ -308,31 +315,32 @@ async fn count<W: World>(
     let before = if let Some(known) = known_shards {
         Before::Known(known)
     } else {
-        let command = || read_command(node, schema, key, increments, wishes);
-        let mut rows = read(node, command()).await.map_err(Trouble::Failed)?;
-        if may_be_deleted(node, &rows, increments, era) {
-            let counters_only = read_command(node, schema, key, increments, &[]);
-            if Box::pin(catch_up::from_majority(node, counters_only))
+        let command = || read_command(service, schema, key, increments, wishes);
+        let mut rows = read(service, command()).await.map_err(BatchError::Failed)?;
+        if may_be_deleted(service, &rows, increments, era) {
+            let counters_only = read_command(service, schema, key, increments, &[]);
+            if Box::pin(catch_up::from_majority(service, counters_only))
                 .await
                 .is_err()
             {
                 // A new shard is newer than any tombstone.
-                counters.retire_shard_id(&era.leader(), node.world());
+                counters.retire_shard_id(&era.leader(), service.world());
             }
             era = current_era();
-            rows = read(node, command()).await.map_err(Trouble::Failed)?;
+            rows = read(service, command()).await.map_err(BatchError::Failed)?;
         }
         Before::Read(rows)
     };
     // What was read may be cleared already when this node lost the partition meanwhile.
-    let replicas = node
+    let replicas = service
         .current_metadata()
         .replicas_in(*table, Token::of_key(key));
-    if !replicas.is_some_and(|set| set.is_natural(node.me())) {
-        let refused = || Told::Refused("this node is not a replica of the partition".to_owned());
+    if !replicas.is_some_and(|set| set.is_natural(service.me())) {
+        let refused =
+            || IncrementResult::Refused("this node is not a replica of the partition".to_owned());
         return Ok(wishes.iter().map(|_| refused()).collect());
     }
-    let decisions = decide(node, wishes, &before);
+    let decisions = decide(service, wishes, &before);
     let counted_alone;
     if decisions
         .iter()
@@ -343,36 +351,36 @@ async fn count<W: World>(
         counted_alone = Increments::sum(chosen.filter_map(|(wish, _)| wish.increments()));
         increments = &counted_alone;
     }
-    let turn = Turn {
-        node,
+    let turn = Batch {
+        service,
         epoch: metadata.epoch,
         place,
         era,
         increments,
-        records: records(node, wishes, &decisions),
+        records: records(service, wishes, &decisions),
     };
     let written = turn.write(&before).await?;
     let told = wishes.iter().zip(decisions).map(|(wish, decision)| {
         match decision {
-            Decision::Promise => Told::Promised,
-            Decision::Refuse(why) => Told::Refused(why.to_owned()),
-            Decision::Misnamed => Told::Failed(
+            Decision::Promise => IncrementResult::Promised,
+            Decision::Refuse(why) => IncrementResult::Refused(why.to_owned()),
+            Decision::Misnamed => IncrementResult::Failed(
                 "the idempotency key was already used for a different counter update".to_owned(),
             ),
-            Decision::Count if wishes.len() == 1 => Told::Counted(written.clone()),
+            Decision::Count if wishes.len() == 1 => IncrementResult::Counted(written.clone()),
             // Its own rows, not those of all: each brings them to the replicas.
-            Decision::Count => Told::Counted(wish.part_of(&written).into()),
+            Decision::Count => IncrementResult::Counted(wish.part_of(&written).into()),
             Decision::WasCounted => match (wish, &before) {
-                (Wish::Count(..), Before::Read(rows)) => {
+                (IncrementRequest::Count(..), Before::Read(rows)) => {
                     let mut mutation = Mutation::new(*table, metadata.epoch, key.clone());
                     for suffix in wish.suffixes() {
                         if let Some(row) = rows.get(&suffix) {
                             mutation.insert(suffix, row);
                         }
                     }
-                    Told::Counted(mutation.into())
+                    IncrementResult::Counted(mutation.into())
                 }
-                _ => Told::WasCounted,
+                _ => IncrementResult::WasCounted,
             },
         }
     });
@@ -380,12 +388,17 @@ async fn count<W: World>(
 }
 
 /// Judges wishes one after the other: those without a name are counted.
-fn decide<W: World>(node: &CounterService<W>, wishes: &[Wish], before: &Before) -> Vec<Decision> {
-    let decide = |wish: &Wish| {
+fn decide<W: World>(
+    service: &CounterService<W>,
+    wishes: &[IncrementRequest],
+    before: &Before,
+) -> Vec<Decision> {
+    let decide = |wish: &IncrementRequest| {
         let Some(attempt) = wish.attempt() else {
             return Decision::Count;
         };
-        let Ok(named_at) = operation::judge(attempt.operation, node.world().unix_micros()) else {
+        let Ok(named_at) = operation::judge(attempt.operation, service.world().unix_micros())
+        else {
             return Decision::Refuse("the idempotency key is too old or too far in the future");
         };
         let suffix = row_suffix(&operation::clustering(attempt.operation));
@@ -396,14 +409,14 @@ fn decide<W: World>(node: &CounterService<W>, wishes: &[Wish], before: &Before) 
         match wish {
             _ if record.counted == Some(wish.digest()) => Decision::WasCounted,
             _ if record.counted.is_some() => Decision::Misnamed,
-            _ if named_at < node.inner().counters.remembers_since(node.world()) => {
+            _ if named_at < service.inner().counters.remembers_since(service.world()) => {
                 Decision::Refuse(
                     "this node may have lost its record of an earlier attempt with this idempotency key",
                 )
             }
-            Wish::Count(..) if attempt.is_latest(&record) => Decision::Count,
-            Wish::Promise(..) if attempt.is_later(&record) => Decision::Promise,
-            Wish::Count(..) | Wish::Promise(..) => {
+            IncrementRequest::Count(..) if attempt.is_latest(&record) => Decision::Count,
+            IncrementRequest::Promise(..) if attempt.is_later(&record) => Decision::Promise,
+            IncrementRequest::Count(..) | IncrementRequest::Promise(..) => {
                 Decision::Refuse("a later attempt with the same idempotency key is in progress")
             }
         }
@@ -413,12 +426,12 @@ fn decide<W: World>(node: &CounterService<W>, wishes: &[Wish], before: &Before) 
 
 /// What is noted of the attempts that are counted or promised.
 fn records<W: World>(
-    node: &CounterService<W>,
-    wishes: &[Wish],
+    service: &CounterService<W>,
+    wishes: &[IncrementRequest],
     decisions: &[Decision],
 ) -> Vec<Entry> {
-    let now = node.now_in_seconds();
-    let record = |(wish, decision): (&Wish, &Decision)| {
+    let now = service.now_in_seconds();
+    let record = |(wish, decision): (&IncrementRequest, &Decision)| {
         let attempt = wish.attempt()?;
         let counted = match decision {
             Decision::Count => Some(wish.digest()),
@@ -436,8 +449,8 @@ fn records<W: World>(
 }
 
 /// What a turn writes.
-struct Turn<'t, W: World> {
-    node: &'t CounterService<W>,
+struct Batch<'t, W: World> {
+    service: &'t CounterService<W>,
     /// Of the metadata by which all of it is judged.
     epoch: Epoch,
     place: &'t Place,
@@ -447,13 +460,13 @@ struct Turn<'t, W: World> {
     records: Vec<Entry>,
 }
 
-impl<W: World> Turn<'_, W> {
+impl<W: World> Batch<'_, W> {
     /// Adds to what there was before, and makes that durable here.
     async fn write(&self, before: &Before) -> Result<EncodedMutation, EngineError> {
-        let counters = &self.node.inner().counters;
+        let counters = &self.service.inner().counters;
         let leader = &self.era.leader();
         // Later than whatever this node has heard of, deletions among it.
-        let now = self.node.next_timestamp().micros();
+        let now = self.service.next_timestamp().micros();
         let shards = match before {
             Before::Known(known) => {
                 let mut known = known.iter().copied();
@@ -470,7 +483,7 @@ impl<W: World> Turn<'_, W> {
         mutation.entries.extend(self.records.iter().cloned());
         let mutation = EncodedMutation::from(mutation);
         if !mutation.entries.is_empty() {
-            self.node.engine().apply(mutation.clone()).await?;
+            self.service.engine().apply(mutation.clone()).await?;
         }
         counters.known.keep(self.era, self.place, &shards);
         Ok(mutation)
@@ -479,12 +492,16 @@ impl<W: World> Turn<'_, W> {
 
 /// Returns whether one of this node's shards was last updated before the node may have missed a deletion.
 fn may_be_deleted<W: World>(
-    node: &CounterService<W>,
+    service: &CounterService<W>,
     rows: &BTreeMap<Bytes, Row>,
     increments: &Increments,
     era: Era,
 ) -> bool {
-    let suspect_before = node.inner().counters.suspect_before.load(Ordering::Acquire);
+    let suspect_before = service
+        .inner()
+        .counters
+        .suspect_before
+        .load(Ordering::Acquire);
     let leader = era.leader();
     let mut shards = increments
         .iter()
@@ -494,13 +511,13 @@ fn may_be_deleted<W: World>(
 
 /// Returns the command that reads some counters and the records of operations.
 fn read_command<W: World>(
-    node: &CounterService<W>,
+    service: &CounterService<W>,
     schema: &TableSchema,
     key: &Bytes,
     increments: &Increments,
-    wishes: &[Wish],
+    wishes: &[IncrementRequest],
 ) -> ReadCommand {
-    let attempts = wishes.iter().filter_map(Wish::attempt);
+    let attempts = wishes.iter().filter_map(IncrementRequest::attempt);
     let records = attempts.map(|attempt| Slice::point(&operation::clustering(attempt.operation)));
     let mut slices: Vec<Slice> = increments
         .suffixes()
@@ -515,7 +532,7 @@ fn read_command<W: World>(
         choice: None,
         table: schema.id,
         epoch: schema.epoch,
-        now: node.now_in_seconds(),
+        now: service.now_in_seconds(),
         purge_before_secs: u32::MAX,
         target: ReadTarget::Partition(key.clone()),
         slices,
@@ -532,13 +549,13 @@ fn read_command<W: World>(
 
 /// Returns the live rows that this node has for a command, by suffix.
 async fn read<W: World>(
-    node: &CounterService<W>,
+    service: &CounterService<W>,
     command: ReadCommand,
 ) -> Result<BTreeMap<Bytes, Row>, String> {
     let now = command.now;
-    let reply = node
+    let reply = service
         .engine()
-        .read(node.replica().of_these_rows(command))
+        .read(service.replica().limit_purge_cutoff(command))
         .await;
     let reply = reply.map_err(|error| error.to_string())?;
     let mut before: BTreeMap<Bytes, Row> = BTreeMap::new();
@@ -551,7 +568,7 @@ async fn read<W: World>(
     Ok(before)
 }
 
-impl Wish {
+impl IncrementRequest {
     /// What is to be counted.
     const fn increments(&self) -> Option<&Increments> {
         match self {
@@ -602,7 +619,7 @@ mod tests {
     use uuid::Uuid;
 
     #[test]
-    fn what_is_too_late_leaves_the_line_and_attempts_go_one_by_one() {
+    fn expired_increments_leave_the_queue_and_attempts_run_one_at_a_time() {
         let place = (TableId(Uuid::nil()), Bytes::from_static(b"k"));
         let (mut waiting, mut receivers) = (Vec::new(), Vec::new());
         for (name, deadline) in [(1, 5), (2, 20), (2, 20), (3, 20)] {
@@ -613,18 +630,18 @@ mod tests {
             let (tell, told) = oneshot::channel();
             receivers.push(told);
             waiting.push(Waiting {
-                wish: Wish::Promise(Increments::sum([].iter()), attempt),
+                wish: IncrementRequest::Promise(Increments::sum([].iter()), attempt),
                 deadline: Deadline(Monotonic(deadline)),
                 tell,
             });
         }
-        let line = Line {
+        let line = Queue {
             waiting,
             first: None,
         };
-        let turns = Turns(Mutex::new(BTreeMap::from([(place.clone(), line)])));
-        let next = || turns.next(&place, Monotonic(10)).len();
+        let queues = BatchQueues(Mutex::new(BTreeMap::from([(place.clone(), line)])));
+        let next = || queues.next(&place, Monotonic(10)).len();
         assert_eq!([next(), next(), next()], [1, 2, 0]);
-        assert!(turns.0.lock().unwrap().is_empty());
+        assert!(queues.0.lock().unwrap().is_empty());
     }
 }

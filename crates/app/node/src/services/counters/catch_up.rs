@@ -13,17 +13,17 @@ use quorate_types::FailureReason;
 
 /// Reads a majority of the replicas, overall and in this datacenter, and applies what this node lacks.
 pub(super) async fn from_majority<W: World>(
-    node: &CounterService<W>,
+    service: &CounterService<W>,
     command: ReadCommand,
 ) -> Result<(), PeerFailure> {
-    let metadata = node.current_metadata();
+    let metadata = service.current_metadata();
     let command = ReadCommand {
         epoch: metadata.epoch,
         ..command
     };
     let set = metadata.replicas_in(command.table, command.target.tokens().end());
     let set = set.ok_or_else(PeerFailure::stale)?;
-    let here = &node.identity().datacenter;
+    let here = &service.identity().datacenter;
     let local = set
         .natural
         .iter()
@@ -32,24 +32,25 @@ pub(super) async fn from_majority<W: World>(
     // This node itself is part of both majorities.
     let (mut missing, mut missing_locally) = (set.natural.len() / 2, local / 2);
     // The increment that is waiting needs the rest of its timeout.
-    let deadline = Deadline(node.now().after(node.config().write_timeout / 4));
+    let deadline = Deadline(service.now().after(service.config().write_timeout / 4));
     let peers = set
         .natural
         .iter()
-        .filter(|replica| replica.host_id != node.me() && node.is_peer_up(replica.host_id));
+        .filter(|replica| replica.host_id != service.me() && service.is_peer_up(replica.host_id));
     let mut reads = FuturesUnordered::new();
     for replica in peers {
         let (command, is_local) = (&command, replica.datacenter == *here);
         reads.push(async move {
             (
                 is_local,
-                node.replica()
+                service
+                    .replica()
                     .read_from(replica.host_id, command, deadline)
                     .await,
             )
         });
     }
-    let mut replies = vec![node.replica().read_here(command.clone()).await?];
+    let mut replies = vec![service.replica().read_here(command.clone()).await?];
     while missing > 0 || missing_locally > 0 {
         let too_few = || PeerFailure::new(FailureReason::NodeDown, "too few replicas answered");
         if let (is_local, Ok(reply)) = reads.next().await.ok_or_else(too_few)? {
@@ -65,8 +66,9 @@ pub(super) async fn from_majority<W: World>(
             entries,
             ..Mutation::new(command.table, command.epoch, key)
         };
-        node.replica()
-            .send_repair(node.me(), lacking, command.now, deadline)
+        service
+            .replica()
+            .send_repair(service.me(), lacking, command.now, deadline)
             .await?;
     }
     Ok(())

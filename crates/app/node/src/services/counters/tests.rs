@@ -1,7 +1,7 @@
 //! Counters on three nodes: sums, leaders that are gone, what nobody can know.
 
 use super::*;
-use crate::testing::Town;
+use crate::testing::TestCluster;
 use crate::testing::with_nodes;
 use quorate_request::Outcome;
 use quorate_request::Response;
@@ -11,15 +11,15 @@ use uuid::Uuid;
 
 const ADD: &str = "UPDATE ks.n SET c = c + 1 WHERE k = 1";
 
-fn create_counters(town: &Town) {
-    town.create_table(3, 864_000);
-    town.tell(&town.changed("CREATE TABLE ks.n (k int PRIMARY KEY, c counter)"));
+fn create_counters(cluster: &TestCluster) {
+    cluster.create_table(3, 864_000);
+    cluster.tell(&cluster.changed("CREATE TABLE ks.n (k int PRIMARY KEY, c counter)"));
 }
 
 /// The counter as all replicas have it; `None`: no row.
-async fn value(town: &Town) -> Option<i64> {
+async fn value(cluster: &TestCluster) -> Option<i64> {
     let select = "SELECT c FROM ks.n WHERE k = 1";
-    let response = town
+    let response = cluster
         .execute(1, select, ConsistencyLevel::All)
         .await
         .unwrap();
@@ -32,15 +32,15 @@ async fn value(town: &Town) -> Option<i64> {
 
 #[test]
 fn increments_of_all_nodes_add_up() {
-    with_nodes(3, async |town| {
-        create_counters(town);
+    with_nodes(3, async |cluster| {
+        create_counters(cluster);
         for number in [1, 2, 3, 1] {
             let all = ConsistencyLevel::Quorum;
-            town.execute(number, ADD, all).await.unwrap();
+            cluster.execute(number, ADD, all).await.unwrap();
         }
-        let many = (0..20).map(|index| town.execute(1 + index % 3, ADD, ConsistencyLevel::One));
+        let many = (0..20).map(|index| cluster.execute(1 + index % 3, ADD, ConsistencyLevel::One));
         assert!(join_all(many).await.iter().all(Result::is_ok));
-        assert_eq!(value(town).await, Some(24));
+        assert_eq!(value(cluster).await, Some(24));
     });
 }
 
@@ -50,79 +50,86 @@ fn a_leader_that_missed_a_deletion_loses_no_later_increment() {
         for reaches_majority in [true, false] {
             let mut config = crate::NodeConfig::default();
             config.hints.enabled = false;
-            crate::testing::with_config(3, 0, &config, async |town| {
-                create_counters(town);
-                let (node, other) = (town.node(leader), leader % 3 + 1);
+            crate::testing::with_config(3, 0, &config, async |cluster| {
+                create_counters(cluster);
+                let (node, other) = (cluster.node(leader), leader % 3 + 1);
                 let isolate = |is_up| {
                     (1..=3)
                         .filter(|number| *number != leader)
-                        .for_each(|number| town.set_up(number, is_up));
+                        .for_each(|number| cluster.set_up(number, is_up));
                 };
                 // Without the others, this node has to lead.
                 isolate(false);
-                town.execute(leader, ADD, ConsistencyLevel::One)
+                cluster
+                    .execute(leader, ADD, ConsistencyLevel::One)
                     .await
                     .unwrap();
                 isolate(true);
-                town.sleep(Duration::from_secs(1)).await;
-                town.set_up(leader, false);
+                cluster.sleep(Duration::from_secs(1)).await;
+                cluster.set_up(leader, false);
                 let delete = "DELETE FROM ks.n WHERE k = 1";
-                town.execute(other, delete, ConsistencyLevel::Quorum)
+                cluster
+                    .execute(other, delete, ConsistencyLevel::Quorum)
                     .await
                     .unwrap();
-                town.set_up(leader, true);
-                town.sleep(Duration::from_secs(1)).await;
+                cluster.set_up(leader, true);
+                cluster.sleep(Duration::from_secs(1)).await;
                 node.counter_service()
                     .inner()
                     .counters
                     .suspect_missed_deletions(node.context());
 
                 isolate(reaches_majority);
-                town.execute(leader, ADD, ConsistencyLevel::One)
+                cluster
+                    .execute(leader, ADD, ConsistencyLevel::One)
                     .await
                     .unwrap();
                 isolate(true);
-                assert_eq!(value(town).await, Some(1), "CO4: node {leader}");
+                assert_eq!(value(cluster).await, Some(1), "CO4: node {leader}");
             });
         }
     }
 }
 
 #[test]
-fn whoever_leads_next_has_heard_of_a_deletion() {
-    with_nodes(3, async |town| {
-        create_counters(town);
+fn next_leader_observes_a_counter_deletion() {
+    with_nodes(3, async |cluster| {
+        create_counters(cluster);
         for number in [1, 2, 3, 1, 2, 3] {
             for through in [1, 2, 3] {
                 let one = ConsistencyLevel::One;
-                town.execute(through, ADD, one).await.unwrap();
+                cluster.execute(through, ADD, one).await.unwrap();
             }
             let delete = "DELETE FROM ks.n WHERE k = 1";
             let quorum = ConsistencyLevel::Quorum;
-            town.execute(number, delete, quorum).await.unwrap();
+            cluster.execute(number, delete, quorum).await.unwrap();
             for through in [1, 2, 3] {
-                town.execute(through, ADD, quorum).await.unwrap();
+                cluster.execute(through, ADD, quorum).await.unwrap();
             }
-            assert_eq!(value(town).await, Some(3));
+            assert_eq!(value(cluster).await, Some(3));
         }
     });
 }
 
 #[test]
-fn a_leader_that_is_down_is_passed_over() {
-    with_nodes(3, async |town| {
-        create_counters(town);
-        town.execute(1, ADD, ConsistencyLevel::All).await.unwrap();
+fn leader_that_is_down_is_skipped() {
+    with_nodes(3, async |cluster| {
+        create_counters(cluster);
+        cluster
+            .execute(1, ADD, ConsistencyLevel::All)
+            .await
+            .unwrap();
         for number in [1, 2, 3] {
-            town.set_up(number, false);
+            cluster.set_up(number, false);
             let through = 1 + number % 3;
-            town.execute(through, ADD, ConsistencyLevel::Quorum)
+            cluster
+                .execute(through, ADD, ConsistencyLevel::Quorum)
                 .await
                 .unwrap();
-            town.set_up(number, true);
+            cluster.set_up(number, true);
         }
-        assert_eq!(value(town).await, Some(4));
-        let refused = town
+        assert_eq!(value(cluster).await, Some(4));
+        let refused = cluster
             .execute(1, ADD, ConsistencyLevel::Any)
             .await
             .unwrap_err();
@@ -134,14 +141,14 @@ fn a_leader_that_is_down_is_passed_over() {
 }
 
 #[test]
-fn what_nobody_can_know_is_a_timeout_that_drivers_do_not_repeat() {
-    with_nodes(3, async |town| {
-        create_counters(town);
+fn unknown_increment_outcome_is_a_timeout_that_drivers_do_not_retry() {
+    with_nodes(3, async |cluster| {
+        create_counters(cluster);
         let mut unknown = 0;
         for silent in [1, 2, 3] {
-            town.silence(silent, true);
+            cluster.silence(silent, true);
             let through = 1 + silent % 3;
-            if let Err(error) = town.execute(through, ADD, ConsistencyLevel::One).await {
+            if let Err(error) = cluster.execute(through, ADD, ConsistencyLevel::One).await {
                 let is_counter = matches!(
                     error,
                     RequestError::WriteTimeout {
@@ -152,34 +159,35 @@ fn what_nobody_can_know_is_a_timeout_that_drivers_do_not_repeat() {
                 assert!(is_counter, "{error}");
                 unknown += 1;
             }
-            town.silence(silent, false);
+            cluster.silence(silent, false);
         }
         assert_eq!(unknown, 1, "one of them leads");
-        let value = value(town).await.unwrap();
+        let value = value(cluster).await.unwrap();
         assert!((2..=3).contains(&value), "CO1: {value}");
     });
 }
 
 #[test]
-fn a_deleted_counter_is_counted_anew() {
-    with_nodes(3, async |town| {
-        create_counters(town);
+fn deleted_counter_restarts_from_zero() {
+    with_nodes(3, async |cluster| {
+        create_counters(cluster);
         let quorum = ConsistencyLevel::Quorum;
         for through in [1, 2, 3] {
-            town.execute(through, ADD, quorum).await.unwrap();
-            town.execute(through, "DELETE c FROM ks.n WHERE k = 1", quorum)
+            cluster.execute(through, ADD, quorum).await.unwrap();
+            cluster
+                .execute(through, "DELETE c FROM ks.n WHERE k = 1", quorum)
                 .await
                 .unwrap();
-            assert_eq!(value(town).await, None);
+            assert_eq!(value(cluster).await, None);
         }
-        town.execute(2, ADD, quorum).await.unwrap();
-        assert_eq!(value(town).await, Some(1));
+        cluster.execute(2, ADD, quorum).await.unwrap();
+        assert_eq!(value(cluster).await, Some(1));
     });
 }
 
 /// A new name, by the town's clock.
-fn operation(town: &Town, node: u8) -> Operation {
-    let micros = town.node(1).world().unix_micros() as u64;
+fn operation(cluster: &TestCluster, node: u8) -> Operation {
+    let micros = cluster.node(1).world().unix_micros() as u64;
     let time = Timestamp::from_unix(NoContext, micros / 1_000_000, 0);
     Operation {
         id: Uuid::new_v1(time, &[node; 6]),
@@ -207,79 +215,81 @@ const fn is_unknown(outcome: &Result<Response, RequestError>) -> bool {
 }
 
 #[test]
-fn an_operation_is_counted_once_however_often_it_is_asked_for() {
-    with_nodes(3, async |town| {
-        create_counters(town);
+fn increment_retried_with_same_operation_id_counts_once() {
+    with_nodes(3, async |cluster| {
+        create_counters(cluster);
         let one = ConsistencyLevel::One;
         for through in [1, 2, 3] {
-            let operation = operation(town, through as u8);
+            let operation = operation(cluster, through as u8);
             let ask = async |number, operation| {
-                let asked = town.execute_named(number, ADD, one, operation);
+                let asked = cluster.execute_named(number, ADD, one, operation);
                 asked.await
             };
             ask(through, Some(operation)).await.unwrap();
             for number in [1, 2, 3] {
                 ask(number, Some(again(operation))).await.unwrap();
             }
-            assert_eq!(value(town).await, Some(i64::from(through)));
+            assert_eq!(value(cluster).await, Some(i64::from(through)));
         }
     });
 }
 
 #[test]
-fn a_late_attempt_at_an_operation_is_not_counted_after_another() {
-    with_nodes(3, async |town| {
-        create_counters(town);
+fn late_attempt_of_an_operation_is_not_counted_after_another_attempt() {
+    with_nodes(3, async |cluster| {
+        create_counters(cluster);
         let quorum = ConsistencyLevel::Quorum;
         let mut expected = 0;
         for silent in [1, 2, 3] {
-            let operation = operation(town, silent as u8);
+            let operation = operation(cluster, silent as u8);
             let through = 1 + silent % 3;
-            town.silence(silent, true);
-            let first = town.execute_named(through, ADD, ConsistencyLevel::One, Some(operation));
+            cluster.silence(silent, true);
+            let first = cluster.execute_named(through, ADD, ConsistencyLevel::One, Some(operation));
             let first = first.await;
             assert!(first.is_ok() || is_unknown(&first));
-            let asked = town.execute_named(through, ADD, quorum, Some(again(operation)));
+            let asked = cluster.execute_named(through, ADD, quorum, Some(again(operation)));
             assert_eq!(asked.await.is_ok(), first.is_ok(), "one cannot be asked");
-            town.silence(silent, false);
-            let asked = town.execute_named(silent, ADD, quorum, Some(again(operation)));
+            cluster.silence(silent, false);
+            let asked = cluster.execute_named(silent, ADD, quorum, Some(again(operation)));
             asked.await.unwrap();
             expected += 1;
-            assert_eq!(value(town).await, Some(expected));
+            assert_eq!(value(cluster).await, Some(expected));
             // The first attempt, which was long on its way.
-            let late = town.execute_named(through, ADD, quorum, Some(operation));
+            let late = cluster.execute_named(through, ADD, quorum, Some(operation));
             let late = late.await;
             assert!(late.is_ok() || is_unknown(&late));
-            assert_eq!(value(town).await, Some(expected), "OP1");
+            assert_eq!(value(cluster).await, Some(expected), "OP1");
         }
     });
 }
 
 #[test]
-fn only_what_adds_to_counters_has_the_name_of_an_operation() {
-    with_nodes(1, async |town| {
-        create_counters(town);
+fn operation_id_is_accepted_only_for_counter_increments() {
+    with_nodes(1, async |cluster| {
+        create_counters(cluster);
         let quorum = ConsistencyLevel::Quorum;
-        let mut name = operation(town, 1);
+        let mut name = operation(cluster, 1);
         let delete = "DELETE FROM ks.n WHERE k = 1";
         for text in [delete, "INSERT INTO ks.t (k, v) VALUES (1, 1)"] {
-            let refused = town.execute_named(1, text, quorum, Some(name)).await;
+            let refused = cluster.execute_named(1, text, quorum, Some(name)).await;
             assert!(matches!(refused, Err(RequestError::Invalid(_))));
         }
-        town.sleep(Duration::from_secs(301)).await;
+        cluster.sleep(Duration::from_secs(301)).await;
         for id in [name.id, Uuid::from_u128(1)] {
             name.id = id;
-            let refused = town.execute_named(1, ADD, quorum, Some(again(name))).await;
+            let refused = cluster
+                .execute_named(1, ADD, quorum, Some(again(name)))
+                .await;
             assert!(matches!(refused, Err(RequestError::Invalid(_))));
         }
     });
 }
 
 #[test]
-fn whoever_may_have_forgotten_an_operation_does_not_judge_it() {
-    with_nodes(1, async |town| {
-        let world = town.node(1).world().clone();
-        let node = town.node(1);
+fn leader_that_may_have_lost_an_operation_record_does_not_decide_it() {
+    with_nodes(1, async |cluster| {
+        let world = cluster.node(1).world().clone();
+        let node = cluster.node(1);
         let first = &node.counter_service().inner().counters;
         assert_eq!(first.records, Records::All, "nothing was promised yet");
         let killed = Counters::open(&world).await.unwrap();
@@ -290,7 +300,7 @@ fn whoever_may_have_forgotten_an_operation_does_not_judge_it() {
             clean.remembers_since(&world) > world.unix_micros(),
             "too early"
         );
-        town.sleep(Duration::from_secs(311)).await;
+        cluster.sleep(Duration::from_secs(311)).await;
         clean.close(&world).await.unwrap();
         let clean = Counters::open(&world).await.unwrap();
         assert_eq!(clean.records, Records::All);
@@ -298,47 +308,47 @@ fn whoever_may_have_forgotten_an_operation_does_not_judge_it() {
 }
 
 #[test]
-fn what_is_refused_of_several_partitions_counts_in_none() {
-    with_nodes(3, async |town| {
-        town.create_table(1, 864_000);
-        town.tell(&town.changed("CREATE TABLE ks.n (k int PRIMARY KEY, c counter)"));
-        town.set_up(3, false);
+fn rejected_multi_partition_increment_changes_no_partition() {
+    with_nodes(3, async |cluster| {
+        cluster.create_table(1, 864_000);
+        cluster.tell(&cluster.changed("CREATE TABLE ks.n (k int PRIMARY KEY, c counter)"));
+        cluster.set_up(3, false);
         let add = "UPDATE ks.n SET c = c + 1 WHERE k IN (1, 2, 3, 4, 5, 6, 7, 8, 9, 10)";
         let one = ConsistencyLevel::One;
-        let refused = town.execute(1, add, one).await.unwrap_err();
+        let refused = cluster.execute(1, add, one).await.unwrap_err();
         assert!(
             matches!(refused, RequestError::Unavailable { .. }),
             "{refused}"
         );
-        town.set_up(3, true);
-        assert_eq!(value(town).await, None);
-        town.execute(1, add, one).await.unwrap();
-        assert_eq!(value(town).await, Some(1));
+        cluster.set_up(3, true);
+        assert_eq!(value(cluster).await, None);
+        cluster.execute(1, add, one).await.unwrap();
+        assert_eq!(value(cluster).await, Some(1));
     });
 }
 
 #[test]
-fn a_truncated_counter_is_counted_anew() {
-    with_nodes(3, async |town| {
-        create_counters(town);
+fn truncated_counter_restarts_from_zero() {
+    with_nodes(3, async |cluster| {
+        create_counters(cluster);
         let quorum = ConsistencyLevel::Quorum;
         for _ in 0..2 {
-            town.execute(1, ADD, quorum).await.unwrap();
-            town.execute(1, ADD, quorum).await.unwrap();
-            assert_eq!(value(town).await, Some(2));
-            town.tell(&town.changed("TRUNCATE ks.n"));
+            cluster.execute(1, ADD, quorum).await.unwrap();
+            cluster.execute(1, ADD, quorum).await.unwrap();
+            assert_eq!(value(cluster).await, Some(2));
+            cluster.tell(&cluster.changed("TRUNCATE ks.n"));
         }
-        assert_eq!(value(town).await, None);
+        assert_eq!(value(cluster).await, None);
     });
 }
 
 #[test]
-fn only_a_clean_end_keeps_the_id_of_shards() {
-    with_nodes(1, async |town| {
-        let node = town.node(1);
+fn shard_id_is_kept_only_after_a_clean_shutdown() {
+    with_nodes(1, async |cluster| {
+        let node = cluster.node(1);
         let world = node.world();
         let first = Counters::open(world).await.unwrap();
-        town.sleep(Duration::from_secs(311)).await;
+        cluster.sleep(Duration::from_secs(311)).await;
         first.close(world).await.unwrap();
         let second = Counters::open(world).await.unwrap();
         assert_eq!(first.shard.load_full(), second.shard.load_full());
@@ -349,17 +359,17 @@ fn only_a_clean_end_keeps_the_id_of_shards() {
 }
 
 #[test]
-fn a_name_means_one_statement() {
-    with_nodes(3, async |town| {
-        create_counters(town);
+fn operation_id_cannot_be_reused_for_another_increment() {
+    with_nodes(3, async |cluster| {
+        create_counters(cluster);
         let quorum = ConsistencyLevel::Quorum;
-        let name = operation(town, 1);
-        let ask = |text, name| town.execute_named(1, text, quorum, Some(name));
+        let name = operation(cluster, 1);
+        let ask = |text, name| cluster.execute_named(1, text, quorum, Some(name));
         ask(ADD, name).await.unwrap();
         let other = "UPDATE ks.n SET c = c + 10 WHERE k = 1";
         assert!(ask(other, name).await.is_err());
         assert!(ask(other, again(name)).await.is_err());
         ask(ADD, again(name)).await.unwrap();
-        assert_eq!(value(town).await, Some(1));
+        assert_eq!(value(cluster).await, Some(1));
     });
 }

@@ -41,7 +41,7 @@ const AFTERWARDS: Duration = Duration::from_secs(10);
 
 /// The lines of partitions. One without requests has none.
 #[derive(Default)]
-pub(crate) struct Homes(Mutex<BTreeMap<Place, VecDeque<Arc<Waiting>>>>);
+pub(crate) struct LeaderQueues(Mutex<BTreeMap<Place, VecDeque<Arc<Waiting>>>>);
 
 /// A request that a home has.
 pub(super) struct Waiting {
@@ -174,18 +174,18 @@ impl Waiting {
     }
 }
 
-impl Homes {
+impl LeaderQueues {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Place, VecDeque<Arc<Waiting>>>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Takes the next round's requests; none end the line.
     fn next(&self, place: &Place, now: Monotonic) -> Vec<Arc<Waiting>> {
-        let mut lines = self.lock();
-        let Some(line) = lines.get_mut(place) else {
+        let mut queues = self.lock();
+        let Some(queue) = queues.get_mut(place) else {
             return Vec::new();
         };
-        line.retain(|one| one.is_open(now));
+        queue.retain(|one| one.is_open(now));
         let (mut level, mut names) = (None, BTreeSet::new());
         let fits = |one: &&Arc<Waiting>| {
             let ask = &one.ask;
@@ -196,34 +196,34 @@ impl Homes {
             // Of two copies the second has to see what came of the first.
             goes_along && names.insert(ask.id)
         };
-        let count = line.iter().take(ROUND_MAX).take_while(fits).count();
-        let requests: Vec<_> = line.drain(..count).collect();
+        let count = queue.iter().take(ROUND_MAX).take_while(fits).count();
+        let requests: Vec<_> = queue.drain(..count).collect();
         if requests.is_empty() {
-            lines.remove(place);
+            queues.remove(place);
         }
         requests
     }
 }
 
 /// Ends a line whose rounds have panicked: others shall not wait behind them for ever.
-struct Line<W: World> {
-    node: LwtService<W>,
+struct QueueGuard<W: World> {
+    lwt: LwtService<W>,
     place: Place,
     /// It was taken away when nobody waited any more; there may be a new one.
     has_ended: bool,
 }
 
-impl<W: World> Drop for Line<W> {
+impl<W: World> Drop for QueueGuard<W> {
     fn drop(&mut self) {
         if !self.has_ended {
-            self.node.inner().homes.lock().remove(&self.place);
+            self.lwt.inner().leader_queues.lock().remove(&self.place);
         }
     }
 }
 
 impl<W: World> LwtService<W> {
     /// Has a request served by this node, the partition's home.
-    pub(crate) async fn ask_here(
+    pub(crate) async fn submit_locally(
         &self,
         ask: Ask,
         statements: Vec<(Arc<CachedStatement>, Vec<BoundValue>)>,
@@ -254,17 +254,17 @@ impl<W: World> LwtService<W> {
             }),
         });
         let is_first = {
-            let mut lines = self.inner().homes.lock();
-            let is_first = !lines.contains_key(&place);
-            let line = lines.entry(place.clone()).or_default();
-            if line.len() >= WAITING_MAX {
+            let mut queues = self.inner().leader_queues.lock();
+            let is_first = !queues.contains_key(&place);
+            let queue = queues.entry(place.clone()).or_default();
+            if queue.len() >= WAITING_MAX {
                 return Answer::Overloaded;
             }
-            line.push_back(Arc::clone(&waiting));
+            queue.push_back(Arc::clone(&waiting));
             is_first
         };
         if is_first {
-            self.world().spawn(serve_line(self.clone(), place));
+            self.world().spawn(serve_queue(self.clone(), place));
         }
         let late = pin!(self.world().sleep(patience));
         if let Either::Left((Ok(answer), _)) = select(&mut told, late).await {
@@ -276,8 +276,8 @@ impl<W: World> LwtService<W> {
         })
     }
 
-    /// As [`Self::ask_here`], for a peer.
-    pub(crate) async fn serve_as_home(&self, ask: Ask) -> Answer {
+    /// As [`Self::submit_locally`], for a peer.
+    pub(crate) async fn serve_as_leader(&self, ask: Ask) -> Answer {
         let mut statements = Vec::new();
         if let Wish::Write {
             statements: given, ..
@@ -293,7 +293,7 @@ impl<W: World> LwtService<W> {
                 }
             }
         }
-        self.ask_here(ask, statements).await
+        self.submit_locally(ask, statements).await
     }
 
     /// The plan of a statement that another node has planned.
@@ -334,18 +334,18 @@ fn bound(values: &[Given]) -> Vec<BoundValue> {
     values.iter().map(value).collect()
 }
 
-async fn serve_line<W: World>(node: LwtService<W>, place: Place) {
-    let mut line = Line {
-        node,
+async fn serve_queue<W: World>(lwt: LwtService<W>, place: Place) {
+    let mut queue = QueueGuard {
+        lwt,
         place,
         has_ended: false,
     };
-    let mut rounds = Rounds::new(line.node.clone(), line.place.clone());
+    let mut rounds = Rounds::new(queue.lwt.clone(), queue.place.clone());
     loop {
-        let homes = &line.node.inner().homes;
-        let requests = homes.next(&line.place, line.node.now());
+        let leader_queues = &queue.lwt.inner().leader_queues;
+        let requests = leader_queues.next(&queue.place, queue.lwt.now());
         if requests.is_empty() {
-            line.has_ended = true;
+            queue.has_ended = true;
             return;
         }
         rounds.serve(requests).await;

@@ -18,7 +18,7 @@ use quorate_types::HostId;
 
 impl<W: World> LwtService<W> {
     /// Answers a peer that asks about a register.
-    pub(crate) async fn answer_about_register(
+    pub(crate) async fn handle_lwt_message(
         &self,
         from: HostId,
         message: Bytes,
@@ -27,13 +27,19 @@ impl<W: World> LwtService<W> {
         let message = Message::decode(&message).map_err(PeerFailure::damaged)?;
         let done = match message {
             Message::Ask(ask) => {
-                if let Err(behind) = self.metadata_service().know_plan(from, ask.epoch).await {
+                if let Err(behind) = self
+                    .metadata_service()
+                    .wait_for_plan_epoch(from, ask.epoch)
+                    .await
+                {
                     return Ok(Reply::Answer(Answer::Failed(behind.message)));
                 }
-                return Ok(Reply::Answer(self.serve_as_home(ask).await));
+                return Ok(Reply::Answer(self.serve_as_leader(ask).await));
             }
             Message::Prepare(asked) => {
-                self.metadata_service().know_plan(from, asked.epoch).await?;
+                self.metadata_service()
+                    .wait_for_plan_epoch(from, asked.epoch)
+                    .await?;
                 let reads = asked.reads.into_iter().map(ReadCommand::decode);
                 let prepare = Prepare {
                     place: asked.place,
@@ -59,7 +65,7 @@ impl<W: World> LwtService<W> {
             Message::Propose(asked) => {
                 let mutation = EncodedMutation::decode(asked.mutation)?;
                 self.metadata_service()
-                    .know_plan(from, mutation.epoch)
+                    .wait_for_plan_epoch(from, mutation.epoch)
                     .await?;
                 let accepted =
                     registers.propose(self.replica(), asked.place, asked.ballot, mutation);

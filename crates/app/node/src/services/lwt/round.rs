@@ -15,7 +15,7 @@ use crate::coordinator::write_path::WriteRequest;
 use crate::replica::acceptor::Refusal;
 use crate::services::lwt::leader::Waiting;
 use bytes::Bytes;
-use evaluate::Judging;
+use evaluate::Evaluation;
 use futures_util::FutureExt;
 use futures_util::StreamExt;
 use futures_util::future::Either;
@@ -65,7 +65,7 @@ use std::time::Duration;
 /// Replicas beyond a majority are asked for a promise when the nearest take longer than this, or than a hundredth of the shortest timeout,
 /// the node's or a request's, if that is longer. While one is silent each round waits anew, and a request may have many rounds before
 /// its own.
-const PATIENCE: Duration = Duration::from_millis(20);
+const SPECULATION_DELAY: Duration = Duration::from_millis(20);
 /// How long a home waits at most before it tries again.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 const PAUSE_MIN: Duration = Duration::from_millis(1);
@@ -80,7 +80,7 @@ const MICROS_MAX: u64 = i64::MAX as u64 - (1 << 32);
 
 /// Why a round did not get on.
 #[derive(Debug)]
-enum Obstacle {
+enum RoundError {
     /// Somebody else is at work.
     Outbid(Ballot),
     /// There are timestamps that the ballot does not exceed.
@@ -98,7 +98,7 @@ enum Obstacle {
     Failed(String),
 }
 
-impl From<Refusal> for Obstacle {
+impl From<Refusal> for RoundError {
     fn from(refusal: Refusal) -> Self {
         match refusal {
             Refusal::Outbid(ballot) => Self::Outbid(ballot),
@@ -108,7 +108,7 @@ impl From<Refusal> for Obstacle {
     }
 }
 
-impl From<CorruptFragment> for Obstacle {
+impl From<CorruptFragment> for RoundError {
     fn from(damage: CorruptFragment) -> Self {
         Self::Failed(damage.to_string())
     }
@@ -116,7 +116,7 @@ impl From<CorruptFragment> for Obstacle {
 
 /// The rounds of one partition.
 pub(super) struct Rounds<W: World> {
-    node: LwtService<W>,
+    lwt: LwtService<W>,
     place: Place,
     /// Ballots must exceed it.
     seen: u64,
@@ -141,7 +141,7 @@ struct Item<'r> {
 }
 
 /// What a round knows of its partition.
-struct Scene {
+struct RoundContext {
     metadata: Arc<Metadata>,
     table: Arc<TableSchema>,
     electors: Electors,
@@ -162,9 +162,9 @@ enum Said {
 }
 
 impl<W: World> Rounds<W> {
-    pub(super) const fn new(node: LwtService<W>, place: Place) -> Self {
+    pub(super) const fn new(lwt: LwtService<W>, place: Place) -> Self {
         Self {
-            node,
+            lwt,
             place,
             seen: 0,
             lead: 0,
@@ -178,33 +178,33 @@ impl<W: World> Rounds<W> {
     pub(super) async fn serve(&mut self, mut requests: Vec<Arc<Waiting>>) {
         let mut pause = PAUSE_MIN;
         loop {
-            let begun = self.node.now();
+            let begun = self.lwt.now();
             requests.retain(|one| one.is_open(begun));
             if requests.is_empty() {
                 return;
             }
-            let epoch = self.node.epoch();
+            let epoch = self.lwt.epoch();
             match self.round(&requests).await {
-                Ok(()) | Err(Obstacle::Changed) => continue,
-                Err(Obstacle::Outdated(host)) => {
-                    self.node
+                Ok(()) | Err(RoundError::Changed) => continue,
+                Err(RoundError::Outdated(host)) => {
+                    self.lwt
                         .metadata_service()
                         .follow_to(host, epoch.next())
                         .await;
                     continue;
                 }
-                Err(Obstacle::EndOfTime) => {
+                Err(RoundError::EndOfTime) => {
                     let message = "the LWT cannot be applied: a row in the partition has the maximum timestamp, so no later write would be visible";
                     for one in &requests {
                         one.refuse(Answer::Invalid(message.to_owned()));
                     }
                 }
-                Err(Obstacle::Newer(micros)) => {
+                Err(RoundError::Newer(micros)) => {
                     self.lead = (2 * self.lead).clamp(1, LEAD_MAX);
                     self.seen = self.seen.max(micros.saturating_add(self.lead));
                     continue;
                 }
-                Err(Obstacle::Unreadable(why)) => {
+                Err(RoundError::Unreadable(why)) => {
                     let judged = self.judged_max.min(requests.len());
                     if let ([one, ..], 0..=1) = (&requests[..], judged) {
                         one.refuse(Answer::Failed(why));
@@ -212,36 +212,36 @@ impl<W: World> Rounds<W> {
                     self.judged_max = judged.div_ceil(2);
                     continue;
                 }
-                Err(Obstacle::Outbid(ballot)) => {
+                Err(RoundError::Outbid(ballot)) => {
                     self.seen = self.seen.max(ballot.micros);
                     for one in &requests {
                         one.note(|told| told.contentions += 1);
                     }
                     self.hand_over(&requests, ballot.proposer);
                 }
-                Err(Obstacle::Behind(hosts)) => self.behind.extend(hosts),
-                Err(Obstacle::Failed(why)) => {
+                Err(RoundError::Behind(hosts)) => self.behind.extend(hosts),
+                Err(RoundError::Failed(why)) => {
                     tracing::debug!(why, "a Paxos round failed");
                 }
             }
             // Two homes must not stay in step.
-            let took = self.node.now().since(begun);
+            let took = self.lwt.now().since(begun);
             pause = (pause * 2).max(took).min(PAUSE_MAX);
             let micros = u64::try_from(pause.as_micros()).unwrap_or(1).max(1);
-            let pause = Duration::from_micros(self.node.world().random() % micros);
-            self.node.world().sleep(pause).await;
+            let pause = Duration::from_micros(self.lwt.world().random() % micros);
+            self.lwt.world().sleep(pause).await;
         }
     }
 
     /// Leaves what it has not begun to another home, if that comes before this one.
     fn hand_over(&self, requests: &[Arc<Waiting>], other: HostId) {
-        let metadata = self.node.current_metadata();
+        let metadata = self.lwt.current_metadata();
         let Ok(electors) = LwtService::<W>::electors(&metadata, &self.place) else {
             return;
         };
         let rank = |host| electors.replicas.iter().position(|one| one.host_id == host);
-        let comes_first = rank(other).is_some_and(|other| Some(other) < rank(self.node.me()));
-        if !comes_first || !self.node.is_peer_up(other) || self.node.is_impaired(other) {
+        let comes_first = rank(other).is_some_and(|other| Some(other) < rank(self.lwt.me()));
+        if !comes_first || !self.lwt.is_peer_up(other) || self.lwt.is_impaired(other) {
             return;
         }
         for one in requests {
@@ -251,43 +251,47 @@ impl<W: World> Rounds<W> {
         }
     }
 
-    fn scene(&self) -> Result<Scene, RequestError> {
-        let node = &self.node;
-        let metadata = node.current_metadata();
+    fn round_context(&self) -> Result<RoundContext, RequestError> {
+        let lwt = &self.lwt;
+        let metadata = lwt.current_metadata();
         let electors = LwtService::<W>::electors(&metadata, &self.place)?;
         let table = metadata.table_by_id(self.place.table);
         let table =
             table.ok_or_else(|| RequestError::Invalid("the table has been dropped".to_owned()))?;
-        let (me, is_up, latencies) = (node.me(), node.who_is_up(), node.latencies());
+        let (me, is_up, latencies) = (lwt.me(), lwt.liveness_check(), lwt.latencies());
         let mut others: Vec<&Arc<Replica>> = electors
             .replicas
             .iter()
             .filter(|one| one.host_id != me && is_up(one.host_id))
             .collect();
-        let here = &node.identity().datacenter;
+        let here = &lwt.identity().datacenter;
         others.sort_by_key(|one| {
             let micros = latencies.mean_micros(one.host_id) as u64;
             (
-                self.behind.contains(&one.host_id) || node.is_impaired(one.host_id),
+                self.behind.contains(&one.host_id) || lwt.is_impaired(one.host_id),
                 one.datacenter != *here,
                 micros,
             )
         });
         let others = others.into_iter().map(|one| one.host_id).collect();
         drop(latencies);
-        Ok(Scene {
+        Ok(RoundContext {
             table: Arc::clone(table),
             metadata,
             others,
             electors,
-            since_millis: node.write_millis(),
+            since_millis: lwt.write_millis(),
         })
     }
 
     /// Refuses whoever can be refused, if too few replicas are up.
-    fn check_available(&self, scene: &Scene, requests: &[Arc<Waiting>]) -> Result<(), Obstacle> {
-        let node = &self.node;
-        let is_alive = |host| host == node.me() || scene.others.contains(&host);
+    fn check_available(
+        &self,
+        round_context: &RoundContext,
+        requests: &[Arc<Waiting>],
+    ) -> Result<(), RoundError> {
+        let lwt = &self.lwt;
+        let is_alive = |host| host == lwt.me() || round_context.others.contains(&host);
         let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
         let refuse = |one: &Waiting, level, required, alive| {
             if !one.was_proposed() {
@@ -298,28 +302,31 @@ impl<W: World> Rounds<W> {
                 });
             }
         };
-        if !scene.electors.electorate.is_enough(is_alive) {
+        if !round_context.electors.electorate.is_enough(is_alive) {
             let level = match self.place.datacenter {
                 Some(_) => ConsistencyLevel::LocalSerial,
                 None => ConsistencyLevel::Serial,
             };
-            let (required, alive) = (scene.electors.needed(), scene.others.len() + 1);
+            let (required, alive) = (
+                round_context.electors.needed(),
+                round_context.others.len() + 1,
+            );
             for one in requests {
                 refuse(one, level, required, count(alive));
             }
-            return Err(Obstacle::Failed("too few replicas are up".to_owned()));
+            return Err(RoundError::Failed("too few replicas are up".to_owned()));
         }
         for one in requests {
             if !matches!(one.ask.wish, Wish::Write { .. }) {
                 continue;
             }
-            let table = &scene.table;
+            let table = &round_context.table;
             let (level, datacenter) = (one.ask.level, &one.ask.datacenter);
             let datacenter = Arc::from(String::from_utf8_lossy(datacenter).as_ref());
             let key = &self.place.key;
-            match node
+            match lwt
                 .writer()
-                .plan_commit(&scene.metadata, table, key, level, &datacenter)
+                .plan_commit(&round_context.metadata, table, key, level, &datacenter)
             {
                 Ok(_) => {}
                 Err(RequestError::Unavailable {
@@ -337,7 +344,7 @@ impl<W: World> Rounds<W> {
     /// Binds the requests, and gathers what is to be read for them.
     fn bind<'r>(&self, requests: &'r [Arc<Waiting>]) -> (Vec<Item<'r>>, Vec<ReadCommand>) {
         let (mut items, mut commands) = (Vec::new(), Vec::<ReadCommand>::new());
-        let now = self.node.now();
+        let now = self.lwt.now();
         let open = requests.iter().filter(|one| one.is_open(now));
         let mut long_reads = 0;
         for waiting in open.take(self.judged_max) {
@@ -413,13 +420,13 @@ impl<W: World> Rounds<W> {
             } => (now, now_millis),
             Wish::Read(_) | Wish::Settle => (NowInSeconds(0), 0),
         };
-        let world = self.node.world();
+        let world = self.lwt.world();
         let mut uuids = || {
             let bytes = crate::context::world::random_bytes(world);
             uuid::Builder::from_random_bytes(bytes).into_uuid()
         };
         // Elements of lists are sorted by them: later than what any replica that promised has given.
-        let mut time_uuids = || self.node.time_uuid();
+        let mut time_uuids = || self.lwt.time_uuid();
         act(&mut Context {
             values: &[],
             names: None,
@@ -435,9 +442,9 @@ impl<W: World> Rounds<W> {
         })
     }
 
-    async fn round(&mut self, requests: &[Arc<Waiting>]) -> Result<(), Obstacle> {
-        let scene = match self.scene() {
-            Ok(scene) => scene,
+    async fn round(&mut self, requests: &[Arc<Waiting>]) -> Result<(), RoundError> {
+        let round_context = match self.round_context() {
+            Ok(round_context) => round_context,
             Err(error) => {
                 for one in requests {
                     one.refuse(Answer::Invalid(error.to_string()));
@@ -445,37 +452,37 @@ impl<W: World> Rounds<W> {
                 return Ok(());
             }
         };
-        if !scene.electors.electorate.contains(self.node.me()) {
+        if !round_context.electors.electorate.contains(self.lwt.me()) {
             let why = "this node is not a replica of the partition".to_owned();
             for one in requests {
                 one.refuse(Answer::Failed(why.clone()));
             }
-            return Err(Obstacle::Failed(why));
+            return Err(RoundError::Failed(why));
         }
-        self.check_available(&scene, requests)?;
+        self.check_available(&round_context, requests)?;
         let (items, mut commands) = self.bind(requests);
         for command in &mut commands {
-            command.epoch = scene.metadata.epoch;
+            command.epoch = round_context.metadata.epoch;
         }
         if items.is_empty() && self.judged_max > 0 {
             return Ok(());
         }
         // Each write has a microsecond of its own, up to the ballot's.
-        let clock = u64::try_from(self.node.next_timestamp().micros()).unwrap_or(0);
+        let clock = u64::try_from(self.lwt.next_timestamp().micros()).unwrap_or(0);
         let named = items.iter().map(|item| item.waiting.ask.id.micros).max();
         let seen = self.seen.saturating_add(1);
         let before = clock.max(seen).max(named.unwrap_or(0)); // CD3
         if before > MICROS_MAX {
-            return Err(Obstacle::EndOfTime);
+            return Err(RoundError::EndOfTime);
         }
         let ballot = Ballot {
             micros: before + items.len().max(1) as u64,
-            proposer: self.node.me(),
+            proposer: self.lwt.me(),
         };
         // C4 prepare.
         let ids: Vec<RequestId> = items.iter().map(|item| item.waiting.ask.id).collect();
         let promises = self
-            .prepare(&scene, ballot, &ids, &commands, before, requests)
+            .prepare(&round_context, ballot, &ids, &commands, before, requests)
             .await?;
         let asked = u32::from(promises.len() > 1);
         for Item { waiting, .. } in &items {
@@ -485,21 +492,25 @@ impl<W: World> Rounds<W> {
                 told.round_trips += asked;
                 told.hosts = promises.iter().map(|one| one.host).collect();
                 told.received = u32::try_from(promises.len()).unwrap_or(u32::MAX);
-                told.block_for = scene.electors.needed();
+                told.block_for = round_context.electors.needed();
             });
         }
         self.done_step(&items);
-        let merged = self.merge(&scene, &commands, &promises).await?;
+        let merged = self.merge(&round_context, &commands, &promises).await?;
         // C5 decide.
-        let mut round = Judging {
+        let mut round = Evaluation {
             rounds: self,
-            scene: &scene,
+            round_context: &round_context,
             promises: Promises(&promises),
             merged: &merged,
             commands: &commands,
             table: MemoryTable::default(),
             judged: Vec::new(),
-            rows: Mutation::new(scene.table.id, scene.metadata.epoch, self.place.key.clone()),
+            rows: Mutation::new(
+                round_context.table.id,
+                round_context.metadata.epoch,
+                self.place.key.clone(),
+            ),
         };
         let said = round.judge(&items, before)?;
         let (judged, rows) = (round.judged, round.rows);
@@ -515,7 +526,7 @@ impl<W: World> Rounds<W> {
             return Ok(());
         }
         let (more, carried) = self
-            .carried(scene.metadata.epoch, undecided, lacking, &promises)
+            .carried(round_context.metadata.epoch, undecided, lacking, &promises)
             .await?;
         let proposal = Proposal {
             ballot,
@@ -524,7 +535,7 @@ impl<W: World> Rounds<W> {
             carried,
             rows: rows.merge(more),
         };
-        let (running, is_level_up) = self.decide(&scene, proposal, &items, &said).await?;
+        let (running, is_level_up) = self.decide(&round_context, proposal, &items, &said).await?;
         let mut applied = Vec::new();
         for (item, said) in items.iter().zip(said) {
             match said {
@@ -532,12 +543,12 @@ impl<W: World> Rounds<W> {
                 other => tell(item.waiting, other),
             }
         }
-        let answered = tell_applied(self.node.clone(), running.clone(), applied, is_level_up);
+        let answered = reply_applied(self.lwt.clone(), running.clone(), applied, is_level_up);
         // The next round shall find it decided here, whoever else its clients wait for.
-        let here = pin!(running.done_here());
+        let here = pin!(running.done_locally());
         match select(answered.boxed(), here).await {
             Either::Left(((), here)) => here.await,
-            Either::Right(((), answered)) => self.node.world().spawn(answered),
+            Either::Right(((), answered)) => self.lwt.world().spawn(answered),
         }
         self.judged_max = usize::MAX;
         self.lead = 0;
@@ -546,7 +557,7 @@ impl<W: World> Rounds<W> {
 
     /// Notes when a step was done.
     fn done_step(&self, items: &[Item<'_>]) {
-        let now = self.node.now();
+        let now = self.lwt.now();
         for Item { waiting, .. } in items {
             let micros = now.since(waiting.begun).as_micros();
             waiting.note(|told| told.steps.push(u64::try_from(micros).unwrap_or(u64::MAX)));
@@ -556,41 +567,45 @@ impl<W: World> Rounds<W> {
     /// Has a change accepted by a majority, and brings it to all replicas.
     async fn decide(
         &mut self,
-        scene: &Scene,
+        round_context: &RoundContext,
         proposal: Proposal,
         items: &[Item<'_>],
         said: &[Said],
-    ) -> Result<(Arc<Running<W>>, bool), Obstacle> {
-        let node = self.node.clone();
-        let (me, ballot) = (node.me(), proposal.ballot);
+    ) -> Result<(Arc<Running<W>>, bool), RoundError> {
+        let lwt = self.lwt.clone();
+        let (me, ballot) = (lwt.me(), proposal.ballot);
         let undecided = EncodedMutation::from(proposal.undecided());
         let decided = EncodedMutation::from(proposal.decided());
         let bytes = undecided.bytes().len().max(decided.bytes().len());
         // What is only taken along was accepted before.
-        if bytes > node.config().mutation_bytes_max && !items.is_empty() {
+        if bytes > lwt.config().mutation_bytes_max && !items.is_empty() {
             return Err(self.too_large(items, bytes, !proposal.carried.is_empty()));
         }
         let first = items.iter().find(|item| item.conditional.is_some());
         let ask = first.map(|item| &item.waiting.ask);
         let level = ask.map_or(ConsistencyLevel::One, |ask| ask.level);
-        let is_pointed_to = if scene.metadata.views_of(scene.table.id).is_empty() {
+        let is_pointed_to = if round_context
+            .metadata
+            .views_of(round_context.table.id)
+            .is_empty()
+        {
             true
         } else {
             // What is local to its client need not be local here.
-            let here = node.identity().datacenter.as_bytes();
+            let here = lwt.identity().datacenter.as_bytes();
             let is_far = ask.is_some_and(|ask| ask.datacenter != here);
             let level = match level {
                 ConsistencyLevel::LocalQuorum if is_far => ConsistencyLevel::EachQuorum,
                 level => level,
             };
-            let pointed = node.writer().point_to_proposed(
-                &scene.metadata,
+            let pointed = lwt.writer().write_entries_for_proposal(
+                &round_context.metadata,
                 &self.place,
                 &proposal.rows,
                 level,
             );
             let pointed = Box::pin(pointed).await;
-            pointed.map_err(|error| Obstacle::Failed(error.to_string()))?
+            pointed.map_err(|error| RoundError::Failed(error.to_string()))?
         };
         let fates = proposal.judged.iter().chain(&proposal.carried);
         let named: BTreeSet<RequestId> = fates.map(|(id, _)| *id).collect();
@@ -599,21 +614,24 @@ impl<W: World> Rounds<W> {
             .filter(|item| named.contains(&item.waiting.ask.id));
         // CD2
         if !written.all(|item| item.waiting.propose()) {
-            return Err(Obstacle::Changed);
+            return Err(RoundError::Changed);
         }
         // C6 accept: this node first.
-        let is_alone = scene.electors.electorate.is_enough(|host| host == me);
+        let is_alone = round_context
+            .electors
+            .electorate
+            .is_enough(|host| host == me);
         let own = if is_alone { &decided } else { &undecided };
-        let registers = node.replica().registers();
-        let accepted = registers.propose(node.replica(), self.place.clone(), ballot, own.clone());
+        let registers = lwt.replica().registers();
+        let accepted = registers.propose(lwt.replica(), self.place.clone(), ballot, own.clone());
         accepted.await?;
         self.done_step(items);
         // C7 propose: whoever is a majority together with this node applies at once.
         let is_decisive = |other: &Arc<Replica>| {
             let both = |host| host == me || host == other.host_id;
-            scene.electors.electorate.is_enough(both)
+            round_context.electors.electorate.is_enough(both)
         };
-        let mut others = scene
+        let mut others = round_context
             .electors
             .replicas
             .iter()
@@ -626,13 +644,13 @@ impl<W: World> Rounds<W> {
             mutation: change.bytes().clone(),
         });
         let message = message.encode();
-        let until = Deadline(node.now().after(node.config().write_timeout));
+        let until = Deadline(lwt.now().after(lwt.config().write_timeout));
         let mut accepting = Accepting::new();
         if is_alone {
             accepting.insert(me, ready(Some(ProposeReply::Accept)).boxed().shared());
         }
-        for host in &scene.others {
-            let asked = node.ask_peer(*host, PeerRequest::Register(message.clone()), until);
+        for host in &round_context.others {
+            let asked = lwt.ask_peer(*host, PeerRequest::Register(message.clone()), until);
             let reply = async move {
                 let Ok(PeerReply::Register(reply)) = asked.await else {
                     return None;
@@ -648,7 +666,7 @@ impl<W: World> Rounds<W> {
             };
             accepting.insert(*host, reply.boxed().shared());
         }
-        self.vote(scene, ballot, &accepting, items).await?;
+        self.vote(round_context, ballot, &accepting, items).await?;
         for (item, said) in items.iter().zip(said) {
             if matches!(said, Said::Applied) {
                 item.waiting.decided();
@@ -661,35 +679,35 @@ impl<W: World> Rounds<W> {
         }
         let datacenter = ask.map(|ask| String::from_utf8_lossy(&ask.datacenter).into_owned());
         let request = WriteRequest {
-            metadata: scene.metadata.clone(),
+            metadata: round_context.metadata.clone(),
             level,
             write_type: WriteType::Cas,
             timestamp: WriteTimestamp::saturating(i64::try_from(ballot.micros).unwrap_or(i64::MAX)),
-            started: node.now(),
+            started: lwt.now(),
             deadline: until,
             wants_receipt: false,
         };
-        let datacenter = datacenter.as_deref().unwrap_or(&node.identity().datacenter);
+        let datacenter = datacenter.as_deref().unwrap_or(&lwt.identity().datacenter);
         let datacenter = Arc::from(datacenter);
-        let (table, since) = (&scene.table, scene.since_millis);
+        let (table, since) = (&round_context.table, round_context.since_millis);
         let running =
-            node.writer()
+            lwt.writer()
                 .write_decided(&request, table, decided, since, &datacenter, accepting);
         let (running, is_level_up) =
-            running.map_err(|error| Obstacle::Failed(error.to_string()))?;
+            running.map_err(|error| RoundError::Failed(error.to_string()))?;
         Ok((running, is_level_up && is_pointed_to))
     }
 
     /// Counts answers until a majority has accepted.
     async fn vote(
         &self,
-        scene: &Scene,
+        round_context: &RoundContext,
         ballot: Ballot,
         accepting: &Accepting,
         items: &[Item<'_>],
-    ) -> Result<(), Obstacle> {
+    ) -> Result<(), RoundError> {
         let mut votes = Votes::default();
-        let me = self.node.me();
+        let me = self.lwt.me();
         votes.count(me, ballot, ProposeReply::Accept);
         let replies = accepting.iter().map(|(host, reply)| {
             let (host, reply) = (*host, reply.clone());
@@ -705,18 +723,18 @@ impl<W: World> Rounds<W> {
             });
         }
         loop {
-            let next = match votes.verdict(&scene.electors.electorate) {
+            let next = match votes.verdict(&round_context.electors.electorate) {
                 Verdict::Chosen => return Ok(()),
                 Verdict::Open => replies.next().await,
                 Verdict::Nothing | Verdict::Uncertain => None,
             };
             let Some((host, reply)) = next else {
                 let failed = || {
-                    Obstacle::Failed(
+                    RoundError::Failed(
                         "a majority of the replicas did not accept the Paxos proposal".to_owned(),
                     )
                 };
-                return Err(outbid.map_or_else(failed, Obstacle::Outbid));
+                return Err(outbid.map_or_else(failed, RoundError::Outbid));
             };
             // Whoever gave no answer may have accepted it.
             let Some(reply) = reply else { continue };
@@ -736,10 +754,10 @@ impl<W: World> Rounds<W> {
     }
 
     /// Fewer requests at once; then none beside what must be taken along; then a single one is refused.
-    fn too_large(&mut self, items: &[Item<'_>], bytes: usize, takes_along: bool) -> Obstacle {
+    fn too_large(&mut self, items: &[Item<'_>], bytes: usize, takes_along: bool) -> RoundError {
         self.judged_max = items.len() / 2;
         if let ([only], false) = (items, takes_along) {
-            let bytes_max = self.node.config().mutation_bytes_max;
+            let bytes_max = self.lwt.config().mutation_bytes_max;
             only.waiting.forbid(format!(
                 "Rejected an oversized mutation ({bytes}/{bytes_max}) of an LWT; the sizes are in bytes"
             ));
@@ -747,7 +765,7 @@ impl<W: World> Rounds<W> {
         } else if items.len() > 1 {
             self.judged_max = items.len().div_ceil(2);
         }
-        Obstacle::Changed
+        RoundError::Changed
     }
 }
 
@@ -769,8 +787,8 @@ fn tell(waiting: &Waiting, said: Said) {
 
 /// C8 answer: tells the clients of what is applied, when as many replicas have it as they want. The machine of ordinary writes
 /// counts them.
-async fn tell_applied<W: World>(
-    node: LwtService<W>,
+async fn reply_applied<W: World>(
+    lwt: LwtService<W>,
     running: Arc<Running<W>>,
     applied: Vec<Arc<Waiting>>,
     is_level_up: bool,
@@ -778,7 +796,7 @@ async fn tell_applied<W: World>(
     let is_held = running.answered().await.is_ok() && is_level_up;
     let holders = running.holders();
     for one in applied {
-        let micros = node.now().since(one.begun).as_micros();
+        let micros = lwt.now().since(one.begun).as_micros();
         one.note(|told| {
             told.steps.push(u64::try_from(micros).unwrap_or(u64::MAX));
             let more = holders.iter().filter(|host| !told.hosts.contains(host));

@@ -3,7 +3,7 @@
 
 use crate::NodeConfig;
 use crate::testing::Faults;
-use crate::testing::Town;
+use crate::testing::TestCluster;
 use crate::testing::host;
 use crate::testing::with_config;
 use crate::testing::with_datacenters;
@@ -43,7 +43,7 @@ use uuid::Uuid;
 const DAY: u32 = 86_400;
 
 async fn ask(
-    town: &Town,
+    cluster: &TestCluster,
     node: u32,
     text: &str,
     level: ConsistencyLevel,
@@ -58,7 +58,7 @@ async fn ask(
             ..Options::default()
         },
     };
-    town.node(node).execute(request).await
+    cluster.node(node).execute(request).await
 }
 
 fn shown(response: &Response) -> String {
@@ -74,8 +74,8 @@ fn shown(response: &Response) -> String {
     rows.iter().map(row).collect::<Vec<_>>().join(" / ")
 }
 
-async fn said(town: &Town, node: u32, text: &str) -> String {
-    let response = ask(town, node, text, Quorum).await;
+async fn said(cluster: &TestCluster, node: u32, text: &str) -> String {
+    let response = ask(cluster, node, text, Quorum).await;
     shown(&response.unwrap_or_else(|error| panic!("{text}: {error}")))
 }
 
@@ -84,8 +84,8 @@ fn receipt(response: &Response) -> &Receipt {
 }
 
 /// The numbers of the nodes that have a partition, in ring order: the first is its home.
-fn replicas(town: &Town, key: i32) -> Vec<u32> {
-    let metadata: std::sync::Arc<Metadata> = town.node(1).current_metadata();
+fn replicas(cluster: &TestCluster, key: i32) -> Vec<u32> {
+    let metadata: std::sync::Arc<Metadata> = cluster.node(1).current_metadata();
     let keyspace = metadata.keyspace("ks").unwrap();
     let replicas = metadata.replicas(keyspace, Token::of_key(&key.to_be_bytes()));
     let number = |one: &std::sync::Arc<quorate_cluster::Replica>| {
@@ -95,14 +95,14 @@ fn replicas(town: &Town, key: i32) -> Vec<u32> {
 }
 
 #[test]
-fn of_many_who_insert_one_does() {
-    with_nodes(3, async |town| {
-        town.create_table(3, DAY);
+fn exactly_one_of_concurrent_inserts_applies() {
+    with_nodes(3, async |cluster| {
+        cluster.create_table(3, DAY);
         for key in 0..20 {
             let asked = (0..30).map(async |number| {
                 let text =
                     format!("INSERT INTO ks.t (k, v) VALUES ({key}, {number}) IF NOT EXISTS");
-                said(town, 1 + number % 3, &text).await
+                said(cluster, 1 + number % 3, &text).await
             });
             let said = join_all(asked).await;
             let winner = said.iter().position(|one| one == "true").unwrap();
@@ -117,21 +117,21 @@ fn of_many_who_insert_one_does() {
 }
 
 #[test]
-fn each_sees_what_was_decided_before_through_whatever_node() {
+fn lwt_sees_earlier_decisions_through_any_coordinator() {
     for (nodes, replicas) in [(1, 1), (3, 2), (3, 3), (5, 3), (5, 5)] {
-        with_nodes(nodes, async |town| {
-            town.create_table(replicas, DAY);
+        with_nodes(nodes, async |cluster| {
+            cluster.create_table(replicas, DAY);
             let insert = "INSERT INTO ks.t (k, v) VALUES (1, 0) IF NOT EXISTS";
-            assert_eq!(said(town, 1, insert).await, "true");
+            assert_eq!(said(cluster, 1, insert).await, "true");
             for number in 0..20 {
                 let next = number + 1;
                 let text = format!("UPDATE ks.t SET v = {next} WHERE k = 1 IF v = {number}");
                 let node = number % nodes + 1;
-                assert_eq!(said(town, node, &text).await, "true", "{text}");
-                assert_eq!(said(town, node, &text).await, format!("false {next}"));
+                assert_eq!(said(cluster, node, &text).await, "true", "{text}");
+                assert_eq!(said(cluster, node, &text).await, format!("false {next}"));
                 for level in [Serial, LocalSerial, Quorum] {
                     let other = (number + 1) % nodes + 1;
-                    let read = ask(town, other, "SELECT v FROM ks.t WHERE k = 1", level).await;
+                    let read = ask(cluster, other, "SELECT v FROM ks.t WHERE k = 1", level).await;
                     assert_eq!(shown(&read.unwrap()), next.to_string(), "{level}");
                 }
             }
@@ -140,11 +140,11 @@ fn each_sees_what_was_decided_before_through_whatever_node() {
 }
 
 #[test]
-fn refusals_and_reads_take_one_round_trip_and_writes_two() {
-    with_nodes(3, async |town| {
-        town.create_table(3, DAY);
+fn failed_conditions_and_reads_take_one_round_trip_and_writes_two() {
+    with_nodes(3, async |cluster| {
+        cluster.create_table(3, DAY);
         let insert = "INSERT INTO ks.t (k, v) VALUES (1, 1) IF NOT EXISTS";
-        let home = replicas(town, 1)[0];
+        let home = replicas(cluster, 1)[0];
         for (text, level, trips, wrote) in [
             (insert, Quorum, 2, true),
             (insert, Quorum, 1, false),
@@ -156,7 +156,7 @@ fn refusals_and_reads_take_one_round_trip_and_writes_two() {
                 true,
             ),
         ] {
-            let answer = ask(town, home, text, level).await.unwrap();
+            let answer = ask(cluster, home, text, level).await.unwrap();
             let receipt = receipt(&answer);
             let decision = receipt.decision.as_ref().unwrap();
             assert_eq!(decision.round_trips, trips, "{text}");
@@ -170,11 +170,11 @@ fn refusals_and_reads_take_one_round_trip_and_writes_two() {
 
 /// Its home is a majority with whoever accepts it: that one applies it at once.
 #[test]
-fn each_replica_writes_a_change_once_but_its_home() {
-    with_nodes(3, async |town| {
-        town.create_table(3, DAY);
-        let replicas = replicas(town, 1);
-        let applied = || [0, 1, 2].map(|at| town.node(replicas[at]).engine().applied());
+fn replicas_other_than_the_leader_write_a_change_once() {
+    with_nodes(3, async |cluster| {
+        cluster.create_table(3, DAY);
+        let replicas = replicas(cluster, 1);
+        let applied = || [0, 1, 2].map(|at| cluster.node(replicas[at]).engine().applied());
         for number in 0..3 {
             let before = applied();
             let insert = format!("INSERT INTO ks.t (k, v) VALUES (1, {number})");
@@ -182,8 +182,8 @@ fn each_replica_writes_a_change_once_but_its_home() {
                 0 => format!("{insert} IF NOT EXISTS"),
                 _ => format!("UPDATE ks.t SET v = {number} WHERE k = 1 IF EXISTS"),
             };
-            assert_eq!(said(town, replicas[0], &text).await, "true");
-            town.sleep(Duration::from_secs(1)).await;
+            assert_eq!(said(cluster, replicas[0], &text).await, "true");
+            cluster.sleep(Duration::from_secs(1)).await;
             let after = applied();
             let wrote = [0, 1, 2].map(|at| after[at] - before[at]);
             assert_eq!(wrote, [2, 1, 1], "{text}");
@@ -192,27 +192,27 @@ fn each_replica_writes_a_change_once_but_its_home() {
 }
 
 #[test]
-fn a_page_of_a_serial_read_is_of_one_moment() {
-    with_nodes(3, async |town| {
-        town.create_table(3, DAY);
+fn page_of_a_serial_read_is_a_snapshot() {
+    with_nodes(3, async |cluster| {
+        cluster.create_table(3, DAY);
         let table = "CREATE TABLE ks.u (k int, c int, v text, PRIMARY KEY (k, c))";
-        town.tell(&town.changed(table));
-        let replicas = replicas(town, 1);
+        cluster.tell(&cluster.changed(table));
+        let replicas = replicas(cluster, 1);
         let (home, other) = (replicas[0], replicas[1]);
         let long = "a".repeat(600 << 10);
         for c in 0..3 {
             let text = format!("INSERT INTO ks.u (k, c, v) VALUES (1, {c}, '{long}')");
-            ask(town, other, &text, All).await.unwrap();
+            ask(cluster, other, &text, All).await.unwrap();
         }
         for c in 3..2_000 {
             let text = format!("INSERT INTO ks.u (k, c, v) VALUES (1, {c}, 'b')");
-            ask(town, other, &text, All).await.unwrap();
+            ask(cluster, other, &text, All).await.unwrap();
         }
         // Where one still has what others have deleted, replies end too early.
-        fill_disks(town, &[home], true);
+        fill_disks(cluster, &[home], true);
         let delete = "DELETE FROM ks.u WHERE k = 1 AND c = 0";
-        ask(town, other, delete, Quorum).await.unwrap();
-        fill_disks(town, &[home], false);
+        ask(cluster, other, delete, Quorum).await.unwrap();
+        fill_disks(cluster, &[home], false);
         for (text, expected) in [
             ("SELECT c FROM ks.u WHERE k = 1 LIMIT 3", "1 / 2 / 3"),
             (
@@ -220,11 +220,11 @@ fn a_page_of_a_serial_read_is_of_one_moment() {
                 "3 / 4",
             ),
         ] {
-            let read = ask(town, 1, text, Serial).await.unwrap();
+            let read = ask(cluster, 1, text, Serial).await.unwrap();
             assert_eq!(shown(&read), expected);
             assert_eq!(receipt(&read).parts, 1, "{text}");
         }
-        let counted = ask(town, 1, "SELECT count(*) FROM ks.u WHERE k = 1", Serial).await;
+        let counted = ask(cluster, 1, "SELECT count(*) FROM ks.u WHERE k = 1", Serial).await;
         let counted = counted.unwrap();
         let Outcome::Rows(rows) = &counted.outcome else {
             panic!("rows")
@@ -239,52 +239,53 @@ fn a_page_of_a_serial_read_is_of_one_moment() {
 
 /// One replica after another truncates; whoever has done it gets no rows from the others.
 #[test]
-fn a_truncation_under_way_is_waited_for() {
-    with_nodes(3, async |town| {
-        town.create_table(3, DAY);
-        let replicas = replicas(town, 1);
-        ask(town, 1, "INSERT INTO ks.t (k, v) VALUES (1, 1)", All)
+fn lwt_waits_for_a_truncation_in_progress() {
+    with_nodes(3, async |cluster| {
+        cluster.create_table(3, DAY);
+        let replicas = replicas(cluster, 1);
+        ask(cluster, 1, "INSERT INTO ks.t (k, v) VALUES (1, 1)", All)
             .await
             .unwrap();
-        let emptied = town.changed("TRUNCATE ks.t");
-        let truncate = |number: u32| Town::tell_one(&town.node(number), &emptied);
+        let emptied = cluster.changed("TRUNCATE ks.t");
+        let truncate = |number: u32| TestCluster::publish_on(&cluster.node(number), &emptied);
         truncate(replicas[0]);
         let rest = async {
-            town.sleep(Duration::from_millis(50)).await;
+            cluster.sleep(Duration::from_millis(50)).await;
             truncate(replicas[1]);
             truncate(replicas[2]);
         };
         let text = "UPDATE ks.t SET v = 2 WHERE k = 1 IF v = 1";
-        let (refused, ()) = futures_util::future::join(said(town, replicas[0], text), rest).await;
+        let (refused, ()) =
+            futures_util::future::join(said(cluster, replicas[0], text), rest).await;
         assert_eq!(refused, "false");
-        let read = ask(town, 1, "SELECT v FROM ks.t WHERE k = 1", All).await;
+        let read = ask(cluster, 1, "SELECT v FROM ks.t WHERE k = 1", All).await;
         assert_eq!(shown(&read.unwrap()), "");
     });
 }
 
 #[test]
 fn plain_writes_before_it_are_seen_even_those_of_the_future() {
-    with_nodes(3, async |town| {
-        town.create_table(3, DAY);
+    with_nodes(3, async |cluster| {
+        cluster.create_table(3, DAY);
         let ahead = "INSERT INTO ks.t (k, v) VALUES (1, 1) USING TIMESTAMP 1900000000000000";
-        ask(town, 1, ahead, Quorum).await.unwrap();
+        ask(cluster, 1, ahead, Quorum).await.unwrap();
         let text = "UPDATE ks.t SET v = 2 WHERE k = 1 IF v = 1";
-        let answer = ask(town, 2, text, Quorum).await.unwrap();
+        let answer = ask(cluster, 2, text, Quorum).await.unwrap();
         assert_eq!(shown(&answer), "true");
         let [warning] = &answer.warnings[..] else {
             panic!("{:?}", answer.warnings)
         };
         assert!(warning.contains("in the future"), "{warning}");
-        let read = ask(town, 3, "SELECT v FROM ks.t WHERE k = 1", Quorum).await;
+        let read = ask(cluster, 3, "SELECT v FROM ks.t WHERE k = 1", Quorum).await;
         assert_eq!(
             shown(&read.unwrap()),
             "2",
             "an older timestamp loses silently"
         );
         let never = "DELETE FROM ks.t USING TIMESTAMP 9223372036854775807 WHERE k = 2";
-        ask(town, 1, never, Quorum).await.unwrap();
+        ask(cluster, 1, never, Quorum).await.unwrap();
         let text = "INSERT INTO ks.t (k, v) VALUES (2, 2) IF NOT EXISTS";
-        let refused = ask(town, 1, text, Quorum).await.unwrap_err();
+        let refused = ask(cluster, 1, text, Quorum).await.unwrap_err();
         assert!(
             refused.to_string().contains("maximum timestamp"),
             "{refused}"
@@ -293,53 +294,53 @@ fn plain_writes_before_it_are_seen_even_those_of_the_future() {
 }
 
 #[test]
-fn another_replica_decides_when_the_home_is_lost() {
-    with_nodes(3, async |town| {
-        town.create_table(3, DAY);
-        let replicas = replicas(town, 1);
+fn another_replica_decides_when_the_leader_is_lost() {
+    with_nodes(3, async |cluster| {
+        cluster.create_table(3, DAY);
+        let replicas = replicas(cluster, 1);
         let (home, other) = (replicas[0], replicas[1]);
         assert_eq!(
             said(
-                town,
+                cluster,
                 home,
                 "INSERT INTO ks.t (k, v) VALUES (1, 1) IF NOT EXISTS"
             )
             .await,
             "true"
         );
-        town.silence(home, true);
-        town.set_up(home, false);
+        cluster.silence(home, true);
+        cluster.set_up(home, false);
         let text = "UPDATE ks.t SET v = 2 WHERE k = 1 IF v = 1";
-        assert_eq!(said(town, other, text).await, "true");
-        assert_eq!(said(town, other, text).await, "false 2");
+        assert_eq!(said(cluster, other, text).await, "true");
+        assert_eq!(said(cluster, other, text).await, "false 2");
         // It gets a hint, with the register.
-        town.silence(home, false);
-        town.set_up(home, true);
-        let read = ask(town, home, "SELECT v FROM ks.t WHERE k = 1", Serial).await;
+        cluster.silence(home, false);
+        cluster.set_up(home, true);
+        let read = ask(cluster, home, "SELECT v FROM ks.t WHERE k = 1", Serial).await;
         assert_eq!(shown(&read.unwrap()), "2");
     });
 }
 
 #[test]
-fn a_silent_replica_is_waited_for_so_briefly_that_a_line_of_rounds_is_answered() {
+fn unresponsive_replica_does_not_time_out_queued_rounds() {
     for (seconds, millis) in [((2, 5), 20), ((1, 1), 20), ((60, 5), 50), ((60, 60), 600)] {
         let config = NodeConfig {
             write_timeout: Duration::from_secs(seconds.0),
             read_timeout: Duration::from_secs(seconds.1),
             ..NodeConfig::default()
         };
-        with_config(3, 0, &config, async |town| {
-            town.create_table(3, DAY);
-            town.tell(&town.changed("ALTER TABLE ks.t WITH speculative_retry = '5000ms'"));
-            let replicas = replicas(town, 1);
-            let home = town.node(replicas[0]);
+        with_config(3, 0, &config, async |cluster| {
+            cluster.create_table(3, DAY);
+            cluster.tell(&cluster.changed("ALTER TABLE ks.t WITH speculative_retry = '5000ms'"));
+            let replicas = replicas(cluster, 1);
+            let home = cluster.node(replicas[0]);
             let text = "UPDATE ks.t SET v = 1 WHERE k = 1 IF v = 2";
             let mut longest = Duration::ZERO;
             // One of the two is asked first.
             for silent in &replicas[1..] {
-                town.silence(*silent, true);
+                cluster.silence(*silent, true);
                 let begun = home.now();
-                assert_eq!(said(town, replicas[0], text).await, "false");
+                assert_eq!(said(cluster, replicas[0], text).await, "false");
                 longest = longest.max(home.now().since(begun));
                 let hurried = Execute {
                     statement: quorate_request::Statement::Text(text.to_owned()),
@@ -353,11 +354,11 @@ fn a_silent_replica_is_waited_for_so_briefly_that_a_line_of_rounds_is_answered()
                 assert_eq!(shown(&home.execute(hurried).await.unwrap()), "false");
                 // A round has writes of one level.
                 let levels = [Quorum, One].into_iter().cycle().take(20);
-                let line = levels.map(|level| ask(town, replicas[0], text, level));
+                let line = levels.map(|level| ask(cluster, replicas[0], text, level));
                 for answer in join_all(line).await {
                     assert_eq!(shown(&answer.unwrap()), "false");
                 }
-                town.silence(*silent, false);
+                cluster.silence(*silent, false);
             }
             assert_eq!(longest, Duration::from_millis(millis), "{seconds:?}");
         });
@@ -365,15 +366,15 @@ fn a_silent_replica_is_waited_for_so_briefly_that_a_line_of_rounds_is_answered()
 }
 
 #[test]
-fn without_a_majority_nothing_is_decided_and_that_is_said() {
-    with_nodes(3, async |town| {
-        town.create_table(3, DAY);
-        let replicas = replicas(town, 1);
+fn lwt_without_a_majority_fails_and_decides_nothing() {
+    with_nodes(3, async |cluster| {
+        cluster.create_table(3, DAY);
+        let replicas = replicas(cluster, 1);
         for number in &replicas[1..] {
-            town.set_up(*number, false);
+            cluster.set_up(*number, false);
         }
         let text = "INSERT INTO ks.t (k, v) VALUES (1, 1) IF NOT EXISTS";
-        let refused = ask(town, replicas[0], text, One).await;
+        let refused = ask(cluster, replicas[0], text, One).await;
         assert!(
             matches!(
                 refused,
@@ -387,10 +388,10 @@ fn without_a_majority_nothing_is_decided_and_that_is_said() {
             "{refused:?}"
         );
         for number in &replicas[1..] {
-            town.set_up(*number, true);
-            town.silence(*number, true);
+            cluster.set_up(*number, true);
+            cluster.silence(*number, true);
         }
-        let late = ask(town, replicas[0], text, One).await;
+        let late = ask(cluster, replicas[0], text, One).await;
         assert!(
             matches!(
                 late,
@@ -401,7 +402,13 @@ fn without_a_majority_nothing_is_decided_and_that_is_said() {
             ),
             "{late:?}"
         );
-        let late = ask(town, replicas[0], "SELECT v FROM ks.t WHERE k = 1", Serial).await;
+        let late = ask(
+            cluster,
+            replicas[0],
+            "SELECT v FROM ks.t WHERE k = 1",
+            Serial,
+        )
+        .await;
         assert!(
             matches!(late, Err(RequestError::ReadTimeout { .. })),
             "{late:?}"
@@ -410,9 +417,9 @@ fn without_a_majority_nothing_is_decided_and_that_is_said() {
 }
 
 /// While a replica's disk is full it promises and accepts nothing.
-fn fill_disks(town: &Town, numbers: &[u32], writes_fail: bool) {
+fn fill_disks(cluster: &TestCluster, numbers: &[u32], writes_fail: bool) {
     for number in numbers {
-        town.node(*number).engine().set_faults(Faults {
+        cluster.node(*number).engine().set_faults(Faults {
             writes_fail,
             ..Faults::default()
         });
@@ -420,10 +427,10 @@ fn fill_disks(town: &Town, numbers: &[u32], writes_fail: bool) {
 }
 
 /// The ticket of an insert that its home accepted alone.
-async fn accepted_by_one(town: &Town, text: &str, home: u32, others: &[u32]) -> String {
-    fill_disks(town, others, true);
-    let answer = ask(town, home, text, One).await;
-    fill_disks(town, others, false);
+async fn accepted_by_one(cluster: &TestCluster, text: &str, home: u32, others: &[u32]) -> String {
+    fill_disks(cluster, others, true);
+    let answer = ask(cluster, home, text, One).await;
+    fill_disks(cluster, others, false);
     match answer {
         Err(RequestError::ConditionalUnknown { ticket, .. }) => ticket,
         other => panic!("{other:?}"),
@@ -432,94 +439,106 @@ async fn accepted_by_one(town: &Town, text: &str, home: u32, others: &[u32]) -> 
 
 #[test]
 fn an_unknown_outcome_is_settled() {
-    with_nodes(3, async |town| {
-        town.create_table(3, DAY);
-        let replicas = replicas(town, 1);
+    with_nodes(3, async |cluster| {
+        cluster.create_table(3, DAY);
+        let replicas = replicas(cluster, 1);
         let (home, others) = (replicas[0], &replicas[1..]);
         let text = "INSERT INTO ks.t (k, v) VALUES (1, 1) IF NOT EXISTS";
-        let ticket = accepted_by_one(town, text, home, others).await;
+        let ticket = accepted_by_one(cluster, text, home, others).await;
         // The home is lost with what it alone accepted; the others know nothing of it.
-        town.silence(home, true);
-        town.set_up(home, false);
+        cluster.silence(home, true);
+        cluster.set_up(home, false);
         let settle = format!("SETTLE {ticket}");
-        assert_eq!(said(town, others[0], &settle).await, "false");
-        town.silence(home, false);
-        town.set_up(home, true);
-        town.sleep(Duration::from_secs(30)).await;
+        assert_eq!(said(cluster, others[0], &settle).await, "false");
+        cluster.silence(home, false);
+        cluster.set_up(home, true);
+        cluster.sleep(Duration::from_secs(30)).await;
         for node in &replicas {
-            assert_eq!(said(town, *node, &settle).await, "false", "for ever");
-            let read = ask(town, *node, "SELECT v FROM ks.t WHERE k = 1", All).await;
+            assert_eq!(said(cluster, *node, &settle).await, "false", "for ever");
+            let read = ask(cluster, *node, "SELECT v FROM ks.t WHERE k = 1", All).await;
             assert_eq!(shown(&read.unwrap()), "", "nothing comes back");
         }
-        assert_eq!(said(town, home, text).await, "true");
+        assert_eq!(said(cluster, home, text).await, "true");
     });
 }
 
 #[test]
 fn what_one_replica_accepted_is_taken_along() {
-    with_nodes(3, async |town| {
-        town.create_table(3, DAY);
-        let replicas = replicas(town, 1);
+    with_nodes(3, async |cluster| {
+        cluster.create_table(3, DAY);
+        let replicas = replicas(cluster, 1);
         let (home, others) = (replicas[0], &replicas[1..]);
         let text = "INSERT INTO ks.t (k, v) VALUES (1, 1) IF NOT EXISTS";
-        let ticket = accepted_by_one(town, text, home, others).await;
+        let ticket = accepted_by_one(cluster, text, home, others).await;
         let settle = format!("SETTLE {ticket}");
-        assert_eq!(said(town, home, &settle).await, "true");
-        assert_eq!(said(town, others[0], text).await, "false 1 1");
-        assert_eq!(said(town, others[1], &settle).await, "true", "for ever");
+        assert_eq!(said(cluster, home, &settle).await, "true");
+        assert_eq!(said(cluster, others[0], text).await, "false 1 1");
+        assert_eq!(said(cluster, others[1], &settle).await, "true", "for ever");
     });
 }
 
 /// Runs a statement under a name that was used before, or not.
-async fn named(town: &Town, node: u32, text: &str, id: Uuid, is_repeated: bool) -> String {
+async fn named(
+    cluster: &TestCluster,
+    node: u32,
+    text: &str,
+    id: Uuid,
+    is_repeated: bool,
+) -> String {
     let operation = Operation {
         id,
         is_repeated,
         may_repeat_silently: false,
     };
-    let done = town.execute_named(node, text, Quorum, Some(operation));
+    let done = cluster.execute_named(node, text, Quorum, Some(operation));
     shown(&done.await.unwrap_or_else(|error| panic!("{text}: {error}")))
 }
 
 #[test]
 fn what_has_a_name_happens_once_however_often_it_is_asked_for() {
-    with_nodes(3, async |town| {
-        town.create_table(3, DAY);
-        let replicas = replicas(town, 1);
+    with_nodes(3, async |cluster| {
+        cluster.create_table(3, DAY);
+        let replicas = replicas(cluster, 1);
         assert_eq!(
             said(
-                town,
+                cluster,
                 1,
                 "INSERT INTO ks.t (k, v) VALUES (1, 0) IF NOT EXISTS"
             )
             .await,
             "true"
         );
-        let id = town.node(1).context().time_uuid();
+        let id = cluster.node(1).context().time_uuid();
         let text = "UPDATE ks.t SET v = 1 WHERE k = 1 IF v = 0";
-        assert_eq!(named(town, 1, text, id, false).await, "true");
+        assert_eq!(named(cluster, 1, text, id, false).await, "true");
         for text in [
             "UPDATE ks.t SET v = 2 WHERE k = 1 IF v = 1",
             "UPDATE ks.t SET v = 0 WHERE k = 1 IF v = 2",
         ] {
-            assert_eq!(said(town, 2, text).await, "true");
+            assert_eq!(said(cluster, 2, text).await, "true");
         }
         // Its conditions hold again. Another home is asked, too.
-        assert_eq!(named(town, 1, text, id, true).await, "true");
-        town.silence(replicas[0], true);
-        town.set_up(replicas[0], false);
-        assert_eq!(named(town, replicas[1], text, id, true).await, "true");
-        let read = ask(town, replicas[1], "SELECT v FROM ks.t WHERE k = 1", Serial).await;
+        assert_eq!(named(cluster, 1, text, id, true).await, "true");
+        cluster.silence(replicas[0], true);
+        cluster.set_up(replicas[0], false);
+        assert_eq!(named(cluster, replicas[1], text, id, true).await, "true");
+        let read = ask(
+            cluster,
+            replicas[1],
+            "SELECT v FROM ks.t WHERE k = 1",
+            Serial,
+        )
+        .await;
         assert_eq!(shown(&read.unwrap()), "0", "it has happened once");
     });
 }
 
 /// Else whoever uses a name twice by mistake would hold locks that nobody gave.
 #[test]
-fn a_name_is_that_of_one_statement() {
-    with_nodes(3, async |town| {
-        town.create_table(3, DAY);
-        let id = town.node(1).context().time_uuid();
+fn operation_id_cannot_be_reused_for_another_lwt() {
+    with_nodes(3, async |cluster| {
+        cluster.create_table(3, DAY);
+        let id = cluster.node(1).context().time_uuid();
         for (text, expected) in [
             (
                 "INSERT INTO ks.t (k, v) VALUES (1, 1) IF NOT EXISTS",
@@ -535,9 +554,9 @@ fn a_name_is_that_of_one_statement() {
                 "true",
             ),
         ] {
-            assert_eq!(named(town, 1, text, id, true).await, expected, "{text}");
+            assert_eq!(named(cluster, 1, text, id, true).await, expected, "{text}");
         }
-        let read = ask(town, 2, "SELECT v FROM ks.t WHERE k = 2", Serial).await;
+        let read = ask(cluster, 2, "SELECT v FROM ks.t WHERE k = 2", Serial).await;
         assert_eq!(shown(&read.unwrap()), "1", "it has happened");
     });
 }
@@ -546,23 +565,23 @@ fn a_name_is_that_of_one_statement() {
 #[test]
 fn a_refusal_of_what_was_sent_before_stays_one() {
     for is_repeated in [true, false] {
-        with_nodes(3, async |town| {
-            town.create_table(3, DAY);
-            let replicas = replicas(town, 1);
+        with_nodes(3, async |cluster| {
+            cluster.create_table(3, DAY);
+            let replicas = replicas(cluster, 1);
             let text = "UPDATE ks.t SET v = 1 WHERE k = 1 IF v = 0";
             let operation = Some(Operation {
-                id: town.node(1).context().time_uuid(),
+                id: cluster.node(1).context().time_uuid(),
                 is_repeated,
                 // The driver may have done that by itself.
                 may_repeat_silently: !is_repeated,
             });
-            let refused = town.execute_named(replicas[0], text, Quorum, operation);
+            let refused = cluster.execute_named(replicas[0], text, Quorum, operation);
             assert_eq!(shown(&refused.await.unwrap()), "false");
             let insert = "INSERT INTO ks.t (k, v) VALUES (1, 0) IF NOT EXISTS";
-            assert_eq!(said(town, 1, insert).await, "true");
-            town.silence(replicas[0], true);
-            town.set_up(replicas[0], false);
-            let late = town.execute_named(replicas[1], text, Quorum, operation);
+            assert_eq!(said(cluster, 1, insert).await, "true");
+            cluster.silence(replicas[0], true);
+            cluster.set_up(replicas[0], false);
+            let late = cluster.execute_named(replicas[1], text, Quorum, operation);
             let late = late.await;
             assert!(
                 matches!(
@@ -580,19 +599,19 @@ fn a_refusal_of_what_was_sent_before_stays_one() {
 
 /// As long as a refusal is only taken along, another change may yet be chosen in which it was applied.
 #[test]
-fn a_refusal_that_is_not_decided_is_none() {
-    with_nodes(3, async |town| {
-        town.create_table(3, DAY);
-        let replicas = replicas(town, 1);
+fn undecided_condition_failure_is_not_reported_as_final() {
+    with_nodes(3, async |cluster| {
+        cluster.create_table(3, DAY);
+        let replicas = replicas(cluster, 1);
         let set = |registers_fail| {
             for number in &replicas[1..] {
-                town.node(*number).engine().set_faults(Faults {
+                cluster.node(*number).engine().set_faults(Faults {
                     registers_fail,
                     ..Faults::default()
                 });
             }
         };
-        let id = town.node(1).context().time_uuid();
+        let id = cluster.node(1).context().time_uuid();
         let repeated = async || {
             let text = "UPDATE ks.t SET v = 1 WHERE k = 1 IF v = 0";
             let operation = Operation {
@@ -600,7 +619,8 @@ fn a_refusal_that_is_not_decided_is_none() {
                 is_repeated: true,
                 may_repeat_silently: false,
             };
-            town.execute_named(replicas[0], text, Quorum, Some(operation))
+            cluster
+                .execute_named(replicas[0], text, Quorum, Some(operation))
                 .await
         };
         let is_unknown = |said: &Result<Response, RequestError>| {
@@ -610,7 +630,7 @@ fn a_refusal_that_is_not_decided_is_none() {
         let said = repeated().await;
         assert!(is_unknown(&said), "{said:?}");
         let insert = "INSERT INTO ks.t (k, v) VALUES (1, 0)";
-        ask(town, replicas[0], insert, Quorum).await.unwrap();
+        ask(cluster, replicas[0], insert, Quorum).await.unwrap();
         let said = repeated().await;
         assert!(is_unknown(&said), "{said:?}");
         set(false);
@@ -628,44 +648,44 @@ fn a_refusal_that_is_not_decided_is_none() {
 
 /// What is deleted stays so for conditions, also when the insert before that was nobody's yet.
 #[test]
-fn a_deletion_covers_what_is_taken_along() {
-    with_nodes(3, async |town| {
-        town.create_table(3, DAY);
-        let replicas = replicas(town, 1);
+fn deletion_shadows_a_carried_proposal() {
+    with_nodes(3, async |cluster| {
+        cluster.create_table(3, DAY);
+        let replicas = replicas(cluster, 1);
         let text = "INSERT INTO ks.t (k, v) VALUES (1, 1) IF NOT EXISTS";
-        accepted_by_one(town, text, replicas[0], &replicas[1..]).await;
+        accepted_by_one(cluster, text, replicas[0], &replicas[1..]).await;
         let delete = "DELETE FROM ks.t WHERE k = 1";
-        ask(town, replicas[1], delete, Quorum).await.unwrap();
-        assert_eq!(said(town, replicas[0], text).await, "true");
+        ask(cluster, replicas[1], delete, Quorum).await.unwrap();
+        assert_eq!(said(cluster, replicas[0], text).await, "true");
     });
 }
 
 /// No mutation has room for both changes.
 #[test]
-fn what_is_taken_along_may_need_a_round_of_its_own() {
-    with_nodes(3, async |town| {
-        town.create_table(3, DAY);
+fn carried_proposal_may_need_its_own_round() {
+    with_nodes(3, async |cluster| {
+        cluster.create_table(3, DAY);
         let table = "CREATE TABLE ks.u (k int, c int, v text, PRIMARY KEY (k, c))";
-        town.tell(&town.changed(table));
-        let replicas = replicas(town, 1);
+        cluster.tell(&cluster.changed(table));
+        let replicas = replicas(cluster, 1);
         let long = "a".repeat(9 << 20);
         let insert =
             |c| format!("INSERT INTO ks.u (k, c, v) VALUES (1, {c}, '{long}') IF NOT EXISTS");
-        accepted_by_one(town, &insert(1), replicas[0], &replicas[1..]).await;
-        assert_eq!(said(town, replicas[0], &insert(2)).await, "true");
+        accepted_by_one(cluster, &insert(1), replicas[0], &replicas[1..]).await;
+        assert_eq!(said(cluster, replicas[0], &insert(2)).await, "true");
         // The home's register speaks of the third alone: that it has the second, too, must be remembered.
-        accepted_by_one(town, &insert(3), replicas[0], &replicas[1..]).await;
-        assert_eq!(said(town, replicas[0], &insert(4)).await, "true");
-        let read = ask(town, 1, "SELECT c FROM ks.u WHERE k = 1", Serial).await;
+        accepted_by_one(cluster, &insert(3), replicas[0], &replicas[1..]).await;
+        assert_eq!(said(cluster, replicas[0], &insert(4)).await, "true");
+        let read = ask(cluster, 1, "SELECT c FROM ks.u WHERE k = 1", Serial).await;
         assert_eq!(shown(&read.unwrap()), "1 / 2 / 3 / 4");
     });
 }
 
 /// What another node asks of the home of the partition with key 1, at a second of its own.
-fn asked(town: &Town, text: &str, now: u32, was_sent: bool) -> Ask {
+fn asked(cluster: &TestCluster, text: &str, now: u32, was_sent: bool) -> Ask {
     Ask {
         place: Place {
-            table: town.table().id,
+            table: cluster.table().id,
             key: Bytes::copy_from_slice(&1_i32.to_be_bytes()),
             datacenter: None,
         },
@@ -695,17 +715,23 @@ fn asked(town: &Town, text: &str, now: u32, was_sent: bool) -> Ask {
 
 /// Another home may have taken it before the table was dropped.
 #[test]
-fn what_makes_no_sense_any_more_may_have_been_applied() {
-    with_nodes(1, async |town| {
-        town.create_table(1, DAY);
-        let node = town.node(1);
+fn retried_lwt_that_became_invalid_has_an_unknown_outcome() {
+    with_nodes(1, async |cluster| {
+        cluster.create_table(1, DAY);
+        let node = cluster.node(1);
         for text in [
             "INSERT INTO ks.gone (k) VALUES (1) IF NOT EXISTS",
             "SELECT * FROM system.local",
         ] {
-            let answer = node.lwt().serve_as_home(asked(town, text, 0, false)).await;
+            let answer = node
+                .lwt()
+                .serve_as_leader(asked(cluster, text, 0, false))
+                .await;
             assert!(matches!(answer, Answer::Invalid(_)), "{answer:?}");
-            let answer = node.lwt().serve_as_home(asked(town, text, 0, true)).await;
+            let answer = node
+                .lwt()
+                .serve_as_leader(asked(cluster, text, 0, true))
+                .await;
             assert!(matches!(answer, Answer::Unknown(_)), "{answer:?}");
         }
     });
@@ -713,39 +739,39 @@ fn what_makes_no_sense_any_more_may_have_been_applied() {
 
 /// Its client will look into the view at LOCAL_QUORUM, in its own datacenter.
 #[test]
-fn a_home_far_from_the_client_waits_for_the_pointers_near_it() {
-    with_datacenters(3, 4, async |town| {
+fn remote_leader_waits_for_view_entries_in_the_clients_datacenter() {
+    with_datacenters(3, 4, async |cluster| {
         for text in [
             "CREATE KEYSPACE ks WITH replication = {'class': 'NetworkTopologyStrategy', 'dc1': 3, 'dc2': 3}",
             "CREATE TABLE ks.t (k int PRIMARY KEY, v int)",
             "CREATE MATERIALIZED VIEW ks.by_v AS SELECT * FROM ks.t \
              WHERE v IS NOT NULL AND k IS NOT NULL PRIMARY KEY (v, k)",
         ] {
-            let mut metadata = town.changed(text);
+            let mut metadata = cluster.changed(text);
             metadata.level = Level::NEWEST;
-            town.tell(&metadata);
+            cluster.tell(&metadata);
         }
         // In dc2 the row will have two replicas that answer, and its pointer one.
-        let of_row = replicas(town, 1);
+        let of_row = replicas(cluster, 1);
         let other = (4..=7).find(|number| !of_row.contains(number)).unwrap();
         let value = (2..100)
-            .find(|v| replicas(town, *v).contains(&other))
+            .find(|v| replicas(cluster, *v).contains(&other))
             .unwrap();
-        let mut of_pointer = replicas(town, value).into_iter();
+        let mut of_pointer = replicas(cluster, value).into_iter();
         let both = of_pointer.find(|number| *number > 3 && *number != other);
-        town.silence(other, true);
-        town.silence(both.unwrap(), true);
-        let home = town.node(1);
+        cluster.silence(other, true);
+        cluster.silence(both.unwrap(), true);
+        let home = cluster.node(1);
         let text = format!("UPDATE ks.t SET v = {value} WHERE k = 1 IF v != 0");
         for datacenter in ["dc1", "dc2"] {
-            town.sleep(Duration::from_secs(20)).await;
+            cluster.sleep(Duration::from_secs(20)).await;
             let ask = Ask {
                 level: LocalQuorum,
                 datacenter: Bytes::from_static(datacenter.as_bytes()),
                 patience: 10_000_000,
-                ..asked(town, &text, home.context().now_in_seconds().0, false)
+                ..asked(cluster, &text, home.context().now_in_seconds().0, false)
             };
-            let answer = home.lwt().serve_as_home(ask).await;
+            let answer = home.lwt().serve_as_leader(ask).await;
             match (datacenter, &answer) {
                 ("dc1", Answer::Applied(_)) | ("dc2", Answer::AppliedLate(_)) => {}
                 _ => panic!("{datacenter}: {answer:?}"),
@@ -757,44 +783,44 @@ fn a_home_far_from_the_client_waits_for_the_pointers_near_it() {
 /// Else replicas and tries would judge the same request by different rows.
 #[test]
 fn expiry_is_judged_by_the_clock_of_the_clients_node() {
-    with_nodes(3, async |town| {
-        town.create_table(3, DAY);
-        let home = town.node(replicas(town, 1)[0]);
+    with_nodes(3, async |cluster| {
+        cluster.create_table(3, DAY);
+        let home = cluster.node(replicas(cluster, 1)[0]);
         let insert = "INSERT INTO ks.t (k, v) VALUES (1, 1) USING TTL 10";
-        ask(town, 1, insert, All).await.unwrap();
+        ask(cluster, 1, insert, All).await.unwrap();
         let now = home.context().now_in_seconds().0;
-        town.sleep(Duration::from_secs(20)).await;
+        cluster.sleep(Duration::from_secs(20)).await;
         let text = "UPDATE ks.t SET v = 2 WHERE k = 1 IF v = 1";
         let late = home
             .lwt()
-            .serve_as_home(asked(town, text, now + 20, false))
+            .serve_as_leader(asked(cluster, text, now + 20, false))
             .await;
         assert!(matches!(late, Answer::Shown(..)), "{late:?}");
         let early = home
             .lwt()
-            .serve_as_home(asked(town, text, now, false))
+            .serve_as_leader(asked(cluster, text, now, false))
             .await;
         assert!(matches!(early, Answer::Applied(_)), "{early:?}");
     });
 }
 
 #[test]
-fn who_waits_for_all_replicas_holds_up_nobody() {
-    with_nodes(3, async |town| {
-        town.create_table(3, DAY);
-        let replicas = replicas(town, 1);
-        town.node(replicas[2]).engine().set_faults(Faults {
+fn lwt_waiting_for_all_replicas_does_not_block_other_lwts() {
+    with_nodes(3, async |cluster| {
+        cluster.create_table(3, DAY);
+        let replicas = replicas(cluster, 1);
+        cluster.node(replicas[2]).engine().set_faults(Faults {
             writes_stall: true,
             ..Faults::default()
         });
         let text = "INSERT INTO ks.t (k, v) VALUES (1, 0) IF NOT EXISTS";
-        let patient = ask(town, replicas[0], text, All);
+        let patient = ask(cluster, replicas[0], text, All);
         let others = async {
-            town.sleep(Duration::from_millis(1)).await;
-            let begun = town.node(1).now();
+            cluster.sleep(Duration::from_millis(1)).await;
+            let begun = cluster.node(1).now();
             let text = "UPDATE ks.t SET v = 1 WHERE k = 1 IF v = 0";
-            assert_eq!(said(town, replicas[0], text).await, "true");
-            town.node(1).now().since(begun)
+            assert_eq!(said(cluster, replicas[0], text).await, "true");
+            cluster.node(1).now().since(begun)
         };
         let (patient, took) = futures_util::future::join(patient, others).await;
         assert!(
@@ -812,15 +838,15 @@ fn who_waits_for_all_replicas_holds_up_nobody() {
 }
 
 #[test]
-fn keys_can_be_drawn() {
-    with_nodes(3, async |town| {
-        town.create_table(3, DAY);
-        town.tell(&town.changed("CREATE TABLE ks.u (k uuid PRIMARY KEY, v int)"));
+fn lwt_accepts_generated_keys() {
+    with_nodes(3, async |cluster| {
+        cluster.create_table(3, DAY);
+        cluster.tell(&cluster.changed("CREATE TABLE ks.u (k uuid PRIMARY KEY, v int)"));
         for number in 1..=3 {
             let text = "INSERT INTO ks.u (k, v) VALUES (uuid(), 1) IF NOT EXISTS";
-            assert_eq!(said(town, number, text).await, "true");
+            assert_eq!(said(cluster, number, text).await, "true");
         }
-        let read = ask(town, 1, "SELECT count(v) FROM ks.u", All)
+        let read = ask(cluster, 1, "SELECT count(v) FROM ks.u", All)
             .await
             .unwrap();
         let Outcome::Rows(rows) = read.outcome else {
@@ -831,9 +857,9 @@ fn keys_can_be_drawn() {
 }
 
 #[test]
-fn a_ticket_of_nothing_is_refused() {
-    with_nodes(3, async |town| {
-        let table = town.create_table(3, DAY);
+fn settle_rejects_an_invalid_ticket() {
+    with_nodes(3, async |cluster| {
+        let table = cluster.create_table(3, DAY);
         let place = Place {
             table: table.id,
             key: Bytes::copy_from_slice(&1_i32.to_be_bytes()),
@@ -844,13 +870,13 @@ fn a_ticket_of_nothing_is_refused() {
             micros: 1 << 62,
             unique: Uuid::nil(),
         });
-        let refused = ask(town, 1, &format!("SETTLE 0x{forged:x}"), One).await;
+        let refused = ask(cluster, 1, &format!("SETTLE 0x{forged:x}"), One).await;
         assert!(
             matches!(refused, Err(RequestError::Invalid(_))),
             "{refused:?}"
         );
         for text in ["SETTLE 0x", "SETTLE 0x0102", "SETTLE 'a'"] {
-            let refused = ask(town, 1, text, One).await.unwrap_err();
+            let refused = ask(cluster, 1, text, One).await.unwrap_err();
             let is_clear = matches!(refused, RequestError::Invalid(_) | RequestError::Syntax(_));
             assert!(is_clear, "{text}: {refused:?}");
         }
@@ -858,9 +884,9 @@ fn a_ticket_of_nothing_is_refused() {
 }
 
 #[test]
-fn serial_levels_are_for_what_they_mean() {
-    with_nodes(3, async |town| {
-        town.create_table(3, DAY);
+fn serial_consistency_levels_are_validated() {
+    with_nodes(3, async |cluster| {
+        cluster.create_table(3, DAY);
         for (text, level, expected) in [
             (
                 "INSERT INTO ks.t (k, v) VALUES (1, 1) IF NOT EXISTS",
@@ -883,7 +909,7 @@ fn serial_levels_are_for_what_they_mean() {
                 "SERIAL/LOCAL_SERIAL consistency may only be requested for one partition at a time",
             ),
         ] {
-            let refused = ask(town, 1, text, level).await.unwrap_err().to_string();
+            let refused = ask(cluster, 1, text, level).await.unwrap_err().to_string();
             assert!(refused.contains(expected), "{text}: {refused}");
         }
     });

@@ -4,7 +4,7 @@ use super::MovementService;
 use super::RETRY_PAUSE;
 use super::lacks_majority;
 use crate::World;
-use crate::context::liveness::PATIENCE;
+use crate::context::liveness::DOWN_NODE_TIMEOUT;
 use quorate_cluster::Metadata;
 use quorate_cluster::MovementChange;
 use quorate_cluster::MovementStep;
@@ -27,7 +27,7 @@ impl<W: World> MovementService<W> {
     /// Returns the next exchange of a metadata replica: one that has been down for long is replaced, and the
     /// replicas spread over datacenters and racks again when nodes return.
     fn relief(&self, metadata: &Metadata) -> Option<NodeChange> {
-        let is_up = self.who_is_up();
+        let is_up = self.liveness_check();
         let replicas = &metadata.metadata_replicas;
         let first = replicas.iter().find(|host| is_up(**host));
         first.filter(|host| **host == self.me())?;
@@ -95,7 +95,7 @@ impl<W: World> MovementService<W> {
 
     /// Whether writes would reach their level if nothing moved, and do not; or it cannot end, for nodes that have been down for long.
     pub(super) fn is_harmed_by_movement(&self, metadata: &Metadata) -> bool {
-        let is_up = self.who_is_up();
+        let is_up = self.liveness_check();
         if metadata.present_nodes().all(|node| is_up(node.host_id)) {
             return false;
         }
@@ -118,7 +118,7 @@ impl<W: World> MovementService<W> {
                     };
                     let is_gone = |host: HostId| {
                         let liveness = self.liveness();
-                        !is_up(host) && liveness.down_for(host, self.now()) > PATIENCE
+                        !is_up(host) && liveness.down_for(host, self.now()) > DOWN_NODE_TIMEOUT
                     };
                     let is_harmed = levels.any(|(level, here)| {
                         // In a datacenter that is given up it is missed whoever is up: that was asked for.

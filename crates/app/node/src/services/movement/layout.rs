@@ -148,7 +148,7 @@ impl<W: World> MovementService<W> {
     ) -> Result<(Transformation, Result<Metadata, Refused>), RequestError> {
         let mut metadata = Cow::Borrowed(metadata);
         let planned = metadata.epoch;
-        let knows_up = self.who_is_up();
+        let knows_up = self.liveness_check();
         let is_gone = |host| {
             let is_silent = self.liveness().down_for(host, self.now()) >= SILENCE;
             self.has_left(host) || is_silent && !self.is_heard(host)
@@ -255,7 +255,7 @@ impl<W: World> MovementService<W> {
         if let Ok((next, _)) = metadata.apply(entry)
             && id(&next) != id(&metadata)
         {
-            check_up(&next, self.who_is_up())?;
+            check_up(&next, self.liveness_check())?;
             self.movement_to(&next)?;
         }
         Ok(())
@@ -311,7 +311,7 @@ impl<W: World> MovementService<W> {
             let node = next.nodes.get(&host).filter(|_| host != NEWCOMER);
             NodePlan {
                 address: node.map_or_else(String::new, |node| node.internode.to_string()),
-                free: self.told_by(host, ApplicationState::Free),
+                free: self.gossiped_number(host, ApplicationState::Free),
                 ..NodePlan::default()
             }
         })

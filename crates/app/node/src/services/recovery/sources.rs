@@ -13,18 +13,18 @@ use quorate_types::HostId;
 
 /// The other current replicas of a range.
 pub(super) struct Sources<'a, W: World> {
-    node: &'a NodeContext<W>,
+    context: &'a NodeContext<W>,
     set: &'a ReplicaSet,
 }
 
 impl<'a, W: World> Sources<'a, W> {
-    pub(super) const fn of(node: &'a NodeContext<W>, set: &'a ReplicaSet) -> Self {
-        Self { node, set }
+    pub(super) const fn of(context: &'a NodeContext<W>, set: &'a ReplicaSet) -> Self {
+        Self { context, set }
     }
 
     /// Returns the replicas to compare with, or the reason to wait. Fenced ones are used only if necessary.
     pub(super) fn choose(&self) -> Result<Vec<HostId>, String> {
-        let classify = |host| source_of(self.node, host);
+        let classify = |host| source_of(self.context, host);
         let sources: Vec<(HostId, Source)> =
             self.others().map(|host| (host, classify(host))).collect();
         let having = |wanted: Source| {
@@ -40,27 +40,30 @@ impl<'a, W: World> Sources<'a, W> {
         if self.satisfy(sources_cover_majorities, known) {
             Ok(having(Source::Healthy).collect())
         } else if self.satisfy(sources_suffice, known) {
-            let fenced = having(Source::Incomplete).filter(|host| is_reachable(self.node, *host));
+            let fenced =
+                having(Source::Incomplete).filter(|host| is_reachable(self.context, *host));
             Ok(having(Source::Healthy).chain(fenced).collect())
         } else {
-            Err(self.node.waiting_for_sources(having(Source::Unreachable)))
+            Err(self
+                .context
+                .waiting_for_sources(having(Source::Unreachable)))
         }
     }
 
     pub(super) fn healthy(&self) -> Vec<HostId> {
         let others = self.others();
         others
-            .filter(|host| source_of(self.node, *host) == Source::Healthy)
+            .filter(|host| source_of(self.context, *host) == Source::Healthy)
             .collect()
     }
 
     /// Returns whether replicas that are healthy and have no corrupt file hold every quorum write.
     pub(super) fn allow_discarding(&self) -> bool {
         let classify = |host| {
-            if self.node.has_condition(host, Condition::CorruptFile) {
+            if self.context.has_condition(host, Condition::CorruptFile) {
                 Source::Unreachable
             } else {
-                source_of(self.node, host)
+                source_of(self.context, host)
             }
         };
         let is_alone_or_covered = |replicas, sources: &[Source]| {
@@ -71,7 +74,7 @@ impl<'a, W: World> Sources<'a, W> {
 
     fn others(&self) -> impl Iterator<Item = HostId> {
         let replicas = self.set.natural.iter().map(|replica| replica.host_id);
-        replicas.filter(|host| *host != self.node.me())
+        replicas.filter(|host| *host != self.context.me())
     }
 
     /// Applies a rule to all replicas, for QUORUM, and to those of this datacenter, for LOCAL_QUORUM.
@@ -81,7 +84,7 @@ impl<'a, W: World> Sources<'a, W> {
         classify: impl Fn(HostId) -> Source,
     ) -> bool {
         [false, true].into_iter().all(|is_local| {
-            let here = &self.node.identity().datacenter;
+            let here = &self.context.identity().datacenter;
             let replicas = self
                 .set
                 .natural
@@ -89,7 +92,7 @@ impl<'a, W: World> Sources<'a, W> {
                 .filter(|replica| !is_local || replica.datacenter == *here);
             let others = replicas.clone().map(|replica| replica.host_id);
             let sources: Vec<Source> = others
-                .filter(|host| *host != self.node.me())
+                .filter(|host| *host != self.context.me())
                 .map(&classify)
                 .collect();
             rule(replicas.count(), &sources)

@@ -2,7 +2,7 @@
 
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
-use crate::services::repair::session::Comparison;
+use crate::services::repair::session::RepairSession;
 use futures_util::StreamExt;
 use futures_util::TryStreamExt;
 use futures_util::stream;
@@ -27,10 +27,10 @@ const WRITES_AT_ONCE: usize = 64;
 /// older writes to that replica, and the newer ones are sent to it first. Fails while a fenced source has not done
 /// the same.
 pub(super) async fn adopt<W: World>(
-    comparison: &Comparison<'_, W>,
+    comparison: &RepairSession<'_, W>,
     range: TokenRange,
 ) -> Result<(), String> {
-    let node = comparison.node;
+    let comparer = comparison.comparer;
     let states = comparison.ask_about(range, RangeErrand::Look).await;
     let states = states.map_err(|failure| failure.message)?;
     let watermarks = comparison
@@ -41,7 +41,7 @@ pub(super) async fn adopt<W: World>(
     let watermarks: Vec<(HostId, ProofMessage)> = watermarks.collect();
     let newest = watermarks
         .iter()
-        .max_by_key(|(host, proof)| (proof.purge_before_secs, !node.is_full(*host)));
+        .max_by_key(|(host, proof)| (proof.purge_before_secs, !comparer.is_full(*host)));
     let Some(&(keeper, newest)) = newest else {
         return Ok(());
     };
@@ -49,7 +49,7 @@ pub(super) async fn adopt<W: World>(
         if proof.purge_before_secs >= newest.purge_before_secs {
             continue;
         }
-        if host == node.me() {
+        if host == comparer.me() {
             let handed_over =
                 send_recent_writes(comparison, range, keeper, newest.purge_before_secs).await;
             match handed_over {
@@ -57,10 +57,10 @@ pub(super) async fn adopt<W: World>(
                 Err(failure) if !failure.is_corruption() => return Err(failure.message),
                 _ => clear(comparison, range, newest).await?,
             }
-        } else if node.is_fenced(host) {
+        } else if comparer.is_fenced(host) {
             return Err(format!(
                 "waiting for {} to discard outdated rows",
-                node.named(host)
+                comparer.named(host)
             ));
         }
     }
@@ -69,16 +69,16 @@ pub(super) async fn adopt<W: World>(
 
 /// Sends the writes that no purged tombstone can cover. They include those accepted since the restore.
 async fn send_recent_writes<W: World>(
-    comparison: &Comparison<'_, W>,
+    comparison: &RepairSession<'_, W>,
     range: TokenRange,
     keeper: HostId,
     purge_before_secs: u32,
 ) -> Result<(), PeerFailure> {
-    let node = comparison.node;
+    let comparer = comparison.comparer;
     let mut command = comparison.command(ReadTarget::Copy(range));
     loop {
-        let read_at = node.expiry_time();
-        let page = node.replica().read_here(command.clone()).await?;
+        let read_at = comparer.expiry_time();
+        let page = comparer.replica().read_here(command.clone()).await?;
         let mut mutations = Vec::new();
         for mut partition in page.partitions {
             let recent = partition
@@ -92,14 +92,15 @@ async fn send_recent_writes<W: World>(
             }
         }
         let sent = stream::iter(mutations).map(|mutation| {
-            node.replica()
+            comparer
+                .replica()
                 .send_repair(keeper, mutation, read_at, comparison.deadline())
         });
         let sent = sent
             .buffer_unordered(WRITES_AT_ONCE)
             .try_collect::<()>()
             .await;
-        sent.map_err(|failure| node.blame(keeper, failure))?;
+        sent.map_err(|failure| comparer.name_peer_in(keeper, failure))?;
         command.after = page.stopped_at;
         if command.after.is_none() {
             break;
@@ -139,11 +140,11 @@ fn written_since(entry: Entry, second: u32) -> Result<Option<Entry>, CorruptFrag
 }
 
 async fn clear<W: World>(
-    comparison: &Comparison<'_, W>,
+    comparison: &RepairSession<'_, W>,
     range: TokenRange,
     newest: ProofMessage,
 ) -> Result<(), String> {
-    let (node, table) = (comparison.node, comparison.table);
+    let (node, table) = (comparison.comparer, comparison.table);
     node.replica()
         .clear(BTreeMap::from([(table, vec![range])]))
         .await?;

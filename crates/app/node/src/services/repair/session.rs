@@ -76,20 +76,20 @@ struct Stride {
 }
 
 /// Replicas of one table that are compared.
-pub(crate) struct Comparison<'c, W: World> {
-    pub(crate) node: &'c RangeComparer<W>,
+pub(crate) struct RepairSession<'c, W: World> {
+    pub(crate) comparer: &'c RangeComparer<W>,
     pub(crate) table: TableId,
     /// Of the plan by which they are asked.
     pub(crate) epoch: Epoch,
     pub(crate) hosts: Vec<HostId>,
     /// Those of them that are given nothing. They count as little as a replica that is down, but that what they have is kept.
     pub(crate) only_read: Vec<HostId>,
-    pub(crate) occasion: Occasion,
+    pub(crate) trigger: RepairTrigger,
 }
 
 /// Why replicas are compared.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Occasion {
+pub(crate) enum RepairTrigger {
     /// It is their turn: others have their time first.
     Routine,
     /// An operator waits for it.
@@ -100,7 +100,7 @@ pub(crate) enum Occasion {
 
 /// So many times as long as a page took here does a routine comparison wait before the next one. Not as long as the others took:
 /// they may be far away, or wait for their clients.
-const PATIENCE: u32 = 9;
+const THROTTLE_FACTOR: u32 = 9;
 
 /// The digest of a replica's page, and where that ends.
 type PageDigest = (RowDigest, Option<Position>);
@@ -114,7 +114,7 @@ struct OwnPage {
 
 type Registers = BTreeMap<Bytes, Vec<Option<Entry>>>;
 
-impl<W: World> Comparison<'_, W> {
+impl<W: World> RepairSession<'_, W> {
     /// Compares what is left of a range, and gives each replica what it lacks there; gives how many partitions of replicas lacked
     /// something. After a failure, what is `left` can be tried again. With the table's gc_grace, these are all replicas, and none
     /// is to come: they are told so.
@@ -124,16 +124,16 @@ impl<W: World> Comparison<'_, W> {
         gc_grace_secs: Option<u32>,
     ) -> Result<u64, PeerFailure> {
         let Some(range) = *left else { return Ok(0) };
-        let witnesses = self.agree(range).await?;
-        let is_known = self.occasion == Occasion::Routine && self.is_still_equal(&witnesses);
+        let participants = self.agree(range).await?;
+        let is_known = self.trigger == RepairTrigger::Routine && self.is_still_equal(&participants);
         let compared = if is_known {
             *left = None;
             Ok(0)
         } else {
             self.run(left).await
         };
-        if self.occasion == Occasion::Settling
-            && let Err(failure) = self.confirm(&witnesses, range, RangeErrand::Look).await
+        if self.trigger == RepairTrigger::Settling
+            && let Err(failure) = self.confirm(&participants, range, RangeErrand::Look).await
         {
             // CM2
             *left = Some(range);
@@ -145,7 +145,9 @@ impl<W: World> Comparison<'_, W> {
             Some(left) => TokenRange::new(range.start(), Token::new(left.start())),
         };
         if let Some((done, gc_grace_secs)) = done.zip(gc_grace_secs) {
-            let proved = self.prove(witnesses, done, gc_grace_secs, !is_known).await;
+            let proved = self
+                .prove(participants, done, gc_grace_secs, !is_known)
+                .await;
             if let Err(PeerFailure { message, .. }) = proved {
                 tracing::info!(table = %self.table, error = message, "failed to record a completed repair; tombstones are kept until the next one");
             }
@@ -159,7 +161,7 @@ impl<W: World> Comparison<'_, W> {
         let mut count = REGISTERS_MIN;
         let mut after = None;
         while let Some(range) = *left {
-            let (begun, read_at) = (self.node.now(), self.node.expiry_time());
+            let (begun, read_at) = (self.comparer.now(), self.comparer.expiry_time());
             // CM1
             let (registers, last) = match self.registers(range, after.clone(), count).await {
                 Ok(read) => read,
@@ -170,7 +172,7 @@ impl<W: World> Comparison<'_, W> {
                 }
                 Err(failure) => return Err(failure),
             };
-            if self.node.now().since(begun) < PAGE_TIMEOUT / 20 {
+            if self.comparer.now().since(begun) < PAGE_TIMEOUT / 20 {
                 count = (count * 2).min(self.stride().registers);
             }
             let end = last.as_ref().map_or(range.end(), |last| last.token);
@@ -187,9 +189,9 @@ impl<W: World> Comparison<'_, W> {
     }
 
     fn stride(&self) -> Stride {
-        let metadata = self.node.current_metadata();
+        let metadata = self.comparer.current_metadata();
         let datacenter = |host| metadata.nodes.get(&host).map(|node| &node.datacenter);
-        let here = datacenter(self.node.me());
+        let here = datacenter(self.comparer.me());
         if self.hosts.iter().all(|host| datacenter(*host) == here) {
             NEAR
         } else {
@@ -198,12 +200,12 @@ impl<W: World> Comparison<'_, W> {
     }
 
     pub(crate) fn command(&self, target: ReadTarget) -> ReadCommand {
-        let now = self.node.expiry_time();
+        let now = self.comparer.expiry_time();
         ReadCommand::all_of((self.table, self.epoch), target, now, self.stride().bytes)
     }
 
     pub(crate) fn deadline(&self) -> Deadline {
-        Deadline(self.node.now().after(PAGE_TIMEOUT))
+        Deadline(self.comparer.now().after(PAGE_TIMEOUT))
     }
 
     async fn read_one(
@@ -212,11 +214,11 @@ impl<W: World> Comparison<'_, W> {
         command: &ReadCommand,
     ) -> Result<DataReply, PeerFailure> {
         let read = self
-            .node
+            .comparer
             .replica()
             .read_from(host, command, self.deadline())
             .await;
-        read.map_err(|failure| self.node.blame(host, failure))
+        read.map_err(|failure| self.comparer.name_peer_in(host, failure))
     }
 
     pub(crate) async fn ask(
@@ -224,8 +226,8 @@ impl<W: World> Comparison<'_, W> {
         host: HostId,
         request: PeerRequest,
     ) -> Result<PeerReply, PeerFailure> {
-        let asked = self.node.ask_peer(host, request, self.deadline()).await;
-        asked.map_err(|failure| self.node.blame(host, failure))
+        let asked = self.comparer.ask_peer(host, request, self.deadline()).await;
+        asked.map_err(|failure| self.comparer.name_peer_in(host, failure))
     }
 
     /// What each replica answers.
@@ -247,8 +249,8 @@ impl<W: World> Comparison<'_, W> {
             Ok::<_, PeerFailure>((reply.digest(command), reply))
         };
         let mut known = Vec::new();
-        if self.hosts.contains(&self.node.me()) {
-            known.push(read(self.node.me()).await?);
+        if self.hosts.contains(&self.comparer.me()) {
+            known.push(read(self.comparer.me()).await?);
         }
         let mut replies = Vec::new();
         for (host, (told, _)) in self.hosts.iter().zip(digests) {
@@ -269,11 +271,11 @@ impl<W: World> Comparison<'_, W> {
         command: &ReadCommand,
     ) -> Result<(Vec<PageDigest>, OwnPage), PeerFailure> {
         let asked = self.hosts.iter().map(async |host| {
-            if *host == self.node.me() {
-                let begun = self.node.now();
+            if *host == self.comparer.me() {
+                let begun = self.comparer.now();
                 let reply = self.read_one(*host, command).await?;
                 let (bytes, digest) = (reply.bytes(), reply.digest(command));
-                let took = self.node.now().since(begun);
+                let took = self.comparer.now().since(begun);
                 return Ok((Some(OwnPage { bytes, took }), (digest, reply.stopped_at)));
             }
             match self
@@ -298,9 +300,9 @@ impl<W: World> Comparison<'_, W> {
         let mut command = self.command(ReadTarget::Range(range));
         let mut repaired = 0;
         loop {
-            command.now = self.node.expiry_time();
+            command.now = self.comparer.expiry_time();
             let (digests, own) = self.digests(&command).await?;
-            let told = self.node.now();
+            let told = self.comparer.now();
             let is_equal = digests
                 .windows(2)
                 .all(|pair| matches!(pair, [a, b] if a == b));
@@ -319,18 +321,18 @@ impl<W: World> Comparison<'_, W> {
                 repaired += lacking;
                 stopped_at
             };
-            match self.occasion {
-                Occasion::Routine => {
-                    let pause = (own.took + self.node.now().since(told)) * PATIENCE;
-                    self.node.world().sleep(pause).await;
+            match self.trigger {
+                RepairTrigger::Routine => {
+                    let pause = (own.took + self.comparer.now().since(told)) * THROTTLE_FACTOR;
+                    self.comparer.world().sleep(pause).await;
                 }
-                Occasion::Asked => {}
-                Occasion::Settling => {
+                RepairTrigger::Asked => {}
+                RepairTrigger::Settling => {
                     let page = [&command.after, &stopped_at];
-                    self.node
+                    self.comparer
                         .progress_tracker()
                         .note_page(self.table, range, page, own.bytes);
-                    self.node.wait_while_paused().await;
+                    self.comparer.wait_while_paused().await;
                 }
             }
             if stopped_at.is_none() {
@@ -375,10 +377,11 @@ impl<W: World> Comparison<'_, W> {
             ..Mutation::new(self.table, self.epoch, key)
         };
         let sent = self
-            .node
+            .comparer
             .replica()
             .send_repair(host, repair, read_at, self.deadline());
-        sent.await.map_err(|failure| self.node.blame(host, failure))
+        sent.await
+            .map_err(|failure| self.comparer.name_peer_in(host, failure))
     }
 
     /// The registers that the replicas have next in a range, and up to which partition; `None`: to its end.

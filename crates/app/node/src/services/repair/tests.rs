@@ -3,8 +3,8 @@
 use super::*;
 use crate::Node;
 use crate::replica::watermarks::TRUST_MAX;
+use crate::testing::TestCluster;
 use crate::testing::TestWorld;
-use crate::testing::Town;
 use crate::testing::with_nodes;
 use bytes::Bytes;
 use futures_util::StreamExt;
@@ -26,12 +26,12 @@ const GRACE_SECS: u32 = 4 * 3_600;
 /// Of the row that is deleted.
 const KEY: Bytes = Bytes::from_static(&[0, 0, 0, 1]);
 
-async fn execute(town: &Town, text: &str, level: quorate_types::ConsistencyLevel) {
-    town.execute(1, text, level).await.unwrap();
+async fn execute(cluster: &TestCluster, text: &str, level: quorate_types::ConsistencyLevel) {
+    cluster.execute(1, text, level).await.unwrap();
 }
 
-async fn repair(town: &Town, number: u32, table: &Arc<TableSchema>) -> Repaired {
-    let (count, told) = town.node(number).repair(std::slice::from_ref(table));
+async fn repair(cluster: &TestCluster, number: u32, table: &Arc<TableSchema>) -> Repaired {
+    let (count, told) = cluster.node(number).repair(std::slice::from_ref(table));
     let told: Vec<Repaired> = told.collect().await;
     let last = told.last().copied().unwrap();
     assert_eq!(last.ranges, count);
@@ -39,10 +39,10 @@ async fn repair(town: &Town, number: u32, table: &Arc<TableSchema>) -> Repaired 
 }
 
 /// What all nodes have on disk once every proof is in force and everybody has swept.
-async fn left_after_sweeps(town: &Town, table: &Arc<TableSchema>) -> Vec<usize> {
-    town.sleep(Duration::from_mins(2)).await;
+async fn left_after_sweeps(cluster: &TestCluster, table: &Arc<TableSchema>) -> Vec<usize> {
+    cluster.sleep(Duration::from_mins(2)).await;
     let mut left = Vec::new();
-    for node in town.nodes() {
+    for node in cluster.nodes() {
         node.compact(table).await.unwrap();
         left.push(node.engine().count(table.id));
     }
@@ -56,37 +56,37 @@ async fn old_row(node: &Node<TestWorld>, table: &TableSchema) -> Mutation {
     let command = ReadCommand::all_of((table.id, node.context().epoch()), target, now, 1 << 20);
     let mut reply = node
         .engine()
-        .read(node.replica().of_these_rows(command))
+        .read(node.replica().limit_purge_cutoff(command))
         .await
         .unwrap();
     Mutation::of_copy(table.id, node.context().epoch(), reply.partitions.remove(0))
 }
 
 #[test]
-fn a_deletion_is_forgotten_once_all_replicas_are_known_to_have_it_and_not_before() {
-    with_nodes(3, async |town| {
-        let table = town.create_table(3, GRACE_SECS);
-        execute(town, "INSERT INTO ks.t (k, v) VALUES (1, 1)", All).await;
-        let old = old_row(&town.node(3), &table).await;
-        town.set_up(3, false);
-        town.silence(3, true);
-        execute(town, "DELETE FROM ks.t WHERE k = 1", Quorum).await;
-        town.sleep(48 * HOUR).await;
-        let repaired = repair(town, 1, &table).await;
+fn tombstone_is_purged_only_after_all_replicas_are_known_to_have_it() {
+    with_nodes(3, async |cluster| {
+        let table = cluster.create_table(3, GRACE_SECS);
+        execute(cluster, "INSERT INTO ks.t (k, v) VALUES (1, 1)", All).await;
+        let old = old_row(&cluster.node(3), &table).await;
+        cluster.set_up(3, false);
+        cluster.silence(3, true);
+        execute(cluster, "DELETE FROM ks.t WHERE k = 1", Quorum).await;
+        cluster.sleep(48 * HOUR).await;
+        let repaired = repair(cluster, 1, &table).await;
         assert!(repaired.incomplete > 0);
-        let known = town.node(1).equality(&table);
+        let known = cluster.node(1).equality(&table);
         assert_eq!(known.unproved, known.ranges);
         assert_eq!(known.why, ["10.0.0.3:7000 is down"]);
-        assert_eq!(left_after_sweeps(town, &table).await, [1, 1, 1]);
-        town.silence(3, false);
-        town.set_up(3, true);
-        repair(town, 2, &table).await;
-        assert_eq!(left_after_sweeps(town, &table).await, [0, 0, 0]);
-        let known = town.node(1).equality(&table);
+        assert_eq!(left_after_sweeps(cluster, &table).await, [1, 1, 1]);
+        cluster.silence(3, false);
+        cluster.set_up(3, true);
+        repair(cluster, 2, &table).await;
+        assert_eq!(left_after_sweeps(cluster, &table).await, [0, 0, 0]);
+        let known = cluster.node(1).equality(&table);
         assert_eq!((known.unproved, known.oldest_secs), (0, Some(120)));
         // What comes late is not taken, by none of the ways.
-        let node = town.node(3);
-        let (now, from) = (node.context().now_in_seconds(), town.node(1).me());
+        let node = cluster.node(3);
+        let (now, from) = (node.context().now_in_seconds(), cluster.node(1).me());
         let read_at = NowInSeconds(now.0 - GRACE_SECS);
         node.replica()
             .apply_repair(old.clone().into(), read_at)
@@ -104,18 +104,18 @@ fn a_deletion_is_forgotten_once_all_replicas_are_known_to_have_it_and_not_before
 }
 
 #[test]
-fn a_deletion_that_comes_late_has_time_to_come_to_all_however_short_gc_grace_is() {
-    with_nodes(3, async |town| {
-        let table = town.create_table(3, 0);
-        execute(town, "INSERT INTO ks.t (k, v) VALUES (1, 1)", All).await;
-        town.silence(3, true);
-        execute(town, "DELETE FROM ks.t WHERE k = 1", Quorum).await;
-        town.silence(3, false);
-        town.sleep(Duration::from_mins(1)).await;
-        let deleted = old_row(&town.node(1), &table).await;
+fn late_tombstone_reaches_all_replicas_even_with_a_short_gc_grace() {
+    with_nodes(3, async |cluster| {
+        let table = cluster.create_table(3, 0);
+        execute(cluster, "INSERT INTO ks.t (k, v) VALUES (1, 1)", All).await;
+        cluster.silence(3, true);
+        execute(cluster, "DELETE FROM ks.t WHERE k = 1", Quorum).await;
+        cluster.silence(3, false);
+        cluster.sleep(Duration::from_mins(1)).await;
+        let deleted = old_row(&cluster.node(1), &table).await;
         // Compared just before the deletion came to this one.
-        let node = town.node(3);
-        for other in town.nodes() {
+        let node = cluster.node(3);
+        for other in cluster.nodes() {
             let message = ProofMessage {
                 purge_before_secs: other.context().now_in_seconds().0
                     - other.replica().grace_secs(&table),
@@ -129,7 +129,7 @@ fn a_deletion_that_comes_late_has_time_to_come_to_all_however_short_gc_grace_is(
                     .state_of_range(plan, TokenRange::FULL, RangeErrand::Note(message));
             noted.await.unwrap();
         }
-        let (from, created_millis) = (town.node(1).me(), node.context().unix_millis() - 60_000);
+        let (from, created_millis) = (cluster.node(1).me(), node.context().unix_millis() - 60_000);
         let late = node.writer().apply_late(
             from,
             deleted.encode(),
@@ -137,8 +137,10 @@ fn a_deletion_that_comes_late_has_time_to_come_to_all_however_short_gc_grace_is(
             node.context().epoch(),
         );
         late.await.unwrap();
-        assert_eq!(left_after_sweeps(town, &table).await, [1, 1, 1]);
-        let read = town.execute(3, "SELECT v FROM ks.t WHERE k = 1", All).await;
+        assert_eq!(left_after_sweeps(cluster, &table).await, [1, 1, 1]);
+        let read = cluster
+            .execute(3, "SELECT v FROM ks.t WHERE k = 1", All)
+            .await;
         let quorate_request::Outcome::Rows(rows) = read.unwrap().outcome else {
             panic!("no rows")
         };
@@ -147,10 +149,10 @@ fn a_deletion_that_comes_late_has_time_to_come_to_all_however_short_gc_grace_is(
 }
 
 #[test]
-fn nobody_takes_a_proof_from_a_clock_that_is_far_off() {
-    with_nodes(2, async |town| {
-        let table = town.create_table(2, 0);
-        let node = town.node(1);
+fn watermark_from_a_skewed_clock_is_rejected() {
+    with_nodes(2, async |cluster| {
+        let table = cluster.create_table(2, 0);
+        let node = cluster.node(1);
         let now = node.context().now_in_seconds().0;
         let message = ProofMessage {
             purge_before_secs: now + 5_000,
@@ -163,159 +165,160 @@ fn nobody_takes_a_proof_from_a_clock_that_is_far_off() {
                 .state_of_range(plan, TokenRange::FULL, RangeErrand::Note(message));
         noted.await.unwrap_err();
         assert_eq!(
-            node.replica().newest_proof(table.id, TokenRange::FULL),
+            node.replica().newest_watermark(table.id, TokenRange::FULL),
             Proof::default()
         );
     });
 }
 
 #[test]
-fn a_deletion_stays_until_its_grace_is_over_and_for_a_while_after_the_proof() {
-    with_nodes(3, async |town| {
-        let table = town.create_table(3, GRACE_SECS);
-        execute(town, "DELETE FROM ks.t WHERE k = 1", All).await;
-        town.sleep(2 * HOUR).await;
-        repair(town, 1, &table).await;
-        town.sleep(3 * HOUR).await;
-        assert_eq!(left_after_sweeps(town, &table).await, [1, 1, 1]);
-        repair(town, 1, &table).await;
-        for node in town.nodes() {
+fn tombstone_is_kept_until_gc_grace_and_the_purge_delay_have_passed() {
+    with_nodes(3, async |cluster| {
+        let table = cluster.create_table(3, GRACE_SECS);
+        execute(cluster, "DELETE FROM ks.t WHERE k = 1", All).await;
+        cluster.sleep(2 * HOUR).await;
+        repair(cluster, 1, &table).await;
+        cluster.sleep(3 * HOUR).await;
+        assert_eq!(left_after_sweeps(cluster, &table).await, [1, 1, 1]);
+        repair(cluster, 1, &table).await;
+        for node in cluster.nodes() {
             node.compact(&table).await.unwrap();
             assert_eq!(node.engine().count(table.id), 1, "PF1");
         }
-        assert_eq!(left_after_sweeps(town, &table).await, [0, 0, 0]);
+        assert_eq!(left_after_sweeps(cluster, &table).await, [0, 0, 0]);
     });
 }
 
 #[test]
-fn what_was_not_written_is_not_read_again() {
-    with_nodes(3, async |town| {
-        let table = town.create_table(3, GRACE_SECS);
-        execute(town, "INSERT INTO ks.t (k, v) VALUES (1, 1)", All).await;
+fn repair_skips_unchanged_ranges() {
+    with_nodes(3, async |cluster| {
+        let table = cluster.create_table(3, GRACE_SECS);
+        execute(cluster, "INSERT INTO ks.t (k, v) VALUES (1, 1)", All).await;
         let token = Token::of_key(&KEY);
-        let node = town.node(1);
-        let comparison = Comparison {
+        let node = cluster.node(1);
+        let comparison = RepairSession {
             only_read: Vec::new(),
-            node: node.comparer(),
+            comparer: node.comparer(),
             table: table.id,
             epoch: node.context().epoch(),
-            hosts: town.nodes().iter().map(Node::me).collect(),
-            occasion: Occasion::Routine,
+            hosts: cluster.nodes().iter().map(Node::me).collect(),
+            trigger: RepairTrigger::Routine,
         };
         let range = TokenRange::only(token);
         let is_read = async || {
-            let witnesses = comparison.agree(range).await.unwrap();
-            let is_read = !comparison.is_still_equal(&witnesses);
+            let participants = comparison.agree(range).await.unwrap();
+            let is_read = !comparison.is_still_equal(&participants);
             let mut left = Some(range);
             let proved = comparison.repair(&mut left, Some(GRACE_SECS));
             proved.await.unwrap();
             is_read
         };
         assert!(is_read().await);
-        let first = node.replica().newest_proof(table.id, range);
-        town.sleep(HOUR).await;
+        let first = node.replica().newest_watermark(table.id, range);
+        cluster.sleep(HOUR).await;
         assert!(!is_read().await);
         assert!(
-            node.replica().newest_proof(table.id, range) > first,
+            node.replica().newest_watermark(table.id, range) > first,
             "it is proved again even so"
         );
-        execute(town, "INSERT INTO ks.t (k, v) VALUES (1, 2)", All).await;
+        execute(cluster, "INSERT INTO ks.t (k, v) VALUES (1, 2)", All).await;
         assert!(is_read().await);
-        town.sleep(TRUST_MAX).await;
+        cluster.sleep(TRUST_MAX).await;
         assert!(is_read().await, "disks forget");
     });
 }
 
 #[test]
-fn who_gains_a_range_knows_no_proof_of_it() {
-    with_nodes(3, async |town| {
-        let table = town.create_table(3, GRACE_SECS);
-        town.sleep(5 * HOUR).await;
-        repair(town, 1, &table).await;
+fn gained_range_has_no_watermark() {
+    with_nodes(3, async |cluster| {
+        let table = cluster.create_table(3, GRACE_SECS);
+        cluster.sleep(5 * HOUR).await;
+        repair(cluster, 1, &table).await;
         let replicate = |count: u32| {
-            town.changed(&format!(
+            cluster.changed(&format!(
                 "ALTER KEYSPACE ks WITH replication = {{'class': 'SimpleStrategy', 'replication_factor': {count}}}"
             ))
         };
-        town.tell(&Town::moved(replicate(2)));
+        cluster.tell(&TestCluster::moved(replicate(2)));
         let keyspace_ranges = |node: &Node<TestWorld>| {
             let metadata = node.current_metadata();
             metadata.replica_ranges(metadata.keyspace("ks").unwrap())
         };
-        let node = town.node(1);
+        let node = cluster.node(1);
         let ranges = keyspace_ranges(&node).into_iter();
         let lost = ranges.filter(|(_, set)| !set.is_natural(node.me()));
         let lost: Vec<TokenRange> = lost.map(|(range, _)| range).collect();
         assert!(!lost.is_empty());
-        let is_proved =
-            |range: &TokenRange| node.replica().newest_proof(table.id, *range) != Proof::default();
+        let is_proved = |range: &TokenRange| {
+            node.replica().newest_watermark(table.id, *range) != Proof::default()
+        };
         assert!(lost.iter().all(is_proved));
-        town.tell(&replicate(3));
+        cluster.tell(&replicate(3));
         assert!(!lost.iter().any(is_proved), "PF2");
     });
 }
 
 #[test]
 fn nothing_is_proved_of_a_range_that_moves() {
-    with_nodes(3, async |town| {
-        let table = town.create_table(2, GRACE_SECS);
-        town.tell(&town.changed(
+    with_nodes(3, async |cluster| {
+        let table = cluster.create_table(2, GRACE_SECS);
+        cluster.tell(&cluster.changed(
             "ALTER KEYSPACE ks WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}",
         ));
-        assert_eq!(repair(town, 1, &table).await.failed, 0);
-        let known = town.node(1).equality(&table);
+        assert_eq!(repair(cluster, 1, &table).await.failed, 0);
+        let known = cluster.node(1).equality(&table);
         assert!(known.ranges > 0 && known.unproved == known.ranges, "PF2");
     });
 }
 
 #[test]
-fn what_was_not_written_is_not_swept_by_the_hour() {
-    with_nodes(1, async |town| {
-        let (table, node) = (town.create_table(1, 0), town.node(1));
+fn periodic_tombstone_gc_skips_unchanged_tables() {
+    with_nodes(1, async |cluster| {
+        let (table, node) = (cluster.create_table(1, 0), cluster.node(1));
         node.world()
             .spawn(node.tombstone_gc().clone().sweep_rounds());
         for _ in 0..2 {
-            execute(town, "DELETE FROM ks.t WHERE k = 1", All).await;
-            town.sleep(4 * HOUR).await;
+            execute(cluster, "DELETE FROM ks.t WHERE k = 1", All).await;
+            cluster.sleep(4 * HOUR).await;
             assert_eq!(node.engine().count(table.id), 0);
             let sweeps = node.table_stats(&table).sweeps;
-            town.sleep(4 * HOUR).await;
+            cluster.sleep(4 * HOUR).await;
             assert_eq!(node.table_stats(&table).sweeps, sweeps);
         }
     });
 }
 
 #[test]
-fn no_range_waits_much_longer_than_the_interval() {
-    with_nodes(3, async |town| {
-        let table = town.create_table(3, GRACE_SECS);
-        for node in town.nodes() {
+fn every_range_is_repaired_about_once_per_interval() {
+    with_nodes(3, async |cluster| {
+        let table = cluster.create_table(3, GRACE_SECS);
+        for node in cluster.nodes() {
             node.world().spawn(node.repairer().clone().repair_rounds());
         }
-        let interval = town.node(1).config().repair_interval.unwrap();
-        town.sleep(interval + HOUR).await;
+        let interval = cluster.node(1).config().repair_interval.unwrap();
+        cluster.sleep(interval + HOUR).await;
         for hour in 0..100 {
-            let known = town.node(1).equality(&table);
+            let known = cluster.node(1).equality(&table);
             let oldest = Duration::from_secs(known.oldest_secs.unwrap().into());
             assert!(
                 known.unproved == 0 && oldest < interval + 2 * HOUR,
                 "{hour}: {known:?}"
             );
-            town.sleep(HOUR).await;
+            cluster.sleep(HOUR).await;
         }
     });
 }
 
 #[test]
-fn a_replica_that_is_up_and_fails_is_named() {
-    with_nodes(3, async |town| {
-        let table = town.create_table(3, GRACE_SECS);
-        town.silence(3, true);
-        repair(town, 1, &table).await;
-        let why = || town.node(1).equality(&table).why.concat();
+fn repair_failure_names_the_live_replica_that_failed() {
+    with_nodes(3, async |cluster| {
+        let table = cluster.create_table(3, GRACE_SECS);
+        cluster.silence(3, true);
+        repair(cluster, 1, &table).await;
+        let why = || cluster.node(1).equality(&table).why.concat();
         assert!(why().contains("10.0.0.3"), "{}", why());
-        town.silence(3, false);
-        repair(town, 2, &table).await;
+        cluster.silence(3, false);
+        repair(cluster, 2, &table).await;
         assert_eq!(why(), "");
     });
 }

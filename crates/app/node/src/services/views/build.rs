@@ -13,7 +13,7 @@ use super::every_replica;
 use crate::World;
 use crate::coordinator::batch_log::batch_tombstone;
 use crate::coordinator::read_path::ReadRequest;
-use crate::coordinator::view_entries::POINTERS_AT_ONCE;
+use crate::coordinator::view_entries::ENTRIES_AT_ONCE;
 use crate::services::views::read::dropped;
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -182,7 +182,7 @@ impl<W: World> ViewService<W> {
                     let deadline = Deadline(self.now().after(self.config().range_timeout));
                     let page = self.replica().read_from(host, &command, deadline).await;
                     let page = page.map_err(|failure| {
-                        RequestError::Server(self.blame(host, failure).message)
+                        RequestError::Server(self.name_peer_in(host, failure).message)
                     })?;
                     self.write_entries(metadata, pointing, &page, command.now)
                         .await?;
@@ -237,7 +237,7 @@ impl<W: World> ViewService<W> {
         }
         let level = every_replica(metadata, pointing.table());
         self.writer()
-            .write_pointers(metadata, pointers, level)
+            .write_view_entries(metadata, pointers, level)
             .await
     }
 
@@ -271,7 +271,7 @@ impl<W: World> ViewService<W> {
             after,
             ..ReadCommand::all_of((table.id, table.epoch), target, now, PAGE_BYTES)
         };
-        command.limits.rows = POINTERS_AT_ONCE as u32;
+        command.limits.rows = ENTRIES_AT_ONCE as u32;
         command
     }
 

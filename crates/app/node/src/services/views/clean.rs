@@ -60,10 +60,10 @@ impl<W: World> ViewService<W> {
         if stale.is_empty() || cleaners.available_permits() == 0 {
             return;
         }
-        let (node, metadata) = (self.clone(), Arc::clone(metadata));
+        let (service, metadata) = (self.clone(), Arc::clone(metadata));
         self.world().spawn(async move {
-            if let Ok(_permit) = node.inner().cleaners.try_acquire()
-                && let Err(error) = node.clean(&metadata, stale).await
+            if let Ok(_permit) = service.inner().cleaners.try_acquire()
+                && let Err(error) = service.clean(&metadata, stale).await
             {
                 tracing::debug!(%error, "failed to delete stale materialized view entries");
             }
@@ -85,7 +85,7 @@ impl<W: World> ViewService<W> {
         let judge = |pointer: Pointer| async move {
             Ok::<_, RequestError>(
                 match self
-                    .follow_pointer(pointing, of_base, &pointer, now)
+                    .look_up_base_row(pointing, of_base, &pointer, now)
                     .await?
                     .0
                 {
@@ -97,9 +97,13 @@ impl<W: World> ViewService<W> {
         let judged = stream::iter(pointers).map(judge).buffered(ROWS_AT_ONCE);
         let judged: Vec<Option<Pointer>> = judged.try_collect().await?;
         let deletions = view::mutations(metadata, judged.into_iter().flatten().collect());
-        let deletions = deletions.into_iter().flat_map(|one| self.in_pieces(one));
+        let deletions = deletions
+            .into_iter()
+            .flat_map(|one| self.split_mutation(one));
         // They are not planned again: a TRUNCATE takes away what they were judged by.
-        let request = self.writer().own_write(metadata, ConsistencyLevel::One);
+        let request = self
+            .writer()
+            .internal_write_request(metadata, ConsistencyLevel::One);
         let planned = self
             .writer()
             .plan_writes(&request, deletions.collect())?
@@ -127,7 +131,7 @@ impl<W: World> ViewService<W> {
             let views: Vec<_> = metadata.views().map(|(table, _)| table).collect();
             for table in views {
                 for range in turns.iter().copied() {
-                    if self.is_first_of(table, range)
+                    if self.is_first_live_replica(table, range)
                         && let Err(error) = self.clean_range(table.id, range).await
                     {
                         let view = table.full_name();

@@ -34,7 +34,7 @@ pub(super) const ROWS_AT_ONCE: usize = 32;
 /// Pointers that are read at once: following them takes a fraction of a page's time.
 const POINTERS_MAX: u32 = 512;
 /// Those of a read that wants few rows of each partition: what lies beyond them is followed for nothing.
-const POINTERS_FEW: u32 = 32;
+const ENTRIES_FEW: u32 = 32;
 
 /// Gives a request's holding of no bytes yet.
 type Holding<'a> = &'a (dyn Fn() -> Held + Sync);
@@ -65,7 +65,7 @@ impl<W: World> ViewService<W> {
         // Replicas of the view can neither test nor count rows.
         command.choice = None;
         let limits = &mut command.limits;
-        let rows_max = limits.rows_per_partition.clamp(POINTERS_FEW, POINTERS_MAX);
+        let rows_max = limits.rows_per_partition.clamp(ENTRIES_FEW, POINTERS_MAX);
         (limits.rows, limits.rows_per_partition) = (limits.rows.clamp(1, rows_max), u32::MAX);
         let mut receipt = None;
         loop {
@@ -85,8 +85,8 @@ impl<W: World> ViewService<W> {
 
     /// The request by a state in which its view is built. Waits for that half of its time: a small view is built in a moment.
     async fn when_built(&self, request: &ReadRequest) -> Result<ReadRequest, RequestError> {
-        let patience = request.deadline.remaining(self.now()) / 2;
-        let until = self.now().after(patience);
+        let timeout = request.deadline.remaining(self.now()) / 2;
+        let until = self.now().after(timeout);
         loop {
             let seen = self.last_change();
             let metadata = self.current_metadata();
@@ -122,7 +122,7 @@ impl<W: World> ViewService<W> {
     ) -> Result<(DataReply, Option<Receipt>), RequestError> {
         let follow = |pointer: Pointer| async move {
             let (followed, part) = self
-                .follow_pointer(pointing, of_base, &pointer, command.now)
+                .look_up_base_row(pointing, of_base, &pointer, command.now)
                 .await?;
             let mut held = holding();
             if let Followed::Row(entry) = &followed {
@@ -160,7 +160,7 @@ impl<W: World> ViewService<W> {
     }
 
     /// Reads the row that a pointer names.
-    pub(super) async fn follow_pointer(
+    pub(super) async fn look_up_base_row(
         &self,
         pointing: Pointing<'_>,
         of_base: &ReadRequest,

@@ -35,13 +35,13 @@ impl<W: World> ViewService<W> {
         }
         let count = ranges.len() as u64;
         let start = (self.clone(), ranges.into_iter());
-        let results = stream::unfold(start, async |(node, mut ranges)| {
+        let results = stream::unfold(start, async |(service, mut ranges)| {
             let (view, range) = ranges.next()?;
             let mut result = Repaired {
                 ranges: 1,
                 ..Repaired::default()
             };
-            match node.repair_entries(view, range, false).await {
+            match service.repair_entries(view, range, false).await {
                 Ok(()) => {}
                 Err(RequestError::Unavailable { .. }) => result.incomplete = 1,
                 Err(error) => {
@@ -49,7 +49,7 @@ impl<W: World> ViewService<W> {
                     result.failed = 1;
                 }
             }
-            Some((result, (node, ranges)))
+            Some((result, (service, ranges)))
         });
         (count, results)
     }

@@ -1,7 +1,7 @@
 //! What views show, and when their pointers go.
 
 use super::*;
-use crate::testing::Town;
+use crate::testing::TestCluster;
 use crate::testing::host;
 use crate::testing::with_nodes;
 use bytes::Bytes;
@@ -34,20 +34,20 @@ const SECOND: Duration = Duration::from_secs(1);
 type Rows = Vec<Vec<Option<i32>>>;
 
 /// Three nodes with the table `ks.r`.
-fn with_base<T>(test: impl AsyncFnOnce(&Town) -> T) -> T {
-    with_nodes(3, async |town| {
-        town.create_table(3, 86_400);
+fn with_base<T>(test: impl AsyncFnOnce(&TestCluster) -> T) -> T {
+    with_nodes(3, async |cluster| {
+        cluster.create_table(3, 86_400);
         let table = "CREATE TABLE ks.r (k int, c int, v int, w int, PRIMARY KEY (k, c))";
-        let mut metadata = town.changed(table);
+        let mut metadata = cluster.changed(table);
         metadata.level = Level::NEWEST;
-        town.tell(&metadata);
-        test(town).await
+        cluster.tell(&metadata);
+        test(cluster).await
     })
 }
 
 /// The state with one more view, which is taken for built.
-fn with_view(town: &Town, text: &str) -> Metadata {
-    let metadata = town.changed(text);
+fn with_view(cluster: &TestCluster, text: &str) -> Metadata {
+    let metadata = cluster.changed(text);
     metadata.apply(&built(&metadata)).unwrap().0
 }
 
@@ -61,12 +61,12 @@ fn built(metadata: &Metadata) -> Transformation {
     })
 }
 
-async fn run(town: &Town, text: &str) {
-    let done = town.execute(1, text, Quorum).await;
+async fn run(cluster: &TestCluster, text: &str) {
+    let done = cluster.execute(1, text, Quorum).await;
     done.unwrap_or_else(|error| panic!("{text}: {error}"));
 }
 
-async fn pages(town: &Town, text: &str, level: ConsistencyLevel, page_size: u32) -> Rows {
+async fn pages(cluster: &TestCluster, text: &str, level: ConsistencyLevel, page_size: u32) -> Rows {
     let (mut rows, mut paging_state) = (Rows::new(), None);
     loop {
         let request = Execute {
@@ -80,7 +80,7 @@ async fn pages(town: &Town, text: &str, level: ConsistencyLevel, page_size: u32)
                 ..Options::default()
             },
         };
-        let answer = town.node(2).execute(request).await;
+        let answer = cluster.node(2).execute(request).await;
         let answer = answer.unwrap_or_else(|error| panic!("{text}: {error}"));
         let Outcome::Rows(page) = answer.outcome else {
             panic!("rows")
@@ -99,16 +99,16 @@ async fn pages(town: &Town, text: &str, level: ConsistencyLevel, page_size: u32)
 }
 
 /// The keys `k` that the view has under a value; stale pointers are given time to go.
-async fn under(town: &Town, value: i32) -> Vec<i32> {
+async fn under(cluster: &TestCluster, value: i32) -> Vec<i32> {
     let text = format!("SELECT k FROM ks.by_v WHERE v = {value}");
-    let rows = pages(town, &text, Quorum, 100).await;
-    town.sleep(SECOND / 100).await;
+    let rows = pages(cluster, &text, Quorum, 100).await;
+    cluster.sleep(SECOND / 100).await;
     rows.into_iter().flatten().flatten().collect()
 }
 
 /// How many pointers of `ks.by_v` the first node has.
-async fn pointers(town: &Town) -> usize {
-    let node = town.node(1);
+async fn pointers(cluster: &TestCluster) -> usize {
+    let node = cluster.node(1);
     let (metadata, now) = (node.current_metadata(), node.context().now_in_seconds());
     let view = metadata.table("ks", "by_v").unwrap().id;
     let everything = ReadTarget::Range(TokenRange::FULL);
@@ -119,8 +119,8 @@ async fn pointers(town: &Town) -> usize {
 }
 
 /// What a statement writes to the base, by the first node's state; nothing is sent.
-fn mutation_of(town: &Town, text: &str) -> Mutation {
-    let node = town.node(1);
+fn mutation_of(cluster: &TestCluster, text: &str) -> Mutation {
+    let node = cluster.node(1);
     let metadata = node.current_metadata();
     let prepared = quorate_query::prepare(text, &metadata, None).unwrap();
     let Plan::Rows(RowPlan::Modify(plan)) = prepared.plan else {
@@ -173,10 +173,10 @@ fn some_write(below: &mut impl FnMut(u64) -> u64, now_micros: i64) -> String {
 }
 
 #[test]
-fn a_view_shows_what_a_scan_of_its_base_does_whatever_was_written_and_cleaned() {
-    with_base(async |town| {
-        town.tell(&with_view(town, BY_V));
-        town.tell(&with_view(town, BY_C));
+fn view_matches_a_scan_of_its_base_after_any_writes_and_cleaning() {
+    with_base(async |cluster| {
+        cluster.tell(&with_view(cluster, BY_V));
+        cluster.tell(&with_view(cluster, BY_C));
         let mut state = 1_u64;
         let mut below = |bound: u64| {
             state = state.wrapping_mul(6_364_136_223_846_793_005) + 1;
@@ -184,11 +184,11 @@ fn a_view_shows_what_a_scan_of_its_base_does_whatever_was_written_and_cleaned() 
         };
         let mut shown = 0;
         for _ in 0..400 {
-            let write = some_write(&mut below, town.node(1).world().unix_micros());
-            run(town, &write).await;
-            town.sleep(Duration::from_millis(below(600))).await;
+            let write = some_write(&mut below, cluster.node(1).world().unix_micros());
+            run(cluster, &write).await;
+            cluster.sleep(Duration::from_millis(below(600))).await;
             let (page, value) = (1 + below(4) as u32, below(3) as i32);
-            let read = async |text: &str| pages(town, text, Quorum, page).await;
+            let read = async |text: &str| pages(cluster, text, Quorum, page).await;
             let mut base = read("SELECT v, c, k, w FROM ks.r").await;
             base.sort();
             let with = |wanted: &dyn Fn(&[Option<i32>]) -> bool| -> Rows {
@@ -232,78 +232,96 @@ fn a_view_shows_what_a_scan_of_its_base_does_whatever_was_written_and_cleaned() 
 }
 
 #[test]
-fn a_stale_pointer_goes_when_all_replicas_have_what_replaced_its_row() {
-    with_base(async |town| {
-        town.tell(&with_view(town, BY_V));
-        run(town, "UPDATE ks.r SET v = 1 WHERE k = 7 AND c = 0").await;
-        town.sleep(SECOND).await;
-        run(town, "UPDATE ks.r SET v = 2 WHERE k = 7 AND c = 0").await;
-        town.set_up(3, false);
-        assert_eq!((under(town, 1).await, pointers(town).await), (vec![], 2));
-        town.set_up(3, true);
-        assert_eq!((under(town, 1).await, pointers(town).await), (vec![], 1));
-        run(town, "UPDATE ks.r SET v = 1 WHERE k = 7 AND c = 0").await;
-        assert_eq!(under(town, 1).await, [7]);
-        run(town, "DELETE FROM ks.r WHERE k = 7 AND c < 5").await;
+fn stale_view_entry_is_deleted_once_all_replicas_have_the_newer_row() {
+    with_base(async |cluster| {
+        cluster.tell(&with_view(cluster, BY_V));
+        run(cluster, "UPDATE ks.r SET v = 1 WHERE k = 7 AND c = 0").await;
+        cluster.sleep(SECOND).await;
+        run(cluster, "UPDATE ks.r SET v = 2 WHERE k = 7 AND c = 0").await;
+        cluster.set_up(3, false);
         assert_eq!(
-            (under(town, 1).await, under(town, 2).await),
+            (under(cluster, 1).await, pointers(cluster).await),
+            (vec![], 2)
+        );
+        cluster.set_up(3, true);
+        assert_eq!(
+            (under(cluster, 1).await, pointers(cluster).await),
+            (vec![], 1)
+        );
+        run(cluster, "UPDATE ks.r SET v = 1 WHERE k = 7 AND c = 0").await;
+        assert_eq!(under(cluster, 1).await, [7]);
+        run(cluster, "DELETE FROM ks.r WHERE k = 7 AND c < 5").await;
+        assert_eq!(
+            (under(cluster, 1).await, under(cluster, 2).await),
             (vec![], vec![])
         );
-        assert_eq!(pointers(town).await, 0);
+        assert_eq!(pointers(cluster).await, 0);
     });
 }
 
 #[test]
-fn a_pointer_waits_for_its_row_until_no_replica_would_take_that() {
-    with_base(async |town| {
-        town.tell(&with_view(town, BY_V));
-        let (node, metadata) = (town.node(1), town.node(1).current_metadata());
+fn view_entry_without_a_row_is_kept_while_the_row_can_still_arrive() {
+    with_base(async |cluster| {
+        cluster.tell(&with_view(cluster, BY_V));
+        let (node, metadata) = (cluster.node(1), cluster.node(1).current_metadata());
         let write = |k| format!("UPDATE ks.r SET v = 1 WHERE k = {k} AND c = 0");
-        let rows = [7, 8].map(|k| mutation_of(town, &write(k)));
-        let early = node.writer().pointers_of(&metadata, &rows).unwrap();
+        let rows = [7, 8].map(|k| mutation_of(cluster, &write(k)));
+        let early = node.writer().view_entries_of(&metadata, &rows).unwrap();
         node.writer()
-            .write_pointers(&metadata, early, Quorum)
+            .write_view_entries(&metadata, early, Quorum)
             .await
             .unwrap();
-        town.sleep(Duration::from_hours(24)).await;
-        assert_eq!((under(town, 1).await, pointers(town).await), (vec![], 2));
-        let request = node.writer().own_write(&metadata, Quorum);
+        cluster.sleep(Duration::from_hours(24)).await;
+        assert_eq!(
+            (under(cluster, 1).await, pointers(cluster).await),
+            (vec![], 2)
+        );
+        let request = node.writer().internal_write_request(&metadata, Quorum);
         node.writer()
             .write(&request, rows[..1].to_vec())
             .await
             .unwrap();
-        assert_eq!(under(town, 1).await, [7]);
+        assert_eq!(under(cluster, 1).await, [7]);
 
         // Nobody reads it any more.
         node.world().spawn(node.views().clone().clean_views());
-        for other in [2, 3].map(|number| town.node(number)) {
+        for other in [2, 3].map(|number| cluster.node(number)) {
             other.world().spawn(other.views().clone().clean_views());
         }
-        town.sleep(Duration::from_hours(18 * 24)).await;
-        assert_eq!((pointers(town).await, under(town, 1).await), (1, vec![7]));
+        cluster.sleep(Duration::from_hours(18 * 24)).await;
+        assert_eq!(
+            (pointers(cluster).await, under(cluster, 1).await),
+            (1, vec![7])
+        );
     });
 }
 
 #[test]
 fn a_write_of_a_node_that_has_not_heard_of_the_view_is_planned_again() {
-    with_base(async |town| {
-        let old = town.node(1).current_metadata();
+    with_base(async |cluster| {
+        let old = cluster.node(1).current_metadata();
         let rows = [7, 8].map(|k| format!("UPDATE ks.r SET v = 1 WHERE k = {k} AND c = 0"));
-        let [plain, logged] = rows.map(|text| vec![mutation_of(town, &text)]);
-        town.tell(&with_view(town, BY_V));
-        let (node, request) = (town.node(1), town.node(1).writer().own_write(&old, Quorum));
+        let [plain, logged] = rows.map(|text| vec![mutation_of(cluster, &text)]);
+        cluster.tell(&with_view(cluster, BY_V));
+        let (node, request) = (
+            cluster.node(1),
+            cluster
+                .node(1)
+                .writer()
+                .internal_write_request(&old, Quorum),
+        );
         node.writer().write(&request, plain).await.unwrap();
         node.writer().write_logged(&request, logged).await.unwrap();
-        assert_eq!(under(town, 1).await, [7, 8], "VW2");
+        assert_eq!(under(cluster, 1).await, [7, 8], "VW2");
     });
 }
 
 #[test]
 fn a_hint_from_before_the_view_gets_its_pointer_from_its_replica() {
-    with_base(async |town| {
-        let hint = mutation_of(town, "UPDATE ks.r SET v = 1 WHERE k = 7 AND c = 0");
-        town.tell(&with_view(town, BY_V));
-        let node = town.node(2);
+    with_base(async |cluster| {
+        let hint = mutation_of(cluster, "UPDATE ks.r SET v = 1 WHERE k = 7 AND c = 0");
+        cluster.tell(&with_view(cluster, BY_V));
+        let node = cluster.node(2);
         let late = node.writer().apply_late(
             host(1),
             hint.encode(),
@@ -311,30 +329,38 @@ fn a_hint_from_before_the_view_gets_its_pointer_from_its_replica() {
             node.context().epoch(),
         );
         late.await.unwrap();
-        assert_eq!(under(town, 1).await, [7], "VN1");
+        assert_eq!(under(cluster, 1).await, [7], "VN1");
     });
 }
 
 #[test]
-fn conditional_writes_have_pointers_and_serial_reads_follow_them() {
-    with_base(async |town| {
-        town.tell(&with_view(town, BY_V));
+fn lwts_write_view_entries_and_serial_reads_resolve_them() {
+    with_base(async |cluster| {
+        cluster.tell(&with_view(cluster, BY_V));
         let insert = "INSERT INTO ks.r (k, c, v) VALUES (7, 0, 1) IF NOT EXISTS";
-        run(town, insert).await;
-        assert_eq!(under(town, 1).await, [7]);
-        run(town, "UPDATE ks.r SET v = 2 WHERE k = 7 AND c = 0 IF v = 1").await;
-        run(town, "UPDATE ks.r SET v = 3 WHERE k = 7 AND c = 0 IF v = 1").await;
+        run(cluster, insert).await;
+        assert_eq!(under(cluster, 1).await, [7]);
+        run(
+            cluster,
+            "UPDATE ks.r SET v = 2 WHERE k = 7 AND c = 0 IF v = 1",
+        )
+        .await;
+        run(
+            cluster,
+            "UPDATE ks.r SET v = 3 WHERE k = 7 AND c = 0 IF v = 1",
+        )
+        .await;
         let select = "SELECT k FROM ks.by_v WHERE v = 2";
-        let rows = pages(town, select, ConsistencyLevel::Serial, 9).await;
-        assert_eq!((rows, pointers(town).await), (vec![vec![Some(7)]], 2));
+        let rows = pages(cluster, select, ConsistencyLevel::Serial, 9).await;
+        assert_eq!((rows, pointers(cluster).await), (vec![vec![Some(7)]], 2));
     });
 }
 
 #[test]
-fn a_view_that_is_not_built_gives_no_rows() {
-    with_base(async |town| {
-        town.tell(&town.changed(BY_V));
-        let refused = town.execute(1, "SELECT * FROM ks.by_v", Quorum).await;
+fn unbuilt_view_returns_no_rows() {
+    with_base(async |cluster| {
+        cluster.tell(&cluster.changed(BY_V));
+        let refused = cluster.execute(1, "SELECT * FROM ks.by_v", Quorum).await;
         let message = refused.unwrap_err().to_string();
         assert!(
             message.contains("still being built (0 % done)"),
@@ -344,53 +370,59 @@ fn a_view_that_is_not_built_gives_no_rows() {
 }
 
 #[test]
-fn the_build_of_a_dropped_view_says_nothing_of_one_that_has_its_id() {
-    with_base(async |town| {
-        let first = town.changed(BY_V);
+fn build_of_a_dropped_view_does_not_complete_a_new_view_with_the_same_id() {
+    with_base(async |cluster| {
+        let first = cluster.changed(BY_V);
         let id = first.table("ks", "by_v").unwrap().id;
-        town.tell(&first);
-        town.tell(&town.changed("DROP MATERIALIZED VIEW ks.by_v"));
-        let second = town.changed(&format!("{BY_V} WITH ID = {}", id.0));
+        cluster.tell(&first);
+        cluster.tell(&cluster.changed("DROP MATERIALIZED VIEW ks.by_v"));
+        let second = cluster.changed(&format!("{BY_V} WITH ID = {}", id.0));
         let late = second.apply(&built(&first)).unwrap().0;
         assert!(late.views().all(|(_, of)| of.unbuilt().is_some()));
     });
 }
 
 #[test]
-fn no_pointer_is_deleted_in_the_future() {
-    with_base(async |town| {
-        town.tell(&with_view(town, BY_V));
-        let ahead = town.node(1).world().unix_micros() + 3_600_000_000;
+fn view_entry_is_never_deleted_with_a_future_timestamp() {
+    with_base(async |cluster| {
+        cluster.tell(&with_view(cluster, BY_V));
+        let ahead = cluster.node(1).world().unix_micros() + 3_600_000_000;
         let row = "WHERE k = 7 AND c = 0";
         run(
-            town,
+            cluster,
             &format!("UPDATE ks.r USING TIMESTAMP {ahead} SET v = 1 {row}"),
         )
         .await;
         run(
-            town,
+            cluster,
             &format!("DELETE FROM ks.r USING TIMESTAMP {ahead} {row}"),
         )
         .await;
-        assert_eq!((under(town, 1).await, pointers(town).await), (vec![], 1));
-        town.sleep(Duration::from_hours(2)).await;
-        assert_eq!((under(town, 1).await, pointers(town).await), (vec![], 0));
+        assert_eq!(
+            (under(cluster, 1).await, pointers(cluster).await),
+            (vec![], 1)
+        );
+        cluster.sleep(Duration::from_hours(2)).await;
+        assert_eq!(
+            (under(cluster, 1).await, pointers(cluster).await),
+            (vec![], 0)
+        );
     });
 }
 
 #[test]
 fn a_clustering_column_is_found_in_a_partition_key_however_it_is_spelled() {
-    with_base(async |town| {
-        town.tell(
-            &town.changed("CREATE TABLE ks.p (k int, price decimal, PRIMARY KEY (k, price))"),
+    with_base(async |cluster| {
+        cluster.tell(
+            &cluster.changed("CREATE TABLE ks.p (k int, price decimal, PRIMARY KEY (k, price))"),
         );
         let view = "CREATE MATERIALIZED VIEW ks.by_price AS SELECT * FROM ks.p \
             WHERE k IS NOT NULL AND price IS NOT NULL PRIMARY KEY (price, k)";
-        town.tell(&with_view(town, view));
-        run(town, "INSERT INTO ks.p (k, price) VALUES (7, 1.50)").await;
+        cluster.tell(&with_view(cluster, view));
+        run(cluster, "INSERT INTO ks.p (k, price) VALUES (7, 1.50)").await;
         for prices in ["1.5", "1.50", "1.5, 1.500"] {
             let select = format!("SELECT k FROM ks.by_price WHERE price IN ({prices})");
-            assert_eq!(pages(town, &select, Quorum, 9).await, [[Some(7)]]);
+            assert_eq!(pages(cluster, &select, Quorum, 9).await, [[Some(7)]]);
         }
     });
 }
@@ -399,44 +431,44 @@ const SET_V: &str = "UPDATE ks.r SET v = 1 WHERE k = 7 AND c = 0";
 
 #[test]
 fn a_view_entry_is_delivered_after_the_views_gc_grace() {
-    with_base(async |town| {
+    with_base(async |cluster| {
         let view = format!("{BY_V} WITH gc_grace_seconds = 10");
-        town.tell(&with_view(town, &view));
-        let (node, metadata) = (town.node(1), town.node(1).current_metadata());
-        let mut mutations = vec![mutation_of(town, SET_V)];
+        cluster.tell(&with_view(cluster, &view));
+        let (node, metadata) = (cluster.node(1), cluster.node(1).current_metadata());
+        let mut mutations = vec![mutation_of(cluster, SET_V)];
         node.writer()
-            .add_pointers(&metadata, &mut mutations)
+            .add_view_entries(&metadata, &mut mutations)
             .unwrap();
         let created_millis = node.context().unix_millis();
-        town.sleep(Duration::from_hours(5)).await;
+        cluster.sleep(Duration::from_hours(5)).await;
         for mutation in mutations {
             assert!(node.writer().write_late(mutation, created_millis).await);
         }
-        assert_eq!(under(town, 1).await, [7], "VN1");
+        assert_eq!(under(cluster, 1).await, [7], "VN1");
     });
 }
 
 #[test]
 fn the_build_finds_a_row_that_only_a_pending_replica_has() {
-    with_base(async |town| {
+    with_base(async |cluster| {
         let alter = |count| {
-            town.changed(&format!(
+            cluster.changed(&format!(
                 "ALTER KEYSPACE ks WITH replication = {{'class': 'SimpleStrategy', 'replication_factor': {count}}}"
             ))
         };
-        town.tell(&Town::moved(alter(2)));
-        town.tell(&alter(3));
-        let (node, row) = (town.node(1), mutation_of(town, SET_V));
+        cluster.tell(&TestCluster::moved(alter(2)));
+        cluster.tell(&alter(3));
+        let (node, row) = (cluster.node(1), mutation_of(cluster, SET_V));
         let set = node
             .context()
             .peek()
             .replicas_in(row.table, row.token())
             .unwrap();
-        let mut nodes = town.nodes().into_iter();
+        let mut nodes = cluster.nodes().into_iter();
         let pending = nodes.find(|node| !set.is_natural(node.me())).unwrap();
         pending.replica().apply_here(row.into()).await.unwrap();
 
-        town.tell(&with_view(town, BY_V));
+        cluster.tell(&with_view(cluster, BY_V));
         let metadata = node.current_metadata();
         let view = metadata.table("ks", "by_v").unwrap().id;
         let pointing = Pointing::of(&metadata, view).unwrap();
@@ -444,40 +476,40 @@ fn the_build_finds_a_row_that_only_a_pending_replica_has() {
             .views()
             .build_from_pending_replicas(&metadata, pointing, TokenRange::FULL);
         built.await.unwrap();
-        town.tell(&Town::moved(metadata.as_ref().clone()));
+        cluster.tell(&TestCluster::moved(metadata.as_ref().clone()));
         let select = "SELECT k FROM ks.by_v WHERE v = 1";
-        let rows = pages(town, select, ConsistencyLevel::All, 9).await;
+        let rows = pages(cluster, select, ConsistencyLevel::All, 9).await;
         assert_eq!(rows, [[Some(7)]], "VN1");
     });
 }
 
 /// A base row whose entry is on no replica of the view.
-async fn lose_entry(town: &Town) {
-    run(town, SET_V).await;
-    town.tell(&with_view(town, BY_V));
-    assert!(under(town, 1).await.is_empty());
+async fn lose_entry(cluster: &TestCluster) {
+    run(cluster, SET_V).await;
+    cluster.tell(&with_view(cluster, BY_V));
+    assert!(under(cluster, 1).await.is_empty());
 }
 
 #[test]
 fn repair_of_the_base_restores_a_lost_view_entry() {
-    with_base(async |town| {
-        lose_entry(town).await;
-        let node = town.node(1);
+    with_base(async |cluster| {
+        lose_entry(cluster).await;
+        let node = cluster.node(1);
         let (ranges, sums) = node.repair_with_views(&node.tables("ks", "r"));
         let sum = *sums.collect::<Vec<_>>().await.last().unwrap();
         assert_eq!((sum.ranges, sum.failed, sum.incomplete), (ranges, 0, 0));
-        assert_eq!(under(town, 1).await, [7]);
+        assert_eq!(under(cluster, 1).await, [7]);
     });
 }
 
 #[test]
 fn a_lost_view_entry_returns_within_a_week() {
-    with_base(async |town| {
-        lose_entry(town).await;
-        for node in town.nodes() {
+    with_base(async |cluster| {
+        lose_entry(cluster).await;
+        for node in cluster.nodes() {
             node.world().spawn(node.views().clone().clean_views());
         }
-        town.sleep(Duration::from_hours(7 * 24 + 1)).await;
-        assert_eq!(under(town, 1).await, [7]);
+        cluster.sleep(Duration::from_hours(7 * 24 + 1)).await;
+        assert_eq!(under(cluster, 1).await, [7]);
     });
 }

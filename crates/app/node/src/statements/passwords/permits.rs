@@ -27,13 +27,13 @@ pub(crate) fn at_once_max() -> usize {
 
 /// The queue. A clone is another handle to the same.
 #[derive(Debug, Clone)]
-pub(super) struct Turns(Arc<Mutex<Queue>>);
+pub(super) struct Permits(Arc<Mutex<Queue>>);
 
 #[derive(Debug)]
 struct Queue {
     /// Turns that nobody has.
     free: usize,
-    waiting: Round<IpAddr, Round<u8, VecDeque<oneshot::Sender<Turn>>>>,
+    waiting: Round<IpAddr, Round<u8, VecDeque<oneshot::Sender<Permit>>>>,
 }
 
 /// Several that take turns.
@@ -70,9 +70,9 @@ impl<K: Ord + Copy, V> Round<K, V> {
 
 /// The right to check one password, until it is dropped.
 #[derive(Debug)]
-pub(super) struct Turn(Option<Turns>);
+pub(super) struct Permit(Option<Permits>);
 
-impl Turns {
+impl Permits {
     pub(super) fn new(at_once_max: usize) -> Self {
         Self(Arc::new(Mutex::new(Queue {
             free: at_once_max,
@@ -86,12 +86,12 @@ impl Turns {
     }
 
     /// Waits for a turn; `None`: too many wait already, which does not matter to whoever `has_logged_in`.
-    pub(super) async fn take(&self, from: IpAddr, name: u8, has_logged_in: bool) -> Option<Turn> {
-        let turn = {
+    pub(super) async fn take(&self, from: IpAddr, name: u8, has_logged_in: bool) -> Option<Permit> {
+        let permit = {
             let mut queue = self.queue();
             if queue.free > 0 {
                 queue.free -= 1;
-                return Some(Turn(Some(self.clone())));
+                return Some(Permit(Some(self.clone())));
             }
             let names = queue.waiting.all.entry(from).or_default();
             let of_address: usize = names.all.values().map(VecDeque::len).sum();
@@ -102,14 +102,14 @@ impl Turns {
             if is_full && !has_logged_in {
                 return None;
             }
-            let (give, turn) = oneshot::channel();
+            let (give, permit) = oneshot::channel();
             of_name.push_back(give);
-            turn
+            permit
         };
-        turn.await.ok()
+        permit.await.ok()
     }
 
-    fn next(&self) -> Option<oneshot::Sender<Turn>> {
+    fn next(&self) -> Option<oneshot::Sender<Permit>> {
         let mut queue = self.queue();
         while !queue.waiting.all.is_empty() {
             let next = queue.waiting.next(|names| {
@@ -125,13 +125,13 @@ impl Turns {
     }
 }
 
-impl Drop for Turn {
+impl Drop for Permit {
     fn drop(&mut self) {
-        let Some(turns) = self.0.take() else {
+        let Some(permits) = self.0.take() else {
             return;
         };
-        while let Some(next) = turns.next() {
-            match next.send(Self(Some(turns.clone()))) {
+        while let Some(next) = permits.next() {
+            match next.send(Self(Some(permits.clone()))) {
                 Ok(()) => return,
                 // Whoever waited has gone: this turn is still to be given.
                 Err(mut unwanted) => unwanted.0 = None,
@@ -147,22 +147,26 @@ mod tests {
     use futures_util::future::BoxFuture;
     use std::net::Ipv4Addr;
 
-    impl Turns {
+    impl Permits {
         /// Takes all turns, and fills the queue of an address.
         pub(crate) fn fill(&self, from: IpAddr) -> impl Sized + use<> {
-            let mut turns = Vec::new();
+            let mut permits = Vec::new();
             while self.queue().free > 0 {
-                turns.push(self.take(from, 0, false).now_or_never().unwrap().unwrap());
+                permits.push(self.take(from, 0, false).now_or_never().unwrap().unwrap());
             }
-            let mut waiting: Vec<BoxFuture<'static, Option<Turn>>> = Vec::new();
+            let mut waiting: Vec<BoxFuture<'static, Option<Permit>>> = Vec::new();
             for name in 0..=u8::MAX {
                 let all = self.clone();
                 let mut one = async move { all.take(from, name, false).await }.boxed();
-                assert!((&mut one).now_or_never().is_none_or(|turn| turn.is_none()));
+                assert!(
+                    (&mut one)
+                        .now_or_never()
+                        .is_none_or(|permit| permit.is_none())
+                );
                 waiting.push(one);
             }
             // Those that wait go first: their turns would only pass on.
-            (waiting, turns)
+            (waiting, permits)
         }
     }
 
@@ -172,8 +176,8 @@ mod tests {
 
     /// Who waits, in the order in which they get their turns.
     fn order(waiting: &[(u8, u8)]) -> Vec<(u8, u8)> {
-        let turns = Turns::new(1);
-        let mut turn = turns
+        let permits = Permits::new(1);
+        let mut permit = permits
             .take(address(0), 0, false)
             .now_or_never()
             .unwrap()
@@ -181,7 +185,7 @@ mod tests {
         let mut waiting: Vec<_> = waiting
             .iter()
             .map(|&(from, name)| {
-                let all = turns.clone();
+                let all = permits.clone();
                 let mut one = async move { all.take(address(from), name, false).await }.boxed();
                 assert!((&mut one).now_or_never().is_none());
                 ((from, name), one)
@@ -189,7 +193,7 @@ mod tests {
             .collect();
         let mut order = Vec::new();
         while !waiting.is_empty() {
-            drop(turn);
+            drop(permit);
             let ready = waiting
                 .iter_mut()
                 .enumerate()
@@ -199,13 +203,13 @@ mod tests {
                 });
             let (index, next) = ready.unwrap();
             order.push(waiting.remove(index).0);
-            turn = next;
+            permit = next;
         }
         order
     }
 
     #[test]
-    fn addresses_take_turns_and_so_do_the_names_of_one() {
+    fn permits_rotate_among_addresses_and_among_the_names_of_an_address() {
         let flood = [(1, 7); 4];
         let others = [(1, 3), (2, 7), (3, 1)];
         let order = order(&[&flood[..], &others].concat());
@@ -217,15 +221,15 @@ mod tests {
 
     #[test]
     fn one_address_cannot_fill_the_queue_of_another_nor_one_name_that_of_another() {
-        let turns = Turns::new(1);
-        let _turn = turns
+        let permits = Permits::new(1);
+        let _turn = permits
             .take(address(1), 0, false)
             .now_or_never()
             .unwrap()
             .unwrap();
         let mut waiting = Vec::new();
         let mut waits = |from, name| {
-            let all = turns.clone();
+            let all = permits.clone();
             let mut one = async move { all.take(address(from), name, false).await }.boxed();
             let waits = (&mut one).now_or_never().is_none();
             waiting.push(one);
@@ -237,17 +241,17 @@ mod tests {
     }
 
     #[test]
-    fn a_turn_passes_over_those_that_have_gone() {
-        let turns = Turns::new(1);
-        let turn = turns
+    fn cancelled_waiters_are_skipped() {
+        let permits = Permits::new(1);
+        let permit = permits
             .take(address(1), 0, false)
             .now_or_never()
             .unwrap()
             .unwrap();
         for _ in 0..10 {
-            assert!(turns.take(address(1), 0, false).now_or_never().is_none());
+            assert!(permits.take(address(1), 0, false).now_or_never().is_none());
         }
-        drop(turn);
-        assert_eq!(turns.queue().free, 1);
+        drop(permit);
+        assert_eq!(permits.queue().free, 1);
     }
 }

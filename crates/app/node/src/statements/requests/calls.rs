@@ -28,7 +28,7 @@ impl<W: World> Executor<W> {
             Plan::Rows(RowPlan::Select(_)) => self.config().read_timeout,
             _ => self.config().write_timeout,
         };
-        let (node, cached, given) = (self.clone(), Arc::clone(cached), std::mem::take(values));
+        let (service, cached, given) = (self.clone(), Arc::clone(cached), std::mem::take(values));
         let (options, metadata) = (request.options.clone(), Arc::clone(&request.metadata));
         let Request {
             level,
@@ -53,12 +53,12 @@ impl<W: World> Executor<W> {
                 timestamps,
                 wants_receipt,
             };
-            node.with_context(&request, &given, names.as_deref(), |context| {
+            service.with_context(&request, &given, names.as_deref(), |context| {
                 cached.prepared.compute_values(context, sandbox)
             })
         };
         let (functions, deadline) = (&self.inner().functions, request.deadline(timeout));
-        *values = functions.in_turn(self, deadline, compute).await?;
+        *values = functions.with_permit(self, deadline, compute).await?;
         let bytes = values.iter().skip(count).map(|value| match value {
             BoundValue::Wire(bytes) => bytes.len(),
             _ => 0,
@@ -83,7 +83,10 @@ impl<W: World> Executor<W> {
             execution.lend(None);
             Ok(execution)
         };
-        self.inner().functions.in_turn(self, deadline, feed).await
+        self.inner()
+            .functions
+            .with_permit(self, deadline, feed)
+            .await
     }
 
     /// [`SelectExecution::finish`] of a selection that calls functions. What was read in time is not given up for the
@@ -97,7 +100,10 @@ impl<W: World> Executor<W> {
             execution.lend(Some(sandbox));
             execution.finish()
         };
-        self.inner().functions.in_turn(self, deadline, finish).await
+        self.inner()
+            .functions
+            .with_permit(self, deadline, finish)
+            .await
     }
 
     /// Refuses a new function or aggregate that this node could not run.
@@ -114,6 +120,9 @@ impl<W: World> Executor<W> {
             request.deadline(self.config().metadata_timeout),
         );
         let check = move |sandbox| plan.check_module(sandbox);
-        self.inner().functions.in_turn(self, deadline, check).await
+        self.inner()
+            .functions
+            .with_permit(self, deadline, check)
+            .await
     }
 }

@@ -49,7 +49,12 @@ fn lines_of(receipt: &Receipt) -> Vec<(&'static str, String)> {
         receipt.epoch
     );
     let mut lines = vec![("consistency", level)];
-    lines.extend(receipt.replicas.iter().map(|one| ("replica", said_by(one))));
+    lines.extend(
+        receipt
+            .replicas
+            .iter()
+            .map(|one| ("replica", describe_replica(one))),
+    );
     lines.extend(
         receipt
             .digests
@@ -68,7 +73,7 @@ fn lines_of(receipt: &Receipt) -> Vec<(&'static str, String)> {
     lines
 }
 
-fn said_by(one: &ReplicaReceipt) -> String {
+fn describe_replica(one: &ReplicaReceipt) -> String {
     let said = match one.said() {
         said if said.is_empty() && one.alive => "not asked".to_owned(),
         said if said.is_empty() => "down".to_owned(),

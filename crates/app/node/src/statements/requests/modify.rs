@@ -106,7 +106,7 @@ impl<W: World> Executor<W> {
         let write = self.heard_by_next_leaders(write, &mutations);
         let has_pointers = self
             .writer()
-            .add_pointers(&request.metadata, &mut mutations)?;
+            .add_view_entries(&request.metadata, &mut mutations)?;
         let receipt = if !increments.is_empty() {
             let counting = self.write_request(request, WriteType::Counter);
             let counters = self.counter_service().counters();

@@ -48,7 +48,7 @@ impl<W: World> Executor<W> {
         let timeout = self.config().truncate_timeout;
         let halfway = Deadline(self.now().after(timeout / 2));
         let deadline = Deadline(self.now().after(timeout));
-        self.check_majorities(&self.current_metadata(), table, &self.who_is_up())?;
+        self.check_majorities(&self.current_metadata(), table, &self.liveness_check())?;
         self.probe_majorities(table, halfway).await?;
         let (truncation, prepared) = if self.current_metadata().level >= Level::PREPARED_TRUNCATE {
             let prepared = self.prepare_truncate(table, halfway).await?;
@@ -166,7 +166,7 @@ impl<W: World> Executor<W> {
             let mut replies: FuturesUnordered<_> = hosts
                 .map(|host| {
                     self.metadata_service()
-                        .who_knows(metadata.epoch, once(host), until)
+                        .peers_at_epoch(metadata.epoch, once(host), until)
                 })
                 .collect();
             let mut informed = BTreeSet::new();
@@ -241,7 +241,7 @@ impl<W: World> Executor<W> {
 
 #[cfg(test)]
 mod tests {
-    use crate::testing::Town;
+    use crate::testing::TestCluster;
     use crate::testing::with_datacenters;
     use futures_util::future::join;
     use quorate_cluster::Level;
@@ -253,47 +253,49 @@ mod tests {
 
     #[test]
     fn truncate_has_no_effect_if_a_datacenter_is_unreachable_but_not_yet_marked_down() {
-        with_datacenters(3, 1, async |town| {
-            town.tell(&town.changed(
+        with_datacenters(3, 1, async |cluster| {
+            cluster.tell(&cluster.changed(
                 "CREATE KEYSPACE ks WITH replication = \
                  {'class': 'NetworkTopologyStrategy', 'dc1': 3, 'dc2': 1}",
             ));
-            town.tell(&town.changed("CREATE TABLE ks.t (k int PRIMARY KEY)"));
-            let epoch = town.node(1).context().epoch();
-            town.silence(4, true);
-            let truncated = town.execute(1, "TRUNCATE ks.t", ConsistencyLevel::One);
+            cluster.tell(&cluster.changed("CREATE TABLE ks.t (k int PRIMARY KEY)"));
+            let epoch = cluster.node(1).context().epoch();
+            cluster.silence(4, true);
+            let truncated = cluster.execute(1, "TRUNCATE ks.t", ConsistencyLevel::One);
             let error = truncated.await.unwrap_err();
             assert!(matches!(error, RequestError::Unavailable { .. }), "{error}");
-            assert_eq!(town.node(1).context().epoch(), epoch);
+            assert_eq!(cluster.node(1).context().epoch(), epoch);
         });
     }
 
     const INSERT: &str = "INSERT INTO ks.t (k) VALUES (1)";
 
-    fn create_table(town: &Town) {
-        let mut metadata = town.changed(
+    fn create_table(cluster: &TestCluster) {
+        let mut metadata = cluster.changed(
             "CREATE KEYSPACE ks WITH replication = {'class': 'NetworkTopologyStrategy', 'dc1': 3, 'dc2': 1}",
         );
         metadata.level = Level::NEWEST;
-        town.tell(&metadata);
-        town.tell(&town.changed("CREATE TABLE ks.t (k int PRIMARY KEY)"));
+        cluster.tell(&metadata);
+        cluster.tell(&cluster.changed("CREATE TABLE ks.t (k int PRIMARY KEY)"));
     }
 
     #[test]
     fn prepared_truncation_pauses_writes_until_it_is_cancelled() {
-        with_datacenters(3, 1, async |town| {
-            create_table(town);
-            let table = town.table().id;
+        with_datacenters(3, 1, async |cluster| {
+            create_table(cluster);
+            let table = cluster.table().id;
             let apply = |change| {
-                let next = town
+                let next = cluster
                     .node(1)
                     .current_metadata()
                     .apply(&Transformation::Schema(change));
-                town.tell(&next.unwrap().0);
+                cluster.tell(&next.unwrap().0);
             };
             apply(SchemaChange::PrepareTruncate { table });
-            let prepared = town.node(1).context().epoch();
-            let paused = town.execute(4, INSERT, ConsistencyLevel::LocalQuorum).await;
+            let prepared = cluster.node(1).context().epoch();
+            let paused = cluster
+                .execute(4, INSERT, ConsistencyLevel::LocalQuorum)
+                .await;
             assert!(
                 matches!(paused, Err(RequestError::WriteTimeout { .. })),
                 "{paused:?}"
@@ -305,18 +307,18 @@ mod tests {
                 commit,
             };
             let cancel = async {
-                town.sleep(Duration::from_millis(100)).await;
+                cluster.sleep(Duration::from_millis(100)).await;
                 apply(finish(false));
             };
             let (written, ()) = join(
-                town.execute(4, INSERT, ConsistencyLevel::LocalQuorum),
+                cluster.execute(4, INSERT, ConsistencyLevel::LocalQuorum),
                 cancel,
             )
             .await;
             written.unwrap();
             // A coordinator that was merely slow cannot commit any more.
             apply(finish(true));
-            assert!(town.table().truncated < prepared);
+            assert!(cluster.table().truncated < prepared);
         });
     }
 }

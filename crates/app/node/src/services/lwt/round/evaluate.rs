@@ -1,10 +1,10 @@
 //! What becomes of the requests of a round, by what was read.
 
 use super::Item;
-use super::Obstacle;
+use super::RoundContext;
+use super::RoundError;
 use super::Rounds;
 use super::Said;
-use super::Scene;
 use crate::World;
 use quorate_coordinator::conditional::Known;
 use quorate_coordinator::conditional::Promises;
@@ -26,9 +26,9 @@ use quorate_types::RequestError;
 use quorate_types::WriteTimestamp;
 
 /// The requests of a round are judged one after another, each by what those before it write.
-pub(super) struct Judging<'j, W: World> {
+pub(super) struct Evaluation<'j, W: World> {
     pub(super) rounds: &'j Rounds<W>,
-    pub(super) scene: &'j Scene,
+    pub(super) round_context: &'j RoundContext,
     pub(super) promises: Promises<'j>,
     pub(super) merged: &'j [MergedRead],
     pub(super) commands: &'j [ReadCommand],
@@ -37,9 +37,13 @@ pub(super) struct Judging<'j, W: World> {
     pub(super) rows: Mutation,
 }
 
-impl<W: World> Judging<'_, W> {
+impl<W: World> Evaluation<'_, W> {
     /// `before`: what is written is newer, each request by a microsecond more.
-    pub(super) fn judge(&mut self, items: &[Item<'_>], before: u64) -> Result<Vec<Said>, Obstacle> {
+    pub(super) fn judge(
+        &mut self,
+        items: &[Item<'_>],
+        before: u64,
+    ) -> Result<Vec<Said>, RoundError> {
         let (undecided, _) = self.promises.open_changes();
         for item in items.iter().filter(|item| item.conditional.is_some()) {
             for read in &item.reads {
@@ -61,7 +65,7 @@ impl<W: World> Judging<'_, W> {
             let micros = before + 1 + index as u64;
             let timestamp = i64::try_from(micros).unwrap_or(i64::MAX);
             let timestamp = WriteTimestamp::saturating(timestamp);
-            said.push(self.judge_one(index, item, undecided.is_some(), timestamp)?);
+            said.push(self.evaluate_one(index, item, undecided.is_some(), timestamp)?);
         }
         Ok(said)
     }
@@ -85,13 +89,13 @@ impl<W: World> Judging<'_, W> {
         self.table.apply(&shown);
     }
 
-    fn judge_one(
+    fn evaluate_one(
         &mut self,
         index: usize,
         item: &Item<'_>,
         is_open: bool,
         timestamp: WriteTimestamp,
-    ) -> Result<Said, Obstacle> {
+    ) -> Result<Said, RoundError> {
         let (waiting, request) = (item.waiting, item.waiting.ask.id);
         if matches!(waiting.ask.wish, Wish::Read(_)) {
             let merged = item.reads.first().and_then(|read| self.merged.get(*read));
@@ -117,7 +121,7 @@ impl<W: World> Judging<'_, W> {
         }
         let known = self
             .promises
-            .fate(index, request, &self.scene.electors.electorate);
+            .fate(index, request, &self.round_context.electors.electorate);
         let is_refused = match known {
             Known::Fate(Fate::Applied) | Known::Carried(Fate::Applied) => return Ok(Said::Applied),
             Known::Fate(Fate::Refused) | Known::Carried(Fate::Refused) => true,
@@ -154,18 +158,18 @@ impl<W: World> Judging<'_, W> {
         let rows = rows.map(|command| partition::read(&self.table, command));
         let rows: Vec<DataReply> = rows
             .collect::<Result<_, _>>()
-            .map_err(|error| Obstacle::Failed(error.to_string()))?;
+            .map_err(|error| RoundError::Failed(error.to_string()))?;
         let seen = rows.first().cloned().unwrap_or_default();
-        let metadata = &self.scene.metadata;
+        let metadata = &self.round_context.metadata;
         let written = self.rounds.with_context(waiting, timestamp, |context| {
             if !conditional.holds(&seen, metadata, context)? {
                 return Ok(None);
             }
             let written = conditional.write(&rows, context)?;
             // What a view has no place for is refused here, where it harms no other request.
-            let node = &self.rounds.node;
-            node.writer()
-                .pointers_of(metadata, std::slice::from_ref(&written))?;
+            let lwt = &self.rounds.lwt;
+            lwt.writer()
+                .view_entries_of(metadata, std::slice::from_ref(&written))?;
             Ok(Some(written))
         });
         match written {

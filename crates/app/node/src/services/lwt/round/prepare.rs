@@ -1,10 +1,10 @@
 //! What the replicas of a partition say: promises with rows and registers, and what follows from where they differ.
 
 use super::MICROS_MAX;
-use super::Obstacle;
-use super::PATIENCE;
+use super::RoundContext;
+use super::RoundError;
 use super::Rounds;
-use super::Scene;
+use super::SPECULATION_DELAY;
 use crate::World;
 use crate::replica::acceptor::Given;
 use crate::replica::acceptor::Prepare;
@@ -53,17 +53,17 @@ impl<W: World> Rounds<W> {
     /// Gathers the promises of a majority, this node's first.
     pub(super) async fn prepare(
         &self,
-        scene: &Scene,
+        round_context: &RoundContext,
         ballot: Ballot,
         ids: &[RequestId],
         commands: &[ReadCommand],
         before: u64,
         requests: &[Arc<Waiting>],
-    ) -> Result<Vec<Promised>, Obstacle> {
-        let node = &self.node;
+    ) -> Result<Vec<Promised>, RoundError> {
+        let lwt = &self.lwt;
         let prepare = Prepare {
             place: self.place.clone(),
-            epoch: scene.metadata.epoch,
+            epoch: round_context.metadata.epoch,
             ballot,
             knows: Ballot::NONE,
             requests: ids.to_vec(),
@@ -73,20 +73,16 @@ impl<W: World> Rounds<W> {
         let own = Prepare {
             knows: Ballot {
                 micros: u64::MAX,
-                proposer: node.me(),
+                proposer: lwt.me(),
             },
             ..prepare.clone()
         };
-        let given = node
-            .replica()
-            .registers()
-            .prepare(node.replica(), own)
-            .await;
+        let given = lwt.replica().registers().prepare(lwt.replica(), own).await;
         let given = given.map_err(|refusal| match refusal {
-            Refusal::Failed(why) => Obstacle::Unreadable(why),
+            Refusal::Failed(why) => RoundError::Unreadable(why),
             other @ (Refusal::Outbid(_) | Refusal::Stale(_)) => other.into(),
         })?;
-        let own = promised(node.me(), given, &self.place)?;
+        let own = promised(lwt.me(), given, &self.place)?;
         let knows = own.register.accepted.as_ref().filter(|one| one.is_decided);
         let message = Message::Prepare(quorate_data::register::Prepare {
             place: prepare.place,
@@ -100,25 +96,25 @@ impl<W: World> Rounds<W> {
         Self::check_newest(&promises, before)?;
         let is_enough = |promises: &[Promised]| {
             let has_promised = |host| promises.iter().any(|one| one.host == host);
-            scene.electors.electorate.is_enough(has_promised)
+            round_context.electors.electorate.is_enough(has_promised)
         };
         let message = message.encode();
-        let until = Deadline(node.now().after(node.config().write_timeout));
+        let until = Deadline(lwt.now().after(lwt.config().write_timeout));
         let ask = |host: HostId| {
-            let asked = node.ask_peer(host, PeerRequest::Register(message.clone()), until);
+            let asked = lwt.ask_peer(host, PeerRequest::Register(message.clone()), until);
             async move { (host, asked.await) }
         };
-        let mut left = scene.others.iter().copied();
-        let needed = scene.electors.electorate.needed();
+        let mut left = round_context.others.iter().copied();
+        let needed = round_context.electors.electorate.needed();
         let missing = needed.saturating_sub(promises.len());
         let mut asked: FuturesUnordered<_> = left.by_ref().take(missing).map(ask).collect();
         let (mut outbid, mut unreadable): (Option<Ballot>, _) = (None, None);
         let timeouts = requests
             .iter()
             .map(|one| Duration::from_micros(one.ask.patience));
-        let timeout = timeouts.fold(node.config().request_timeout(), Duration::min);
-        let patience = PATIENCE.max(timeout / 100);
-        let mut patience = pin!(node.world().sleep(patience).fuse());
+        let timeout = timeouts.fold(lwt.config().request_timeout(), Duration::min);
+        let patience = SPECULATION_DELAY.max(timeout / 100);
+        let mut patience = pin!(lwt.world().sleep(patience).fuse());
         while !is_enough(&promises) {
             let next = if left.len() == 0 {
                 Some(asked.next().await)
@@ -142,7 +138,7 @@ impl<W: World> Rounds<W> {
                     _ => None,
                 },
                 Some((host, Err(failure))) if failure.is_stale => {
-                    return Err(Obstacle::Outdated(host));
+                    return Err(RoundError::Outdated(host));
                 }
                 Some((_, Err(failure))) => {
                     let is_lost = matches!(
@@ -161,9 +157,9 @@ impl<W: World> Rounds<W> {
                 }
                 None => {
                     return Err(match (outbid, unreadable) {
-                        (Some(ballot), _) => Obstacle::Outbid(ballot),
-                        (None, Some(why)) => Obstacle::Unreadable(why),
-                        _ => Obstacle::Failed(
+                        (Some(ballot), _) => RoundError::Outbid(ballot),
+                        (None, Some(why)) => RoundError::Unreadable(why),
+                        _ => RoundError::Failed(
                             "a majority of the replicas did not promise the Paxos ballot"
                                 .to_owned(),
                         ),
@@ -178,13 +174,14 @@ impl<W: World> Rounds<W> {
             let since = promises.iter().map(|one| one.remembers_since).max();
             let is_later = |id: &RequestId| since.is_none_or(|since| since < id.micros);
             ids.iter().enumerate().all(|(index, id)| {
-                let fate = || Promises(promises).fate(index, *id, &scene.electors.electorate);
+                let fate =
+                    || Promises(promises).fate(index, *id, &round_context.electors.electorate);
                 is_later(id) || fate() != Known::Forgotten
             })
         };
         if !remembers(&promises) {
             asked.extend(left.by_ref().map(ask));
-            let mut patience = pin!(node.world().sleep(PATIENCE));
+            let mut patience = pin!(lwt.world().sleep(SPECULATION_DELAY));
             while !remembers(&promises) {
                 let Either::Left((Some((host, reply)), _)) =
                     select(asked.next(), &mut patience).await
@@ -203,24 +200,24 @@ impl<W: World> Rounds<W> {
     }
 
     /// What is written must be newer than all that was read, and what was read older than the ballot.
-    fn check_newest(promises: &[Promised], before: u64) -> Result<(), Obstacle> {
+    fn check_newest(promises: &[Promised], before: u64) -> Result<(), RoundError> {
         let newest = u64::try_from(Promises(promises).newest()?).unwrap_or(0);
         if newest <= before {
             Ok(())
         } else if newest > MICROS_MAX {
-            Err(Obstacle::EndOfTime)
+            Err(RoundError::EndOfTime)
         } else {
-            Err(Obstacle::Newer(newest))
+            Err(RoundError::Newer(newest))
         }
     }
 
     /// What the replicas say together. Where they differ, they are made equal before anybody hears of it.
     pub(super) async fn merge(
         &self,
-        scene: &Scene,
+        round_context: &RoundContext,
         commands: &[ReadCommand],
         promises: &[Promised],
-    ) -> Result<Vec<MergedRead>, Obstacle> {
+    ) -> Result<Vec<MergedRead>, RoundError> {
         let mut merged = Vec::with_capacity(commands.len());
         let mut repairs: BTreeMap<HostId, Mutation> = BTreeMap::new();
         for (index, command) in commands.iter().enumerate() {
@@ -231,8 +228,8 @@ impl<W: World> Rounds<W> {
             for (promised, lacking) in promises.iter().zip(&read.repairs) {
                 for (key, entries) in lacking {
                     let repair = Mutation {
-                        table: scene.table.id,
-                        epoch: scene.metadata.epoch,
+                        table: round_context.table.id,
+                        epoch: round_context.metadata.epoch,
                         key: key.clone(),
                         entries: entries.clone(),
                     };
@@ -248,17 +245,17 @@ impl<W: World> Rounds<W> {
     }
 
     /// Brings replicas what they lack, in pieces that their logs have room for, each after the one before it.
-    async fn repair(&self, lacking: BTreeMap<HostId, Mutation>) -> Result<(), Obstacle> {
-        let node = &self.node;
-        let until = Deadline(node.now().after(node.config().write_timeout));
+    async fn repair(&self, lacking: BTreeMap<HostId, Mutation>) -> Result<(), RoundError> {
+        let lwt = &self.lwt;
+        let until = Deadline(lwt.now().after(lwt.config().write_timeout));
         let sent = lacking.into_iter().map(async |(host, mutation)| {
-            for piece in node.in_pieces(mutation) {
-                let failed = if host == node.me() {
-                    let applied = node.replica().apply_here(piece.into()).await;
+            for piece in lwt.split_mutation(mutation) {
+                let failed = if host == lwt.me() {
+                    let applied = lwt.replica().apply_here(piece.into()).await;
                     applied.err().map(|error| error.to_string())
                 } else {
                     let request = PeerRequest::Mutate(piece.encode());
-                    let sent = node.ask_peer(host, request, until).await;
+                    let sent = lwt.ask_peer(host, request, until).await;
                     sent.err().map(|failure| failure.message)
                 };
                 if let Some(why) = failed {
@@ -272,7 +269,7 @@ impl<W: World> Rounds<W> {
         if failed.is_empty() {
             Ok(())
         } else {
-            Err(Obstacle::Behind(failed))
+            Err(RoundError::Behind(failed))
         }
     }
 
@@ -284,7 +281,7 @@ impl<W: World> Rounds<W> {
         undecided: Option<&Accepted>,
         lacking: Option<&Accepted>,
         promises: &[Promised],
-    ) -> Result<(Mutation, Fates), Obstacle> {
+    ) -> Result<(Mutation, Fates), RoundError> {
         let mut rows = Mutation::new(self.place.table, epoch, self.place.key.clone());
         let mut fates = BTreeMap::new();
         if let Some(undecided) = undecided {
@@ -299,7 +296,7 @@ impl<W: World> Rounds<W> {
             let decided = self.last_decided(epoch, last, promises).await?;
             let entries = rows.entries.iter().chain(&decided.rows.entries);
             let bytes = entries.map(|entry| entry.suffix.len() + entry.fragment.len());
-            let is_long = bytes.sum::<usize>() > self.node.config().mutation_bytes_max / 2;
+            let is_long = bytes.sum::<usize>() > self.lwt.config().mutation_bytes_max / 2;
             fates.extend(last.judged.iter().chain(&last.carried).copied());
             if is_long || fates.len() > FATES_MAX {
                 let decided = decided.decided();
@@ -309,7 +306,7 @@ impl<W: World> Rounds<W> {
                 self.repair(lacking.collect()).await?;
                 let brought = laggards.into_iter().map(|host| (host, last.ballot));
                 self.brought.extend(brought);
-                return Err(Obstacle::Changed);
+                return Err(RoundError::Changed);
             }
             rows = rows.merge(decided.rows);
         }
@@ -322,12 +319,12 @@ impl<W: World> Rounds<W> {
         epoch: Epoch,
         last: &Accepted,
         promises: &[Promised],
-    ) -> Result<Proposal, Obstacle> {
+    ) -> Result<Proposal, RoundError> {
         let entries = match promises.iter().find(|one| has_decided(one, last)) {
-            Some(holder) if holder.host != self.node.me() => holder.last.clone(),
+            Some(holder) if holder.host != self.lwt.me() => holder.last.clone(),
             _ => {
                 let suffixes = last.entries.iter().map(|entry| entry.suffix.clone());
-                entries(self.node.replica(), &self.place, suffixes.collect()).await?
+                entries(self.lwt.replica(), &self.place, suffixes.collect()).await?
             }
         };
         Ok(Proposal {
@@ -348,19 +345,19 @@ fn has_decided(promised: &Promised, last: &Accepted) -> bool {
     accepted.is_some_and(|one| one.is_decided && one.ballot == last.ballot)
 }
 
-fn given_by(promise: Promise) -> Result<Given, Obstacle> {
+fn given_by(promise: Promise) -> Result<Given, RoundError> {
     let rows = promise.rows.into_iter().map(DataReply::decode);
     let rows = rows.collect::<Result<_, _>>();
     Ok(Given {
         register: promise.register,
         last: promise.last,
-        rows: rows.map_err(|damage| Obstacle::Failed(damage.to_string()))?,
+        rows: rows.map_err(|damage| RoundError::Failed(damage.to_string()))?,
         fates: promise.fates,
         remembers_since: promise.remembers_since,
     })
 }
 
-fn promised(host: HostId, given: Given, place: &Place) -> Result<Promised, Obstacle> {
+fn promised(host: HostId, given: Given, place: &Place) -> Result<Promised, RoundError> {
     let register = match &given.register {
         None => Register::NEW,
         Some(fragment) => Register::read(fragment, place.datacenter.as_ref())?,

@@ -12,9 +12,9 @@ use uuid::Uuid;
 
 /// Else no round would get on as long as its nearest neighbour cannot write.
 #[test]
-fn who_does_not_take_what_it_lacks_is_asked_last() {
-    with_nodes(3, async |town| {
-        let table = town.create_table(3, 86_400).id;
+fn replica_that_fails_to_catch_up_is_contacted_last() {
+    with_nodes(3, async |cluster| {
+        let table = cluster.create_table(3, 86_400).id;
         let key = Bytes::copy_from_slice(&1_i32.to_be_bytes());
         let place = Place {
             table,
@@ -47,9 +47,9 @@ fn who_does_not_take_what_it_lacks_is_asked_last() {
             remembers_since: 0,
         };
         for laggard in [2, 3] {
-            let mut rounds = Rounds::new(town.node(1).lwt().clone(), place.clone());
+            let mut rounds = Rounds::new(cluster.node(1).lwt().clone(), place.clone());
             let promises = [promised(1, Some(last.clone())), promised(laggard, None)];
-            let node = town.node(laggard);
+            let node = cluster.node(laggard);
             let engine = node.engine();
             let set_full = |writes_fail| {
                 engine.set_faults(Faults {
@@ -59,20 +59,30 @@ fn who_does_not_take_what_it_lacks_is_asked_last() {
             };
             set_full(true);
             let carried = rounds
-                .carried(town.node(1).context().epoch(), None, Some(&last), &promises)
+                .carried(
+                    cluster.node(1).context().epoch(),
+                    None,
+                    Some(&last),
+                    &promises,
+                )
                 .await;
-            let Err(Obstacle::Behind(hosts)) = carried else {
+            let Err(RoundError::Behind(hosts)) = carried else {
                 panic!("its disk is full: {carried:?}")
             };
             assert_eq!(hosts, [host(laggard)]);
             rounds.behind = hosts.into_iter().collect();
-            let asked = rounds.scene().unwrap().others;
+            let asked = rounds.round_context().unwrap().others;
             assert_eq!(asked.last(), Some(&host(laggard)));
             set_full(false);
             let carried = rounds
-                .carried(town.node(1).context().epoch(), None, Some(&last), &promises)
+                .carried(
+                    cluster.node(1).context().epoch(),
+                    None,
+                    Some(&last),
+                    &promises,
+                )
                 .await;
-            assert!(matches!(carried, Err(Obstacle::Changed)), "{carried:?}");
+            assert!(matches!(carried, Err(RoundError::Changed)), "{carried:?}");
             assert_eq!(engine.count(table), 1, "the register");
         }
     });

@@ -1,6 +1,6 @@
 //! Anti-entropy repair of a range in which a replica has corrupt blocks.
 
-use super::Comparison;
+use super::RepairSession;
 use crate::Condition;
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
@@ -12,8 +12,8 @@ use std::collections::VecDeque;
 /// The number of comparisons that are spent on narrowing down the corrupt blocks of one range.
 const BISECTIONS_MAX: usize = 32;
 
-impl<W: World> Comparison<'_, W> {
-    /// Like [`Comparison::repair`], but leaves a replica out where it cannot read its file, if `may_skip` allows
+impl<W: World> RepairSession<'_, W> {
+    /// Like [`RepairSession::repair`], but leaves a replica out where it cannot read its file, if `may_skip` allows
     /// that. Waiting would not bring those rows back, and the replica may need this repair before it can rebuild.
     pub(crate) async fn repair_around_corruption(
         &self,
@@ -22,7 +22,7 @@ impl<W: World> Comparison<'_, W> {
     ) -> Result<(), PeerFailure> {
         let mut corrupt = self.hosts.clone();
         corrupt.retain(|host| {
-            may_skip(*host) && self.node.has_condition(*host, Condition::CorruptFile)
+            may_skip(*host) && self.comparer.has_condition(*host, Condition::CorruptFile)
         });
         let Some(range) = left.filter(|_| !corrupt.is_empty()) else {
             return self.repair(left, None).await.map(drop);

@@ -1,7 +1,7 @@
 //! The steps of a repair session that exchange and advance the repair watermarks of its replicas.
 
-use super::Comparison;
-use super::Occasion;
+use super::RepairSession;
+use super::RepairTrigger;
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
 use crate::replica::watermarks::Scan;
@@ -24,13 +24,13 @@ const CONFIRM_TRIES: u32 = 3;
 const CONFIRM_PAUSE: Duration = Duration::from_secs(1);
 
 /// All replicas of a range, while they are compared so that it can be proved that they are equal.
-pub(crate) struct Witnesses {
+pub(crate) struct RepairParticipants {
     begun_secs: NowInSeconds,
     clocks_agree: bool,
     scan: Scan,
 }
 
-impl<W: World> Comparison<'_, W> {
+impl<W: World> RepairSession<'_, W> {
     /// Sends a range command to all replicas, and returns their states in the order of `hosts`.
     pub(crate) async fn ask_about(
         &self,
@@ -39,9 +39,9 @@ impl<W: World> Comparison<'_, W> {
     ) -> Result<Vec<RangeState>, PeerFailure> {
         let (table, epoch) = (self.table, self.epoch);
         let asked = self.hosts.iter().map(async |host| {
-            if *host == self.node.me() {
+            if *host == self.comparer.me() {
                 return self
-                    .node
+                    .comparer
                     .replica()
                     .state_of_range((table, epoch), range, errand)
                     .await;
@@ -64,15 +64,15 @@ impl<W: World> Comparison<'_, W> {
     }
 
     /// Before replicas are compared: all are to leave out the same deletions, those of the newest proof that any of them knows.
-    pub(crate) async fn agree(&self, range: TokenRange) -> Result<Witnesses, PeerFailure> {
-        let (begun, begun_secs) = (self.node.now(), self.node.now_in_seconds());
+    pub(crate) async fn agree(&self, range: TokenRange) -> Result<RepairParticipants, PeerFailure> {
+        let (begun, begun_secs) = (self.comparer.now(), self.comparer.now_in_seconds());
         let states = self.ask_about(range, RangeErrand::Look).await?;
         let mut clocks = states.iter().map(|state| state.proof.clock_secs);
         let clocks_agree = clocks.all(|clock_secs| is_near(clock_secs, begun_secs));
         let proofs = states.iter().map(|state| state.proof);
         let newest = proofs.max_by_key(|proof| proof.purge_before_secs);
         let newest = ProofMessage {
-            clock_secs: self.node.now_in_seconds().0,
+            clock_secs: self.comparer.now_in_seconds().0,
             ..newest.unwrap_or_default()
         };
         let lacks = |state: &RangeState| state.proof.purge_before_secs < newest.purge_before_secs;
@@ -80,12 +80,12 @@ impl<W: World> Comparison<'_, W> {
             self.ask_about(range, RangeErrand::Note(newest)).await?;
         }
         let hosts = self.hosts.iter().copied();
-        Ok(Witnesses {
+        Ok(RepairParticipants {
             begun_secs,
             clocks_agree,
             scan: Scan {
                 range,
-                layout: self.node.peek().layout.changed,
+                layout: self.comparer.peek().layout.changed,
                 marks: hosts.zip(states.iter().map(|state| state.mark)).collect(),
                 begun,
             },
@@ -93,16 +93,16 @@ impl<W: World> Comparison<'_, W> {
     }
 
     /// Whether nothing was written on any replica since they were found equal.
-    pub(crate) fn is_still_equal(&self, witnesses: &Witnesses) -> bool {
-        self.node
+    pub(crate) fn is_still_equal(&self, participants: &RepairParticipants) -> bool {
+        self.comparer
             .replica()
-            .is_unchanged(self.table, &witnesses.scan)
+            .is_unchanged(self.table, &participants.scan)
     }
 
     /// Asks the replicas once more, each of which has then made durable what it has shown; fails if one may have lost some of that.
     pub(crate) async fn confirm(
         &self,
-        witnesses: &Witnesses,
+        participants: &RepairParticipants,
         range: TokenRange,
         errand: RangeErrand,
     ) -> Result<Vec<RangeState>, PeerFailure> {
@@ -110,13 +110,13 @@ impl<W: World> Comparison<'_, W> {
         let mut asked = self.ask_about(range, errand).await;
         for _ in 1..CONFIRM_TRIES {
             if asked.as_ref().is_err_and(|failure| !failure.is_stale) {
-                self.node.world().sleep(CONFIRM_PAUSE).await;
+                self.comparer.world().sleep(CONFIRM_PAUSE).await;
                 asked = self.ask_about(range, errand).await;
             }
         }
         let states = asked?;
         let lives = states.iter().map(|state| state.mark.life);
-        if !lives.eq(witnesses.scan.marks.iter().map(|(_, mark)| mark.life)) {
+        if !lives.eq(participants.scan.marks.iter().map(|(_, mark)| mark.life)) {
             return Err(PeerFailure::new(
                 FailureReason::NodeDown,
                 "a replica restarted during the repair",
@@ -128,20 +128,22 @@ impl<W: World> Comparison<'_, W> {
     /// All replicas of a range, or of its beginning, are equal: they are told so once each has what it has in files.
     pub(crate) async fn prove(
         &self,
-        witnesses: Witnesses,
+        participants: RepairParticipants,
         proved: TokenRange,
         gc_grace_secs: u32,
         was_read: bool,
     ) -> Result<(), PeerFailure> {
-        if !witnesses.clocks_agree {
+        if !participants.clocks_agree {
             return Err(clocks_differ());
         }
-        let kept = self.confirm(&witnesses, proved, RangeErrand::Keep).await?;
-        let Witnesses {
+        let kept = self
+            .confirm(&participants, proved, RangeErrand::Keep)
+            .await?;
+        let RepairParticipants {
             begun_secs, scan, ..
-        } = witnesses;
+        } = participants;
         // One that is not in force everywhere yet comes first.
-        let delay_secs = self.node.config().purge_delay.as_secs() + 1;
+        let delay_secs = self.comparer.config().purge_delay.as_secs() + 1;
         let is_fresh = |state: &RangeState| {
             state.proof.purge_before_secs > 0 && u64::from(state.proof.age_secs) <= delay_secs
         };
@@ -151,11 +153,11 @@ impl<W: World> Comparison<'_, W> {
         let proof = ProofMessage {
             purge_before_secs: begun_secs.0.saturating_sub(gc_grace_secs),
             age_secs: 0,
-            clock_secs: self.node.now_in_seconds().0,
+            clock_secs: self.comparer.now_in_seconds().0,
         };
         self.ask_about(proved, RangeErrand::Note(proof)).await?;
-        if was_read && self.occasion == Occasion::Routine && proved == scan.range {
-            let scans = self.node.replica().knowledge().scans.lock();
+        if was_read && self.trigger == RepairTrigger::Routine && proved == scan.range {
+            let scans = self.comparer.replica().repair_state().scans.lock();
             let mut scans = scans.unwrap_or_else(PoisonError::into_inner);
             scans.insert((self.table, proved.end()), scan);
         }
