@@ -1,4 +1,7 @@
-//! One node: its outside, its view of the cluster, and what its services share.
+//! The context layer: the state and helpers that all services of a node share.
+//!
+//! [`NodeContext`] holds the `World`, the settings, the current metadata snapshot and the gossip state. The submodules
+//! add clocks, liveness, the fence, the table of requests in progress, and calls to peers.
 
 pub(crate) mod clocks;
 pub(crate) mod conditions;
@@ -64,7 +67,7 @@ use tokio::sync::oneshot;
 
 /// The reason for not serving until startup has a more specific one.
 pub(crate) const STARTING: &str = "the node is starting";
-/// How often the log says what a start waits for.
+/// The interval at which the reason for a wait is logged.
 const WAIT_LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Locks a mutex whose data stays usable after a panic.
@@ -72,22 +75,22 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Who a node is and where it is reached.
+/// The identity, addresses and location of a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Identity {
-    /// Its identity, for life.
+    /// The host id, which never changes.
     pub host_id: HostId,
-    /// Where peers reach it.
+    /// The address for peers.
     pub internode: Endpoint,
-    /// Where gRPC clients reach it.
+    /// The address for gRPC clients.
     pub client: Endpoint,
-    /// Where drivers of the CQL protocol reach it, when it serves them.
+    /// The address for native protocol clients, if that protocol is enabled.
     pub native: Option<Endpoint>,
-    /// Its datacenter.
+    /// The name of the datacenter.
     pub datacenter: Arc<str>,
-    /// Its rack.
+    /// The name of the rack.
     pub rack: Arc<str>,
-    /// The build it runs.
+    /// The version of the running build.
     pub build: String,
 }
 
@@ -113,7 +116,7 @@ struct Inner<W: World> {
     metadata: ArcSwap<Metadata>,
     gossip: Mutex<Gossip>,
     liveness: Liveness,
-    /// Who has said that its disk is full.
+    /// The peers that have gossiped that their disk is full.
     full_peers: ArcSwap<Vec<HostId>>,
     conditions: Conditions,
     fence: Fence,
@@ -122,13 +125,14 @@ struct Inner<W: World> {
     latencies: Mutex<LatencyTracker>,
     requests: Requests,
     metrics: Metrics,
-    /// Where peers are reached, as far as it was looked up since something may have changed that.
+    /// A cache of peer addresses, cleared whenever an address may have changed.
     routes: ArcSwap<BTreeMap<HostId, Arc<Destination>>>,
     in_flight: AtomicUsize,
     serving: AtomicBool,
-    /// What keeps a node that starts from serving clients; `None` once it does.
+    /// The reason why a starting node does not serve clients yet, or `None` once it does.
     waits_for: ArcSwapOption<String>,
-    /// Counts changes. No `watch`: that wakes its receivers in a random order, and a seed of the simulator must be one run.
+    /// Counts changes. This is not a `watch` channel, which wakes its receivers in random order and would
+    /// make the simulator nondeterministic.
     changes: (AtomicU64, Notify),
     epoch_listener: OnceLock<Weak<dyn EpochListener>>,
 }
@@ -217,22 +221,22 @@ impl<W: World> NodeContext<W> {
         }
     }
 
-    /// The outside it runs in.
+    /// Returns the node's environment.
     pub(crate) fn world(&self) -> &W {
         &self.0.world
     }
 
-    /// Its rows.
+    /// Returns the storage engine.
     pub(crate) fn engine(&self) -> &W::Engine {
         self.0.world.engine()
     }
 
-    /// Who it is.
+    /// Returns the node's identity.
     pub(crate) fn identity(&self) -> &Identity {
         &self.0.identity
     }
 
-    /// Its settings.
+    /// Returns the node's settings.
     pub(crate) fn config(&self) -> &NodeConfig {
         &self.0.config
     }
@@ -241,12 +245,12 @@ impl<W: World> NodeContext<W> {
         self.0.identity.host_id
     }
 
-    /// The cluster as this node knows it: one immutable state, good for a whole request.
+    /// Returns the current metadata. The snapshot is immutable, so a request can use it throughout.
     pub(crate) fn current_metadata(&self) -> Arc<Metadata> {
         self.0.metadata.load_full()
     }
 
-    /// As [`Self::current_metadata`], for a moment.
+    /// Like [`Self::current_metadata`], but cheaper. The guard must be held only briefly.
     pub(crate) fn peek(&self) -> Guard<Arc<Metadata>> {
         self.0.metadata.load()
     }
@@ -260,15 +264,15 @@ impl<W: World> NodeContext<W> {
         self.0.changes.1.notify_waiters();
     }
 
-    /// The number of the last change.
+    /// Returns the sequence number of the last change.
     pub(crate) fn last_change(&self) -> u64 {
         self.0.changes.0.load(Ordering::SeqCst)
     }
 
-    /// Waits for a change after that one, and gives its number.
+    /// Waits for a change after `seen`, and returns its sequence number.
     pub(crate) async fn change_after(&self, seen: u64) -> u64 {
         loop {
-            // Made first: it hears whatever is notified from now on.
+            // Create the future before checking, so that no notification is missed.
             let notified = self.0.changes.1.notified();
             let last = self.last_change();
             if last > seen {
@@ -294,7 +298,7 @@ impl<W: World> NodeContext<W> {
         u64::try_from(self.0.world.unix_micros() / 1_000).unwrap_or(0)
     }
 
-    /// The second by which a request that starts now judges expiry.
+    /// Returns the time at which a request that starts now evaluates TTLs.
     pub(crate) fn now_in_seconds(&self) -> NowInSeconds {
         NowInSeconds(u32::try_from(self.unix_millis() / 1_000).unwrap_or(u32::MAX))
     }
@@ -304,7 +308,7 @@ impl<W: World> NodeContext<W> {
         self.liveness_check()(host)
     }
 
-    /// Tells of nodes whether requests should be sent to them now.
+    /// Returns a predicate that is true for the nodes to which requests should be sent now.
     pub(crate) fn liveness_check(&self) -> impl Fn(HostId) -> bool {
         let now = self.now();
         move |host| {
@@ -316,7 +320,7 @@ impl<W: World> NodeContext<W> {
         }
     }
 
-    /// As [`Self::destination_of`], remembered for a moment: requests ask again and again.
+    /// Like [`Self::destination_of`], but cached, because every request needs it.
     fn route_to(&self, host: HostId) -> Option<Arc<Destination>> {
         if let Some(route) = self.0.routes.load().get(&host) {
             return Some(Arc::clone(route));
@@ -330,13 +334,13 @@ impl<W: World> NodeContext<W> {
         Some(route)
     }
 
-    /// An address may have changed. One that is remembered just now, as it was before, lasts until the next message of the
-    /// gossip.
+    /// Clears the address cache. A stale address that is inserted concurrently remains until the next gossip
+    /// message.
     pub(crate) fn clear_routes(&self) {
         self.0.routes.store(Arc::default());
     }
 
-    /// The way to a node of this cluster; `None` when its address is not known.
+    /// Returns the destination of a cluster member, or `None` if its address is unknown.
     pub(crate) fn destination_of(&self, host: HostId) -> Option<Destination> {
         Some(Destination {
             host: Some(host),
@@ -344,7 +348,7 @@ impl<W: World> NodeContext<W> {
         })
     }
 
-    /// The way to an address, for words that any node may answer.
+    /// Returns a destination for messages that any node at `address` may answer.
     pub(crate) fn destination_at(&self, address: Endpoint) -> Destination {
         Destination {
             address,
@@ -353,7 +357,7 @@ impl<W: World> NodeContext<W> {
         }
     }
 
-    /// Where a node is reached: what it gossips in this life, else what the metadata says.
+    /// Returns the address that a node has gossiped, or else its address in the metadata.
     pub(crate) fn address_of(&self, host: HostId) -> Option<Endpoint> {
         if host == self.me() {
             return Some(self.0.identity.internode.clone());
@@ -372,7 +376,7 @@ impl<W: World> NodeContext<W> {
         })
     }
 
-    /// A node as log lines name it: its host id, and where it is reached.
+    /// Formats a node's host id and address for log messages.
     pub(crate) fn named(&self, host: HostId) -> String {
         match self.address_of(host) {
             Some(address) => format!("{host} at {address}"),
@@ -380,7 +384,7 @@ impl<W: World> NodeContext<W> {
         }
     }
 
-    /// Whether client requests are taken.
+    /// Returns whether the node accepts client requests.
     pub(crate) fn is_serving(&self) -> bool {
         self.0.serving.load(Ordering::Acquire)
     }
@@ -395,16 +399,16 @@ impl<W: World> NodeContext<W> {
         Some(self.gossip().endpoint(host)?.generation)
     }
 
-    /// Runs what takes the log's lock on a task of its own. The lock is fair: a future that is granted
-    /// it, or waits for it, and that nobody polls (a round that was decided without it, a stream whose
-    /// peer does not read) would stop the log for everybody.
+    /// Runs `work` on its own task. Work that takes the metadata log's lock must do so. The lock is fair, so
+    /// a future that holds or awaits it and is no longer polled would block the log for everyone. That
+    /// happens to a round that was decided without this node, and to a stream whose peer does not read.
     pub(crate) async fn on_own_task<T: Send + 'static>(
         &self,
         work: impl Future<Output = T> + Send + 'static,
     ) -> Option<T> {
         let (done, outcome) = oneshot::channel();
         self.world().spawn(async move {
-            // Whoever asked may have gone.
+            // The caller may have been dropped.
             let _ = done.send(work.await);
         });
         outcome.await.ok()
@@ -420,14 +424,14 @@ impl<W: World> NodeContext<W> {
         }
     }
 
-    /// Whether the node belongs to the cluster no more.
+    /// Returns whether a node is not, or no longer, a member of the cluster.
     pub(crate) fn has_left(&self, host: HostId) -> bool {
         let metadata = self.current_metadata();
         let node = metadata.nodes.get(&host);
         node.is_none_or(|node| node.state == NodeState::Left)
     }
 
-    /// Bytes of a keyspace's rows on this node.
+    /// Returns the size in bytes of a keyspace's data on this node.
     pub(crate) fn bytes_of(&self, keyspace: &Keyspace) -> u64 {
         let tables = keyspace.tables.values();
         let bytes = tables.map(|table| {
@@ -437,13 +441,13 @@ impl<W: World> NodeContext<W> {
         bytes.sum()
     }
 
-    /// A number that a node has told of itself.
+    /// Returns a number that a node has gossiped about itself.
     pub(crate) fn gossiped_number(&self, host: HostId, what: ApplicationState) -> Option<u64> {
         let gossip = self.gossip();
         gossip.endpoint(host)?.value(what)?.parse().ok()
     }
 
-    /// What gossip knows of everybody, this node first.
+    /// Returns the gossip state of every known node, starting with this one.
     pub(crate) fn gossip_states(&self) -> Vec<(HostId, EndpointState, Option<Verdict>)> {
         let gossip = self.gossip();
         let mine = gossip
@@ -456,7 +460,7 @@ impl<W: World> NodeContext<W> {
         mine.into_iter().chain(peers).collect()
     }
 
-    /// The tables of a keyspace (or of all), or one of them.
+    /// Returns the tables with these names. An empty name matches every keyspace or table.
     pub(crate) fn tables(&self, keyspace: &str, table: &str) -> Vec<Arc<TableSchema>> {
         let metadata = self.current_metadata();
         let keyspaces = metadata
@@ -470,17 +474,17 @@ impl<W: World> NodeContext<W> {
             .collect()
     }
 
-    /// Numbers of a table on this node.
+    /// Returns the local statistics of a table.
     pub(crate) fn table_stats(&self, table: &TableSchema) -> TableStats {
         self.engine().table_stats(table.id)
     }
 
-    /// Takes no more client requests; those in progress go on.
+    /// Stops accepting client requests. Requests in progress continue.
     pub(crate) fn stop_serving(&self) {
         self.set_serving(false);
     }
 
-    /// Waits until the requests in progress are answered, at most `patience`.
+    /// Waits until all requests in progress are answered, or until `timeout` expires.
     pub(crate) async fn wait_for_requests(&self, timeout: Duration) {
         let ends = self.now().after(timeout);
         while self.inner().in_flight.load(Ordering::Relaxed) > 0 && self.now() < ends {
@@ -488,12 +492,12 @@ impl<W: World> NodeContext<W> {
         }
     }
 
-    /// What was read of a replica, in mutations that the log of another one has room for.
+    /// Splits data read from a replica into mutations that fit into the commit log.
     pub(crate) fn split_mutation(&self, mutation: Mutation) -> Vec<Mutation> {
         mutation.pieces(self.config().mutation_bytes_max)
     }
 
-    /// Whether this node is the first replica of a range that is up.
+    /// Returns whether this node is the first live replica of a range.
     pub(crate) fn is_first_live_replica(&self, table: &TableSchema, range: TokenRange) -> bool {
         let set = self.peek().replicas_in(table.id, range.end());
         let is_up = self.liveness_check();
@@ -502,14 +506,15 @@ impl<W: World> NodeContext<W> {
         first.is_some_and(|first| first.host_id == self.me())
     }
 
-    /// Says in the log now and then what is waited for, and keeps it for whoever asks a node that does not serve.
+    /// Logs the reason for a wait, at a limited rate, and stores it for clients of a node that is still
+    /// starting.
     pub(crate) fn log_wait(&self, last_logged: &mut Option<Monotonic>, what: String) {
         let now = self.now();
         if last_logged.is_none_or(|last_logged| now.since(last_logged) >= WAIT_LOG_INTERVAL) {
             *last_logged = Some(now);
             tracing::warn!("{what}");
         }
-        // One that has served answers operators whatever it waits for.
+        // A node that has served before answers operators regardless of what it waits for.
         let waits_for = &self.inner().waits_for;
         if waits_for.load().is_some() {
             waits_for.store(Some(Arc::new(what)));

@@ -1,10 +1,13 @@
-//! Drives the machines: the write path, the read path, the metadata log, gossip, hints.
+//! The services of a node, which run the state machines of `crates/core`.
 //!
-//! What is subtle (how many, who, when to give up, what to repair) is decided by the pure machines
-//! of `crates/core`; this crate awaits, sends and carries out. It is generic over its [`World`] and
-//! knows no RocksDB, socket or clock, so that the simulator runs it as it is.
+//! The state machines decide which replicas to contact, when to give up and what to repair. This crate sends the
+//! messages, waits and executes their effects. It is generic over [`World`] and uses no RocksDB, socket or clock
+//! directly, so the simulator runs it unchanged.
 //!
-//! Start with [`Node`], then `write_path.rs` and `read_path.rs`.
+//! The modules are layers, and each may use only those before it: `metrics`, `context`, `membership`, `replica`,
+//! `coordinator`, `services`, `statements`, `admin` and `node`.
+//!
+//! Start with [`Node`], then read `coordinator/write_path.rs` and `coordinator/read_path.rs`.
 
 mod admin;
 mod context;

@@ -1,7 +1,7 @@
-//! What this node counts, and what monitoring reads of it.
+//! The node's metrics: counters of events, and the types for exporting them.
 //!
-//! Each thread adds to counters of its own; reading sums them up. What follows from the node's state is looked up when somebody
-//! reads. [`catalogue`] says what there is; a metric that costs a request more than a few nanoseconds is not there.
+//! Each thread updates its own counters, and a scrape sums them. Gauges are computed from the node's state during a
+//! scrape. [`catalogue`] defines all metrics. No metric may cost a request more than a few nanoseconds.
 
 pub mod catalogue;
 pub(crate) mod samples;
@@ -27,13 +27,14 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// More threads than this share counters.
+/// The number of counter sets. Additional threads share them.
 const TALLIES: usize = 16;
-/// Of more tables or keyspaces than this the rest is summed up.
+/// The maximum number of tables or keyspaces with their own series. The rest are combined.
 pub(crate) const NAMED_MAX: usize = 200;
-/// One of so many answers of peers is counted. A prime, so that no order in which they come fits it.
+/// One in this many peer replies is sampled. It is prime, so that it does not coincide with a pattern of
+/// replies.
 const PEERS_SAMPLED: u64 = 31;
-/// What the rest is called.
+/// The label value of the combined series.
 pub(crate) const OTHERS: &str = "_others";
 
 macro_rules! labels {
@@ -49,7 +50,7 @@ macro_rules! labels {
 }
 
 labels! {
-    /// What a request wants.
+    /// The kind of a request.
     pub Operation {
         Unplanned "unplanned"
         Read "read"
@@ -61,7 +62,7 @@ labels! {
 }
 
 labels! {
-    /// What became of it.
+    /// The outcome of a request.
     Outcome {
         Ok "ok"
         Refused "refused"
@@ -74,7 +75,7 @@ labels! {
 }
 
 labels! {
-    /// What became of a hint.
+    /// The outcome of a hint.
     pub(crate) HintFate {
         Stored "stored"
         Delivered "delivered"
@@ -84,7 +85,7 @@ labels! {
 }
 
 labels! {
-    /// Why something between coordinator and replica was given up.
+    /// The reason why a message between coordinator and replica was dropped.
     pub(crate) Dropped {
         TooLate "too_late"
         Unanswered "unanswered"
@@ -119,17 +120,17 @@ impl Outcome {
 /// An answered request.
 #[derive(Debug, Clone, Copy)]
 pub struct Answered {
-    /// What it was about; of a batch, the first table.
+    /// The table of the request, or the first table of a batch.
     pub table: Option<TableId>,
-    /// What it wanted.
+    /// The kind of request.
     pub operation: Operation,
-    /// At which level.
+    /// The consistency level.
     pub level: ConsistencyLevel,
-    /// From the whole request to its answer.
+    /// The time from receiving the whole request to its reply.
     pub took: Duration,
 }
 
-/// The counters of one thread: no other's cache has a part of them.
+/// The counters of one thread, aligned so that they share no cache line with another thread's.
 #[derive(Debug, Default)]
 #[repr(align(128))]
 struct Tally {
@@ -139,14 +140,15 @@ struct Tally {
     writes: [AtomicU64; COVERAGES.len()],
     hints: [AtomicU64; HintFate::LABELS.len()],
     dropped: [AtomicU64; Dropped::LABELS.len()],
-    /// Lost, then won.
+    /// Speculative retries that lost, and those that won.
     speculated: [AtomicU64; 2],
     replanned: AtomicU64,
-    /// Nobody else takes the lock but to read it.
+    /// Other threads take this lock only for a scrape.
     keyed: Mutex<Keyed>,
 }
 
-/// What takes more than one addition. Tables and peers go by their ids as numbers, which are quicker to compare.
+/// The statistics that need more than one atomic addition. Tables and peers are keyed by their ids as
+/// integers, which compare faster.
 #[derive(Debug, Default)]
 struct Keyed {
     /// By operation, level and outcome.
@@ -164,7 +166,7 @@ struct TableTally {
 }
 
 impl Tally {
-    /// Nothing panics while it holds the lock.
+    /// Locks the keyed statistics. Nothing panics while the lock is held.
     fn keyed(&self) -> MutexGuard<'_, Keyed> {
         self.keyed.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -194,7 +196,7 @@ fn add(counters: &[AtomicU64], index: usize, count: u64) {
     }
 }
 
-/// What a node has counted since its start.
+/// The counters of a node since its start.
 #[derive(Debug)]
 pub struct Metrics(Box<[Tally]>);
 
@@ -211,7 +213,7 @@ impl Metrics {
         }
     }
 
-    /// A request was answered.
+    /// Counts an answered request.
     pub fn answered(&self, request: Answered, error: Option<&RequestError>) {
         let outcome = error.map_or(Outcome::Ok, Outcome::of);
         let operation = request.operation as usize;
@@ -233,7 +235,7 @@ impl Metrics {
         });
     }
 
-    /// A read was answered.
+    /// Counts a successful read.
     pub fn read(&self, coverage: Coverage, verdict: DigestVerdict) {
         let verdict = match verdict {
             DigestVerdict::Agreed => 0,
@@ -245,7 +247,7 @@ impl Metrics {
         self.count(|tally| add(&tally.reads, index, 1));
     }
 
-    /// A write was acknowledged.
+    /// Counts an acknowledged write.
     pub fn wrote(&self, coverage: Coverage) {
         self.count(|tally| add(&tally.writes, coverage as usize, 1));
     }
@@ -254,14 +256,14 @@ impl Metrics {
         self.count(|tally| add(&tally.hints, fate as usize, count));
     }
 
-    /// A replica has refused the plan of a request.
+    /// Counts a request whose plan a replica rejected.
     pub(crate) fn replanned(&self) {
         self.count(|tally| {
             tally.replanned.fetch_add(1, Relaxed);
         });
     }
 
-    /// Another node answered a read.
+    /// Samples the latency of a peer's reply to a read.
     pub fn record_peer_latency(&self, host: HostId, took: Duration) {
         thread_local!(static HEARD: Cell<u64> = const { Cell::new(0) });
         if !HEARD.replace(HEARD.get() + 1).is_multiple_of(PEERS_SAMPLED) {
@@ -277,7 +279,7 @@ impl Metrics {
         });
     }
 
-    /// A read is over for which one more replica was asked.
+    /// Counts a finished read that used a speculative retry.
     pub(crate) fn speculated(&self, has_won: bool) {
         self.count(|tally| add(&tally.speculated, usize::from(has_won), 1));
     }
@@ -286,12 +288,12 @@ impl Metrics {
         self.count(|tally| add(&tally.dropped, why as usize, 1));
     }
 
-    /// A replica was given rows that it lacked.
+    /// Counts the rows sent to a replica that lacked them.
     pub(crate) fn repaired(&self, table: TableId, rows: usize) {
         self.count(|tally| tally.keyed().table(table).rows_repaired += rows as u64);
     }
 
-    /// Forgets tables that were dropped.
+    /// Removes the counters of dropped tables.
     pub(crate) fn keep_tables_of(&self, metadata: &Metadata) {
         let is_there = |id: &u128| {
             metadata
@@ -375,7 +377,8 @@ impl Metrics {
                     let of =
                         |tally: &Tally| tally.keyed().requests(operation, level, outcome).copied();
                     let count = self.0.iter().filter_map(of).sum::<u64>() as f64;
-                    // What never happened is not listed; but that nothing was asked is.
+                    // Omit series that are zero, except for one level of reads, so that an idle node reports
+                    // zero requests.
                     if count > 0.0 || (operation, level) == (1, ConsistencyLevel::Quorum) {
                         let labels = [*name, level.name(), result];
                         samples.put(&catalogue::REQUESTS, &labels, count);

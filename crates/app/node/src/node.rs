@@ -316,27 +316,27 @@ impl<W: World> Node<W> {
         self.0.context.conditions_of(host)
     }
 
-    /// The outside it runs in.
+    /// Returns the node's environment.
     pub fn world(&self) -> &W {
         self.0.context.world()
     }
 
-    /// Its rows.
+    /// Returns the storage engine.
     pub fn engine(&self) -> &W::Engine {
         self.0.context.engine()
     }
 
-    /// Who it is.
+    /// Returns the node's identity.
     pub fn identity(&self) -> &Identity {
         self.0.context.identity()
     }
 
-    /// Its settings.
+    /// Returns the node's settings.
     pub fn config(&self) -> &NodeConfig {
         self.0.context.config()
     }
 
-    /// The cluster as this node knows it: one immutable state, good for a whole request.
+    /// Returns the current metadata. The snapshot is immutable, so a request can use it throughout.
     pub fn current_metadata(&self) -> Arc<Metadata> {
         self.0.context.current_metadata()
     }
@@ -346,43 +346,43 @@ impl<W: World> Node<W> {
         self.0.context.is_peer_up(host)
     }
 
-    /// Whether client requests are taken.
+    /// Returns whether the node accepts client requests.
     pub fn is_serving(&self) -> bool {
         self.0.context.is_serving()
     }
 
-    /// What gossip knows of everybody, this node first.
+    /// Returns the gossip state of every known node, starting with this one.
     pub fn gossip_states(&self) -> Vec<(HostId, EndpointState, Option<Verdict>)> {
         self.0.context.gossip_states()
     }
 
-    /// The tables of a keyspace (or of all), or one of them.
+    /// Returns the tables with these names. An empty name matches every keyspace or table.
     pub fn tables(&self, keyspace: &str, table: &str) -> Vec<Arc<TableSchema>> {
         self.0.context.tables(keyspace, table)
     }
 
-    /// Numbers of a table on this node.
+    /// Returns the local statistics of a table.
     pub fn table_stats(&self, table: &TableSchema) -> TableStats {
         self.0.context.table_stats(table)
     }
 
-    /// Takes no more client requests; those in progress go on.
+    /// Stops accepting client requests. Requests in progress continue.
     pub fn stop_serving(&self) {
         self.0.context.stop_serving();
     }
 
-    /// Waits until the requests in progress are answered, at most `patience`.
+    /// Waits until all requests in progress are answered, or until `timeout` expires.
     pub fn wait_for_requests(&self, timeout: Duration) -> impl Future<Output = ()> {
         self.0.context.wait_for_requests(timeout)
     }
 
-    /// Whether a node takes no new rows; of others that is known a few rounds of the gossip later.
+    /// Returns whether a node rejects new data. For a peer, the result lags by a few gossip rounds.
     pub fn is_full(&self, host: HostId) -> bool {
         self.0.context.is_full(host)
     }
 
-    /// Makes a transformation the next entry of the log, and waits until the nodes that are up know
-    /// it. An entry that changes nothing is not written.
+    /// Commits a transformation as the next entry of the log, and waits until the live nodes have it. A
+    /// transformation that changes nothing is not written.
     ///
     /// # Errors
     /// [`CommitError`].
@@ -393,11 +393,11 @@ impl<W: World> Node<W> {
         self.0.metadata_service.commit(transformation)
     }
 
-    /// Has other nodes decide about the metadata in the place of these, which will never come back. What they alone have decided is
-    /// lost.
+    /// Removes permanently lost nodes from the metadata replicas. Entries that only they know are lost.
     ///
     /// # Errors
-    /// When enough of the others can decide without that, when one of them is up, or another node knows more than this one.
+    /// If a majority of the metadata replicas is up, if one of the lost nodes is up, or if another node has
+    /// newer metadata.
     pub fn recover_metadata(
         &self,
         lost: &BTreeSet<HostId>,
@@ -405,15 +405,15 @@ impl<W: World> Node<W> {
         self.0.metadata_service.recover_metadata(lost)
     }
 
-    /// A connection to whoever is reached at `at` broke, or was refused.
+    /// Reports that a connection to the node at `at` broke or was refused.
     pub fn doubt(&self, at: &Endpoint, is_refused: bool) {
         self.0.gossiper.doubt(at, is_refused);
     }
 
-    /// Whether another node may be stopped as far as this one is concerned.
+    /// Checks whether this node is ready, so that another node may be stopped.
     ///
     /// # Errors
-    /// Why not.
+    /// The reason why it is not ready.
     pub fn readiness(&self) -> Result<(), String> {
         self.0.readiness_probe.readiness()
     }
@@ -423,14 +423,14 @@ impl<W: World> Node<W> {
         self.0.readiness_probe.disk_problem(host)
     }
 
-    /// Nobody new is to be sent here: peers tell their drivers, and whoever looks whether this node is ready finds out. What comes
-    /// even so is served.
+    /// Announces that this node is about to stop. Peers notify their drivers, and the readiness check fails.
+    /// Requests that still arrive are served.
     pub fn announce_end(&self) {
         self.0.readiness_probe.announce_end();
     }
 
-    /// Has all replicas of these tables compared, now, as long as somebody listens: gives how many ranges there are, and again and
-    /// again what has come of it so far.
+    /// Repairs all replicas of these tables for as long as the stream is polled. Returns the number of ranges
+    /// and a stream of running totals.
     pub fn repair(
         &self,
         tables: &[Arc<TableSchema>],
@@ -446,15 +446,15 @@ impl<W: World> Node<W> {
         self.0.repairer.repair_with_views(tables)
     }
 
-    /// Since when the replicas of a table's ranges that lie here, and elsewhere too, are known to be equal.
+    /// Returns the repair status of the ranges of a table that this node shares with other replicas.
     pub fn equality(&self, table: &TableSchema) -> Equality {
         self.0.repairer.equality(table)
     }
 
-    /// Sweeps what may be purged of a table on this node, then compacts it.
+    /// Runs tombstone GC on a table on this node, and then compacts the table.
     ///
     /// # Errors
-    /// What the engine said.
+    /// The engine's error.
     pub fn compact(
         &self,
         table: &Arc<TableSchema>,
@@ -462,18 +462,19 @@ impl<W: World> Node<W> {
         self.0.tombstone_gc.compact(table)
     }
 
-    /// Takes the movement under way back: everybody replicates what they did before, and nodes that were to join are out.
+    /// Aborts the current range movement. The previous replicas keep their ranges, and joining nodes are
+    /// removed.
     ///
     /// # Errors
-    /// There is none, or that could not be written down.
+    /// If no movement is in progress, or if the change cannot be committed.
     pub fn abort_movement(&self) -> impl Future<Output = Result<(), RequestError>> {
         self.0.movements.abort_movement()
     }
 
-    /// Has the movement under way wait, or go on.
+    /// Pauses or resumes the current range movement.
     ///
     /// # Errors
-    /// There is none, or that could not be written down.
+    /// If no movement is in progress, or if the change cannot be committed.
     pub fn pause_movement(
         &self,
         is_paused: bool,
@@ -481,28 +482,28 @@ impl<W: World> Node<W> {
         self.0.movements.pause_movement(is_paused)
     }
 
-    /// Whether this node has left the cluster and owes the others nothing any more.
+    /// Returns whether this node has left the cluster and delivered all its hints and batches.
     pub fn has_retired(&self) -> bool {
         self.0.movements.has_retired()
     }
 
-    /// Completes when this node has left the cluster: drivers had better be elsewhere soon.
+    /// Completes when this node has left the cluster. Drivers should then move to other nodes.
     pub fn left(&self) -> impl Future<Output = ()> {
         self.0.movements.left()
     }
 
-    /// What a change would move.
+    /// Returns the data movement that a change would cause.
     ///
     /// # Errors
-    /// Why it would be refused.
+    /// The reason why the change would be rejected.
     pub fn plan_layout(&self, change: &LayoutChange) -> Result<MovementPlan, RequestError> {
         self.0.movements.plan_layout(change)
     }
 
-    /// Begins a change. It is refused when who replicates what has changed since the epoch it was planned for.
+    /// Starts a topology change. It is rejected if replica placement has changed since the epoch `planned`.
     ///
     /// # Errors
-    /// Refused, or it could not be written down.
+    /// If the change is rejected or cannot be committed.
     pub fn change_layout(
         &self,
         change: &LayoutChange,
@@ -511,11 +512,11 @@ impl<W: World> Node<W> {
         self.0.movements.change_layout(change, planned)
     }
 
-    /// Logs in as the role of this name, if the password is its. The answer does not tell whether it is
-    /// the name or the password that is wrong.
+    /// Authenticates a role by its password. The error does not reveal whether the name or the password is
+    /// wrong.
     ///
     /// # Errors
-    /// It is not, or too many try at once.
+    /// If the credentials are wrong, or if too many logins are in progress.
     pub fn log_in(
         &self,
         name: String,
@@ -530,64 +531,66 @@ impl<W: World> Node<W> {
         self.0.system_tables.estimate_partitions(table)
     }
 
-    /// The indexes of a table, and how far this node is with each.
+    /// Returns the indexes of a table, with their build progress on this node.
     pub fn indexes_of(&self, table: &TableSchema) -> Vec<IndexView> {
         self.0.system_tables.indexes_of(table)
     }
 
-    /// Every node that has not left, with its share of the ring (or of `keyspace`'s replicas).
+    /// Returns the status of every node that has not left, with its share of the ring or of `keyspace`'s
+    /// replicas.
     pub fn statuses(&self, keyspace: Option<&str>) -> Vec<NodeStatus> {
         self.0.admin.statuses(keyspace)
     }
 
-    /// Hints that wait here.
+    /// Returns the hints stored on this node, by target.
     pub fn pending_hints(&self) -> Vec<HintTarget> {
         self.0.admin.pending_hints()
     }
 
-    /// Writes a table's memtables to files.
+    /// Flushes the memtables of a table to disk.
     ///
     /// # Errors
-    /// What the engine said.
+    /// The engine's error.
     pub fn flush(&self, table: &TableSchema) -> impl Future<Output = Result<(), EngineError>> {
         self.0.admin.flush(table)
     }
 
-    /// Ends an upgrade: the cluster writes the formats of this build from now on. Gives its level.
+    /// Finalizes an upgrade, so that the cluster writes the formats of this build. Returns the format level.
     ///
     /// # Errors
-    /// A node cannot read them, or is down: it may be on its way back to the old build. Or it could not be written down.
+    /// If a node runs an older build, if a node is down (it might be rolling back), or if the change cannot
+    /// be committed.
     pub fn finalize(&self) -> impl Future<Output = Result<Level, RequestError>> {
         self.0.admin.finalize()
     }
 
-    /// Waits for the failure after which the engine takes no writes, and says what failed. By then
-    /// this node takes no more clients, and its peers know that it stops: they keep hints at once.
+    /// Waits until the engine has failed permanently, and returns the reason. By then this node has stopped
+    /// serving clients and has announced its shutdown, so that peers store hints at once.
     pub fn out_of_service(&self) -> impl Future<Output = String> {
         self.0.admin.out_of_service()
     }
 
-    /// Stops taking clients, tells the peers, and makes everything durable, hints for replicas that are
-    /// late among it: the process may end.
+    /// Stops serving clients, announces the shutdown and makes all data durable, including hints for replicas
+    /// that have not replied. The process may then exit.
     ///
     /// # Errors
-    /// What the engine said.
+    /// The engine's error.
     pub fn drain(&self) -> impl Future<Output = Result<(), EngineError>> {
         self.0.admin.drain()
     }
 
-    /// Everything that this node knows and has counted.
+    /// Adds the node's counters and gauges to `samples`.
     pub fn read_metrics(&self, samples: &mut Samples) {
         self.0.metrics_reader.read_metrics(samples);
     }
 
-    /// Tells which of the seeds are this node, which looks for its cluster, under another name.
+    /// Sets the seeds that are other names of this node, for use while it looks for its cluster.
     pub fn is_also_called(&self, own_names: Vec<Endpoint>) {
         self.0.startup.is_also_called(own_names);
     }
 
-    /// Founds or joins the cluster if need be, starts the background services, and serves clients
-    /// when it returns.
+    /// Creates or joins the cluster if necessary, and starts the background jobs. The node serves clients
+    /// when this completes.
     ///
     /// # Errors
     /// [`StartError`].

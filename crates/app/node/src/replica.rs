@@ -88,7 +88,7 @@ impl<W: World> LocalReplica<W> {
         &self.0.registers
     }
 
-    /// Gives a replica, which may be this node, what a read found to be lacking there.
+    /// Sends a replica, which may be this node, the data that a read found it to lack.
     pub(crate) async fn send_repair(
         &self,
         host: HostId,
@@ -110,21 +110,22 @@ impl<W: World> LocalReplica<W> {
         Ok(())
     }
 
-    /// Applies what was planned for this node's rows, unless something has changed that makes the plan void.
+    /// Applies a mutation locally, unless a metadata change has invalidated its plan.
     pub(crate) async fn apply_planned(
         &self,
         access: Access,
         mutation: EncodedMutation,
     ) -> Result<(), PeerFailure> {
         let (reply_tx, reply_rx) = oneshot::channel();
-        // Whoever waited may have gone.
+        // The caller may have been dropped.
         self.apply_planned_then(access, mutation, |applied| drop(reply_tx.send(applied)));
         reply_rx
             .await
             .unwrap_or_else(|_| Err(EngineError::Closed.into()))
     }
 
-    /// As [`Self::apply_planned`]; `told` hears of the end, once, on whatever thread that comes. It must not wait.
+    /// Like [`Self::apply_planned`], but calls `on_complete` once, on any thread. The callback must not
+    /// block.
     pub(crate) fn apply_planned_then(
         &self,
         access: Access,
@@ -143,14 +144,14 @@ impl<W: World> LocalReplica<W> {
         };
         self.apply_here_then(mutation, room, move |applied| {
             on_complete(match applied {
-                // What came to be known meanwhile counts too.
+                // The metadata may have changed during the write.
                 Ok(()) if !replica.is_still_valid(admitted) => Err(PeerFailure::stale()),
                 applied => applied.map_err(PeerFailure::from),
             });
         });
     }
 
-    /// Reads this node's rows for whoever has planned it.
+    /// Reads local data, unless a metadata change has invalidated the plan of the read.
     pub(crate) async fn read_here(&self, command: ReadCommand) -> Result<DataReply, PeerFailure> {
         let range = || command.target.tokens();
         let plan = (command.table, command.epoch);
@@ -163,7 +164,8 @@ impl<W: World> LocalReplica<W> {
         Ok(reply)
     }
 
-    /// A read of what lies here of a table that others replicate too: of its deletions, only those that are known to all are left out.
+    /// Lowers the purge cutoff of a read, so that it omits only tombstones that all replicas are known to
+    /// have.
     pub(crate) fn limit_purge_cutoff(&self, mut command: ReadCommand) -> ReadCommand {
         if command.purge_before_secs > 0 {
             let metadata = self.peek();
@@ -175,7 +177,7 @@ impl<W: World> LocalReplica<W> {
         command
     }
 
-    /// What a replica, which may be this node, answers.
+    /// Reads from a replica, which may be this node.
     pub(crate) async fn read_from(
         &self,
         host: HostId,
@@ -192,7 +194,7 @@ impl<W: World> LocalReplica<W> {
         }
     }
 
-    /// Whether the disk has room for a mutation of a kind. One that only deletes needs less.
+    /// Checks that the disk has space for this class of write. A mutation that only deletes needs less.
     fn check_disk_space(&self, mutation: &Mutation, wanted: Room) -> Result<(), EngineError> {
         let room = self.engine().room();
         let wanted = if room < wanted && mutation.only_deletes() {
@@ -204,20 +206,20 @@ impl<W: World> LocalReplica<W> {
             .inspect_err(|_| self.metrics().dropped(Dropped::DiskFull))
     }
 
-    /// Applies a mutation that somebody coordinates to this node's own rows.
+    /// Applies a mutation locally without checking its plan.
     pub(crate) fn apply_here(
         &self,
         mutation: EncodedMutation,
     ) -> impl Future<Output = Result<(), EngineError>> + Send + 'static {
         let (reply_tx, reply_rx) = oneshot::channel();
-        // Whoever waited may have gone.
+        // The caller may have been dropped.
         self.apply_here_then(mutation, Room::Everything, |applied| {
             drop(reply_tx.send(applied));
         });
         async move { reply_rx.await.unwrap_or(Err(EngineError::Closed)) }
     }
 
-    /// As [`Self::apply_here`]; `told` hears of the end, once, on whatever thread that comes. It must not wait.
+    /// Like [`Self::apply_here`], but calls `on_complete` once, on any thread. The callback must not block.
     pub(crate) fn apply_here_then(
         &self,
         mutation: EncodedMutation,

@@ -1,8 +1,7 @@
-//! A few nodes in one test: their drivers as they are, time that jumps to the next timer, rows and
-//! hints in memory, and peers that are reached by calling them.
+//! An in-process cluster for unit tests. It runs the real services with virtual time, an in-memory engine, and direct
+//! calls between nodes.
 //!
-//! Nothing is random and nothing fails unless the test says so; whole worlds full of faults are the
-//! simulator's.
+//! Nothing is random, and nothing fails unless the test injects it. Randomized faults belong in the simulator.
 
 use crate::Identity;
 use crate::Node;
@@ -79,7 +78,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use uuid::Uuid;
 
-/// What the wall clocks show at the start, microseconds since 1970.
+/// The initial wall clock time in microseconds since 1970.
 const WALL_BEGIN_MICROS: i64 = 1_750_000_000_000_000;
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -94,7 +93,7 @@ pub(crate) struct TestCluster(Arc<Shared>);
 struct Shared {
     time: Mutex<Time>,
     nodes: Mutex<Vec<Node<TestWorld>>>,
-    /// Who takes messages and answers none.
+    /// The nodes that receive messages but never reply.
     silent: Mutex<BTreeSet<HostId>>,
     latency: Mutex<Duration>,
 }
@@ -109,12 +108,12 @@ struct Time {
     spawned: Vec<BoxFuture<'static, ()>>,
 }
 
-/// Runs a test with this many nodes that know one another.
+/// Runs a test on a cluster of `count` nodes.
 pub(crate) fn with_nodes<T>(count: u32, test: impl AsyncFnOnce(&TestCluster) -> T) -> T {
     with_datacenters(count, 0, test)
 }
 
-/// As [`with_nodes`]: the first ones stand in `dc1`, the others in `dc2`.
+/// Like [`with_nodes`], with `near` nodes in `dc1` and `far` nodes in `dc2`.
 pub(crate) fn with_datacenters<T>(
     near: u32,
     far: u32,
@@ -204,7 +203,7 @@ impl TestCluster {
         lock(&self.0.nodes).clone()
     }
 
-    /// Node 1, 2, …
+    /// Returns the node with this number, counted from 1.
     pub(crate) fn node(&self, number: u32) -> Node<TestWorld> {
         let nodes = self.nodes();
         let node = nodes.into_iter().find(|node| node.me() == host(number));
@@ -216,7 +215,7 @@ impl TestCluster {
         *lock(&self.0.latency) = latency;
     }
 
-    /// The node takes messages and answers none, or answers again.
+    /// Makes a node stop replying to messages, or reply again.
     pub(crate) fn silence(&self, number: u32, is_silent: bool) {
         let mut silent = lock(&self.0.silent);
         if is_silent {
@@ -226,7 +225,7 @@ impl TestCluster {
         }
     }
 
-    /// All others think the node up, or down.
+    /// Marks a node as up or down on all other nodes.
     pub(crate) fn set_up(&self, number: u32, up: bool) {
         for node in self.nodes() {
             if node.me() != host(number) {
@@ -238,14 +237,14 @@ impl TestCluster {
         }
     }
 
-    /// Every node takes over this state.
+    /// Publishes this metadata on every node.
     pub(crate) fn tell(&self, metadata: &Metadata) {
         for node in self.nodes() {
             Self::publish_on(&node, metadata);
         }
     }
 
-    /// A node takes over this state.
+    /// Publishes this metadata on one node.
     pub(crate) fn publish_on(node: &Node<TestWorld>, metadata: &Metadata) {
         let published = node
             .metadata_service()
@@ -254,7 +253,7 @@ impl TestCluster {
         published.expect("this engine waits for nothing");
     }
 
-    /// The state after a schema statement; nobody knows it yet.
+    /// Returns the metadata after a schema statement, without publishing it.
     pub(crate) fn changed(&self, text: &str) -> Metadata {
         let metadata = self.node(1).current_metadata();
         let transformation = match quorate_query::prepare(text, &metadata, None).unwrap().plan {
@@ -270,7 +269,7 @@ impl TestCluster {
         metadata.apply(&transformation).unwrap().0
     }
 
-    /// The state when everybody has done what the movement under way wants.
+    /// Returns the metadata after the current movement has finished.
     pub(crate) fn moved(mut metadata: Metadata) -> Metadata {
         while let Some(movement) = metadata.movement.clone() {
             let report = Transformation::Movement(MovementChange::Report {
@@ -283,7 +282,7 @@ impl TestCluster {
         metadata
     }
 
-    /// A keyspace `ks` with this many replicas and a table `t` in it, known everywhere.
+    /// Creates the keyspace `ks` with this many replicas, and the table `t` in it, on all nodes.
     pub(crate) fn create_table(&self, replicas: u32, gc_grace_secs: u32) -> Arc<TableSchema> {
         self.tell(&self.changed(&format!(
             "CREATE KEYSPACE ks WITH replication = \
@@ -310,7 +309,7 @@ impl TestCluster {
         self.execute_named(number, text, level, None).await
     }
 
-    /// As [`TestCluster::execute`], as an operation.
+    /// Like [`TestCluster::execute`], with an operation id.
     pub(crate) async fn execute_named(
         &self,
         number: u32,
@@ -331,7 +330,7 @@ impl TestCluster {
         self.node(number).execute(request).await
     }
 
-    /// Sets the wall clocks: so far behind the time.
+    /// Sets the wall clocks this far behind the virtual time.
     pub(crate) fn set_clocks_behind(&self, duration: Duration) {
         lock(&self.0.time).behind_micros = duration.as_micros() as i64;
     }
@@ -344,7 +343,7 @@ impl TestCluster {
         }
     }
 
-    /// The called node answers on a task of its own.
+    /// Delivers a call, which the called node answers on its own task.
     fn ask(
         &self,
         called: Node<TestWorld>,
@@ -414,7 +413,7 @@ impl Future for Sleep {
     }
 }
 
-/// The outside of one node.
+/// The environment of one test node.
 #[derive(Clone)]
 pub(crate) struct TestWorld {
     cluster: TestCluster,
@@ -521,7 +520,7 @@ struct Stored {
     sweeps: u64,
 }
 
-/// What an engine cannot do.
+/// The faults injected into an engine.
 #[derive(Default)]
 #[expect(
     clippy::struct_excessive_bools,
@@ -532,38 +531,38 @@ pub(crate) struct Faults {
     pub(crate) writes_fail: bool,
     /// Mutations of registers are refused.
     pub(crate) registers_fail: bool,
-    /// No mutation comes to an end.
+    /// Mutations never complete.
     pub(crate) writes_stall: bool,
     /// Hints are refused.
     pub(crate) hints_fail: bool,
-    /// No hint comes to an end.
+    /// Hint writes never complete.
     pub(crate) hints_stall: bool,
 }
 
 impl TestEngine {
-    /// How many entries of a table there are.
+    /// Returns the number of entries in a table.
     pub(crate) fn count(&self, table: TableId) -> usize {
         lock(&self.0).tables.get(&table).map_or(0, MemoryTable::len)
     }
 
-    /// It is opened again, and nothing of a table had been synced.
+    /// Simulates a restart in which all data of a table is lost because it was not synced.
     pub(crate) fn lose_power(&self, table: TableId) {
         let mut stored = lock(&self.0);
         stored.life += 1;
         stored.tables.insert(table, MemoryTable::default());
     }
 
-    /// What it cannot do from now on.
+    /// Sets the injected faults.
     pub(crate) fn set_faults(&self, faults: Faults) {
         lock(&self.0).faults = faults;
     }
 
-    /// How many mutations were applied.
+    /// Returns the number of applied mutations.
     pub(crate) fn applied(&self) -> usize {
         lock(&self.0).applied
     }
 
-    /// How many hints are kept for a node.
+    /// Returns the number of hints stored for a node.
     pub(crate) fn hints_for(&self, target: HostId) -> usize {
         lock(&self.0).hints.get(&target).map_or(0, BTreeMap::len)
     }

@@ -68,7 +68,7 @@ impl<W: World> MetricsReader<W> {
         &self.0.system_tables
     }
 
-    /// Everything that this node knows and has counted.
+    /// Adds the node's counters and gauges to `samples`.
     pub(crate) fn read_metrics(&self, samples: &mut Samples) {
         self.metrics().read_all(samples);
         let metadata = self.current_metadata();
@@ -89,7 +89,7 @@ impl<W: World> MetricsReader<W> {
         let in_flight = self.in_flight().load(Relaxed) as f64;
         samples.put(&catalogue::IN_FLIGHT, &[], in_flight);
         let clients = self.system_tables().clients().views();
-        // The native protocol begins with version 3.
+        // Native protocol versions start at 3, so any other connection uses gRPC.
         let drivers = clients
             .iter()
             .filter(|one| one.protocol_version >= 3)
@@ -192,7 +192,8 @@ impl<W: World> MetricsReader<W> {
         unproved.read(samples, &catalogue::UNPROVED);
     }
 
-    /// How many replicas too many are up for LOCAL_QUORUM; `None`: there are none in this datacenter.
+    /// Returns whether a range has more live replicas than `LOCAL_QUORUM` needs, or `None` if it has no
+    /// replica in this datacenter.
     fn spare_of(&self, keyspace: &Keyspace, replicas: &ReplicaSet) -> Option<Spare> {
         let datacenter = &self.identity().datacenter;
         let strategy = &keyspace.replication;
@@ -214,15 +215,15 @@ impl<W: World> MetricsReader<W> {
     }
 }
 
-/// Replicas of a range that are up and not needed.
+/// The number of live replicas of a range beyond those that the consistency level needs.
 enum Spare {
-    /// Too few are up.
+    /// Too few replicas are up.
     Short,
     None,
     Some,
 }
 
-/// Numbers by name, the first [`NAMED_MAX`] each, the others together.
+/// Values by label. The first [`NAMED_MAX`] are kept separately, and the rest are combined.
 struct Named<'a, const N: usize> {
     each: Vec<([&'a str; N], f64)>,
     others: Option<f64>,

@@ -1,4 +1,4 @@
-//! What operators ask of a node, and the background work that needs nobody to ask.
+//! Admin commands for status, flush, upgrade and shutdown, and the job that gossips this node's load.
 
 use crate::World;
 use crate::context::NodeContext;
@@ -20,30 +20,30 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long a node that stops waits for hints to be stored.
+/// How long a stopping node waits for hints to be stored.
 const LATE_WRITES_TIMEOUT: Duration = Duration::from_secs(5);
-/// How often a node says how much it holds.
+/// The interval at which a node gossips its load.
 const LOAD_INTERVAL: Duration = Duration::from_secs(20);
 
-/// One node of the cluster as this one sees it.
+/// The status of a cluster member, as seen by this node.
 #[derive(Debug, Clone)]
 pub struct NodeStatus {
-    /// What the metadata says of it.
+    /// The member's entry in the metadata.
     pub node: quorate_cluster::Node,
-    /// Whether it is thought alive.
+    /// Whether gossip considers the member up.
     pub up: bool,
-    /// Bytes of rows it holds, as it said last.
+    /// The size of its data in bytes, as last reported.
     pub load_bytes: Option<u64>,
-    /// The share of the ring it owns, 0 to 1.
+    /// Its share of the ring, from 0 to 1.
     pub owns: f64,
 }
 
-/// Hints kept here for another node.
+/// The hints that this node stores for one target.
 #[derive(Debug, Clone)]
 pub struct HintTarget {
-    /// What is kept.
+    /// The number, size and age of the hints.
     pub backlog: HintSummary,
-    /// Whether they are being delivered.
+    /// Whether the target is up, so that the hints are being delivered.
     pub up: bool,
 }
 
@@ -93,7 +93,8 @@ impl<W: World> Admin<W> {
         &self.0.counter_service
     }
 
-    /// Every node that has not left, with its share of the ring (or of `keyspace`'s replicas).
+    /// Returns the status of every node that has not left, with its share of the ring or of `keyspace`'s
+    /// replicas.
     pub(crate) fn statuses(&self, keyspace: Option<&str>) -> Vec<NodeStatus> {
         let metadata = self.current_metadata();
         let keyspace = keyspace.and_then(|name| metadata.keyspaces.get(name));
@@ -101,7 +102,7 @@ impl<W: World> Admin<W> {
         metadata
             .present_nodes()
             .map(|node| {
-                // What gossip says: a single refused connection is no verdict.
+                // Use gossip's verdict: a single refused connection does not mean that the node is down.
                 let up = self.gossip().is_up(node.host_id);
                 NodeStatus {
                     up,
@@ -120,14 +121,14 @@ impl<W: World> Admin<W> {
         self.gossiped_number(host, ApplicationState::Load)
     }
 
-    /// Bytes of rows on this node.
+    /// Returns the size of this node's data in bytes.
     fn load(&self) -> u64 {
         let metadata = self.current_metadata();
         let keyspaces = metadata.keyspaces.values();
         keyspaces.map(|keyspace| self.bytes_of(keyspace)).sum()
     }
 
-    /// Hints that wait here.
+    /// Returns the hints stored on this node, by target.
     pub(crate) fn pending_hints(&self) -> Vec<HintTarget> {
         let backlogs = self.engine().hint_summary().into_iter();
         backlogs
@@ -138,25 +139,26 @@ impl<W: World> Admin<W> {
             .collect()
     }
 
-    /// Writes a table's memtables to files.
+    /// Flushes the memtables of a table to disk.
     ///
     /// # Errors
-    /// What the engine said.
+    /// The engine's error.
     pub(crate) async fn flush(&self, table: &TableSchema) -> Result<(), EngineError> {
         self.engine().flush(Some(table.id)).await
     }
 
-    /// Ends an upgrade: the cluster writes the formats of this build from now on. Gives its level.
+    /// Finalizes an upgrade, so that the cluster writes the formats of this build. Returns the format level.
     ///
     /// # Errors
-    /// A node cannot read them, or is down: it may be on its way back to the old build. Or it could not be written down.
+    /// If a node runs an older build, if a node is down (it might be rolling back), or if the change cannot
+    /// be committed.
     pub(crate) async fn finalize(&self) -> Result<Level, RequestError> {
         let (level, metadata) = (
             Level::of_build(&self.identity().build),
             self.current_metadata(),
         );
         for node in metadata.present_nodes().filter(|_| metadata.level < level) {
-            // What it says itself is newer than what is written down.
+            // The gossiped build is more recent than the one in the metadata.
             let says =
                 |state: &EndpointState| state.value(ApplicationState::Build).map(Level::of_build);
             let runs = self.gossip().endpoint(node.host_id).and_then(says);
@@ -179,8 +181,8 @@ impl<W: World> Admin<W> {
         Ok(metadata.level)
     }
 
-    /// Waits for the failure after which the engine takes no writes, and says what failed. By then
-    /// this node takes no more clients, and its peers know that it stops: they keep hints at once.
+    /// Waits until the engine has failed permanently, and returns the reason. By then this node has stopped
+    /// serving clients and has announced its shutdown, so that peers store hints at once.
     pub(crate) async fn out_of_service(&self) -> String {
         let reason = self.engine().poisoned().await;
         self.stop_serving();
@@ -188,11 +190,11 @@ impl<W: World> Admin<W> {
         reason
     }
 
-    /// Stops taking clients, tells the peers, and makes everything durable, hints for replicas that are
-    /// late among it: the process may end.
+    /// Stops serving clients, announces the shutdown and makes all data durable, including hints for replicas
+    /// that have not replied. The process may then exit.
     ///
     /// # Errors
-    /// What the engine said.
+    /// The engine's error.
     pub(crate) async fn drain(&self) -> Result<(), EngineError> {
         self.set_serving(false);
         self.gossiper().gossip_shutdown();
@@ -200,7 +202,7 @@ impl<W: World> Admin<W> {
         self.engine().close().await?;
         self.gossiper().peer_progress().close(self.gossiper()).await;
         if let Err(error) = self.counter_service().counters().close(self.world()).await {
-            // Then the next start begins shards of another id.
+            // The next start then uses a new shard id.
             tracing::warn!(
                 error,
                 "failed to store this node's counter shard ID; the next start will use a new one"
@@ -209,7 +211,7 @@ impl<W: World> Admin<W> {
         Ok(())
     }
 
-    /// Tells the peers how much this node holds, and how much more it could, now and then.
+    /// Gossips this node's load and free disk space periodically.
     pub(crate) async fn gossip_load(self) {
         loop {
             let load = self.load();

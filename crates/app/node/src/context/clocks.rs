@@ -1,4 +1,6 @@
-//! What the peers' clocks show: timestamps of this node must not fall behind theirs.
+//! Clocks: write timestamps, the offsets of the peers' wall clocks, and the time used for expiry.
+//!
+//! The timestamps of this node must not fall behind those of its peers.
 
 use super::NodeContext;
 use super::lock;
@@ -15,8 +17,8 @@ use std::sync::MutexGuard;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// A peer's clock is followed when it is ahead by no more than this: one that is broken must not
-/// carry the whole cluster into the future.
+/// A peer's clock is followed only if it is at most this far ahead, so that one broken clock cannot move the
+/// whole cluster into the future.
 const CLOCK_SKEW_TRUSTED: Duration = Duration::from_millis(500);
 
 /// The wall clocks of the peers, as of their last gossip message.
@@ -33,7 +35,7 @@ impl PeerClocks {
         lock(&self.ahead)
     }
 
-    /// How far the clock that differs most is from ours.
+    /// Returns the largest difference between a peer's clock and this node's.
     pub(crate) fn farthest(&self) -> Duration {
         let ahead = self.ahead();
         let farthest = ahead.values().map(|ahead| ahead.unsigned_abs()).max();
@@ -41,7 +43,8 @@ impl PeerClocks {
     }
 }
 
-/// When something happened, microseconds since 1970, by the wall clock as it is now: what was wrong then may have been set right.
+/// Converts a monotonic time to microseconds since 1970. It uses the current wall clock, which may have been
+/// corrected since `at`.
 pub(crate) fn wall_time_of<W: World>(world: &W, at: Monotonic) -> i64 {
     let ago = world.monotonic().since(at).as_micros();
     let ago = i64::try_from(ago).unwrap_or(i64::MAX);
@@ -49,7 +52,7 @@ pub(crate) fn wall_time_of<W: World>(world: &W, at: Monotonic) -> i64 {
 }
 
 impl<W: World> NodeContext<W> {
-    /// What peers are told with every message.
+    /// Returns the header, with epoch and clock, that is sent with every message.
     pub(crate) fn standing(&self) -> Standing {
         Standing {
             epoch: self.epoch(),
@@ -57,18 +60,18 @@ impl<W: World> NodeContext<W> {
         }
     }
 
-    /// A write timestamp that no other write gets, later than any that this node has heard of.
+    /// Returns a unique write timestamp that is later than every timestamp this node has observed.
     pub(crate) fn next_timestamp(&self) -> WriteTimestamp {
         self.inner().clock.next(self.world().unix_micros())
     }
 
-    /// When a write is made, milliseconds since 1970, by the clock that follows the peers.
+    /// Returns the creation time for a write in milliseconds since 1970, by the hybrid clock.
     pub(crate) fn write_millis(&self) -> u64 {
         let shown = self.inner().clock.read(self.world().unix_micros());
         u64::try_from(shown.micros() / 1_000).unwrap_or(0)
     }
 
-    /// A peer told how far it is: whatever lacks here is fetched, and later writes get later timestamps.
+    /// Processes the header of a peer's message: fetches missing metadata and advances the clock.
     pub(crate) fn observe_header(&self, from: HostId, standing: Standing) {
         if standing.epoch > self.epoch() {
             self.report_newer_epoch(from, standing.epoch);
@@ -76,7 +79,7 @@ impl<W: World> NodeContext<W> {
         self.observe_timestamp(standing.clock);
     }
 
-    /// Somebody has given this timestamp: later writes get later ones, if it is none of the far future.
+    /// Advances the clock past `timestamp`, unless that is too far in the future.
     pub(crate) fn observe_timestamp(&self, timestamp: WriteTimestamp) {
         let clock = &self.inner().clock;
         if timestamp > clock.latest() {
@@ -127,9 +130,9 @@ impl<W: World> NodeContext<W> {
         (is_alone || is_confirmed).then_some(now)
     }
 
-    /// A peer's wall clock showed this just now; `None`: the peer is gone.
+    /// Records the time that a peer's wall clock showed just now. `None` means that the peer is down.
     pub(crate) fn observe_peer_clock(&self, host: HostId, wall_micros: Option<i64>) {
-        // Whoever never joined is nobody to follow, and nobody to remember.
+        // Ignore the clocks of nodes that never joined.
         if !self.current_metadata().nodes.contains_key(&host) {
             return;
         }
@@ -151,8 +154,8 @@ impl<W: World> NodeContext<W> {
         self.inner().clock.follow(fastest.copied().unwrap_or(0));
     }
 
-    /// A version 1 UUID that no other call gives: its time is the node's own clock, which never
-    /// repeats, its node bits are the host id's.
+    /// Returns a unique version 1 UUID. Its time comes from the hybrid clock, which never repeats, and its
+    /// node bits from the host id.
     pub(crate) fn time_uuid(&self) -> Uuid {
         let micros = self.next_timestamp().micros();
         let ticks_since_1970 = u64::try_from(micros).unwrap_or(0).saturating_mul(10);

@@ -13,7 +13,7 @@ use quorate_types::Monotonic;
 use std::sync::Arc;
 use std::sync::Mutex;
 
-/// A problem that makes a node hold itself back.
+/// A health problem that restricts the work of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Condition {
     /// It may have lost acknowledged writes, and counts towards no quorum.

@@ -1,4 +1,4 @@
-//! What a node's drivers are told: times, sizes, switches. Reading them from files is the binary's.
+//! The settings of a node. The binary reads them from the configuration file.
 
 use quorate_coordinator::HintPolicy;
 use quorate_types::ConsistencyLevel;
@@ -10,24 +10,24 @@ use std::time::Duration;
 /// The settings of one node. [`NodeConfig::default`] gives what `config/quorate.toml` documents.
 #[derive(Debug, Clone)]
 pub struct NodeConfig {
-    /// The cluster to found or join.
+    /// The name of the cluster to create or join.
     pub cluster_name: String,
-    /// Nodes to ask for the cluster. The one with the smallest address founds it, once all others have
-    /// said that they know none.
+    /// The nodes to contact to find the cluster. The seed with the smallest address creates the cluster, once
+    /// all others have confirmed that they are not in one.
     pub seeds: Vec<Endpoint>,
-    /// Found a cluster unless a seed that answers knows one: an order, for once.
+    /// Whether to create a cluster unless a responding seed is already in one. Intended for a single start.
     pub found_cluster: bool,
-    /// The dead node whose place a new one takes.
+    /// The dead node that this new node replaces.
     pub replaces: Option<HostId>,
-    /// Whether a new node takes the place of a dead one that has its name.
+    /// Whether a new node replaces a dead node with the same hostname.
     pub replace_same_name: bool,
     /// The nodes that a fenced node does not wait for.
     pub lost_for_good: Vec<HostId>,
-    /// Tokens this node gets when it joins.
+    /// The number of tokens that this node gets when it joins.
     pub num_tokens: u32,
-    /// The level of requests that name none.
+    /// The consistency level of requests that specify none.
     pub default_consistency: ConsistencyLevel,
-    /// Rows of a page when a request names no size.
+    /// The page size, in rows, of requests that specify none.
     pub page_size: u32,
     /// How long a read of one partition may take.
     pub read_timeout: Duration,
@@ -39,46 +39,47 @@ pub struct NodeConfig {
     pub truncate_timeout: Duration,
     /// How long a schema or topology change may take.
     pub metadata_timeout: Duration,
-    /// Requests in progress at once; further ones are refused as overloaded.
+    /// The maximum number of requests in progress. Further requests fail with `Overloaded`.
     pub requests_in_flight_max: usize,
-    /// Hints being written at once; further writes to replicas that need one are refused.
+    /// The maximum number of hints being written. Further writes that need a hint are rejected.
     pub hints_in_flight_max: usize,
-    /// When hints are kept.
+    /// The policy for storing hints.
     pub hints: HintPolicy,
-    /// How often hints are looked for.
+    /// The interval at which stored hints are checked for delivery.
     pub hint_dispatch_interval: Duration,
     /// Bytes of hints sent per second to one node.
     pub hint_bytes_per_second: u64,
-    /// How often a gossip round happens.
+    /// The interval between gossip rounds.
     pub gossip_interval: Duration,
-    /// Suspicion from which a peer is down.
+    /// The phi value at which the failure detector marks a peer down.
     pub phi_threshold: f64,
-    /// How far ahead of this node's clock a client's timestamp may be; `None`: as far as it likes.
+    /// How far a client's timestamp may be ahead of this node's clock. `None` means no limit.
     pub timestamp_ahead_max: Option<Duration>,
-    /// Bytes of the largest mutation taken: what the commit logs of all replicas have room for.
+    /// The maximum size of a mutation in bytes. It must fit into the commit log of every replica.
     pub mutation_bytes_max: usize,
-    /// Prepared statements kept.
+    /// The maximum number of cached prepared statements.
     pub prepared_statements_max: usize,
-    /// Bytes that they may take.
+    /// The maximum size of the prepared statement cache in bytes.
     pub prepared_statements_bytes_max: usize,
-    /// A name that the certificates of nodes are valid for, and no others of their authority; `None`: it
-    /// vouches for nodes only, or for others with certificates that no server may show.
+    /// A name for which node certificates, and no other certificates of their CA, are valid. `None` means
+    /// that the CA issues server certificates only to nodes.
     pub node_certificate_name: Option<String>,
-    /// How often tables are swept of what may be purged.
+    /// The interval between tombstone GC scans.
     pub sweep_interval: Duration,
-    /// How long after all replicas are known to have a deletion it is kept still: reads that began before are over by then.
+    /// How long a tombstone is kept after all replicas are known to have it, so that earlier reads can
+    /// finish.
     pub purge_delay: Duration,
-    /// In which time all replicas are compared once; `None`: only when an operator asks for it.
+    /// The period in which background repair covers every range once. `None` disables background repair.
     pub repair_interval: Option<Duration>,
     /// Names and values of all settings, as `system_views.settings` shows them.
     pub shown_settings: Vec<(String, String)>,
-    /// Whether clients must log in, and may do only what was granted to them.
+    /// Whether clients must log in and are limited to their granted permissions.
     pub authentication: bool,
-    /// The role that is made when the cluster has none: it makes the others.
+    /// The role to create if the cluster has none. It can then create other roles.
     pub initial_superuser: Option<InitialSuperuser>,
 }
 
-/// A role's name and password. The password does not show itself in logs.
+/// The name and password of the first role. The `Debug` output omits the password.
 #[derive(Clone)]
 pub struct InitialSuperuser {
     /// The name.
@@ -94,7 +95,7 @@ impl fmt::Debug for InitialSuperuser {
 }
 
 impl NodeConfig {
-    /// The shorter of the times that a read of one partition and a write may take.
+    /// Returns the smaller of the read timeout and the write timeout.
     pub(crate) fn request_timeout(&self) -> Duration {
         self.read_timeout.min(self.write_timeout)
     }

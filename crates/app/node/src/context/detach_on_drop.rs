@@ -1,4 +1,4 @@
-//! Work that is done in the task of whoever waits for it, and never left undone.
+//! [`DetachOnDrop`], a future that runs in its caller's task but finishes even if the caller is dropped.
 
 use crate::World;
 use futures_util::future::BoxFuture;
@@ -13,14 +13,15 @@ use std::task::Context;
 use std::task::Poll;
 use tokio::sync::oneshot;
 
-/// Saves the hand-over to another task in the usual case. Goes on in a task of its own when whoever waits goes away,
-/// or when [`Detach`] says that others wait too. Gives `None` when it ended without a result.
+/// Runs work in the caller's task, which usually saves a task switch. The work moves to its own task if the
+/// caller is dropped, or if [`Detach`] signals that others wait for it. The output is `None` if the work
+/// ended without a result.
 pub(crate) struct DetachOnDrop<W: World, T> {
     work: Arc<Work<W>>,
     told: oneshot::Receiver<T>,
 }
 
-/// Lets work go on whatever becomes of the task that does it.
+/// A handle that moves the work to its own task, so that it no longer depends on the caller.
 pub(crate) trait Detach: fmt::Debug + Send + Sync {
     fn detach(&self);
 }
@@ -32,7 +33,7 @@ struct Work<W> {
 
 #[derive(Default)]
 struct State {
-    /// `None`: it is being polled, has a task of its own, or is done.
+    /// `None` while the work is being polled, after it was detached, and after it has finished.
     rest: Option<BoxFuture<'static, ()>>,
     is_alone: bool,
 }
@@ -41,7 +42,7 @@ impl<W: World, T: Send + 'static> DetachOnDrop<W, T> {
     pub(crate) fn new(world: W, work: impl Future<Output = T> + Send + 'static) -> Self {
         let (tell, told) = oneshot::channel();
         let rest: BoxFuture<'static, ()> = Box::pin(async move {
-            // Whoever waited may have gone.
+            // The caller may have been dropped.
             let _ = tell.send(work.await);
         });
         let state = Mutex::new(State {

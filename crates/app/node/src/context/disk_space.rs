@@ -1,5 +1,7 @@
-//! Whose disk is full. Such a node is up: it gets every write, and takes those that only delete. But nothing is to depend on it that
-//! another node could do: it keeps no batches, leads no increments, is no partition's home, and is read last.
+//! Tracks which nodes have a full disk.
+//!
+//! A full node is up: it is sent every write, and accepts those that only delete. It is avoided for work that another
+//! node can do. It stores no batch log, leads no increments or LWTs, and is the last choice for reads.
 
 use super::NodeContext;
 use crate::World;
@@ -9,11 +11,11 @@ use quorate_gossip::ApplicationState;
 use quorate_types::HostId;
 use std::sync::Arc;
 
-/// What a full node says of its free bytes.
+/// The free space that a full node gossips.
 const DISK_FULL: &str = "0";
 
 impl<W: World> NodeContext<W> {
-    /// Whether a node takes no new rows; of others that is known a few rounds of the gossip later.
+    /// Returns whether a node rejects new data. For a peer, the result lags by a few gossip rounds.
     pub(crate) fn is_full(&self, host: HostId) -> bool {
         if host == self.me() {
             return self.engine().room() < Room::Everything;
@@ -21,7 +23,7 @@ impl<W: World> NodeContext<W> {
         self.inner().full_peers.load().contains(&host)
     }
 
-    /// Tells the peers how many more bytes of rows this node takes.
+    /// Gossips how many more bytes of data this node can store.
     pub(crate) fn publish_free_space(&self) {
         let free = if self.is_full(self.me()) {
             Some(DISK_FULL.to_owned())
@@ -35,7 +37,7 @@ impl<W: World> NodeContext<W> {
         }
     }
 
-    /// Takes over who says that it is full, and says at once when that has changed here.
+    /// Updates the list of full peers from gossip, and publishes any change of this node's own state at once.
     pub(crate) fn refresh_full_peers(&self) {
         let has_said = self.gossiped_number(self.me(), ApplicationState::Free) == Some(0);
         if has_said != self.is_full(self.me()) {

@@ -1,5 +1,8 @@
-//! Requests in progress, in a table of each thread that begins them. Nobody follows one in a task of its own: replicas and
-//! the log tell it what they did, whether somebody still waits for it or not. Here it is seen to that its time ends.
+//! Enforces the deadlines of reads and writes in progress.
+//!
+//! A request has no task of its own. The commit log and peer connections advance it through completion callbacks,
+//! whether or not a client still waits. Each request is registered in the table of the thread that started it, and a
+//! periodic scan of that table checks its deadline.
 
 use super::NodeContext;
 use crate::World;
@@ -16,25 +19,25 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// How often a table is looked through, as long as there is something in it: so much later than asked for may time be up.
+/// The interval at which a non-empty table is scanned. A deadline may be enforced this much too late.
 const SWEEP_INTERVAL: Duration = Duration::from_millis(20);
-/// More threads than this share tables.
+/// The number of tables. Additional threads share them.
 const TABLES: usize = 16;
 
-/// A request that has begun.
+/// A read or write in progress.
 pub(crate) trait InProgress: Send + Sync {
-    /// Ends its waiting when its time is up; when the node stops, also that for replicas which no client waits for. Whether
-    /// the engine is still needed for it.
+    /// Times the request out if its deadline has passed. If the node is stopping, also ends the wait for
+    /// replicas that no client waits for. Returns whether the request still needs the engine.
     fn check_deadline(self: Arc<Self>, now: Monotonic, is_stopping: bool) -> bool;
 }
 
-/// Why a request has no result yet.
+/// The reason why an attempt at a request has no result.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Unanswered {
-    /// Nor will it have one.
+    /// The request has failed.
     Failed(RequestError),
-    /// This replica knows of changes that the request's plan did not: it has to be planned again. When there is no time left for
-    /// that, the client hears this.
+    /// This replica has newer metadata that invalidates the plan, so the request must be planned again. The
+    /// error is for the client if no time is left for that.
     Outdated(HostId, RequestError),
 }
 
@@ -44,7 +47,7 @@ impl From<RequestError> for Unanswered {
     }
 }
 
-/// Who has gone stays in the table until the next look.
+/// Finished requests remain in the table until the next scan.
 type Table = Vec<Weak<dyn InProgress>>;
 
 #[derive(Default)]
@@ -54,7 +57,7 @@ pub(crate) struct Requests {
 }
 
 impl Requests {
-    /// Whether the node stops: its engine is closed as soon as no write is late.
+    /// Returns whether the node is stopping. Its engine is closed as soon as no write is outstanding.
     pub(crate) fn is_stopping(&self) -> bool {
         self.is_stopping.load(Ordering::Acquire)
     }
@@ -65,18 +68,18 @@ impl Requests {
     }
 }
 
-/// Those that are not over.
+/// Returns the requests that have not finished.
 fn live_requests(table: &Table) -> Vec<Arc<dyn InProgress>> {
     table.iter().filter_map(Weak::upgrade).collect()
 }
 
-/// A panic while a table is locked cannot leave it half changed.
+/// Locks a table. A panic while it is locked cannot leave it inconsistent.
 fn locked(table: &Mutex<Table>) -> MutexGuard<'_, Table> {
     table.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl<W: World> NodeContext<W> {
-    /// Sees to it that a request ends in time.
+    /// Registers a request so that its deadline is enforced.
     pub(crate) fn add_in_progress(&self, request: Weak<dyn InProgress>) {
         let number = thread_number() % TABLES;
         let mut table = locked(self.inner().requests.table(number));
@@ -88,7 +91,7 @@ impl<W: World> NodeContext<W> {
         }
     }
 
-    /// Looks through a table until there is nothing in it.
+    /// Scans a table periodically until it is empty.
     async fn sweep(self, number: usize) {
         let requests = &self.inner().requests;
         let table = requests.table(number);
@@ -108,8 +111,7 @@ impl<W: World> NodeContext<W> {
         }
     }
 
-    /// Has hints stored for all replicas that have not answered yet, and waits for that, at most
-    /// `patience`.
+    /// Stores hints for all replicas that have not replied yet, and waits for that for at most `timeout`.
     pub(crate) async fn hint_late_writes(&self, timeout: Duration) {
         let requests = &self.inner().requests;
         requests.is_stopping.store(true, Ordering::Release);
@@ -139,7 +141,7 @@ mod tests {
 
     const DAY: u32 = 86_400;
 
-    /// Entries, and those of them whose requests are not over.
+    /// Returns the number of entries, and the number of those whose requests have not finished.
     fn noted(node: &Node<impl World>) -> (usize, usize) {
         let tables = node.context().inner().requests.tables.iter();
         tables.fold((0, 0), |(all, left), table| {

@@ -1,7 +1,7 @@
-//! Who is thought alive: gossip's verdicts, and fresh evidence from connections.
+//! Peer liveness, from gossip's failure detector and from refused connections.
 //!
-//! Gossip needs seconds to notice a crash. A connection that is refused says it at once, so a peer
-//! that could not be reached is taken for down for a moment, and asked again after it.
+//! Gossip needs seconds to detect a crash, but a refused connection shows it at once. An unreachable peer is therefore
+//! treated as down for a short time, and then tried again.
 
 use quorate_types::HostId;
 use quorate_types::Monotonic;
@@ -9,10 +9,10 @@ use std::collections::BTreeMap;
 use std::sync::RwLock;
 use std::time::Duration;
 
-/// For how long a peer that could not be reached is not asked.
+/// How long a peer is treated as down after it refused a connection.
 const REFUSED_PAUSE: Duration = Duration::from_millis(500);
-/// How long a node that is down is waited for. What one alone has that loses ranges is lost without it; when one gains ranges, the
-/// movement is aborted.
+/// How long a range movement waits for a node that is down. If the node is losing ranges, data that only it
+/// has is then lost. If it is gaining ranges, the movement is aborted.
 pub(crate) const DOWN_NODE_TIMEOUT: Duration = Duration::from_mins(10);
 
 /// Liveness of the peers, read on every request.
@@ -29,7 +29,7 @@ struct PeerLiveness {
 }
 
 impl Liveness {
-    /// Takes gossip's verdict. Returns whether it is news.
+    /// Records gossip's verdict. Returns whether it has changed.
     pub(crate) fn set(&self, host: HostId, up: bool, now: Monotonic) -> bool {
         let mut peers = self.write();
         let entry = peers.entry(host).or_insert(PeerLiveness {
@@ -48,22 +48,22 @@ impl Liveness {
         news
     }
 
-    /// A connection to the peer was refused just now.
+    /// Records that the peer has just refused a connection.
     pub(crate) fn refused(&self, host: HostId, now: Monotonic) {
         if let Some(entry) = self.write().get_mut(&host) {
             entry.refused_until = now.after(REFUSED_PAUSE);
         }
     }
 
-    /// Whether requests should be sent to the peer.
+    /// Returns whether requests should be sent to the peer.
     pub fn is_up(&self, host: HostId, now: Monotonic) -> bool {
         self.read()
             .get(&host)
             .is_some_and(|entry| entry.up && entry.refused_until <= now)
     }
 
-    /// For how long the peer has been down; zero when it is up. One that never was since this node
-    /// started counts from that start: nobody here knows better.
+    /// Returns how long the peer has been down, or zero if it is up. For a peer that has not been up since
+    /// this node started, the time is counted from that start.
     pub fn down_for(&self, host: HostId, now: Monotonic) -> Duration {
         match self.read().get(&host) {
             Some(entry) if entry.up => Duration::ZERO,
@@ -80,7 +80,7 @@ impl Liveness {
         }
     }
 
-    // A panic while the lock is held cannot leave the map half changed: poisoning says nothing.
+    // Locks the map. A panic cannot leave it inconsistent, so poisoning is ignored.
     fn read(&self) -> std::sync::RwLockReadGuard<'_, BTreeMap<HostId, PeerLiveness>> {
         self.peers
             .read()

@@ -20,20 +20,20 @@ use quorate_types::HostId;
 use std::fmt::Display;
 use std::future::Future;
 
-/// A peer did not do what it was asked.
+/// The failure of a request to a replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct PeerFailure {
     pub(crate) reason: FailureReason,
     pub(crate) message: String,
-    /// Whether the peer never heard of it.
+    /// Whether the request certainly did not reach the peer.
     pub(crate) did_nothing: bool,
-    /// Whether it was refused because of changes that its plan did not know: it is to be planned again.
+    /// Whether newer metadata invalidates the request's plan, so that it must be planned again.
     pub(crate) is_stale: bool,
 }
 
 impl<W: World> NodeContext<W> {
-    /// Asks a peer. A connection that is refused marks it as down for a moment; a reply with a newer
-    /// epoch makes this node fetch what it lacks.
+    /// Sends a request to a peer and waits for the reply. A refused connection marks the peer down briefly. A
+    /// reply with a newer epoch makes this node fetch the missing metadata.
     pub(crate) fn ask_peer(
         &self,
         host: HostId,
@@ -54,7 +54,7 @@ impl<W: World> NodeContext<W> {
         }
     }
 
-    /// As [`Self::ask_peer`]; `told` hears of the end, once, on whatever thread that comes. It must not wait.
+    /// Like [`Self::ask_peer`], but calls `on_complete` once, on any thread. The callback must not block.
     pub(crate) fn ask_peer_then(
         &self,
         host: HostId,
@@ -80,7 +80,7 @@ impl<W: World> NodeContext<W> {
         );
     }
 
-    /// What an answer says, to whoever asked and of the peer.
+    /// Converts the outcome of a call to a result, and records what it reveals about the peer.
     fn check_reply(
         &self,
         host: HostId,
@@ -123,7 +123,7 @@ impl<W: World> NodeContext<W> {
         }
     }
 
-    /// A failure as operators are told it: with the node whose it is.
+    /// Prefixes the message of a failure with the peer's name, for operators.
     pub(crate) fn name_peer_in(&self, host: HostId, mut failure: PeerFailure) -> PeerFailure {
         failure.message = format!("{}: {}", self.named(host), failure.message);
         failure
@@ -160,12 +160,12 @@ impl PeerFailure {
         self.message.contains("Corruption")
     }
 
-    /// What came cannot be read.
+    /// Returns the failure for a message that cannot be decoded.
     pub(crate) fn damaged(what: impl Display) -> Self {
         Self::new(FailureReason::Unknown, &what.to_string())
     }
 
-    /// Nothing was done.
+    /// Returns the failure for a request whose plan is no longer valid.
     pub(crate) fn stale() -> Self {
         let message =
             "the request was routed before a topology or schema change and is no longer valid";

@@ -1,7 +1,7 @@
-//! Everything the node's drivers need of the outside: clock, chance, peers, engine, small files.
+//! The [`World`] trait: clocks, randomness, tasks, the network, the storage engine and small durable files (*blobs*).
 //!
-//! The drivers are generic over [`World`], so that the very same code runs under tokio with RocksDB
-//! (wired in `crates/app/quorate`) and in the simulator with virtual time and an engine in memory.
+//! All services are generic over it, so the same code runs on tokio with RocksDB (see `crates/app/quorate`) and in the
+//! simulator with virtual time and an in-memory engine.
 
 use bytes::Bytes;
 use quorate_data::EncodedMutation;
@@ -19,27 +19,27 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The outside of one node. A clone is a handle to the same outside.
+/// The environment of one node. A clone is another handle to the same environment.
 pub trait World: Clone + Send + Sync + 'static {
-    /// Where this node's rows are.
+    /// The storage engine.
     type Engine: Engine;
 
-    /// The monotonic clock.
+    /// Returns the monotonic time.
     fn monotonic(&self) -> Monotonic;
 
-    /// The wall clock, microseconds since 1970.
+    /// Returns the wall clock time in microseconds since 1970.
     fn unix_micros(&self) -> i64;
 
-    /// A random number.
+    /// Returns a random number.
     fn random(&self) -> u64;
 
-    /// Waits.
+    /// Completes after `duration`.
     fn sleep(&self, duration: Duration) -> impl Future<Output = ()> + Send + 'static;
 
-    /// Runs a task beside the caller until it ends or the node stops.
+    /// Runs a task concurrently until it finishes or the node stops.
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static);
 
-    /// Asks a peer and waits for its reply, at most `timeout`.
+    /// Sends a request to a peer and waits for the reply for at most `timeout`.
     fn call(
         &self,
         to: Destination,
@@ -48,7 +48,7 @@ pub trait World: Clone + Send + Sync + 'static {
         request: PeerRequest,
     ) -> impl Future<Output = Result<Answered, CallError>> + Send + 'static;
 
-    /// As [`World::call`]; `told` hears of the end, once, on whatever thread that comes. It must not wait.
+    /// Like [`World::call`], but calls `on_complete` once, on any thread. The callback must not block.
     fn call_then(
         &self,
         to: &Destination,
@@ -58,13 +58,13 @@ pub trait World: Clone + Send + Sync + 'static {
         wanted: Option<Wanted>,
         on_complete: impl FnOnce(Result<Answered, CallError>) + Send + 'static,
     ) {
-        // Only saves work.
+        // `wanted` is only an optimization.
         drop(wanted);
         let call = self.call(to.clone(), standing, timeout, request);
         self.spawn(async move { on_complete(call.await) });
     }
 
-    /// Applies a mutation to this node's own rows; `told` as in [`World::call_then`].
+    /// Applies a mutation to the local engine. `on_complete` is called as in [`World::call_then`].
     fn apply_then(
         &self,
         mutation: EncodedMutation,
@@ -74,26 +74,26 @@ pub trait World: Clone + Send + Sync + 'static {
         self.spawn(async move { on_complete(applied.await) });
     }
 
-    /// Tells a peer something and waits for nothing.
+    /// Sends a one-way message to a peer.
     fn send(&self, to: &Destination, standing: Standing, request: PeerRequest);
 
-    /// The engine.
+    /// Returns the storage engine.
     fn engine(&self) -> &Self::Engine;
 
-    /// How many more bytes of rows this node's disk takes, if that is known.
+    /// Returns how many more bytes of data the disk can store, if known.
     fn free_bytes(&self) -> Option<u64> {
         None
     }
 
-    /// Where user functions run; `None`: nowhere.
+    /// Returns the sandbox for user-defined functions, or `None` if they are disabled.
     fn sandbox(&self) -> Option<Arc<dyn Sandbox>> {
         None
     }
 
-    /// A small durable file by name; `None` when it was never written.
+    /// Reads a small durable file. Returns `None` if it was never written.
     ///
     /// # Errors
-    /// What the disk said.
+    /// A description of the I/O error.
     fn load_blob(&self, name: &str) -> Result<Option<Bytes>, String>;
 
     /// Replaces a small file, atomically and durably.
@@ -104,7 +104,7 @@ pub trait World: Clone + Send + Sync + 'static {
     ) -> impl Future<Output = Result<(), String>> + Send;
 }
 
-/// 128 random bits.
+/// Returns 128 random bits.
 pub(crate) fn random_bytes<W: World>(world: &W) -> [u8; 16] {
     let both = u128::from(world.random()) << 64 | u128::from(world.random());
     both.to_be_bytes()

@@ -1,16 +1,16 @@
-//! Logged batches: all of their mutations happen in the end, even when the coordinator dies
-//! half way (semantics 3.8).
+//! Logged batches: all mutations of a batch are eventually applied, even if the coordinator dies.
 //!
-//! The batch is written, whole, to the batch log of two other nodes; only when they hold it durably are
-//! its mutations sent. A batch that is still in a log after a while is replayed by the node that holds
-//! it, as hints are: timestamps are kept, and each replica judges whether a mutation comes too late.
+//! The whole batch is first written to the batch log of two other nodes. Its mutations are sent only when that copy is
+//! durable. A node replays any batch that remains in its log for too long. As with hints, timestamps are preserved, and
+//! each replica checks whether a mutation is too old.
 //!
 //! # Invariants
 //!
-//! * **BL1** What is refused is in no log: everything that can refuse a batch is asked before.
-//! * **BL2** A batch is forgotten when each of its mutations is settled (**CW4** of the coordinator's
-//!   writes) or gc_grace of its table is over, and not before. View entries have no such limit.
-//! * **BL3** A mutation is sent by the plan under which its batch was logged: what a TRUNCATE voids of the one it voids of the other.
+//! * **BL1** A rejected batch is in no log: all checks that can reject it run before it is logged.
+//! * **BL2** A batch is removed only when each of its mutations is settled (**CW4** of the coordinator's writes) or
+//!   older than its table's `gc_grace_seconds`. View entries have no such limit.
+//! * **BL3** A mutation is sent with the plan under which its batch was logged, so a `TRUNCATE` invalidates the logged
+//!   and the sent copy alike.
 
 use crate::World;
 use crate::context::NodeContext;
@@ -57,9 +57,9 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How often a node looks for batches whose coordinator did not finish.
+/// The interval at which a node looks for batches whose coordinator did not finish.
 const REPLAY_INTERVAL: Duration = Duration::from_secs(10);
-/// Batches read at once.
+/// The number of batches read per page.
 const PAGE_COUNT_MAX: u32 = 128;
 
 /// Replays the logged batches that their coordinators did not finish.
@@ -118,7 +118,7 @@ impl<W: World> Writer<W> {
             }
             // BL3
             let mutations = planned.iter().map(|one| Mutation::clone(&one.mutation));
-            // Pointers are made anew: views may have come and gone.
+            // Derive the view entries again, because views may have been created or dropped.
             let mut mutations = mutations.filter(|one| !is_view_entry(first, one)).collect();
             if self
                 .add_view_entries(&request.metadata, &mut mutations)
@@ -129,7 +129,7 @@ impl<W: World> Writer<W> {
             let planned = match self.plan_writes(&request, mutations) {
                 Ok(planned) => planned,
                 Err(gone @ RequestError::Invalid(_)) => return Err(gone),
-                // Something was sent before: nobody can say that nothing was done.
+                // Mutations were already sent, so the error must not claim that nothing was written.
                 Err(_) => return Err(too_late),
             };
             written = match self.write_logged_as_planned(&request, planned).await {
@@ -157,7 +157,7 @@ impl<W: World> Writer<W> {
         let outcomes = outcomes.into_iter().map(|outcome| match outcome {
             Ok(receipt) => Ok(Ok(receipt)),
             Err(Unanswered::Failed(error)) => Ok(Err(error)),
-            // It stays in the logs, whatever becomes of the next plan.
+            // The batch stays in the logs, whatever the outcome of the next plan.
             Err(outdated) => Err(outdated),
         });
         let outcomes: Vec<_> = outcomes.collect::<Result<_, _>>()?;
@@ -180,7 +180,7 @@ impl<W: World> Writer<W> {
         })?;
         let others = metadata
             .present_nodes()
-            // Who comes or goes need not be there when it matters.
+            // A joining or leaving node may be gone when the batch must be replayed.
             .filter(|node| node.host_id != me.host_id && node.state == NodeState::Normal);
         let is_up = |host| self.is_peer_up(host) && !self.is_impaired(host);
         batch_keepers(me, others, request.level, is_up, || self.world().random())
@@ -243,7 +243,7 @@ impl<W: World> Writer<W> {
 }
 
 impl<W: World> BatchReplayer<W> {
-    /// Replays what this node holds of batches that nobody finished, until the node stops.
+    /// Replays the unfinished batches in this node's log periodically, until the node stops.
     pub(crate) async fn replay_batches(self) {
         loop {
             self.world().sleep(REPLAY_INTERVAL).await;
@@ -259,7 +259,7 @@ impl<W: World> BatchReplayer<W> {
         }
     }
 
-    /// Looks at every batch once.
+    /// Makes one pass over the batch log.
     async fn replay_once(&self) -> Result<(), String> {
         let now = self.now_in_seconds();
         let mut command = every_batch(now);
@@ -281,7 +281,7 @@ impl<W: World> BatchReplayer<W> {
                     }
                 }
             }
-            // Those that cannot be finished now must not hide the ones behind them.
+            // Continue past batches that cannot be finished yet, so that they do not block later ones.
             if reply.stopped_at.is_none() {
                 return Ok(());
             }
@@ -316,7 +316,7 @@ impl<W: World> BatchReplayer<W> {
         applied.map_err(|error| error.to_string())
     }
 
-    /// Whether this node still holds batches that nobody finished.
+    /// Returns whether this node's log still holds unfinished batches.
     pub(crate) async fn has_stored_batches(&self) -> Result<bool, String> {
         let now = self.now_in_seconds();
         let reply = self.engine().read(every_batch(now)).await;
@@ -330,7 +330,7 @@ impl<W: World> BatchReplayer<W> {
     }
 }
 
-/// Reads the batch log, a page at a time.
+/// Returns the command that reads the first page of the batch log.
 fn every_batch(now: NowInSeconds) -> ReadCommand {
     ReadCommand {
         choice: None,

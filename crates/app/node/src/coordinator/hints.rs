@@ -1,8 +1,7 @@
-//! Hints: writes kept for replicas that missed them, and their delivery.
+//! Hinted handoff: [`HintStore`] stores the writes that a replica missed, and [`HintDispatcher`] delivers them.
 //!
-//! Each target is served by a task of its own, in rounds that offer every hint once. What the target
-//! does not take is written again behind the others, so that nothing stands in their way, and dies
-//! with its table's gc_grace at the latest.
+//! Each target is served by its own task, in rounds that send every hint once. A hint that the target rejects is
+//! appended again, so that it does not block the others. It expires after its table's `gc_grace_seconds` at the latest.
 
 use crate::World;
 use crate::context::NodeContext;
@@ -38,16 +37,17 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// Bytes of hints sent before their acknowledgements are waited for.
+/// The bytes of hints that are sent before waiting for acknowledgements.
 const PAGE_BYTES_MAX: usize = 1 << 20;
-/// After the engine could take no more hints for the moment.
+/// The pause before retrying when the engine's hint queue is full.
 const STORE_RETRY_PAUSE: Duration = Duration::from_millis(20);
-/// Bytes of hints written again in one round: a target that takes none costs no more.
+/// The maximum bytes of hints appended again in one round. This bounds the cost of a target that rejects all
+/// hints.
 const REWRITTEN_BYTES_MAX: u64 = 16 << 20;
-/// Hints written again at once: fewer than may wait for the disk.
+/// The number of hints appended again concurrently. It is below the capacity of the engine's queue.
 const REWRITTEN_AT_ONCE: usize = 512;
 
-/// What a write leaves behind for the replicas that miss it.
+/// The data needed to store a hint for a replica that misses a write.
 #[derive(Debug, Clone)]
 pub(crate) struct PendingHint {
     /// The encoded mutation.
@@ -56,26 +56,26 @@ pub(crate) struct PendingHint {
     pub(crate) gc_grace_secs: u32,
 }
 
-/// What is known of kept hints without asking the engine on each write.
+/// In-memory bookkeeping for stored hints, which saves a call to the engine on each write.
 #[derive(Debug, Default)]
 pub(crate) struct HintState {
-    /// Bytes kept for each target.
+    /// The bytes stored for each target.
     bytes: Mutex<BTreeMap<HostId, u64>>,
-    /// Who is being served.
+    /// The targets for which a delivery task is running.
     served: Mutex<BTreeSet<HostId>>,
     in_flight: AtomicUsize,
     wanted: Notify,
 }
 
-// What these locks hold is whole between any two statements: a poisoned one is passed over.
+// The locked data is consistent between any two statements, so poisoning is ignored.
 impl HintState {
-    /// Someone is back: look for hints now.
+    /// Starts a dispatch now, for example because a peer has come up.
     pub(crate) fn dispatch_soon(&self) {
         self.wanted.notify_one();
     }
 }
 
-/// Counts a hint that is being stored, also when nobody waits for it to the end.
+/// Counts a hint while it is being stored, and is released even if the future is dropped.
 struct InFlight<'a>(&'a AtomicUsize);
 
 impl<'a> InFlight<'a> {
@@ -91,13 +91,14 @@ impl Drop for InFlight<'_> {
     }
 }
 
-/// Who is to get a hint.
+/// The recipient of a hint.
 enum HintRoute {
-    /// Whom it is for, by the plan of this epoch.
+    /// The original target, which is a replica as of this epoch.
     ToTarget(Epoch),
-    /// Those who replicate the row now.
+    /// The current replicas of the row.
     ToOthers,
-    /// Nobody before it is settled who that is: what one replica alone gets now may go with it.
+    /// None until the range movement ends: data delivered to a single replica now might be lost with that
+    /// replica.
     Later,
 }
 
@@ -197,7 +198,7 @@ impl<W: World> HintDispatcher<W> {
 }
 
 impl<W: World> HintStore<W> {
-    /// Refuses a write that would need hints while too many are being written (semantics 3.2).
+    /// Rejects a write that would need hints while too many hints are being written.
     pub(crate) fn refuse_when_hints_overflow(&self, plan: &WritePlan) -> Result<(), RequestError> {
         let in_flight = self.inner().hints.in_flight.load(Ordering::Relaxed);
         match plan.down.first() {
@@ -211,7 +212,7 @@ impl<W: World> HintStore<W> {
         }
     }
 
-    /// Stores a hint durably, if the policy says so. Completes with what the write's machine is told.
+    /// Stores a hint durably if the policy allows it. Completes with the input for the write's state machine.
     pub(crate) fn write_hint(
         &self,
         target: HostId,
@@ -238,7 +239,7 @@ impl<W: World> HintStore<W> {
             let counted = InFlight::new(&book.in_flight);
             let stored = loop {
                 match service.engine().store_hint(target, hint.clone()).await {
-                    // Many replicas' writes may be late at once: each waits for its turn.
+                    // Many writes may time out at once, so wait for space in the queue.
                     Err(error) if error.is_overloaded() => {
                         service.world().sleep(STORE_RETRY_PAUSE).await;
                     }
@@ -272,7 +273,7 @@ impl<W: World> HintStore<W> {
 }
 
 impl<W: World> HintDispatcher<W> {
-    /// Delivers hints to whoever is up, until the node stops.
+    /// Delivers hints to the targets that are up, until the node stops.
     pub(crate) async fn dispatch_hints(self) {
         while !self.requests().is_stopping() {
             for (target, count) in self.refresh_backlogs() {
@@ -306,7 +307,7 @@ impl<W: World> HintDispatcher<W> {
             .collect()
     }
 
-    /// Offers each of a target's `count` hints once, page after page.
+    /// Sends each of a target's `count` hints once, page by page.
     async fn deliver_round(&self, target: HostId, count: u64) {
         let (mut offered, mut refused, mut rewritten_bytes) = (0, 0, 0);
         while offered < count && rewritten_bytes < REWRITTEN_BYTES_MAX {
@@ -331,14 +332,13 @@ impl<W: World> HintDispatcher<W> {
             let is_gone = !self.is_peer_up(target) && !self.has_left(target);
             let is_moving = self.current_metadata().movement.is_some();
             if !left.is_empty() && (is_gone || is_moving) {
-                // Nobody refused anything: the page waits where it is.
+                // The target has not rejected the hints, so the page stays in place.
                 return;
             }
             let delivered = count.saturating_sub(expired + left.len() as u64);
             refused += left.len() as u64;
             rewritten_bytes += bytes_of(&left);
-            // Behind the others first, then forgotten in front: after a crash in between they are
-            // there twice.
+            // Append the rejected hints before deleting the page. A crash in between only duplicates them.
             let moved = match self.rewrite_hints(target, left).await {
                 Ok(()) => self.engine().hints_delivered(target, end).await,
                 Err(failure) => Err(failure),
@@ -362,7 +362,7 @@ impl<W: World> HintDispatcher<W> {
         }
     }
 
-    /// Sends one page; returns the hints that were not taken and may still be.
+    /// Sends one page. Returns the hints that were not accepted and should be retried.
     async fn deliver_page(&self, target: HostId, page: Vec<Hint>) -> Vec<Hint> {
         let deadline = Deadline(self.now().after(self.config().write_timeout));
         let live = page.into_iter().filter(|hint| !self.has_expired(hint));
@@ -406,12 +406,12 @@ impl<W: World> HintDispatcher<W> {
             _ if self.has_left(target) => HintRoute::ToOthers,
             Some(set) if set.next.is_some() => HintRoute::Later,
             Some(set) if !set.is_natural(target) => HintRoute::ToOthers,
-            // Whoever has a damaged hint, or one for a table that is gone, says so.
+            // The target reports a corrupt hint, or a hint for a dropped table.
             Some(_) | None => HintRoute::ToTarget(metadata.epoch),
         }
     }
 
-    /// Whether nobody need try again.
+    /// Writes a hint to the current replicas of its row. Returns whether no retry is needed.
     async fn write_to_current_replicas(&self, hint: &Hint) -> bool {
         match Mutation::decode(hint.mutation.clone()) {
             Ok(mutation) => {
@@ -442,8 +442,8 @@ impl<W: World> HintDispatcher<W> {
         }
     }
 
-    /// Whether a hint must not be delivered any more, by the smaller of the table's gc_grace then and
-    /// now.
+    /// Returns whether a hint has expired, by the smaller of the table's `gc_grace_seconds` at its creation
+    /// and now.
     fn has_expired(&self, hint: &Hint) -> bool {
         let table = Mutation::peek(&hint.mutation)
             .ok()

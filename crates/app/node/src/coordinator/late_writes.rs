@@ -19,7 +19,7 @@ use quorate_types::HostId;
 use quorate_types::TokenRange;
 
 impl<W: World> Writer<W> {
-    /// Brings a write that was made a while ago to a replica by the plan of an epoch. The replica judges whether it comes too late.
+    /// Sends a late write to a replica, as planned at an epoch. The replica checks whether it is too old.
     pub(crate) fn send_late(
         &self,
         host: HostId,
@@ -44,10 +44,12 @@ impl<W: World> Writer<W> {
         Box::pin(async move { call.await.map(drop) })
     }
 
-    /// Applies a write that was made a while ago: a hint, or a part of a batch that nobody finished.
-    /// When its table is gone or was truncated since, there is nothing left to do. After gc_grace it is
-    /// refused, since it could bring deleted rows back; its keeper gives it up by a clock of its own, so
-    /// that one wrong clock loses nothing. It is planned anew each time that it is brought, in `epoch`, and judged by that as any write.
+    /// Applies a late write, such as a hint or a part of a replayed batch.
+    ///
+    /// If the table was dropped or truncated since, there is nothing to do. A write older than
+    /// `gc_grace_seconds` is rejected, because it could resurrect deleted rows. The sender expires it by its
+    /// own clock, so a single wrong clock loses nothing. The write is planned again for each delivery, at
+    /// `epoch`, and that plan is checked like any other.
     pub(crate) async fn apply_late(
         &self,
         from: HostId,
@@ -79,7 +81,7 @@ impl<W: World> Writer<W> {
         let late_after = if replicas.is_some_and(|set| set.is_natural(self.me())) {
             self.replica().grace_secs(schema)
         } else {
-            // Nobody has told a replica to come what the others have forgotten.
+            // A pending replica does not know which tombstones the others have purged.
             schema.options.gc_grace_secs()
         };
         let can_resurrect = !accepts_late_writes(schema);
@@ -92,7 +94,8 @@ impl<W: World> Writer<W> {
             .replica()
             .newest_watermark(mutation.table, TokenRange::only(token));
         if can_resurrect && created_millis / 1_000 < u64::from(proof.purge_before_secs) {
-            // All replicas were equal long after it was made; what deleted its rows may be forgotten.
+            // The range was repaired long after this write, and tombstones that cover it may have been
+            // purged.
             return Ok(());
         }
         match self.replica().apply_here(mutation).await {

@@ -1,8 +1,8 @@
-//! The read path, from a read command to merged rows. The machine in `quorate_coordinator::read`
-//! decides; this file asks, waits and repairs.
+//! The read path, from a read command to merged rows.
 //!
-//! R1 receive and R2 compile lie behind (`io/grpc`, `core/query`); R6 happens on each replica
-//! (`io/storage`), R7 resolve in the machine (`core/data`).
+//! The state machine in `quorate_coordinator::read` makes the decisions, and [`Reader`] sends the requests, waits and
+//! performs read repair. Steps R1 and R2 come earlier (`io/grpc`, `core/query`). R6 runs on each replica
+//! (`io/storage`), and R7 in the state machine (`core/data`).
 
 mod nearest;
 
@@ -66,7 +66,7 @@ use std::task::Poll;
 use std::task::Waker;
 use std::time::Duration;
 
-/// What all reads of one request share.
+/// The parameters that all reads of one request share.
 #[derive(Debug, Clone)]
 pub(crate) struct ReadRequest {
     pub(crate) metadata: Arc<Metadata>,
@@ -75,16 +75,16 @@ pub(crate) struct ReadRequest {
     pub(crate) started: Monotonic,
     pub(crate) deadline: Deadline,
     pub(crate) wants_receipt: bool,
-    /// If the nearest rows are looked for.
+    /// Present for a vector search.
     pub(crate) nearest: Option<NearestRequest>,
 }
 
-/// What a search for the nearest rows needs besides.
+/// The additional parameters of a vector search.
 #[derive(Debug, Clone)]
 pub(crate) struct NearestRequest {
-    /// What the rows must pass.
+    /// The filters that the rows must pass.
     pub(crate) filters: Arc<Filters>,
-    /// Whose memory they take while the search goes on.
+    /// The client memory to which the rows are charged during the search.
     pub(crate) share: Option<Share>,
 }
 
@@ -144,7 +144,7 @@ impl<W: World> Reader<W> {
         &self.0.replica
     }
 
-    /// Reads what the command asks for, at the request's level.
+    /// Executes a read command at the request's consistency level.
     pub(crate) async fn read(
         &self,
         request: &ReadRequest,
@@ -160,8 +160,8 @@ impl<W: World> Reader<W> {
         }
     }
 
-    /// Lets the test lead that has the fewest entries in this node's indexes: its ranges are a fair sample. Any other finds the same
-    /// rows, so a failure here is none of the read's.
+    /// Chooses the indexed restriction with the fewest entries on this node to drive the read. The local
+    /// ranges are a fair sample. Any choice finds the same rows, so a failure here is ignored.
     pub(crate) async fn choose_lead(&self, table: &TableSchema, choice: &mut Choice) {
         let everything = ReadTarget::Range(TokenRange::FULL);
         let now = self.now_in_seconds();
@@ -177,7 +177,7 @@ impl<W: World> Reader<W> {
         }
     }
 
-    /// Plans a read anew until the replicas answer it as it was planned.
+    /// Plans and runs a read again until no replica rejects the plan.
     async fn read_again(
         &self,
         request: &ReadRequest,
@@ -235,8 +235,7 @@ impl<W: World> Reader<W> {
         }
     }
 
-    /// Reads a token range piece by piece, each piece having one replica set, until the command's
-    /// limit is reached.
+    /// Reads a token range until the command's limit is reached, in subranges that each have one replica set.
     async fn read_ranges(
         &self,
         request: &ReadRequest,
@@ -261,7 +260,7 @@ impl<W: World> Reader<W> {
                 let (reply, receipt) = match read {
                     Ok(read) => read,
                     Err(NotRead::Failed(error)) => return Err(error.into()),
-                    // All pieces are to be of one plan.
+                    // All subranges must be read with the same plan.
                     Err(NotRead::Outdated(mut outdated)) => {
                         outdated.command = ring.into_command();
                         return Err(NotRead::Outdated(outdated));
@@ -288,7 +287,7 @@ impl<W: World> Reader<W> {
         replicas: &ReplicaSet,
         command: ReadCommand,
     ) -> Result<StartedRead<W>, RequestError> {
-        // R3 plan: data from one, digests from the rest.
+        // R3 Plan: data from one replica, digests from the others.
         let plan = self.plan_read(request, keyspace, replicas, self.liveness_check())?;
         let is_range = matches!(command.target, ReadTarget::Range(_));
         let repair = request.table.options.read_repair == ReadRepair::Blocking;
@@ -325,7 +324,7 @@ impl<W: World> Reader<W> {
             speculation_delay,
             planned_after,
         } = self.start_read(request, keyspace, replicas, command)?;
-        // R4 coordinate, speculate.
+        // R4 Track the replies, and retry speculatively.
         let reply = match running.answered(own, speculation_delay).await {
             Ok(reply) => reply,
             Err(Unanswered::Failed(error)) => return Err(error.into()),
@@ -340,7 +339,7 @@ impl<W: World> Reader<W> {
         if !request.wants_receipt {
             return Ok((reply, None));
         }
-        // R8 answer + receipt.
+        // R8 Return the rows and the receipt.
         let step = |name, done_after| Step { name, done_after };
         let answered_after = self.now().since(request.started);
         let machine = &running.lock().machine;
@@ -379,9 +378,9 @@ impl<W: World> Reader<W> {
             &identity.datacenter,
             is_up,
             |replica| {
-                // This node, its rack, its datacenter, others; among equals the faster.
+                // Prefer this node, then its rack, then its datacenter. Latency breaks ties.
                 let place = if self.is_impaired(replica.host_id) {
-                    // It lacks what is new.
+                    // An impaired replica lacks recent writes.
                     4
                 } else if replica.host_id == identity.host_id {
                     0
@@ -398,7 +397,7 @@ impl<W: World> Reader<W> {
         )
     }
 
-    /// After how long another replica is asked too; `None`: never.
+    /// Returns the delay before a speculative retry, or `None` if there is to be none.
     fn speculate_after(&self, table: &TableSchema) -> Option<Duration> {
         let percentile = |share: f64| self.latencies().percentile(share);
         match table.options.speculative_retry.policy() {
@@ -423,19 +422,19 @@ fn looks_for_nearest(command: &ReadCommand) -> bool {
     choice.is_some_and(|choice| choice.nearest().is_some())
 }
 
-/// Why there are no rows.
+/// The reason why an attempt at a read returned no rows.
 enum NotRead {
     Failed(RequestError),
-    /// It has to be planned again.
+    /// The read must be planned again.
     Outdated(Box<Outdated>),
 }
 
 struct Outdated {
-    /// Who knows more than the plan did.
+    /// The replica that has newer metadata.
     host: HostId,
-    /// What the client hears when there is no time left.
+    /// The error for the client if no time is left to plan again.
     too_late: RequestError,
-    /// What to read.
+    /// The command to run again.
     command: ReadCommand,
 }
 
@@ -455,7 +454,8 @@ struct StartedRead<W: World> {
     planned_after: Duration,
 }
 
-/// One read in progress. Whoever waits for its answer keeps it; the connections to its replicas tell it what came over them.
+/// A read in progress. The caller that waits for it owns it, and the replica connections advance it through
+/// callbacks.
 struct Running<W: World> {
     reader: Reader<W>,
     started: Monotonic,
@@ -465,15 +465,15 @@ struct Running<W: World> {
 
 struct Progress {
     machine: Read,
-    /// What peers are asked, once one is.
+    /// The encoded command, once it has been sent to a peer.
     encoded: Option<Bytes>,
-    /// Of which round of the machine `encoded` is.
+    /// The round of the state machine to which `encoded` belongs.
     round: u8,
-    /// Who was asked since the others were slow.
+    /// The target of the speculative retry.
     speculated: Option<HostId>,
-    /// For the client, until it is taken.
+    /// The result, until the caller takes it.
     answer: Option<Result<DataReply, Unanswered>>,
-    /// Who waits for the answer.
+    /// The waker of the caller.
     waiting: Option<Waker>,
 }
 
@@ -495,7 +495,7 @@ impl Progress {
 }
 
 impl<W: World> Running<W> {
-    /// Begins a read; gives what this node has to read itself.
+    /// Starts a read. Also returns the local read, if the plan includes one.
     fn begin(
         reader: &Reader<W>,
         request: &ReadRequest,
@@ -521,12 +521,13 @@ impl<W: World> Running<W> {
         (running, own)
     }
 
-    /// Whoever panicked with it has answered nobody: going on is better.
+    /// Locks the state. Poisoning is ignored, because continuing is better than leaving the request
+    /// unanswered.
     fn lock(&self) -> MutexGuard<'_, Progress> {
         self.progress.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits until the client can be answered. After `patience` another replica is asked too.
+    /// Waits for the result. After `timeout`, a speculative retry is sent to another replica.
     async fn answered(
         self: &Arc<Self>,
         own: Option<OwnRead>,
@@ -569,8 +570,8 @@ impl<W: World> Running<W> {
         }
     }
 
-    // R5 carry out.
-    /// Does what the machine decided, all but what this node has to read itself.
+    // R5 Send the commands.
+    /// Executes the effects of the state machine, except the local read, which is returned.
     fn execute_effects(
         self: &Arc<Self>,
         mut progress: MutexGuard<'_, Progress>,
@@ -614,7 +615,7 @@ impl<W: World> Running<W> {
                 }
             }
         }
-        // Whoever is asked may answer at once.
+        // Unlock first, because a callback may run immediately.
         drop(progress);
         if let Some(waiting) = waiting {
             waiting.wake();
@@ -639,7 +640,7 @@ impl<W: World> Running<W> {
         let (asked, running) = (self.reader.now(), Arc::downgrade(self));
         let wanted: Wanted = running.clone();
         let told = move |answered| {
-            // A read that was answered without this replica is over.
+            // The read has finished without this replica.
             let Some(running) = running.upgrade() else {
                 return;
             };
@@ -667,8 +668,8 @@ impl<W: World> Running<W> {
             .ask_peer_then(host, request, self.deadline, Some(wanted), told);
     }
 
-    /// Sends a replica what it lacks, also when nobody waits for that any more. Repairs are not hinted: the next read
-    /// repairs again.
+    /// Sends a replica the data that it lacks, even if the caller no longer waits. Read repairs are not
+    /// hinted, because the next read repairs again.
     async fn repair(&self, host: HostId, mutations: Vec<Mutation>) -> Result<(), PeerFailure> {
         let reader = &self.reader;
         let read_at = self.lock().machine.command().now;
@@ -690,7 +691,7 @@ fn failed(host: HostId, failure: &PeerFailure) -> Input {
     }
 }
 
-/// What is asked of this node's own rows.
+/// A read of the local replica.
 struct OwnRead {
     command: ReadCommand,
     is_digest: bool,

@@ -22,11 +22,11 @@ use quorate_types::WriteTimestamp;
 use quorate_types::WriteType;
 use std::sync::Arc;
 
-/// Pointers that the node writes side by side when no client has chosen their number.
+/// The number of view entries written concurrently when their number is not determined by a client's request.
 pub(crate) const ENTRIES_AT_ONCE: usize = 128;
 
 impl<W: World> Writer<W> {
-    /// Adds the pointers that a request's mutations need; gives whether there are any.
+    /// Adds the view entries that a request's mutations need. Returns whether there are any.
     #[inline]
     pub(crate) fn add_view_entries(
         &self,
@@ -42,7 +42,7 @@ impl<W: World> Writer<W> {
         Ok(has_some)
     }
 
-    /// The pointers that a client's mutations need, or why those are refused.
+    /// Returns the view entries that a client's mutations need, or the error that rejects the mutations.
     pub(crate) fn view_entries_of(
         &self,
         metadata: &Metadata,
@@ -53,7 +53,7 @@ impl<W: World> Writer<W> {
         for mutation in mutations {
             for pointer in self.view_entries_since(metadata, mutation, Epoch::NONE) {
                 let pointer = pointer?;
-                // Each repeats keys that its mutation has once.
+                // Each entry repeats keys that occur only once in the mutation.
                 bytes += pointer.bytes();
                 if bytes > bytes_max {
                     return Err(RequestError::Invalid(format!(
@@ -66,7 +66,7 @@ impl<W: World> Writer<W> {
         Ok(pointers)
     }
 
-    /// Those of a mutation in the views that were made after `epoch`.
+    /// Returns the entries of a mutation in the views that were created after `epoch`.
     fn view_entries_since<'a>(
         &'a self,
         metadata: &'a Metadata,
@@ -78,14 +78,15 @@ impl<W: World> Writer<W> {
         views.flat_map(|view| view.pointers(mutation, self.next_timestamp().micros()))
     }
 
-    /// Whether a mutation was planned before a view of its table was made.
+    /// Returns whether a mutation was planned before one of its table's views was created.
     pub(crate) fn lacks_view_entries(&self, mutation: &Mutation) -> bool {
         let metadata = self.peek();
         let mut later = metadata.views_since(mutation.table, mutation.epoch);
         later.next().is_some()
     }
 
-    /// Writes the pointers that a late mutation lacks, before this replica applies it: the build may have passed its rows.
+    /// Writes the view entries that a late mutation lacks. This precedes applying it, because the view build
+    /// may have passed its rows.
     pub(crate) async fn write_entries_for_late(
         &self,
         metadata: &Arc<Metadata>,
@@ -100,8 +101,9 @@ impl<W: World> Writer<W> {
         written.await.map_err(failed)
     }
 
-    /// Writes the pointers of rows that a round is about to propose: from then on anybody may find them decided. Gives whether they
-    /// have reached `level` too, which the round's clients wait for.
+    /// Writes the view entries for rows that an LWT round is about to propose, because from then on any round
+    /// may find them decided. Returns whether the entries also reached `level`, which the round's clients
+    /// wait for.
     pub(crate) async fn write_entries_for_proposal(
         &self,
         metadata: &Arc<Metadata>,
@@ -126,7 +128,8 @@ impl<W: World> Writer<W> {
         Ok(written.is_ok())
     }
 
-    /// Writes the pointers of rows that nobody can refuse any more, in views made after `epoch`. What is too long for a key has none.
+    /// Writes the entries for rows that can no longer be rejected, in the views created after `epoch`. A
+    /// value that is too long for a key gets no entry.
     async fn write_entries_for(
         &self,
         metadata: &Arc<Metadata>,
@@ -156,7 +159,7 @@ impl<W: World> Writer<W> {
         self.write(&request, pieces).await.map(drop)
     }
 
-    /// A write that begins now, and is no client's.
+    /// Returns the parameters of an internal write that starts now.
     pub(crate) fn internal_write_request(
         &self,
         metadata: &Arc<Metadata>,
@@ -174,7 +177,8 @@ impl<W: World> Writer<W> {
         }
     }
 
-    /// Whether a write failed because a view was dropped that its plan knew: that is no reason to fail a write of the base.
+    /// Returns whether a write failed because a view in its plan was dropped. That must not fail the write to
+    /// the base table.
     pub(crate) async fn has_lost_view(&self, planned: &Metadata, error: &RequestError) -> bool {
         let RequestError::WriteFailure { failures, .. } = error else {
             return false;
@@ -195,7 +199,7 @@ pub(crate) const fn accepts_late_writes(table: &TableSchema) -> bool {
     table.view.is_some()
 }
 
-/// Whether a mutation is one of a view.
+/// Returns whether a mutation belongs to a view.
 pub(crate) fn is_view_entry(metadata: &Metadata, mutation: &Mutation) -> bool {
     let table = metadata.table_by_id(mutation.table);
     table.is_some_and(|table| table.view.is_some())

@@ -1,8 +1,8 @@
-//! The write path, from an encoded mutation to the client's answer. The machine in
-//! `quorate_coordinator::write` decides; this file sends, waits and hints.
+//! The write path, from an encoded mutation to the client's reply.
 //!
-//! W1 receive and W2 compile lie behind (`io/grpc`, `core/query`); W6 log and W7 apply happen on
-//! each replica (`io/commitlog`, `io/storage`).
+//! The state machine in `quorate_coordinator::write` makes the decisions, and [`Writer`] sends the mutation, waits and
+//! stores hints. Steps W1 and W2 come earlier (`io/grpc`, `core/query`). W6 and W7 run on each replica (`io/commitlog`,
+//! `io/storage`).
 
 use crate::World;
 use crate::context::NodeContext;
@@ -59,7 +59,7 @@ use std::task::Poll;
 use std::task::Waker;
 use std::time::Duration;
 
-/// What all mutations of one request share.
+/// The parameters that all mutations of one request share.
 #[derive(Debug, Clone)]
 pub(crate) struct WriteRequest {
     pub(crate) metadata: Arc<Metadata>,
@@ -71,7 +71,7 @@ pub(crate) struct WriteRequest {
     pub(crate) wants_receipt: bool,
 }
 
-/// A mutation that may be sent: nothing can refuse the request any more.
+/// A mutation that has passed all checks, with its plan.
 #[derive(Clone)]
 pub(crate) struct Planned {
     pub(crate) work: PendingHint,
@@ -126,7 +126,7 @@ impl<W: World> Writer<W> {
         &self.0.hint_store
     }
 
-    /// Writes every mutation at the request's level; the receipt sums them up.
+    /// Writes every mutation at the request's consistency level. Returns their combined receipt.
     pub(crate) async fn write(
         &self,
         request: &WriteRequest,
@@ -145,8 +145,9 @@ impl<W: World> Writer<W> {
         sum_up(request, join_all(writes).await)
     }
 
-    // W3 plan: size, replicas, block-for, `Unavailable`.
-    /// Plans all mutations before any is sent: a request that is refused is refused whole.
+    // W3 Plan: check the size, find the replicas and the required acknowledgements, or fail with
+    // `Unavailable`.
+    /// Plans all mutations before any is sent, so that a rejected request has no effect.
     pub(crate) fn plan_writes(
         &self,
         request: &WriteRequest,
@@ -161,7 +162,8 @@ impl<W: World> Writer<W> {
             .collect()
     }
 
-    /// Sends a mutation to its replicas and waits until the client can be answered. What is still owed then goes on by itself.
+    /// Sends a mutation to its replicas and waits until the client can be answered. The remaining work
+    /// continues in the background.
     async fn write_one(
         &self,
         request: &WriteRequest,
@@ -177,8 +179,8 @@ impl<W: World> Writer<W> {
         }
     }
 
-    /// Plans a write anew, with the same timestamp, until the replicas take it as it was planned. What they did by earlier plans
-    /// does not count.
+    /// Plans and sends a write again, with the same timestamp, until no replica rejects the plan.
+    /// Acknowledgements under earlier plans do not count.
     async fn write_again(
         &self,
         request: &WriteRequest,
@@ -196,7 +198,7 @@ impl<W: World> Writer<W> {
             };
             match self.add_view_entries(&request.metadata, &mut mutations) {
                 Ok(false) => {}
-                // Its table has got a view meanwhile.
+                // A view of the table was created in the meantime.
                 Ok(true) => {
                     return match self.write_logged(&request, mutations).await {
                         Ok(receipt) => Ok(receipt),
@@ -211,7 +213,7 @@ impl<W: World> Writer<W> {
             let planned = match planned {
                 Ok(planned) => planned,
                 Err(gone @ RequestError::Invalid(_)) => return Err(gone),
-                // Something was sent before: nobody can say that nothing was done.
+                // Mutations were already sent, so the error must not claim that nothing was written.
                 Err(_) => return Err(too_late),
             };
             let written;
@@ -224,7 +226,8 @@ impl<W: World> Writer<W> {
         }
     }
 
-    /// Takes over what `host` knows and the request's plan did not; `false`: its time is up.
+    /// Catches up with the metadata of `host` and updates the request. Returns `false` if its deadline has
+    /// passed.
     pub(crate) async fn replan(&self, request: &mut WriteRequest, host: HostId) -> bool {
         self.metrics().replanned();
         self.metadata_service()
@@ -247,7 +250,7 @@ impl<W: World> Writer<W> {
         if outcome.is_err() || !request.wants_receipt {
             return (outcome.map(|()| None), running);
         }
-        // W8 answer + receipt.
+        // W8 Return the result and the receipt.
         let step = |name, done_after| Step { name, done_after };
         let steps = vec![
             step("W3 plan", planned_after),
@@ -274,12 +277,12 @@ impl<W: World> Writer<W> {
         (Ok(Some(receipt)), running)
     }
 
-    /// Brings a mutation that was made a while ago to those who replicate it now, directly or as a hint. Completes
-    /// with whether nobody need try again.
+    /// Delivers a late write to its current replicas, directly or as a hint. Returns whether no retry is
+    /// needed.
     pub(crate) async fn write_late(&self, mutation: Mutation, created_millis: u64) -> bool {
         let metadata = self.current_metadata();
         let Some(table) = metadata.table_by_id(mutation.table) else {
-            // The table is gone, unless this node has not heard of it yet.
+            // The table was dropped, unless this node has not learned of it yet.
             return metadata.epoch >= mutation.epoch;
         };
         if predates_legacy_truncation(self.engine(), mutation.table, created_millis) {
@@ -294,7 +297,7 @@ impl<W: World> Writer<W> {
         let started = self.now();
         let request = &WriteRequest {
             metadata,
-            // Whoever is down gets a hint.
+            // Replicas that are down get a hint.
             level: ConsistencyLevel::Any,
             write_type: WriteType::Batch,
             timestamp: WriteTimestamp::MIN,
@@ -313,8 +316,8 @@ impl<W: World> Writer<W> {
         Running::begin(self, request, planned).settled().await
     }
 
-    /// A mutation that no commit log has room for must not reach one: neither it nor its hints could
-    /// ever be applied.
+    /// Rejects a mutation that is too large for the commit log. Neither it nor its hints could ever be
+    /// applied.
     pub(crate) fn refuse_oversized(
         &self,
         request: &WriteRequest,
@@ -334,7 +337,7 @@ impl<W: World> Writer<W> {
         )))
     }
 
-    /// Plans one mutation, which was made at `created_millis`.
+    /// Plans one mutation that was created at `created_millis`.
     pub(crate) fn plan_write(
         &self,
         request: &WriteRequest,
@@ -371,7 +374,7 @@ impl<W: World> Writer<W> {
         })
     }
 
-    /// Which replicas a decided change goes to, and how many its client waits for.
+    /// Plans the commit of a decided LWT: its replicas, and the acknowledgements that the client waits for.
     pub(crate) fn plan_commit(
         &self,
         metadata: &Metadata,
@@ -388,8 +391,9 @@ impl<W: World> Writer<W> {
         WritePlan::new(level, strategy, &replicas, datacenter, is_up)
     }
 
-    /// Brings a decided change to all replicas, those that are down as a hint; its rows were read at `since_millis`. Nothing can
-    /// refuse it any more; gives whether its level can still be reached.
+    /// Delivers a decided LWT to all replicas, with hints for those that are down. Its rows were read at
+    /// `since_millis`, and it can no longer be rejected. Also returns whether its consistency level can still
+    /// be reached.
     pub(crate) fn write_decided(
         &self,
         request: &WriteRequest,
@@ -416,8 +420,8 @@ impl<W: World> Writer<W> {
         Ok((Running::begin(self, request, planned), is_level_up))
     }
 
-    /// Brings what came of a planned increment, which this node has counted, to the other replicas. It is too late
-    /// to refuse it: whoever is refused asks again.
+    /// Replicates the result of an increment that this node has applied. It is too late to reject it, because
+    /// a rejected client would retry.
     pub(crate) async fn write_counted(
         &self,
         request: &WriteRequest,
@@ -436,7 +440,7 @@ impl<W: World> Writer<W> {
         self.write_as_planned(request, planned).await.0
     }
 
-    /// When a step is done, for the receipt.
+    /// Returns the time since the start of the request, or zero if no receipt is wanted.
     fn since(&self, request: &WriteRequest) -> Duration {
         if request.wants_receipt {
             self.now().since(request.started)
@@ -446,29 +450,29 @@ impl<W: World> Writer<W> {
     }
 }
 
-/// Who was proposed a change that is decided by now, and what each answers.
+/// The replicas to which a now decided change was proposed, each with its pending reply.
 pub(crate) type Accepting = BTreeMap<HostId, Shared<BoxFuture<'static, Option<ProposeReply>>>>;
 
-/// How a write comes to its replicas.
+/// The way in which a write reaches its replicas.
 #[derive(Clone)]
 enum WriteKind {
-    /// It is decided: whoever accepts it has it.
+    /// A decided LWT. A replica that accepts the proposal has also applied it.
     Decided(Arc<Accepting>),
-    /// From a client.
+    /// A client's write.
     New,
-    /// It was made a while ago: each replica judges whether it comes too late.
+    /// A late write. Each replica checks whether it is too old.
     Late,
-    /// This node has it already.
+    /// A counter update that this node has already applied.
     Counted,
 }
 
-/// One write in progress. Those who carry it out refer to it, and tell it what became of that: it goes on until each replica
-/// has the write or a hint, whether somebody waits or not.
+/// A write in progress. The callbacks of its replicas own and advance it. It continues until each replica has
+/// the write or a hint, whether or not a client waits.
 pub(crate) struct Running<W: World> {
     writer: Writer<W>,
     work: PendingHint,
     kind: WriteKind,
-    /// Of its plan.
+    /// The epoch of the plan.
     epoch: Epoch,
     started: Monotonic,
     deadline: Deadline,
@@ -478,16 +482,17 @@ pub(crate) struct Running<W: World> {
 
 struct Progress {
     machine: Write,
-    /// For the client, until it is taken.
+    /// The result, until the caller takes it.
     answer: Option<Result<(), Unanswered>>,
-    /// For the receipt: how many replicas had acknowledged by then, and what each had done.
+    /// The number of acknowledgements and the state of each replica when the result was known, for the
+    /// receipt.
     when_answered: (u32, Vec<ReplicaReceipt>),
-    /// Who waits for the answer, or later for the end.
+    /// The waker of the task that waits for the result, or later for completion.
     waiting: Option<Waker>,
 }
 
 impl<W: World> Running<W> {
-    // W5 carry out: every live replica gets the same bytes.
+    // W5 Send the same bytes to every live replica.
     fn begin(writer: &Writer<W>, request: &WriteRequest, planned: Planned) -> Arc<Self> {
         let (machine, effects) = Write::new(planned.plan, request.write_type);
         let running = Arc::new(Self {
@@ -511,12 +516,13 @@ impl<W: World> Running<W> {
         running
     }
 
-    /// Whoever panicked with it has answered nobody: going on is better.
+    /// Locks the state. Poisoning is ignored, because continuing is better than leaving the request
+    /// unanswered.
     fn lock(&self) -> MutexGuard<'_, Progress> {
         self.progress.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    // W4 coordinate: count, time out, decide hints.
+    // W4 Count acknowledgements, enforce the timeout and decide on hints.
     fn on_input(self: &Arc<Self>, input: Input) {
         let elapsed = self.writer.now().since(self.started);
         let mut progress = self.lock();
@@ -524,7 +530,7 @@ impl<W: World> Running<W> {
         self.execute_effects(progress, effects, None);
     }
 
-    /// Does what the machine decided. `own` is for this node's engine.
+    /// Executes the effects of the state machine. `own` is the mutation for the local replica.
     fn execute_effects(
         self: &Arc<Self>,
         mut progress: MutexGuard<'_, Progress>,
@@ -550,14 +556,14 @@ impl<W: World> Running<W> {
         let machine = &progress.machine;
         let is_over = machine.is_over();
         if is_over && !machine.is_answered() {
-            // ANY, and not even a hint was stored.
+            // The level is `ANY`, and not even a hint was stored.
             progress.answer = Some(Err(Unanswered::Failed(machine.timeout())));
         }
-        // Whoever looks for something else looks again.
+        // A waiter with a different condition checks it and waits again.
         let is_news =
             is_over || progress.answer.is_some() || matches!(self.kind, WriteKind::Decided(_));
         let waiting = is_news.then(|| progress.waiting.take()).flatten();
-        // Whoever is asked may answer at once.
+        // Unlock first, because a callback may run immediately.
         drop(progress);
         if let Some(waiting) = waiting {
             waiting.wake();
@@ -585,7 +591,7 @@ impl<W: World> Running<W> {
                 if reply.await == Some(ProposeReply::Accept) {
                     running.on_input(Input::Acknowledged(host));
                 } else {
-                    // What is decided is applied, whatever else was promised.
+                    // A decided change must be applied, whatever the replica has promised since.
                     running.send_late(host);
                 }
             });
@@ -601,7 +607,8 @@ impl<W: World> Running<W> {
                     .replica()
                     .apply_here_then(own, Room::Everything, move |applied| {
                         sent(match applied {
-                            // It was decided before its table was truncated: nothing is left of it.
+                            // The change was decided before its table was truncated, so nothing of it
+                            // remains.
                             Ok(()) | Err(EngineError::Stale(_)) => Ok(()),
                             Err(failure) => Err(failure.into()),
                         });
@@ -618,7 +625,7 @@ impl<W: World> Running<W> {
         }
     }
 
-    /// Has the replica judge whether it comes too late, or after a truncation.
+    /// Sends the mutation as a late write, so that the replica checks its age and any truncation.
     fn send_late(self: &Arc<Self>, host: HostId) {
         let (running, work) = (Arc::clone(self), &self.work);
         let mutation = work.mutation.clone();
@@ -631,7 +638,8 @@ impl<W: World> Running<W> {
         self.writer.world().spawn(async move {
             let mut outcome = sent.await;
             if let (WriteKind::Decided(_), Err(failure)) = (&running.kind, &mut outcome) {
-                // It is not planned again: the others may be enough, and this replica's hint goes wherever it must.
+                // A decided change is not planned again. The other replicas may suffice, and the hint is
+                // routed to the current replicas.
                 failure.is_stale = false;
             }
             running.on_input(input_for(host, outcome));
@@ -656,7 +664,7 @@ impl<W: World> Running<W> {
             .spawn(async move { running.on_input(kept.await) });
     }
 
-    /// What is written.
+    /// Decodes the mutation.
     fn mutation(&self) -> Result<Mutation, RequestError> {
         Mutation::decode(self.work.mutation.clone())
             .map_err(|damage| RequestError::Server(damage.to_string()))
@@ -667,26 +675,26 @@ impl<W: World> Running<W> {
         self.until(|progress| progress.answer.take()).await
     }
 
-    /// Waits until this node has it, or has failed.
+    /// Waits until the local replica has applied the write or failed.
     pub(crate) async fn done_locally(&self) {
         let me = self.writer.me();
         self.until(|progress| progress.machine.is_done_with(me).then_some(()))
             .await;
     }
 
-    /// The replicas that have it by now.
+    /// Returns the replicas that have acknowledged the write so far.
     pub(crate) fn holders(&self) -> Vec<HostId> {
         let receipts = self.lock().machine.replica_receipts().into_iter();
         let holders = receipts.filter(|one| one.answer == Some(Answer::Acknowledged));
         holders.map(|one| one.replica.host_id).collect()
     }
 
-    /// How many its client waits for.
+    /// Returns the number of acknowledgements that the client waits for.
     pub(crate) fn block_for(&self) -> u32 {
         self.lock().machine.block_for().total()
     }
 
-    /// Waits until each replica has acknowledged or its hint is stored. Gives whether the write is settled.
+    /// Waits until each replica has acknowledged or has a stored hint. Returns whether the write is settled.
     pub(crate) async fn settled(&self) -> bool {
         let settled = |progress: &mut Progress| {
             let machine = &progress.machine;
@@ -695,7 +703,7 @@ impl<W: World> Running<W> {
         self.until(settled).await
     }
 
-    /// For one at a time.
+    /// Waits until `look` returns a value. Only one task may wait at a time.
     fn until<T>(
         &self,
         mut look: impl FnMut(&mut Progress) -> Option<T>,
@@ -718,8 +726,8 @@ impl<W: World> InProgress for Running<W> {
             (machine.is_over(), machine.is_answered())
         };
         let has_client = !is_answered && !matches!(self.kind, WriteKind::Late);
-        // Late replicas have their time from whoever asks them, and this node's own log takes as long as it takes. When the
-        // node stops, whoever still owes an answer gets its hint at once.
+        // Calls to peers have their own timeouts, and the local commit log has none. When the node stops,
+        // every replica that has not replied gets a hint at once.
         let is_due = if has_client {
             self.deadline.0 <= now
         } else {
@@ -732,7 +740,7 @@ impl<W: World> InProgress for Running<W> {
     }
 }
 
-/// What became of a write at one replica.
+/// Converts the outcome at one replica to an input of the state machine.
 fn input_for(host: HostId, outcome: Result<(), PeerFailure>) -> Input {
     match outcome {
         Ok(()) => Input::Acknowledged(host),
@@ -741,7 +749,7 @@ fn input_for(host: HostId, outcome: Result<(), PeerFailure>) -> Input {
     }
 }
 
-/// The receipt of all writes of a request, or the first error.
+/// Returns the combined receipt of all writes of a request, or the first error.
 pub(crate) fn sum_up(
     request: &WriteRequest,
     outcomes: Vec<Result<Option<Receipt>, RequestError>>,
@@ -751,7 +759,7 @@ pub(crate) fn sum_up(
     Ok(summed.or_else(|| request.wants_receipt.then(|| empty_receipt(request))))
 }
 
-/// A batch that changes nothing.
+/// Returns the receipt of a batch that changes nothing.
 fn empty_receipt(request: &WriteRequest) -> Receipt {
     Receipt {
         epoch: request.metadata.epoch,

@@ -1,11 +1,15 @@
-//! Nodes whose names outlive their disks, as pods' do: whose place an empty one takes, and when one that has left may be emptied.
+//! Decides when the data directory of a node that has left the cluster may be erased.
+//!
+//! This matters where hostnames outlive disks, as with Kubernetes pods. There, an empty node may also replace the
+//! member with the same name, which `node/startup.rs` decides.
 //!
 //! # Invariants
 //!
-//! * **NS1** A node may start anew only when the others have all that it had: it has left by itself or never owned a range, and
-//!   its hints and batches are delivered. A node that was taken for dead, or that was cut off while it left and may have
-//!   been given up, can hold the only copy of a write.
-//! * **NS2** Nobody is replaced unasked whose disk may hold the only copy of what a quorum has acknowledged.
+//! * **NS1** A node may start with an erased directory only if the others have all of its data: it left voluntarily or
+//!   never owned a range, and its hints and batches are delivered. A node that was declared dead, or that was cut off
+//!   while leaving and may have been given up, can hold the only copy of a write.
+//! * **NS2** No node is replaced automatically if its disk may hold the only copy of a write that a quorum
+//!   acknowledged.
 
 use crate::World;
 use crate::context::NodeContext;
@@ -20,11 +24,11 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::Mutex;
 
-/// The blob that says how far a node is on its way out:
+/// The blob that records the stage of this node's departure.
 const LEAVING_BLOB: &str = "leaving";
-/// others have its ranges,
+/// The stage in which other nodes have taken over the ranges.
 const HANDED_OVER: &[u8] = b"handed over";
-/// and it owes them nothing.
+/// The stage in which all hints and batches are delivered too.
 const RETIRED: &[u8] = b"retired";
 
 /// Tracks whether a leaving node was out of contact for so long that the movement may have ended without it.
@@ -44,17 +48,17 @@ impl Departure {
     }
 }
 
-/// Whether a node's small files say that nothing in its data directory is needed any more (**NS1**).
+/// Returns whether a node's blobs show that its data directory is no longer needed (**NS1**).
 pub fn may_start_anew(load_blob: impl Fn(&str) -> Result<Option<Bytes>, String>) -> bool {
     load_blob(LEAVING_BLOB).is_ok_and(|said| said.as_deref() == Some(RETIRED))
 }
 
-/// Whether one entry ends the movement with which a node leaves, alive, or gives up its join.
+/// Returns whether the next entry completes the departure of a live node, or cancels its join.
 fn has_handed_over(host: HostId, before: &Metadata, after: &Metadata) -> bool {
     let state = |metadata: &Metadata| metadata.nodes.get(&host).map(|node| node.state);
     let is_alive = || match &before.movement {
         Some(movement) => !movement.dead.contains(&host),
-        // Where nothing has to move, a movement ends with the entry that begins it.
+        // If no data has to move, the entry that starts a movement also ends it.
         None => before.keyspaces.values().all(|keyspace| {
             let mut ranges = before.replica_ranges(keyspace).into_iter();
             keyspace.tables.is_empty() || !ranges.any(|(_, set)| set.contains(host))
@@ -95,9 +99,10 @@ impl<W: World> DepartureTracker<W> {
         &self.0
     }
 
-    /// Before a state is taken into use: writes down if this node has left by itself with it.
+    /// Records durably that this node has left voluntarily, if `after` says so. Called before `after` is
+    /// published.
     pub(crate) async fn note_handing_over(&self, before: &Metadata, after: &Metadata) {
-        // Who hears of it while it starts was not there.
+        // A node that learns of its departure during startup was absent when it happened.
         let owned = before
             .nodes
             .get(&self.me())
@@ -131,7 +136,8 @@ impl<W: World> DepartureTracker<W> {
         departure.was_cut_off
     }
 
-    /// This node has left and owes nothing: writes down if it may start anew.
+    /// Records that the data directory may be erased, if this node left voluntarily. Called once its hints
+    /// and batches are delivered.
     pub(crate) async fn note_retired(&self) {
         if matches!(self.world().load_blob(LEAVING_BLOB), Ok(Some(_))) {
             self.note_leaving(RETIRED).await;

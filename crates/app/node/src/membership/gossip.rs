@@ -1,4 +1,4 @@
-//! The gossip's driver: a round each interval, and messages as they come.
+//! Runs the gossip state machine: a round at each interval, and incoming messages as they arrive.
 
 use crate::Condition;
 use crate::World;
@@ -31,11 +31,11 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// Between two rounds while a node that starts looks for its peers.
+/// The interval between rounds while a starting node looks for its peers.
 pub(crate) const STARTUP_GOSSIP_INTERVAL: Duration = Duration::from_millis(50);
-/// The blob with the generation of this node's last life.
+/// The blob with the generation of this node's latest run.
 pub(crate) const GENERATION_BLOB: &str = "generation";
-/// Nodes that are named at most: where more are down there are other worries.
+/// The maximum number of nodes in the gossiped list of peers that have missed writes.
 const MISSED_MAX: usize = 64;
 
 /// The pause before another attempt to register this node's addresses.
@@ -115,7 +115,7 @@ impl<W: World> Gossiper<W> {
         &self.0.was_called
     }
 
-    /// A round each interval, for ever.
+    /// Runs a gossip round at each interval until the node stops.
     pub(crate) async fn gossip_rounds(self) {
         loop {
             self.gossip_round();
@@ -123,8 +123,8 @@ impl<W: World> Gossiper<W> {
         }
     }
 
-    /// Gossips until every node that the metadata knows is up, so that a node that serves its first
-    /// request knows whom to ask; nodes that are really down are waited for only so long.
+    /// Gossips until every member is up, so that the first request finds its replicas. The wait is limited,
+    /// because some members may really be down.
     pub(crate) async fn wait_for_gossip(&self) {
         let ends = self
             .now()
@@ -142,8 +142,8 @@ impl<W: World> Gossiper<W> {
         }
     }
 
-    /// Whom to ask when nobody is known to be up: after a restart the nodes that the metadata names,
-    /// since this node may be its own only seed.
+    /// Returns the seeds. If no peer is up, as after a restart, adds all members, because this node may be
+    /// its own only seed.
     fn gossip_seeds(&self) -> Vec<Endpoint> {
         let mut seeds = self.config().seeds.clone();
         if !self.gossip().peers().any(|(_, _, verdict)| verdict.up) {
@@ -173,7 +173,7 @@ impl<W: World> Gossiper<W> {
         self.execute_gossip_effects(effects, None);
     }
 
-    /// A message came from the peer `host` that is reached at `from`.
+    /// Handles a gossip message from the peer `host` at the address `from`.
     pub(crate) fn receive_gossip(
         &self,
         host: HostId,
@@ -182,7 +182,8 @@ impl<W: World> Gossiper<W> {
         message: Message,
     ) {
         self.observe_peer_clock(host, Some(wall_micros));
-        // Answers go to the address that this node names, other words to wherever it was heard of.
+        // Replies go to the address that this node advertises. Other messages go to any address at which it
+        // was seen.
         if message == Message::Echo {
             // The peer had this node marked as down.
             self.inner().listener.may_have_missed_writes(self);
@@ -200,13 +201,13 @@ impl<W: World> Gossiper<W> {
         self.execute_gossip_effects(effects, Some((host, from)));
     }
 
-    /// A connection to whoever is reached at `at` broke, or was refused.
+    /// Reports that a connection to the node at `at` broke or was refused.
     pub(crate) fn doubt(&self, at: &Endpoint, is_refused: bool) {
         let effects = self.gossip().doubt(self.now(), at, is_refused);
         self.execute_gossip_effects(effects, None);
     }
 
-    /// Tells the peers that this node stops.
+    /// Announces to the peers that this node is stopping.
     pub(crate) fn gossip_shutdown(&self) {
         let effects = self.gossip().shut_down();
         self.execute_gossip_effects(effects, None);
@@ -237,7 +238,7 @@ impl<W: World> Gossiper<W> {
                         wall_micros: self.world().unix_micros(),
                         message,
                     };
-                    // Gossip finds out who is there.
+                    // The host id is left open, because gossip discovers which node is at an address.
                     self.world()
                         .send(&self.destination_at(to), self.standing(), request);
                 }
@@ -280,8 +281,8 @@ impl<W: World> Gossiper<W> {
         }
     }
 
-    /// Takes over what gossip thinks of a peer now. Two threads may carry out effects side by side,
-    /// so the verdict is read anew, under the gossip's lock.
+    /// Copies gossip's verdict on a peer to the liveness table. Two threads may execute effects concurrently,
+    /// so the verdict is read again under the gossip lock.
     fn update_peer_liveness(&self, host: HostId) {
         let (news, up) = {
             let gossip = self.gossip();
@@ -381,7 +382,7 @@ impl<W: World> Gossiper<W> {
         self.publish_conditions();
     }
 
-    /// Tells the peers who misses something by this node's account.
+    /// Gossips the nodes that this node considers down or holds hints for.
     fn publish_missed_peers(&self) {
         let backlogs = self.engine().hint_summary().into_iter();
         let backlogs = backlogs.filter(|backlog| backlog.hints > 0);
@@ -393,19 +394,18 @@ impl<W: World> Gossiper<W> {
         let missed: Vec<String> = missed.map(HostId::to_string).collect();
         let mut gossip = self.gossip();
         let mine = gossip.endpoint(self.me());
-        // As long as there was nothing to say, messages are shorter without it.
+        // Omit the value until there is something to report, which keeps messages short.
         let has_said = mine.is_some_and(|mine| mine.value(ApplicationState::Missed).is_some());
         if has_said || !missed.is_empty() {
             gossip.set(ApplicationState::Missed, missed.join(" "));
         }
     }
 
-    /// Tells the cluster where this node is reached now, and which build it runs, until that is
-    /// written down.
+    /// Registers this node's addresses and build in the metadata, retrying until that is committed.
     pub(crate) async fn announce_addresses(self) {
         loop {
             let identity = self.identity();
-            // It has started where it stands; that may have changed since.
+            // The rack was checked at startup, but may have been changed in the metadata since.
             let metadata = self.current_metadata();
             let rack = metadata.nodes.get(&self.me()).map(|node| &node.rack);
             let is_same = |now: &Metadata| now.nodes.get(&self.me()).map(|node| &node.rack) == rack;

@@ -1,16 +1,15 @@
-//! The metadata log's driver: answering proposers, following the log, keeping it on disk. Proposing
-//! is `propose.rs`.
+//! The metadata log: this node's roles as acceptor and learner, and the log's storage. `propose.rs` has the proposer.
 //!
 //! # Invariants
 //!
-//! * **ML1** Nothing is promised, accepted or applied here before its record is durable.
-//! * **ML2** Entries are applied in order, each exactly once; the state after them is published as
-//!   one immutable snapshot.
-//! * **ML3** What cannot be applied here is neither accepted nor learned: no start finds a log that it
-//!   must refuse.
-//! * **ML4** What could not be made durable has not happened: the next try begins where this one did.
+//! * **ML1** Nothing is promised, accepted or applied before its record is durable.
+//! * **ML2** Entries are applied in order, each exactly once. The resulting state is published as one immutable
+//!   snapshot.
+//! * **ML3** An entry that cannot be applied is neither accepted nor learned, so startup never finds a log that it must
+//!   reject.
+//! * **ML4** A change that could not be made durable has no effect: the next attempt starts from the same state.
 //!
-//! `records.rs` is what lies on disk; `legacy.rs` reads the oldest format, and `format.rs` detects newer ones.
+//! `records.rs` defines the disk format, `legacy.rs` reads the oldest format, and `format.rs` detects newer ones.
 
 mod describe;
 mod format;
@@ -73,26 +72,26 @@ use uuid::Uuid;
 
 /// The blob with the log's records.
 const LOG_BLOB: &str = "metadata-log";
-/// The blob with the state that older entries led to.
+/// The blob with the snapshot that replaces older entries.
 const STATE_BLOB: &str = "metadata-state";
-/// Entries kept before older ones are folded into the state.
+/// The number of entries that are kept when older ones are replaced by a snapshot.
 const ENTRIES_MAX: u64 = 256;
 /// The timeout of a Paxos round. A proposer lengthens it after each round that times out.
 const ROUND_TIMEOUT: Duration = Duration::from_secs(1);
-/// Entries fetched at once.
+/// The maximum number of entries fetched per request.
 const FETCH_COUNT_MAX: u32 = 256;
-/// After entries that a peer has could not be fetched.
+/// The pause after entries could not be fetched from a peer.
 const FETCH_RETRY_PAUSE: Duration = Duration::from_millis(250);
-/// After the engine had no room for a new table.
+/// The pause after the engine failed to apply a metadata change, for example for lack of disk space.
 pub(crate) const ENGINE_RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// Why a transformation did not become an entry of the log.
+/// The reason why a transformation was not committed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CommitError {
-    /// The state does not allow it. Nothing was written.
+    /// The transformation is invalid in the current state. Nothing was written.
     #[error(transparent)]
     Refused(#[from] Refused),
-    /// Too few metadata replicas answered in time. It may still become an entry.
+    /// Too few metadata replicas replied in time. The transformation may still be committed.
     #[error(
         "the metadata log has no majority: {answered} of the {needed} required metadata replicas \
          responded; start the metadata replicas that are down, or see `quorate admin recover \
@@ -104,18 +103,18 @@ pub enum CommitError {
         /// Replicas needed.
         needed: u32,
     },
-    /// Others were made or tried until its time was up. It may still become an entry.
+    /// Concurrent proposals used up the timeout. The transformation may still be committed.
     #[error(
         "the change timed out because of concurrent schema or topology changes; it may still be applied"
     )]
     Overtaken,
-    /// This node's disk failed. It may work again.
+    /// A write to this node's disk failed. A retry may succeed.
     #[error("the metadata log cannot be written: {0}")]
     Disk(String),
-    /// The entry cannot be one of this node's log.
+    /// The entry is not valid for this node's log.
     #[error("{0}")]
     Entry(String),
-    /// This node has lost what it promised for some slots, and leaves them to the others.
+    /// This node has lost its promises for some slots, and does not vote on them.
     #[error(
         "this node does not vote on metadata changes until the other nodes have committed entry {until} of the metadata log"
     )]
@@ -143,21 +142,22 @@ impl From<CommitError> for RequestError {
     }
 }
 
-/// What the log's driver keeps.
+/// The local copy of the metadata log, and the state for proposing and fetching entries.
 #[derive(Debug)]
 pub(crate) struct MetadataLog {
     state: Mutex<LogState>,
-    /// Held by the one change that this node proposes: two would only overtake each other.
+    /// Held while this node proposes a change. Two local proposals would only preempt each other.
     turn: Mutex<()>,
-    /// The largest epoch heard of, and whether somebody is fetching up to it.
+    /// The largest epoch observed. `fetching` is set while a task catches up with it.
     heard: AtomicU64,
     fetching: AtomicBool,
-    /// Tells that a newer state is in use, or could not be had.
+    /// Notified when a new epoch is published, or when fetching one has failed.
     pub(crate) moved: Notify,
 }
 
 impl MetadataLog {
-    /// Holds the log: no other state is taken into use meanwhile. On a task of its own, as whatever waits for it.
+    /// Locks the log, so that no epoch is published meanwhile. Like every user of this lock, the caller must
+    /// run on its own task.
     pub(crate) async fn hold(&self) -> impl Sized {
         self.state.lock().await
     }
@@ -166,16 +166,16 @@ impl MetadataLog {
 #[derive(Debug)]
 struct LogState {
     log: SlotLog,
-    /// What the disk holds.
+    /// The contents of the log file.
     records: LogFile,
-    /// Entries that this process applied lately, by their id, with what they changed.
+    /// The entries that this process applied recently, by id, with their changes.
     applied: BTreeMap<Uuid, (Epoch, Change)>,
 }
 
-/// The tables that a node's small files speak of: what its engine is opened with.
+/// Returns the tables in a node's stored metadata, with which its engine is opened.
 ///
 /// # Errors
-/// Damage, in words.
+/// A description of the corruption.
 pub fn recorded_tables(
     load_blob: impl Fn(&str) -> Result<Option<Bytes>, String>,
 ) -> Result<Vec<Arc<TableSchema>>, String> {
@@ -192,7 +192,7 @@ pub fn recorded_metadata(
     recover(load_blob, "").map(|(metadata, _)| metadata)
 }
 
-/// The tables an engine holds: the users', and those that each node keeps for itself.
+/// Returns the tables that an engine holds: user tables and node-local system tables.
 pub(crate) fn engine_tables(metadata: &Metadata) -> Vec<Arc<TableSchema>> {
     let users = metadata
         .keyspaces
@@ -201,15 +201,15 @@ pub(crate) fn engine_tables(metadata: &Metadata) -> Vec<Arc<TableSchema>> {
     users.chain(system_tables()).collect()
 }
 
-/// Whether a node's small files remember a cluster. What is damaged does.
+/// Returns whether a node's stored metadata belongs to a cluster. Corrupt metadata is assumed to.
 pub fn knows_cluster(load_blob: impl Fn(&str) -> Result<Option<Bytes>, String>) -> bool {
     recover(load_blob, "").map_or(true, |(metadata, _)| metadata.epoch != Epoch::NONE)
 }
 
-/// Reads the log and the state it leads to.
+/// Reads the log and replays it.
 ///
 /// # Errors
-/// Damage, in words, and the way out.
+/// A description of the corruption and of how to recover from it.
 pub(crate) fn recover(
     load_blob: impl Fn(&str) -> Result<Option<Bytes>, String>,
     cluster_name: &str,
@@ -236,7 +236,7 @@ fn read_files(
         None => LogFile::default(),
     };
     let mut log = records.log().map_err(|error| error.to_string())?;
-    // A crash between the two files of a snapshot: the state is durable, the log's floor is not.
+    // After a crash between the two writes of a snapshot, the state is durable but the log's floor is not.
     let jump = log.install_snapshot(metadata.epoch);
     if let Some(floor) = jump.record() {
         records.note(floor.clone());
@@ -267,8 +267,8 @@ fn read_files(
     Ok((metadata, log))
 }
 
-/// The state after an entry, what it changed, and the entry's id. The proposer of an entry applied it
-/// to this very state: it is refused here only when it is of another cluster or a newer build.
+/// Applies an entry, and returns the new state, the change and the entry's id. The proposer applied the entry
+/// to the same state, so it fails here only if it comes from another cluster or a newer build.
 fn apply(metadata: &Metadata, entry: &[u8]) -> Result<(Metadata, Change, Uuid), String> {
     let epoch = metadata.epoch.next();
     let refused = |why: String| format!("cannot apply entry {epoch} of the metadata log: {why}");
@@ -411,7 +411,7 @@ impl<W: World> MetadataService<W> {
         Ok(answer.once_durable())
     }
 
-    /// Makes a changed log durable, then takes it into use (**ML4**).
+    /// Persists a changed log, and only then makes it current (**ML4**).
     async fn persist(
         &self,
         state: &mut LogState,
@@ -429,7 +429,7 @@ impl<W: World> MetadataService<W> {
         Ok(())
     }
 
-    /// Takes the state after an entry that was just learned into use, in order (**ML2**).
+    /// Publishes the state after an entry that was just learned (**ML2**).
     async fn follow(&self, state: &mut LogState, metadata: Metadata, change: Change, id: Uuid) {
         assert!(
             metadata.epoch == state.log.last(),
@@ -452,7 +452,7 @@ impl<W: World> MetadataService<W> {
         self.publish(metadata).await;
     }
 
-    /// Writes the state down and forgets old entries.
+    /// Writes a snapshot and removes old entries.
     async fn fold(&self, state: &mut LogState, metadata: &Metadata) -> Result<(), CommitError> {
         self.persist_state(metadata.encode()).await?;
         let mut log = state.log.clone();
@@ -468,11 +468,11 @@ impl<W: World> MetadataService<W> {
         written.map_err(CommitError::Disk)
     }
 
-    /// Tries again until the engine has room for all tables.
+    /// Retries until the engine has created all tables.
     async fn retry_engine_schema(self) {
         loop {
             self.world().sleep(ENGINE_RETRY_PAUSE).await;
-            // Under the log's lock: a schema that changes meanwhile must not be overtaken by this one.
+            // Hold the log's lock, so that this schema cannot overwrite a newer one.
             let _state = self.inner().log.state.lock().await;
             if self.apply_schema_to_engine(&self.current_metadata()).await {
                 return;
@@ -480,19 +480,20 @@ impl<W: World> MetadataService<W> {
         }
     }
 
-    /// The encoded state, for a node that has none or fell too far behind.
+    /// Returns the encoded state, for a node that has none or is too far behind.
     pub(crate) fn metadata_snapshot(&self) -> PeerReply {
         let metadata = self.current_metadata();
         let known = metadata.epoch != Epoch::NONE;
         PeerReply::MetadataSnapshot(known.then(|| metadata.encode()))
     }
 
-    /// Takes over the state that a peer sent, when it is newer.
+    /// Installs a snapshot from a peer if it is newer than the local state.
     pub(crate) async fn install_snapshot(&self, bytes: &Bytes) -> Result<(), CommitError> {
         self.install_state(bytes, None).await
     }
 
-    /// Takes over a newer state; one that was made from that of an epoch, only as long as this is the last one.
+    /// Installs a newer state. If it was derived from the epoch `made_from`, that must still be the latest
+    /// epoch.
     async fn install_state(
         &self,
         bytes: &Bytes,
@@ -530,7 +531,7 @@ impl<W: World> MetadataService<W> {
         Ok(())
     }
 
-    /// A peer is at this epoch: when that is news, whatever lacks here is fetched from it.
+    /// Starts fetching the missing entries from a peer, if its epoch is newer than this node's.
     pub(crate) fn observe_epoch(&self, from: HostId, epoch: Epoch) {
         let log = &self.inner().log;
         if epoch <= self.epoch() || from == self.me() {
@@ -545,23 +546,25 @@ impl<W: World> MetadataService<W> {
             service.catch_up_with(from).await;
             let is_behind = service.epoch() < epoch;
             if is_behind {
-                // It could not be had, or not be applied: every message will say so again.
+                // The entries could not be fetched or applied. Pause, because every message would trigger
+                // another attempt.
                 service.world().sleep(FETCH_RETRY_PAUSE).await;
             }
             service.inner().log.fetching.store(false, Ordering::Release);
             if is_behind {
-                // Whoever waits may know another peer.
+                // A waiter may know another peer to fetch from.
                 service.inner().log.moved.notify_waiters();
             }
         });
     }
 
-    /// Waits until this node knows `epoch`, as the node `from` does, for no longer than that may take. Gives whether it does.
+    /// Waits, for a limited time, until this node has caught up with the `epoch` of the peer `from`. Returns
+    /// whether it has.
     pub(crate) async fn follow_to(&self, from: HostId, epoch: Epoch) -> bool {
         self.follow_within(from, epoch, Duration::ZERO).await
     }
 
-    /// As [`Self::follow_to`], but waits for `patience` if that is longer.
+    /// Like [`Self::follow_to`], but waits for `timeout` if that is longer.
     async fn follow_within(&self, from: HostId, epoch: Epoch, timeout: Duration) -> bool {
         let mut late = pin!(self.world().sleep(ROUND_TIMEOUT.max(timeout)));
         loop {
@@ -576,7 +579,7 @@ impl<W: World> MetadataService<W> {
         }
     }
 
-    /// Fetches from a peer the entries that lack here.
+    /// Fetches the missing entries from a peer.
     async fn catch_up_with(&self, from: HostId) {
         let service = self.clone();
         self.on_own_task(async move { service.fetch_missing(from).await })
@@ -635,8 +638,8 @@ impl<W: World> MetadataService<W> {
             .map(|_| ())
     }
 
-    /// Takes a newer state of the cluster into use; the caller holds the metadata log. Engine first:
-    /// who sees the new epoch may write to its tables, and finds no row that was truncated.
+    /// Publishes newer metadata. The caller must hold the log's lock. The engine is updated first, so a
+    /// request that sees the new epoch can write to its tables and finds no truncated rows.
     pub(crate) async fn publish(&self, metadata: Metadata) {
         let known = self.current_metadata();
         let has_truncated = metadata.truncated() > known.truncated();
@@ -676,7 +679,8 @@ impl<W: World> MetadataService<W> {
         followed.is_ok()
     }
 
-    /// Before anything is done that a peer has planned: this node must know the state of that plan.
+    /// Waits until this node knows the epoch at which a peer planned a request. This must precede executing
+    /// the request.
     pub(crate) async fn wait_for_plan_epoch(
         &self,
         from: HostId,
@@ -685,7 +689,7 @@ impl<W: World> MetadataService<W> {
         if epoch <= self.epoch() {
             return Ok(());
         }
-        // No client is kept by this: the peer gives up when its request's time is over.
+        // This delays no client: the coordinator gives up at its own deadline.
         let timeout = self.config().request_timeout() / 2;
         if Box::pin(self.follow_within(from, epoch, timeout)).await {
             return Ok(());
@@ -759,7 +763,7 @@ mod tests {
         })
     }
 
-    /// The state after the founding of cluster 7 and `keyspaces` more entries, with its log.
+    /// Returns the states and the log of cluster 7 after its creation and `keyspaces` more entries.
     fn states(keyspaces: u64) -> (Vec<Metadata>, Vec<Record>) {
         let mut state = Metadata::empty("test");
         let (mut states, mut records) = (Vec::new(), Vec::new());

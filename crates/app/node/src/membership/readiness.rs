@@ -1,6 +1,7 @@
-//! Whether another node may be stopped as far as this one is concerned: tools that restart one node after the other wait for it.
+//! Readiness: whether this node has recovered far enough that another one may be stopped. Rolling restarts wait for it.
 //!
-//! Each node gossips whom it takes for down or keeps writes for. One that has been started is ready when no live peer names it.
+//! Each node gossips the peers that it considers down or holds hints for. A started node is ready when no live peer
+//! lists it.
 
 use crate::Condition;
 use crate::World;
@@ -17,18 +18,19 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// After this a node that serves is ready whatever its peers say: one of them may be wrong for ever.
+/// After this time a serving node is ready regardless of its peers, one of which could be wrong forever.
 const READINESS_TIMEOUT: Duration = Duration::from_mins(1);
-/// One that reaches nobody waits for longer: what is wrong with it, a certificate for instance, would be wrong with the next one.
+/// The longer wait of a node that reaches no peer. Its problem, such as a bad certificate, would also affect
+/// the next node to be restarted.
 const ISOLATION_TIMEOUT: Duration = Duration::from_mins(10);
-/// In so many rounds of the gossip every peer has heard of a start, and said what it thinks.
+/// The number of gossip rounds within which every peer has learned of a start and has published its view.
 const ROUNDS_HEARD: u32 = 4;
 
-/// What is remembered of it.
+/// The state of the readiness check.
 #[derive(Debug, Default)]
 pub(crate) struct Readiness {
     serves_since: OnceLock<Monotonic>,
-    /// It stays so: what happens to its peers later is no reason to send nobody here.
+    /// Stays set: later problems of peers are no reason to route clients away from this node.
     was_ready: AtomicBool,
     ends: AtomicBool,
 }
@@ -79,10 +81,10 @@ impl<W: World> ReadinessProbe<W> {
         self.inner().readiness.serves(self.now());
     }
 
-    /// Whether another node may be stopped as far as this one is concerned.
+    /// Checks whether this node is ready, so that another node may be stopped.
     ///
     /// # Errors
-    /// Why not.
+    /// The reason why it is not ready.
     pub(crate) fn readiness(&self) -> Result<(), String> {
         let readiness = &self.inner().readiness;
         let fence = self.fence().cause();
@@ -133,8 +135,8 @@ impl<W: World> ReadinessProbe<W> {
         }
     }
 
-    /// Nobody new is to be sent here: peers tell their drivers, and whoever looks whether this node is ready finds out. What comes
-    /// even so is served.
+    /// Announces that this node is about to stop. Peers notify their drivers, and the readiness check fails.
+    /// Requests that still arrive are served.
     pub(crate) fn announce_end(&self) {
         self.inner().readiness.ends.store(true, Ordering::Relaxed);
         self.gossip()
@@ -143,13 +145,13 @@ impl<W: World> ReadinessProbe<W> {
         self.notify_change();
     }
 
-    /// Whether it is told to stop.
+    /// Returns whether this node has announced that it is about to stop.
     pub(crate) fn is_ending(&self) -> bool {
         self.inner().readiness.ends.load(Ordering::Relaxed)
     }
 
-    /// Why a node that has served for so long had better be waited for. Peers that are down are no reason: whoever distributes
-    /// clients needs this node all the more.
+    /// Returns the reason why a node that has served for `served` is not ready yet. Peers that are down are
+    /// no such reason, because load balancers then need this node all the more.
     fn is_early(&self, served: Duration) -> Option<String> {
         let (metadata, is_up) = (self.current_metadata(), self.liveness_check());
         let others = metadata.present_nodes();
@@ -171,7 +173,7 @@ impl<W: World> ReadinessProbe<W> {
         ))
     }
 
-    /// A live peer by whose account this node misses something.
+    /// Returns a live peer that considers this node down or holds hints for it.
     fn missed_by(&self) -> Option<HostId> {
         let me = self.me().to_string();
         let gossip = self.gossip();

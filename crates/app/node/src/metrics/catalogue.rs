@@ -1,25 +1,25 @@
-//! Every metric and every alert, once: what is counted here is what monitoring gets, what the documentation lists, what the
-//! dashboard shows and what alerts watch.
+//! The single definition of every metric and alert. The exported metrics, their documentation, the dashboard and the
+//! alert rules are all generated from it.
 
-/// What operators ask, and a metric answers.
+/// The operator's question that a metric answers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Question {
     /// Is the cluster healthy?
     Healthy,
     /// Are the replicas equal, and do requests get what they ask for?
     Consistent,
-    /// How much room is left?
+    /// How much capacity is left?
     Full,
-    /// How much is asked, and how fast is it answered?
+    /// What are the request rate and the latency?
     Slow,
     /// Why is it slow?
     Why,
-    /// What moves just now?
+    /// Which background operations are in progress?
     UnderWay,
 }
 
 impl Question {
-    /// In words.
+    /// Returns the question as text.
     pub const fn text(self) -> &'static str {
         match self {
             Self::Healthy => "Health",
@@ -32,19 +32,19 @@ impl Question {
     }
 }
 
-/// How a metric goes on.
+/// The Prometheus type of a metric.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// It only grows, from 0 at each start.
+    /// A value that only increases, from 0 at each start.
     Counter,
-    /// It is what it is now.
+    /// A current value.
     Gauge,
-    /// Durations in buckets, seconds.
+    /// Durations in seconds, counted in buckets.
     Histogram,
 }
 
 impl Kind {
-    /// As monitoring calls it.
+    /// Returns the name of the type in Prometheus.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Counter => "counter",
@@ -57,15 +57,15 @@ impl Kind {
 /// One metric.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Metric {
-    /// Its whole name.
+    /// The full name.
     pub name: &'static str,
-    /// How it goes on.
+    /// The Prometheus type.
     pub kind: Kind,
-    /// What its series differ in.
+    /// The names of the labels.
     pub labels: &'static [&'static str],
-    /// What it is there for.
+    /// The question that the metric answers.
     pub question: Question,
-    /// What it says, in a sentence.
+    /// A description in one sentence.
     pub help: &'static str,
 }
 
@@ -82,7 +82,7 @@ macro_rules! catalogue {
             };
         )*)*
 
-        /// All of them, by question.
+        /// All metrics, grouped by question.
         pub const CATALOGUE: &[Metric] = &[$($($id),*),*];
     };
 }
@@ -159,20 +159,20 @@ catalogue! {
     }
 }
 
-/// When somebody should look.
+/// An alert rule.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Alert {
-    /// Its name.
+    /// The name of the alert.
     pub name: &'static str,
-    /// What is the case then, in PromQL.
+    /// The condition, in PromQL.
     pub when: &'static str,
-    /// For how long it must be.
+    /// How long the condition must hold.
     pub lasting: &'static str,
-    /// Whether somebody is to be woken.
+    /// Whether the alert should page an operator.
     pub pages: bool,
-    /// What it means.
+    /// The meaning of the alert.
     pub meaning: &'static str,
-    /// The first thing to do.
+    /// The first action to take.
     pub cure: &'static str,
 }
 

@@ -1,4 +1,4 @@
-//! What is read of all metrics at once, as the text that Prometheus and its kin take (format 0.0.4).
+//! Formats the samples of one scrape in the Prometheus text format (version 0.0.4).
 
 use crate::metrics::catalogue::CATALOGUE;
 use crate::metrics::catalogue::Metric;
@@ -6,10 +6,10 @@ use quorate_engine::Distribution;
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-/// The numbers of one moment.
+/// The samples of one scrape.
 #[derive(Debug, Default)]
 pub struct Samples {
-    /// By the metric's name.
+    /// The formatted lines, by metric name.
     lines: BTreeMap<&'static str, String>,
 }
 
@@ -27,7 +27,7 @@ impl Samples {
         distribution: &Distribution,
     ) {
         let mut count = 0;
-        // There may be hundreds of tables: nine buckets for each, from 256 µs by fours.
+        // There may be hundreds of tables, so each gets only nine buckets, from 256 µs in steps of four.
         let is_coarse = metric.labels.contains(&"table");
         for (bucket, (bound, cumulated)) in distribution.cumulated().enumerate() {
             if is_coarse && bound.is_some() && !((4..=32).contains(&bucket) && bucket % 4 == 0) {
@@ -74,16 +74,16 @@ impl Samples {
         if before == ',' {
             lines.push('}');
         }
-        // Writing to a text does not fail.
+        // Writing to a `String` cannot fail.
         let _ = writeln!(lines, " {value}");
     }
 
-    /// Whether there is anything of a metric.
+    /// Returns whether a metric has any samples.
     pub fn has(&self, metric: &Metric) -> bool {
         self.lines.contains_key(metric.name)
     }
 
-    /// All of it, in the catalogue's order.
+    /// Returns all samples as text, in the order of the catalogue.
     pub fn text(&self) -> String {
         let mut text = String::new();
         for metric in CATALOGUE {

@@ -1,4 +1,4 @@
-//! How many series there are.
+//! Tests of the number and names of the exported series.
 
 use super::*;
 use crate::testing::with_nodes;

@@ -1,4 +1,4 @@
-//! Between this node and its peers: asking them, and answering what they ask.
+//! The server side of internode messaging: admits connections and dispatches each request to a service.
 
 use crate::World;
 use crate::context::NodeContext;
@@ -116,7 +116,8 @@ impl<W: World> PeerHandler<W> {
         &self.0.system_tables
     }
 
-    /// Applies a mutation that a peer coordinates, or a repair with the second of its read.
+    /// Applies a mutation that a peer coordinates. For a repair, `read_at` is the time at which its data was
+    /// read.
     async fn apply_for(
         &self,
         from: HostId,
@@ -128,7 +129,7 @@ impl<W: World> PeerHandler<W> {
             .wait_for_plan_epoch(from, mutation.epoch)
             .await?;
         match read_at {
-            // Rare: its state has no room beside that of a write.
+            // Boxed because repairs are rare and would enlarge the future of a write.
             Some(read_at) => Box::pin(self.replica().apply_repair(mutation, read_at)).await,
             None => self.replica().apply_planned(Access::Write, mutation).await,
         }
@@ -163,7 +164,7 @@ impl<W: World> PeerHandler<W> {
         Ok((command, reply))
     }
 
-    /// Before rows go to another node that is no client's: clients' requests come first.
+    /// Throttles streaming and repair, so that client requests take priority.
     async fn wait_for_clients(&self, bytes: usize) {
         let wait = self.latencies().pace(self.now(), bytes);
         if !wait.is_zero() {
@@ -171,7 +172,8 @@ impl<W: World> PeerHandler<W> {
         }
     }
 
-    /// Reads what may take long; not for longer than somebody waits for it, or it would keep others waiting too.
+    /// Runs a potentially long read, and cancels it when the coordinator's timeout expires, so that it does
+    /// not delay other reads.
     async fn read_in_time(
         &self,
         command: ReadCommand,
@@ -187,7 +189,7 @@ impl<W: World> PeerHandler<W> {
         }
     }
 
-    /// A system table as this node has it, for a peer that gathers all of them.
+    /// Reads this node's rows of a system table for a peer that collects them from all nodes.
     fn read_local_system_table(
         &self,
         table: &TableSchema,
@@ -203,7 +205,8 @@ impl<W: World> PeerHandler<W> {
         Ok((command, reply))
     }
 
-    /// Whether a certificate is that of the node that shows it. Its authority may vouch for others too.
+    /// Checks that a certificate belongs to the node that presents it. The CA may also issue certificates to
+    /// others.
     fn verify_certificate(
         &self,
         caller: &Introduction,
@@ -371,7 +374,7 @@ impl<W: World> Handler for PeerHandler<W> {
     ) -> Result<(), String> {
         let name = &self.config().cluster_name;
         if caller.cluster_name != *name {
-            // Whoever does not know its name need not learn it.
+            // Do not reveal the cluster name to a caller that does not know it.
             return Err(
                 "the two nodes belong to different clusters; check cluster_name and seeds"
                     .to_owned(),
@@ -407,7 +410,7 @@ impl<W: World> Handler for PeerHandler<W> {
     ) -> PeerReply {
         if timeout.is_zero() {
             self.metrics().dropped(Dropped::TooLate);
-            // The coordinator has given up on it, and keeps a hint for a write.
+            // The coordinator has timed out, and stores a hint if this is a write.
             return PeerReply::Failed {
                 reason: FailureReason::Timeout,
                 message: "the request timed out before the replica could start it".to_owned(),
@@ -434,7 +437,7 @@ impl<W: World> Handler for PeerHandler<W> {
                 Ok((command, reply)) => PeerReply::Digest(reply.digest(&command)),
                 Err(failure) => failed(failure),
             },
-            // Their state has no room beside that of the frequent ones.
+            // Boxed so that rare requests do not enlarge the future of frequent ones.
             rare => Box::pin(self.handle_rare(from, timeout, rare)).await,
         }
     }
@@ -498,7 +501,7 @@ mod tests {
         }
     }
 
-    /// What answers a request is moved about: more than this is copied byte by byte.
+    /// The future is moved for each request, and a larger one makes that copy slow.
     #[test]
     fn the_future_of_a_peer_request_stays_small() {
         with_nodes(1, async |cluster| {

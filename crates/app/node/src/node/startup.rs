@@ -1,4 +1,4 @@
-//! From a stopped node to a serving one: recover, found or join a cluster, start the services.
+//! Startup: recovers the node's state, creates or joins a cluster, and starts the background jobs.
 //!
 //! ```text
 //!   open ──▶ recovered ──no cluster yet──▶ ask the seeds ──one knows it────▶ join ──▶ member ──▶ serving
@@ -6,10 +6,10 @@
 //!                └──known cluster──────────────────────────── update my addresses ───▶┘
 //! ```
 //!
-//! A node joins only once a member has called it: others will be told the address at which that worked.
+//! A node joins only after a member has contacted it, which proves that its advertised address works.
 //!
-//! Only one seed founds, and only when every other one has said that it knows no cluster: a node that
-//! lost its disk must not found a second one while the others are silent.
+//! Only one seed creates the cluster, and only when every other seed has confirmed that it is not in one. A node that
+//! has lost its disk must not create a second cluster while the others are unreachable.
 
 use super::StoredState;
 use crate::Identity;
@@ -78,35 +78,36 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// Between two tries to reach the seeds, or to get an entry decided.
+/// The pause between attempts to reach the seeds or to commit an entry.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
-/// How long a node that comes in waits for others to come with it.
+/// How long a joining node waits for other nodes to join in the same range movement.
 const RANGES_PAUSE: Duration = Duration::from_secs(1);
-/// By then everybody has heard the last that a dead node said.
+/// The time within which the last heartbeat of a dead node has reached every node.
 const HEARTBEAT_DELAY_MAX: Duration = Duration::from_secs(4);
-/// By then it is known that a node has died.
+/// The time within which a dead node is marked down.
 const FAILURE_DETECTION_DELAY: Duration = Duration::from_secs(30);
 /// How long a seed may take to answer.
 const SEED_TIMEOUT: Duration = Duration::from_secs(1);
-/// What a node hears that is not wanted any more.
+/// The error message for a node that is no longer a member.
 const LEFT: &str = "it was decommissioned, removed or replaced, or its join was aborted; start it with an empty data directory";
-/// Nobody has said that a namesake is dead: it is listened for this long.
+/// How long a member with this node's name must be silent before it is replaced. No operator has declared it
+/// dead.
 pub(crate) const SAME_NAME_SILENCE: Duration = Duration::from_mins(1);
 
-/// What a node that is to be replaced was heard to say, by this node or through others.
+/// The heartbeats of a node that is to be replaced, received directly or through other nodes.
 #[derive(Debug, Default)]
 struct HeartbeatWatch {
-    /// Since when it is listened for.
+    /// The start of the observation.
     begun: Monotonic,
     last: Option<(Generation, HeartbeatVersion)>,
     heard: Monotonic,
-    /// New ones in a row.
+    /// The number of consecutive new heartbeats.
     count: u32,
 }
 
 impl HeartbeatWatch {
-    /// Takes what is known of the node now; whether that says that it lives: two new signs in a row, long after everybody has heard
-    /// the last words of a dead one.
+    /// Records the latest known heartbeat. Returns whether the node is alive, which requires two consecutive
+    /// new heartbeats long after the last one of a dead node would have arrived.
     fn observe(&mut self, now: Monotonic, sign: Option<(Generation, HeartbeatVersion)>) -> bool {
         if sign <= self.last {
             return false;
@@ -125,32 +126,32 @@ impl HeartbeatWatch {
     }
 }
 
-/// Why a node does not start.
+/// The reason why a node cannot start.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum StartError {
-    /// What the disk holds cannot be read, or cannot be written.
+    /// The node's files cannot be read or written.
     #[error("{0}")]
     Disk(String),
-    /// There is nobody to ask for the cluster.
+    /// No seeds are configured.
     #[error(
         "no seeds are configured: set seeds to this node's own address to create a cluster, or to existing nodes to join one"
     )]
     NoSeeds,
-    /// Clients of the new cluster would have to log in, and nobody could.
+    /// The new cluster would require authentication but have no role.
     #[error(
         "authentication is on, but a new cluster has no role that can log in: set \
          initial_superuser and QUORATE_INITIAL_SUPERUSER_PASSWORD, or set authentication=false"
     )]
     NoSuperuser,
-    /// Rows are placed by where a node stands.
+    /// The configured datacenter or rack differs from the one that determines data placement.
     #[error(
         "this node joined in datacenter '{datacenter}', rack '{rack}', and its data is placed \
          accordingly: restore these values in the datacenter and rack settings"
     )]
     Moved {
-        /// Where it joined.
+        /// The datacenter in which the node joined.
         datacenter: String,
-        /// Its rack there.
+        /// The rack in which the node joined.
         rack: String,
     },
     /// Another node is running with the same host id.
@@ -159,7 +160,7 @@ pub enum StartError {
          empty data directory, and to move that node, stop it first"
     )]
     Cloned(Endpoint),
-    /// The cluster does not take this node.
+    /// The cluster rejected this node.
     #[error("the cluster rejected this node: {0}")]
     Refused(String),
 }
@@ -300,7 +301,7 @@ impl<W: World> Startup<W> {
 }
 
 impl<W: World> Node<W> {
-    /// Recovers what the disk holds. The node answers peers from here on, clients not yet.
+    /// Recovers the node's state from disk. The node can then answer peers, but does not serve clients yet.
     ///
     /// # Errors
     /// [`StartError::Disk`].
@@ -351,7 +352,7 @@ impl<W: World> Node<W> {
         let node = Self::assemble(world, identity, config, metadata, log, gossip, stored);
         node.0.startup.refuse_if_cloned().await?;
         node.0.gossiper.publish_conditions();
-        // The last life may have ended between hearing of a movement and taking it into use.
+        // The previous run may have ended between learning of a movement and publishing it.
         let cleared = node
             .0
             .replica
@@ -403,8 +404,8 @@ impl<W: World> Startup<W> {
         }
     }
 
-    /// Founds or joins the cluster if need be, starts the background services, and serves clients
-    /// when it returns.
+    /// Creates or joins the cluster if necessary, and starts the background jobs. The node serves clients
+    /// when this completes.
     ///
     /// # Errors
     /// [`StartError`].
@@ -444,7 +445,7 @@ impl<W: World> Startup<W> {
                 .counters()
                 .renew_shard_id(self.world());
         }
-        // What was decided while this node was away.
+        // Fetch the entries that were committed while this node was down.
         self.metadata_service().catch_up().await;
         if self.has_left(self.me()) {
             return Err(self.end_as_left().await);
@@ -459,7 +460,7 @@ impl<W: World> Startup<W> {
         self.world().spawn(self.views().clone().build_views());
         self.world().spawn(self.views().clone().clean_views());
         if self.config().authentication {
-            // Until it is there nobody can log in.
+            // No client can log in until the role exists.
             self.access().clone().create_initial_superuser().await;
         }
         self.gossip()
@@ -467,7 +468,7 @@ impl<W: World> Startup<W> {
         self.set_serving(true);
         self.readiness_probe().record_serving();
         self.waits_for().store(None);
-        // Without authentication nobody waits for it.
+        // Without authentication, startup need not wait for the role.
         self.world()
             .spawn(self.access().clone().create_initial_superuser());
         self.notify_change();
@@ -483,7 +484,7 @@ impl<W: World> Startup<W> {
         peers.peek().is_some() && !peers.any(|node| self.is_peer_up(node.host_id))
     }
 
-    /// A node that has left does not start again, but an earlier life may still owe the others something.
+    /// Fails the start of a node that has left, after delivering any hints and batches from its previous run.
     async fn end_as_left(&self) -> StartError {
         self.world()
             .spawn(self.hint_dispatcher().clone().dispatch_hints());
@@ -493,11 +494,12 @@ impl<W: World> Startup<W> {
         StartError::Refused(LEFT.to_owned())
     }
 
-    /// Gets the metadata from a seed, or founds the cluster when that is this node's to do.
+    /// Fetches the metadata from a seed, or creates the cluster if this node is the seed that must do so.
     async fn find_cluster(&self) -> Result<(), StartError> {
         let me = &self.identity().internode;
         let seeds = &self.config().seeds;
-        // By the names that all nodes are configured with, not by what they are here.
+        // Compare the configured names, which are the same on all nodes, and not the addresses that they
+        // resolve to here.
         let founder = seeds.iter().min().ok_or(StartError::NoSeeds)?;
         let mut last_logged = None;
         loop {
@@ -531,7 +533,7 @@ impl<W: World> Startup<W> {
         }
     }
 
-    /// The state that a seed knows, `Some(None)` when it knows no cluster, `None` when it says nothing.
+    /// Returns a seed's metadata, `Some(None)` if the seed is in no cluster, or `None` if it does not reply.
     async fn ask_seed(&self, seed: &Endpoint) -> Option<Option<Bytes>> {
         let call = self.world().call(
             self.destination_at(seed.clone()),
@@ -563,15 +565,15 @@ impl<W: World> Startup<W> {
         });
         match self.metadata_service().commit(founding).await {
             Ok(_) => Ok(()),
-            // What an earlier life of this node had begun to found was finished instead.
+            // The creation that a previous run of this node had started was completed instead.
             Err(CommitError::Refused(_)) if self.epoch() != Epoch::NONE => Ok(()),
             Err(error) => Err(start_error(error)),
         }
     }
 
-    /// Waits until a member has called this node, where others will.
+    /// Waits until a member has contacted this node at its advertised address.
     async fn wait_to_be_called(&self) {
-        // A moment is no news.
+        // Do not log a short wait.
         let mut last_logged = Some(self.now());
         while !self.gossiper().was_called().load(Ordering::Relaxed) {
             self.gossiper().gossip_round();
@@ -594,7 +596,7 @@ impl<W: World> Startup<W> {
         loop {
             self.refresh_from_seeds().await;
             if self.current_metadata().nodes.contains_key(&self.me()) {
-                // An earlier life has joined, perhaps at another address, and did not hear of it.
+                // A previous run joined, possibly with another address, but did not learn the outcome.
                 self.world()
                     .spawn(self.gossiper().clone().announce_addresses());
                 return Ok(());
@@ -666,7 +668,7 @@ impl<W: World> Startup<W> {
         }
     }
 
-    /// Why the place of a member with this node's name is not free yet.
+    /// Returns the reason why the member with this node's name cannot be replaced yet.
     async fn wait_for_same_name_node(
         &self,
         (host, state): (HostId, NodeState),
@@ -697,7 +699,7 @@ impl<W: World> Startup<W> {
         }
         Some(match self.give_up_join_of(host).await {
             Ok(()) => {
-                // It may have been about to replace another one, which is listened for next.
+                // The removed node may have been replacing another one, which is observed next.
                 *heartbeats = HeartbeatWatch {
                     begun: self.now(),
                     ..HeartbeatWatch::default()
@@ -710,15 +712,15 @@ impl<W: World> Startup<W> {
         })
     }
 
-    /// Whether a node is on its way out; it stays if that is taken back.
+    /// Returns whether a node is leaving. It stays a member if that is aborted.
     fn is_leaving(&self, host: HostId) -> bool {
         let metadata = self.current_metadata();
         let node = metadata.nodes.get(&host);
         node.is_some_and(|node| node.state == NodeState::Leaving)
     }
 
-    /// Whether a node is alive beyond doubt: it says something new long after all have heard the last words of a dead one. One that
-    /// is restarted meanwhile must not lose its place.
+    /// Returns whether a node is certainly alive: it sends new heartbeats long after those of a dead node
+    /// would have stopped. A node that is restarted during the observation must not be replaced.
     fn is_alive(&self, host: HostId, heartbeats: &mut HeartbeatWatch) -> bool {
         let now = self.now();
         let known = self.gossip().endpoint(host).cloned();
@@ -727,7 +729,7 @@ impl<W: World> Startup<W> {
             || self.is_peer_up(host) && now.since(heartbeats.begun) > FAILURE_DETECTION_DELAY
     }
 
-    /// Waits until the movement with which this node comes in is over.
+    /// Waits until the range movement that bootstraps this node has finished.
     async fn wait_for_ranges(&self, heartbeats: &mut HeartbeatWatch) -> Result<(), StartError> {
         let mut last_logged = None;
         loop {
@@ -758,18 +760,19 @@ impl<W: World> Startup<W> {
             }
             let waiting = metadata.waiting.get(&self.me());
             let replaced = waiting.and_then(|waiting| waiting.replaces);
-            // Who has left needs nobody in its place.
+            // A node that has left needs no replacement.
             let replaced = replaced.filter(|host| !self.has_left(*host));
             if metadata
                 .present_nodes()
                 .all(|node| node.host_id == self.me() || !self.is_peer_up(node.host_id))
             {
-                // It hears nobody, so it knows nothing.
+                // This node reaches no peer, so the silence proves nothing.
                 heartbeats.begun = self.now();
             }
             if let Some(replaced) = replaced {
                 if self.is_alive(replaced, heartbeats) {
-                    // For good: it may be restarted one day, and must not be taken for dead then.
+                    // Leave permanently. Otherwise a later restart of the other node could be mistaken for
+                    // its death.
                     let out = LayoutChange::TakeOut {
                         hosts: BTreeSet::from([self.me()]),
                         are_dead: false,
@@ -786,7 +789,7 @@ impl<W: World> Startup<W> {
                     continue;
                 }
             }
-            // Others that came with this one come along.
+            // The movement includes all nodes that are waiting to join.
             let nobody_leaves = LayoutChange::TakeOut {
                 hosts: BTreeSet::new(),
                 are_dead: false,
@@ -800,7 +803,7 @@ impl<W: World> Startup<W> {
         }
     }
 
-    /// The state may have moved on since it was fetched.
+    /// Fetches the metadata from a seed again, because it may have changed.
     async fn refresh_from_seeds(&self) {
         for seed in &self.config().seeds {
             if let Some(Some(bytes)) = self.ask_seed(seed).await {
@@ -812,8 +815,8 @@ impl<W: World> Startup<W> {
         }
     }
 
-    /// The member whose place this node, which is new, takes since it has its name; first one that was still joining. An address is
-    /// no name: it is dealt out again.
+    /// Returns the member that this new node replaces because it has the same hostname, preferring one that
+    /// was still joining. An IP address does not count as a name, because addresses are reassigned.
     fn same_name_node(&self) -> Option<(HostId, NodeState)> {
         let me = &self.identity().internode;
         if !self.config().replace_same_name || me.socket_address().is_some() {
@@ -827,7 +830,7 @@ impl<W: World> Startup<W> {
         Some((first.host_id, first.state))
     }
 
-    /// A keyspace of which too few replicas are up to have all that `lost` had of writes at a quorum (**NS2**).
+    /// Returns a keyspace whose live replicas may lack quorum writes that `lost` had (**NS2**).
     pub(crate) fn would_lose_rows(&self, lost: HostId) -> Option<String> {
         let metadata = self.current_metadata();
         let datacenter = &metadata.nodes.get(&lost)?.datacenter;
@@ -852,7 +855,7 @@ impl<W: World> Startup<W> {
         losing.map(|keyspace| keyspace.name.clone())
     }
 
-    /// Takes a dead node out that was still joining: it has no place that another could take.
+    /// Removes a dead node that was still joining. It owns no ranges, so it cannot be replaced.
     async fn give_up_join_of(&self, host: HostId) -> Result<(), RequestError> {
         let metadata = self.current_metadata();
         if metadata.waiting.contains_key(&host) {
@@ -870,7 +873,7 @@ impl<W: World> Startup<W> {
         Ok(())
     }
 
-    /// Tells which of the seeds are this node, which looks for its cluster, under another name.
+    /// Sets the seeds that are other names of this node, for use while it looks for its cluster.
     pub(crate) fn is_also_called(&self, own_names: Vec<Endpoint>) {
         self.inner().own_names.store(Arc::new(own_names));
     }
@@ -900,8 +903,8 @@ fn start_error(error: CommitError) -> StartError {
     }
 }
 
-/// A generation larger than that of every earlier life, made durable before it is used; and that of the
-/// last one.
+/// Persists and returns a generation larger than that of every earlier run. Also returns the previous
+/// generation.
 async fn next_generation<W: World>(
     world: &W,
 ) -> Result<(Generation, Option<Generation>), StartError> {

@@ -1,14 +1,15 @@
-//! The acceptor of conditional requests: what this replica has promised and accepted for each partition, one step at a time.
+//! The Paxos acceptor for LWTs. It handles one message at a time for each partition.
 //!
-//! Promises live in memory, so that a refusal or a serial read needs no disk. A small file says up to which moment there may be
-//! some; whoever starts again has promised all of that. What is accepted lies in the partition itself
-//! ([`quorate_data::register`]).
+//! Promises are kept in memory, so that a failed condition or a serial read writes nothing to disk. A blob stores an
+//! upper bound on them (the *ceiling*), and a restarted node treats every ballot up to it as promised. Accepted
+//! proposals are stored in the Paxos state (*register*) of the partition ([`quorate_data::register`]).
 //!
 //! # Invariants
 //!
-//! * **RA1** A promise leaves this node only under the ceiling that its disk knows, or from a register that has it.
-//! * **RA2** The register is read before the rows: rows that come meanwhile are newer than it says, never older.
-//! * **RA3** What this node accepts is durable before it says so, whoever still waits for that.
+//! * **RA1** A promise is sent only if its ballot is below the durable ceiling or is stored in the register.
+//! * **RA2** The register is read before the rows, so the rows are never older than the register.
+//! * **RA3** An accepted proposal is durable before it is acknowledged, and the write completes even if the caller is
+//!   dropped.
 
 mod ceiling;
 mod outcomes;
@@ -58,41 +59,42 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// Promises that are older leave memory: nothing at or below them is promised any more.
+/// The age at which a promise is evicted from memory. No ballot at or below it is promised afterwards.
 const PROMISE_KEPT: Duration = Duration::from_secs(10);
-/// Registers in memory before the first look for old promises.
+/// The number of registers in memory at which eviction first runs.
 const REGISTERS_MIN: usize = 1_024;
-/// With more of them, younger promises leave memory too.
+/// The number of registers above which younger promises are evicted too.
 const REGISTERS_MAX: usize = 1 << 16;
-/// How far ahead of a node's clock requests may be named, microseconds: clients may name them by clocks of their own.
+/// How far, in microseconds, the time in a request id may be ahead of this node's clock. Clients may generate
+/// ids with their own clocks.
 pub(crate) const NAMED_AHEAD_MAX_MICROS: u64 = 11_000_000;
-/// How long a node that has just started leaves prepares unanswered whose ballots it may have exceeded before.
+/// The longest time for which a restarted node delays prepares whose ballots are below its ceiling.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
 
-/// What this node has promised.
+/// The promises of this node, and the outcomes of recent LWTs.
 #[derive(Debug)]
 pub(crate) struct Acceptor {
     open: Mutex<Open>,
     ceiling: Ceiling,
     fates: Mutex<OutcomeCache>,
-    /// When ranges moved last, microseconds: of what was decided before, this node may never have heard.
+    /// The time of the last range movement in microseconds. This node may not know outcomes from before it.
     moved: AtomicU64,
     begun: Monotonic,
-    /// Until then, ballots that may have been exceeded before the start are not refused.
+    /// Until this time, prepares below the ceiling of the previous run are delayed instead of rejected.
     silent_until: Monotonic,
 }
 
 #[derive(Debug)]
 struct Open {
-    /// Each behind the lock of its turn.
+    /// The promise for each partition, behind the lock that serializes its messages.
     registers: HashMap<Place, Arc<tokio::sync::Mutex<Promised>>>,
-    /// Nothing at or before this (microseconds) is promised.
+    /// No ballot at or before this time, in microseconds, can be promised.
     floor: u64,
-    /// So many registers make it look for old ones.
+    /// The number of registers at which the next eviction runs.
     full_at: usize,
 }
 
-/// The largest ballot of a microsecond.
+/// Returns the largest ballot of a microsecond.
 const fn last_of(micros: u64) -> Ballot {
     Ballot {
         micros,
@@ -100,7 +102,7 @@ const fn last_of(micros: u64) -> Ballot {
     }
 }
 
-/// What a proposer asks for with a ballot.
+/// A prepare request.
 #[derive(Debug, Clone)]
 pub(crate) struct Prepare {
     pub(crate) place: Place,
@@ -111,7 +113,7 @@ pub(crate) struct Prepare {
     pub(crate) reads: Vec<ReadCommand>,
 }
 
-/// What comes with a promise.
+/// The data returned with a promise.
 #[derive(Debug)]
 pub(crate) struct Given {
     pub(crate) register: Option<Bytes>,
@@ -121,13 +123,13 @@ pub(crate) struct Given {
     pub(crate) remembers_since: u64,
 }
 
-/// Why nothing was promised or accepted.
+/// The reason why a prepare or proposal was rejected.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Refusal {
     Outbid(Ballot),
-    /// This node knows of changes that the round's plan did not.
+    /// This node has newer metadata that invalidates the round's plan.
     Stale(HostId),
-    /// Nobody knows what became of it.
+    /// The step failed, and its effect is unknown.
     Failed(String),
 }
 
@@ -138,7 +140,7 @@ impl From<Outbid> for Refusal {
 }
 
 impl Acceptor {
-    /// Takes all for promised that an earlier life may have promised.
+    /// Opens the acceptor, treating every ballot that an earlier run may have promised as promised.
     pub(crate) fn open<W: World>(world: &W) -> Result<Self, String> {
         let ceiling = Ceiling::open(world)?;
         let floor = ceiling.known();
@@ -159,7 +161,8 @@ impl Acceptor {
         })
     }
 
-    /// A panic while it is locked leaves nothing half changed that matters more than going on.
+    /// Locks the promises. Poisoning is ignored, because a panic leaves no inconsistency that is worse than
+    /// stopping.
     fn lock(&self) -> MutexGuard<'_, Open> {
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -174,7 +177,7 @@ impl Acceptor {
         }
         let floor = last_of(open.floor);
         let new = Arc::new(tokio::sync::Mutex::new(Promised(floor)));
-        // What it came in may be long: nothing of that is kept.
+        // Copy the key, so that the possibly large message buffer is not retained.
         let place = Place {
             table: place.table,
             key: Bytes::copy_from_slice(&place.key),
@@ -184,16 +187,16 @@ impl Acceptor {
         new
     }
 
-    /// Of requests named at or before this, microseconds, some may be forgotten. `last`: the ballot of the partition's last
-    /// change; whatever was decided was named before it.
+    /// Returns the time, in microseconds, at or before which the outcomes of request ids may be forgotten.
+    /// `last` is the ballot of the partition's last change. Every decided request has an earlier id.
     fn remembers_since<W: World>(
         &self,
         replica: &LocalReplica<W>,
         known: &OutcomeCache,
         last: Ballot,
     ) -> u64 {
-        // A clock that ran ahead once has named nothing that would still be taken. One that was behind at the start may be
-        // right by now.
+        // Ids from a clock that once ran ahead would no longer be accepted. A clock that was behind at
+        // startup may have been corrected since.
         let begun = u64::try_from(wall_time_of(replica.world(), self.begun)).unwrap_or(0);
         let last_name = begun.saturating_add(NAMED_AHEAD_MAX_MICROS);
         let before = self.ceiling.at_start().min(last_name);
@@ -201,13 +204,13 @@ impl Acceptor {
         before.max(known.remembers_since()).max(moved)
     }
 
-    /// Notes what became of requests.
+    /// Records the outcomes of requests.
     pub(crate) fn note<W: World>(&self, replica: &LocalReplica<W>, fates: Fates) {
         let mut known = self.fates.lock().unwrap_or_else(PoisonError::into_inner);
         known.note(fates, unix_micros(replica));
     }
 
-    /// What became of requests until now may be known to others only.
+    /// Records that the outcomes of all requests until now may be known only to other nodes.
     pub(crate) async fn ranges_have_moved<W: World>(
         &self,
         replica: &LocalReplica<W>,
@@ -217,7 +220,7 @@ impl Acceptor {
             now.saturating_add(NAMED_AHEAD_MAX_MICROS),
             Ordering::Release,
         );
-        // Also after the next start.
+        // Make this survive a restart.
         self.ceiling.cover(replica, now).await
     }
 
@@ -233,7 +236,7 @@ impl Acceptor {
         self.ranges_have_moved(replica).await
     }
 
-    /// Promises a ballot, and reads what its proposer asks for.
+    /// Promises a ballot, and performs the reads that the proposer requested.
     pub(crate) async fn prepare<W: World>(
         &self,
         replica: &LocalReplica<W>,
@@ -248,7 +251,8 @@ impl Acceptor {
             reads,
         } = prepare;
         if ballot.micros <= self.ceiling.at_start() {
-            // Others go on without it. Whoever it refused at once would have to take a ballot of the future.
+            // The round can proceed without this node. An immediate rejection would force the proposer to use
+            // a ballot in the future.
             let silence = self.silent_until.since(replica.now());
             replica.world().sleep(silence).await;
         }
@@ -292,7 +296,7 @@ impl Acceptor {
         })
     }
 
-    /// Sees to it that a promise outlives this node's memory; `named`: when the last of its requests was.
+    /// Makes a promise survive a restart. `named` is the latest time in the ids of its requests.
     async fn cover<W: World>(
         &self,
         replica: &LocalReplica<W>,
@@ -305,8 +309,9 @@ impl Acceptor {
             let covered = self.ceiling.cover(replica, ballot.micros).await;
             return covered.map_err(Refusal::Failed);
         }
-        // Its timestamps are of the future: no other partition shall suffer from that. The names of its requests are not, and
-        // whoever starts again must know that it may have forgotten them.
+        // The ballot is far in the future, so store it in the partition, where it affects no other. The
+        // request ids are not, and the ceiling must cover them so that a restarted node knows that it may
+        // have forgotten their outcomes.
         let now = unix_micros(replica);
         let named = named.clamp(now, now.saturating_add(NAMED_AHEAD_MAX_MICROS));
         let covered = self.ceiling.cover(replica, named).await;
@@ -316,7 +321,7 @@ impl Acceptor {
         apply(replica, mutation.into()).await
     }
 
-    /// Accepts a change: applies the mutation, unless something larger was promised.
+    /// Accepts a proposal and applies its mutation, unless a higher ballot was promised.
     pub(crate) async fn propose<W: World>(
         &self,
         replica: &LocalReplica<W>,
@@ -334,7 +339,7 @@ impl Acceptor {
                     Ballot::NONE
                 } else {
                     let (_, register) = stored(&replica, &place).await?;
-                    // Nothing is waited for between admitting and applying: the build of a view relies on it.
+                    // There must be no await between admitting and applying. View builds rely on this.
                     admit(&replica, &place, mutation.epoch)?;
                     promised.0 = promised.0.max(register.promised);
                     register.accepted_ballot()
@@ -348,10 +353,10 @@ impl Acceptor {
                 }
             }
         };
-        // RA3. The next step must find what this one has begun to write.
+        // RA3: the next message must see the write that this one has started.
         let accepted = DetachOnDrop::new(replica.world().clone(), accept).await;
         accepted.unwrap_or_else(|| Err(Refusal::Failed("the node is stopping".to_owned())))?;
-        // What is written here later shall win.
+        // Later writes on this node must get later timestamps.
         let micros = i64::try_from(ballot.micros).unwrap_or(i64::MAX);
         replica.observe_timestamp(WriteTimestamp::saturating(micros));
         Ok(())
@@ -359,7 +364,8 @@ impl Acceptor {
 }
 
 impl Open {
-    /// Lets go of promises that are old, and of those that stand in their registers. With very many, even young ones are old.
+    /// Evicts old promises, and those that are stored in their registers. If too many remain, evicts younger
+    /// ones too.
     fn forget(&mut self, now_micros: u64, covered: u64) {
         let mut kept = u64::try_from(PROMISE_KEPT.as_micros()).unwrap_or(u64::MAX);
         self.forget_before(now_micros.saturating_sub(kept), covered);
@@ -373,7 +379,7 @@ impl Open {
     fn forget_before(&mut self, oldest: u64, covered: u64) {
         let mut floor = self.floor;
         self.registers.retain(|_, register| {
-            // Nobody else can get hold of it meanwhile.
+            // The map is locked, so no new reference can appear.
             if Arc::strong_count(register) > 1 {
                 return true;
             }
@@ -391,12 +397,12 @@ impl Open {
     }
 }
 
-/// The wall clock, microseconds since 1970.
-pub(crate) fn unix_micros<W: World>(replica: &NodeContext<W>) -> u64 {
-    u64::try_from(replica.world().unix_micros()).unwrap_or(0)
+/// Returns the wall clock time in microseconds since 1970.
+pub(crate) fn unix_micros<W: World>(context: &NodeContext<W>) -> u64 {
+    u64::try_from(context.world().unix_micros()).unwrap_or(0)
 }
 
-/// Whoever promises or accepts must be asked for that by the layout that is in effect.
+/// Checks that this node is not fenced and that the round's plan is valid under the current layout.
 fn admit<W: World>(
     replica: &LocalReplica<W>,
     place: &Place,
@@ -424,7 +430,7 @@ fn failed(error: impl std::error::Error) -> Refusal {
     Refusal::Failed(error.to_string())
 }
 
-/// Entries of a partition as they are stored here.
+/// Reads the stored entries of a partition.
 pub(crate) async fn entries<W: World>(
     replica: &LocalReplica<W>,
     place: &Place,
@@ -452,7 +458,7 @@ pub(crate) async fn entries<W: World>(
     Ok(partitions.flat_map(|partition| partition.entries).collect())
 }
 
-/// The register of a partition as it is stored here.
+/// Reads the stored register of a partition.
 async fn stored<W: World>(
     replica: &LocalReplica<W>,
     place: &Place,

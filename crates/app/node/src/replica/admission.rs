@@ -1,4 +1,4 @@
-//! Whether what was planned for this node's rows may be done: not when something has changed that makes the plan void.
+//! Checks that no metadata change has invalidated the plan of a request to this replica.
 
 use super::LocalReplica;
 use crate::World;
@@ -7,18 +7,18 @@ use quorate_types::Epoch;
 use quorate_types::TableId;
 use quorate_types::TokenRange;
 
-/// What a plan for this node's rows was admitted by: whatever has changed when it is carried out makes it void.
+/// The metadata under which a plan was admitted. It is checked again after the request has been executed.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Admitted {
     table: TableId,
     epoch: Epoch,
     layout: Epoch,
-    /// What this node knew then: as long as that is so, nothing has changed.
+    /// This node's epoch at admission. While it is unchanged, the plan is still valid.
     known: Epoch,
 }
 
 impl<W: World> LocalReplica<W> {
-    /// `None`: something has changed since the request was planned that makes its plan void.
+    /// Admits a request. Returns `None` if a metadata change has invalidated its plan.
     pub(crate) fn admit_planned(
         &self,
         access: Access,
@@ -35,7 +35,7 @@ impl<W: World> LocalReplica<W> {
         })
     }
 
-    /// Whether what was admitted still would be.
+    /// Returns whether an admitted request would still be admitted.
     pub(crate) fn is_still_valid(&self, admitted: Admitted) -> bool {
         let metadata = self.peek();
         let Admitted {
@@ -47,7 +47,7 @@ impl<W: World> LocalReplica<W> {
         if metadata.epoch == known {
             return true;
         }
-        // A node's own tables never move.
+        // Node-local tables never move.
         let has_moved = metadata.layout.changed != layout && metadata.table_by_id(table).is_some();
         !has_moved && !metadata.is_outdated(table, epoch)
     }

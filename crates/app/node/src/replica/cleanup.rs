@@ -16,10 +16,10 @@ use quorate_types::TableId;
 use quorate_types::TokenRange;
 use std::collections::BTreeMap;
 
-/// The blob that says for which movement gained ranges were cleared last, and since which layout lost ones.
+/// The blob that stores [`Cleared`].
 const CLEARED_BLOB: &str = "movement";
 
-/// What this node has forgotten.
+/// The last movement whose gained ranges were cleared, and the last layout whose lost ranges were cleared.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Cleared {
     pub(crate) gained_for: Epoch,
@@ -47,7 +47,7 @@ impl Cleared {
     }
 }
 
-/// The ranges of each table that `is_wanted`.
+/// Returns, for each table, the ranges whose replica set satisfies `is_wanted`.
 pub(crate) fn ranges_of(
     metadata: &Metadata,
     is_wanted: impl Fn(&ReplicaSet) -> bool,
@@ -81,7 +81,8 @@ fn gained_by(host: HostId, metadata: &Metadata) -> BTreeMap<TableId, Vec<TokenRa
 }
 
 impl<W: World> LocalReplica<W> {
-    /// Before a state is taken into use in which this node gains ranges: forgets what it has there (**MO1**).
+    /// Deletes this node's old data in the ranges that it gains. Called before `metadata` is published
+    /// (**MO1**).
     pub(crate) async fn clear_gained(&self, metadata: &Metadata) -> Result<(), String> {
         let known = self.current_metadata();
         let id = |metadata: &Metadata| metadata.movement.as_ref().map(|movement| movement.id);
@@ -115,7 +116,7 @@ impl<W: World> LocalReplica<W> {
         self.remove_watermarks(&ranges).await?;
         let cleared = ranges.into_iter().map(async |(table, ranges)| {
             match self.engine().clear(table, ranges).await {
-                // There is nothing to forget.
+                // The table was dropped, so there is nothing to delete.
                 Ok(()) | Err(EngineError::UnknownTable(_)) => Ok(()),
                 Err(failure) => Err(failure.to_string()),
             }

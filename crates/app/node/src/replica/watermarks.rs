@@ -1,5 +1,7 @@
-//! Which deletions may be forgotten, as far as this node knows: what it tells others of its ranges, and what they tell it. The rules are
-//! with [`Proofs`]; the replicas are compared in `services/repair/session.rs`.
+//! Stores repair watermarks and exchanges them with other replicas. Tombstones older than a range's watermark may be
+//! purged.
+//!
+//! [`Proofs`] has the rules, and `services/repair/session.rs` compares the replicas.
 
 use super::LocalReplica;
 use crate::World;
@@ -32,31 +34,33 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// The blob with the proofs that sweeps went by.
+/// The blob with the watermarks that tombstone GC has used.
 const BLOB: &str = "proofs";
-/// Replicas are compared again after that time also when nothing was written: disks forget.
+/// The time after which a range is compared again even if it has not been written, because disks can lose
+/// data.
 pub(crate) const TRUST_MAX: Duration = Duration::from_hours(7 * 24);
-/// When clocks differ by more, nothing is proved: its second would mean something else to each.
+/// The clock difference above which no watermark is set, because it would mean a different time on each
+/// replica.
 const CLOCKS_APART_MAX_SECS: u32 = 30;
 
-/// What a node knows of its ranges.
+/// The repair state of this node's ranges.
 pub(crate) struct RepairState {
     proofs: ArcSwap<Proofs>,
-    /// What was last read of a range, by table and end.
+    /// The last complete comparison of each range, by table and end token.
     pub(crate) scans: Mutex<BTreeMap<(TableId, Token), Scan>>,
-    /// Why this node could not compare a range when it tried last, by table and end.
+    /// The reason why the last repair of a range failed, by table and end token.
     failures: Mutex<BTreeMap<(TableId, Token), String>>,
-    /// Whether the proofs are about to be written down.
+    /// Whether a write of the watermarks is scheduled.
     is_keeping: AtomicBool,
 }
 
-/// That all replicas were equal once.
+/// A comparison that found all replicas of a range equal.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Scan {
     pub(crate) range: TokenRange,
-    /// Since when the same nodes replicate it.
+    /// The epoch since which the range has had the same replicas.
     pub(crate) layout: Epoch,
-    /// What had been written on each when it began.
+    /// The write position of each replica when the comparison began.
     pub(crate) marks: Vec<(HostId, WriteMark)>,
     pub(crate) begun: Monotonic,
 }
@@ -92,7 +96,8 @@ impl<W: World> LocalReplica<W> {
         &self.inner().repair_state
     }
 
-    /// The second before which deletions may be forgotten everywhere in a range: reads leave them out, sweeps take them off the disk.
+    /// Returns the time, in seconds, before which tombstones may be purged throughout a range. Reads omit
+    /// them, and tombstone GC removes them.
     pub(crate) fn purge_before(
         &self,
         metadata: &Metadata,
@@ -107,9 +112,9 @@ impl<W: World> LocalReplica<W> {
         })
     }
 
-    /// For how many seconds a deletion of the table is kept at least, and a write may be late (a hint, a part of a batch): what comes
-    /// later could bring back what is deleted. Where others replicate the rows, gc_grace counts as long as hints are kept, or late
-    /// deletions would not come to all before some forget them.
+    /// Returns the minimum lifetime of a tombstone in seconds. This is also the maximum age of a late write,
+    /// which could otherwise resurrect deleted data. For a replicated table it is at least the hint window,
+    /// so that a late tombstone reaches all replicas before any of them purges it.
     pub(crate) fn grace_secs(&self, table: &TableSchema) -> u32 {
         let grace_secs = table.options.gc_grace_secs();
         let is_alone = self.peek().purge_by_age(table, self.now_in_seconds());
@@ -120,12 +125,12 @@ impl<W: World> LocalReplica<W> {
         grace_secs.max(u32::try_from(least.as_secs()).unwrap_or(u32::MAX))
     }
 
-    /// The newest proof of a range.
+    /// Returns the newest watermark of a range.
     pub(crate) fn newest_watermark(&self, table: TableId, range: TokenRange) -> Proof {
         self.repair_state().proofs.load().newest(table, range)
     }
 
-    /// Makes durable what is known, so that nobody takes late what this node has forgotten the deletion of.
+    /// Persists the watermarks, so that this node never accepts a late write whose tombstone it has purged.
     pub(crate) async fn persist_watermarks(&self) -> Result<(), String> {
         let metadata = self.current_metadata();
         let repair_state = self.repair_state();
@@ -134,8 +139,8 @@ impl<W: World> LocalReplica<W> {
         self.world().persist_blob(BLOB, bytes.into()).await
     }
 
-    /// As [`Self::persist_watermarks`], after a while, with all that come meanwhile: a node that had forgotten them would tell deletions that
-    /// the others leave out, and be given them back, until the next comparison.
+    /// Like [`Self::persist_watermarks`], but after a delay that batches the changes. A node that lost its
+    /// watermarks would return tombstones that the others omit, and cause read repairs until the next repair.
     fn persist_watermarks_soon(&self) {
         if self.repair_state().is_keeping.swap(true, Ordering::Relaxed) {
             return;
@@ -150,7 +155,7 @@ impl<W: World> LocalReplica<W> {
         });
     }
 
-    /// Notes of these tables that the deletions before a second are about to be forgotten by their age.
+    /// Records, for each table, the time before which tombstones are about to be purged by age alone.
     pub(crate) fn note_ages(&self, tables: &[(TableId, u32)]) {
         let now = self.now_in_seconds();
         self.repair_state().change(|proofs| {
@@ -164,7 +169,8 @@ impl<W: World> LocalReplica<W> {
         });
     }
 
-    /// Before the rows of these ranges are forgotten: what was proved spoke of them.
+    /// Removes the watermarks of these ranges. This must precede deleting their rows, to which the watermarks
+    /// refer.
     pub(crate) async fn remove_watermarks(
         &self,
         ranges: &BTreeMap<TableId, Vec<TokenRange>>,
@@ -177,7 +183,7 @@ impl<W: World> LocalReplica<W> {
         self.persist_watermarks().await
     }
 
-    /// Applies what a read found to be lacking here.
+    /// Applies repair data, unless tombstones that cover it may have been purged since it was read.
     pub(crate) async fn apply_repair(
         &self,
         mutation: EncodedMutation,
@@ -192,7 +198,8 @@ impl<W: World> LocalReplica<W> {
         self.apply_planned(Access::Read, mutation).await
     }
 
-    /// Does what is asked about a range, unless it moves by now; says how far this node is with it.
+    /// Executes a range command unless the range has started to move, and returns the range's repair state on
+    /// this node.
     pub(crate) async fn state_of_range(
         &self,
         (table, epoch): (TableId, Epoch),
@@ -234,7 +241,7 @@ impl<W: World> LocalReplica<W> {
         })
     }
 
-    /// Whether replicas are as they were when all were equal.
+    /// Returns whether no replica has changed since the last comparison found them equal.
     pub(crate) fn is_unchanged(&self, table: TableId, scan: &Scan) -> bool {
         let scans = self.repair_state().scans.lock();
         let scans = scans.unwrap_or_else(PoisonError::into_inner);
@@ -246,7 +253,7 @@ impl<W: World> LocalReplica<W> {
         })
     }
 
-    /// Forgets what was read of ranges that are no more.
+    /// Removes expired comparisons, and the failures of dropped tables.
     pub(crate) fn expire_scans(&self) {
         let is_there = |table| self.peek().table_by_id(table).is_some();
         self.repair_state()

@@ -1,24 +1,24 @@
-//! Counters: an increment goes to one replica, its leader, which counts it and writes the result to all.
+//! Counters. An increment goes to one replica, its leader, which adds it to its own shard and replicates the total.
 //!
 //! ```text
-//!   coordinator ──Increment──▶ leader ──turn of the partition──▶ takes its own shards          turns.rs, known.rs
-//!                                                                 logs what they come to
-//!                                  every replica ◀──as any write── sends it on, at the request's level
+//!   coordinator ──Increment──▶ leader ──the partition's queue──▶ reads its own shards      batches.rs, cache.rs
+//!                                                                logs their new totals
+//!                              every replica ◀──ordinary write── sends them, at the request's level
 //! ```
 //!
-//! Increments that wait for a partition's turn are added up into the next one, so that a busy counter costs one
-//! record of the log for many. What a client may ask for again has a name
+//! Increments that are queued for a partition are summed into one batch, so that a busy counter needs one commit log
+//! record for many increments. A request that the client may retry has an idempotency key
 //! ([`operation`](quorate_data::counter::operation)).
 //!
 //! # Invariants
 //!
-//! * **CO1** A delta is sent to a second leader only when the first certainly did nothing. Whoever cannot know
-//!   answers a timeout of type COUNTER, which drivers do not retry.
-//! * **CO2** A shard leaves its leader when it is durable there, not before.
-//! * **CO3** A node that may lack what it once sent begins shards of another id: one with an old sum and a new
-//!   clock would win. Only a clean end keeps the id, and the memory of operations.
-//! * **CO4** A leader that may have missed a deletion continues a shard only after it has fetched the tombstones
-//!   of a majority. A shard keeps its first timestamp, so a missed tombstone would hide all later increments.
+//! * **CO1** A delta is sent to a second leader only if the first certainly did nothing. If that is unknown, the client
+//!   gets a timeout of type `COUNTER`, which drivers do not retry.
+//! * **CO2** A shard is sent to other replicas only after it is durable on its leader.
+//! * **CO3** A node that may have lost a shard that it once sent starts shards with a new id, because a shard with an
+//!   old sum and a new clock would win. Only a clean shutdown preserves the id and the records of operations.
+//! * **CO4** A leader that may have missed a deletion continues a shard only after it has fetched the tombstones of a
+//!   majority. A shard keeps its first timestamp, so a missed tombstone would hide all later increments.
 
 mod batches;
 mod cache;
@@ -77,13 +77,13 @@ use std::sync::atomic::AtomicI64;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// The id of this node's shards, from a clean end to the next start.
+/// The blob that carries this node's shard id from a clean shutdown to the next start.
 const SHARD_BLOB: &str = "counter-shard";
 
-/// What this node knows of the counters that it leads.
+/// The state of this node as a counter leader.
 #[derive(Debug)]
 pub(crate) struct Counters {
-    /// Which shards are this node's (**CO3**).
+    /// The id of this node's shards (**CO3**).
     shard: ArcSwap<[u8; 16]>,
     records: Records,
     /// When this node last found that it had lost writes, in microseconds since 1970.
@@ -94,13 +94,13 @@ pub(crate) struct Counters {
     queues: BatchQueues,
 }
 
-/// What is left of the records of named operations that earlier lives made.
+/// Which records of idempotent operations from earlier runs have survived.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Records {
     All,
-    /// Those made before this start may be lost.
+    /// Records from before this start may be lost.
     SinceStart(Monotonic),
-    /// The next start could not know what is lost now: none may be made.
+    /// The next start could not detect a loss, so no records may be written.
     None,
 }
 
@@ -174,11 +174,11 @@ impl<W: World> CounterService<W> {
 }
 
 impl Counters {
-    /// Takes the id that a clean end left, once; else a new one.
+    /// Takes the shard id left by a clean shutdown, which can be used only once, or else generates a new one.
     pub(crate) async fn open<W: World>(world: &W) -> Result<Self, String> {
         let found = world.load_blob(SHARD_BLOB)?;
         let was_killed = found.as_ref().is_some_and(Bytes::is_empty);
-        // Gone before anything is counted: whatever end comes now is unclean until it is done.
+        // Clear the blob before any increment, so that the shutdown counts as unclean until it has completed.
         let is_gone = was_killed || world.persist_blob(SHARD_BLOB, Bytes::new()).await.is_ok();
         let records = match (is_gone, was_killed) {
             // The disk may be full.
@@ -198,7 +198,8 @@ impl Counters {
         })
     }
 
-    /// Of operations that were named earlier it may have lost the records, microseconds since 1970.
+    /// Returns the time, in microseconds since 1970, before which the records of operation ids may have been
+    /// lost.
     fn remembers_since<W: World>(&self, world: &W) -> i64 {
         let lost_at = match self.records {
             Records::All => i64::MIN,
@@ -209,18 +210,19 @@ impl Counters {
         lost_at.saturating_add(AHEAD_MAX_MICROS)
     }
 
-    /// After a clean end: everything that was sent is durable here.
+    /// Stores the shard id at a clean shutdown, when every shard that was sent is durable locally.
     pub(crate) async fn close<W: World>(&self, world: &W) -> Result<(), String> {
         let forgets_until = self.remembers_since(world).saturating_add(AGE_MAX_MICROS);
         if world.unix_micros() < forgets_until {
-            // An earlier end was not clean, and clients may still ask for what was lost then.
+            // An earlier shutdown was unclean, and clients may still retry operations whose records were lost
+            // then.
             return Ok(());
         }
         let shard = Bytes::copy_from_slice(&self.shard.load()[..]);
         world.persist_blob(SHARD_BLOB, shard).await
     }
 
-    /// This node has forgotten shards that others may have of it (**CO3**).
+    /// Starts a new shard id, because this node has lost shards that other replicas may hold (**CO3**).
     pub(crate) fn renew_shard_id<W: World>(&self, world: &W) {
         self.shard.store(Arc::new(random_bytes(world)));
     }
@@ -243,18 +245,18 @@ impl Counters {
     }
 
     /// Notes that this node was out of contact and may have missed deletions (**CO4**).
-    pub(crate) fn suspect_missed_deletions<W: World>(&self, service: &NodeContext<W>) {
+    pub(crate) fn suspect_missed_deletions<W: World>(&self, context: &NodeContext<W>) {
         self.suspect_before
-            .fetch_max(service.next_timestamp().micros(), Ordering::AcqRel);
+            .fetch_max(context.next_timestamp().micros(), Ordering::AcqRel);
         self.known.forget();
     }
 
-    /// Something that may delete counters is applied here.
+    /// Invalidates the shard cache after a mutation that may delete counters.
     pub(crate) fn deleted(&self) {
         self.known.forget();
     }
 
-    /// Has increments counted, each by its leader; once, if they have a name.
+    /// Sends each increment to its leader. With an idempotency key, each is applied at most once.
     pub(crate) async fn increment<W: World>(
         &self,
         service: &CounterService<W>,
@@ -270,7 +272,7 @@ impl Counters {
                 table.map_or("", |table| &table.name)
             )));
         }
-        // Whether enough replicas of all of them are alive is known before anything is counted.
+        // Check that every partition has enough live replicas before any increment is applied.
         let mut planned = service.writer().plan_writes(request, increments)?;
         if planned.len() == 1
             && let Some(planned) = planned.pop()
@@ -285,7 +287,7 @@ impl Counters {
                 .increment_one(service, request, planned, operation)
                 .await;
             outcome.map_err(|error| match error {
-                // Others may have been counted: that is no refusal of the whole.
+                // Other partitions may have been incremented, so the request as a whole was not rejected.
                 RequestError::Unavailable { .. } | RequestError::Overloaded(_) => {
                     unknown(request, required)
                 }
@@ -295,7 +297,7 @@ impl Counters {
         sum_up(request, join_all(outcomes).await)
     }
 
-    /// Has it counted by the first plan that its leaders take.
+    /// Applies one partition's increments, planning again until its leaders accept the plan.
     async fn increment_one<W: World>(
         &self,
         service: &CounterService<W>,
@@ -337,7 +339,7 @@ impl Counters {
         let (attempt, has_it) = match operation {
             None => (None, None),
             Some(operation) if operation.is_repeated => {
-                // Boxed: it is rare, and large.
+                // Boxed because it is rare and its future is large.
                 let asked = Box::pin(self.ask_replicas(service, request, &planned, operation));
                 let (attempt, has_it) = asked.await?;
                 (Some(attempt), has_it)
@@ -352,7 +354,7 @@ impl Counters {
             .metadata
             .replicas_in(planned.mutation.table, planned.mutation.token());
         let can_lead = |replica: &&Arc<Replica>| {
-            // Who gains the partition has not got all that was counted.
+            // A pending replica does not have all shards yet.
             let has_shards = replicas
                 .as_ref()
                 .is_some_and(|set| set.is_natural(replica.host_id));
@@ -400,13 +402,13 @@ impl Counters {
                     return Ok(request.wants_receipt.then(receipt));
                 }
                 Err(failure) if failure.did_nothing => continue,
-                // Nothing was counted.
+                // The increment was not applied.
                 Err(failure) if failure.is_stale => {
                     return Err(Unanswered::Outdated(leader.host_id, too_many_wait()));
                 }
                 Err(failure) => failure,
             };
-            // CO1: nobody can tell whether it was counted.
+            // CO1: it is unknown whether the increment was applied.
             return Err(match failure.reason {
                 FailureReason::Timeout | FailureReason::NodeDown => unknown(request, required),
                 reason => RequestError::WriteFailure {
@@ -420,7 +422,7 @@ impl Counters {
             .into());
         }
         if attempt.is_some() {
-            // Another attempt may have been counted.
+            // Another attempt may have been applied.
             return Err(unknown(request, required).into());
         }
         if is_refused {
@@ -434,8 +436,8 @@ impl Counters {
         }))
     }
 
-    /// Asks all replicas whether an operation was counted, and to count no earlier attempt at it from now on. Gives
-    /// this attempt, and who has it already.
+    /// Asks all replicas whether an operation was applied, and makes them promise to reject its earlier
+    /// attempts. Returns the new attempt, and the replica that has already applied the operation, if any.
     async fn ask_replicas<W: World>(
         &self,
         service: &CounterService<W>,
@@ -477,7 +479,7 @@ impl Counters {
         }
     }
 
-    /// Whether an operation was counted here; else no earlier attempt at it will be.
+    /// Returns whether an operation was applied on this node. If not, no earlier attempt at it will be.
     pub(crate) async fn promise<W: World>(
         &self,
         service: &CounterService<W>,
@@ -504,7 +506,8 @@ impl Counters {
         Err(PeerFailure::new(FailureReason::Unknown, &refused))
     }
 
-    /// Leads an increment that a peer coordinates. Gives whether it is counted: if not, another may lead it.
+    /// Leads an increment that a peer coordinates. Returns whether it was applied. If not, another replica
+    /// may lead it.
     pub(crate) async fn lead_for<W: World>(
         &self,
         service: &CounterService<W>,
@@ -535,7 +538,7 @@ impl Counters {
             return Err(PeerFailure::stale());
         }
         let lead = async {
-            // Too few replicas: refused before it is counted.
+            // If too few replicas are up, reject the increment before it is applied.
             let planned =
                 service
                     .writer()
@@ -553,7 +556,7 @@ impl Counters {
     }
 }
 
-/// Waits as long as there is time.
+/// Runs `work` until the deadline. Returns `None` on timeout.
 async fn within<W: World, T>(
     service: &CounterService<W>,
     deadline: Deadline,
@@ -566,15 +569,14 @@ async fn within<W: World, T>(
     }
 }
 
-/// What became of an increment that this node was to lead.
+/// The outcome of an increment that this node was asked to lead.
 enum Led {
     Counted(Option<Receipt>),
-    /// It was not, and may not be by this node.
+    /// The increment was not applied, and this node cannot lead it.
     NotHere,
 }
 
-/// Counts a planned increment here and brings it to the other replicas, also when that takes longer than anybody
-/// waits.
+/// Applies a planned increment locally and replicates it. The work continues after the request has timed out.
 async fn lead<W: World>(
     service: &CounterService<W>,
     request: &WriteRequest,
@@ -591,7 +593,7 @@ async fn lead<W: World>(
     led.unwrap_or_else(|| Err(unknown(request, required)))
 }
 
-/// Counts a planned increment here, and tells the other replicas by as many plans as it takes.
+/// Applies a planned increment locally and replicates the result, planning again as often as necessary.
 async fn count_and_write<W: World>(
     service: &CounterService<W>,
     mut request: WriteRequest,
@@ -607,7 +609,7 @@ async fn count_and_write<W: World>(
                 None => return Ok(Led::NotHere),
             },
         };
-        // It was counted by what this node knew then: that the plan knew as much is not said.
+        // The increment was applied at this node's epoch at that time, which may differ from the plan's.
         let sent = if result.epoch == request.metadata.epoch {
             result.clone()
         } else {
@@ -622,7 +624,7 @@ async fn count_and_write<W: World>(
         if !service.writer().replan(&mut request, host).await {
             return Err(too_late);
         }
-        // After a TRUNCATE nothing is left of what was counted.
+        // A `TRUNCATE` has removed the increment, so it must be applied again.
         if !request.metadata.is_outdated(table, result.epoch) {
             counted = Some(result);
         }
@@ -635,15 +637,15 @@ async fn count_and_write<W: World>(
     }
 }
 
-/// Counts a planned increment here; gives what every replica is to hear. `None`: nothing was
-/// counted, and may not be here.
+/// Applies a planned increment locally, and returns the mutation to replicate. `None` means that it was not
+/// applied and that this node cannot lead it.
 async fn count<W: World>(
     service: &CounterService<W>,
     request: &WriteRequest,
     planned: &Planned,
     attempt: Option<Attempt>,
 ) -> Result<Option<EncodedMutation>, RequestError> {
-    // What is asked for again may have been counted here: nobody else can lead it then.
+    // A retried operation may have been applied here, in which case no other node can lead it.
     if service.is_full(service.me()) && attempt.is_none_or(|attempt| attempt.ballot.is_none()) {
         return Ok(None);
     }
@@ -681,7 +683,7 @@ async fn count<W: World>(
     }
 }
 
-/// Nothing was counted.
+/// The increment was not applied.
 fn too_many_wait() -> RequestError {
     RequestError::Overloaded(
         "too many counter updates are queued for this partition, or the disks of its replicas are full"
@@ -689,7 +691,7 @@ fn too_many_wait() -> RequestError {
     )
 }
 
-/// Nobody can tell whether it was counted.
+/// Returns the error for an increment whose outcome is unknown.
 fn unknown(request: &WriteRequest, block_for: u32) -> RequestError {
     RequestError::WriteTimeout {
         level: request.level,
@@ -699,7 +701,7 @@ fn unknown(request: &WriteRequest, block_for: u32) -> RequestError {
     }
 }
 
-/// What a coordinator tells of an increment that a peer has led: the leader has waited for the others.
+/// Returns the receipt for an increment that a peer has led. The leader has waited for the other replicas.
 fn led_by(
     leader: &Replica,
     took: Duration,

@@ -1,22 +1,24 @@
-//! Conditional requests and serial reads, from the client's node: it names them, hands them to the partition's home, and turns
-//! what that answers into a result.
+//! The coordinator of lightweight transactions (LWTs) and serial reads. It assigns a request id, forwards the request
+//! to the partition's leader, and converts the leader's answer to a result.
 //!
 //! ```text
-//!   client's node ──C3──▶ home ──C4 prepare──▶ replicas          conditional.rs │ home.rs, round.rs │ registers.rs
-//!                          C5 decide: rows, conditions, what others left open
-//!                          C6 accept itself, on disk
-//!                          ──C7 propose──▶ replicas: with the home they are a majority, and apply
-//!   client ◀──C8 answer── home applies too
+//!   coordinator ──C3──▶ leader ──C4 prepare──▶ replicas     lwt.rs │ leader.rs, round.rs │ replica/acceptor.rs
+//!                         C5 evaluate: rows, conditions, unfinished proposals
+//!                         C6 accept locally, on disk
+//!                         ──C7 propose──▶ replicas: with the leader they are a majority, and apply
+//!   client ◀──C8 reply── the leader applies too
 //! ```
 //!
-//! The home is the first live replica, in the client's datacenter if there is one: a hint that saves quarrels, never needed
-//! for safety. Who cannot reach it asks the next one, under the same name.
+//! The leader (`home` in some names) is the first live replica, preferably in the client's datacenter. Having one
+//! leader avoids contention, but safety never depends on it. A coordinator that cannot reach it tries the next replica
+//! with the same request id.
 //!
 //! # Invariants
 //!
-//! * **CD1** What was sent is tried again only under its name.
-//! * **CD2** "Nothing was written" is said only when no try of that name can have been accepted, nor will be.
-//! * **CD3** Every ballot is later than the names that it decides about: who has forgotten one knows that it may have.
+//! * **CD1** A request that was sent is retried only with the same id.
+//! * **CD2** A client is told that nothing was written only if no attempt with that id has been or will be accepted.
+//! * **CD3** Every ballot is later than the request ids that it decides, so a replica that has forgotten an outcome
+//!   knows that it may have.
 
 mod leader;
 mod peer_requests;
@@ -74,45 +76,46 @@ use std::sync::Arc;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// How much longer than its client a home is waited for, so that it can say how far it came.
+/// How long past the client's deadline the coordinator waits for the leader, so that the leader can report
+/// its progress.
 const REPLY_MARGIN: Duration = Duration::from_millis(100);
-/// What a serial read shows of one moment at most; what is longer comes as several.
+/// The maximum size of one snapshot in a serial read. A larger result is read as several snapshots.
 const ROUND_READ_BYTES: u32 = 4 << 20;
-/// How often a request may be given another name, or be sent from one home to another.
+/// The maximum number of times that a request gets a new id or is sent to another leader.
 const MOVES_MAX: u32 = 16;
 
-/// What is asked of a partition's home.
+/// The parameters of an LWT or serial read.
 pub(crate) struct SerialRequest {
     pub(crate) metadata: Arc<Metadata>,
-    /// Which register.
+    /// Identifies the Paxos state.
     pub(crate) place: Place,
     /// SERIAL or LOCAL_SERIAL.
     pub(crate) serial_level: ConsistencyLevel,
     /// How many replicas must have applied what is written.
     pub(crate) level: ConsistencyLevel,
     pub(crate) started: Monotonic,
-    /// How long after that it was clear what is asked for.
+    /// The time from the start until the statement was bound.
     pub(crate) compiled_after: Duration,
     pub(crate) deadline: Deadline,
     pub(crate) wants_receipt: bool,
 }
 
-/// The name that its client has given to a request.
+/// A request id that the client has chosen.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Name {
     pub(crate) id: RequestId,
-    /// Whether it was asked for before.
+    /// Whether the request may have been sent before.
     pub(crate) was_sent: bool,
 }
 
 /// Statements of a conditional request, with their plans and values.
 pub(crate) type Statements = [(Arc<CachedStatement>, Vec<BoundValue>)];
 
-/// What came of a request that was decided.
+/// The outcome of a decided request.
 pub(crate) enum Outcome {
-    /// Under the ballot of this microsecond, which its rows have at most.
+    /// The write was applied with the ballot of this microsecond. None of its timestamps is later.
     Applied(u64),
-    /// What its conditions were judged by, or what was read.
+    /// The rows on which the conditions were evaluated, or the result of a read.
     Shown(DataReply),
 }
 
@@ -181,7 +184,7 @@ impl<W: World> LwtService<W> {
         &self.0.writer
     }
 
-    /// A serial read of one partition.
+    /// Executes a serial read of one partition.
     pub(crate) async fn read_serially(
         &self,
         request: &ReadRequest,
@@ -212,7 +215,8 @@ impl<W: World> LwtService<W> {
         }
     }
 
-    /// Has something decided by the partition's home. `statements` are those of the wish, for when this node is that.
+    /// Has the partition's leader decide a request. `statements` are its plans, used if this node is the
+    /// leader.
     pub(crate) async fn decide_serially(
         &self,
         request: &SerialRequest,
@@ -233,7 +237,7 @@ impl<W: World> LwtService<W> {
         asking.conclude(answer, sent_after)
     }
 
-    /// Which register a serial level means.
+    /// Returns the Paxos state that a partition uses at a serial consistency level.
     pub(crate) fn place_of(
         &self,
         table: &TableSchema,
@@ -256,7 +260,7 @@ impl<W: World> LwtService<W> {
         }
     }
 
-    /// Who decides about a partition.
+    /// Returns the replicas that vote on a partition.
     fn electors(metadata: &Metadata, place: &Place) -> Result<Electors, RequestError> {
         let dropped = || RequestError::Invalid("the table has been dropped".to_owned());
         let table = metadata.table_by_id(place.table).ok_or_else(dropped)?;
@@ -274,7 +278,7 @@ impl<W: World> LwtService<W> {
         let next = set.next.as_ref().map(|next| side(&next.replicas));
         Ok(Electors {
             replicas: set.all().filter(|one| is_elector(one)).cloned().collect(),
-            // A datacenter that gets no replicas any more is asked until the others have all.
+            // If a datacenter is losing all its replicas, the current ones vote until the movement ends.
             electorate: match next.filter(|next| !next.is_empty()) {
                 Some(next) => natural.and(next),
                 None => natural,
@@ -283,15 +287,15 @@ impl<W: World> LwtService<W> {
     }
 }
 
-/// The replicas that decide about a partition.
+/// The replicas that vote on a partition.
 pub(crate) struct Electors {
-    /// In ring order, those to come behind those in effect.
+    /// In ring order, with pending replicas after current ones.
     pub(crate) replicas: Vec<Arc<Replica>>,
     pub(crate) electorate: Electorate,
 }
 
 impl Electors {
-    /// The fewest who can decide.
+    /// Returns the size of the smallest quorum.
     pub(crate) fn needed(&self) -> u32 {
         u32::try_from(self.electorate.needed()).unwrap_or(u32::MAX)
     }
@@ -301,21 +305,22 @@ fn datacenter_bytes(name: &str) -> Bytes {
     Bytes::copy_from_slice(name.as_bytes())
 }
 
-/// One request, while its home is looked for.
+/// The coordinator's state for one request while it tries leaders.
 struct LwtCall<'a, W: World> {
     lwt: &'a LwtService<W>,
     request: &'a SerialRequest,
     is_read: bool,
     id: RequestId,
-    /// Whether the name is given: it cannot be another one.
+    /// Whether the client chose the id, so that it cannot be replaced.
     is_named: bool,
     was_sent: bool,
-    /// Homes that cannot be reached.
+    /// The leaders that were unreachable or failed.
     tried: Vec<HostId>,
 }
 
 impl<W: World> LwtCall<'_, W> {
-    /// Asks one home after another; gives the answer, and after how long the last was asked.
+    /// Tries one leader after another. Returns the answer, and the time from the start until the last one was
+    /// asked.
     async fn ask(
         &mut self,
         wish: Wish,
@@ -363,18 +368,18 @@ impl<W: World> LwtCall<'_, W> {
                     self.id = lwt.new_request_id();
                     self.was_sent = false;
                 }
-                // Only who asks what came of a request hears that nobody knows.
+                // Only `SETTLE` reports that an outcome is forgotten.
                 Answer::Forgotten if !matches!(wish, Wish::Settle) => {
                     return Ok((Answer::Unknown(Told::default()), sent_after));
                 }
-                // CD2: this home has done nothing, but another may have.
+                // CD2: this leader has done nothing, but another may have.
                 Answer::Nothing(told) if self.was_sent && !is_read => {
                     return Ok((Answer::Unknown(told), sent_after));
                 }
                 Answer::Unavailable { .. } | Answer::Overloaded if self.was_sent && !is_read => {
                     return Ok((Answer::Unknown(Told::default()), sent_after));
                 }
-                // Another one may be luckier.
+                // Another leader may succeed.
                 Answer::Failed(message) => {
                     self.tried.push(home);
                     failed = Some(message);
@@ -391,7 +396,7 @@ impl<W: World> LwtCall<'_, W> {
         Ok((answer, lwt.now().since(request.started)))
     }
 
-    /// `None`: it cannot be reached, or could not answer.
+    /// Forwards the request to a remote leader. Returns `None` if it is unreachable or gives no valid answer.
     async fn ask_peer(&mut self, home: HostId, ask: Ask) -> Option<Answer> {
         let lwt = self.lwt;
         let until = Deadline(self.request.deadline.0.after(REPLY_MARGIN));
@@ -420,7 +425,8 @@ impl<W: World> LwtCall<'_, W> {
         None
     }
 
-    /// The first live replica that was not tried, in this datacenter if it has one; an impaired one last.
+    /// Returns the first live replica that was not tried yet, preferring unimpaired ones and then this
+    /// datacenter.
     fn next_leader(&self) -> Result<Option<HostId>, RequestError> {
         let lwt = self.lwt;
         let electors = LwtService::<W>::electors(&self.request.metadata, &self.request.place)?;
@@ -444,7 +450,7 @@ impl<W: World> LwtCall<'_, W> {
         Ok(home.map(|home| home.host_id))
     }
 
-    // C8 answer + receipt.
+    // C8 Return the result and the receipt.
     fn conclude(
         &self,
         answer: Answer,
@@ -452,7 +458,7 @@ impl<W: World> LwtCall<'_, W> {
     ) -> Result<(Outcome, Option<Receipt>), RequestError> {
         let serial_level = self.request.serial_level;
         let receipt = |told: &Told| self.receipt(told, sent_after);
-        // Who was never asked has not said how many are needed.
+        // If no leader ran a round, the answer does not contain the quorum size.
         let needed = |told: &Told| {
             let electors = LwtService::<W>::electors(&self.request.metadata, &self.request.place);
             told.block_for
@@ -527,7 +533,7 @@ impl<W: World> LwtCall<'_, W> {
         let electors = LwtService::<W>::electors(&request.metadata, &request.place).ok()?;
         let is_up = self.lwt.liveness_check();
         let wrote = told.steps.len() > 2;
-        // By then the home had heard of those that it counted.
+        // By this time the leader had the replies that it counted.
         let counted = told.steps.get(if wrote { 3 } else { 0 }).copied();
         let took = sent_after + Duration::from_micros(counted.unwrap_or(0));
         let replicas = electors.replicas.iter().map(|replica| {
@@ -570,7 +576,7 @@ impl<W: World> LwtCall<'_, W> {
         ];
         Some(Receipt {
             epoch: request.metadata.epoch,
-            // What nothing was written for is no level of writes.
+            // The consistency level for writes does not apply if nothing was written.
             level: if wrote {
                 request.level
             } else {
@@ -596,12 +602,12 @@ impl<W: World> LwtCall<'_, W> {
     }
 }
 
-/// Statements as another node can bind them.
+/// Converts statements to the form in which another node can bind them.
 pub(crate) fn written_down(statements: &Statements) -> Vec<Statement> {
     let value = |value: &BoundValue| match value {
         BoundValue::Wire(bytes) => Given::Value(bytes.clone()),
         BoundValue::Unset => Given::Unset,
-        // Values are bound by now: nothing else is left.
+        // The values are already bound, so the only other case is null.
         _ => Given::Null,
     };
     let statements = statements.iter();

@@ -1,11 +1,11 @@
-//! This node's part in movements: copying the ranges that it gains, comparing those that it settles, forgetting those that are not
-//! its own any more. What the steps are is decided in `quorate_cluster::movement`.
+//! This node's part in range movements: streaming the ranges that it gains, post-streaming repair, and cleanup of the
+//! ranges that it loses. `quorate_cluster::movement` defines the steps.
 //!
 //! # Invariants
 //!
-//! * **MO1** Whoever gains a range forgets what it has there, once, before it takes the movement into use: rows of an earlier
-//!   time may be deleted by tombstones that nobody keeps any more.
-//! * **MO2** Copying is only speed: nothing that was copied counts before it was compared.
+//! * **MO1** A node that gains a range deletes its old data there, once, before it publishes the movement. Old rows may
+//!   be covered by tombstones that every replica has purged.
+//! * **MO2** Streaming is only an optimization: streamed data does not count until it has been repaired.
 
 mod guard;
 pub(crate) mod layout;
@@ -66,26 +66,27 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// Bytes of a page that is copied.
+/// The size of a streamed page in bytes.
 const PAGE_BYTES: u32 = 256 << 10;
-/// Copied partitions that wait for the log at once.
+/// The number of streamed partitions that are written concurrently.
 const WRITES_AT_ONCE: usize = 256;
-/// How long a source may take for one.
+/// The timeout for reading one page from a source.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Ranges that are copied or compared side by side.
+/// The number of ranges that are streamed or repaired concurrently.
 const RANGES_AT_ONCE: usize = 4;
-/// How long a node that has left still serves: drivers are told, and go elsewhere.
+/// How long a node that has left keeps serving, so that drivers can be notified and move to other nodes.
 const RETIREMENT_PAUSE: Duration = Duration::from_secs(3);
-/// After something failed.
+/// The pause after a failure.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// Whether the movement under way gives a node up.
+/// Returns whether the current movement treats a node as dead.
 fn is_dead(metadata: &Metadata, host: HostId) -> bool {
     let movement = metadata.movement.as_ref();
     movement.is_some_and(|movement| movement.dead.contains(&host))
 }
 
-/// The datacenter in which too few replicas are there to be compared: majorities of both layouts, as far as they are not given up.
+/// Returns a datacenter with too few live replicas for repair. Repair needs a majority of both the current
+/// and the pending replicas, except for those that are declared dead.
 fn lacks_majority<'s>(
     metadata: &Metadata,
     set: &'s ReplicaSet,
@@ -230,7 +231,7 @@ impl<W: World> MovementService<W> {
         &self.0.comparer
     }
 
-    /// Does what movements want of this node, for ever.
+    /// Performs this node's part of every range movement, until the node has left.
     pub(crate) async fn follow_movements(self) {
         let mut stood_in_for = BTreeSet::new();
         loop {
@@ -245,7 +246,8 @@ impl<W: World> MovementService<W> {
                     select(moved, look_again).await;
                     continue;
                 };
-                // One that has just started takes all others for down. But who goes down again may never get done.
+                // A node that has just started considers all others down, so it yields when the peer comes
+                // up. It yields only once, because a flapping peer might never finish.
                 let gives_way = host != self.me() && stood_in_for.insert(host);
                 self.take_part(&metadata, movement, host, gives_way).await
             } else {
@@ -263,10 +265,11 @@ impl<W: World> MovementService<W> {
         }
     }
 
-    /// Takes the movement under way back: everybody replicates what they did before, and nodes that were to join are out.
+    /// Aborts the current range movement. The previous replicas keep their ranges, and joining nodes are
+    /// removed.
     ///
     /// # Errors
-    /// There is none, or that could not be written down.
+    /// If no movement is in progress, or if the change cannot be committed.
     pub(crate) async fn abort_movement(&self) -> Result<(), RequestError> {
         let metadata = self.current_metadata();
         let Some(movement) = metadata.movement.as_ref().map(|movement| movement.id) else {
@@ -279,10 +282,10 @@ impl<W: World> MovementService<W> {
         Ok(())
     }
 
-    /// Has the movement under way wait, or go on.
+    /// Pauses or resumes the current range movement.
     ///
     /// # Errors
-    /// There is none, or that could not be written down.
+    /// If no movement is in progress, or if the change cannot be committed.
     pub(crate) async fn pause_movement(&self, is_paused: bool) -> Result<(), RequestError> {
         let metadata = self.current_metadata();
         let Some(movement) = metadata.movement.as_ref().map(|movement| movement.id) else {
@@ -300,7 +303,7 @@ impl<W: World> MovementService<W> {
         Ok(())
     }
 
-    /// Says what keeps a table's rows from moving, and waits until it is worth another try.
+    /// Logs and gossips why a table's data cannot move, and pauses before the retry.
     async fn report_failure(&self, table: &TableSchema, why: &str) {
         let table = table.full_name();
         tracing::warn!(
@@ -313,12 +316,12 @@ impl<W: World> MovementService<W> {
         self.world().sleep(RETRY_PAUSE).await;
     }
 
-    /// Whether this node has left the cluster and owes the others nothing any more.
+    /// Returns whether this node has left the cluster and delivered all its hints and batches.
     pub(crate) fn has_retired(&self) -> bool {
         self.inner().has_retired.load(Ordering::Acquire)
     }
 
-    /// Completes when this node has left the cluster: drivers had better be elsewhere soon.
+    /// Completes when this node has left the cluster. Drivers should then move to other nodes.
     pub(crate) async fn left(&self) {
         let mut seen = self.last_change();
         while !self.has_left(self.me()) {
@@ -326,12 +329,12 @@ impl<W: World> MovementService<W> {
         }
     }
 
-    /// Takes no more clients after a while, and waits until nothing is owed to the others.
+    /// Stops serving clients after a delay, and waits until all hints and batches are delivered.
     pub(crate) async fn retire(&self) {
         if self.is_serving() {
             self.world().sleep(RETIREMENT_PAUSE).await;
             self.stop_serving();
-            // What is still under way may leave hints, also after its client was answered.
+            // Requests in progress may still store hints, even after their client was answered.
             self.wait_for_requests(RETIREMENT_PAUSE).await;
             self.world().sleep(RETIREMENT_PAUSE).await;
         }
@@ -357,7 +360,8 @@ impl<W: World> MovementService<W> {
         self.inner().has_retired.store(true, Ordering::Release);
     }
 
-    /// Whose part this node has to do now: its own, or that of a node that is down. Anybody can compare others.
+    /// Returns the node whose part this node must perform now: itself, or a node that is down. Any node can
+    /// repair the replicas of another.
     fn is_waited_for(&self, metadata: &Metadata, movement: &Movement) -> Option<HostId> {
         let waits_for = &movement.waits_for;
         if waits_for.contains(&self.me()) {
@@ -374,7 +378,7 @@ impl<W: World> MovementService<W> {
         absent.next().filter(|_| stands_in).copied()
     }
 
-    /// Does the part of `host` in a movement's present step; if this node `gives_way`, only until that one is up.
+    /// Performs the part of `host` in the current step. If `gives_way` is set, stops when `host` comes up.
     async fn take_part(
         &self,
         metadata: &Metadata,
@@ -392,7 +396,7 @@ impl<W: World> MovementService<W> {
             MovementStep::Copying => set.gaining().any(|one| one.host_id == host),
             MovementStep::Settling => set.next.is_some() && set.settler() == Some(host),
         };
-        // Each with one set of replicas.
+        // Each range has a single replica set.
         let keyspaces = metadata.keyspaces.values();
         let ranges = keyspaces.flat_map(|keyspace| {
             let ranges = metadata.moving_ranges(keyspace).into_iter();
@@ -412,7 +416,7 @@ impl<W: World> MovementService<W> {
             let done = self.progress_tracker().copied_before(movement);
             ranges.retain(|(table, range)| !done.contains(&(table.id, *range)));
         }
-        // Something of each table comes first: it tells how much the rest will be.
+        // Start on every table early, because its first range gives an estimate of its size.
         ranges.sort_by_key(|(_, range)| range.end());
         self.progress_tracker()
             .begin_step(ranges.iter().map(|(table, range)| (table.id, *range)));
@@ -464,7 +468,8 @@ impl<W: World> MovementService<W> {
         Ok(())
     }
 
-    /// The replicas of a range that moves, in the present state; `None`: its table or the movement is gone.
+    /// Returns the current replicas of a moving range, or `None` if its table was dropped. Fails if the step
+    /// has ended.
     fn moving(
         &self,
         (movement, step): (Epoch, MovementStep),
@@ -485,7 +490,7 @@ impl<W: World> MovementService<W> {
         Ok(Some((metadata, set)))
     }
 
-    /// Copies a range from whoever has it, however often that takes a new try.
+    /// Streams a range from any of its replicas, retrying as often as necessary.
     async fn copy_range(
         &self,
         movement: Epoch,
@@ -504,7 +509,7 @@ impl<W: World> MovementService<W> {
                 .iter()
                 .all(|one| is_dead(&metadata, one.host_id))
             {
-                // Nobody has anything.
+                // All replicas are dead, so there is no data to stream.
                 return Ok(());
             }
             let place = (table.id, metadata.epoch);
@@ -517,7 +522,7 @@ impl<W: World> MovementService<W> {
         Ok(())
     }
 
-    /// Copies what comes next; gives where that ended.
+    /// Streams the next page, and returns the position at which it ended.
     async fn copy_page(
         &self,
         set: &ReplicaSet,
@@ -537,7 +542,7 @@ impl<W: World> MovementService<W> {
         let writes = pieces
             .into_iter()
             .map(|piece| self.replica().apply_here(piece.into()));
-        // Clients' writes need their place in the log too.
+        // Leave room in the commit log's queue for clients' writes.
         let written = stream::iter(writes).buffer_unordered(WRITES_AT_ONCE);
         let written = written.try_collect::<()>().await;
         written.map_err(|failure| failure.to_string())?;
@@ -546,7 +551,7 @@ impl<W: World> MovementService<W> {
         Ok(page.stopped_at)
     }
 
-    /// A page of the first replica that answers.
+    /// Reads a page from the first replica that replies.
     async fn copied_page(
         &self,
         sources: &[Arc<Replica>],
@@ -568,7 +573,7 @@ impl<W: World> MovementService<W> {
         Err(failed)
     }
 
-    /// Compares the replicas of a range, those in effect and those to come.
+    /// Repairs a range across its current and pending replicas.
     async fn repair_moved_range(
         &self,
         movement: Epoch,
@@ -613,8 +618,8 @@ impl<W: World> MovementService<W> {
         Ok(())
     }
 
-    /// The replicas that are compared: majorities of both layouts in each datacenter, whoever gains the range, and whoever loses it
-    /// unless it is dead.
+    /// Returns the replicas to repair. They must include a majority of both the current and the pending
+    /// replicas in each datacenter, every gaining replica, and every losing replica that is not dead.
     fn repair_participants(
         &self,
         metadata: &Metadata,
@@ -642,7 +647,7 @@ impl<W: World> MovementService<W> {
         Ok(all.filter(|host| is_up(*host)).collect())
     }
 
-    /// Forgets, for the space, what others replicate.
+    /// Deletes the data of ranges that this node no longer replicates, to free disk space.
     async fn clean_up_lost_ranges(&self) -> Result<(), String> {
         let cleared = Cleared::load(self.world())?;
         if cleared.lost_since == self.current_metadata().layout.changed {
@@ -650,7 +655,7 @@ impl<W: World> MovementService<W> {
         }
         let service = self.clone();
         let done = self.on_own_task(async move {
-            // Whoever gains a range again waits for this.
+            // Holding the log delays any movement in which this node regains a range.
             let _state = service.metadata_service().log().hold().await;
             let metadata = service.current_metadata();
             if metadata.movement.is_some() {

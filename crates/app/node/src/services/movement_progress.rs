@@ -1,8 +1,8 @@
-//! How far this node is with copying what it gains, or with comparing: told to the others, so that any of them can say it. What was
-//! copied is kept, so that it goes on there after a start.
+//! Tracks the progress of streaming and post-streaming repair.
 //!
-//! Nobody knows beforehand how much there is. Keys are spread evenly over the ring, so what was copied of a table says how much the
-//! rest will be.
+//! The progress is gossiped, so that any node can report it. The streamed ranges are persisted, so that streaming
+//! resumes after a restart. The total size is not known in advance. Keys are spread evenly over the ring, so it is
+//! extrapolated from the part of each table that has been streamed.
 
 use crate::World;
 use crate::context::NodeContext;
@@ -23,27 +23,27 @@ use std::sync::PoisonError;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// The blob with the movement and the ranges that were copied for it.
+/// The blob with the movement's id and the ranges that have been streamed for it.
 const COPIED_BLOB: &str = "copied";
-/// How often the others hear of it, and how often it is kept.
+/// The interval at which progress is gossiped and persisted.
 const REPORT_INTERVAL: Duration = Duration::from_secs(2);
-/// What is told of an obstacle.
+/// The maximum length of a gossiped failure message.
 const OBSTACLE_CHARS_MAX: usize = 300;
 
-/// How far a node is with copying, or with comparing.
+/// The progress of a node in streaming or in post-streaming repair.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct CopyProgress {
-    /// Bytes that are done,
+    /// The bytes processed so far.
     pub bytes: u64,
-    /// of about so many.
+    /// The estimated total in bytes.
     pub bytes_total: u64,
-    /// In the mean since it began.
+    /// The average rate since the step began.
     pub bytes_per_second: u64,
-    /// What has failed of late, and is tried again; empty: nothing.
+    /// A recent failure that is being retried, or an empty string.
     pub obstacle: String,
 }
 
-/// What was copied of the tables of one step.
+/// The progress of each table in the current step.
 #[derive(Debug, Default)]
 pub(crate) struct Copied(Mutex<Tables>);
 
@@ -56,7 +56,7 @@ struct Tables {
     tables: BTreeMap<TableId, TableCopy>,
 }
 
-/// Shares of the ring, and the bytes of what was copied.
+/// The fractions of the ring that are wanted and done, and the bytes processed.
 #[derive(Debug, Default)]
 struct TableCopy {
     wanted: f64,
@@ -89,7 +89,7 @@ impl CopyProgress {
         format!("{bytes} {bytes_total} {bytes_per_second} {obstacle}")
     }
 
-    /// What a node has told of itself; `None`: nothing, or something else.
+    /// Parses the progress that a node has gossiped. Returns `None` if the text is empty or malformed.
     pub fn of_text(text: &str) -> Option<Self> {
         let mut parts = text.splitn(4, ' ');
         Some(Self {
@@ -130,7 +130,7 @@ impl<W: World> ProgressTracker<W> {
         &self.0
     }
 
-    /// These ranges are to be copied now, or compared.
+    /// Starts tracking a step that streams or repairs these ranges.
     pub(super) fn begin_step(&self, ranges: impl Iterator<Item = (TableId, TokenRange)>) {
         let copied = self.inner().copied.0.lock();
         let mut copied = copied.unwrap_or_else(PoisonError::into_inner);
@@ -146,7 +146,7 @@ impl<W: World> ProgressTracker<W> {
         }
     }
 
-    /// Something has failed: that is told until pages are done again.
+    /// Gossips a failure. It is shown until the next progress report.
     pub(super) fn note_obstacle(&self, obstacle: &str) {
         let progress = {
             let copied = self.inner().copied.0.lock();
@@ -161,7 +161,7 @@ impl<W: World> ProgressTracker<W> {
             .set(ApplicationState::Copying, progress.to_text());
     }
 
-    /// A page of a table's range is done, from one place to another; `None`: an end of the range.
+    /// Records a finished page between two positions. `None` stands for the start or the end of the range.
     pub(crate) fn note_page(
         &self,
         table: TableId,
@@ -192,7 +192,8 @@ impl<W: World> ProgressTracker<W> {
         }
     }
 
-    /// What an earlier life, or an earlier try, has copied for a movement. The rows are there: they were logged.
+    /// Returns the ranges that an earlier run or attempt has streamed for a movement. Their rows are durable
+    /// in the commit log.
     pub(super) fn copied_before(&self, movement: Epoch) -> BTreeSet<(TableId, TokenRange)> {
         let kept = self.world().load_blob(COPIED_BLOB).unwrap_or_else(|why| {
             tracing::warn!(
@@ -211,7 +212,7 @@ impl<W: World> ProgressTracker<W> {
         done
     }
 
-    /// A range was copied to its end.
+    /// Records that a range has been streamed completely.
     pub(super) async fn range_is_copied(
         &self,
         movement: Epoch,
@@ -231,7 +232,7 @@ impl<W: World> ProgressTracker<W> {
         self.world().persist_blob(COPIED_BLOB, bytes).await
     }
 
-    /// All is done, or is not to be any more.
+    /// Stops tracking a step that has finished or was abandoned.
     pub(super) fn end_step(&self) {
         self.gossip().set(ApplicationState::Copying, String::new());
     }
@@ -248,7 +249,7 @@ fn encode(movement: Epoch, done: &BTreeSet<(TableId, TokenRange)>) -> Bytes {
     bytes.into()
 }
 
-/// `None`: that is of another movement.
+/// Decodes the ranges. Returns `None` if they belong to another movement.
 fn decode(movement: Epoch, bytes: &[u8]) -> Option<BTreeSet<(TableId, TokenRange)>> {
     let (id, rest) = bytes.split_first_chunk()?;
     let (ranges, _) = rest.as_chunks::<32>();

@@ -1,4 +1,4 @@
-//! Prepared statements: finished plans by id. No parsing and no look-up of names when one runs.
+//! The cache of prepared statements, by id. Executing one needs no parsing and no name resolution.
 
 use arc_swap::ArcSwapOption;
 use papaya::HashMap;
@@ -12,19 +12,19 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering;
 
-/// A plan, and what it was made from, to make it anew when the schema has changed.
+/// A plan, with the text from which it is made again after a schema change.
 #[derive(Debug)]
 pub(crate) struct CachedStatement {
     pub(crate) prepared: Prepared,
     pub(crate) text: String,
     pub(crate) keyspace: Option<String>,
-    /// The schema it was planned for.
+    /// The schema epoch for which it was planned.
     pub(crate) schema_epoch: Epoch,
-    /// Its result columns have changed since somebody prepared it.
+    /// Whether its result columns have changed since a client prepared it.
     pub(crate) have_columns_changed: bool,
     /// Its result columns or markers have changed, and no client has prepared it again since.
     pub(crate) is_outdated: bool,
-    /// Whether it is among those that are kept.
+    /// Whether it is in the cache.
     pub(crate) is_kept: bool,
 }
 
@@ -43,28 +43,28 @@ impl CachedStatement {
     }
 }
 
-/// The statements that clients have prepared here.
+/// The statements that clients have prepared on this node.
 #[derive(Debug)]
 pub(crate) struct PreparedStatements {
     kept: HashMap<StatementId, Kept>,
     count_max: usize,
-    /// What they take, and may take.
+    /// The current size in bytes.
     bytes: AtomicUsize,
     bytes_max: usize,
-    /// Grows with each statement that is kept: a clock for who was used when, that requests only read.
+    /// A logical clock for least recently used eviction. Insertions advance it, and requests only read it.
     generation: AtomicU64,
 }
 
 #[derive(Debug)]
 struct Kept {
-    /// `None` as soon as it has gone: the map itself forgets an entry some time later.
+    /// Cleared at eviction, because the map frees its entries only later.
     statement: ArcSwapOption<CachedStatement>,
     bytes: usize,
     /// The generation in which it was last used.
     used: AtomicU64,
 }
 
-/// When the store is full, one in so many goes, those that were not used for longest.
+/// A full cache evicts one in this many statements, least recently used first.
 const EVICTED_SHARE: usize = 16;
 
 impl PreparedStatements {
@@ -82,7 +82,7 @@ impl PreparedStatements {
         let pinned = self.kept.pin();
         let kept = pinned.get(id)?;
         let generation = self.generation.load(Ordering::Relaxed);
-        // Written only when it changes: all threads look at it with every request.
+        // Write only on a change, because all threads read this for every request.
         if kept.used.load(Ordering::Relaxed) != generation {
             kept.used.store(generation, Ordering::Relaxed);
         }
@@ -97,7 +97,8 @@ impl PreparedStatements {
         statements.collect()
     }
 
-    /// Keeps a plan. When the store is full, others go: their clients prepare them again.
+    /// Caches a plan. If the cache is full, other statements are evicted, and their clients prepare them
+    /// again.
     pub(crate) fn insert(
         &self,
         statement: CachedStatement,
@@ -132,7 +133,7 @@ impl PreparedStatements {
         Ok(statement)
     }
 
-    /// Lets so many go, those that were not used for longest.
+    /// Evicts the `count` least recently used statements.
     fn evict(&self, count: usize) {
         let pinned = self.kept.pin();
         let used = |kept: &Kept| kept.used.load(Ordering::Relaxed);

@@ -38,7 +38,7 @@ use std::time::Duration;
 /// The pause after a step that failed or has to wait.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// The service that lifts the fence.
+/// The state of the recovery task.
 pub(crate) struct Recovery<W: World> {
     service: RecoveryService<W>,
     last_logged: Option<Monotonic>,

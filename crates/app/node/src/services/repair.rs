@@ -1,7 +1,7 @@
-//! Repair: replicas are compared again and again, so that what hints and reads have missed comes to all of them.
+//! Schedules anti-entropy repair, which delivers the writes that hints and read repair have missed.
 //!
-//! The first replica of each range that is up has it compared. Nothing is agreed on: two that compare the same range do harmless
-//! work.
+//! The first live replica of each range repairs it. No agreement is needed, because it is harmless if two nodes repair
+//! the same range.
 
 pub(crate) mod session;
 
@@ -28,36 +28,36 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Until tables are looked for again when there are none.
+/// The pause before checking again when there is no range to repair.
 const LOOK_INTERVAL: Duration = Duration::from_mins(1);
-/// How often a range is gone on with after a failure,
+/// The maximum number of attempts to repair a range.
 const TRIES: u32 = 5;
-/// and after which time.
+/// The pause between those attempts.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// What came of comparing ranges.
+/// The totals of a repair.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Repaired {
-    /// Ranges that were compared,
+    /// The number of ranges processed.
     pub ranges: u64,
-    /// of which so many without a replica that was down,
+    /// The number of those that were repaired without a replica that was down or full.
     pub incomplete: u64,
-    /// or not to the end, for a failure.
+    /// The number of those that could not be finished.
     pub failed: u64,
-    /// Partitions of replicas that lacked something, and got it.
+    /// The number of partitions sent to replicas that lacked data.
     pub partitions: u64,
 }
 
-/// Since when replicas are known to be equal.
+/// The repair status of a table's ranges on this node.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Equality {
-    /// Ranges.
+    /// The number of ranges.
     pub ranges: u64,
-    /// Of them, those of which it was never known.
+    /// The number of ranges that have never been fully repaired.
     pub unproved: u64,
-    /// How long it is ago for the others, at least.
+    /// The longest time in seconds since one of the other ranges was repaired.
     pub oldest_secs: Option<u32>,
-    /// What keeps them from being compared.
+    /// The reasons why ranges cannot be repaired.
     pub why: Vec<String>,
 }
 
@@ -116,7 +116,8 @@ impl<W: World> RepairService<W> {
         &self.0.comparer
     }
 
-    /// Has every range compared of which this node is the first replica that is up, once in each interval, until the node stops.
+    /// Repairs each range of which this node is the first live replica once per interval, until the node
+    /// stops.
     pub(crate) async fn repair_rounds(self) {
         let Some(interval) = self.config().repair_interval else {
             return;
@@ -128,10 +129,10 @@ impl<W: World> RepairService<W> {
                 self.world().sleep(interval.min(LOOK_INTERVAL)).await;
                 continue;
             }
-            // A node that never lives as long as a round must not always leave out the same.
+            // Start at a random range, so that a node that restarts often does not always skip the same ones.
             let begin = self.world().random() as usize % due.len();
             due.rotate_left(begin);
-            // What has waited longest comes first, and so at the same time of each round.
+            // Repair the oldest range first, which keeps each range at the same point of every round.
             due.sort_by_cached_key(|(table, range)| {
                 self.replica().newest_watermark(table.id, *range).came
             });
@@ -140,7 +141,7 @@ impl<W: World> RepairService<W> {
             let mut sum = Repaired::default();
             let mut turn = self.now();
             for (table, range) in due {
-                // The time that comparing takes is a part of the interval.
+                // The time spent on repair counts towards the interval.
                 turn = turn.after(pause);
                 self.world().sleep(turn.since(self.now())).await;
                 if self.requests().is_stopping() {
@@ -162,8 +163,8 @@ impl<W: World> RepairService<W> {
         }
     }
 
-    /// Has all replicas of these tables compared, now, as long as somebody listens: gives how many ranges there are, and again and
-    /// again what has come of it so far.
+    /// Repairs all replicas of these tables for as long as the stream is polled. Returns the number of ranges
+    /// and a stream of running totals.
     pub(crate) fn repair(
         &self,
         tables: &[Arc<TableSchema>],
@@ -199,7 +200,7 @@ impl<W: World> RepairService<W> {
         (table_ranges + view_ranges, sums)
     }
 
-    /// Since when the replicas of a table's ranges that lie here, and elsewhere too, are known to be equal.
+    /// Returns the repair status of the ranges of a table that this node shares with other replicas.
     pub(crate) fn equality(&self, table: &TableSchema) -> Equality {
         let metadata = self.current_metadata();
         let ranges = metadata.ranges_of(table).into_iter();
@@ -273,7 +274,7 @@ impl<W: World> RepairService<W> {
             let Some(table) = metadata.table_by_id(table.id) else {
                 break;
             };
-            // The ring may have changed: its parts may have other replicas than the whole had.
+            // The ring may have changed, so that the parts of the range have different replicas.
             let parts = metadata.ranges().into_iter();
             let mut parts = parts.filter_map(|part| part.intersection(rest));
             let Some(part) = parts.next() else { break };
@@ -290,7 +291,7 @@ impl<W: World> RepairService<W> {
             if !is_whole {
                 sum.incomplete = 1;
             }
-            // What is proved speaks of all who will have the range.
+            // A watermark must cover all future replicas, so a moving range gets none.
             let is_proof = is_whole && set.next.is_none();
             let gc_grace_secs = is_proof.then(|| self.replica().grace_secs(table));
             let comparison = RepairSession {

@@ -1,4 +1,4 @@
-//! Taking dead data off the disk: range by range, each when there may be something to take.
+//! Tombstone GC: scans (*sweeps*) each range that may contain purgeable data, and removes that data from disk.
 
 use crate::World;
 use crate::context::NodeContext;
@@ -20,26 +20,26 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A range is swept again after that time also when no more deletions may be forgotten: there are rows that were overwritten,
-/// or have expired.
+/// A range is swept after this time even if its purge cutoff has not advanced, to remove overwritten and
+/// expired rows.
 const SWEEP_AGE_MAX: Duration = Duration::from_hours(24);
 
-/// What a compaction did.
+/// The result of a manual compaction.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct CompactReport {
-    /// The sweep before it.
+    /// The result of the tombstone GC that preceded it.
     pub sweep: SweepReport,
-    /// Bytes of files before.
+    /// The size of the table's files before, in bytes.
     pub bytes_before: u64,
-    /// Bytes of files after.
+    /// The size of the table's files afterwards, in bytes.
     pub bytes_after: u64,
 }
 
-/// When a range was swept last, and the second before which deletions were forgotten then.
+/// The time and purge cutoff of the last sweep of a range.
 struct Swept {
     at: Monotonic,
     purge_before_secs: u32,
-    /// What had been written there, and by which second.
+    /// The range's write position, and the time in seconds by which it had been reached.
     written: (WriteMark, u32),
 }
 
@@ -72,11 +72,11 @@ impl<W: World> TombstoneGc<W> {
         &self.0.replica
     }
 
-    /// The ranges of a table that lie here, each with the second before which its deletions may be forgotten.
+    /// Returns the local ranges of a table, each with its purge cutoff in seconds.
     fn sweepable(&self, table: &TableSchema) -> Vec<(TokenRange, u32)> {
         let metadata = self.current_metadata();
         if is_system_keyspace(&table.keyspace) {
-            // A node's own: it has no part in the ring.
+            // A node-local table is not distributed over the ring.
             let all = TokenRange::FULL;
             return vec![(all, self.replica().purge_before(&metadata, table, all))];
         }
@@ -103,7 +103,8 @@ impl<W: World> TombstoneGc<W> {
         self.engine().sweep(table.id, range, policy).await
     }
 
-    /// Before deletions are forgotten, it is written down which: else a late write could bring their rows back.
+    /// Persists the purge cutoffs before tombstones are purged. Otherwise a late write could resurrect their
+    /// rows.
     async fn write_down<'t>(
         &self,
         tables: impl Iterator<Item = &'t Arc<TableSchema>>,
@@ -117,10 +118,10 @@ impl<W: World> TombstoneGc<W> {
             .map_err(EngineError::Io)
     }
 
-    /// Sweeps what may be purged of a table on this node, then compacts it.
+    /// Runs tombstone GC on a table on this node, and then compacts the table.
     ///
     /// # Errors
-    /// What the engine said.
+    /// The engine's error.
     pub(crate) async fn compact(
         &self,
         table: &Arc<TableSchema>,
@@ -145,7 +146,7 @@ impl<W: World> TombstoneGc<W> {
         Ok(report)
     }
 
-    /// `None`: the last sweep could take every deletion that is there.
+    /// Sweeps a range, or returns `None` if the last sweep could already purge all of its tombstones.
     async fn sweep_again(
         &self,
         table: &Arc<TableSchema>,
@@ -167,7 +168,7 @@ impl<W: World> TombstoneGc<W> {
         }))
     }
 
-    /// Sweeps every range now and then, until the node stops.
+    /// Sweeps the ranges that are due at each interval, until the node stops.
     pub(crate) async fn sweep_rounds(self) {
         let mut swept: BTreeMap<(TableId, Token), Swept> = BTreeMap::new();
         loop {

@@ -1,17 +1,22 @@
-//! Materialized views: writing their pointers. `views/read.rs` follows them, `views/build.rs` gives old rows theirs, and
-//! `views/clean.rs` deletes those that are stale. What a pointer is says [`quorate_query::view`].
+//! Materialized views. A view stores entries (*pointers*) that hold only the keys of base rows; see
+//! [`quorate_query::view`].
+//!
+//! `coordinator/view_entries.rs` writes the entries, `views/read.rs` looks up their rows, `views/build.rs` creates them
+//! for existing rows, and `views/clean.rs` deletes stale ones.
 //!
 //! ```text
-//!   a client's write          row + pointers in one logged batch
-//!   a conditional one         pointers at a quorum, then the row is proposed
-//!   planned before the view   refused as stale, planned again; if it comes late (hint, replay), its replica writes the pointers first
-//!   there before the view     the build
+//!   ordinary write            the row and its entries are in one logged batch
+//!   LWT                       the entries are written at a quorum, then the row is proposed
+//!   planned before the view   rejected as stale and planned again; for a late write (hint, replay),
+//!                             the replica writes the entries first
+//!   stored before the view    the build writes the entries
 //! ```
 //!
 //! # Invariants
 //!
-//! * **VN1** Whichever way a row comes to a replica of the base, its pointers are written, or stand in a batch log, or the build will see it.
-//! * **VN2** A write is acknowledged when its pointers are, at its level.
+//! * **VN1** However a row reaches a base replica, its entries are written, are in a batch log, or will be written by
+//!   the build.
+//! * **VN2** A write is acknowledged only when its entries are acknowledged at its consistency level.
 
 mod build;
 mod clean;
@@ -34,7 +39,8 @@ use std::ops::Deref;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 
-/// The level that waits for every replica there is: ALL waits for as many as the keyspace wishes for.
+/// Returns the level that waits for every existing replica. `ALL` would wait for the replication factor,
+/// which may be larger.
 fn every_replica(metadata: &Metadata, table: &TableSchema) -> ConsistencyLevel {
     let keyspace = metadata.keyspace(&table.keyspace);
     let lacking = keyspace.ok().and_then(|keyspace| {

@@ -1,7 +1,7 @@
-//! Who clients are and what they may do: logging in, checking plans, changing roles.
+//! Authentication, authorization and role changes.
 //!
-//! One authorizer for every protocol: [`Prepared::authorize`] over the
-//! metadata, which this node has whoever else is down. What is revoked is gone with the next request.
+//! Every protocol uses the same authorizer, [`Prepared::authorize`]. It needs only the local metadata, so it works when
+//! other nodes are down. A revocation applies from the next request.
 
 use crate::World;
 use crate::context::NodeContext;
@@ -28,9 +28,9 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Between two attempts to write down the first superuser.
+/// The pause between attempts to create the initial superuser.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// How long generated passwords are.
+/// The length of generated passwords.
 const GENERATED_CHARS: usize = 20;
 
 /// Authenticates clients, authorizes statements and changes roles.
@@ -72,7 +72,7 @@ impl<W: World> AccessControl<W> {
         &self.0.metadata_service
     }
 
-    /// Whether the request's role may run the plan.
+    /// Checks that the request's role may execute the plan.
     pub(crate) fn authorize(
         &self,
         metadata: &Metadata,
@@ -82,9 +82,8 @@ impl<W: World> AccessControl<W> {
         self.authorize_login(metadata, options.login.as_ref(), prepared)
     }
 
-    /// Whether whoever has logged in may run the plan. Without authentication everybody may run
-    /// everything. A role that was dropped is gone for those who are still connected, also when there is
-    /// another one of its name.
+    /// Checks that the logged-in role may execute the plan. Without authentication, everything is allowed. A
+    /// dropped role is rejected on existing connections too, even if a new role has its name.
     pub(crate) fn authorize_login(
         &self,
         metadata: &Metadata,
@@ -105,11 +104,11 @@ impl<W: World> AccessControl<W> {
         }
     }
 
-    /// Logs in as the role of this name, if the password is its. The answer does not tell whether it is
-    /// the name or the password that is wrong.
+    /// Authenticates a role by its password. The error does not reveal whether the name or the password is
+    /// wrong.
     ///
     /// # Errors
-    /// It is not, or too many try at once.
+    /// If the credentials are wrong, or if too many logins are in progress.
     pub(crate) async fn log_in(
         &self,
         name: String,
@@ -126,14 +125,14 @@ impl<W: World> AccessControl<W> {
                 "Provided username {name} and/or password are incorrect"
             )));
         }
-        // By the metadata that the hash is of: what has changed since is seen by the next request.
+        // Use the metadata that the hash came from. The next request sees any later change.
         metadata.login(&name).ok_or_else(|| {
             RequestError::Authentication(format!("{name} is not permitted to log in"))
         })
     }
 
-    /// CREATE, ALTER, DROP, GRANT, REVOKE. What the client is warned of is what this node knew before:
-    /// others may be granting the same at the same time.
+    /// Executes `CREATE`, `ALTER`, `DROP`, `GRANT` or `REVOKE` for roles. Warnings are based on the metadata
+    /// before the change, so they may miss a concurrent grant.
     pub(crate) async fn change_roles(
         &self,
         options: &Options,
@@ -173,12 +172,12 @@ impl<W: World> AccessControl<W> {
         self.inner().passwords.hash(attempt, password, salt).await
     }
 
-    /// Makes the role that the configuration names, if the cluster has none.
+    /// Creates the configured superuser if the cluster has no roles.
     pub(crate) async fn create_initial_superuser(self) {
         let Some(initial) = self.config().initial_superuser.clone() else {
             return;
         };
-        let mut said = None;
+        let mut last_logged = None;
         while self.current_metadata().roles.is_empty() {
             let made = self.commit_superuser(&initial.name, &initial.password);
             match made.await {
@@ -188,7 +187,7 @@ impl<W: World> AccessControl<W> {
                 }
                 Err(error) => {
                     let what = format!("cannot create the initial superuser yet: {error}");
-                    self.log_wait(&mut said, what);
+                    self.log_wait(&mut last_logged, what);
                 }
             }
             self.world().sleep(RETRY_PAUSE).await;
@@ -206,7 +205,7 @@ impl<W: World> AccessControl<W> {
     }
 }
 
-/// A password that nobody guesses: each character is one of 62.
+/// Returns a random password of letters and digits.
 fn generated_password<W: World>(world: &W) -> String {
     let characters = ('a'..='z').chain('A'..='Z').chain('0'..='9');
     let characters: Vec<char> = characters.collect();
@@ -217,7 +216,7 @@ fn generated_password<W: World>(world: &W) -> String {
     (0..GENERATED_CHARS).filter_map(|_| one()).collect()
 }
 
-/// What is asked for in the name of the request's role, so that it gets every permission on what it
+/// Attributes a transformation to the request's role, which gets all permissions on the objects that it
 /// creates.
 pub(crate) fn authored(options: &Options, asked: Transformation) -> Transformation {
     match &options.login {
@@ -229,12 +228,12 @@ pub(crate) fn authored(options: &Options, asked: Transformation) -> Transformati
     }
 }
 
-/// Whether a statement's text must not be shown to anybody.
+/// Returns whether a statement's text contains a secret and must not be shown.
 pub(crate) fn has_secret(plan: &Plan) -> bool {
     matches!(plan, Plan::Roles(plan) if plan.has_secret())
 }
 
-/// A statement's text as traces and tables show it.
+/// Returns a statement's text as shown in traces and system tables.
 pub(crate) fn shown_text<'a>(plan: &Plan, text: &'a str) -> &'a str {
     if has_secret(plan) {
         "(statement hidden because it contains a password)"

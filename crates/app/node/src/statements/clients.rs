@@ -8,18 +8,17 @@ use std::sync::MutexGuard;
 use std::sync::PoisonError;
 use std::sync::Weak;
 
-/// Connections that ended are forgotten when there may be more of them than of others, and at least
-/// this many.
+/// Closed connections are removed when they may outnumber the open ones, and the list has at least this many.
 const ENDED_MIN: usize = 64;
 
-/// The connections that were noted and have not ended.
+/// The registered client connections.
 #[derive(Default)]
 pub(crate) struct Clients(Mutex<Noted>);
 
 #[derive(Default)]
 struct Noted {
     connections: Vec<Weak<dyn Connected>>,
-    /// How many there were when the ended ones were last forgotten.
+    /// The number of open connections when the closed ones were last removed.
     open: usize,
 }
 
@@ -31,7 +30,7 @@ impl fmt::Debug for Clients {
 }
 
 impl Clients {
-    /// Nothing panics while it holds the lock.
+    /// Locks the list. Nothing panics while the lock is held.
     fn noted(&self) -> MutexGuard<'_, Noted> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

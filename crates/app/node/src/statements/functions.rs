@@ -1,10 +1,10 @@
-//! Where user functions run: on a few threads beside those of requests, one turn after another.
+//! Runs user-defined functions on a few threads, separate from those that serve requests.
 //!
 //! ```text
-//!   request ──waits for a turn──▶ on another thread: calls, as long as their fuel lasts ──▶ the request goes on
+//!   request ──waits for a permit──▶ calls run on another thread until their fuel ends ──▶ the request continues
 //! ```
 //!
-//! Passwords have turns of their own: slow functions delay other functions, and nothing else.
+//! Password checks have their own permits, so slow functions delay only other functions.
 
 use crate::World;
 use crate::context::NodeContext;
@@ -18,17 +18,17 @@ use std::sync::Arc;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
-/// The turns that nobody has.
+/// The permits for running user-defined functions.
 #[derive(Debug)]
 pub(crate) struct Functions(Arc<Semaphore>);
 
 impl Functions {
-    /// With so many turns at once.
+    /// Creates this many permits.
     pub(crate) fn new(at_once_max: usize) -> Self {
         Self(Arc::new(Semaphore::new(at_once_max)))
     }
 
-    /// Does work that calls functions, if its turn comes before the deadline.
+    /// Runs work that calls functions, if a permit becomes available before the deadline.
     pub(crate) async fn with_permit<W: World, T: Send + 'static>(
         &self,
         context: &NodeContext<W>,
@@ -48,11 +48,11 @@ impl Functions {
         let Either::Left((Ok(permit), _)) = select(permit, late).await else {
             return Err(busy());
         };
-        // The simulator has no threads: there, time stands still meanwhile.
+        // The simulator has no threads, and its time stands still during the work.
         let Ok(runtime) = Handle::try_current() else {
             return work(sandbox);
         };
-        // The turn ends with the work, also when nobody waits for it any more.
+        // The permit is held until the work ends, even if the caller is dropped.
         let done = runtime.spawn_blocking(move || {
             let done = work(sandbox);
             drop(permit);
@@ -65,7 +65,7 @@ impl Functions {
     }
 }
 
-/// The node's sandbox, if its operator wants one.
+/// Returns the node's sandbox, or an error if user-defined functions are disabled.
 fn sandbox(world: &impl World) -> Result<Arc<dyn Sandbox>, RequestError> {
     world.sandbox().ok_or_else(|| {
         RequestError::Invalid(

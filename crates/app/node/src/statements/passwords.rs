@@ -1,14 +1,14 @@
-//! Hashing passwords and comparing with hashes: work that is slow on purpose, so only so much of it
-//! is done at once, on threads of its own, and those who wait take turns.
+//! Hashes and verifies passwords. This work is deliberately slow, so it runs on separate threads, with limited
+//! concurrency and a fair queue.
 //!
 //! ```text
-//!   given lately and right ──▶ believed at once
-//!   being compared just now ─▶ waits for the same answer
-//!   else: a turn ────────────▶ compared on a thread
+//!   verified recently ─────▶ accepted at once
+//!   being verified now ────▶ waits for the same result
+//!   otherwise: a permit ───▶ verified on a thread
 //! ```
 //!
-//! Addresses take turns, and names that are tried from one address do. So a flood of wrong passwords
-//! delays those who try the same name from the same address, and nobody locks a role out.
+//! Permits rotate among client addresses, and among the names tried from one address. A flood of wrong passwords
+//! therefore delays only logins with the same name and address, and cannot lock a role out.
 
 pub(crate) mod permits;
 
@@ -26,36 +26,36 @@ use std::sync::PoisonError;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
-/// bcrypt's work factor: some fifty milliseconds.
+/// The bcrypt work factor. One hash takes about 50 ms.
 const COST: u32 = 10;
-/// What a password is compared with when nobody has the name: nobody shall learn which names there
-/// are from how long the answer takes.
+/// The hash that is verified for an unknown name, so that the response time does not reveal which names
+/// exist.
 const DUMMY_HASH: &str = "$2a$10$N9qo8uLOickgx2ZMRZoMyeIjZAgcfl7p92ldGxad68LJZdL17lhWy";
-/// Hashes whose password was given lately, at most.
+/// The maximum number of cached verifications.
 const VERIFIED_MAX: usize = 1_024;
 
-/// Bounds what passwords cost.
+/// Verifies passwords at a bounded cost.
 #[derive(Debug)]
 pub(crate) struct Passwords {
-    /// Known to this process only: with it, a password can be remembered without being kept.
+    /// A key known only to this process. It lets the cache recognize a password without storing it.
     key: hmac::Key,
-    turns: Permits,
+    permits: Permits,
     known: Mutex<Known>,
 }
 
-/// Digests of a hash and a password that was given for it.
+/// Keyed digests of login attempts, each covering a hash and the password given for it.
 #[derive(Debug, Default)]
 struct Known {
-    /// What was right: whoever gives it again is believed at once. A role with another password has
-    /// another hash, so nothing here outlives a change.
+    /// The successful attempts, which are accepted again at once. A new password has a new hash, so no entry
+    /// outlives a change.
     proven: HashMap<String, Digest>,
-    /// What is being compared now, and who else waits for the answer.
+    /// The attempts being verified, with the other logins that wait for each result.
     compared: HashMap<Digest, Vec<oneshot::Sender<bool>>>,
 }
 
 type Digest = [u8; 32];
 
-/// Who gives a password, for whom.
+/// The role name and client address of a login attempt.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Attempt<'a> {
     pub(crate) name: &'a str,
@@ -63,16 +63,16 @@ pub(crate) struct Attempt<'a> {
 }
 
 impl Passwords {
-    /// `secret` is known to nobody else.
+    /// `secret` must be known only to this process.
     pub(crate) fn new(secret: &[u8]) -> Self {
         Self {
             key: hmac::Key::new(hmac::HMAC_SHA256, secret),
-            turns: Permits::new(at_once_max()),
+            permits: Permits::new(at_once_max()),
             known: Mutex::default(),
         }
     }
 
-    /// Nothing panics while it holds the lock.
+    /// Locks the cache. Nothing panics while the lock is held.
     fn known(&self) -> MutexGuard<'_, Known> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -87,7 +87,7 @@ impl Passwords {
         tag.as_ref().try_into().unwrap_or_default()
     }
 
-    /// The hash of a password, with this salt.
+    /// Hashes a password with this salt.
     pub(crate) async fn hash(
         &self,
         attempt: Attempt<'_>,
@@ -104,7 +104,8 @@ impl Passwords {
         })
     }
 
-    /// Whether the password is the hash's; never without a hash, which takes as long.
+    /// Returns whether the password matches the hash. Without a hash the result is `false`, but takes equally
+    /// long.
     pub(crate) async fn is_of(
         &self,
         attempt: Attempt<'_>,
@@ -112,7 +113,7 @@ impl Passwords {
         hash: Option<&SaltedHash>,
     ) -> Result<bool, RequestError> {
         let compared = hash.map_or(DUMMY_HASH, SaltedHash::expose);
-        // With the name in it, names that nobody has are compared one by one like those that somebody has.
+        // Include the name, so that unknown names are verified separately, as existing ones are.
         let digest = self.digest([attempt.name, compared, password]);
         loop {
             let answer = {
@@ -135,7 +136,7 @@ impl Passwords {
             let Some(answer) = answer else {
                 return self.compare(attempt, digest, password, hash).await;
             };
-            // An error means that whoever compared it has given up: then it is for this one.
+            // An error means that the verifying login was cancelled, so this one takes over.
             if let Ok(is_right) = answer.await {
                 return Ok(is_right);
             }
@@ -149,12 +150,12 @@ impl Passwords {
         password: &str,
         hash: Option<&SaltedHash>,
     ) -> Result<bool, RequestError> {
-        // Forgets whom to tell, should this be dropped or fail: they try by themselves.
+        // If this is dropped or fails, the guard releases the waiters, which then verify for themselves.
         let _comparing = Comparing(self, digest);
         let (password, own_hash) = (password.to_owned(), hash.cloned());
         let work = move || {
             let compared = own_hash.as_ref().map_or(DUMMY_HASH, SaltedHash::expose);
-            // A hash that was given by hand may be none; then no password is its.
+            // A hash that a client supplied may be malformed. It then matches no password.
             bcrypt::verify(password, compared).unwrap_or(false) && own_hash.is_some()
         };
         let is_right = self.with_permit(attempt, false, work).await?;
@@ -177,19 +178,19 @@ impl Passwords {
         has_logged_in: bool,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, RequestError> {
-        // Which name it is stays secret: names that exist and names that do not wait alike.
+        // Queue by a digest of the name, so that existing and unknown names wait alike.
         let [name, ..] = self.digest([attempt.name]);
-        let permit = self.turns.take(attempt.from, name, has_logged_in);
+        let permit = self.permits.take(attempt.from, name, has_logged_in);
         let permit = permit.await.ok_or_else(|| {
             RequestError::Overloaded(
                 "too many login attempts are waiting for a password check; retry later".to_owned(),
             )
         })?;
-        // The simulator has no threads: there, time stands still meanwhile.
+        // The simulator has no threads, and its time stands still during the work.
         let Ok(runtime) = Handle::try_current() else {
             return Ok(work());
         };
-        // The turn ends with the work, also when nobody waits for it any more.
+        // The permit is held until the work ends, even if the caller is dropped.
         let done = runtime.spawn_blocking(move || {
             let done = work();
             drop(permit);
@@ -202,7 +203,7 @@ impl Passwords {
     }
 }
 
-/// A password that is being compared.
+/// A guard for a verification in progress.
 struct Comparing<'a>(&'a Passwords, Digest);
 
 impl Drop for Comparing<'_> {
@@ -236,7 +237,7 @@ mod tests {
         for _ in 0..2 {
             assert_eq!(is_of("secret", Some(&hash)).await, Ok(true));
             assert_eq!(is_of("Secret", Some(&hash)).await, Ok(false));
-            // Known to everybody, and still nobody's.
+            // The password of the dummy hash is public, but matches no role.
             assert_eq!(is_of("password", None).await, Ok(false));
         }
         let no_hash = SaltedHash::new(format!("$2a$10${}", "x".repeat(53)));
@@ -248,8 +249,8 @@ mod tests {
         let passwords = Passwords::new(b"key");
         let old = hash(&passwords, "secret", 7).await;
         assert_eq!(passwords.is_of(ANN, "secret", Some(&old)).await, Ok(true));
-        // Nothing can be compared any more: only what is known is right.
-        let busy = passwords.turns.fill(ANN.from);
+        // No verification can run now, so only cached passwords are accepted.
+        let busy = passwords.permits.fill(ANN.from);
         assert_eq!(passwords.is_of(ANN, "secret", Some(&old)).await, Ok(true));
         assert!(passwords.is_of(ANN, "Secret", Some(&old)).await.is_err());
         drop(busy);
@@ -261,7 +262,7 @@ mod tests {
     async fn concurrent_logins_with_the_same_password_share_one_verification() {
         let passwords = Passwords::new(b"key");
         let hash = hash(&passwords, "secret", 7).await;
-        // Many more than may wait for a turn.
+        // Many more logins than may wait for a permit.
         let all = (0..1_000).map(|_| passwords.is_of(ANN, "secret", Some(&hash)));
         assert!(join_all(all).await.iter().all(|answer| *answer == Ok(true)));
         let all = (0..1_000).map(|_| passwords.is_of(ANN, "wrong", Some(&hash)));

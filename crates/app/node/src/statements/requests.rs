@@ -1,4 +1,4 @@
-//! Client requests: from a statement with its values to a response, whatever protocol it came by.
+//! Executes client requests from every protocol, from a statement and its values to a response.
 //!
 //! ```text
 //!   admit ──▶ begin ──▶ plan_of ──▶ authorize ──▶ run ──▶ trace
@@ -9,8 +9,8 @@
 //!                                                  └──▶ roles                     access.rs
 //! ```
 //!
-//! What plans are bound with is in `context.rs`, what calls user functions in `calls.rs`. Nothing is decided here about
-//! replicas: that is for `write_path.rs` and `read_path.rs`.
+//! `context.rs` provides the context for binding plans, and `calls.rs` runs user-defined functions. Replicas are chosen
+//! in the coordinator layer (`write_path.rs` and `read_path.rs`).
 
 mod calls;
 mod change;
@@ -83,7 +83,7 @@ use std::sync::Weak;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// What every part of one request shares.
+/// The state that all parts of one request share.
 struct Request<'a> {
     options: &'a Options,
     metadata: Arc<Metadata>,
@@ -93,12 +93,12 @@ struct Request<'a> {
     now_millis: i64,
     timestamp: WriteTimestamp,
     timestamps: TimestampLimits,
-    /// Whether anybody looks at what the request did.
+    /// Whether the client has asked for a receipt or a trace.
     wants_receipt: bool,
 }
 
 impl Request<'_> {
-    /// When the request's time is up: the client's own patience, at most the node's limit.
+    /// Returns the request's deadline: the client's timeout, but at most the node's `limit`.
     fn deadline(&self, limit: Duration) -> Deadline {
         let wanted = self.options.timeout.unwrap_or(limit);
         Deadline(self.started.after(wanted.min(limit)))
@@ -247,7 +247,7 @@ impl<W: World> Executor<W> {
         let mut response = self.run(&request, &cached, &execute.values, names).await?;
         let is_conditional = is_conditional(plan);
         let title = if is_prepared {
-            // Which columns an answer to conditions has is known with it.
+            // The result columns of an LWT are known only with its result.
             response.columns = (!is_conditional).then_some(ResultColumns {
                 id: cached.prepared.result_metadata_id,
                 have_changed: cached.have_columns_changed,
@@ -408,7 +408,8 @@ impl<W: World> Frontend for Executor<W> {
         password: String,
         from: IpAddr,
     ) -> Result<Login, RequestError> {
-        // Logins have limits of their own, and keep nobody from asking. A node that was drained, or has left, still answers its operator.
+        // Logins have their own limits and do not count as requests. A node that was drained or has left
+        // still answers its operator.
         if self.waits_for().is_some() {
             self.check_serving()?;
         }
@@ -453,9 +454,9 @@ impl<W: World> Frontend for Executor<W> {
     }
 }
 
-/// What is counted of a request, whatever becomes of it.
+/// The data for a request's metrics, whatever its outcome.
 struct Asked {
-    /// Of a batch, the first one.
+    /// For a batch, the first table.
     table: Option<TableId>,
     operation: Operation,
     level: ConsistencyLevel,
@@ -484,12 +485,12 @@ fn is_conditional(plan: &Plan) -> bool {
     matches!(plan, Plan::Rows(rows) if rows.is_conditional())
 }
 
-/// Clients whose clocks are right stay below this.
+/// Timestamps from clients with correct clocks are less than this far ahead.
 const TIMESTAMP_AHEAD_USUAL: Duration = Duration::from_hours(1);
-/// Shorter texts do not become plans that are worth counting.
+/// The plans of shorter texts are too small to be worth accounting for.
 const COUNTED_TEXT_BYTES_MIN: usize = 1 << 10;
 
-/// Holds what the plan of a text will take.
+/// Reserves memory for the plan of a text.
 fn hold_plan(share: Option<&Share>, text: &str) -> Result<Held, RequestError> {
     let share = share.filter(|_| text.len() >= COUNTED_TEXT_BYTES_MIN);
     Ok(match share {
@@ -498,7 +499,7 @@ fn hold_plan(share: Option<&Share>, text: &str) -> Result<Held, RequestError> {
     })
 }
 
-/// As [`hold_plan`], for those statements that are texts.
+/// Like [`hold_plan`], for all unprepared statements.
 fn hold_plans<'a>(
     share: Option<&Share>,
     statements: impl IntoIterator<Item = &'a Statement>,
@@ -518,7 +519,7 @@ fn hold_plans<'a>(
     Ok(all)
 }
 
-/// Counts a request as long as it lives.
+/// Counts a request as in progress until it is dropped.
 struct Counted<W: World>(NodeContext<W>);
 
 impl<W: World> Drop for Counted<W> {
@@ -557,8 +558,8 @@ impl<W: World> Executor<W> {
         self.metrics().answered(answered, error);
     }
 
-    /// Lets a request in, or refuses it: a queue that grows answers nobody in time.
-    /// Whoever asks little is let in while others ask much.
+    /// Admits a request, or rejects it if the node is overloaded, because a growing queue makes every request
+    /// late. Clients with little in progress get a higher limit.
     fn admit(&self, share: Option<&Share>) -> Result<Counted<W>, RequestError> {
         self.check_serving()?;
         let in_flight = self.in_flight().fetch_add(1, Ordering::Relaxed);
@@ -575,7 +576,7 @@ impl<W: World> Executor<W> {
         Ok(counted)
     }
 
-    /// Settles what every part of the request shares: the state it is judged by, its level, its times.
+    /// Determines the metadata snapshot, consistency level and times that the whole request uses.
     fn begin<'a>(&self, options: &'a Options, asked: &Asked) -> Result<Request<'a>, RequestError> {
         if options.page_size == Some(0) {
             return Err(RequestError::Protocol(
@@ -590,7 +591,8 @@ impl<W: World> Executor<W> {
         let ahead = |most: Duration| {
             let most = i64::try_from(most.as_micros()).unwrap_or(i64::MAX);
             let latest = WriteTimestamp::saturating(wall.saturating_add(most));
-            // The node's own clock is always good enough, even after the machine's was set back.
+            // A timestamp from the node's hybrid clock is always accepted, even if the wall clock was set
+            // back.
             match options.timestamp {
                 Some(_) => latest,
                 None => latest.max(timestamp),
@@ -607,7 +609,7 @@ impl<W: World> Executor<W> {
             level: asked.level,
             started: asked.started,
             now: options.now.unwrap_or_else(|| self.now_in_seconds()),
-            // Whoever asks again under the same name means the same moment.
+            // A retry with the same operation id uses the same time.
             now_millis: options
                 .operation
                 .and_then(|operation| named_at(operation.id))
@@ -619,7 +621,7 @@ impl<W: World> Executor<W> {
         })
     }
 
-    /// The plan of a statement, whose text is taken.
+    /// Returns the plan of a statement, and takes its text.
     fn plan_of(
         &self,
         statement: &mut Statement,
@@ -641,7 +643,7 @@ impl<W: World> Executor<W> {
         }))
     }
 
-    /// The plan of a prepared statement, made anew when the schema has changed since.
+    /// Returns the plan of a prepared statement, planning it again if the schema has changed.
     fn known_statement(
         &self,
         id: &StatementId,
@@ -670,7 +672,7 @@ impl<W: World> Executor<W> {
         Ok(cached)
     }
 
-    /// Writes down what happened, when the client wants to know.
+    /// Records a trace if the client has asked for one.
     fn trace(
         &self,
         request: &Request<'_>,
@@ -705,7 +707,7 @@ impl<W: World> Executor<W> {
         values: &[BoundValue],
         names: Option<&[String]>,
     ) -> Result<Response, RequestError> {
-        // What is rare is boxed: every request in progress would take as much memory as the largest.
+        // Rare cases are boxed, because the future of every request is as large as its largest case.
         match &cached.prepared.plan {
             Plan::Rows(rows) => self.run_rows(request, cached, rows, values, names).await,
             Plan::Settle {

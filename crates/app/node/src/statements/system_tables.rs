@@ -1,4 +1,4 @@
-//! The system tables as this node sees them: what it knows, for `quorate_system` to lay out.
+//! Collects a snapshot of this node's state, from which `quorate_system` computes the system tables.
 
 use crate::World;
 use crate::context::NodeContext;
@@ -35,7 +35,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 use uuid::Uuid;
 
-/// What gossip's facts are called in `system_views.gossip_info`.
+/// The column names of gossip values in `system_views.gossip_info`.
 const GOSSIP_FACTS: [(ApplicationState, &str); 6] = [
     (ApplicationState::Datacenter, "dc"),
     (ApplicationState::Rack, "rack"),
@@ -94,7 +94,7 @@ impl<W: World> SystemTables<W> {
         &self.0.clients
     }
 
-    /// A system table as it is now; `None` when the table is none of the server's own.
+    /// Returns the current contents of a system table, or `None` if the table is not one.
     ///
     /// The tables of size estimates show `sizes`, which the caller provides because they take disk reads.
     pub(crate) fn system_table(
@@ -118,8 +118,8 @@ impl<W: World> SystemTables<W> {
         let generation = gossip
             .first()
             .map_or(0, |(_, state, _)| generation_of(state));
-        // Drivers ask for `local` and `peers` all the time: what costs something is looked up for the
-        // tables that show it only.
+        // Drivers read `local` and `peers` constantly, so costly data is collected only for the tables that
+        // show it.
         let (keyspace, name) = (table.keyspace.as_str(), table.name.as_str());
         let snapshot = Snapshot {
             metadata,
@@ -156,8 +156,8 @@ impl<W: World> SystemTables<W> {
         let nodes = metadata.present_nodes().map(|node| {
             let endpoint = gossip.endpoint(node.host_id);
             let epoch = endpoint.and_then(EndpointState::epoch).unwrap_or_default();
-            // A node that has not come as far has another version; which one, nobody asks. One that is down
-            // comes as far before it serves: drivers need not wait for it.
+            // A node that is behind only needs to show a different version. A node that is down catches up
+            // before it serves, so drivers need not wait for it.
             let is_current = node.host_id == self.me()
                 || !gossip.is_up(node.host_id)
                 || epoch >= metadata.schema_epoch;
@@ -191,7 +191,7 @@ impl<W: World> SystemTables<W> {
         tables.flat_map(|table| self.indexes_of(table)).collect()
     }
 
-    /// The indexes of a table, and how far this node is with each.
+    /// Returns the indexes of a table, with their build progress on this node.
     pub(crate) fn indexes_of(&self, table: &TableSchema) -> Vec<IndexView> {
         let views = table.indexes.iter().filter_map(|index| {
             let state = self.engine().index_state(table.id, index.id);
@@ -234,7 +234,7 @@ fn generation_of(state: &EndpointState) -> i32 {
     i32::try_from(state.generation.0).unwrap_or(i32::MAX)
 }
 
-/// Where drivers reach a node: an address, also when its peers know it by a name.
+/// Returns a node's native protocol endpoint. It is an address even if peers know the node by a name.
 pub(crate) fn native_of(metadata: &Metadata, host: HostId) -> Option<&Endpoint> {
     metadata.nodes.get(&host)?.native.as_ref()
 }

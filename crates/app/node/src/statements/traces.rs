@@ -1,8 +1,7 @@
-//! Traces: what happened to the requests whose clients asked for it.
+//! Request tracing.
 //!
-//! A trace stays in the memory of the node that coordinated its request, the newest ones only. Its id
-//! ends in the last bytes of that node's host id, so that every other node knows whom to ask when a
-//! client looks for it in `system_traces`.
+//! The coordinator of a request keeps its trace in memory, up to a limit. A trace id ends in the last bytes of that
+//! node's host id, so any node knows which one to ask when a client reads `system_traces`.
 
 use crate::World;
 use crate::context::NodeContext;
@@ -38,11 +37,11 @@ use uuid::Uuid;
 
 /// The keyspace of the traces.
 pub(crate) const KEYSPACE: &str = "system_traces";
-/// Traces kept; the oldest go first.
+/// The maximum number of traces. The oldest are evicted first.
 const COUNT_MAX: usize = 2_000;
-/// Bytes of a statement that a trace shows.
+/// The maximum bytes of a statement that a trace shows.
 const TEXT_BYTES_MAX: usize = 4 << 10;
-/// Bytes of another node's traces that are taken at once.
+/// The maximum bytes of traces in one reply from another node.
 const REPLY_BYTES_MAX: u32 = 16 << 20;
 
 /// The traces of this node.
@@ -53,7 +52,7 @@ pub(crate) struct Traces {
 
 impl Traces {
     pub(crate) fn all(&self) -> Vec<Arc<TraceView>> {
-        // Nothing that holds it panics.
+        // Nothing panics while the lock is held.
         let kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
         kept.iter().cloned().collect()
     }
@@ -67,7 +66,7 @@ impl Traces {
     }
 }
 
-/// What is known of a traced request besides its receipt.
+/// The details of a traced request, apart from its receipt.
 #[derive(Debug)]
 pub(crate) struct Traced {
     pub(crate) request: &'static str,
@@ -110,7 +109,7 @@ impl<W: World> Tracer<W> {
         &self.0.traces
     }
 
-    /// Writes a trace down; returns its id.
+    /// Stores a trace and returns its id.
     pub(crate) fn keep_trace(&self, mut traced: Traced, receipt: Option<&Receipt>) -> Uuid {
         for text in traced.parameters.values_mut() {
             if text.len() > TEXT_BYTES_MAX {
@@ -125,7 +124,7 @@ impl<W: World> Tracer<W> {
             .unix_millis()
             .saturating_sub(traced.duration.as_millis() as u64);
         let id = self.time_uuid();
-        // Drivers wait for events, also of what no replica has a share in.
+        // Drivers wait for at least one event, even if no replica was involved.
         let received = "Request received".to_owned();
         let mut events = vec![(Duration::ZERO, coordinator, received, "coordinator")];
         for step in receipt.iter().flat_map(|receipt| &receipt.steps) {
@@ -136,7 +135,7 @@ impl<W: World> Tracer<W> {
             if let Some(activity) = activity_of(replica) {
                 let native = native_of(&metadata, replica.replica.host_id);
                 let source = replica.replica.address.shown_address(native);
-                // Of one that had not answered, only this much is known.
+                // For a replica that had not replied, only the request's duration is known.
                 let elapsed = replica.answer.map_or(traced.duration, |_| replica.took);
                 events.push((elapsed, source, activity, "replica"));
             }
@@ -147,7 +146,7 @@ impl<W: World> Tracer<W> {
                 .into_iter()
                 .zip(0_u64..)
                 .map(|((elapsed, source, activity, thread), number)| TraceEvent {
-                    // When it happened; the number keeps those apart that happened at once.
+                    // The id encodes the time, and the number separates simultaneous events.
                     id: event_id(
                         started_millis * 1_000 + elapsed.as_micros() as u64,
                         number,
@@ -171,7 +170,7 @@ impl<W: World> Tracer<W> {
         id
     }
 
-    /// Adds to a table of traces what other nodes keep and these commands may want.
+    /// Adds the traces of other nodes that these commands may select to `gathered`.
     pub(crate) async fn gather_traces(
         &self,
         table: &TableSchema,
@@ -193,7 +192,7 @@ impl<W: World> Tracer<W> {
             self.ask_peer(host, everything, deadline)
         });
         for reply in join_all(replies).await {
-            // A node that does not answer takes its traces with it.
+            // The traces of a node that does not reply are omitted.
             let Ok(PeerReply::Data(bytes)) = reply else {
                 continue;
             };
@@ -219,7 +218,7 @@ fn event_id(micros: u64, number: u64, trace: Uuid) -> Uuid {
     Uuid::new_v1(timestamp, &node.unwrap_or_default())
 }
 
-/// What a replica did, in words; `None` when it was not asked.
+/// Describes a replica's activity, or returns `None` if it was not contacted.
 fn activity_of(replica: &ReplicaReceipt) -> Option<String> {
     if !replica.asked && replica.answer.is_none() {
         return None;
@@ -236,8 +235,8 @@ fn activity_of(replica: &ReplicaReceipt) -> Option<String> {
     Some(format!("replica {}: {said}", replica.replica.address))
 }
 
-/// Whether a node may keep what is looked for: ids end in the last bytes of its host id, as
-/// `NodeContext::time_uuid` makes them.
+/// Returns whether a node may hold the requested traces. `NodeContext::time_uuid` ends each id in the last
+/// bytes of the host id.
 fn may_keep(host: HostId, target: &ReadTarget) -> bool {
     match target {
         ReadTarget::Range(_)

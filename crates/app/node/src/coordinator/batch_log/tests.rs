@@ -1,4 +1,4 @@
-//! What becomes of logged batches.
+//! Tests of logged batches and their replay.
 
 use super::*;
 use crate::Node;
@@ -56,7 +56,7 @@ fn no_hints() -> Faults {
     }
 }
 
-/// Batches that a node keeps.
+/// Returns the number of batches in a node's log.
 async fn kept_by(node: &Node<TestWorld>) -> usize {
     let now = node.context().now_in_seconds();
     let reply = node.engine().read(every_batch(now)).await.unwrap();
@@ -71,7 +71,7 @@ fn twenty_rows(kind: &str) -> String {
     format!("BEGIN {kind} BATCH {} APPLY BATCH", inserts.join(" "))
 }
 
-/// Puts a batch of one row into the log of node 1, as a coordinator does that then dies.
+/// Puts a one-row batch into the log of node 1, as a coordinator would just before it dies.
 async fn abandon(cluster: &TestCluster, key: u8) {
     let (node, table) = (cluster.node(1), cluster.table());
     let mut mutation = Mutation::new(table.id, table.epoch, Bytes::from(vec![0, 0, 0, key]));
@@ -134,7 +134,7 @@ fn batch_is_kept_until_each_replica_has_the_write_or_a_hint() {
         assert_eq!(kept_by(&keeper).await, 0);
         assert_eq!(cluster.node(3).engine().count(table.id), 20);
 
-        // With a hint for whoever is down nothing is left to replay.
+        // Once the replica that is down has a hint, nothing is left to replay.
         cluster.set_up(3, false);
         coordinator.engine().set_faults(Faults::default());
         cluster
@@ -212,7 +212,7 @@ fn unfinishable_batches_do_not_block_the_replay_of_others() {
             abandon(cluster, key).await;
         }
         cluster.sleep(MINUTE).await;
-        // Whatever node 2 should have can neither be sent nor hinted.
+        // The mutations for node 2 can be neither sent nor hinted.
         cluster.set_up(2, false);
         cluster.node(1).engine().set_faults(no_hints());
         cluster
@@ -250,7 +250,7 @@ fn batch_replanned_after_a_truncation_is_applied_completely() {
         let told = async {
             cluster.sleep(Duration::from_millis(50)).await;
             TestCluster::publish_on(&node, &emptied);
-            // Its own part is left to those that keep the batch.
+            // The coordinator's own share is left to the nodes that store the batch.
             node.engine().set_faults(Faults {
                 writes_fail: true,
                 ..no_hints()

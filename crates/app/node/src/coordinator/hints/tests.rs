@@ -1,4 +1,4 @@
-//! Hints reach whoever takes them, whatever lies before them.
+//! Tests of hint storage, expiry and delivery.
 
 use super::*;
 use crate::Node;
@@ -25,7 +25,7 @@ async fn miss(cluster: &TestCluster, key: u32) {
     cluster.sleep(Duration::from_millis(1)).await;
 }
 
-/// Keeps a hint for node 3 that it can never take.
+/// Stores a corrupt hint for node 3, which can never accept it.
 async fn keep_damaged(node: &Node<TestWorld>) {
     let hint = Hint {
         created_millis: node.context().unix_millis(),

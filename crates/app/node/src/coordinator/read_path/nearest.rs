@@ -1,4 +1,5 @@
-//! The search for the nearest rows. `quorate_coordinator::NearestRead` decides; this file asks nodes and reads rows.
+//! Vector search. `quorate_coordinator::NearestRead` makes the decisions, and this module queries the nodes and reads
+//! the rows.
 
 use super::NotRead;
 use super::Outdated;
@@ -35,10 +36,10 @@ use std::sync::Mutex;
 use std::sync::MutexGuard;
 use std::sync::PoisonError;
 
-/// Pieces of the ring whose rows are read side by side.
+/// The number of subranges whose rows are read concurrently.
 const AT_ONCE: usize = 16;
 
-/// One search.
+/// A vector search in progress.
 struct Search<'a, W: World> {
     reader: &'a Reader<W>,
     request: &'a ReadRequest,
@@ -46,14 +47,14 @@ struct Search<'a, W: World> {
     command: &'a ReadCommand,
     filters: &'a Filters,
     pieces: Vec<(TokenRange, ReplicaSet)>,
-    /// How many replicas of a range the level waits for.
+    /// The number of replicas per range that the consistency level requires.
     block_for: u32,
-    /// With the memory that its rows take.
+    /// The state machine, the receipt, and the memory reserved for the rows.
     found: Mutex<(NearestRead, Option<Receipt>, Held)>,
 }
 
 impl<W: World> Reader<W> {
-    /// The rows that are nearest at the request's level, the nearest first.
+    /// Returns the nearest rows at the request's consistency level, nearest first.
     pub(super) async fn read_nearest(
         &self,
         request: &ReadRequest,
@@ -108,7 +109,7 @@ impl<W: World> Search<'_, W> {
             let step = self.found().0.next_step();
             let reads: Vec<(&ReplicaSet, ReadCommand)> = match step {
                 NearestStep::Done if self.request.wants_receipt && self.found().1.is_none() => {
-                    // There was no row to read: the level vouches for that.
+                    // No row was read. An empty read at the consistency level provides the receipt.
                     let nothing = |(piece, _): &(_, _)| self.command.of_points(*piece, []);
                     let first = self.pieces.first().map(|piece| (&piece.1, nothing(piece)));
                     return self.read_all(first.into_iter().collect()).await;
@@ -146,7 +147,8 @@ impl<W: World> Search<'_, W> {
         }
     }
 
-    /// Asks each node once that some range needs for its level; for one that fails, others.
+    /// Queries, once each, the nodes that the ranges need for the consistency level. Other nodes replace
+    /// those that fail.
     async fn ask_all(
         &self,
         command: &ReadCommand,
@@ -193,7 +195,7 @@ impl<W: World> Search<'_, W> {
         }
     }
 
-    /// A node that scans stops now and then.
+    /// Collects the candidate keys of one node, which may take several pages if it scans.
     async fn ask(&self, host: HostId, mut command: ReadCommand) -> Result<(), PeerFailure> {
         loop {
             let deadline = self.request.deadline;
@@ -220,7 +222,7 @@ impl<W: World> Search<'_, W> {
         Ok(())
     }
 
-    /// Reads at the level, to the end.
+    /// Reads all pages of a command at the consistency level.
     async fn read(&self, replicas: &ReplicaSet, mut command: ReadCommand) -> Result<(), NotRead> {
         loop {
             if self.request.deadline.has_passed(self.reader.now()) {

@@ -1,4 +1,4 @@
-//! Reads of token ranges that lie on several sets of replicas.
+//! Tests of range reads that span several replica sets.
 
 use crate::testing::TestCluster;
 use crate::testing::with_nodes;
@@ -97,7 +97,7 @@ fn read_planned_before_a_truncation_returns_no_truncated_rows() {
     });
 }
 
-/// Every row of a statement, by pages of this size, and how many pages there were.
+/// Returns all rows of a statement, read with this page size, and the number of pages.
 async fn every_page(
     cluster: &TestCluster,
     text: &str,
@@ -160,7 +160,7 @@ fn aggregate_continues_on_the_next_page_when_its_last_read_runs_out_of_time() {
     });
 }
 
-/// Pieces of the ring are read side by side, more than are needed in the end.
+/// Subranges are read concurrently, including some that turn out not to be needed.
 #[test]
 fn range_read_over_many_subranges_returns_each_row_once_in_order() {
     with_nodes(5, async |cluster| {

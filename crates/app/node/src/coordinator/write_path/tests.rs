@@ -1,4 +1,4 @@
-//! What a write leaves behind when its client has the answer.
+//! Tests of hints, receipts and replanning on the write path.
 
 use super::*;
 use crate::NodeConfig;

@@ -1,5 +1,5 @@
-//! Proposing entries to the metadata log, one of this node at a time: catch up, propose, settle, tell
-//! everybody.
+//! The proposer of the metadata log. A node proposes one entry at a time: it catches up, runs Paxos until the entry is
+//! decided, and broadcasts the decision.
 //!
 //! ```text
 //!   catch up ──▶ apply here: refused? ──▶ propose for the next slot ──▶ decided: mine? done
@@ -38,12 +38,12 @@ use tokio::sync::MutexGuard;
 use tokio::sync::mpsc;
 use uuid::Uuid;
 
-/// How long whoever was overtaken for the first time waits at most.
+/// The maximum backoff after the first failed round.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 
 impl<W: World> MetadataService<W> {
-    /// Asks every metadata replica that is up for entries that lack here, so that a change is judged
-    /// by the latest state.
+    /// Fetches missing entries from every live metadata replica, so that a change is validated against the
+    /// latest state.
     pub(crate) async fn catch_up(&self) {
         let replicas = self.current_metadata().metadata_replicas.clone();
         let others = replicas
@@ -52,8 +52,8 @@ impl<W: World> MetadataService<W> {
         join_all(others.map(|host| self.catch_up_with(host))).await;
     }
 
-    /// Makes a transformation the next entry of the log, and waits until the nodes that are up know
-    /// it. An entry that changes nothing is not written.
+    /// Commits a transformation as the next entry of the log, and waits until the live nodes have it. A
+    /// transformation that changes nothing is not written.
     ///
     /// # Errors
     /// [`CommitError`].
@@ -127,7 +127,7 @@ impl<W: World> MetadataService<W> {
                 return Err(outcome.into_error());
             }
             if !matches!(outcome, Proposed::Decided) {
-                // Longer each time: whoever is ahead must get through, however slow the disks are.
+                // Back off exponentially, so that the leading proposer finishes however slow the disks are.
                 let pause = self.world().random() % pause_max.as_micros() as u64;
                 self.world().sleep(Duration::from_micros(pause)).await;
                 pause_max = (pause_max * 2).min(ROUND_TIMEOUT);
@@ -135,7 +135,8 @@ impl<W: World> MetadataService<W> {
         }
     }
 
-    /// No entry may leave the log to replicas of which too few are there: nobody could write the next one.
+    /// Fails unless a majority of `replicas` is up. Handing the log to them would otherwise block the next
+    /// entry.
     pub(super) fn check_can_decide(&self, replicas: &BTreeSet<HostId>) -> Result<(), CommitError> {
         let is_up = self.liveness_check();
         let up = replicas.iter().filter(|host| is_up(**host)).count();
@@ -170,7 +171,7 @@ impl<W: World> MetadataService<W> {
             .cloned()
     }
 
-    /// One round of Paxos for the slot after `metadata`.
+    /// Runs one Paxos round for the slot after `metadata`.
     async fn propose(
         &self,
         metadata: &Metadata,
@@ -265,8 +266,8 @@ impl<W: World> MetadataService<W> {
         }
     }
 
-    /// Waits until every node that is up has the epoch, so that whoever hears of the change finds it
-    /// wherever it asks. A node that is slow does not hold the change up for long.
+    /// Waits until every live node has the epoch, so that a client sees the change on any node. A slow node
+    /// delays this by at most one round timeout.
     async fn wait_until_known(&self, epoch: Epoch, deadline: Deadline) {
         let ends = self.now().after(ROUND_TIMEOUT).min(deadline.0);
         let metadata = self.current_metadata();
@@ -274,7 +275,7 @@ impl<W: World> MetadataService<W> {
         self.peers_at_epoch(epoch, all, Deadline(ends)).await;
     }
 
-    /// Has those of these nodes that are up take an epoch into use, and gives who has.
+    /// Brings the live nodes among `hosts` up to `epoch`, and returns those that have reached it.
     pub(crate) async fn peers_at_epoch(
         &self,
         epoch: Epoch,
@@ -307,7 +308,7 @@ impl<W: World> MetadataService<W> {
                     self.send_missing(host, next, deadline).await;
                 }
                 Ok(PeerReply::Metadata(Reply::Learned { .. })) => return true,
-                // No answer is to be had.
+                // The peer gives no usable reply.
                 Ok(_) | Err(_) => return false,
             }
         }
@@ -329,13 +330,13 @@ impl<W: World> MetadataService<W> {
     }
 }
 
-/// How one round ended.
+/// The outcome of one round.
 enum Proposed {
-    /// The slot is decided and learned, by whomever.
+    /// The slot is decided and learned, possibly with another node's value.
     Decided,
-    /// Another proposer is ahead.
+    /// Another proposer has a higher ballot.
     Preempted,
-    /// Too few answered.
+    /// Too few acceptors replied.
     TooFew { answered: u32, needed: u32 },
 }
 
@@ -354,7 +355,7 @@ struct Round<W: World> {
     slot: Epoch,
     sender: mpsc::UnboundedSender<(HostId, Option<Reply>)>,
     replies: mpsc::UnboundedReceiver<(HostId, Option<Reply>)>,
-    /// Acceptors asked that have not answered.
+    /// The number of acceptors that have not replied yet.
     owing: usize,
     deadline: Deadline,
 }
@@ -375,7 +376,7 @@ impl<W: World> Round<W> {
         }
     }
 
-    /// The next reply; `None` when the round's time is up or nobody owes one.
+    /// Returns the next reply, or `None` if the round has timed out or no reply is outstanding.
     async fn next_reply(&mut self) -> Option<(HostId, Option<Reply>)> {
         if self.owing == 0 {
             return None;
@@ -394,7 +395,7 @@ impl<W: World> Round<W> {
 }
 
 impl<W: World> MetadataService<W> {
-    /// Asks an acceptor; one that lacks earlier entries gets them and is asked again.
+    /// Sends a request to an acceptor. If it lacks earlier entries, sends those and repeats the request.
     pub(super) async fn ask_acceptor(
         &self,
         host: HostId,

@@ -1,4 +1,4 @@
-//! What lies on disk of the metadata log: a file of records, written whole, and entries in them.
+//! The disk format of the metadata log: a file of records that is always rewritten whole.
 //!
 //! ```text
 //! file   = silent until (8) · records: length (4) · record
@@ -19,7 +19,7 @@ use uuid::Uuid;
 
 const CUT_SHORT: &str = "the metadata log file is truncated";
 
-/// The value of a slot: what was asked for, where, and in which proposal.
+/// The value of a slot: a transformation, with the ids of its cluster and its proposal.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Entry {
     pub(super) cluster: ClusterId,
@@ -56,16 +56,16 @@ impl EntryHeader {
     }
 }
 
-/// The records that give a log back.
+/// The records from which the log is recovered.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct LogFile {
-    /// Up to this slot the node has no vote: it may have promised something that it has lost.
+    /// The last slot in which this node must not vote, because it may have lost a promise.
     pub(super) silent_until: Epoch,
     records: Vec<Record>,
 }
 
 impl LogFile {
-    /// Of a node that takes over the state at `epoch` and has lost its own log.
+    /// Returns the file of a node that has lost its log and adopts the state at `epoch`.
     pub(super) fn renewed(epoch: Epoch, silent_until: Epoch) -> Self {
         Self {
             silent_until,
@@ -93,7 +93,7 @@ impl LogFile {
         SlotLog::recover(self.records.iter().cloned())
     }
 
-    /// Adds a record; those it replaces go.
+    /// Adds a record and removes those that it supersedes.
     pub(super) fn note(&mut self, record: Record) {
         let floor = match &record {
             Record::Floor { slot } => Some(*slot),

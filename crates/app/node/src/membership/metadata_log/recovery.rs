@@ -1,5 +1,5 @@
-//! The way back when most of the nodes that decide about the metadata are lost at once, and for good: an operator says so, and those
-//! that are left decide without them.
+//! Forced metadata recovery. If a majority of the metadata replicas is permanently lost, an operator declares this, and
+//! the remaining nodes continue without them.
 
 use super::MetadataService;
 use crate::World;
@@ -10,19 +10,19 @@ use quorate_types::RequestError;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// How far ahead the recovered state is at least.
+/// The minimum distance by which the recovered epoch is ahead.
 const LEAP_MIN: u64 = 10_000;
-/// Two operators who recover in the same moment had better not come to the same epoch.
+/// The range of a random offset, so that two simultaneous recoveries are unlikely to get the same epoch.
 const LEAP_SPREAD: u64 = 1_000;
-/// Between two looks who has heard of it.
+/// The interval at which the peers' epochs are checked.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
 impl<W: World> MetadataService<W> {
-    /// Has other nodes decide about the metadata in the place of these, which will never come back. What they alone have decided is
-    /// lost.
+    /// Removes permanently lost nodes from the metadata replicas. Entries that only they know are lost.
     ///
     /// # Errors
-    /// When enough of the others can decide without that, when one of them is up, or another node knows more than this one.
+    /// If a majority of the metadata replicas is up, if one of the lost nodes is up, or if another node has
+    /// newer metadata.
     pub(crate) async fn recover_metadata(
         &self,
         lost: &BTreeSet<HostId>,
@@ -39,7 +39,7 @@ impl<W: World> MetadataService<W> {
         if up.count() > metadata.metadata_replicas.len() / 2 {
             return invalid("a majority of the metadata replicas is up, so recovery is not needed; use `quorate admin remove` to remove dead nodes".to_owned());
         }
-        // Whoever is down and not lost may know of later changes, or be with others elsewhere.
+        // A node that is down but not lost may have newer metadata, or be in another network partition.
         let mut present = metadata.present_nodes();
         let unknown =
             present.find(|node| !lost.contains(&node.host_id) && !self.is_peer_up(node.host_id));
@@ -62,7 +62,7 @@ impl<W: World> MetadataService<W> {
                 self.named(host)
             ));
         }
-        // A later recovery comes to a larger epoch, whatever became of earlier ones.
+        // The clock gives a later recovery a larger epoch, whatever became of earlier ones.
         let least = (metadata.epoch.0 + LEAP_MIN).max(self.unix_millis());
         let epoch = Epoch(least + self.world().random() % LEAP_SPREAD);
         let recovered = metadata.recovered(lost, epoch);

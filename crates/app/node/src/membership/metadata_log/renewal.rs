@@ -1,13 +1,12 @@
-//! A node whose metadata log is damaged takes the cluster's over anew, before its engine is opened.
+//! Replaces a corrupt metadata log with the cluster's state, before the engine is opened.
 //!
-//! What it has lost binds it still: it may have accepted a value for a slot that is not decided yet, and
-//! may have known the last entry before anybody else. Each entry that it knew was accepted by a majority,
-//! so some other metadata replica knows the one before it. Therefore all of them are asked, the newest
-//! state is taken, and for the two slots after it this node has no vote: it is silent.
+//! The lost records still bind the node: it may have accepted a value for an undecided slot, and it may have been the
+//! first to learn the last entry. Every entry that it knew was accepted by a majority, so another metadata replica
+//! knows the entry before it. The node therefore asks all metadata replicas, adopts the newest state, and does not vote
+//! in the next two slots (it is *silent*).
 //!
-//! Where every two majorities share two nodes, the other one remembers and nobody need be silent. So it is
-//! where the votes are even in number, or where another node is silent already: a second renewal does not
-//! stop the log.
+//! If any two majorities share two nodes, the other node remembers, and silence is unnecessary. That is the case if the
+//! number of voters is even, or if another node is already silent, so a second renewal does not stop the log.
 
 use super::LOG_BLOB;
 use super::STATE_BLOB;
@@ -22,7 +21,7 @@ use quorate_types::Epoch;
 use quorate_types::HostId;
 use std::collections::BTreeSet;
 
-/// What the other nodes have said so far.
+/// The replies collected for renewing a metadata log.
 #[derive(Debug)]
 pub struct Renewal {
     me: HostId,
@@ -32,7 +31,7 @@ pub struct Renewal {
 }
 
 impl Renewal {
-    /// Nobody has been asked.
+    /// Returns a renewal without any replies.
     pub fn new(me: HostId, cluster_name: &str) -> Self {
         Self {
             me,
@@ -42,10 +41,10 @@ impl Renewal {
         }
     }
 
-    /// Takes the state that a node sent; `from` when it is known which.
+    /// Records the state that a node sent. `from` is that node, if known.
     ///
     /// # Errors
-    /// In words, when it is no state of this cluster.
+    /// A description of the problem, if the state is corrupt or belongs to another cluster.
     pub fn heard(&mut self, from: Option<HostId>, state: &[u8]) -> Result<(), String> {
         let state = Metadata::decode(state).map_err(|damage| damage.to_string())?;
         let others = self.newest.as_ref().map(|newest| newest.cluster_id);
@@ -68,7 +67,8 @@ impl Renewal {
         Ok(())
     }
 
-    /// Who must answer still: the metadata replicas. `None` before anybody has told who they are.
+    /// Returns the metadata replicas that have not replied yet, or `None` before the first reply has named
+    /// them.
     pub fn missing(&self) -> Option<Vec<(HostId, Endpoint)>> {
         let newest = self.newest.as_ref()?;
         let missing = newest
@@ -80,7 +80,8 @@ impl Renewal {
         Some(missing.collect())
     }
 
-    /// Whom to ask whether they are silent. It is a prepare that binds nobody; who is silent fails it.
+    /// Returns the other voters, each with a request that tests whether it is silent. The request is a
+    /// prepare that binds no acceptor, and a silent node fails it.
     pub fn voters(&self) -> Vec<(HostId, Endpoint, PeerRequest)> {
         let Some(newest) = &self.newest else {
             return Vec::new();
@@ -100,8 +101,8 @@ impl Renewal {
             .collect()
     }
 
-    /// The small files that replace this node's own, by name, in the order to write them; `silent` others
-    /// have no vote now.
+    /// Returns the replacement blobs by name, in the order in which to write them. `silent` is the number of
+    /// other nodes that do not vote at present.
     pub fn files(&self, silent: usize) -> Vec<(&'static str, Bytes)> {
         let Some(newest) = &self.newest else {
             return Vec::new();

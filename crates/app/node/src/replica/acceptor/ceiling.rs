@@ -1,4 +1,5 @@
-//! Up to which moment there may be promises: a small file, written ahead of them.
+//! Persists an upper bound on promised ballots. Promises are kept in memory, so after a restart the node treats every
+//! ballot up to this bound as promised.
 
 use super::unix_micros;
 use crate::World;
@@ -8,23 +9,23 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering;
 
 const BLOB: &str = "promises";
-/// How far ahead the file is written, microseconds.
+/// How far ahead of the clock the bound is set, in microseconds.
 const AHEAD_MICROS: u64 = 2_000_000;
-/// With less left it is written again, in time.
+/// The remaining margin, in microseconds, below which the bound is raised in the background.
 const LEFT_MICROS_MIN: u64 = 1_000_000;
 
-/// What the disk knows of promises.
+/// The durable upper bound on promised ballots.
 #[derive(Debug)]
 pub(super) struct Ceiling {
-    /// Microseconds since 1970: promises up to here are covered.
+    /// The durable bound in microseconds since 1970.
     known: AtomicU64,
     at_start: u64,
-    /// Held by whoever writes the file.
+    /// Held while the blob is written.
     turn: tokio::sync::Mutex<()>,
 }
 
 impl Ceiling {
-    /// Ballots that are later than this, seen from now, must be covered in another way.
+    /// Ballots that are further ahead of the clock than this are stored in their partition instead.
     const AHEAD_MICROS_MAX: u64 = 12_000_000;
 
     pub(super) fn open<W: World>(world: &W) -> Result<Self, String> {
@@ -46,7 +47,7 @@ impl Ceiling {
         self.known.load(Ordering::Acquire)
     }
 
-    /// Up to when earlier lives may have promised something.
+    /// Returns the bound on the promises of earlier runs.
     pub(super) const fn at_start(&self) -> u64 {
         self.at_start
     }
@@ -56,7 +57,7 @@ impl Ceiling {
             || micros <= unix_micros(replica).saturating_add(Self::AHEAD_MICROS_MAX)
     }
 
-    /// Completes when promises up to a moment are covered. The usual one is, long before it comes.
+    /// Completes when the durable bound is at least `micros`. Usually it already is.
     pub(super) async fn cover<W: World>(
         &self,
         replica: &LocalReplica<W>,

@@ -1,4 +1,4 @@
-//! What became of requests, for those who ask again or ask for them.
+//! A cache of LWT outcomes, for retries and for `SETTLE`.
 
 use quorate_data::register::Fate;
 use quorate_data::register::Fates;
@@ -6,12 +6,12 @@ use quorate_data::register::RequestId;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// How long requests are remembered,
+/// How long an outcome is kept.
 const KEPT: Duration = Duration::from_mins(10);
-/// and how many.
+/// The maximum number of outcomes.
 const COUNT_MAX: usize = 262_144;
 
-/// The fates of requests that were decided here, by their names and so by age.
+/// The outcomes of the requests decided on this node, ordered by request id and therefore by age.
 #[derive(Debug, Default)]
 pub(super) struct OutcomeCache {
     fates: BTreeMap<RequestId, Fate>,
@@ -38,7 +38,7 @@ impl OutcomeCache {
         self.fates.get(&request).copied()
     }
 
-    /// Of requests named at or before this, microseconds, some are forgotten that were known in this life.
+    /// Returns the time, in microseconds, of the newest request id that was evicted in this run.
     pub(super) const fn remembers_since(&self) -> u64 {
         self.remembers_since
     }

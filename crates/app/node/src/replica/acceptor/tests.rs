@@ -1,4 +1,4 @@
-//! What a replica promises, and what is left of that when it starts again.
+//! Tests of promises, their eviction, and their recovery after a restart.
 
 use super::*;
 use crate::Node;
@@ -204,7 +204,7 @@ fn promise_does_not_retain_the_buffer_of_its_message() {
     });
 }
 
-/// A clock that is behind when a node starts must not make it believe that it remembers.
+/// A clock that is behind at startup must not make the node claim to remember outcomes that it has lost.
 #[test]
 fn outcome_horizon_is_correct_after_the_clock_is_corrected() {
     with_nodes(1, async |cluster| {

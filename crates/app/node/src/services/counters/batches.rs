@@ -1,4 +1,4 @@
-//! Turns of partitions: what is wished of one partition's counters waits in line, and is done together.
+//! Queues counter requests by partition, and executes each partition's requests in batches.
 
 use super::CounterService;
 use crate::World;
@@ -44,24 +44,24 @@ use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 use tokio::sync::oneshot;
 
-/// Tombstones after which a leader refuses to read the counters that it shall change.
+/// The number of tombstones at which a leader's read of its counters fails.
 const TOMBSTONES_MAX: u32 = 100_000;
-/// Rows that are counted together, but for the last request's.
+/// The number of rows at which a batch is closed. Its last request may exceed this.
 const BATCH_ROWS_MAX: usize = 1_000;
-/// Wishes that wait for one partition.
+/// The maximum number of requests queued for one partition.
 const WAITING_MAX: usize = 10_000;
 
 /// A partition.
 pub(super) type Place = (TableId, Bytes);
 
-/// Partitions whose turn it is, with what waits for the next one.
+/// The partitions with a batch in progress, each with the requests queued for the next batch.
 #[derive(Debug, Default)]
 pub(super) struct BatchQueues(Mutex<BTreeMap<Place, Queue>>);
 
 #[derive(Debug, Default)]
 struct Queue {
     waiting: Vec<Waiting>,
-    /// The first turn, as long as it is in the hands of whoever asked for it.
+    /// The first batch, while it still runs in its caller's task.
     first: Option<Arc<dyn Detach>>,
 }
 
@@ -72,32 +72,32 @@ struct Waiting {
     tell: oneshot::Sender<IncrementResult>,
 }
 
-/// What is wished of a partition.
+/// A request to the leader of a partition.
 #[derive(Debug)]
 pub(super) enum IncrementRequest {
-    /// That these are counted; once, if they have a name.
+    /// Apply these increments, at most once if they have an idempotency key.
     Count(Increments, Option<Attempt>),
-    /// That no earlier attempt is counted.
+    /// Promise to apply no earlier attempt of this operation.
     Promise(Increments, Attempt),
 }
 
-/// What came of it.
+/// The result of a request to the leader.
 #[derive(Debug)]
 pub(super) enum IncrementResult {
-    /// What is counted, now or by an earlier attempt: the other replicas are to hear it.
+    /// The shards to replicate, whether this attempt or an earlier one was applied.
     Counted(EncodedMutation),
-    /// No earlier attempt will be counted here.
+    /// No earlier attempt will be applied on this node.
     Promised,
-    /// It cannot be promised: one has been.
+    /// No promise is possible, because an attempt has been applied.
     WasCounted,
-    /// Nothing was done, and why.
+    /// The request had no effect, for this reason.
     Refused(String),
-    /// It may have been done, or not.
+    /// The request may or may not have taken effect.
     Failed(String),
 }
 
 impl BatchQueues {
-    /// Puts a wish in line; whoever finds no line takes the first turn itself.
+    /// Queues a request. If the partition is idle, the caller runs the first batch itself.
     pub(super) fn wait<W: World>(
         &self,
         service: &CounterService<W>,
@@ -135,31 +135,31 @@ impl BatchQueues {
                 });
             } else {
                 let why = "too many counter updates are queued for this partition".to_owned();
-                // The receiver is here.
+                // The receiver is still in scope.
                 let _ = tell.send(IncrementResult::Refused(why));
             }
             line.first.take()
         };
         if let Some(first) = first {
-            // Others depend on it now.
+            // Other requests now depend on the first batch.
             first.detach();
         }
         Either::Right(told.map(move |told| told.unwrap_or_else(|_| given_up())))
     }
 
-    /// What waits for a partition, up to [`BATCH_ROWS_MAX`]; nothing ends its line.
+    /// Takes the next batch of a partition, up to [`BATCH_ROWS_MAX`] rows. If it is empty, removes the queue.
     fn next(&self, place: &Place, now: Monotonic) -> Vec<Waiting> {
         let mut queues = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(line) = queues.get_mut(place) else {
             return Vec::new();
         };
-        // Nobody waits any more for what is too late; it is not counted.
+        // Drop requests that have timed out or been abandoned, without applying them.
         let is_late = |one: &Waiting| one.deadline.remaining(now).is_zero();
         line.waiting
             .retain(|one| !is_late(one) && !one.tell.is_closed());
         let (mut rows, mut names) = (0, BTreeSet::new());
         let fits = |one: &&Waiting| {
-            // Of two attempts the second has to see the first one's record.
+            // The second attempt of an operation must see the record of the first.
             let name = one.wish.attempt().map(|attempt| attempt.operation);
             let is_first = name.is_none_or(|name| names.insert(name));
             let has_room = rows < BATCH_ROWS_MAX && is_first;
@@ -178,7 +178,7 @@ impl BatchQueues {
     }
 }
 
-/// Does what is wished first, and leaves what waits by then to a task of its own.
+/// Executes the first request, and spawns a task for the requests that were queued meanwhile.
 async fn run_first_batch<W: World>(
     service: CounterService<W>,
     place: Place,
@@ -197,7 +197,7 @@ async fn run_first_batch<W: World>(
     })
 }
 
-/// Does what waits for a partition, turn by turn, until nothing does.
+/// Executes batches until the partition's queue is empty.
 async fn run_batches<W: World>(service: CounterService<W>, place: Place, first: Vec<Waiting>) {
     let mut waiting = first;
     while !waiting.is_empty() {
@@ -205,14 +205,14 @@ async fn run_batches<W: World>(service: CounterService<W>, place: Place, first: 
             waiting.into_iter().map(|one| (one.wish, one.tell)).unzip();
         let told = run_batch(&service, &place, &wishes).await;
         for (tell, told) in tells.into_iter().zip(told) {
-            // Whoever asked may have gone.
+            // The caller may have been dropped.
             let _ = tell.send(told);
         }
         waiting = service.inner().counters.queues.next(&place, service.now());
     }
 }
 
-/// Does what is wished together, and says what came of each wish.
+/// Executes one batch, and returns the result of each request.
 async fn run_batch<W: World>(
     service: &CounterService<W>,
     place: &Place,
@@ -234,21 +234,21 @@ async fn run_batch<W: World>(
         }
     };
     let counted = AssertUnwindSafe(counted).catch_unwind();
-    // Whoever comes next must not wait for ever.
+    // A panic must not block the queue forever.
     let outcome = counted
         .await
         .unwrap_or_else(|_| Err("internal error: a batch of counter updates panicked".to_owned()));
     outcome.unwrap_or_else(|why| {
-        // Whatever was tried may be there or not.
+        // The write may or may not have been applied, so the cache is invalid.
         service.inner().counters.known.forget();
         let failed = wishes.iter().map(|_| IncrementResult::Failed(why.clone()));
         failed.collect()
     })
 }
 
-/// Why nothing is counted.
+/// The reason why a batch failed.
 enum BatchError {
-    /// What was read is gone, and must not come back with the sum. Nothing was done.
+    /// The table was truncated after the read, and the old sum must not return. Nothing was written.
     Truncated,
     Failed(String),
 }
@@ -262,28 +262,28 @@ impl From<EngineError> for BatchError {
     }
 }
 
-/// What is to be done of a wish.
+/// The action for one request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Decision {
     Count,
     Promise,
-    /// Nothing: it was counted before.
+    /// None: the operation was applied before.
     WasCounted,
-    /// Nothing: the name was given to something else.
+    /// None: the idempotency key was used for a different update.
     Misnamed,
-    /// Nothing: it comes too late, or cannot be judged.
+    /// None: the request is too late, or cannot be checked.
     Refuse(&'static str),
 }
 
-/// This node's own shards before a turn.
+/// This node's own shards before a batch.
 enum Before {
-    /// In the order of what is counted.
+    /// From the cache, in the order of the increments.
     Known(Vec<Shard>),
-    /// The entries that they are in, without what is deleted.
+    /// From a read: the live rows that contain the shards.
     Read(BTreeMap<Bytes, Row>),
 }
 
-/// Counts and promises what is wished, and makes that durable here (**CO2**).
+/// Applies the increments and promises of a batch, and makes them durable locally (**CO2**).
 async fn count<W: World>(
     service: &CounterService<W>,
     place: &Place,
@@ -299,7 +299,7 @@ async fn count<W: World>(
     let current_era = || known.era(**counters.shard.load(), schema.truncated);
     let mut era = current_era();
     let sum;
-    // In the usual case one is counted alone, and nothing is copied.
+    // Avoid copying in the common case of a single request.
     let mut increments = if let [IncrementRequest::Count(one, _)] = wishes {
         one
     } else {
@@ -331,7 +331,7 @@ async fn count<W: World>(
         }
         Before::Read(rows)
     };
-    // What was read may be cleared already when this node lost the partition meanwhile.
+    // If this node has lost the partition meanwhile, the rows may have been cleared before they were read.
     let replicas = service
         .current_metadata()
         .replicas_in(*table, Token::of_key(key));
@@ -368,7 +368,7 @@ async fn count<W: World>(
                 "the idempotency key was already used for a different counter update".to_owned(),
             ),
             Decision::Count if wishes.len() == 1 => IncrementResult::Counted(written.clone()),
-            // Its own rows, not those of all: each brings them to the replicas.
+            // Each request replicates only its own rows.
             Decision::Count => IncrementResult::Counted(wish.part_of(&written).into()),
             Decision::WasCounted => match (wish, &before) {
                 (IncrementRequest::Count(..), Before::Read(rows)) => {
@@ -387,7 +387,7 @@ async fn count<W: World>(
     Ok(told.collect())
 }
 
-/// Judges wishes one after the other: those without a name are counted.
+/// Decides the action for each request. Requests without an idempotency key are always applied.
 fn decide<W: World>(
     service: &CounterService<W>,
     wishes: &[IncrementRequest],
@@ -424,7 +424,7 @@ fn decide<W: World>(
     wishes.iter().map(decide).collect()
 }
 
-/// What is noted of the attempts that are counted or promised.
+/// Returns the records for the attempts that are applied or promised.
 fn records<W: World>(
     service: &CounterService<W>,
     wishes: &[IncrementRequest],
@@ -448,24 +448,24 @@ fn records<W: World>(
     records
 }
 
-/// What a turn writes.
+/// The data that one batch writes.
 struct Batch<'t, W: World> {
     service: &'t CounterService<W>,
-    /// Of the metadata by which all of it is judged.
+    /// The epoch of the metadata under which the batch was evaluated.
     epoch: Epoch,
     place: &'t Place,
     era: Era,
     increments: &'t Increments,
-    /// Behind all rows, in order.
+    /// The records of operations, in order. They sort after all rows.
     records: Vec<Entry>,
 }
 
 impl<W: World> Batch<'_, W> {
-    /// Adds to what there was before, and makes that durable here.
+    /// Adds the increments to the previous shards, and makes the result durable locally.
     async fn write(&self, before: &Before) -> Result<EncodedMutation, EngineError> {
         let counters = &self.service.inner().counters;
         let leader = &self.era.leader();
-        // Later than whatever this node has heard of, deletions among it.
+        // This is later than every timestamp that the node has observed, including those of deletions.
         let now = self.service.next_timestamp().micros();
         let shards = match before {
             Before::Known(known) => {
@@ -569,7 +569,7 @@ async fn read<W: World>(
 }
 
 impl IncrementRequest {
-    /// What is to be counted.
+    /// Returns the increments to apply, if any.
     const fn increments(&self) -> Option<&Increments> {
         match self {
             Self::Count(increments, _) => Some(increments),
@@ -584,13 +584,13 @@ impl IncrementRequest {
         }
     }
 
-    /// That of its increments.
+    /// Returns the digest of the increments.
     fn digest(&self) -> Bytes {
         let (Self::Count(increments, _) | Self::Promise(increments, _)) = self;
         operation::digest(increments)
     }
 
-    /// The entries of what it counts, and behind them its record's.
+    /// Returns the suffixes of the request's rows, followed by that of its record.
     fn suffixes(&self) -> impl Iterator<Item = Bytes> {
         let counted = self.increments().into_iter().flat_map(Increments::suffixes);
         let name = self.attempt().map(|attempt| attempt.operation);
@@ -598,7 +598,7 @@ impl IncrementRequest {
         counted.cloned().chain(record)
     }
 
-    /// What of a turn's mutation came of it.
+    /// Returns the part of a batch's mutation that belongs to this request.
     fn part_of(&self, written: &Mutation) -> Mutation {
         let entries = &written.entries;
         let own = |suffix| {

@@ -1,8 +1,8 @@
-//! The shards that this node counted last: the next increment of a busy counter needs no read.
+//! A cache of the shards that this node wrote last, so that an increment of a busy counter needs no read.
 //!
 //! # Invariants
 //!
-//! * **KS1** A shard is known only as long as nothing has been applied here that may have deleted it.
+//! * **KS1** A cached shard is valid only until a mutation that may have deleted it is applied locally.
 
 use crate::services::counters::batches::Place;
 use bytes::Bytes;
@@ -17,9 +17,9 @@ use std::sync::PoisonError;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering;
 
-/// Shards of the younger half, and of the older one.
+/// The capacity of each of the cache's two generations.
 const HALF_MAX: usize = 32_768;
-/// Counters with longer keys are read each time.
+/// Counters with longer keys are not cached.
 const KEY_BYTES_MAX: usize = 256;
 
 #[derive(Debug, Default)]
@@ -28,7 +28,7 @@ pub(super) struct KnownShards {
     halves: Mutex<Halves>,
 }
 
-/// When the younger half is full, the older one goes.
+/// Two generations of entries. When the younger one is full, the older one is dropped.
 #[derive(Debug, Default)]
 struct Halves {
     younger: HashMap<Box<[u8]>, Known>,
@@ -41,24 +41,24 @@ struct Known {
     shard: Shard,
 }
 
-/// A time in which nothing was deleted, and the leader's id was the same.
+/// A period without deletions or a change of the shard id. Entries are valid only in their own era.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Era {
     deletions: u64,
     truncated: Epoch,
-    /// Whose shards are counted.
+    /// The shard id.
     leader: [u8; 16],
 }
 
 impl Era {
-    /// Whose shards are counted in it.
+    /// Returns the shard id.
     pub(super) fn leader(&self) -> Bytes {
         Bytes::copy_from_slice(&self.leader)
     }
 }
 
 impl KnownShards {
-    /// The present one of a leader, and of a table that was truncated in this epoch.
+    /// Returns the current era for a shard id and a table that was last truncated at this epoch.
     pub(super) fn era(&self, leader: [u8; 16], truncated: Epoch) -> Era {
         Era {
             leader,
@@ -67,12 +67,12 @@ impl KnownShards {
         }
     }
 
-    /// Something may have been deleted.
+    /// Invalidates all entries, because counters may have been deleted.
     pub(super) fn forget(&self) {
         self.deletions.fetch_add(1, Ordering::AcqRel);
     }
 
-    /// The shards of these counters in their order, if all are known.
+    /// Returns the shards of these counters in order, if all are cached.
     pub(super) fn of(&self, era: Era, place: &Place, of: &Increments) -> Option<Vec<Shard>> {
         let halves = self.halves.lock().unwrap_or_else(PoisonError::into_inner);
         let known = |(suffix, column, _)| {
@@ -84,7 +84,7 @@ impl KnownShards {
         of.iter().map(|one| Some(known(one)?.shard)).collect()
     }
 
-    /// Remembers what was counted.
+    /// Caches the shards that were written.
     pub(super) fn keep(&self, era: Era, place: &Place, counted: &Shards) {
         let mut halves = self.halves.lock().unwrap_or_else(PoisonError::into_inner);
         for (suffix, column, shard) in counted.iter() {
@@ -100,7 +100,7 @@ impl KnownShards {
     }
 }
 
-/// Whose shard it is, in bytes of its own: those of a request would keep all of it.
+/// Returns the cache key of a shard. It is a copy, so that the request's buffer is not retained.
 fn key_of((table, key): &Place, suffix: &Bytes, column: ColumnId) -> Option<Box<[u8]>> {
     let length = key.len() + suffix.len();
     if length > KEY_BYTES_MAX {
@@ -109,7 +109,7 @@ fn key_of((table, key): &Place, suffix: &Bytes, column: ColumnId) -> Option<Box<
     let mut whole = Vec::with_capacity(length + 20);
     whole.extend_from_slice(table.0.as_bytes());
     whole.extend_from_slice(&column.0.to_be_bytes());
-    // At most KEY_BYTES_MAX: it fits.
+    // The length is at most `KEY_BYTES_MAX`, so it fits.
     whole.extend_from_slice(&(key.len() as u16).to_be_bytes());
     whole.extend_from_slice(key);
     whole.extend_from_slice(suffix);

@@ -1,4 +1,4 @@
-//! Counters on three nodes: sums, leaders that are gone, what nobody can know.
+//! Tests of counters on three nodes: sums, lost leaders and unknown outcomes.
 
 use super::*;
 use crate::testing::TestCluster;
@@ -16,7 +16,7 @@ fn create_counters(cluster: &TestCluster) {
     cluster.tell(&cluster.changed("CREATE TABLE ks.n (k int PRIMARY KEY, c counter)"));
 }
 
-/// The counter as all replicas have it; `None`: no row.
+/// Returns the counter as read from all replicas, or `None` if there is no row.
 async fn value(cluster: &TestCluster) -> Option<i64> {
     let select = "SELECT c FROM ks.n WHERE k = 1";
     let response = cluster
@@ -185,7 +185,7 @@ fn deleted_counter_restarts_from_zero() {
     });
 }
 
-/// A new name, by the town's clock.
+/// Returns a new operation id from the cluster's clock.
 fn operation(cluster: &TestCluster, node: u8) -> Operation {
     let micros = cluster.node(1).world().unix_micros() as u64;
     let time = Timestamp::from_unix(NoContext, micros / 1_000_000, 0);
@@ -254,7 +254,7 @@ fn late_attempt_of_an_operation_is_not_counted_after_another_attempt() {
             asked.await.unwrap();
             expected += 1;
             assert_eq!(value(cluster).await, Some(expected));
-            // The first attempt, which was long on its way.
+            // The first attempt arrives after a long delay.
             let late = cluster.execute_named(through, ADD, quorum, Some(operation));
             let late = late.await;
             assert!(late.is_ok() || is_unknown(&late));
@@ -352,7 +352,7 @@ fn shard_id_is_kept_only_after_a_clean_shutdown() {
         first.close(world).await.unwrap();
         let second = Counters::open(world).await.unwrap();
         assert_eq!(first.shard.load_full(), second.shard.load_full());
-        // No end at all.
+        // Open again without any shutdown.
         let third = Counters::open(world).await.unwrap();
         assert_ne!(second.shard.load_full(), third.shard.load_full(), "CO3");
     });

@@ -1,4 +1,5 @@
-//! What waits for the partitions that this node is home of: one line each, served round by round.
+//! Queues lightweight transactions for the partitions that this node leads. Each partition has one queue, and each
+//! Paxos round takes a batch from it.
 
 use super::LwtService;
 use crate::World;
@@ -30,20 +31,20 @@ use std::sync::PoisonError;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// Requests that wait for one partition.
+/// The maximum number of requests queued for one partition.
 const WAITING_MAX: usize = 1_024;
-/// Requests of one round.
+/// The maximum number of requests in one round.
 const ROUND_MAX: usize = 64;
-/// How often a read is begun anew that shows more than one moment.
+/// The maximum number of restarts of a read that was cut short, and so would not be one snapshot.
 const CUTS_MAX: u32 = 8;
-/// How long a request that was proposed is gone on with after its client was told that its outcome is unknown.
+/// How long a proposed request is pursued after its client was told that the outcome is unknown.
 const AFTERWARDS: Duration = Duration::from_secs(10);
 
-/// The lines of partitions. One without requests has none.
+/// The queue of each partition that has requests.
 #[derive(Default)]
 pub(crate) struct LeaderQueues(Mutex<BTreeMap<Place, VecDeque<Arc<Waiting>>>>);
 
-/// A request that a home has.
+/// A request on its leader.
 pub(super) struct Waiting {
     pub(super) ask: Ask,
     pub(super) statements: Vec<(Arc<CachedStatement>, Vec<BoundValue>)>,
@@ -54,40 +55,40 @@ pub(super) struct Waiting {
 
 struct State {
     stage: Stage,
-    /// What the client is told.
+    /// The progress to report to the client.
     told: Told,
-    /// Why it can never be applied, once that is known.
+    /// The reason why the request can never be applied, once known.
     mistake: Option<String>,
-    /// How often a read ended early.
+    /// The number of times that the read was cut short.
     cuts: u32,
     tell: Option<oneshot::Sender<Answer>>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Stage {
-    /// Nobody has accepted it.
+    /// No replica has accepted the request.
     Waiting,
-    /// Somebody may have.
+    /// A replica may have accepted it.
     Proposed,
-    /// A majority has.
+    /// A majority has accepted it.
     Decided,
-    /// Nothing more is to be done.
+    /// The request is finished.
     Over,
 }
 
 impl Waiting {
-    /// A panic while it is locked leaves it whole.
+    /// Locks the state. A panic cannot leave it inconsistent.
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether something is still to be done for it.
+    /// Returns whether the request still needs a round.
     pub(super) fn is_open(&self, now: Monotonic) -> bool {
         let mut state = self.lock();
         match state.stage {
             Stage::Waiting => {
                 if state.tell.as_ref().is_none_or(oneshot::Sender::is_closed) {
-                    // Whoever asked has gone, and will ask elsewhere.
+                    // The coordinator has gone, and will try another leader.
                     state.stage = Stage::Over;
                 }
                 state.stage == Stage::Waiting
@@ -97,7 +98,8 @@ impl Waiting {
         }
     }
 
-    /// From now on it may be accepted, unless its client was told that nothing will happen.
+    /// Marks the request as proposed. Returns `false` if its client was already told that it will not be
+    /// applied.
     pub(super) fn propose(&self) -> bool {
         let mut state = self.lock();
         if state.stage == Stage::Over {
@@ -115,7 +117,7 @@ impl Waiting {
         self.lock().stage = Stage::Decided;
     }
 
-    /// It can never be applied: the next round refuses it, for good.
+    /// Records that the request can never be applied. The next round rejects it permanently.
     pub(super) fn forbid(&self, mistake: String) {
         self.lock().mistake = Some(mistake);
     }
@@ -124,33 +126,33 @@ impl Waiting {
         self.lock().mistake.clone()
     }
 
-    /// Whether a read that ended early is begun anew: a few times.
+    /// Counts a read that was cut short, and returns whether it may be restarted.
     pub(super) fn may_be_cut_again(&self) -> bool {
         let mut state = self.lock();
         state.cuts += 1;
         state.cuts <= CUTS_MAX
     }
 
-    /// Notes how far it is.
+    /// Updates the request's progress.
     pub(super) fn note(&self, note: impl FnOnce(&mut Told)) {
         note(&mut self.lock().told);
     }
 
-    /// Answers, with how far it came.
+    /// Sends the answer, with the request's progress.
     pub(super) fn answer(&self, answer: impl FnOnce(Told) -> Answer) {
         let mut state = self.lock();
         state.stage = Stage::Over;
         let told = std::mem::take(&mut state.told);
         if let Some(tell) = state.tell.take() {
-            // Whoever asked may have gone.
+            // The caller may have been dropped.
             let _ = tell.send(answer(told));
         }
     }
 
-    /// Answers that nothing was done, or, if it may have been accepted, that nobody knows.
+    /// Rejects the request, or reports an unknown outcome if it may have been accepted.
     pub(super) fn refuse(&self, answer: Answer) {
         let is_invalid = matches!(answer, Answer::Invalid(_));
-        // Another home may have taken it when it made sense.
+        // Another leader may have accepted the request while it was still valid.
         if self.was_proposed() || self.ask.was_sent && is_invalid {
             self.answer(Answer::Unknown);
         } else {
@@ -158,7 +160,7 @@ impl Waiting {
         }
     }
 
-    /// What its client hears when its time is up; `None`: the answer is there already.
+    /// Returns the answer for a request that has timed out, or `None` if it has been answered.
     fn give_up(&self) -> Option<Answer> {
         let mut state = self.lock();
         let told = state.told.clone();
@@ -179,7 +181,7 @@ impl LeaderQueues {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes the next round's requests; none end the line.
+    /// Takes the requests for the next round. If there are none, removes the queue.
     fn next(&self, place: &Place, now: Monotonic) -> Vec<Arc<Waiting>> {
         let mut queues = self.lock();
         let Some(queue) = queues.get_mut(place) else {
@@ -190,10 +192,10 @@ impl LeaderQueues {
         let fits = |one: &&Arc<Waiting>| {
             let ask = &one.ask;
             let own = (ask.level, ask.datacenter.clone());
-            // What is written together waits for as many replicas.
+            // The writes of one round must have the same consistency level.
             let goes_along = !matches!(ask.wish, Wish::Write { .. })
                 || *level.get_or_insert_with(|| own.clone()) == own;
-            // Of two copies the second has to see what came of the first.
+            // The second copy of a request must see the outcome of the first.
             goes_along && names.insert(ask.id)
         };
         let count = queue.iter().take(ROUND_MAX).take_while(fits).count();
@@ -205,11 +207,11 @@ impl LeaderQueues {
     }
 }
 
-/// Ends a line whose rounds have panicked: others shall not wait behind them for ever.
+/// Removes a queue if its task panics, so that later requests do not wait forever.
 struct QueueGuard<W: World> {
     lwt: LwtService<W>,
     place: Place,
-    /// It was taken away when nobody waited any more; there may be a new one.
+    /// Whether the queue was removed normally. A new one may exist by now.
     has_ended: bool,
 }
 
@@ -222,14 +224,15 @@ impl<W: World> Drop for QueueGuard<W> {
 }
 
 impl<W: World> LwtService<W> {
-    /// Has a request served by this node, the partition's home.
+    /// Executes a request with this node as the partition's leader.
     pub(crate) async fn submit_locally(
         &self,
         ask: Ask,
         statements: Vec<(Arc<CachedStatement>, Vec<BoundValue>)>,
     ) -> Answer {
         if ask.id.micros > unix_micros(self).saturating_add(NAMED_AHEAD_MAX_MICROS) {
-            // Its ballots would be of the future, and so what it writes. Or this clock is behind: others may take it.
+            // Its ballots, and so its timestamps, would be in the future. If this node's clock is behind
+            // instead, another leader may accept it.
             return match ask.wish {
                 Wish::Settle => Answer::Forgotten,
                 Wish::Read(_) | Wish::Write { .. } => {
@@ -276,7 +279,7 @@ impl<W: World> LwtService<W> {
         })
     }
 
-    /// As [`Self::submit_locally`], for a peer.
+    /// Like [`Self::submit_locally`], for a request from a peer.
     pub(crate) async fn serve_as_leader(&self, ask: Ask) -> Answer {
         let mut statements = Vec::new();
         if let Wish::Write {
@@ -287,7 +290,7 @@ impl<W: World> LwtService<W> {
             for statement in given {
                 match self.plan_again(statement, &metadata) {
                     Ok(plan) => statements.push((plan, bound(&statement.values))),
-                    // Another home may have taken it when it made sense.
+                    // Another leader may have accepted the request while it was still valid.
                     Err(_) if ask.was_sent => return Answer::Unknown(Told::default()),
                     Err(error) => return Answer::Invalid(error.to_string()),
                 }
@@ -296,7 +299,7 @@ impl<W: World> LwtService<W> {
         self.submit_locally(ask, statements).await
     }
 
-    /// The plan of a statement that another node has planned.
+    /// Returns this node's plan for a statement that another node has forwarded.
     fn plan_again(
         &self,
         statement: &Statement,

@@ -17,7 +17,7 @@ use quorate_types::FailureReason;
 use quorate_types::HostId;
 
 impl<W: World> LwtService<W> {
-    /// Answers a peer that asks about a register.
+    /// Handles an LWT message from a peer.
     pub(crate) async fn handle_lwt_message(
         &self,
         from: HostId,

@@ -1,7 +1,6 @@
-//! Rounds of a partition's home: each is one ballot, for all requests that wait (steps C4 to C8).
+//! The Paxos rounds of a partition's leader (steps C4 to C8). Each round uses one ballot for a batch of requests.
 //!
-//! What a round cannot finish, for somebody else was in the way or too few answered, the next one takes up again, under the
-//! same names.
+//! If a round is preempted or gets too few replies, the next round retries its requests with the same ids.
 
 mod evaluate;
 mod prepare;
@@ -62,38 +61,38 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Replicas beyond a majority are asked for a promise when the nearest take longer than this, or than a hundredth of the shortest timeout,
-/// the node's or a request's, if that is longer. While one is silent each round waits anew, and a request may have many rounds before
-/// its own.
+/// The delay before replicas beyond the nearest majority are asked for a promise. A hundredth of the shortest
+/// timeout, of the node or of a request, is used if that is longer. The delay is short because every round
+/// pays it while a replica is unresponsive, and a request may be queued behind many rounds.
 const SPECULATION_DELAY: Duration = Duration::from_millis(20);
-/// How long a home waits at most before it tries again.
+/// The maximum backoff between rounds.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 const PAUSE_MIN: Duration = Duration::from_millis(1);
-/// Reads of more rows than this may be long;
+/// A read of more rows than this counts as long.
 const SHORT_ROWS_MAX: u32 = 100;
-/// so many of them are in one round: all replies of a replica are one message.
+/// The maximum number of long reads in one round, because a replica returns all of them in one message.
 const LONG_READS_MAX: usize = 8;
-/// The farthest lead, microseconds.
+/// The maximum of `Rounds::lead`, in microseconds.
 const LEAD_MAX: u64 = 300_000;
-/// The last microsecond that ballots may reach.
+/// The largest time that a ballot may have, in microseconds.
 const MICROS_MAX: u64 = i64::MAX as u64 - (1 << 32);
 
-/// Why a round did not get on.
+/// The reason why a round did not finish.
 #[derive(Debug)]
 enum RoundError {
-    /// Somebody else is at work.
+    /// Another proposer has a higher ballot.
     Outbid(Ballot),
-    /// There are timestamps that the ballot does not exceed.
+    /// The partition has timestamps that the ballot does not exceed.
     Newer(u64),
-    /// There is one that no ballot exceeds.
+    /// The partition has a timestamp that no ballot can exceed.
     EndOfTime,
-    /// What the round was made for has changed: somebody has given up, or replicas have by now what they lacked.
+    /// The inputs of the round have changed: a client has given up, or replicas have received missing data.
     Changed,
-    /// These replicas did not take what they lack.
+    /// These replicas failed to store the data that they lack.
     Behind(Vec<HostId>),
-    /// This replica knows of changes that the round's plan did not.
+    /// This replica has newer metadata that invalidates the round's plan.
     Outdated(HostId),
-    /// What was asked for cannot be read.
+    /// The requested rows cannot be read.
     Unreadable(String),
     Failed(String),
 }
@@ -114,50 +113,51 @@ impl From<CorruptFragment> for RoundError {
     }
 }
 
-/// The rounds of one partition.
+/// The state that the rounds of one partition share.
 pub(super) struct Rounds<W: World> {
     lwt: LwtService<W>,
     place: Place,
-    /// Ballots must exceed it.
+    /// The time that the next ballot must exceed.
     seen: u64,
-    /// How far beyond rows that came in between the next ballot is, microseconds: whoever writes them may go on.
+    /// How far, in microseconds, the next ballot is ahead of rows that were written concurrently. Their
+    /// writer may continue.
     lead: u64,
     /// Replicas that are asked last.
     behind: BTreeSet<HostId>,
-    /// Who got the decided change of which ballot from here.
+    /// For each replica that this leader has caught up, the ballot of the decided change that it was sent.
     brought: BTreeMap<HostId, Ballot>,
-    /// Requests that one round judges: fewer when together they read or write too much, none when even one does beside
-    /// what must be taken along.
+    /// The maximum number of requests in a round. It is lowered if they read or write too much together, and
+    /// is zero if even one does not fit beside a carried proposal.
     judged_max: usize,
 }
 
 /// A request in a round.
 struct Item<'r> {
     waiting: &'r Arc<Waiting>,
-    /// If it writes.
+    /// The bound statements, if the request writes.
     conditional: Option<Conditional<'r>>,
-    /// Which of the round's reads are its own.
+    /// The indexes of its reads among those of the round.
     reads: Vec<usize>,
 }
 
-/// What a round knows of its partition.
+/// The metadata and replicas of one round.
 struct RoundContext {
     metadata: Arc<Metadata>,
     table: Arc<TableSchema>,
     electors: Electors,
-    /// Live electors but this node, the nearest first.
+    /// The live voters other than this node, nearest first.
     others: Vec<HostId>,
-    /// When it began, milliseconds since 1970.
+    /// The start of the round in milliseconds since 1970.
     since_millis: u64,
 }
 
-/// What a request hears when the round has succeeded.
-enum Said {
+/// The reply to a request if the round succeeds.
+enum RoundReply {
     Applied,
     Shown(Bytes),
-    /// It makes no sense for what is there.
+    /// The request is invalid for the current rows.
     Invalid(String),
-    /// It is in the next round again.
+    /// No reply yet: the request is retried in the next round.
     Nothing,
 }
 
@@ -174,7 +174,7 @@ impl<W: World> Rounds<W> {
         }
     }
 
-    /// Serves requests, round by round, until each has its answer.
+    /// Runs rounds until every request is answered.
     pub(super) async fn serve(&mut self, mut requests: Vec<Arc<Waiting>>) {
         let mut pause = PAUSE_MIN;
         loop {
@@ -224,7 +224,7 @@ impl<W: World> Rounds<W> {
                     tracing::debug!(why, "a Paxos round failed");
                 }
             }
-            // Two homes must not stay in step.
+            // Randomize the backoff, so that two leaders do not keep preempting each other.
             let took = self.lwt.now().since(begun);
             pause = (pause * 2).max(took).min(PAUSE_MAX);
             let micros = u64::try_from(pause.as_micros()).unwrap_or(1).max(1);
@@ -233,7 +233,8 @@ impl<W: World> Rounds<W> {
         }
     }
 
-    /// Leaves what it has not begun to another home, if that comes before this one.
+    /// Redirects the requests that are not yet proposed to a competing leader, if it precedes this node in
+    /// ring order.
     fn hand_over(&self, requests: &[Arc<Waiting>], other: HostId) {
         let metadata = self.lwt.current_metadata();
         let Ok(electors) = LwtService::<W>::electors(&metadata, &self.place) else {
@@ -284,7 +285,7 @@ impl<W: World> Rounds<W> {
         })
     }
 
-    /// Refuses whoever can be refused, if too few replicas are up.
+    /// Rejects the requests that are not yet proposed, if too few replicas are up.
     fn check_available(
         &self,
         round_context: &RoundContext,
@@ -341,7 +342,7 @@ impl<W: World> Rounds<W> {
         Ok(())
     }
 
-    /// Binds the requests, and gathers what is to be read for them.
+    /// Binds the requests, and collects the reads that they need.
     fn bind<'r>(&self, requests: &'r [Arc<Waiting>]) -> (Vec<Item<'r>>, Vec<ReadCommand>) {
         let (mut items, mut commands) = (Vec::new(), Vec::<ReadCommand>::new());
         let now = self.lwt.now();
@@ -407,7 +408,7 @@ impl<W: World> Rounds<W> {
         })
     }
 
-    /// Lends what binding needs: the moment that the request's client's node gave it, and identifiers.
+    /// Calls `act` with a binding context that has the coordinator's time for the request, and id generators.
     fn with_context<T>(
         &self,
         waiting: &Waiting,
@@ -425,7 +426,7 @@ impl<W: World> Rounds<W> {
             let bytes = crate::context::world::random_bytes(world);
             uuid::Builder::from_random_bytes(bytes).into_uuid()
         };
-        // Elements of lists are sorted by them: later than what any replica that promised has given.
+        // These order list elements, and must be later than any from the replicas that promised.
         let mut time_uuids = || self.lwt.time_uuid();
         act(&mut Context {
             values: &[],
@@ -467,7 +468,7 @@ impl<W: World> Rounds<W> {
         if items.is_empty() && self.judged_max > 0 {
             return Ok(());
         }
-        // Each write has a microsecond of its own, up to the ballot's.
+        // Each write gets its own microsecond, up to that of the ballot.
         let clock = u64::try_from(self.lwt.next_timestamp().micros()).unwrap_or(0);
         let named = items.iter().map(|item| item.waiting.ask.id.micros).max();
         let seen = self.seen.saturating_add(1);
@@ -479,7 +480,7 @@ impl<W: World> Rounds<W> {
             micros: before + items.len().max(1) as u64,
             proposer: self.lwt.me(),
         };
-        // C4 prepare.
+        // C4 Prepare.
         let ids: Vec<RequestId> = items.iter().map(|item| item.waiting.ask.id).collect();
         let promises = self
             .prepare(&round_context, ballot, &ids, &commands, before, requests)
@@ -497,7 +498,7 @@ impl<W: World> Rounds<W> {
         }
         self.done_step(&items);
         let merged = self.merge(&round_context, &commands, &promises).await?;
-        // C5 decide.
+        // C5 Evaluate the conditions.
         let mut round = Evaluation {
             rounds: self,
             round_context: &round_context,
@@ -516,8 +517,9 @@ impl<W: World> Rounds<W> {
         let (judged, rows) = (round.judged, round.rows);
         self.done_step(&items);
         let (undecided, lacking) = Promises(&promises).open_changes();
-        // Whoever hears that it was applied finds it on a majority; others have read, and so repaired, what they need.
-        let told_applied = said.iter().any(|said| matches!(said, Said::Applied));
+        // A change that is reported as applied must be on a majority. Other requests have read, and so
+        // repaired, the rows that they need.
+        let told_applied = said.iter().any(|said| matches!(said, RoundReply::Applied));
         let takes_along = told_applied || items.is_empty();
         let is_settled = undecided.is_none() && (lacking.is_none() || !takes_along);
         if judged.is_empty() && is_settled {
@@ -539,12 +541,13 @@ impl<W: World> Rounds<W> {
         let mut applied = Vec::new();
         for (item, said) in items.iter().zip(said) {
             match said {
-                Said::Applied => applied.push(Arc::clone(item.waiting)),
+                RoundReply::Applied => applied.push(Arc::clone(item.waiting)),
                 other => tell(item.waiting, other),
             }
         }
         let answered = reply_applied(self.lwt.clone(), running.clone(), applied, is_level_up);
-        // The next round shall find it decided here, whoever else its clients wait for.
+        // The next round must find the change applied locally, even if the clients still wait for other
+        // replicas.
         let here = pin!(running.done_locally());
         match select(answered.boxed(), here).await {
             Either::Left(((), here)) => here.await,
@@ -555,7 +558,7 @@ impl<W: World> Rounds<W> {
         Ok(())
     }
 
-    /// Notes when a step was done.
+    /// Records the time at which a step finished.
     fn done_step(&self, items: &[Item<'_>]) {
         let now = self.lwt.now();
         for Item { waiting, .. } in items {
@@ -564,20 +567,20 @@ impl<W: World> Rounds<W> {
         }
     }
 
-    /// Has a change accepted by a majority, and brings it to all replicas.
+    /// Gets a proposal accepted by a majority, and starts its commit on all replicas.
     async fn decide(
         &mut self,
         round_context: &RoundContext,
         proposal: Proposal,
         items: &[Item<'_>],
-        said: &[Said],
+        said: &[RoundReply],
     ) -> Result<(Arc<Running<W>>, bool), RoundError> {
         let lwt = self.lwt.clone();
         let (me, ballot) = (lwt.me(), proposal.ballot);
         let undecided = EncodedMutation::from(proposal.undecided());
         let decided = EncodedMutation::from(proposal.decided());
         let bytes = undecided.bytes().len().max(decided.bytes().len());
-        // What is only taken along was accepted before.
+        // A proposal that is only carried was accepted before, so its size is not checked.
         if bytes > lwt.config().mutation_bytes_max && !items.is_empty() {
             return Err(self.too_large(items, bytes, !proposal.carried.is_empty()));
         }
@@ -591,7 +594,7 @@ impl<W: World> Rounds<W> {
         {
             true
         } else {
-            // What is local to its client need not be local here.
+            // The client's datacenter may not be the leader's.
             let here = lwt.identity().datacenter.as_bytes();
             let is_far = ask.is_some_and(|ask| ask.datacenter != here);
             let level = match level {
@@ -616,7 +619,7 @@ impl<W: World> Rounds<W> {
         if !written.all(|item| item.waiting.propose()) {
             return Err(RoundError::Changed);
         }
-        // C6 accept: this node first.
+        // C6 Accept on this node first.
         let is_alone = round_context
             .electors
             .electorate
@@ -626,7 +629,7 @@ impl<W: World> Rounds<W> {
         let accepted = registers.propose(lwt.replica(), self.place.clone(), ballot, own.clone());
         accepted.await?;
         self.done_step(items);
-        // C7 propose: whoever is a majority together with this node applies at once.
+        // C7 Propose. A replica that forms a majority with this node applies the change at once.
         let is_decisive = |other: &Arc<Replica>| {
             let both = |host| host == me || host == other.host_id;
             round_context.electors.electorate.is_enough(both)
@@ -668,13 +671,13 @@ impl<W: World> Rounds<W> {
         }
         self.vote(round_context, ballot, &accepting, items).await?;
         for (item, said) in items.iter().zip(said) {
-            if matches!(said, Said::Applied) {
+            if matches!(said, RoundReply::Applied) {
                 item.waiting.decided();
             }
         }
         self.done_step(items);
         if !is_decisive {
-            // They have accepted what they have not applied.
+            // The replicas have accepted the change but have not applied it.
             accepting.clear();
         }
         let datacenter = ask.map(|ask| String::from_utf8_lossy(&ask.datacenter).into_owned());
@@ -698,7 +701,7 @@ impl<W: World> Rounds<W> {
         Ok((running, is_level_up && is_pointed_to))
     }
 
-    /// Counts answers until a majority has accepted.
+    /// Counts replies until a majority has accepted.
     async fn vote(
         &self,
         round_context: &RoundContext,
@@ -736,7 +739,7 @@ impl<W: World> Rounds<W> {
                 };
                 return Err(outbid.map_or_else(failed, RoundError::Outbid));
             };
-            // Whoever gave no answer may have accepted it.
+            // A replica that did not reply may have accepted.
             let Some(reply) = reply else { continue };
             votes.count(host, ballot, reply);
             if let ProposeReply::Reject { promised, .. } = reply {
@@ -753,7 +756,8 @@ impl<W: World> Rounds<W> {
         }
     }
 
-    /// Fewer requests at once; then none beside what must be taken along; then a single one is refused.
+    /// Handles an oversized proposal: first with fewer requests, then with none beside the carried proposal,
+    /// and finally by rejecting a single request.
     fn too_large(&mut self, items: &[Item<'_>], bytes: usize, takes_along: bool) -> RoundError {
         self.judged_max = items.len() / 2;
         if let ([only], false) = (items, takes_along) {
@@ -769,24 +773,24 @@ impl<W: World> Rounds<W> {
     }
 }
 
-/// Tells each what came of it, when nothing was written.
-fn answer(items: &[Item<'_>], said: Vec<Said>) {
+/// Sends each request its reply, when the round wrote nothing.
+fn answer(items: &[Item<'_>], said: Vec<RoundReply>) {
     for (item, said) in items.iter().zip(said) {
         tell(item.waiting, said);
     }
 }
 
-fn tell(waiting: &Waiting, said: Said) {
+fn tell(waiting: &Waiting, said: RoundReply) {
     match said {
-        Said::Applied => waiting.answer(Answer::Applied),
-        Said::Shown(rows) => waiting.answer(|told| Answer::Shown(rows, told)),
-        Said::Invalid(message) => waiting.answer(|_| Answer::Invalid(message)),
-        Said::Nothing => {}
+        RoundReply::Applied => waiting.answer(Answer::Applied),
+        RoundReply::Shown(rows) => waiting.answer(|told| Answer::Shown(rows, told)),
+        RoundReply::Invalid(message) => waiting.answer(|_| Answer::Invalid(message)),
+        RoundReply::Nothing => {}
     }
 }
 
-/// C8 answer: tells the clients of what is applied, when as many replicas have it as they want. The machine of ordinary writes
-/// counts them.
+/// C8 Reply to the applied requests once their consistency level is reached. The state machine of ordinary
+/// writes counts the acknowledgements.
 async fn reply_applied<W: World>(
     lwt: LwtService<W>,
     running: Arc<Running<W>>,

@@ -1,5 +1,4 @@
-//! Conditional requests between a few nodes: who decides, how many round trips it takes, and what is left when somebody does
-//! not answer.
+//! Tests of LWTs on a few nodes: leaders, round trips, and outcomes when replicas do not reply.
 
 use crate::NodeConfig;
 use crate::testing::Faults;
@@ -83,7 +82,7 @@ fn receipt(response: &Response) -> &Receipt {
     response.receipt.as_ref().unwrap()
 }
 
-/// The numbers of the nodes that have a partition, in ring order: the first is its home.
+/// Returns the numbers of a partition's replicas in ring order. The first is its leader.
 fn replicas(cluster: &TestCluster, key: i32) -> Vec<u32> {
     let metadata: std::sync::Arc<Metadata> = cluster.node(1).current_metadata();
     let keyspace = metadata.keyspace("ks").unwrap();
@@ -168,7 +167,7 @@ fn failed_conditions_and_reads_take_one_round_trip_and_writes_two() {
     });
 }
 
-/// Its home is a majority with whoever accepts it: that one applies it at once.
+/// The leader and any other acceptor form a majority, so that acceptor applies the change at once.
 #[test]
 fn replicas_other_than_the_leader_write_a_change_once() {
     with_nodes(3, async |cluster| {
@@ -208,7 +207,7 @@ fn page_of_a_serial_read_is_a_snapshot() {
             let text = format!("INSERT INTO ks.u (k, c, v) VALUES (1, {c}, 'b')");
             ask(cluster, other, &text, All).await.unwrap();
         }
-        // Where one still has what others have deleted, replies end too early.
+        // Replies are cut short where one replica still has rows that the others have deleted.
         fill_disks(cluster, &[home], true);
         let delete = "DELETE FROM ks.u WHERE k = 1 AND c = 0";
         ask(cluster, other, delete, Quorum).await.unwrap();
@@ -237,7 +236,7 @@ fn page_of_a_serial_read_is_a_snapshot() {
     });
 }
 
-/// One replica after another truncates; whoever has done it gets no rows from the others.
+/// Replicas truncate one after another, and one that has done so must get no rows from the others.
 #[test]
 fn lwt_waits_for_a_truncation_in_progress() {
     with_nodes(3, async |cluster| {
@@ -313,7 +312,7 @@ fn another_replica_decides_when_the_leader_is_lost() {
         let text = "UPDATE ks.t SET v = 2 WHERE k = 1 IF v = 1";
         assert_eq!(said(cluster, other, text).await, "true");
         assert_eq!(said(cluster, other, text).await, "false 2");
-        // It gets a hint, with the register.
+        // The replica gets a hint that includes the register.
         cluster.silence(home, false);
         cluster.set_up(home, true);
         let read = ask(cluster, home, "SELECT v FROM ks.t WHERE k = 1", Serial).await;
@@ -426,7 +425,7 @@ fn fill_disks(cluster: &TestCluster, numbers: &[u32], writes_fail: bool) {
     }
 }
 
-/// The ticket of an insert that its home accepted alone.
+/// Returns the ticket of an insert that only its leader accepted.
 async fn accepted_by_one(cluster: &TestCluster, text: &str, home: u32, others: &[u32]) -> String {
     fill_disks(cluster, others, true);
     let answer = ask(cluster, home, text, One).await;
@@ -445,7 +444,7 @@ fn an_unknown_outcome_is_settled() {
         let (home, others) = (replicas[0], &replicas[1..]);
         let text = "INSERT INTO ks.t (k, v) VALUES (1, 1) IF NOT EXISTS";
         let ticket = accepted_by_one(cluster, text, home, others).await;
-        // The home is lost with what it alone accepted; the others know nothing of it.
+        // The leader is lost with the proposal that only it accepted.
         cluster.silence(home, true);
         cluster.set_up(home, false);
         let settle = format!("SETTLE {ticket}");
@@ -477,7 +476,7 @@ fn what_one_replica_accepted_is_taken_along() {
     });
 }
 
-/// Runs a statement under a name that was used before, or not.
+/// Runs a statement with an operation id, as a first attempt or as a retry.
 async fn named(
     cluster: &TestCluster,
     node: u32,
@@ -517,7 +516,7 @@ fn what_has_a_name_happens_once_however_often_it_is_asked_for() {
         ] {
             assert_eq!(said(cluster, 2, text).await, "true");
         }
-        // Its conditions hold again. Another home is asked, too.
+        // Its conditions hold again. Another leader is asked too.
         assert_eq!(named(cluster, 1, text, id, true).await, "true");
         cluster.silence(replicas[0], true);
         cluster.set_up(replicas[0], false);
@@ -533,7 +532,7 @@ fn what_has_a_name_happens_once_however_often_it_is_asked_for() {
     });
 }
 
-/// Else whoever uses a name twice by mistake would hold locks that nobody gave.
+/// Otherwise a client that reused an id by mistake would believe that it holds a lock.
 #[test]
 fn operation_id_cannot_be_reused_for_another_lwt() {
     with_nodes(3, async |cluster| {
@@ -561,7 +560,7 @@ fn operation_id_cannot_be_reused_for_another_lwt() {
     });
 }
 
-/// A refusal of what may have been asked for before is written: another home may still have it.
+/// The failed condition of a possible retry is recorded, because another leader may still hold a copy.
 #[test]
 fn a_refusal_of_what_was_sent_before_stays_one() {
     for is_repeated in [true, false] {
@@ -597,7 +596,7 @@ fn a_refusal_of_what_was_sent_before_stays_one() {
     }
 }
 
-/// As long as a refusal is only taken along, another change may yet be chosen in which it was applied.
+/// While a rejection is only carried, a proposal in which the request was applied may still be chosen.
 #[test]
 fn undecided_condition_failure_is_not_reported_as_final() {
     with_nodes(3, async |cluster| {
@@ -646,7 +645,7 @@ fn undecided_condition_failure_is_not_reported_as_final() {
     });
 }
 
-/// What is deleted stays so for conditions, also when the insert before that was nobody's yet.
+/// Conditions see a row as deleted even if the insert before the deletion was still undecided.
 #[test]
 fn deletion_shadows_a_carried_proposal() {
     with_nodes(3, async |cluster| {
@@ -660,7 +659,7 @@ fn deletion_shadows_a_carried_proposal() {
     });
 }
 
-/// No mutation has room for both changes.
+/// The two changes do not fit into one mutation.
 #[test]
 fn carried_proposal_may_need_its_own_round() {
     with_nodes(3, async |cluster| {
@@ -673,7 +672,7 @@ fn carried_proposal_may_need_its_own_round() {
             |c| format!("INSERT INTO ks.u (k, c, v) VALUES (1, {c}, '{long}') IF NOT EXISTS");
         accepted_by_one(cluster, &insert(1), replicas[0], &replicas[1..]).await;
         assert_eq!(said(cluster, replicas[0], &insert(2)).await, "true");
-        // The home's register speaks of the third alone: that it has the second, too, must be remembered.
+        // The leader's register names only the third change, so it must remember that it has the second too.
         accepted_by_one(cluster, &insert(3), replicas[0], &replicas[1..]).await;
         assert_eq!(said(cluster, replicas[0], &insert(4)).await, "true");
         let read = ask(cluster, 1, "SELECT c FROM ks.u WHERE k = 1", Serial).await;
@@ -681,7 +680,7 @@ fn carried_proposal_may_need_its_own_round() {
     });
 }
 
-/// What another node asks of the home of the partition with key 1, at a second of its own.
+/// Returns another node's request to the leader of partition 1, with its own time.
 fn asked(cluster: &TestCluster, text: &str, now: u32, was_sent: bool) -> Ask {
     Ask {
         place: Place {
@@ -713,7 +712,7 @@ fn asked(cluster: &TestCluster, text: &str, now: u32, was_sent: bool) -> Ask {
     }
 }
 
-/// Another home may have taken it before the table was dropped.
+/// Another leader may have accepted the request before the table was dropped.
 #[test]
 fn retried_lwt_that_became_invalid_has_an_unknown_outcome() {
     with_nodes(1, async |cluster| {
@@ -737,7 +736,7 @@ fn retried_lwt_that_became_invalid_has_an_unknown_outcome() {
     });
 }
 
-/// Its client will look into the view at LOCAL_QUORUM, in its own datacenter.
+/// The client will read the view at `LOCAL_QUORUM` in its own datacenter.
 #[test]
 fn remote_leader_waits_for_view_entries_in_the_clients_datacenter() {
     with_datacenters(3, 4, async |cluster| {
@@ -751,7 +750,7 @@ fn remote_leader_waits_for_view_entries_in_the_clients_datacenter() {
             metadata.level = Level::NEWEST;
             cluster.tell(&metadata);
         }
-        // In dc2 the row will have two replicas that answer, and its pointer one.
+        // In dc2, two replicas of the row and one of its view entry will reply.
         let of_row = replicas(cluster, 1);
         let other = (4..=7).find(|number| !of_row.contains(number)).unwrap();
         let value = (2..100)
@@ -780,7 +779,7 @@ fn remote_leader_waits_for_view_entries_in_the_clients_datacenter() {
     });
 }
 
-/// Else replicas and tries would judge the same request by different rows.
+/// Otherwise replicas and retries would evaluate the same request on different rows.
 #[test]
 fn expiry_is_judged_by_the_clock_of_the_clients_node() {
     with_nodes(3, async |cluster| {
@@ -865,7 +864,7 @@ fn settle_rejects_an_invalid_ticket() {
             key: Bytes::copy_from_slice(&1_i32.to_be_bytes()),
             datacenter: None,
         };
-        // Whoever took that would write in the far future.
+        // A leader that accepted this id would write with timestamps in the far future.
         let forged = place.ticket(RequestId {
             micros: 1 << 62,
             unique: Uuid::nil(),

@@ -1,4 +1,5 @@
-//! Seeing to it that movements cost no availability, and that a second loss leaves somebody who decides about the metadata.
+//! Aborts range movements that reduce availability, and replaces metadata replicas that are down, so that the metadata
+//! log survives a second failure.
 
 use super::MovementService;
 use super::RETRY_PAUSE;
@@ -16,11 +17,11 @@ use quorate_types::ConsistencyLevel;
 use quorate_types::HostId;
 use std::time::Duration;
 
-/// After that, another node decides about the metadata in the place of one that is down.
+/// How long a metadata replica may be down before it is replaced.
 const ABSENCE_MAX: Duration = Duration::from_mins(1);
 /// How long a node must be up before it becomes a metadata replica for a better spread.
 const PRESENCE_MIN: Duration = Duration::from_secs(10);
-/// How long writes may miss their level because of a movement before it is aborted.
+/// How long a movement may make writes unavailable before it is aborted.
 const HARM_MAX: Duration = Duration::from_secs(10);
 
 impl<W: World> MovementService<W> {
@@ -46,7 +47,7 @@ impl<W: World> MovementService<W> {
         Some(NodeChange::Relieve { absent, by })
     }
 
-    /// Aborts movements that cost availability, for ever; and has metadata replicas relieved.
+    /// Aborts harmful movements and replaces metadata replicas, until the node stops.
     pub(crate) async fn guard_movements(self) {
         let mut harmed_since = None;
         loop {
@@ -65,7 +66,8 @@ impl<W: World> MovementService<W> {
                 continue;
             };
             let since = *harmed_since.get_or_insert(self.now());
-            // Whoever is called dead and is not takes it back: what it alone has would be lost. Unless it dies again and again.
+            // A running node that the movement treats as dead aborts it, because data that only it has would
+            // be lost. It waits first, in case it keeps failing.
             let is_wronged = movement.dead.contains(&self.me());
             let is_urgent = is_wronged && movement.step == MovementStep::Settling;
             if !is_wronged && !self.is_harmed_by_movement(&metadata) {
@@ -93,7 +95,8 @@ impl<W: World> MovementService<W> {
         }
     }
 
-    /// Whether writes would reach their level if nothing moved, and do not; or it cannot end, for nodes that have been down for long.
+    /// Returns whether the movement makes writes unavailable that would otherwise succeed, or cannot finish
+    /// because nodes have been down for long.
     pub(super) fn is_harmed_by_movement(&self, metadata: &Metadata) -> bool {
         let is_up = self.liveness_check();
         if metadata.present_nodes().all(|node| is_up(node.host_id)) {
@@ -121,7 +124,8 @@ impl<W: World> MovementService<W> {
                         !is_up(host) && liveness.down_for(host, self.now()) > DOWN_NODE_TIMEOUT
                     };
                     let is_harmed = levels.any(|(level, here)| {
-                        // In a datacenter that is given up it is missed whoever is up: that was asked for.
+                        // In a datacenter that is being abandoned, the level is unavailable whichever nodes
+                        // are up. The operator asked for that.
                         let strategy = &keyspace.replication;
                         WritePlan::new(level, strategy, &set, here, |_| true).is_ok()
                             && is_available(&still, level, here)

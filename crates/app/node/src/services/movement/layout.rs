@@ -1,4 +1,4 @@
-//! What operators change of who replicates what: what it would move, and beginning it.
+//! Plans and starts the changes of replica placement that operators request.
 
 use super::MovementService;
 use super::is_dead;
@@ -23,67 +23,68 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// A node that was down for so long is not only being restarted.
+/// A node that has been down for this long is not merely restarting.
 pub(crate) const SILENCE: Duration = Duration::from_secs(10);
-/// The node that would join.
+/// The host id of the hypothetical node in a planned join.
 const NEWCOMER: HostId = HostId(Uuid::max());
 
-/// A change of who replicates what. Nodes that wait to join come in with those that leave.
+/// A change of replica placement. Nodes that wait to join are added in the same movement as nodes that leave.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LayoutChange {
-    /// Another node comes in this rack. Only planned: it joins when it is started.
+    /// Adds a node. This can only be planned, because a node joins when it is started.
     Join {
-        /// Of the datacenter of the node that is asked.
+        /// A rack in the datacenter of the node that makes the plan.
         rack: String,
     },
-    /// Nodes leave. Those that are dead have nothing to hand over, and nothing that they alone have is kept.
+    /// Removes nodes. Dead nodes hand over no data, so data that only they have is lost.
     TakeOut {
-        /// Who.
+        /// The nodes to remove.
         hosts: BTreeSet<HostId>,
-        /// Whether they will never come back.
+        /// Whether the nodes are permanently lost.
         are_dead: bool,
     },
-    /// A node stands in another rack of its datacenter.
+    /// Moves a node to another rack of its datacenter.
     Rack {
-        /// Who.
+        /// The nodes to remove.
         host: HostId,
-        /// Where.
+        /// The new rack.
         rack: String,
     },
-    /// Cuts of the ring move until every node owns about as much as its number of tokens says.
+    /// Moves tokens until each node's share of the ring is about proportional to its number of tokens.
     Rebalance,
-    /// A keyspace has so many replicas in each datacenter.
+    /// Changes the replication factors of a keyspace.
     Replicate {
-        /// Which.
+        /// The name of the keyspace.
         keyspace: String,
-        /// By datacenter.
+        /// The replication factor of each datacenter.
         factors: BTreeMap<String, u32>,
     },
 }
 
-/// What a change would move.
+/// The data movement that a change would cause.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct MovementPlan {
-    /// The state that it was planned for.
+    /// The epoch for which the plan was made.
     pub epoch: Epoch,
-    /// Ranges of the ring, those of each keyspace,
+    /// The number of ranges, summed over all keyspaces.
     pub ranges: u64,
-    /// of which so many would get other replicas.
+    /// The number of those ranges whose replicas would change.
     pub moving: u64,
-    /// Who would get or lose ranges.
+    /// The nodes that would gain or lose ranges.
     pub nodes: BTreeMap<HostId, NodePlan>,
 }
 
-/// What a change would move to and from a node; about, as far as the node that was asked can tell from its own ranges.
+/// The data that a change would move to and from one node, estimated from the ranges of the node that makes
+/// the plan.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct NodePlan {
-    /// Its address; empty for one that is not there yet.
+    /// The node's address. It is empty for a node that does not exist yet.
     pub address: String,
-    /// Bytes that it would get,
+    /// The bytes that it would receive.
     pub gained: u64,
-    /// and no longer need.
+    /// The bytes that it would no longer need.
     pub lost: u64,
-    /// Bytes that its disk has room for, as it said last.
+    /// Its free disk space in bytes, as last reported.
     pub free: Option<u64>,
 }
 
@@ -92,10 +93,10 @@ fn invalid<T>(message: impl Into<String>) -> Result<T, RequestError> {
 }
 
 impl<W: World> MovementService<W> {
-    /// What a change would move.
+    /// Returns the data movement that a change would cause.
     ///
     /// # Errors
-    /// Why it would be refused.
+    /// The reason why the change would be rejected.
     pub(crate) fn plan_layout(&self, change: &LayoutChange) -> Result<MovementPlan, RequestError> {
         let metadata = self.current_metadata();
         let (_, next) = self.plan_movement(&metadata, change)?;
@@ -105,10 +106,10 @@ impl<W: World> MovementService<W> {
         Ok(plan)
     }
 
-    /// Begins a change. It is refused when who replicates what has changed since the epoch it was planned for.
+    /// Starts a topology change. It is rejected if replica placement has changed since the epoch `planned`.
     ///
     /// # Errors
-    /// Refused, or it could not be written down.
+    /// If the change is rejected or cannot be committed.
     pub(crate) async fn change_layout(
         &self,
         change: &LayoutChange,
@@ -131,7 +132,7 @@ impl<W: World> MovementService<W> {
             let is_new = metadata.check_planned(planned);
             is_new.map_err(|refused| RequestError::Invalid(refused.to_string()))?;
         }
-        // Others may know better than this node whether it is allowed.
+        // Even if this node's metadata rejects the entry, newer metadata may allow it.
         let (entry, next) = self.plan_movement(&metadata, change)?;
         if let Ok(next) = next {
             self.movement_to(&next)?;
@@ -140,7 +141,8 @@ impl<W: World> MovementService<W> {
         Ok(())
     }
 
-    /// The entry that begins a movement, and the state after it, unless this node knows a reason against it.
+    /// Returns the entry that starts a movement, and the result of applying it. Fails if this node knows a
+    /// reason against it.
     pub(crate) fn plan_movement(
         &self,
         metadata: &Metadata,
@@ -239,7 +241,8 @@ impl<W: World> MovementService<W> {
         Ok((entry, next))
     }
 
-    /// Whether a node's heartbeats still come, be it through others: this one alone may not reach it.
+    /// Returns whether a node's heartbeats still arrive, possibly through other nodes if this one cannot
+    /// reach it.
     fn is_heard(&self, host: HostId) -> bool {
         let gossip = self.gossip();
         let mut peers = gossip.peers();
@@ -247,11 +250,11 @@ impl<W: World> MovementService<W> {
         known.is_some_and(|(.., verdict)| verdict.phi < self.config().phi_threshold)
     }
 
-    /// Whether other replicas for a keyspace can begin to get its rows now.
+    /// Checks that the movement for a replication change can start now.
     pub(crate) fn check_replication(&self, entry: &Transformation) -> Result<(), RequestError> {
         let metadata = self.current_metadata();
         let id = |metadata: &Metadata| metadata.movement.as_ref().map(|movement| movement.id);
-        // What moves already is not judged again.
+        // Do not check a movement that is already in progress.
         if let Ok((next, _)) = metadata.apply(entry)
             && id(&next) != id(&metadata)
         {
@@ -261,7 +264,8 @@ impl<W: World> MovementService<W> {
         Ok(())
     }
 
-    /// What moves until a state is reached whose movement has just begun, unless somebody has no room for it.
+    /// Estimates the movement that has just started in `next`. Fails if a node has too little disk space for
+    /// it.
     fn movement_to(&self, next: &Metadata) -> Result<MovementPlan, RequestError> {
         let mut plan = MovementPlan::default();
         for keyspace in next.keyspaces.values() {
@@ -269,7 +273,7 @@ impl<W: World> MovementService<W> {
             plan.ranges += ranges.len() as u64;
             let mine = ranges.iter().filter(|(_, set)| set.is_natural(self.me()));
             let share: f64 = mine.map(|(range, _)| range.fraction()).sum();
-            // Without a part of it this node knows nothing of how much there is.
+            // Without a range of the keyspace, this node cannot estimate its size.
             let bytes_whole = if share > 0.0 {
                 self.bytes_of(keyspace) as f64 / share
             } else {
@@ -318,7 +322,7 @@ impl<W: World> MovementService<W> {
     }
 }
 
-/// Whether those are up that the movement of a state would wait for.
+/// Checks that the nodes that the movement in `next` needs are up.
 fn check_up(next: &Metadata, is_up: impl Fn(HostId) -> bool) -> Result<(), RequestError> {
     for keyspace in next.keyspaces.values() {
         if keyspace.tables.is_empty() {
@@ -326,7 +330,7 @@ fn check_up(next: &Metadata, is_up: impl Fn(HostId) -> bool) -> Result<(), Reque
         }
         for (_, set) in next.moving_ranges(keyspace) {
             let is_missed = |host| !is_up(host) && !is_dead(next, host);
-            // Who gets rows or hands them over would be waited for; of the others, most must be there.
+            // All gaining and losing replicas are needed, and a majority of the rest.
             let mut needed = set.gaining().chain(set.losing());
             let missed = needed.find(|one| is_missed(one.host_id));
             let lacks = lacks_majority(next, &set, &is_up).is_some();
@@ -345,7 +349,7 @@ fn check_up(next: &Metadata, is_up: impl Fn(HostId) -> bool) -> Result<(), Reque
     Ok(())
 }
 
-/// All nodes that wait and are up come in, and these leave.
+/// Returns the entry that adds all waiting nodes that are up, and removes `leaving`.
 fn start(
     metadata: &Metadata,
     leaving: BTreeSet<HostId>,
@@ -353,7 +357,7 @@ fn start(
     is_up: impl Fn(HostId) -> bool,
     is_gone: impl Fn(HostId) -> bool,
 ) -> Transformation {
-    // Nobody takes the place of a node that is back, or is only being restarted.
+    // Do not replace a node that is up again or is only restarting.
     let is_late = |(host, waiting): &(&HostId, &Waiting)| {
         !is_up(**host) || waiting.replaces.is_some_and(|replaced| !is_gone(replaced))
     };

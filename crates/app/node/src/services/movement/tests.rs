@@ -1,4 +1,4 @@
-//! What a node forgets, and when.
+//! Tests of range movement and cleanup.
 
 use super::*;
 use crate::testing::TestCluster;
@@ -94,7 +94,7 @@ fn post_streaming_repair_fails_if_a_replica_loses_power() {
 fn paxos_state_is_repaired_when_a_page_ends_between_two_keys_of_one_token() {
     with_nodes(2, async |cluster| {
         let (table, node) = (cluster.create_table(2, DAY).id, cluster.node(1));
-        // Murmur3 backwards, from a token near the end of the ring.
+        // The keys were found by inverting Murmur3 for a token near the end of the ring.
         let twins: [u128; 2] = [
             0x993b_11cf_0006_be0d_9493_c12c_696d_ef0c,
             0x8f9a_3c3a_8266_2d66_46fc_e3ca_96a2_1be5,
@@ -148,7 +148,7 @@ fn no_node_takes_over_for_a_node_that_is_up_again() {
         let (node, settling) = (cluster.node(1), metadata.movement.clone().unwrap());
         assert!(settling.waits_for.contains(&host(2)));
         cluster.set_up(2, false);
-        // No comparison comes to an end.
+        // No repair can finish.
         cluster.silence(3, true);
         let mut part = Box::pin(
             node.movements()

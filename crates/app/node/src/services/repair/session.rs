@@ -1,15 +1,16 @@
-//! Comparing the replicas of a token range, and giving each what it lacks. What makes copying true: a page that was lost on the
-//! way is found here.
+//! A repair session: compares the replicas of a token range and sends each the data that it lacks. It also verifies
+//! streaming, because it finds any page that was lost.
 //!
-//! All replicas tell the digest of one page and where it ends. Where that is the same, the next page follows; where it differs, the
-//! page gets smaller, and in the end its rows are read, once from all that have the same, and merged as by any read.
+//! Every replica returns the digest and end position of a page. If they agree, the next page follows. If not, the page
+//! is made smaller. At the minimum size its rows are read, once for each distinct digest, and merged as in any read.
 //!
 //! # Invariants
 //!
-//! * **CM1** A replica gets a register only when it has all rows that the register may speak of: registers are read before the rows of
-//!   their partitions, and written after them.
-//! * **CM2** A range is settled only when what its replicas have shown is durable, and none of them was started again meanwhile:
-//!   whoever loses the range forgets it then, and a log that is synced now and then may have lost what was copied.
+//! * **CM1** A replica is sent a register (Paxos state) only when it has all rows to which the register may refer.
+//!   Registers are read before the rows of their partitions and written after them.
+//! * **CM2** Post-streaming repair of a range succeeds only if the compared data is durable and no replica restarted
+//!   meanwhile. The losing replicas then delete the range, and a commit log with periodic sync may have lost streamed
+//!   data.
 
 mod corruption;
 mod watermarks;
@@ -48,64 +49,66 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Within a datacenter: so little that no request waits long for a processor behind it.
+/// The page sizes within a datacenter. They are small, so that no client request waits long for the CPU.
 const NEAR: Stride = Stride {
     bytes: 256 << 10,
     registers: 1_000,
 };
-/// Between datacenters: enough for the time that each question travels.
+/// The page sizes between datacenters. They are large, to amortize the round trips.
 const FAR: Stride = Stride {
     bytes: 4 << 20,
     registers: 50_000,
 };
-/// Bytes that are read from all when they differ.
+/// The page size in bytes at which differing replicas are read in full.
 const PAGE_BYTES_MIN: u32 = 128 << 10;
-/// Partitions whose registers are read at first: in large ones each has to be looked up.
+/// The initial number of partitions whose registers are read. It is small, because each large partition needs
+/// a lookup.
 const REGISTERS_MIN: u32 = 500;
-/// Registers that wait for the logs at once.
+/// The number of registers that are written concurrently.
 const REGISTERS_AT_ONCE: usize = 256;
-/// How long a replica may take for a page.
+/// The timeout for one page from a replica.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The most that replicas are asked for at once.
+/// The maximum page sizes.
 struct Stride {
-    /// Of rows that are compared.
+    /// The bytes of rows to compare.
     bytes: u32,
-    /// Partitions whose registers are read.
+    /// The number of partitions whose registers are read.
     registers: u32,
 }
 
-/// Replicas of one table that are compared.
+/// A repair of some replicas of one table.
 pub(crate) struct RepairSession<'c, W: World> {
     pub(crate) comparer: &'c RangeComparer<W>,
     pub(crate) table: TableId,
-    /// Of the plan by which they are asked.
+    /// The epoch at which the session was planned.
     pub(crate) epoch: Epoch,
     pub(crate) hosts: Vec<HostId>,
-    /// Those of them that are given nothing. They count as little as a replica that is down, but that what they have is kept.
+    /// The hosts that are only read. They count as little as a replica that is down, but their data is
+    /// preserved.
     pub(crate) only_read: Vec<HostId>,
     pub(crate) trigger: RepairTrigger,
 }
 
-/// Why replicas are compared.
+/// The reason for a repair.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RepairTrigger {
-    /// It is their turn: others have their time first.
+    /// Scheduled background repair, which yields to other work.
     Routine,
-    /// An operator waits for it.
+    /// A repair that an operator or a recovery waits for.
     Asked,
-    /// The range is to change hands.
+    /// Post-streaming repair in a range movement.
     Settling,
 }
 
-/// So many times as long as a page took here does a routine comparison wait before the next one. Not as long as the others took:
-/// they may be far away, or wait for their clients.
+/// Background repair pauses after each page for this multiple of the local time spent on it. The time of
+/// other replicas is not used, because they may be distant or may be yielding to their clients.
 const THROTTLE_FACTOR: u32 = 9;
 
-/// The digest of a replica's page, and where that ends.
+/// The digest and end position of a replica's page.
 type PageDigest = (RowDigest, Option<Position>);
 
-/// What this node has read of a page.
+/// The size and duration of the local read of a page.
 #[derive(Default)]
 struct OwnPage {
     bytes: usize,
@@ -115,9 +118,9 @@ struct OwnPage {
 type Registers = BTreeMap<Bytes, Vec<Option<Entry>>>;
 
 impl<W: World> RepairSession<'_, W> {
-    /// Compares what is left of a range, and gives each replica what it lacks there; gives how many partitions of replicas lacked
-    /// something. After a failure, what is `left` can be tried again. With the table's gc_grace, these are all replicas, and none
-    /// is to come: they are told so.
+    /// Repairs the range in `left`, and returns the number of partitions sent to replicas. After a failure,
+    /// `left` holds the part to retry. `gc_grace_secs` is given if the session includes all replicas and none
+    /// is pending, in which case the watermark is advanced.
     pub(crate) async fn repair(
         &self,
         left: &mut Option<TokenRange>,
@@ -165,7 +168,7 @@ impl<W: World> RepairSession<'_, W> {
             // CM1
             let (registers, last) = match self.registers(range, after.clone(), count).await {
                 Ok(read) => read,
-                // It may have been too much for the time.
+                // The page may have been too large for the timeout.
                 Err(_) if count > 1 => {
                     count = (count / 10).max(1);
                     continue;
@@ -180,7 +183,7 @@ impl<W: World> RepairSession<'_, W> {
                 repaired += self.rows(part).await?;
             }
             repaired += self.repair_registers(registers, read_at).await?;
-            // The last token is not done with: more keys may have it.
+            // Include the last token again, because more keys may have it.
             let rest = TokenRange::new(end.value().saturating_sub(1), range.end());
             *left = rest.filter(|_| last.is_some());
             after = last;
@@ -230,20 +233,21 @@ impl<W: World> RepairSession<'_, W> {
         asked.map_err(|failure| self.comparer.name_peer_in(host, failure))
     }
 
-    /// What each replica answers.
+    /// Reads a page from every replica.
     async fn read(&self, command: &ReadCommand) -> Result<Vec<DataReply>, PeerFailure> {
         let reads = self.hosts.iter();
         let reads = reads.map(|host| self.read_one(*host, command));
         try_join_all(reads).await
     }
 
-    /// As [`Self::read`], of replicas that have told their digests: a page that is here already does not travel again.
+    /// Like [`Self::read`], but uses the replicas' digests to avoid transferring a page that is already here.
     async fn read_unknown(
         &self,
         command: &ReadCommand,
         digests: &[PageDigest],
     ) -> Result<Vec<DataReply>, PeerFailure> {
-        // Each with the digest of what came, not the one that was told: a replica may have got more since.
+        // Use the digest of the rows received, because a replica may have been written since it reported its
+        // digest.
         let read = async |host| {
             let reply = self.read_one(host, command).await?;
             Ok::<_, PeerFailure>((reply.digest(command), reply))
@@ -265,7 +269,7 @@ impl<W: World> RepairSession<'_, W> {
         Ok(replies)
     }
 
-    /// Of each replica's page; and this node's own, if it is one.
+    /// Returns the digest of each replica's page, and the cost of the local read, if any.
     async fn digests(
         &self,
         command: &ReadCommand,
@@ -342,7 +346,8 @@ impl<W: World> RepairSession<'_, W> {
         }
     }
 
-    /// Gives each replica what it lacks of a page; gives how often that was something, and the place after what all have then.
+    /// Sends each replica the data that it lacks in a page. Returns the number of partitions sent, and the
+    /// position up to which all replicas are now equal.
     async fn repair_page(
         &self,
         command: &ReadCommand,
@@ -384,7 +389,8 @@ impl<W: World> RepairSession<'_, W> {
             .map_err(|failure| self.comparer.name_peer_in(host, failure))
     }
 
-    /// The registers that the replicas have next in a range, and up to which partition; `None`: to its end.
+    /// Reads the next registers of a range from all replicas. Also returns the last partition covered, or
+    /// `None` at the end of the range.
     async fn registers(
         &self,
         range: TokenRange,

@@ -1,4 +1,4 @@
-//! When deletions are forgotten, and what comes too late then.
+//! Tests of repair watermarks, tombstone purging and late writes.
 
 use super::*;
 use crate::Node;
@@ -23,7 +23,7 @@ use std::sync::Arc;
 
 const HOUR: Duration = Duration::from_hours(1);
 const GRACE_SECS: u32 = 4 * 3_600;
-/// Of the row that is deleted.
+/// The key of the deleted row.
 const KEY: Bytes = Bytes::from_static(&[0, 0, 0, 1]);
 
 async fn execute(cluster: &TestCluster, text: &str, level: quorate_types::ConsistencyLevel) {
@@ -38,7 +38,7 @@ async fn repair(cluster: &TestCluster, number: u32, table: &Arc<TableSchema>) ->
     last
 }
 
-/// What all nodes have on disk once every proof is in force and everybody has swept.
+/// Returns the number of entries on each node after all watermarks are in force and tombstone GC has run.
 async fn left_after_sweeps(cluster: &TestCluster, table: &Arc<TableSchema>) -> Vec<usize> {
     cluster.sleep(Duration::from_mins(2)).await;
     let mut left = Vec::new();
@@ -84,7 +84,7 @@ fn tombstone_is_purged_only_after_all_replicas_are_known_to_have_it() {
         assert_eq!(left_after_sweeps(cluster, &table).await, [0, 0, 0]);
         let known = cluster.node(1).equality(&table);
         assert_eq!((known.unproved, known.oldest_secs), (0, Some(120)));
-        // What comes late is not taken, by none of the ways.
+        // A late write is rejected on every path.
         let node = cluster.node(3);
         let (now, from) = (node.context().now_in_seconds(), cluster.node(1).me());
         let read_at = NowInSeconds(now.0 - GRACE_SECS);
@@ -113,7 +113,7 @@ fn late_tombstone_reaches_all_replicas_even_with_a_short_gc_grace() {
         cluster.silence(3, false);
         cluster.sleep(Duration::from_mins(1)).await;
         let deleted = old_row(&cluster.node(1), &table).await;
-        // Compared just before the deletion came to this one.
+        // The range was compared just before the tombstone reached this replica.
         let node = cluster.node(3);
         for other in cluster.nodes() {
             let message = ProofMessage {

@@ -1,12 +1,12 @@
-//! Building a view: the rows that its base had before get their pointers.
+//! Builds a view by writing the entries for the existing rows of its base table.
 //!
 //! ```text
-//!   every replica knows the view, and has applied what it admitted before ──▶ rows from all replicas, in the order of the ring
-//!     ──▶ their pointers to all replicas ──▶ now and then the token reached goes into the metadata log
+//!   every replica knows the view and has applied earlier writes ──▶ read rows from all replicas, in ring order
+//!     ──▶ write their entries to all replicas ──▶ periodically record the token reached in the metadata log
 //! ```
 //!
-//! One node builds: the first that is up. Whoever comes after it goes on from the token in the log, and two at once do no harm.
-//! All replicas are asked because a write that one alone has acknowledged must be found too.
+//! The first live node performs the build. A successor continues from the recorded token, and two concurrent builders
+//! are harmless. All replicas are read, because a write that only one has acknowledged must be found too.
 
 use super::ViewService;
 use super::every_replica;
@@ -46,23 +46,23 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long after it was interrupted a build goes on.
+/// The pause before an interrupted build continues.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// How often it is written down how far a build has come.
+/// The interval at which the progress of a build is committed.
 const NOTE_INTERVAL: Duration = Duration::from_secs(10);
-/// What is read at once, at most.
+/// The maximum size of a page in bytes.
 const PAGE_BYTES: u32 = 1 << 20;
 
-/// How far a build has come, to the row. Its node keeps that while it is interrupted.
+/// The exact position of a build, which its node keeps in memory across interruptions.
 #[derive(Debug, Default)]
 struct Progress {
-    /// Of the view that this epoch made: ids can be given again.
+    /// The epoch that created the view. Table ids can be reused.
     created: Option<Epoch>,
     after: Option<Position>,
 }
 
 impl<W: World> ViewService<W> {
-    /// Builds the views that need it while this node is the first that is up, until it stops.
+    /// Builds unbuilt views whenever this node is the first live one, until it stops.
     pub(crate) async fn build_views(self) {
         let mut progress = Progress::default();
         while !self.requests().is_stopping() {
@@ -131,8 +131,8 @@ impl<W: World> ViewService<W> {
         Ok(())
     }
 
-    /// Has each replica of a table take this state into use, and then pass a write through its log: what it has admitted by an
-    /// earlier state is before that one, and can be read by now (**VN1**).
+    /// Makes each replica of a table catch up with `metadata` and then pass a write through its commit log.
+    /// Every write admitted at an earlier epoch precedes that one, and so is readable afterwards (**VN1**).
     async fn drain_replicas(
         &self,
         metadata: &Metadata,
@@ -196,7 +196,7 @@ impl<W: World> ViewService<W> {
         Ok(())
     }
 
-    /// Writes the pointers of some rows; gives where the next ones begin.
+    /// Writes the entries for one page of the base table, and returns the position of the next page.
     pub(super) async fn build_page(
         &self,
         view: TableId,
@@ -241,7 +241,7 @@ impl<W: World> ViewService<W> {
             .await
     }
 
-    /// The next rows of a range, as all replicas have them together.
+    /// Reads the next page of a range, merged from all replicas.
     pub(super) async fn page_of(
         &self,
         metadata: &Arc<Metadata>,
@@ -275,7 +275,7 @@ impl<W: World> ViewService<W> {
         command
     }
 
-    /// A read that begins now, is no client's, and leaves on every replica what it gives.
+    /// Returns the parameters of an internal read that starts now, contacts every replica and repairs them.
     pub(super) fn read_of_all(&self, metadata: &Arc<Metadata>, table: &TableSchema) -> ReadRequest {
         let (started, mut table) = (self.now(), table.clone());
         table.options.read_repair = ReadRepair::Blocking;

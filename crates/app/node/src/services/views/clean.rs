@@ -1,10 +1,10 @@
-//! Deleting stale pointers: those that readers have met, and once a week all others.
+//! Deletes stale view entries: those that reads encounter, and once a week all others.
 //!
-//! A pointer whose row is not there may belong to a write that is on its way. So it goes only when, by what *all* replicas of the row
-//! have, one of two things holds for every write that its deletion could meet (**VP2**):
+//! An entry without a row may belong to a write in progress. It is therefore deleted only if, according to *all*
+//! replicas of the row, one of these holds for every write that the deletion could affect (**VP2**):
 //!
-//! * it loses: the row is deleted, or has a newer cell in the column that says where it belongs;
-//! * it has come long ago or never will: replicas refuse what is older than gc_grace.
+//! * The write loses: the row is deleted, or has a newer cell in the column that determines its view key.
+//! * The write arrived long ago or never will, because replicas reject writes older than `gc_grace_seconds`.
 
 use super::ViewService;
 use crate::World;
@@ -26,17 +26,20 @@ use quorate_types::TokenRange;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Tasks of a node that clean for readers. What finds none free is met again.
+/// The maximum number of tasks that delete entries found by reads. Entries that are skipped are found again
+/// later.
 pub(crate) const CLEANERS_MAX: usize = 2;
-/// What is added to the age at which writes are refused: clocks differ, and a pointer is a little older than its write.
+/// A margin added to the age at which writes are rejected. Clocks differ, and an entry is slightly older than
+/// its write.
 const AGE_MARGIN: Duration = Duration::from_hours(1);
-/// How often a node looks whether a range has its turn,
+/// The interval at which a node checks whether a range is due.
 const ROUND: Duration = Duration::from_hours(1);
-/// which comes once in so many rounds: a week, less than deletions are kept by default.
+/// Each range is due once in this many rounds. That is a week, less than the default lifetime of tombstones.
 const ROUNDS: u64 = 7 * 24;
 
 impl<W: World> ViewService<W> {
-    /// What deletes a stale pointer, if that is safe. `closed`: writes up to this timestamp lose against its row.
+    /// Returns the tombstone for a stale entry, if deleting it is safe. Writes with timestamps up to `closed`
+    /// lose against its row.
     pub(super) fn deleted(
         &self,
         pointing: Pointing<'_>,
@@ -44,17 +47,18 @@ impl<W: World> ViewService<W> {
         closed: Option<i64>,
     ) -> Option<Pointer> {
         let grace = Duration::from_secs(self.replica().grace_secs(pointing.base()).into());
-        // gc_grace counts as at least the hints' window whenever ranges move.
+        // While ranges move, the effective `gc_grace_seconds` is at least the hint window.
         let age = grace + self.config().hints.window + AGE_MARGIN;
         let age = i64::try_from(age.as_micros()).unwrap_or(i64::MAX);
         let now = self.expiry_micros();
         let settled = now.saturating_sub(age);
-        // A deletion in the future could outlast that of the row, and hide the pointers of writes that win then.
+        // A tombstone in the future could outlive that of the row, and hide the entries of writes that win
+        // afterwards.
         let until = closed.map_or(settled, |closed| closed.max(settled).min(now));
         pointer.deleted(until, self.now_in_seconds())
     }
 
-    /// Has pointers of one view judged again, and deleted, while their reader goes on.
+    /// Checks and deletes stale entries of one view in the background, while the read continues.
     pub(super) fn clean_later(&self, metadata: &Arc<Metadata>, stale: Vec<Pointer>) {
         let cleaners = &self.inner().cleaners;
         if stale.is_empty() || cleaners.available_permits() == 0 {
@@ -70,7 +74,7 @@ impl<W: World> ViewService<W> {
         });
     }
 
-    /// Deletes those of some pointers of one view that may go.
+    /// Deletes those of these entries of one view that are safe to delete.
     async fn clean(
         &self,
         metadata: &Arc<Metadata>,
@@ -100,7 +104,7 @@ impl<W: World> ViewService<W> {
         let deletions = deletions
             .into_iter()
             .flat_map(|one| self.split_mutation(one));
-        // They are not planned again: a TRUNCATE takes away what they were judged by.
+        // These writes are not planned again, because a `TRUNCATE` removes the rows that justified them.
         let request = self
             .writer()
             .internal_write_request(metadata, ConsistencyLevel::One);
@@ -112,8 +116,8 @@ impl<W: World> ViewService<W> {
         Ok(())
     }
 
-    /// Cleans the ranges of views of which this node is the first replica that is up, each in its turn, until the node stops. Turns go
-    /// by the wall clock: a node that is started again and again has the same.
+    /// Cleans the view ranges of which this node is the first live replica, until the node stops. The
+    /// schedule follows the wall clock, so restarts do not change it.
     pub(crate) async fn clean_views(self) {
         let round_now = || u64::from(self.now_in_seconds().0) / ROUND.as_secs();
         let mut round = round_now();
@@ -122,7 +126,7 @@ impl<W: World> ViewService<W> {
                 self.world().sleep(ROUND / 4).await;
                 continue;
             }
-            // A turn that took long takes none from those after it.
+            // A slow round does not cause later ones to be skipped.
             round = (round + 1).max(round_now().saturating_sub(ROUNDS));
             let metadata = self.current_metadata();
             let turns = (round..).zip(metadata.ranges());
@@ -160,7 +164,7 @@ impl<W: World> ViewService<W> {
             if after.is_none() {
                 return Ok(());
             }
-            // Clients come first.
+            // Pause, so that client requests take priority.
             self.world().sleep(self.now().since(begun)).await;
         }
     }

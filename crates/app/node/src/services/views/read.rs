@@ -1,5 +1,5 @@
-//! Reading a view: its pointers, then the rows that they name, side by side and at the same level. What comes out is the reply
-//! that a table with these rows would have given, so a SELECT knows no difference.
+//! Reads a view: first its entries, then their base rows, concurrently and at the same consistency level. The result is
+//! the reply that a table with these rows would give, so `SELECT` treats both alike.
 
 use super::ViewService;
 use crate::World;
@@ -29,18 +29,18 @@ use quorate_types::Token;
 use std::pin::pin;
 use std::sync::Arc;
 
-/// Rows of the base that are read at the same time.
+/// The number of base rows that are read concurrently.
 pub(super) const ROWS_AT_ONCE: usize = 32;
-/// Pointers that are read at once: following them takes a fraction of a page's time.
+/// The maximum number of entries per read. Looking up their rows takes a fraction of the time for a page.
 const POINTERS_MAX: u32 = 512;
-/// Those of a read that wants few rows of each partition: what lies beyond them is followed for nothing.
+/// The number of entries read when few rows per partition are wanted. Looking up more would be wasted.
 const ENTRIES_FEW: u32 = 32;
 
-/// Gives a request's holding of no bytes yet.
+/// Returns an empty memory reservation for the request.
 type Holding<'a> = &'a (dyn Fn() -> Held + Sync);
 
 impl<W: World> ViewService<W> {
-    /// As `Reader::read`, of a view.
+    /// Like `Reader::read`, for a view.
     pub(crate) async fn read_view(
         &self,
         request: &ReadRequest,
@@ -55,14 +55,14 @@ impl<W: World> ViewService<W> {
             table: Arc::clone(base.ok_or_else(dropped)?),
             ..of_view.clone()
         };
-        // What is decided of a row had its pointers on a quorum before.
+        // The entries of an LWT were on a quorum before it was decided.
         of_view.level = match (request.level, &command.target) {
             (level, ReadTarget::Range(_)) if level.is_serial() => return Err(one_partition_only()),
             (ConsistencyLevel::Serial, _) => ConsistencyLevel::Quorum,
             (ConsistencyLevel::LocalSerial, _) => ConsistencyLevel::LocalQuorum,
             (level, _) => level,
         };
-        // Replicas of the view can neither test nor count rows.
+        // The view's replicas can neither filter nor count rows.
         command.choice = None;
         let limits = &mut command.limits;
         let rows_max = limits.rows_per_partition.clamp(ENTRIES_FEW, POINTERS_MAX);
@@ -73,7 +73,7 @@ impl<W: World> ViewService<W> {
             let followed = self.follow_all(pointing, &of_base, &command, pointers, holding);
             let (reply, parts) = followed.await?;
             receipt = Receipt::sum(Receipt::sum(receipt, part), parts);
-            // Whoever wants one row must not be led past many stale pointers one by one.
+            // Grow the page, so that a read of one row does not step through many stale entries one by one.
             let goes_on = reply.partitions.is_empty() && command.limits.rows < POINTERS_MAX;
             let Some(stopped_at) = reply.stopped_at.clone().filter(|_| goes_on) else {
                 return Ok((reply, receipt));
@@ -83,7 +83,8 @@ impl<W: World> ViewService<W> {
         }
     }
 
-    /// The request by a state in which its view is built. Waits for that half of its time: a small view is built in a moment.
+    /// Returns the request with metadata in which its view is built. Waits for up to half of the remaining
+    /// time, because a small view is built quickly.
     async fn when_built(&self, request: &ReadRequest) -> Result<ReadRequest, RequestError> {
         let timeout = request.deadline.remaining(self.now()) / 2;
         let until = self.now().after(timeout);
@@ -111,7 +112,7 @@ impl<W: World> ViewService<W> {
         }
     }
 
-    /// The rows that a reply's pointers show, until they are as many bytes as a reply may have.
+    /// Looks up the base rows of a reply's entries, up to the size limit of a reply.
     async fn follow_all(
         &self,
         pointing: Pointing<'_>,
@@ -159,7 +160,7 @@ impl<W: World> ViewService<W> {
         Ok((reply, receipt))
     }
 
-    /// Reads the row that a pointer names.
+    /// Reads the base row of an entry.
     pub(super) async fn look_up_base_row(
         &self,
         pointing: Pointing<'_>,
@@ -178,7 +179,8 @@ impl<W: World> ViewService<W> {
     }
 }
 
-/// Keys that differ in their bytes alone (1.0, 1.00) may have one place in a view: the first row has it.
+/// Adds a row to a reply. Keys that differ only in their encoding (1.0 and 1.00) may have the same view key,
+/// and the first row wins.
 fn add_row(reply: &mut DataReply, place: &RowKey, entry: Entry) {
     match reply.partitions.last_mut() {
         Some(last) if last.key == place.key => {

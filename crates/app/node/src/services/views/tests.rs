@@ -1,4 +1,4 @@
-//! What views show, and when their pointers go.
+//! Tests of view contents and of the deletion of stale entries.
 
 use super::*;
 use crate::testing::TestCluster;
@@ -45,13 +45,13 @@ fn with_base<T>(test: impl AsyncFnOnce(&TestCluster) -> T) -> T {
     })
 }
 
-/// The state with one more view, which is taken for built.
+/// Returns the metadata with one more view, which is marked as built.
 fn with_view(cluster: &TestCluster, text: &str) -> Metadata {
     let metadata = cluster.changed(text);
     metadata.apply(&built(&metadata)).unwrap().0
 }
 
-/// What says that the newest view is built.
+/// Returns the transformation that marks the newest view as built.
 fn built(metadata: &Metadata) -> Transformation {
     let (table, of) = metadata.views().max_by_key(|(_, of)| of.created).unwrap();
     Transformation::View(ViewChange::Built {
@@ -98,7 +98,7 @@ async fn pages(cluster: &TestCluster, text: &str, level: ConsistencyLevel, page_
     }
 }
 
-/// The keys `k` that the view has under a value; stale pointers are given time to go.
+/// Returns the keys `k` that the view has for a value, and allows time for stale entries to be deleted.
 async fn under(cluster: &TestCluster, value: i32) -> Vec<i32> {
     let text = format!("SELECT k FROM ks.by_v WHERE v = {value}");
     let rows = pages(cluster, &text, Quorum, 100).await;
@@ -106,7 +106,7 @@ async fn under(cluster: &TestCluster, value: i32) -> Vec<i32> {
     rows.into_iter().flatten().flatten().collect()
 }
 
-/// How many pointers of `ks.by_v` the first node has.
+/// Returns the number of entries of `ks.by_v` on the first node.
 async fn pointers(cluster: &TestCluster) -> usize {
     let node = cluster.node(1);
     let (metadata, now) = (node.current_metadata(), node.context().now_in_seconds());
@@ -118,7 +118,7 @@ async fn pointers(cluster: &TestCluster) -> usize {
     pointing.found(&reply, now).unwrap().len()
 }
 
-/// What a statement writes to the base, by the first node's state; nothing is sent.
+/// Returns the base mutation of a statement, as planned on the first node, without sending it.
 fn mutation_of(cluster: &TestCluster, text: &str) -> Mutation {
     let node = cluster.node(1);
     let metadata = node.current_metadata();
@@ -283,7 +283,7 @@ fn view_entry_without_a_row_is_kept_while_the_row_can_still_arrive() {
             .unwrap();
         assert_eq!(under(cluster, 1).await, [7]);
 
-        // Nobody reads it any more.
+        // No read encounters the entry any more.
         node.world().spawn(node.views().clone().clean_views());
         for other in [2, 3].map(|number| cluster.node(number)) {
             other.world().spawn(other.views().clone().clean_views());

@@ -1,5 +1,4 @@
-//! Whose turn it is to have a password checked: addresses take turns, and the names that are tried from
-//! one address do.
+//! A fair queue for password checks. Permits rotate among client addresses, and among the names tried from one address.
 
 use std::collections::BTreeMap;
 use std::collections::VecDeque;
@@ -12,35 +11,35 @@ use std::sync::PoisonError;
 use std::thread;
 use tokio::sync::oneshot;
 
-/// Those that may wait to try one name from one address.
+/// The maximum number of waiters for one name from one address.
 const OF_NAME_MAX: usize = 4;
-/// Those that may wait of one address.
+/// The maximum number of waiters from one address.
 const OF_ADDRESS_MAX: usize = 256;
-/// Passwords checked at once, however many cores there are.
+/// The maximum number of concurrent checks, however many cores there are.
 const AT_ONCE_MAX: usize = 4;
 
-/// Fewer than there are cores: whoever has logged in is served meanwhile.
+/// Returns the number of concurrent checks. It leaves a core, if possible, for clients that have logged in.
 pub(crate) fn at_once_max() -> usize {
     let cores = thread::available_parallelism().map_or(1, usize::from);
     cores.saturating_sub(1).clamp(1, AT_ONCE_MAX)
 }
 
-/// The queue. A clone is another handle to the same.
+/// The queue for permits. A clone is another handle to the same queue.
 #[derive(Debug, Clone)]
 pub(super) struct Permits(Arc<Mutex<Queue>>);
 
 #[derive(Debug)]
 struct Queue {
-    /// Turns that nobody has.
+    /// The number of unused permits.
     free: usize,
     waiting: Round<IpAddr, Round<u8, VecDeque<oneshot::Sender<Permit>>>>,
 }
 
-/// Several that take turns.
+/// A map whose entries are served in round-robin order.
 #[derive(Debug)]
 struct Round<K, V> {
     all: BTreeMap<K, V>,
-    /// Who had the last turn.
+    /// The key that was served last.
     last: Option<K>,
 }
 
@@ -54,7 +53,7 @@ impl<K, V> Default for Round<K, V> {
 }
 
 impl<K: Ord + Copy, V> Round<K, V> {
-    /// Takes from the one after the last; it is forgotten when nothing is left of it.
+    /// Takes from the entry after the last one served, and removes the entry if that empties it.
     fn next<T>(&mut self, take: impl FnOnce(&mut V) -> (Option<T>, bool)) -> Option<T> {
         let after = self.last.map_or(Bound::Unbounded, Bound::Excluded);
         let next = self.all.range((after, Bound::Unbounded)).next();
@@ -80,12 +79,12 @@ impl Permits {
         })))
     }
 
-    /// Nothing panics while it holds the lock.
+    /// Locks the queue. Nothing panics while the lock is held.
     fn queue(&self) -> MutexGuard<'_, Queue> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits for a turn; `None`: too many wait already, which does not matter to whoever `has_logged_in`.
+    /// Waits for a permit. Returns `None` if the queue is full, unless the client `has_logged_in`.
     pub(super) async fn take(&self, from: IpAddr, name: u8, has_logged_in: bool) -> Option<Permit> {
         let permit = {
             let mut queue = self.queue();
@@ -96,7 +95,7 @@ impl Permits {
             let names = queue.waiting.all.entry(from).or_default();
             let of_address: usize = names.all.values().map(VecDeque::len).sum();
             let of_name = names.all.entry(name).or_default();
-            // Whoever has given up makes room.
+            // Cancelled waiters do not count.
             of_name.retain(|waiting| !waiting.is_closed());
             let is_full = of_name.len() >= OF_NAME_MAX || of_address >= OF_ADDRESS_MAX;
             if is_full && !has_logged_in {
@@ -133,7 +132,7 @@ impl Drop for Permit {
         while let Some(next) = permits.next() {
             match next.send(Self(Some(permits.clone()))) {
                 Ok(()) => return,
-                // Whoever waited has gone: this turn is still to be given.
+                // The waiter was cancelled, so the permit goes to the next one.
                 Err(mut unwanted) => unwanted.0 = None,
             }
         }
@@ -148,7 +147,7 @@ mod tests {
     use std::net::Ipv4Addr;
 
     impl Permits {
-        /// Takes all turns, and fills the queue of an address.
+        /// Takes all permits, and fills the queue of an address.
         pub(crate) fn fill(&self, from: IpAddr) -> impl Sized + use<> {
             let mut permits = Vec::new();
             while self.queue().free > 0 {
@@ -165,7 +164,7 @@ mod tests {
                 );
                 waiting.push(one);
             }
-            // Those that wait go first: their turns would only pass on.
+            // Drop the waiters first, because the permits would otherwise pass to them.
             (waiting, permits)
         }
     }
@@ -174,7 +173,7 @@ mod tests {
         Ipv4Addr::new(10, 0, 0, last).into()
     }
 
-    /// Who waits, in the order in which they get their turns.
+    /// Returns the waiters in the order in which they get permits.
     fn order(waiting: &[(u8, u8)]) -> Vec<(u8, u8)> {
         let permits = Permits::new(1);
         let mut permit = permits

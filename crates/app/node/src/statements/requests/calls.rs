@@ -1,4 +1,4 @@
-//! The steps of a request that call user functions. Each takes a turn on their threads (`functions.rs`).
+//! The steps of a request that call user-defined functions. Each takes a permit for their threads (`functions.rs`).
 
 use super::Executor;
 use super::Request;
@@ -16,7 +16,8 @@ use quorate_types::RequestError;
 use std::sync::Arc;
 
 impl<W: World> Executor<W> {
-    /// Puts what the functions in a statement's terms give behind its values, which are by position from then on.
+    /// Evaluates the function calls in a statement's terms and appends the results to its values, which are
+    /// positional afterwards.
     pub(super) async fn compute_values(
         &self,
         request: &Request<'_>,
@@ -79,7 +80,7 @@ impl<W: World> Executor<W> {
         let feed = move |sandbox| {
             execution.lend(Some(sandbox));
             execution.feed(replies)?;
-            // Modules take memory only during a turn.
+            // Modules use memory only while a permit is held.
             execution.lend(None);
             Ok(execution)
         };
@@ -89,8 +90,8 @@ impl<W: World> Executor<W> {
             .await
     }
 
-    /// [`SelectExecution::finish`] of a selection that calls functions. What was read in time is not given up for the
-    /// last calls: they may wait as long as a read.
+    /// [`SelectExecution::finish`] for a selection that calls functions. The last calls get a new read
+    /// timeout, so that rows that were read in time are not discarded.
     pub(super) async fn finish_calling(
         &self,
         mut execution: SelectExecution,

@@ -18,7 +18,7 @@ use quorate_request::SchemaTarget;
 use quorate_types::RequestError;
 
 impl<W: World> Executor<W> {
-    /// CREATE, ALTER, DROP of keyspaces and tables: an entry of the metadata log.
+    /// Commits a schema statement as an entry of the metadata log.
     pub(super) async fn change_schema(
         &self,
         request: &Request<'_>,
@@ -62,7 +62,7 @@ impl<W: World> Executor<W> {
     }
 }
 
-/// What clients are told of a change.
+/// Returns the schema change event that clients receive for a change.
 fn schema_change(change: &Change) -> Option<(SchemaChangeKind, &str, SchemaTarget)> {
     use SchemaChangeKind::Created;
     use SchemaChangeKind::Dropped;
@@ -72,7 +72,7 @@ fn schema_change(change: &Change) -> Option<(SchemaChangeKind, &str, SchemaTarge
     let routine =
         |kind: &RoutineKind, name: &RoutineName| SchemaTarget::Routine(*kind, name.clone());
     Some(match change {
-        // Nothing that drivers keep has changed with a table's rows.
+        // These changes affect nothing that drivers cache.
         Change::None
         | Change::Nodes
         | Change::Roles

@@ -1,4 +1,4 @@
-//! Conditional statements, and SETTLE: from plan and values to what the partition's home has decided.
+//! Executes conditional statements and `SETTLE`, from the plan and values to the decision of the partition's leader.
 
 use super::Executor;
 use super::Request;
@@ -32,7 +32,7 @@ use std::sync::Arc;
 pub(super) type Given<'a> = (Arc<CachedStatement>, &'a [BoundValue], Option<&'a [String]>);
 
 impl<W: World> Executor<W> {
-    /// Carries statements out if all of their conditions hold.
+    /// Applies the statements if all of their conditions hold.
     pub(super) async fn run_conditional(
         &self,
         request: &Request<'_>,
@@ -42,7 +42,7 @@ impl<W: World> Executor<W> {
         if let Some(share) = &request.options.share {
             share.check_writable()?;
         }
-        // C2 compile.
+        // C2 Bind the values to find the partition.
         let plans = statements.iter().map(|(cached, values, names)| {
             let (Plan::Rows(rows) | Plan::ExplainConsistency(rows)) = &cached.prepared.plan else {
                 return Err(RequestError::Invalid(
@@ -107,8 +107,8 @@ impl<W: World> Executor<W> {
         })
     }
 
-    /// The name that the client gave it, so that it can ask again. It is that of these very statements: whoever uses a name
-    /// for others, too, is not told what became of the first.
+    /// Returns the request id for the client's idempotency key, if any. The id also covers the statements, so
+    /// a key that is reused for other statements does not return the first outcome.
     fn name_of(
         &self,
         request: &Request<'_>,
@@ -120,7 +120,7 @@ impl<W: World> Executor<W> {
         };
         let refused = |why: BadOperation| RequestError::Invalid(why.to_string());
         let micros = judge(operation.id, self.world().unix_micros()).map_err(refused)?;
-        // What user functions have made of the client's values may differ when it asks again.
+        // Omit the results of user-defined functions, which may differ on a retry.
         let mut statements = written_down(own);
         for (statement, (cached, _)) in statements.iter_mut().zip(own) {
             statement.values.truncate(cached.prepared.markers.len());
@@ -134,7 +134,8 @@ impl<W: World> Executor<W> {
         }))
     }
 
-    /// The level at which conditions are judged; the usual one says how many replicas must have the result.
+    /// Returns the serial consistency level, at which conditions are evaluated. The ordinary level determines
+    /// how many replicas must apply the result.
     fn serial_level(
         request: &Request<'_>,
         table: &TableSchema,
@@ -166,7 +167,7 @@ impl<W: World> Executor<W> {
         Ok(serial_level)
     }
 
-    /// Finds out what became of a conditional request; if nothing has by now, nothing will.
+    /// Determines the outcome of an LWT. If it has not been applied by now, it never will be.
     pub(super) async fn settle_request(
         &self,
         request: &Request<'_>,

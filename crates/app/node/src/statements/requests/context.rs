@@ -1,5 +1,4 @@
-//! What a plan is bound with: the client's values, the request's time, identifiers that no other
-//! request gets.
+//! The context for binding a plan: the client's values, the request's time, and generators of unique ids.
 
 use super::Executor;
 use super::Request;
@@ -13,7 +12,7 @@ use quorate_request::Share;
 use uuid::Uuid;
 
 impl<W: World> Executor<W> {
-    /// Lends what binding needs: the values, and what a statement may ask of the moment it runs in.
+    /// Calls `act` with the binding context of a request.
     pub(super) fn with_context<T>(
         &self,
         request: &Request<'_>,
@@ -22,7 +21,7 @@ impl<W: World> Executor<W> {
         act: impl FnOnce(&mut Context<'_>) -> T,
     ) -> T {
         let (world, share) = (self.world(), request.options.share.as_ref());
-        // Whoever asks again under the same name means the same rows.
+        // A retry with the same operation id must generate the same keys.
         let name = request.options.operation.map(|operation| operation.id);
         let mut uuids = || {
             let bytes = name.map_or_else(|| random_bytes(world), Uuid::into_bytes);

@@ -1,4 +1,4 @@
-//! What EXPLAIN CONSISTENCY answers: the receipt in rows, which every driver can show.
+//! The result of `EXPLAIN CONSISTENCY`: the receipt as rows, which every driver can display.
 
 use bytes::Bytes;
 use quorate_coordinator::Receipt;
@@ -8,7 +8,7 @@ use quorate_query::explanation;
 use quorate_request::Outcome;
 use quorate_types::WriteTimestamp;
 
-/// The receipt of a statement that was carried out, and with what outcome.
+/// Formats the outcome and receipt of an executed statement.
 pub(super) fn explained(outcome: &Outcome, receipt: Option<&Receipt>) -> ResultSet {
     let done = match outcome {
         Outcome::Rows(rows) if is_verdict(rows) => match rows.rows.as_slice() {

@@ -1,4 +1,4 @@
-//! Writing: from the plan of an INSERT, UPDATE, DELETE or batch to a receipt.
+//! Executes `INSERT`, `UPDATE`, `DELETE` and batches, from the plan to a receipt.
 
 use super::Executor;
 use super::Request;
@@ -26,7 +26,7 @@ use quorate_types::WriteType;
 use std::sync::Arc;
 
 impl<W: World> Executor<W> {
-    // W2 compile: plan + values → one encoded `Mutation`.
+    // W2 Bind the values to the plan and encode one `Mutation`.
     pub(super) async fn modify(
         &self,
         request: &Request<'_>,
@@ -43,14 +43,15 @@ impl<W: World> Executor<W> {
         self.write_bound(request, bound).await
     }
 
-    /// What is deleted of counters is told from what is counted later by the cluster's own clocks.
+    /// Gives counter deletions a timestamp from the cluster's clock, which orders them against later
+    /// increments.
     pub(super) fn date_deletions(&self, context: &mut Context<'_>, has_counters: bool) {
         if has_counters {
             context.timestamp = self.next_timestamp();
         }
     }
 
-    /// BEGIN BATCH … APPLY BATCH.
+    /// Executes `BEGIN BATCH … APPLY BATCH`.
     pub(super) async fn batch_statement(
         &self,
         request: &Request<'_>,
@@ -68,8 +69,8 @@ impl<W: World> Executor<W> {
         self.write_bound(request, bound).await
     }
 
-    /// Writes what a statement or batch came to. Only a logged one of several mutations needs the batch log, and what
-    /// has pointers in views.
+    /// Writes the mutations of a statement or batch. The batch log is used only for a logged batch of several
+    /// mutations, and for writes with view entries.
     pub(super) async fn write_bound(
         &self,
         request: &Request<'_>,
@@ -126,7 +127,7 @@ impl<W: World> Executor<W> {
         Ok(written(receipt, warnings))
     }
 
-    /// Reads what a write must know first, at its own level.
+    /// Performs the reads that a write needs first, at the write's consistency level.
     pub(super) async fn find(
         &self,
         request: &Request<'_>,
@@ -135,7 +136,7 @@ impl<W: World> Executor<W> {
         if commands.is_empty() {
             return Ok(Found::default());
         }
-        // As all that is rare: its state has no room in that of each request.
+        // Boxed because it is rare and would enlarge the future of every request.
         Box::pin(self.find_all(request, commands)).await
     }
 
@@ -177,8 +178,8 @@ impl<W: World> Executor<W> {
         Ok(found)
     }
 
-    /// Any replica may lead the next increment, and would go on from what it has not heard to be deleted. So
-    /// deletions of counters wait for all replicas, if all are up.
+    /// Raises the level of a counter deletion to `ALL` if all replicas are up. Any replica may lead the next
+    /// increment, and one that missed the deletion would continue from the old value.
     fn heard_by_next_leaders(&self, write: WriteRequest, mutations: &[Mutation]) -> WriteRequest {
         let first = mutations.first();
         let table = first.and_then(|first| write.metadata.table_by_id(first.table));

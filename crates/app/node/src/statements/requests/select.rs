@@ -1,4 +1,4 @@
-//! Reading: from a SELECT's plan to its rows, be they of tables or of what a node knows of itself.
+//! Executes `SELECT` on tables, views and system tables.
 
 use super::Executor;
 use super::Request;
@@ -21,11 +21,11 @@ use quorate_types::RequestError;
 use smallvec::SmallVec;
 use std::time::Duration;
 
-/// A page that has rows ends after this time, however many more there may be: drivers wait for seconds.
+/// A page that has rows ends after this time even if it is not full, because drivers time out within seconds.
 const PAGE_TIME: Duration = Duration::from_millis(1_500);
 
 impl<W: World> Executor<W> {
-    // R2 compile → ReadCommand.
+    // R2 Build the `ReadCommand`.
     pub(super) async fn select(
         &self,
         request: &Request<'_>,
@@ -33,7 +33,7 @@ impl<W: World> Executor<W> {
         values: &[BoundValue],
         names: Option<&[String]>,
     ) -> Result<Response, RequestError> {
-        // Who names no page size is not refused because there is one.
+        // A request without a page size gets the default one.
         let page_size = request.options.page_size.or(Some(self.config().page_size));
         let paging_state = request.options.paging_state.as_deref();
         let mut execution = self.with_context(request, values, names, |context| {

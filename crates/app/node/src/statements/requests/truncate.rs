@@ -39,7 +39,8 @@ fn commit_failure(error: CommitError, consequence: &str) -> RequestError {
 }
 
 impl<W: World> Executor<W> {
-    /// Removes all rows of a table. Returns when a majority of the replicas of every range, in each datacenter, has.
+    /// Removes all rows of a table. Returns when a majority of every range's replicas in each datacenter has
+    /// done so.
     pub(super) async fn truncate(
         &self,
         options: &Options,
@@ -217,8 +218,9 @@ impl<W: World> Executor<W> {
         Ok(())
     }
 
-    /// Whether these nodes are a majority of the replicas of every range, in each datacenter: one that knew nothing of it would
-    /// acknowledge writes at LOCAL_QUORUM, and forget them later.
+    /// Checks that the nodes for which `counts` is true are a majority of every range's replicas in each
+    /// datacenter. A datacenter that missed the truncation would acknowledge writes at `LOCAL_QUORUM` and
+    /// lose them later.
     fn check_majorities(
         &self,
         metadata: &Metadata,

@@ -1,10 +1,10 @@
-//! What becomes of the requests of a round, by what was read.
+//! Evaluates the conditions of a round's requests on the rows that were read (step C5).
 
 use super::Item;
 use super::RoundContext;
 use super::RoundError;
+use super::RoundReply;
 use super::Rounds;
-use super::Said;
 use crate::World;
 use quorate_coordinator::conditional::Known;
 use quorate_coordinator::conditional::Promises;
@@ -25,7 +25,7 @@ use quorate_data::register::Wish;
 use quorate_types::RequestError;
 use quorate_types::WriteTimestamp;
 
-/// The requests of a round are judged one after another, each by what those before it write.
+/// The evaluation of a round's requests in order. Each request sees the writes of those before it.
 pub(super) struct Evaluation<'j, W: World> {
     pub(super) rounds: &'j Rounds<W>,
     pub(super) round_context: &'j RoundContext,
@@ -38,12 +38,12 @@ pub(super) struct Evaluation<'j, W: World> {
 }
 
 impl<W: World> Evaluation<'_, W> {
-    /// `before`: what is written is newer, each request by a microsecond more.
+    /// Evaluates all requests. Their timestamps follow `before`, one microsecond apart.
     pub(super) fn judge(
         &mut self,
         items: &[Item<'_>],
         before: u64,
-    ) -> Result<Vec<Said>, RoundError> {
+    ) -> Result<Vec<RoundReply>, RoundError> {
         let (undecided, _) = self.promises.open_changes();
         for item in items.iter().filter(|item| item.conditional.is_some()) {
             for read in &item.reads {
@@ -79,7 +79,7 @@ impl<W: World> Evaluation<'_, W> {
         let is_range =
             |entry: &Entry| EntryKind::of_suffix(&entry.suffix) == Some(EntryKind::RangeTombstone);
         if shown.entries.iter().any(is_range) {
-            // Replies leave the mark out that readers look for.
+            // Replies omit the marker that readers need to find range tombstones.
             let mark = Row {
                 has_range_tombstones: true,
                 ..Row::default()
@@ -95,13 +95,14 @@ impl<W: World> Evaluation<'_, W> {
         item: &Item<'_>,
         is_open: bool,
         timestamp: WriteTimestamp,
-    ) -> Result<Said, RoundError> {
+    ) -> Result<RoundReply, RoundError> {
         let (waiting, request) = (item.waiting, item.waiting.ask.id);
         if matches!(waiting.ask.wish, Wish::Read(_)) {
             let merged = item.reads.first().and_then(|read| self.merged.get(*read));
             let command = item.reads.first().and_then(|read| self.commands.get(*read));
             let limits = command.map(|command| command.limits);
-            // Where replicas differed, it may have ended early. Mostly they are equal by now, and the next round sees one moment.
+            // A read may be cut short where the replicas differed. They are usually repaired by now, so the
+            // next round returns one snapshot.
             let is_cut = |merged: &MergedRead| {
                 let is_short = limits.is_some_and(|limits| {
                     let is_long = merged.reply.bytes() > limits.reply_bytes as usize / 2;
@@ -113,17 +114,21 @@ impl<W: World> Evaluation<'_, W> {
                     && differed
                     && waiting.may_be_cut_again()
             };
-            // Nothing is said of rows that a change may still be applied to.
+            // Do not return rows to which an undecided proposal may still be applied.
             return Ok(match merged {
-                Some(merged) if !is_open && !is_cut(merged) => Said::Shown(merged.reply.encode()),
-                _ => Said::Nothing,
+                Some(merged) if !is_open && !is_cut(merged) => {
+                    RoundReply::Shown(merged.reply.encode())
+                }
+                _ => RoundReply::Nothing,
             });
         }
         let known = self
             .promises
             .fate(index, request, &self.round_context.electors.electorate);
         let is_refused = match known {
-            Known::Fate(Fate::Applied) | Known::Carried(Fate::Applied) => return Ok(Said::Applied),
+            Known::Fate(Fate::Applied) | Known::Carried(Fate::Applied) => {
+                return Ok(RoundReply::Applied);
+            }
             Known::Fate(Fate::Refused) | Known::Carried(Fate::Refused) => true,
             Known::New => false,
             Known::Forgotten => {
@@ -135,21 +140,21 @@ impl<W: World> Evaluation<'_, W> {
                         Answer::Anew
                     }
                 });
-                return Ok(Said::Nothing);
+                return Ok(RoundReply::Nothing);
             }
         };
         let Some(conditional) = &item.conditional else {
-            // SETTLE: late copies of the request find this.
+            // `SETTLE` records the rejection, so that delayed copies of the request find it.
             if !is_refused {
                 self.judged.push((request, Fate::Refused));
             }
-            return Ok(Said::Shown(DataReply::default().encode()));
+            return Ok(RoundReply::Shown(DataReply::default().encode()));
         };
         if let Some(mistake) = waiting.mistake() {
             if !is_refused {
                 self.judged.push((request, Fate::Refused));
             }
-            return Ok(Said::Invalid(mistake));
+            return Ok(RoundReply::Invalid(mistake));
         }
         let rows = item
             .reads
@@ -166,7 +171,7 @@ impl<W: World> Evaluation<'_, W> {
                 return Ok(None);
             }
             let written = conditional.write(&rows, context)?;
-            // What a view has no place for is refused here, where it harms no other request.
+            // Reject rows that a view cannot store here, where that affects no other request.
             let lwt = &self.rounds.lwt;
             lwt.writer()
                 .view_entries_of(metadata, std::slice::from_ref(&written))?;
@@ -175,32 +180,33 @@ impl<W: World> Evaluation<'_, W> {
         match written {
             Err(error) => {
                 let error: RequestError = error;
-                // Late copies of it find that.
+                // Record the rejection for delayed copies of the request.
                 if waiting.ask.was_sent && !is_refused {
                     self.judged.push((request, Fate::Refused));
                 }
-                Ok(Said::Invalid(error.to_string()))
+                Ok(RoundReply::Invalid(error.to_string()))
             }
             Ok(None) => {
                 if waiting.ask.was_sent && !is_refused {
-                    // Another home may still have it.
+                    // Another leader may still hold a copy of the request.
                     self.judged.push((request, Fate::Refused));
                 }
-                Ok(Said::Shown(seen.encode()))
+                Ok(RoundReply::Shown(seen.encode()))
             }
             Ok(Some(_)) if is_refused => {
-                // It was given up, and would fit by now. While that is only taken along, another change may yet be chosen.
+                // The request was rejected earlier, but its conditions hold now. While that rejection is only
+                // carried, another proposal may still be chosen.
                 if matches!(known, Known::Fate(_)) {
                     waiting.answer(|_| Answer::Anew);
                 }
-                Ok(Said::Nothing)
+                Ok(RoundReply::Nothing)
             }
             Ok(Some(mutation)) => {
                 self.table.apply(&mutation);
                 let empty = Mutation::new(mutation.table, mutation.epoch, mutation.key.clone());
                 self.rows = std::mem::replace(&mut self.rows, empty).merge(mutation);
                 self.judged.push((request, Fate::Applied));
-                Ok(Said::Applied)
+                Ok(RoundReply::Applied)
             }
         }
     }

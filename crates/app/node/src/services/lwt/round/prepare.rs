@@ -1,4 +1,4 @@
-//! What the replicas of a partition say: promises with rows and registers, and what follows from where they differ.
+//! The prepare phase (step C4): collects promises with rows and Paxos state, and reconciles replicas that differ.
 
 use super::MICROS_MAX;
 use super::RoundContext;
@@ -46,11 +46,11 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Fates of earlier requests that a change takes along.
+/// The maximum number of earlier outcomes that a proposal carries.
 const FATES_MAX: usize = 4_096;
 
 impl<W: World> Rounds<W> {
-    /// Gathers the promises of a majority, this node's first.
+    /// Collects promises from a majority, starting with this node.
     pub(super) async fn prepare(
         &self,
         round_context: &RoundContext,
@@ -69,7 +69,7 @@ impl<W: World> Rounds<W> {
             requests: ids.to_vec(),
             reads: commands.to_vec(),
         };
-        // It would only send its last rows to itself.
+        // This node need not return the rows of its last change to itself.
         let own = Prepare {
             knows: Ballot {
                 micros: u64::MAX,
@@ -145,12 +145,12 @@ impl<W: World> Rounds<W> {
                         failure.reason,
                         FailureReason::NodeDown | FailureReason::Timeout
                     );
-                    // It may be too much for one answer.
+                    // The rows may be too large for one reply.
                     unreadable = unreadable.or(Some(failure.message).filter(|_| !is_lost));
                     None
                 }
                 Some(_) => None,
-                // Those who have promised are not the right ones yet.
+                // The promises so far do not form a quorum of every replica set.
                 None if left.len() > 0 => {
                     asked.extend(left.next().map(ask));
                     continue;
@@ -169,7 +169,7 @@ impl<W: World> Rounds<W> {
             outbid = outbid.max(refused);
             asked.extend(left.next().map(ask));
         }
-        // Who has started again has forgotten what became of requests. Others may know.
+        // A restarted replica has forgotten outcomes that other replicas may still know.
         let remembers = |promises: &[Promised]| {
             let since = promises.iter().map(|one| one.remembers_since).max();
             let is_later = |id: &RequestId| since.is_none_or(|since| since < id.micros);
@@ -199,7 +199,7 @@ impl<W: World> Rounds<W> {
         Ok(promises)
     }
 
-    /// What is written must be newer than all that was read, and what was read older than the ballot.
+    /// Checks that every timestamp that was read is older than the round's writes and its ballot.
     fn check_newest(promises: &[Promised], before: u64) -> Result<(), RoundError> {
         let newest = u64::try_from(Promises(promises).newest()?).unwrap_or(0);
         if newest <= before {
@@ -211,7 +211,7 @@ impl<W: World> Rounds<W> {
         }
     }
 
-    /// What the replicas say together. Where they differ, they are made equal before anybody hears of it.
+    /// Merges the rows of the replicas. Replicas that differ are repaired before any result is returned.
     pub(super) async fn merge(
         &self,
         round_context: &RoundContext,
@@ -244,7 +244,7 @@ impl<W: World> Rounds<W> {
         Ok(merged)
     }
 
-    /// Brings replicas what they lack, in pieces that their logs have room for, each after the one before it.
+    /// Sends replicas the data that they lack, sequentially in pieces that fit into the commit log.
     async fn repair(&self, lacking: BTreeMap<HostId, Mutation>) -> Result<(), RoundError> {
         let lwt = &self.lwt;
         let until = Deadline(lwt.now().after(lwt.config().write_timeout));
@@ -273,8 +273,9 @@ impl<W: World> Rounds<W> {
         }
     }
 
-    /// What must be taken along: a change that may be chosen, and the last decided one where somebody lacks it. When that would
-    /// be too much, those get it first, and the next round finds it there.
+    /// Returns the changes that the proposal must carry: an undecided one that may have been chosen, and the
+    /// last decided one if a replica lacks it. If they are too large, the replicas are sent the decided
+    /// change first and the round is retried.
     pub(super) async fn carried(
         &mut self,
         epoch: Epoch,
@@ -288,7 +289,8 @@ impl<W: World> Rounds<W> {
             rows.entries.clone_from(&undecided.entries);
             fates.extend(undecided.judged.iter().chain(&undecided.carried).copied());
         }
-        // Who got it before it promised anything to this round has it, though its register may speak of a later one.
+        // A replica that was sent the change before it promised has it, even if its register names a later
+        // one.
         let has_it = |one: &&Promised, last: &Accepted| {
             has_decided(one, last) || self.brought.get(&one.host) == Some(&last.ballot)
         };
@@ -313,7 +315,7 @@ impl<W: World> Rounds<W> {
         Ok((rows, fates.into_iter().collect()))
     }
 
-    /// The last decided change, with its rows as they are stored by now.
+    /// Returns the last decided change, with its rows as they are stored now.
     async fn last_decided(
         &self,
         epoch: Epoch,

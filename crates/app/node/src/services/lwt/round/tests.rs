@@ -1,4 +1,4 @@
-//! What a round does with replicas that lack something.
+//! Tests of rounds with replicas that lack data.
 
 use super::*;
 use crate::testing::Faults;
@@ -10,7 +10,7 @@ use quorate_data::register::Fate;
 use quorate_data::register::Register;
 use uuid::Uuid;
 
-/// Else no round would get on as long as its nearest neighbour cannot write.
+/// Otherwise no round would finish while the nearest replica cannot write.
 #[test]
 fn replica_that_fails_to_catch_up_is_contacted_last() {
     with_nodes(3, async |cluster| {

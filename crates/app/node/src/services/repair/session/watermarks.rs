@@ -19,11 +19,11 @@ use quorate_types::TokenRange;
 use std::sync::PoisonError;
 use std::time::Duration;
 
-/// How often replicas are asked to confirm what they have shown, and after which time again.
+/// The number of attempts to get the replicas' confirmation. `CONFIRM_PAUSE` separates them.
 const CONFIRM_TRIES: u32 = 3;
 const CONFIRM_PAUSE: Duration = Duration::from_secs(1);
 
-/// All replicas of a range, while they are compared so that it can be proved that they are equal.
+/// The state of all replicas of a range at the start of a repair, from which the watermark is derived.
 pub(crate) struct RepairParticipants {
     begun_secs: NowInSeconds,
     clocks_agree: bool,
@@ -59,11 +59,11 @@ impl<W: World> RepairSession<'_, W> {
                 )),
             }
         });
-        // What one cannot be told the others are even so.
+        // Do not stop at the first failure, so that the other replicas still get the command.
         join_all(asked).await.into_iter().collect()
     }
 
-    /// Before replicas are compared: all are to leave out the same deletions, those of the newest proof that any of them knows.
+    /// Distributes the newest watermark before the comparison, so that all replicas omit the same tombstones.
     pub(crate) async fn agree(&self, range: TokenRange) -> Result<RepairParticipants, PeerFailure> {
         let (begun, begun_secs) = (self.comparer.now(), self.comparer.now_in_seconds());
         let states = self.ask_about(range, RangeErrand::Look).await?;
@@ -92,21 +92,22 @@ impl<W: World> RepairSession<'_, W> {
         })
     }
 
-    /// Whether nothing was written on any replica since they were found equal.
+    /// Returns whether no replica has been written since they were last found equal.
     pub(crate) fn is_still_equal(&self, participants: &RepairParticipants) -> bool {
         self.comparer
             .replica()
             .is_unchanged(self.table, &participants.scan)
     }
 
-    /// Asks the replicas once more, each of which has then made durable what it has shown; fails if one may have lost some of that.
+    /// Asks the replicas again, which makes the compared data durable on each. Fails if one may have lost
+    /// some of it.
     pub(crate) async fn confirm(
         &self,
         participants: &RepairParticipants,
         range: TokenRange,
         errand: RangeErrand,
     ) -> Result<Vec<RangeState>, PeerFailure> {
-        // Much work depends on it: a message that is lost does not decide.
+        // Retry, so that one lost message does not waste the whole repair.
         let mut asked = self.ask_about(range, errand).await;
         for _ in 1..CONFIRM_TRIES {
             if asked.as_ref().is_err_and(|failure| !failure.is_stale) {
@@ -125,7 +126,7 @@ impl<W: World> RepairSession<'_, W> {
         Ok(states)
     }
 
-    /// All replicas of a range, or of its beginning, are equal: they are told so once each has what it has in files.
+    /// Advances the watermark of the repaired range `proved`, after every replica has flushed its data.
     pub(crate) async fn prove(
         &self,
         participants: RepairParticipants,
@@ -142,7 +143,7 @@ impl<W: World> RepairSession<'_, W> {
         let RepairParticipants {
             begun_secs, scan, ..
         } = participants;
-        // One that is not in force everywhere yet comes first.
+        // Do not replace a watermark that is not yet in force everywhere.
         let delay_secs = self.comparer.config().purge_delay.as_secs() + 1;
         let is_fresh = |state: &RangeState| {
             state.proof.purge_before_secs > 0 && u64::from(state.proof.age_secs) <= delay_secs
