@@ -1,18 +1,17 @@
-//! Which workspace crate may depend on which: the layers, as a table.
+//! Checks the dependencies between workspace crates against a table of layers.
 //!
-//! [`ARROWS`] *is* the diagram. The check compares it with what `cargo metadata` says,
-//! for normal, build and test dependencies alike, both ways: an arrow that is not in the
-//! table is refused, and so is a row whose crate is gone.
+//! [`ARROWS`] is the authoritative dependency diagram. It is compared with the normal, build and test dependencies in
+//! `cargo metadata`. A dependency that is not in the table is reported, and so is a row whose crate no longer exists.
 //!
-//! The same pass keeps RocksDB behind one crate and clocks, sockets and randomness out
-//! of the manifests of `crates/core`. (What the standard library offers of them is banned
-//! there by `crates/core/clippy.toml`.)
+//! The same pass confines RocksDB to one crate, and keeps clocks, sockets and randomness out of the manifests of
+//! `crates/core`. (`crates/core/clippy.toml` bans their equivalents in the standard library.)
 
 use serde_json::Value;
 
 use crate::Finding;
 
-/// Crate → what it may depend on. `core/*` means every crate below `crates/core`, `*` anything.
+/// The allowed dependencies of each crate. `core/*` means every crate below `crates/core`, and `*` means any
+/// crate.
 pub const ARROWS: &[(&str, &[&str])] = &[
     // core: pure
     ("quorate-types", &[]),
@@ -69,7 +68,7 @@ pub const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     ("quorate-frame", &["quorate-types", "quorate-value"]),
-    // io: each owns one piece of the outside world
+    // io: each crate owns one external resource
     ("quorate-commitlog", &["quorate-types"]),
     (
         "quorate-storage",
@@ -89,7 +88,7 @@ pub const ARROWS: &[(&str, &[&str])] = &[
     ("quorate-native", &["core/*", "quorate-tls"]),
     ("quorate-http", &["quorate-tls"]),
     ("quorate-wasm", &["quorate-query"]),
-    // app: wiring and programs; the node meets the engine only through a trait
+    // app: services and programs; the node uses the engine only through a trait
     ("quorate-node", &["core/*", "quorate-internode"]),
     (
         "quorate-client",
@@ -130,10 +129,10 @@ pub const ARROWS: &[(&str, &[&str])] = &[
     ("quorate-benches", &["*"]),
 ];
 
-/// The crates that may name RocksDB: its owner, and the benchmarks that compare with it.
+/// The crates that may depend on RocksDB: the storage engine, and the benchmarks that compare with it.
 pub const ROCKSDB_USERS: &[&str] = &["quorate-storage", "quorate-benches"];
 
-/// What makes a crate of `core` impure merely by being there (tests excepted).
+/// The dependencies that crates in `core` may use only in tests.
 const IMPURE: &[&str] = &[
     "tokio",
     "tonic",
@@ -159,16 +158,16 @@ pub struct Package {
 /// One line of a manifest's dependencies.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Dependency {
-    /// The package, not what the code calls it.
+    /// The package name, which may differ from the name used in code.
     pub name: String,
     /// Whether only tests and benches see it.
     pub is_dev: bool,
 }
 
-/// Reads the answer of `cargo metadata --no-deps --format-version 1`.
+/// Parses the output of `cargo metadata --no-deps --format-version 1`.
 ///
 /// # Errors
-/// Says which field is missing when cargo's format has changed.
+/// Names the missing field if cargo's format has changed.
 pub fn parse_metadata(json: &str) -> Result<Vec<Package>, String> {
     let value: Value = serde_json::from_str(json).map_err(|e| format!("cargo metadata: {e}"))?;
     let root = text(&value, "workspace_root")?;
@@ -237,7 +236,7 @@ pub fn check(packages: &[Package], table: &[(&str, &[&str])]) -> Vec<Finding> {
     findings
 }
 
-/// Why `package` must not have `dependency`, if it must not.
+/// Returns the reason why `package` must not have `dependency`, if there is one.
 fn refusal(
     packages: &[Package],
     package: &Package,
@@ -266,7 +265,7 @@ fn refusal(
     (!fits).then(|| format!("{} → {name} is not an allowed arrow", package.name))
 }
 
-/// Refuses a manifest that does not take the workspace's lints.
+/// Reports a manifest that does not inherit the workspace's lints.
 pub fn check_lints(package: &Package, manifest: &str) -> Option<Finding> {
     let takes_them = manifest
         .split("\n[")
@@ -329,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn arrows_of_the_table_are_silent() {
+    fn allowed_dependencies_are_not_reported() {
         let lines = [
             "data: quorate-types serde",
             "node: quorate-types quorate-data tokio",
@@ -342,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn an_arrow_upwards_is_refused_even_for_tests() {
+    fn upward_dependency_is_reported_even_for_tests() {
         let wanted = "crates/core/types: quorate-types → quorate-data is not an allowed arrow";
         assert_eq!(messages(&["types: quorate-data"]), [wanted]);
         assert_eq!(messages(&["types: quorate-data(dev)"]), [wanted]);
@@ -362,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn core_takes_nothing_impure_outside_its_tests() {
+    fn core_may_use_impure_dependencies_only_in_tests() {
         assert_eq!(messages(&["data: rand(dev)"]), Vec::<String>::new());
         assert_eq!(
             messages(&["data: rand"]),

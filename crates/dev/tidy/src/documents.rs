@@ -1,27 +1,27 @@
-//! Documents and data: links that lead nowhere, files that are too big.
+//! Checks for dead links in documents and for oversized files.
 
 use crate::Finding;
 
 /// The biggest file that may be tracked without being named in [`LARGE_FILES`].
 pub const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// Data that is meant to be big: path and why. Git keeps each version for ever.
+/// The files that are allowed to be large, each with the reason. Git keeps every version forever.
 pub const LARGE_FILES: &[(&str, &str)] = &[(
     "scripts/demo/flights.csv.gz",
     "the real data that the demo loads, compressed",
 )];
 
-/// Refuses a file above [`FILE_BYTES_MAX`] that `listed` does not name.
+/// Reports a file above [`FILE_BYTES_MAX`] that is not in `listed`.
 pub fn check_size(place: &str, bytes: u64, listed: &[(&str, &str)]) -> Option<Finding> {
     let meant = bytes <= FILE_BYTES_MAX || listed.iter().any(|(path, _)| *path == place);
     let message = format!("{bytes} bytes; if it is meant to be here, name it in LARGE_FILES");
     (!meant).then(|| Finding::whole(place, message))
 }
 
-/// Refuses relative links whose target `exists` denies.
+/// Reports relative links to files that do not exist.
 ///
-/// `exists` is asked for paths relative to the top of the repository. Links with a
-/// scheme and links inside the page are not looked at; code is skipped.
+/// `exists` is called with paths relative to the repository root. Links with a scheme, links within the page,
+/// and code are skipped.
 pub fn check_links(place: &str, text: &str, exists: impl Fn(&str) -> bool) -> Vec<Finding> {
     let folder = place.rsplit_once('/').map_or("", |(folder, _)| folder);
     let mut findings = Vec::new();
@@ -56,7 +56,7 @@ fn without_code(line: &str) -> String {
     line.split('`').step_by(2).collect::<Vec<_>>().join("``")
 }
 
-/// What the line links to: `](target)`, `](target "title")` and `[name]: target`.
+/// Returns the link targets in a line: `](target)`, `](target "title")` and `[name]: target`.
 fn targets(line: &str) -> Vec<String> {
     let mut targets: Vec<String> = line
         .split("](")
@@ -79,7 +79,7 @@ fn targets(line: &str) -> Vec<String> {
     targets
 }
 
-/// `path` as seen from `folder`, from the top of the repository; `None` when it leaves it.
+/// Resolves `path` against `folder`. Returns `None` if the result is outside the repository.
 fn resolve(folder: &str, path: &str) -> Option<String> {
     let mut parts: Vec<&str> = folder.split('/').filter(|part| !part.is_empty()).collect();
     for part in path.split('/') {
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn living_links_are_silent() {
+    fn valid_links_are_not_reported() {
         let text = "[a](../README.md) [b](formats/log.md#records \"the log\") [c](formats/)\n\
                     [d](https://example.org/x) [e](#here) [f](mailto:a@example.org)\n\
                     [g]: formats/log.md\n[^1]: a footnote\n";

@@ -1,13 +1,14 @@
-//! The invariants that module headers number: one id, one invariant, in the whole repository.
+//! Checks that each invariant id is defined exactly once in the repository.
 //!
-//! An item of a header's list defines one, `* **E1** A write is …`; elsewhere `**E1**` speaks of it, and the
-//! message of an assertion is the bare id. `W1` to `W8` and `R1` to `R8` are steps of the paths.
+//! A list item in a module header defines an id, as in `* **E1** A write is …`. Other comments cite it as `**E1**`, and
+//! assertion messages use the bare id. `W1` to `W8` and `R1` to `R8` are reserved for the steps of the write and read
+//! paths.
 
 use std::collections::BTreeMap;
 
 use crate::Finding;
 
-/// Where each id is defined and named.
+/// The definitions and citations of each id.
 #[derive(Debug, Default)]
 pub struct Invariants {
     defined: BTreeMap<String, Vec<(String, usize)>>,
@@ -36,7 +37,7 @@ impl Invariants {
         }
     }
 
-    /// Ids that two invariants have, and those that are named and nowhere defined.
+    /// Reports ids that are defined twice, and ids that are cited but not defined.
     pub fn check(&self) -> Vec<Finding> {
         let mut findings = Vec::new();
         for (id, places) in &self.defined {
@@ -62,7 +63,7 @@ impl Invariants {
     }
 }
 
-/// What stands between double asterisks and is one or two capitals and a number.
+/// Returns the words between double asterisks that consist of one or two capitals and a number.
 fn ids(comment: &str) -> impl Iterator<Item = &str> {
     comment.split("**").skip(1).step_by(2).filter(|word| {
         let digits = word.trim_start_matches(|c: char| c.is_ascii_uppercase());
@@ -99,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_named_is_there() {
+    fn undefined_invariant_id_is_reported() {
         let found = findings(&[("a.rs", "// See (**QX7**).\nlet x = \"**Q1**\";\n")]);
         assert_eq!(found, ["a.rs:1: no invariant has the id `QX7`"]);
     }

@@ -1,12 +1,12 @@
-//! How long functions and files are: said, never refused.
+//! Measures functions and files. Long ones are listed, but do not fail the check.
 //!
-//! Relies on rustfmt: a function ends at the first line that is its closing brace at
-//! its own indentation. Tests at the end of a file do not count.
+//! This relies on rustfmt: a function ends at the first closing brace with its own indentation. Tests at the end of a
+//! file do not count.
 
-/// A function should fit a screen; above this it is named.
+/// Functions with more lines than this are listed. A function should fit on a screen.
 pub const FUNCTION_LINES_AIM: usize = 70;
 
-/// A file without its tests; above this it is named.
+/// Files with more lines than this, excluding tests, are listed.
 pub const FILE_LINES_AIM: usize = 500;
 
 /// The file without the test module at its end.
@@ -14,12 +14,12 @@ fn without_tests(text: &str) -> &str {
     text.split("\n#[cfg(test)]\nmod ").next().unwrap_or(text)
 }
 
-/// How many lines a file has without its tests.
+/// Returns the number of lines in a file, excluding its tests.
 pub fn file_lines(text: &str) -> usize {
     without_tests(text).lines().count()
 }
 
-/// Each function of the file: its lines, its name and where it starts (from one).
+/// Returns the length, name and first line (counted from one) of each function in a file.
 pub fn functions(text: &str) -> Vec<(usize, String, usize)> {
     let lines: Vec<&str> = without_tests(text).lines().collect();
     let mut found = Vec::new();

@@ -1,20 +1,19 @@
-//! The repository's own checks: what the compiler and clippy cannot see.
+//! Repository checks that the compiler and clippy cannot perform.
 //!
-//! | module | what it refuses |
+//! | Module | Reports |
 //! |---|---|
-//! | [`arrows`] | a dependency that points upwards, RocksDB outside its crate, a crate without the shared lints |
-//! | [`rooms`] | a folder of a large crate that uses one above it |
+//! | [`arrows`] | a dependency on a higher layer, RocksDB outside its crate, a crate without the shared lints |
+//! | [`rooms`] | a module of a large crate that imports from a higher layer |
 //! | [`methods`] | too many methods on `Node` |
-//! | [`sources`] | a file without `//!`, leftovers, tasks without an issue, one machine's paths |
-//! | [`invariants`] | an invariant without an id of its own, an id without an invariant |
-//! | [`documents`] | dead relative links, accidental blobs |
-//! | [`steps`] | (says only) steps of the write and read path that code and document do not share |
-//! | [`lengths`] | (says only) the longest functions and files |
+//! | [`sources`] | a file without `//!`, leftover debugging code, tasks without an issue, machine-specific paths |
+//! | [`invariants`] | a duplicate or undefined invariant id |
+//! | [`documents`] | dead relative links, oversized files |
+//! | [`steps`] | (notes only) steps of the write and read paths that differ between code and document |
+//! | [`lengths`] | (notes only) the longest functions and files |
 //!
-//! Every check is a function from text to [`Finding`]s and knows nothing of the disk;
-//! [`repository`] reads the tree and calls them. Start reading there. The binary prints
-//! the findings; the test `tests/repository.rs` runs the same over this checkout, so
-//! `cargo test` and `cargo run -p quorate-tidy` cannot disagree.
+//! Every check is a function from text to [`Finding`]s and performs no I/O. [`repository`] reads the tree and calls
+//! them, so start reading there. The binary prints the findings, and the test `tests/repository.rs` runs the same
+//! checks, so `cargo test` and `cargo run -p quorate-tidy` always agree.
 
 pub mod arrows;
 pub mod documents;
@@ -28,14 +27,14 @@ pub mod steps;
 
 use std::fmt;
 
-/// One thing to mend, and where.
+/// A problem to fix, and its location.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Finding {
     /// The file or crate, relative to the top of the repository.
     pub place: String,
     /// The line, counted from one; absent when the whole file is meant.
     pub line: Option<usize>,
-    /// What is wrong and what to do instead.
+    /// The problem and how to fix it.
     pub message: String,
 }
 

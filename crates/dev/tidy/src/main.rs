@@ -1,4 +1,4 @@
-//! Prints what the repository's checks find; the status says whether to mend something.
+//! Prints the findings of the repository checks, and exits with a failure status if there are any.
 
 #![allow(clippy::print_stdout, reason = "printing is what this program is for")]
 

@@ -1,6 +1,6 @@
 //! Reads the checkout and runs every check over it.
 //!
-//! The files are those git tracks or would track: what `.gitignore` names is not ours.
+//! It covers the files that git tracks or would track, and skips those in `.gitignore`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -9,18 +9,18 @@ use std::process::Command;
 use crate::invariants::Invariants;
 use crate::{Finding, arrows, documents, lengths, methods, rooms, sources, steps};
 
-/// How many of the longest functions and files are named.
+/// The number of the longest functions and files that are listed.
 const LONGEST_COUNT: usize = 5;
 
-/// Files whose text is somebody else's, so no rule of ours applies.
+/// Generated and third-party files, which are not checked.
 const FOREIGN: &[&str] = &["Cargo.lock", "LICENSE"];
 
-/// What a run found.
+/// The results of a run.
 #[derive(Debug, Default)]
 pub struct Report {
-    /// What has to be mended.
+    /// The problems that must be fixed.
     pub findings: Vec<Finding>,
-    /// What is worth knowing.
+    /// Informational notes.
     pub notes: Vec<String>,
 }
 
@@ -107,7 +107,8 @@ fn is_rust(place: &str) -> bool {
     has_extension(place, "rs")
 }
 
-/// Code, scripts and settings; not data, and not documents, which may speak of anything.
+/// Returns whether a file is code, a script or a configuration. Documents may mention any word, so they are
+/// excluded.
 fn is_written_by_hand(file: &str) -> bool {
     ["rs", "toml", "sh", "py", "proto", "yml"]
         .iter()
@@ -115,7 +116,7 @@ fn is_written_by_hand(file: &str) -> bool {
         || ["Makefile", "run"].contains(&file)
 }
 
-/// Arrows and lints of every workspace crate.
+/// Checks the dependencies and lints of every workspace crate.
 fn check_packages(top: &Path, report: &mut Report) -> Result<(), String> {
     let cargo = std::env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned());
     let json = output(
@@ -138,7 +139,7 @@ fn check_packages(top: &Path, report: &mut Report) -> Result<(), String> {
     Ok(())
 }
 
-/// What git tracks, and what it would track if it were added.
+/// Returns the files that git tracks or would track.
 fn tracked_files(top: &Path) -> Result<Vec<String>, String> {
     let flags = [
         "ls-files",
@@ -152,7 +153,7 @@ fn tracked_files(top: &Path) -> Result<Vec<String>, String> {
     Ok(unique.into_iter().map(str::to_owned).collect())
 }
 
-/// What a program prints, run at `top`.
+/// Runs a program in `top` and returns its output.
 fn output(top: &Path, program: &str, arguments: &[&str]) -> Result<String, String> {
     let output = Command::new(program)
         .args(arguments)
@@ -194,7 +195,7 @@ impl Lengths {
     }
 }
 
-/// The longest that exceed the aim, and how many more there are.
+/// Returns notes for the longest items above `aim`, and a count of the rest.
 fn longest(all: &mut [(usize, String)], aim: usize) -> Vec<String> {
     all.sort_by(|a, b| b.cmp(a));
     let count = all.iter().filter(|(lines, _)| *lines > aim).count();

@@ -1,7 +1,6 @@
-//! Reads source text line by line: headers, leftovers, tasks, machine paths.
+//! Checks source text for module comments, leftover debugging code, tasks and machine-specific paths.
 //!
-//! The words looked for are put together with `concat!`, so that this file passes
-//! its own check.
+//! The search words are built with `concat!`, so that this file passes its own check.
 
 use crate::{Finding, is_whole_word};
 
@@ -28,7 +27,7 @@ const MACHINE_FOLDERS: &[&str] = &[
 
 const TASK: &str = concat!("TO", "DO");
 
-/// Refuses a Rust file that does not open with its module's talk.
+/// Reports a Rust file that does not begin with a module comment.
 pub fn check_header(place: &str, text: &str) -> Option<Finding> {
     let opens = text
         .lines()
@@ -43,7 +42,7 @@ pub fn check_header(place: &str, text: &str) -> Option<Finding> {
     })
 }
 
-/// Refuses leftovers, and tasks that no issue tracks.
+/// Reports leftover debugging code, and tasks that cite no issue.
 pub fn check_leftovers(place: &str, text: &str) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (index, line) in text.lines().enumerate() {
@@ -70,7 +69,7 @@ pub fn check_leftovers(place: &str, text: &str) -> Vec<Finding> {
     findings
 }
 
-/// Whether no longer identifier ends at `at`.
+/// Returns whether `at` is the start of a word, and not the middle of an identifier.
 fn starts_word(line: &str, at: usize) -> bool {
     let before = line.get(..at).and_then(|text| text.chars().next_back());
     !before.is_some_and(|c| c.is_alphanumeric() || c == '_')
@@ -83,10 +82,9 @@ fn names_an_issue(rest: &str) -> bool {
         .is_some_and(|(digits, _)| !digits.is_empty() && digits.bytes().all(|b| b.is_ascii_digit()))
 }
 
-/// Refuses absolute paths that only one machine has.
+/// Reports absolute paths that exist on only one machine.
 ///
-/// A relative path may contain the same words (`a/work/b`); what counts is that the
-/// path starts with them.
+/// A relative path may contain the same words (`a/work/b`), so only the start of a path counts.
 pub fn check_machine_paths(place: &str, text: &str) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (index, line) in text.lines().enumerate() {
@@ -117,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rust_file_opens_with_its_talk() {
+    fn rust_file_without_a_module_comment_is_reported() {
         assert_eq!(check_header("x.rs", "//! Decides.\n"), None);
         assert!(check_header("x.rs", "// Decides.\n").is_some());
         assert!(check_header("x.rs", "use std::fmt;\n//! Late.\n").is_some());

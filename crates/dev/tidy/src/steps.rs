@@ -1,9 +1,7 @@
-//! The steps of the write and the read path carry one number everywhere.
+//! Compares the step numbers of the write and read paths in the code with those in ARCHITECTURE.md.
 //!
-//! In code a step is a comment that starts a line, `// W3 …` or `// R5 …`; in
-//! ARCHITECTURE.md it is the bare word. The two sets are compared and differences said;
-//! they do not fail the check, so that document and code can be written one after
-//! the other.
+//! In code, a step is a comment at the start of a line, such as `// W3 …`. In the document it is the bare word.
+//! Differences are only noted, so that code and document can be changed separately.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +10,7 @@ use crate::is_whole_word;
 /// The highest step of either path.
 const STEP_MAX: u32 = 8;
 
-/// Every step there is: `W1` to `W8`, `R1` to `R8`.
+/// Returns all steps: `W1` to `W8` and `R1` to `R8`.
 fn all() -> impl Iterator<Item = String> {
     ["W", "R"]
         .into_iter()
@@ -44,7 +42,7 @@ pub fn named_in_document(text: &str) -> BTreeSet<String> {
         .collect()
 }
 
-/// What the two do not share. Silent while either side has no steps at all.
+/// Returns a note for each step that only one side has, or none if either side has no steps.
 pub fn compare(
     in_code: &BTreeMap<String, Vec<String>>,
     in_document: &BTreeSet<String>,
@@ -95,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn differences_are_said_both_ways() {
+    fn step_differences_are_noted_in_both_directions() {
         let in_code = BTreeMap::from([
             ("W1".to_owned(), vec!["a.rs".to_owned()]),
             ("W2".to_owned(), vec!["a.rs".to_owned(), "b.rs".to_owned()]),

@@ -1,13 +1,13 @@
-//! The set-up asks bindgen's question about libclang a quarter of an hour before bindgen does, so
-//! the answers must be the same.
+//! The build script checks for libclang a quarter of an hour before bindgen needs it, so both must accept the same
+//! files.
 
 use std::path::Path;
 use std::process::Command;
 
-/// How a shared library of a 64-bit machine begins.
+/// The first bytes of a 64-bit shared library.
 const LIBRARY: &[u8] = b"\x7fELF\x02\x01\x01";
 
-/// Whether libclang is found by someone who has nothing but this file.
+/// Returns whether the script finds libclang in a directory that contains only this file.
 fn finds(file: &str, content: &[u8]) -> bool {
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("libclang-{file}"));
     let headers = folder.join("clang/14/include");
