@@ -660,7 +660,7 @@ impl<W: World> Running<W> {
                 let now = running.reader.now();
                 let took = now.since(asked);
                 running.reader.latencies().record(now, host, took);
-                running.reader.metrics().record_peer_latency(host, took);
+                running.reader.metrics().heard_peer(host, took);
             }
             running.on_input(input);
         };
