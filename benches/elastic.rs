@@ -145,15 +145,17 @@ fn clients(runtime: &Runtime, note: &mut impl FnMut(&str, String)) -> anyhow::Re
     };
     let most = connection.drive(IN_FLIGHT, up_to(100_000), &mut next)?;
     let rate = most.latencies.len() as f64 / most.elapsed.as_secs_f64() / 2.0;
-    let before = connection.storm(rate, 2 * ROUND, &mut next)?.latencies;
+    let before = connection
+        .drive_open_loop(rate, 2 * ROUND, &mut next)?
+        .latencies;
     let (mut meanwhile, mut due) = (before.clone(), 0);
     meanwhile.clear();
     let (_, serves) = thread::scope(|scope| {
         let grows = scope.spawn(|| grow(&mut cluster));
         while !grows.is_finished() {
-            let storm = connection.storm(rate, ROUND, &mut next)?;
-            meanwhile.add(storm.latencies)?;
-            due += storm.due;
+            let drive_open_loop = connection.drive_open_loop(rate, ROUND, &mut next)?;
+            meanwhile.add(drive_open_loop.latencies)?;
+            due += drive_open_loop.due;
         }
         grows.join().map_err(|_| anyhow!("a thread panicked"))?
     })?;

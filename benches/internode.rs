@@ -19,11 +19,11 @@ use quorate_internode::Certificate;
 use quorate_internode::Destination;
 use quorate_internode::Handler;
 use quorate_internode::Introduction;
+use quorate_internode::MessageHeader;
 use quorate_internode::PeerReply;
 use quorate_internode::PeerRequest;
 use quorate_internode::Peers;
 use quorate_internode::PeersConfig;
-use quorate_internode::Standing;
 use quorate_tls::Cores;
 use quorate_types::ClusterId;
 use quorate_types::Endpoint;
@@ -47,7 +47,7 @@ const MUTATION_BYTES: usize = 300;
 const TIME: Duration = Duration::from_millis(1_500);
 const TIMEOUT: Duration = Duration::from_secs(10);
 const CLUSTER: &str = "bench";
-const STANDING: Standing = Standing {
+const STANDING: MessageHeader = MessageHeader {
     epoch: Epoch(7),
     clock: WriteTimestamp::MIN,
 };
@@ -128,12 +128,18 @@ impl Handler for Acknowledging {
         ClusterId::NONE
     }
 
-    async fn handle(&self, _: HostId, _: Standing, _: Duration, request: PeerRequest) -> PeerReply {
+    async fn handle(
+        &self,
+        _: HostId,
+        _: MessageHeader,
+        _: Duration,
+        request: PeerRequest,
+    ) -> PeerReply {
         std::hint::black_box(request);
         PeerReply::Done
     }
 
-    fn standing(&self) -> Standing {
+    fn standing(&self) -> MessageHeader {
         STANDING
     }
 }

@@ -384,7 +384,7 @@ fn metrics(bench: &mut Bench) -> anyhow::Result<()> {
         answered(Operation::Write);
     })?;
     bench.measure("metrics: a read at QUORUM", || {
-        metrics.heard_peer(
+        metrics.record_peer_latency(
             black_box(HostId(Uuid::max())),
             black_box(Duration::from_micros(300)),
         );

@@ -188,7 +188,7 @@ impl Requests {
     fn pace(&mut self, (name, statement): &Named) -> anyhow::Result<u64> {
         let random = &mut self.random;
         let next = || statement.execute(values(name, random.below(ROWS)));
-        let seen = self.connection.storm(PER_SECOND, PACED, next)?;
+        let seen = self.connection.drive_open_loop(PER_SECOND, PACED, next)?;
         let answered = seen.in_time + seen.late;
         ensure!(
             answered == seen.due,

@@ -17,7 +17,7 @@ use quorate_benches::Table;
 use quorate_benches::cassandra::Cassandra;
 use quorate_benches::cpu;
 use quorate_benches::native::Connection;
-use quorate_benches::native::Storm;
+use quorate_benches::native::OpenLoopResult;
 use quorate_benches::native::until;
 use quorate_benches::nodes::Cluster;
 use quorate_benches::per_second;
@@ -367,7 +367,8 @@ fn on_a_slow_disk(both: Both, disk: &SlowDisk, time: Duration) -> anyhow::Result
         for server in &mut servers {
             // Two writers, one for each of two cores.
             let write = |mut connection: Connection, mut writer: Client, time| {
-                let written = connection.storm(SMALL_READS / 2.0, time, || writer.write(300));
+                let written =
+                    connection.drive_open_loop(SMALL_READS / 2.0, time, || writer.write(300));
                 Ok(written?.latencies.value_at_quantile(0.99) as f64 / 1e3)
             };
             let [reads, writes] = server.reads_beside(2, write, time)?;
@@ -421,7 +422,9 @@ impl Server {
     /// Returns the p99 latency of reads at a fixed rate, in milliseconds from their scheduled time.
     fn paced_reads(&mut self, time: Duration) -> anyhow::Result<f64> {
         let client = &mut self.client;
-        let seen = self.connection.storm(SMALL_READS, time, || client.read())?;
+        let seen = self
+            .connection
+            .drive_open_loop(SMALL_READS, time, || client.read())?;
         Ok(seen.latencies.value_at_quantile(0.99) as f64 / 1e3)
     }
 }
@@ -448,13 +451,15 @@ fn overload(servers: &mut [Server], time: Duration, charts: &Path) -> anyhow::Re
         for times in [1.0, 2.0, 4.0] {
             let client = &mut server.client;
             let next = || client.write(300);
-            let Storm {
+            let OpenLoopResult {
                 due,
                 in_time,
                 refused,
-                way_back,
+                recovery_time,
                 ..
-            } = server.connection.storm(capacity * times, time, next)?;
+            } = server
+                .connection
+                .drive_open_loop(capacity * times, time, next)?;
             let resident = cpu::resident_bytes(server.process)? >> 20;
             let rate = |count: u64| per_second(count, time);
             table.row([
@@ -464,7 +469,7 @@ fn overload(servers: &mut [Server], time: Duration, charts: &Path) -> anyhow::Re
                 rate(in_time),
                 rate(refused),
                 rate(due.saturating_sub(in_time + refused)),
-                way_back.as_millis().to_string(),
+                recovery_time.as_millis().to_string(),
                 resident.to_string(),
             ]);
             bars.push(Bar {

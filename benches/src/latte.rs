@@ -20,7 +20,7 @@ pub struct Latte {
 
 /// The result of a run.
 #[derive(Debug)]
-pub struct Driven {
+pub struct LatteResult {
     /// The number of completed requests.
     pub operations: u64,
     /// Wall time.
@@ -118,7 +118,7 @@ impl Latte {
         level: &str,
         in_flight: usize,
         time: Duration,
-    ) -> anyhow::Result<Driven> {
+    ) -> anyhow::Result<LatteResult> {
         let report = self.reports.path().join("report.json");
         let (report_name, in_flight) = (report.display().to_string(), in_flight.to_string());
         // Warm up with a separate run, before the CPU time is read.
@@ -156,7 +156,7 @@ impl Latte {
             let mut known = known.filter(|(percentile, _)| (**percentile - wanted).abs() < 1e-9);
             known.next().map(|(_, latency)| latency.value)
         };
-        Ok(Driven {
+        Ok(LatteResult {
             operations: result.request_count,
             elapsed: Duration::from_secs_f64(result.elapsed_time_s),
             server_cpu,

@@ -71,7 +71,7 @@ pub struct Seen {
 
 /// The result of an open-loop run, in which requests are sent at a fixed rate.
 #[derive(Debug)]
-pub struct Storm {
+pub struct OpenLoopResult {
     /// Latencies in microseconds from the scheduled send time. Rejected requests are excluded.
     pub latencies: Histogram<u64>,
     /// The number of scheduled requests.
@@ -83,7 +83,7 @@ pub struct Storm {
     /// Requests rejected as overloaded.
     pub refused: u64,
     /// The recovery time: from the last scheduled request to the last response.
-    pub way_back: Duration,
+    pub recovery_time: Duration,
 }
 
 impl Connection {
@@ -222,12 +222,12 @@ impl Connection {
     ///
     /// # Errors
     /// The socket fails, or a request fails with an error other than `Overloaded`.
-    pub fn storm(
+    pub fn drive_open_loop(
         &mut self,
         per_second: f64,
         time: Duration,
         mut next: impl FnMut() -> Request,
-    ) -> anyhow::Result<Storm> {
+    ) -> anyhow::Result<OpenLoopResult> {
         // Each stream's scheduled send time, in microseconds from the start. Zero marks a free stream.
         let streams: Vec<AtomicU64> = (0..STREAMS).map(|_| AtomicU64::new(0)).collect();
         let has_sent_all = AtomicBool::new(false);
@@ -238,13 +238,13 @@ impl Connection {
         let seen = thread::scope(|scope| {
             let (streams, has_sent_all) = (&streams, &has_sent_all);
             let answers = scope.spawn(move || {
-                let mut seen = Storm {
+                let mut seen = OpenLoopResult {
                     latencies: histogram()?,
                     due: 0,
                     in_time: 0,
                     late: 0,
                     refused: 0,
-                    way_back: Duration::ZERO,
+                    recovery_time: Duration::ZERO,
                 };
                 let is_over = || {
                     let is_open = |due: &AtomicU64| due.load(Ordering::Relaxed) != 0;
@@ -272,7 +272,7 @@ impl Connection {
                     if begun.elapsed() < time {
                         read?;
                     } else if read.is_ok() {
-                        seen.way_back = begun.elapsed().saturating_sub(time);
+                        seen.recovery_time = begun.elapsed().saturating_sub(time);
                     }
                 }
                 anyhow::Ok(seen)
@@ -299,7 +299,7 @@ impl Connection {
             }
             has_sent_all.store(true, Ordering::Release);
             match answers.join() {
-                Ok(seen) => seen.map(|seen| Storm { due: sent, ..seen }),
+                Ok(seen) => seen.map(|seen| OpenLoopResult { due: sent, ..seen }),
                 Err(_) => bail!("the reader panicked"),
             }
         })?;

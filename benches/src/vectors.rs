@@ -8,7 +8,7 @@ use quorate_frame::WireValue;
 use std::f32::consts::TAU;
 
 /// The number of dimensions of a point.
-pub const FREEDOMS: usize = 24;
+pub const POINT_DIMENSIONS: usize = 24;
 
 /// Embeds points as vectors. These weights spread each coordinate of a point over its own subset of the
 /// vector's dimensions.
@@ -16,12 +16,12 @@ pub const FREEDOMS: usize = 24;
 pub struct Space(Vec<f32>);
 
 impl Space {
-    /// Creates an embedding into `dimensions` dimensions, which must be at least [`FREEDOMS`].
+    /// Creates an embedding into `dimensions` dimensions, which must be at least [`POINT_DIMENSIONS`].
     pub fn new(dimensions: usize, random: &mut Random) -> Self {
         let mut weights = vec![0.0; dimensions];
-        for first in 0..FREEDOMS {
-            let spread = direction((first..dimensions).step_by(FREEDOMS).len(), random);
-            let share = weights.iter_mut().skip(first).step_by(FREEDOMS);
+        for first in 0..POINT_DIMENSIONS {
+            let spread = direction((first..dimensions).step_by(POINT_DIMENSIONS).len(), random);
+            let share = weights.iter_mut().skip(first).step_by(POINT_DIMENSIONS);
             share.zip(spread).for_each(|(weight, part)| *weight = part);
         }
         Self(weights)
@@ -39,7 +39,7 @@ impl Space {
 
 /// Returns a random point of length 1.
 pub fn point(random: &mut Random) -> Vec<f32> {
-    direction(FREEDOMS, random)
+    direction(POINT_DIMENSIONS, random)
 }
 
 /// Returns a uniformly distributed unit vector, by normalizing coordinates drawn from a normal

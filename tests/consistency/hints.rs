@@ -78,7 +78,7 @@ async fn stored_rows(cluster: &Cluster, number: u8) -> anyhow::Result<Vec<Vec<i6
     let cql = "SELECT user, count FROM shop.carts";
     let rows = cluster
         .direct(number)?
-        .every_row(cql, Consistency::One, 1_000)
+        .read_all_pages(cql, Consistency::One, 1_000)
         .await?;
     let number = |value: &quorate_client::proto::Value| match value.kind {
         Some(Kind::Integer(number)) => Some(number),

@@ -18,7 +18,7 @@ const HALF: &str = "SELECT user, item, count FROM shop.carts WHERE token(user) <
 
 async fn sorted(cluster: &Cluster, number: u8, cql: &str) -> anyhow::Result<Vec<String>> {
     let node = cluster.direct(number)?;
-    let rows = node.every_row(cql, Consistency::One, 1_000).await?;
+    let rows = node.read_all_pages(cql, Consistency::One, 1_000).await?;
     Ok(shown(&rows))
 }
 

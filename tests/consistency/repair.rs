@@ -55,7 +55,7 @@ fn a_replica_that_missed_writes_has_them_after_repair() -> anyhow::Result<()> {
             let select = "SELECT user FROM shop.carts";
             let rows = cluster
                 .direct(3)?
-                .every_row(select, Consistency::One, 1_000)
+                .read_all_pages(select, Consistency::One, 1_000)
                 .await?;
             ensure!(rows.len() == ROWS as usize, "{} rows", rows.len());
             Ok(())
@@ -134,7 +134,7 @@ fn deleted_rows_stay_deleted(deleted: i32) -> anyhow::Result<()> {
             let node = cluster.direct(3)?;
             // The scan reads every tombstone and may time out on a busy machine. The first successful result
             // is used.
-            let read = async || Ok(node.every_row(select, level, 1_000).await?.len());
+            let read = async || Ok(node.read_all_pages(select, level, 1_000).await?.len());
             until(select, Duration::from_mins(5), read).await
         };
         ensure!(back(Consistency::Quorum).await? == 0);

@@ -34,7 +34,7 @@ async fn set(node: &Direct, status: &str, ids: std::ops::Range<i32>) -> anyhow::
 
 async fn count(node: &Direct, rest: &str, level: Consistency) -> anyhow::Result<usize> {
     let select = format!("SELECT id FROM shop.by_status {rest}");
-    Ok(node.every_row(&select, level, 70).await?.len())
+    Ok(node.read_all_pages(&select, level, 70).await?.len())
 }
 
 #[test]
@@ -66,7 +66,7 @@ fn view_build_survives_crashes_and_reads_fail_until_it_completes() -> anyhow::Re
             let paid = count(&node, "WHERE status = 'paid'", Consistency::Quorum).await?;
             ensure!((open, paid) == (270, 50), "{open} open, {paid} paid");
             let built = "SELECT view_name FROM system.built_views";
-            ensure!(node.every_row(built, Consistency::One, 9).await?.len() == 1);
+            ensure!(node.read_all_pages(built, Consistency::One, 9).await?.len() == 1);
         }
         Ok(())
     })

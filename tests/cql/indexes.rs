@@ -334,7 +334,7 @@ fn ann_search_at_quorum_finds_nearest_rows_with_diverged_replicas() -> anyhow::R
                 "SELECT k FROM ks.t {condition} ORDER BY e ANN OF [0, 0] LIMIT 3 ALLOW FILTERING"
             );
             let node = cluster.direct(1)?;
-            let ask = async || Ok(node.every_row(&cql, level, 100).await?);
+            let ask = async || Ok(node.read_all_pages(&cql, level, 100).await?);
             let found = until(&cql, TIMEOUT, ask).await?.concat();
             let expected: Vec<Value> = expected.iter().map(|key| integer(*key)).collect();
             ensure!(found == expected, "{cql}: {found:?}");
@@ -375,7 +375,7 @@ fn large_static_values_beside_many_rows_do_not_stall_a_read() -> anyhow::Result<
                 Vec::new(),
             ),
         ] {
-            let ask = async || Ok(node.every_row(cql, level, 5_000).await?);
+            let ask = async || Ok(node.read_all_pages(cql, level, 5_000).await?);
             assert_eq!(until(cql, TIMEOUT, ask).await?.concat(), expected, "{cql}");
         }
         Ok(())

@@ -13,8 +13,8 @@
 use anyhow::Context;
 use anyhow::bail;
 use anyhow::ensure;
+use quorate_tests::CertificateDefect;
 use quorate_tests::Cluster;
-use quorate_tests::Flaw;
 use quorate_tests::SUPERUSER;
 use quorate_tests::SUPERUSER_PASSWORD;
 use quorate_tests::until;
@@ -128,7 +128,7 @@ pub(crate) fn pass_credentials(command: &mut Command, cluster: &Cluster) -> anyh
     let security = cluster.security()?;
     command
         .env("QTEST_AUTHORITY", security.authority())
-        .env("QTEST_STRANGER", security.strange_authority())
+        .env("QTEST_STRANGER", security.untrusted_ca_path())
         .env("QTEST_CERTIFICATE", security.certificate("client"))
         .env("QTEST_KEY", security.key("client"))
         .env("QTEST_USER", SUPERUSER)
@@ -215,10 +215,10 @@ async fn execute_command(cluster: &mut Cluster, request: &str) -> anyhow::Result
             cluster.settle().await?;
             wait_for_native_port(cluster, number).await
         }
-        ("reissue", Some("none")) => cluster.reissue(number, Flaw::None),
-        ("reissue", Some("expired")) => cluster.reissue(number, Flaw::Expired),
-        ("reissue", Some("misnamed")) => cluster.reissue(number, Flaw::Misnamed),
-        ("reissue", Some("strange")) => cluster.reissue(number, Flaw::Strange),
+        ("reissue", Some("none")) => cluster.reissue(number, CertificateDefect::None),
+        ("reissue", Some("expired")) => cluster.reissue(number, CertificateDefect::Expired),
+        ("reissue", Some("misnamed")) => cluster.reissue(number, CertificateDefect::Misnamed),
+        ("reissue", Some("strange")) => cluster.reissue(number, CertificateDefect::Untrusted),
         _ => bail!("nobody knows how to {request}"),
     }
 }

@@ -90,7 +90,7 @@ async fn restart_all(cluster: &mut Cluster) -> anyhow::Result<()> {
     let restarting = tokio::spawn(cluster.begin_admin(2, &["restart", "--rolling"])?);
     let mut started = 0;
     while !restarting.is_finished() {
-        started += cluster.start_ended()?;
+        started += cluster.restart_exited()?;
         sleep(Duration::from_millis(50)).await;
     }
     let output = restarting.await??;

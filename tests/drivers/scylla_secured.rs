@@ -7,7 +7,7 @@ use crate::clients::wait_for_native_port;
 use anyhow::Context;
 use anyhow::bail;
 use anyhow::ensure;
-use quorate_tests::Flaw;
+use quorate_tests::CertificateDefect;
 use quorate_tests::SUPERUSER;
 use quorate_tests::SUPERUSER_PASSWORD;
 use quorate_tests::Setup;
@@ -111,7 +111,7 @@ fn scylla_driver_connects_with_tls_and_password() -> anyhow::Result<()> {
         wait_for_native_port(cluster, NODES).await?;
         let host = host(cluster, 1)?;
         let security = cluster.security()?;
-        let (authority, untrusted) = (security.authority(), security.strange_authority());
+        let (authority, untrusted) = (security.authority(), security.untrusted_ca_path());
         let (authority, untrusted) = (Some(&*authority), Some(&*untrusted));
         let password = Some(SUPERUSER_PASSWORD);
 
@@ -131,7 +131,7 @@ fn scylla_driver_connects_with_tls_and_password() -> anyhow::Result<()> {
             ensure!(refused.contains(why), "{why}: {refused}");
             errors.push_str(&refused);
         }
-        cluster.reissue(1, Flaw::Misnamed)?;
+        cluster.reissue(1, CertificateDefect::Misnamed)?;
         until("the certificate is noticed", WITHIN, async || {
             let refused = refusal(&host, authority, password).await?;
             ensure!(refused.contains("not valid for name"), "{refused}");

@@ -10,8 +10,8 @@ use quorate_client::Client;
 use quorate_client::ClientError;
 use quorate_client::RequestError;
 use quorate_client::Tls;
+use quorate_tests::CertificateDefect;
 use quorate_tests::Cluster;
-use quorate_tests::Flaw;
 use quorate_tests::SUPERUSER;
 use quorate_tests::SUPERUSER_PASSWORD;
 use quorate_tests::Setup;
@@ -78,16 +78,16 @@ fn the_rust_driver_needs_tls_and_a_password() -> anyhow::Result<()> {
         let nobody = refusal(cluster, Access::default().tls(security.tls()?)).await?;
         ensure!(nobody.contains("log in"), "{nobody}");
 
-        let strange = Tls::new(std::fs::read(security.strange_authority())?);
+        let strange = Tls::new(std::fs::read(security.untrusted_ca_path())?);
         let strange = refusal(cluster, Access::default().tls(strange)).await?;
         ensure!(strange.contains("UnknownIssuer"), "{strange}");
         let plain = refusal(cluster, Access::default()).await?;
         ensure!(plain.contains("TLS is required on this port"), "{plain}");
 
         for (flaw, output_text) in [
-            (Flaw::Expired, "expired"),
-            (Flaw::Misnamed, "not valid for name"),
-            (Flaw::Strange, "UnknownIssuer"),
+            (CertificateDefect::Expired, "expired"),
+            (CertificateDefect::Misnamed, "not valid for name"),
+            (CertificateDefect::Untrusted, "UnknownIssuer"),
         ] {
             cluster.reissue(1, flaw)?;
             until("the certificate is noticed", WITHIN, async || {
@@ -256,7 +256,7 @@ fn new_cluster_with_authentication_requires_an_initial_superuser() -> anyhow::Re
     let setup = Setup::nodes(0).set("authentication=true");
     with_cluster(setup, async |cluster| {
         let number = cluster.add()?;
-        let status = cluster.wait_for_end(number, WITHIN).await?;
+        let status = cluster.wait_for_exit(number, WITHIN).await?;
         let log = cluster.log(number)?;
         ensure!(
             !status.success() && log.contains("initial_superuser"),

@@ -85,7 +85,7 @@ pub(crate) async fn until_used(
     let busy = "SELECT driver_name FROM system_views.clients WHERE request_count > 50 AND protocol_version > 2 ALLOW FILTERING";
     let node = cluster.direct(number)?;
     until("all use the node", Duration::from_mins(1), async || {
-        let rows = node.every_row(busy, Consistency::One, 100).await?;
+        let rows = node.read_all_pages(busy, Consistency::One, 100).await?;
         let names: BTreeSet<String> = rows.iter().map(|row| format!("{row:?}")).collect();
         ensure!(names.len() == drivers, "{names:?}");
         Ok(())

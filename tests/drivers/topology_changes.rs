@@ -67,7 +67,7 @@ fn drivers_of_three_languages_see_no_errors_while_nodes_join_and_leave() -> anyh
     let measured = std::env::var("QUORATE_MOVED_MB").ok();
     let megabytes = measured.as_deref().map_or(Ok(MOVED_MB), str::parse)?;
     let quiet = QUIET_PER_MB * u32::try_from(megabytes)?;
-    with_cluster(Setup::nodes(3).of_usual_size(), async |cluster| {
+    with_cluster(Setup::nodes(3).with_default_sizes(), async |cluster| {
         wait_for_native_port(cluster, 3).await?;
         fill(cluster, megabytes).await?;
         let mut all = Vec::new();

@@ -68,7 +68,7 @@ async fn parts(cluster: &Cluster) -> anyhow::Result<BTreeMap<i64, i32>> {
     use quorate_client::proto::value::Kind;
     let rows = cluster
         .direct(2)?
-        .every_row(
+        .read_all_pages(
             "SELECT batch_number FROM shop.parts",
             Consistency::One,
             1_000,

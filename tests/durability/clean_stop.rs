@@ -105,7 +105,7 @@ fn clean_shutdown_stores_hints_for_slow_replicas() -> anyhow::Result<()> {
         let late = "SELECT k FROM shop.log";
         let rows = cluster
             .direct(3)?
-            .every_row(late, Consistency::One, 1_000)
+            .read_all_pages(late, Consistency::One, 1_000)
             .await?;
         assert_eq!(rows.len(), 20);
         Ok(())

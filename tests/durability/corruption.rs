@@ -53,7 +53,7 @@ fn commit_log_corruption_prevents_startup_and_reports_its_offset() -> anyhow::Re
         std::fs::write(&path, &bytes)?;
 
         cluster.start(1)?;
-        let status = cluster.wait_for_end(1, Duration::from_secs(20)).await?;
+        let status = cluster.wait_for_exit(1, Duration::from_secs(20)).await?;
         assert!(!status.success(), "the node ended with {status}");
         let log = cluster.log(1)?;
         let (_, rest) = log
@@ -92,7 +92,7 @@ fn node_with_missing_table_files_refuses_to_start() -> anyhow::Result<()> {
         cluster.stop(1).await?;
         std::fs::remove_dir_all(cluster.data_directory(1)?.join("rocksdb"))?;
         cluster.start(1)?;
-        let status = cluster.wait_for_end(1, Duration::from_secs(20)).await?;
+        let status = cluster.wait_for_exit(1, Duration::from_secs(20)).await?;
         ensure!(!status.success() && cluster.log(1)?.contains("--replace"));
         Ok(())
     })

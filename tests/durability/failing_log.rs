@@ -63,7 +63,7 @@ fn node_exits_after_commit_log_failure_and_cluster_continues() -> anyhow::Result
         for key in 0..WRITES {
             write(&client, &insert, key).await?;
         }
-        let status = cluster.wait_for_end(3, Duration::from_secs(20)).await?;
+        let status = cluster.wait_for_exit(3, Duration::from_secs(20)).await?;
         ensure!(!status.success(), "it ended with {status}");
         let log = cluster.log(3)?;
         let last = log.lines().last().unwrap_or_default();
@@ -92,7 +92,7 @@ fn node_exits_after_commit_log_failure_and_cluster_continues() -> anyhow::Result
         cluster.kill(2)?;
         let held = cluster.direct(3)?;
         let held = held
-            .every_row("SELECT k FROM shop.log", Consistency::One, 100)
+            .read_all_pages("SELECT k FROM shop.log", Consistency::One, 100)
             .await?;
         assert_eq!(held.len(), usize::try_from(WRITES)?);
         Ok(())

@@ -51,7 +51,7 @@ async fn take_locks(cluster: &Cluster) -> anyhow::Result<()> {
 async fn count(cluster: &Cluster, number: u8, level: Consistency) -> anyhow::Result<usize> {
     let node = cluster.direct(number)?;
     Ok(node
-        .every_row("SELECT k FROM shop.locks", level, 1_000)
+        .read_all_pages("SELECT k FROM shop.locks", level, 1_000)
         .await?
         .len())
 }
@@ -248,7 +248,7 @@ fn a_clone_does_not_serve_beside_its_original() -> anyhow::Result<()> {
         let directory = format!("data_directory={}", copy.display());
         let as_node_3 = ["--set", &directory, "--set", "rack=rack3"];
         let clone = cluster.add_with(&as_node_3)?;
-        ensure!(!cluster.wait_for_end(clone, WITHIN).await?.success());
+        ensure!(!cluster.wait_for_exit(clone, WITHIN).await?.success());
         until_logged(cluster, clone, "is a copy of the node that is running").await?;
 
         // While the original is frozen, the clone cannot be told from a node that has moved.

@@ -47,7 +47,7 @@ fn a_truncated_table_stays_empty_through_replay_and_hints() -> anyhow::Result<()
         for number in 1..=3 {
             let rows = cluster
                 .direct(number)?
-                .every_row(SELECT, Consistency::All, 1_000)
+                .read_all_pages(SELECT, Consistency::All, 1_000)
                 .await?;
             ensure!(rows.len() == 10, "node {number} counts {} rows", rows.len());
         }
@@ -62,7 +62,7 @@ fn a_truncated_table_stays_empty_through_replay_and_hints() -> anyhow::Result<()
         cluster.start(3)?;
         cluster.settle().await?;
         let rows = cluster.direct(3)?;
-        let rows = rows.every_row(SELECT, Consistency::All, 1_000).await?;
+        let rows = rows.read_all_pages(SELECT, Consistency::All, 1_000).await?;
         ensure!(rows.len() == 5, "node 3 counts {} rows", rows.len());
 
         cluster.kill(2)?;

@@ -271,7 +271,7 @@ fn one_full_replica_fails_no_request_and_catches_up() -> anyhow::Result<()> {
         cluster.kill(2)?;
         cluster.kill(3)?;
         let held = full
-            .every_row("SELECT k FROM shop.log", Consistency::One, 1_000)
+            .read_all_pages("SELECT k FROM shop.log", Consistency::One, 1_000)
             .await?;
         ensure!(held.len() == 100, "{}", held.len());
         Ok(())

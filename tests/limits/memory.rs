@@ -119,7 +119,7 @@ mod real_time {
         let lasts =
             Duration::from_secs(seconds.map_or(Ok(LOAD_SECONDS), |seconds| seconds.parse())?);
         let setup = Setup::nodes(3)
-            .of_usual_size()
+            .with_default_sizes()
             .in_memory(512 << 20)
             .production_timing();
         with_cluster(setup, async |cluster| {

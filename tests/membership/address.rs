@@ -72,7 +72,7 @@ fn node_keeps_its_host_id_after_an_address_change() -> anyhow::Result<()> {
         let select = "SELECT * FROM shop.carts";
         let rows = cluster
             .direct(3)?
-            .every_row(select, Consistency::One, 10)
+            .read_all_pages(select, Consistency::One, 10)
             .await?;
         assert_eq!(rows.len(), 3);
         Ok(())

@@ -36,7 +36,7 @@ async fn count(cluster: &Cluster, number: u8, level: Consistency) -> anyhow::Res
     let select = "SELECT * FROM shop.carts";
     Ok(cluster
         .direct(number)?
-        .every_row(select, level, 100)
+        .read_all_pages(select, level, 100)
         .await?
         .len())
 }
@@ -68,7 +68,7 @@ fn seed_that_lost_its_disk_does_not_create_a_second_cluster() -> anyhow::Result<
 
         cluster.start(2)?;
         cluster.start(3)?;
-        let status = cluster.wait_for_end(1, WITHIN).await?;
+        let status = cluster.wait_for_exit(1, WITHIN).await?;
         ensure!(!status.success(), "it ended with {status}");
         wait_for_log(cluster, 1, "start it with the data directory of that node").await?;
         // The other nodes are unaffected, and load their metadata log on every start.
@@ -148,7 +148,7 @@ async fn corrupt_and_renew(cluster: &mut Cluster, number: u8) -> anyhow::Result<
     let log = find(&cluster.data_directory(number)?, "metadata-log")?;
     std::fs::write(log, "damaged")?;
     cluster.start(number)?;
-    let status = cluster.wait_for_end(number, WITHIN).await?;
+    let status = cluster.wait_for_exit(number, WITHIN).await?;
     ensure!(!status.success(), "it ended with {status}");
     wait_for_log(cluster, number, "--renew-metadata").await?;
     cluster.start_with(number, &["--renew-metadata"])?;

@@ -3,8 +3,8 @@
 use anyhow::Context;
 use anyhow::ensure;
 use quorate_client::Client;
+use quorate_tests::CertificateDefect;
 use quorate_tests::Cluster;
-use quorate_tests::Flaw;
 use quorate_tests::Setup;
 use quorate_tests::until;
 use quorate_tests::with_cluster;
@@ -43,16 +43,16 @@ fn node_with_an_invalid_certificate_is_rejected() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(2).secured(), async |cluster| {
         shop(&cluster.client().await?).await?;
         for (flaw, output) in [
-            (Flaw::Strange, "UnknownIssuer"),
-            (Flaw::Expired, "expired"),
-            (Flaw::Misnamed, "not valid for name"),
+            (CertificateDefect::Untrusted, "UnknownIssuer"),
+            (CertificateDefect::Expired, "expired"),
+            (CertificateDefect::Misnamed, "not valid for name"),
         ] {
             cluster.stop(2).await?;
             cluster.reissue(2, flaw)?;
             cluster.start(2)?;
             // The peer rejects the certificate, also if it is valid but names another host.
             logged(cluster, 1, &["failed to connect to a peer", "TLS", output]).await?;
-            if flaw != Flaw::Misnamed {
+            if flaw != CertificateDefect::Misnamed {
                 logged(cluster, 1, &["rejected a connection", output]).await?;
             }
             let seen = cluster.direct(1)?.status().await?;
@@ -60,7 +60,7 @@ fn node_with_an_invalid_certificate_is_rejected() -> anyhow::Result<()> {
             let other = seen.nodes.iter().find(|node| node.address == host);
             ensure!(other.is_some_and(|node| !node.up), "it came in: {seen:?}");
             // A valid certificate takes effect without a restart.
-            cluster.reissue(2, Flaw::None)?;
+            cluster.reissue(2, CertificateDefect::None)?;
             cluster
                 .settle()
                 .await
@@ -97,7 +97,7 @@ fn certificates_change_under_load_and_no_request_fails() -> anyhow::Result<()> {
         ));
         for _ in 0..5 {
             for number in 1..=3 {
-                cluster.reissue(number, Flaw::None)?;
+                cluster.reissue(number, CertificateDefect::None)?;
             }
             let before = written.load(Ordering::Relaxed);
             until("the load goes on", WITHIN, async || {
@@ -123,7 +123,7 @@ fn certificates_change_under_load_and_no_request_fails() -> anyhow::Result<()> {
 #[test]
 fn sighup_reloads_certificates_and_does_not_stop_the_node() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(1).secured(), async |cluster| {
-        cluster.reissue(1, Flaw::None)?;
+        cluster.reissue(1, CertificateDefect::None)?;
         cluster.hang_up(1)?;
         logged(cluster, 1, &["received SIGHUP"]).await?;
         logged(cluster, 1, &["reloaded the TLS certificates"]).await?;

@@ -30,7 +30,7 @@ fn node_with_data_of_another_cluster_refuses_to_start() -> anyhow::Result<()> {
         cluster.stop(1).await?;
         cluster.set(1, "cluster_name=other")?;
         cluster.start(1)?;
-        let status = cluster.wait_for_end(1, Duration::from_secs(20)).await?;
+        let status = cluster.wait_for_exit(1, Duration::from_secs(20)).await?;
         assert!(!status.success(), "the node ended with {status}");
         let log = cluster.log(1)?;
         for part in ["'other'", "'quorate'"] {
@@ -43,7 +43,7 @@ fn node_with_data_of_another_cluster_refuses_to_start() -> anyhow::Result<()> {
 #[test]
 #[ignore = "release tier: process"]
 fn a_node_joins_although_a_row_exceeds_64_mib() -> anyhow::Result<()> {
-    let setup = Setup::nodes(1).of_usual_size();
+    let setup = Setup::nodes(1).with_default_sizes();
     with_cluster(setup, async |cluster| {
         let (client, node) = (cluster.client().await?, cluster.direct(1)?);
         for statement in [

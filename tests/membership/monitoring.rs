@@ -6,8 +6,8 @@ use anyhow::ensure;
 use quorate_client::proto::Consistency;
 use quorate_node::metrics::catalogue::ALERTS;
 use quorate_node::metrics::catalogue::CATALOGUE;
+use quorate_tests::CertificateDefect;
 use quorate_tests::Cluster;
-use quorate_tests::Flaw;
 use quorate_tests::SUPERUSER;
 use quorate_tests::SUPERUSER_PASSWORD;
 use quorate_tests::Setup;
@@ -263,7 +263,7 @@ fn every_dashboard_panel_has_data() -> anyhow::Result<()> {
             // node.
             cluster.stop(1).await?;
             let security = cluster.security()?;
-            security.issue("old", &cluster.host(1), Flaw::Expired)?;
+            security.issue("old", &cluster.host(1), CertificateDefect::Expired)?;
             for (setting, file) in [
                 ("certificate", security.certificate("old")),
                 ("key", security.key("old")),
@@ -320,7 +320,7 @@ fn read_repair_metric_counts_rows_sent_to_a_stale_replica() -> anyhow::Result<()
             until(series, MINUTE, async || {
                 cluster
                     .direct(1)?
-                    .every_row("SELECT * FROM shop.log", Consistency::All, 1_000)
+                    .read_all_pages("SELECT * FROM shop.log", Consistency::All, 1_000)
                     .await?;
                 ensure!(cluster.metric(1, series).await? >= written as f64 / 2.0);
                 Ok(())

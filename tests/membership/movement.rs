@@ -26,7 +26,7 @@ async fn host_id(cluster: &Cluster, number: u8) -> anyhow::Result<String> {
 /// Returns the number of rows read through a node at QUORUM.
 async fn count(cluster: &Cluster, number: u8) -> anyhow::Result<usize> {
     let node = cluster.direct(number)?;
-    let rows = node.every_row("SELECT k FROM shop.log", Consistency::Quorum, 500);
+    let rows = node.read_all_pages("SELECT k FROM shop.log", Consistency::Quorum, 500);
     Ok(rows.await?.len())
 }
 
@@ -208,7 +208,7 @@ fn streaming_resumes_after_node_crashes() -> anyhow::Result<()> {
             ensure!(count(cluster, number).await? == written, "node {number}");
         }
         let scans = cluster.direct(new)?;
-        let scans = scans.every_row("SELECT k FROM shop.scans", Consistency::All, 50);
+        let scans = scans.read_all_pages("SELECT k FROM shop.scans", Consistency::All, 50);
         ensure!(scans.await?.len() == 200, "some scans are gone");
         Ok(())
     })
@@ -261,7 +261,7 @@ fn adding_and_removing_a_datacenter_keeps_every_row() -> anyhow::Result<()> {
         replicate("'dc1': 3, 'east': 2").await?;
         // LOCAL_QUORUM reads only the replicas in the new datacenter.
         let rows = cluster.direct(far[0])?;
-        let rows = rows.every_row("SELECT k FROM shop.log", Consistency::LocalQuorum, 500);
+        let rows = rows.read_all_pages("SELECT k FROM shop.log", Consistency::LocalQuorum, 500);
         ensure!(rows.await?.len() > 400);
         replicate("'dc1': 3").await?;
         for number in far {
@@ -375,7 +375,7 @@ fn dead_metadata_replica_is_replaced_and_removal_restores_replication() -> anyho
         let output = cluster.admin(1, &["repair"]).await?;
         ensure!(output.contains(" 0 partitions"), "{output}");
         let node = cluster.direct(1)?;
-        let rows = node.every_row("SELECT k FROM shop.log", Consistency::Three, 500);
+        let rows = node.read_all_pages("SELECT k FROM shop.log", Consistency::Three, 500);
         ensure!(rows.await?.len() == written);
         Ok(())
     })

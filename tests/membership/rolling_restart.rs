@@ -39,7 +39,7 @@ fn stopping_node_is_not_ready_but_serves_during_the_stop_delay() -> anyhow::Resu
             })
             .await?;
             let load = Load::begin(cluster).await?;
-            cluster.tell_to_stop(2)?;
+            cluster.send_sigterm(2)?;
             until("it is ready no more", minute, async || {
                 let (status, _) = ready(cluster).await?;
                 ensure!(status == 503);
@@ -68,7 +68,7 @@ fn admin_rolling_restart_restarts_every_node() -> anyhow::Result<()> {
         let restarting = tokio::spawn(restarting);
         let mut started = 0;
         while !restarting.is_finished() {
-            started += cluster.start_ended()?;
+            started += cluster.restart_exited()?;
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
         let output = restarting.await??;

@@ -22,7 +22,7 @@ async fn host_id(cluster: &Cluster, number: u8) -> anyhow::Result<String> {
 
 async fn is_refused(cluster: &mut Cluster, number: u8, why: &str) -> anyhow::Result<()> {
     cluster.start(number)?;
-    ensure!(!cluster.wait_for_end(number, MINUTE).await?.success());
+    ensure!(!cluster.wait_for_exit(number, MINUTE).await?.success());
     ensure!(cluster.log(number)?.contains(why));
     Ok(())
 }
@@ -42,7 +42,7 @@ fn replace_same_name_erases_a_node_that_left_but_not_one_removed_as_dead() -> an
             let second_process = cluster.add_with(&["--set", &data_directory])?;
             ensure!(
                 !cluster
-                    .wait_for_end(second_process, MINUTE)
+                    .wait_for_exit(second_process, MINUTE)
                     .await?
                     .success()
             );

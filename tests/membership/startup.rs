@@ -69,7 +69,7 @@ fn node_refuses_to_start_in_another_datacenter() -> anyhow::Result<()> {
     with_cluster(Setup::nodes(1), async |cluster| {
         cluster.stop(1).await?;
         cluster.start_with(1, &["--set", "datacenter=elsewhere"])?;
-        let ended = cluster.wait_for_end(1, WITHIN).await?;
+        let ended = cluster.wait_for_exit(1, WITHIN).await?;
         ensure!(!ended.success(), "it ended with {ended}");
         let log = cluster.log(1)?;
         ensure!(log.contains("joined in datacenter 'dc1'"), "{log}");

@@ -118,7 +118,7 @@ mod real_time {
             let versions = "SELECT schema_version FROM system.peers";
             let versions = cluster
                 .direct(1)?
-                .every_row(versions, Consistency::One, 10)
+                .read_all_pages(versions, Consistency::One, 10)
                 .await?;
             ensure!(
                 versions.len() == 2 && versions.first() == versions.last(),

@@ -68,7 +68,7 @@ async fn finalize(cluster: &mut Cluster, old: PathBuf) -> anyhow::Result<()> {
     cluster.stop(2).await?;
     cluster.install(2, Some(old))?;
     cluster.start(2)?;
-    ensure!(!cluster.wait_for_end(2, MINUTE).await?.success());
+    ensure!(!cluster.wait_for_exit(2, MINUTE).await?.success());
     cluster.install(2, None)?;
     cluster.start(2)?;
     cluster.settle().await

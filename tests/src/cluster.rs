@@ -3,8 +3,8 @@
 //! [`Setup`] describes the cluster and [`with_cluster`] runs a test on it. [`Cluster`] starts, stops, kills
 //! and pauses nodes, and connects clients to them.
 
+use crate::CertificateDefect;
 use crate::Direct;
-use crate::Flaw;
 use crate::SUPERUSER;
 use crate::SUPERUSER_PASSWORD;
 use crate::Security;
@@ -99,7 +99,7 @@ impl Setup {
 
     /// Uses the default sizes of the write buffers, cache and commit log, for tests with gigabytes of data.
     #[must_use]
-    pub const fn of_usual_size(mut self) -> Self {
+    pub const fn with_default_sizes(mut self) -> Self {
         self.sizes = &[];
         self
     }
@@ -387,7 +387,7 @@ impl Cluster {
     ///
     /// # Errors
     /// If a node exited with a failure.
-    pub fn start_ended(&mut self) -> anyhow::Result<usize> {
+    pub fn restart_exited(&mut self) -> anyhow::Result<usize> {
         let mut started = 0;
         for node in &mut self.nodes {
             if let Some(status) = node.ended()? {
@@ -446,7 +446,7 @@ impl Cluster {
     ///
     /// # Errors
     /// If the node is not running.
-    pub fn tell_to_stop(&self, number: u8) -> anyhow::Result<()> {
+    pub fn send_sigterm(&self, number: u8) -> anyhow::Result<()> {
         self.node(number)?.signal("TERM")
     }
 
@@ -456,7 +456,7 @@ impl Cluster {
     /// If the node does not exit in time, or exits with a failure.
     pub async fn stop(&mut self, number: u8) -> anyhow::Result<()> {
         self.node(number)?.signal("TERM")?;
-        let status = self.wait_for_end(number, STOP_TIMEOUT).await?;
+        let status = self.wait_for_exit(number, STOP_TIMEOUT).await?;
         ensure!(
             status.success(),
             "node {number} ended with {status} when it was told to stop"
@@ -468,7 +468,7 @@ impl Cluster {
     ///
     /// # Errors
     /// If the node is still running after `within`.
-    pub async fn wait_for_end(
+    pub async fn wait_for_exit(
         &mut self,
         number: u8,
         within: Duration,
@@ -618,7 +618,7 @@ impl Cluster {
     ///
     /// # Errors
     /// If the cluster does not use TLS, or the node does not exist.
-    pub fn reissue(&self, number: u8, flaw: Flaw) -> anyhow::Result<()> {
+    pub fn reissue(&self, number: u8, flaw: CertificateDefect) -> anyhow::Result<()> {
         let host = &self.node(number)?.host;
         self.security()?.issue(host, host, flaw)
     }

@@ -156,7 +156,7 @@ impl Direct {
     ///
     /// # Errors
     /// [`Refusal`].
-    pub async fn every_row(
+    pub async fn read_all_pages(
         &self,
         cql: &str,
         level: proto::Consistency,

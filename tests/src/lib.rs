@@ -39,6 +39,6 @@ pub use process::skipped;
 pub use quorate_client::proto;
 pub use random::Random;
 pub use releases::old_release;
-pub use security::Flaw;
+pub use security::CertificateDefect;
 pub use security::Security;
 pub use wait::until;

@@ -19,7 +19,7 @@ use std::path::PathBuf;
 
 /// A deliberate defect in a certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Flaw {
+pub enum CertificateDefect {
     /// The certificate is valid.
     None,
     /// The certificate expired in 2001.
@@ -27,7 +27,7 @@ pub enum Flaw {
     /// The certificate names another host.
     Misnamed,
     /// The certificate is signed by an untrusted CA.
-    Strange,
+    Untrusted,
     /// The certificate is valid only for client authentication.
     ForClients,
 }
@@ -64,10 +64,10 @@ impl Security {
         };
         std::fs::write(security.authority(), security.authority.pem())?;
         std::fs::write(
-            security.strange_authority(),
+            security.untrusted_ca_path(),
             security.untrusted_authority.pem(),
         )?;
-        security.issue("client", "client.example", Flaw::None)?;
+        security.issue("client", "client.example", CertificateDefect::None)?;
         Ok(security)
     }
 
@@ -77,7 +77,7 @@ impl Security {
     }
 
     /// Returns the path of the untrusted CA's certificate.
-    pub fn strange_authority(&self) -> PathBuf {
+    pub fn untrusted_ca_path(&self) -> PathBuf {
         self.directory.join("stranger.pem")
     }
 
@@ -92,8 +92,8 @@ impl Security {
     }
 
     /// Issues a certificate for `host` under the name `file`, replacing any existing one.
-    pub fn issue(&self, file: &str, host: &str, flaw: Flaw) -> anyhow::Result<()> {
-        let host = if flaw == Flaw::Misnamed {
+    pub fn issue(&self, file: &str, host: &str, flaw: CertificateDefect) -> anyhow::Result<()> {
+        let host = if flaw == CertificateDefect::Misnamed {
             "elsewhere.example"
         } else {
             host
@@ -101,15 +101,15 @@ impl Security {
         let mut params = CertificateParams::new([host.to_owned()])?;
         params.distinguished_name.push(DnType::CommonName, host);
         params.use_authority_key_identifier_extension = true;
-        if flaw == Flaw::ForClients {
+        if flaw == CertificateDefect::ForClients {
             params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
         }
-        if flaw == Flaw::Expired {
+        if flaw == CertificateDefect::Expired {
             params.not_before = date_time_ymd(2000, 1, 1);
             params.not_after = date_time_ymd(2001, 1, 1);
         }
         let key = KeyPair::generate()?;
-        let issuer = if flaw == Flaw::Strange {
+        let issuer = if flaw == CertificateDefect::Untrusted {
             &self.untrusted_authority
         } else {
             &self.authority
@@ -121,7 +121,7 @@ impl Security {
 
     /// Issues a certificate for a node, and returns the settings that enable client and internode TLS.
     pub(crate) fn settings(&self, host: &str) -> anyhow::Result<Vec<String>> {
-        self.issue(host, host, Flaw::None)?;
+        self.issue(host, host, CertificateDefect::None)?;
         let certificate = self.certificate(host).display().to_string();
         let key = self.key(host).display().to_string();
         let authority = self.authority().display().to_string();

@@ -3,14 +3,14 @@
 use anyhow::ensure;
 use quorate_internode::CallError;
 use quorate_internode::Destination;
+use quorate_internode::MessageHeader;
 use quorate_internode::PeerReply;
 use quorate_internode::PeerRequest;
 use quorate_internode::Peers;
 use quorate_internode::PeersConfig;
 use quorate_internode::Secret;
-use quorate_internode::Standing;
+use quorate_tests::CertificateDefect;
 use quorate_tests::Cluster;
-use quorate_tests::Flaw;
 use quorate_tests::Setup;
 use quorate_tests::with_cluster;
 use quorate_tls::Identity;
@@ -45,7 +45,7 @@ async fn request_metadata_snapshot(
         host: None,
         cluster: ClusterId::NONE,
     };
-    let standing = Standing {
+    let standing = MessageHeader {
         epoch: Epoch::NONE,
         clock: WriteTimestamp::saturating(0),
     };
@@ -71,7 +71,7 @@ fn internode_requests_require_the_shared_secret() -> anyhow::Result<()> {
         );
         // The secret appears neither in the settings table nor in the log.
         let node = cluster.direct(1)?;
-        let settings = node.every_row(
+        let settings = node.read_all_pages(
             "SELECT * FROM system_views.settings",
             quorate_client::proto::Consistency::One,
             1_000,
@@ -94,8 +94,8 @@ fn client_certificate_is_rejected_on_the_internode_port() -> anyhow::Result<()> 
             };
             Identity::load(files, &["h2"])
         };
-        security.issue("reader", "127.0.0.1", Flaw::ForClients)?;
-        security.issue("node", "127.0.0.1", Flaw::None)?;
+        security.issue("reader", "127.0.0.1", CertificateDefect::ForClients)?;
+        security.issue("node", "127.0.0.1", CertificateDefect::None)?;
         // All three are from the trusted CA: a client-only certificate, one for another host, and a node's.
         for name in ["reader", "client"] {
             let answer = request_metadata_snapshot(cluster, None, Some(identity(name)?)).await?;

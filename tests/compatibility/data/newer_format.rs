@@ -36,7 +36,7 @@ async fn expect_refusal(cluster: &mut Cluster, level: u8) -> anyhow::Result<()> 
     let before = contents(&directory);
     for flags in [[].as_slice(), &["--renew-metadata"]] {
         cluster.start_with(1, flags)?;
-        ensure!(!cluster.wait_for_end(1, TIMEOUT).await?.success());
+        ensure!(!cluster.wait_for_exit(1, TIMEOUT).await?.success());
         let log = cluster.log(1)?;
         ensure!(log.contains(&format!("newer format (level {level})")), log);
         let way_out = format!("start this node with a release of level {level} or later");

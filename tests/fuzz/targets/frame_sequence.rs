@@ -13,7 +13,7 @@ libfuzzer_sys::fuzz_mutator!(|data: &mut [u8], size: usize, max_size: usize, see
     if !seed.is_multiple_of(4)
         && let Some(mutated) = data.get_mut(..size)
     {
-        quorate_frame::fuzz::mend_checksums(mutated);
+        quorate_frame::fuzz::fix_checksums(mutated);
     }
     size
 });

@@ -29,7 +29,7 @@ pub use context::config::InitialSuperuser;
 pub use context::config::NodeConfig;
 pub use context::liveness::Liveness;
 pub use context::world::World;
-pub use membership::departure::may_start_anew;
+pub use membership::departure::may_erase_data_directory;
 pub use membership::metadata_log::CommitError;
 pub use membership::metadata_log::NewerFormat;
 pub use membership::metadata_log::Renewal;

@@ -264,7 +264,7 @@ impl Metrics {
     }
 
     /// Samples the latency of a peer's reply to a read.
-    pub fn heard_peer(&self, host: HostId, took: Duration) {
+    pub fn record_peer_latency(&self, host: HostId, took: Duration) {
         thread_local!(static HEARD: Cell<u64> = const { Cell::new(0) });
         if !HEARD.replace(HEARD.get() + 1).is_multiple_of(PEERS_SAMPLED) {
             return;

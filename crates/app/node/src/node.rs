@@ -70,9 +70,9 @@ use quorate_gossip::Verdict;
 use quorate_internode::Certificate;
 use quorate_internode::Handler;
 use quorate_internode::Introduction;
+use quorate_internode::MessageHeader;
 use quorate_internode::PeerReply;
 use quorate_internode::PeerRequest;
-use quorate_internode::Standing;
 use quorate_request::Batch;
 use quorate_request::Connected;
 use quorate_request::Execute;
@@ -425,8 +425,8 @@ impl<W: World> Node<W> {
 
     /// Announces that this node is about to stop. Peers notify their drivers, and the readiness check fails.
     /// Requests that still arrive are served.
-    pub fn announce_end(&self) {
-        self.0.readiness_probe.announce_end();
+    pub fn announce_shutdown(&self) {
+        self.0.readiness_probe.announce_shutdown();
     }
 
     /// Repairs all replicas of these tables for as long as the stream is polled. Returns the number of ranges
@@ -585,8 +585,8 @@ impl<W: World> Node<W> {
     }
 
     /// Sets the seeds that are other names of this node, for use while it looks for its cluster.
-    pub fn is_also_called(&self, own_names: Vec<Endpoint>) {
-        self.0.startup.is_also_called(own_names);
+    pub fn set_seed_aliases(&self, own_names: Vec<Endpoint>) {
+        self.0.startup.set_seed_aliases(own_names);
     }
 
     /// Creates or joins the cluster if necessary, and starts the background jobs. The node serves clients
@@ -652,8 +652,8 @@ impl<W: World> Frontend for Node<W> {
         self.0.executor.authenticate(name, password, from)
     }
 
-    fn note_connection(&self, connection: Weak<dyn Connected>) {
-        self.0.executor.note_connection(connection);
+    fn track_connection(&self, connection: Weak<dyn Connected>) {
+        self.0.executor.track_connection(connection);
     }
 
     fn metadata(&self) -> Arc<Metadata> {
@@ -689,7 +689,7 @@ impl<W: World> Handler for Node<W> {
     fn handle(
         &self,
         from: HostId,
-        standing: Standing,
+        standing: MessageHeader,
         timeout: Duration,
         request: PeerRequest,
     ) -> impl Future<Output = PeerReply> + Send {
@@ -704,7 +704,7 @@ impl<W: World> Handler for Node<W> {
         self.0.peer_handler.cluster()
     }
 
-    fn standing(&self) -> Standing {
+    fn standing(&self) -> MessageHeader {
         self.0.context.standing()
     }
 }

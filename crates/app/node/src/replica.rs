@@ -20,10 +20,10 @@ use quorate_data::EncodedMutation;
 use quorate_data::Mutation;
 use quorate_data::ReadCommand;
 use quorate_data::counter::may_delete;
-use quorate_data::register::fates_in;
+use quorate_data::register::outcomes_in;
+use quorate_engine::DiskAdmission;
 use quorate_engine::Engine;
 use quorate_engine::EngineError;
-use quorate_engine::Room;
 use quorate_internode::PeerReply;
 use quorate_internode::PeerRequest;
 use quorate_types::Deadline;
@@ -139,8 +139,8 @@ impl<W: World> LocalReplica<W> {
         };
         let replica = self.clone();
         let room = match access {
-            Access::Read => Room::Repairs,
-            Access::Write => Room::Everything,
+            Access::Read => DiskAdmission::Repairs,
+            Access::Write => DiskAdmission::Everything,
         };
         self.apply_here_then(mutation, room, move |applied| {
             on_complete(match applied {
@@ -195,10 +195,14 @@ impl<W: World> LocalReplica<W> {
     }
 
     /// Checks that the disk has space for this class of write. A mutation that only deletes needs less.
-    fn check_disk_space(&self, mutation: &Mutation, wanted: Room) -> Result<(), EngineError> {
+    fn check_disk_space(
+        &self,
+        mutation: &Mutation,
+        wanted: DiskAdmission,
+    ) -> Result<(), EngineError> {
         let room = self.engine().room();
         let wanted = if room < wanted && mutation.only_deletes() {
-            Room::Deletions
+            DiskAdmission::Deletions
         } else {
             wanted
         };
@@ -213,7 +217,7 @@ impl<W: World> LocalReplica<W> {
     ) -> impl Future<Output = Result<(), EngineError>> + Send + 'static {
         let (reply_tx, reply_rx) = oneshot::channel();
         // The caller may have been dropped.
-        self.apply_here_then(mutation, Room::Everything, |applied| {
+        self.apply_here_then(mutation, DiskAdmission::Everything, |applied| {
             drop(reply_tx.send(applied));
         });
         async move { reply_rx.await.unwrap_or(Err(EngineError::Closed)) }
@@ -223,15 +227,15 @@ impl<W: World> LocalReplica<W> {
     pub(crate) fn apply_here_then(
         &self,
         mutation: EncodedMutation,
-        room: Room,
+        room: DiskAdmission,
         on_complete: impl FnOnce(Result<(), EngineError>) + Send + 'static,
     ) {
         if let Err(full) = self.check_disk_space(&mutation, room) {
             return on_complete(Err(full));
         }
-        if mutation.has_register() {
-            let (replica, fates) = (self.clone(), fates_in(&mutation));
-            return self.world().apply_then(mutation, move |applied| {
+        if mutation.has_paxos_state() {
+            let (replica, fates) = (self.clone(), outcomes_in(&mutation));
+            return self.world().apply_with_callback(mutation, move |applied| {
                 if applied.is_ok() {
                     replica.inner().registers.note(&replica, fates);
                 }
@@ -241,10 +245,10 @@ impl<W: World> LocalReplica<W> {
         let metadata = self.current_metadata();
         let table = metadata.table_by_id(mutation.table);
         if table.is_some_and(|table| !table.is_counter()) || !may_delete(&mutation) {
-            return self.world().apply_then(mutation, on_complete);
+            return self.world().apply_with_callback(mutation, on_complete);
         }
         let replica = self.clone();
-        self.world().apply_then(mutation, move |applied| {
+        self.world().apply_with_callback(mutation, move |applied| {
             replica.inner().counter_listener.rows_deleted();
             on_complete(applied);
         });

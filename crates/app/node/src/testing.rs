@@ -41,8 +41,8 @@ use quorate_internode::Answered;
 use quorate_internode::CallError;
 use quorate_internode::Destination;
 use quorate_internode::Handler;
+use quorate_internode::MessageHeader;
 use quorate_internode::PeerRequest;
-use quorate_internode::Standing;
 use quorate_query::Plan;
 use quorate_request::Execute;
 use quorate_request::Frontend;
@@ -347,7 +347,7 @@ impl TestCluster {
     fn ask(
         &self,
         called: Node<TestWorld>,
-        (from, standing, timeout, request): (HostId, Standing, Duration, PeerRequest),
+        (from, standing, timeout, request): (HostId, MessageHeader, Duration, PeerRequest),
         tell: oneshot::Sender<Answered>,
     ) {
         let delay = self.sleep(*lock(&self.0.latency));
@@ -462,7 +462,7 @@ impl World for TestWorld {
     fn call(
         &self,
         to: Destination,
-        standing: Standing,
+        standing: MessageHeader,
         timeout: Duration,
         request: PeerRequest,
     ) -> impl Future<Output = Result<Answered, CallError>> + Send + 'static {
@@ -487,7 +487,7 @@ impl World for TestWorld {
         }
     }
 
-    fn send(&self, _: &Destination, _: Standing, _: PeerRequest) {}
+    fn send(&self, _: &Destination, _: MessageHeader, _: PeerRequest) {}
 
     fn engine(&self) -> &TestEngine {
         &self.engine
@@ -575,7 +575,7 @@ fn no_room() -> EngineError {
 impl Stored {
     fn apply(&mut self, mutation: &Mutation) -> Result<(), EngineError> {
         let fails =
-            self.faults.writes_fail || self.faults.registers_fail && mutation.has_register();
+            self.faults.writes_fail || self.faults.registers_fail && mutation.has_paxos_state();
         if self.is_closed || fails {
             return Err(no_room());
         }
@@ -659,7 +659,7 @@ impl Engine for TestEngine {
         range: TokenRange,
         policy: PurgePolicy,
     ) -> Result<SweepReport, EngineError> {
-        assert!((policy.still_holds)());
+        assert!((policy.is_still_valid)());
         let mut stored = lock(&self.0);
         stored.sweeps += 1;
         if let Some(table) = stored.tables.get_mut(&table) {

@@ -109,7 +109,7 @@ impl Budget {
             let (node, taken) = (monitor.node().ok()?, anonymous_rss_bytes().unwrap_or(0));
             cache_bytes = self.next_cache_bytes(cache_bytes, node.engine().cache_bytes(), taken);
             let is_short = taken > self.low_memory_threshold();
-            node.engine().fit_memory(cache_bytes, is_short);
+            node.engine().set_memory_pressure(cache_bytes, is_short);
             if !is_short {
                 had_enough = Instant::now();
             } else if warned_at.is_none_or(|warned_at| warned_at.elapsed() >= WARNING_INTERVAL) {

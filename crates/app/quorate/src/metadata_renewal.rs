@@ -4,10 +4,10 @@ use crate::world::load_blob;
 use anyhow::Context;
 use anyhow::ensure;
 use quorate_internode::Destination;
+use quorate_internode::MessageHeader;
 use quorate_internode::PeerReply;
 use quorate_internode::PeerRequest;
 use quorate_internode::Peers;
-use quorate_internode::Standing;
 use quorate_node::Identity;
 use quorate_node::NodeConfig;
 use quorate_node::Renewal;
@@ -102,7 +102,7 @@ async fn ask(
         host,
         cluster: ClusterId::NONE,
     };
-    let standing = Standing {
+    let standing = MessageHeader {
         epoch: Epoch::NONE,
         clock: WriteTimestamp::saturating(0),
     };

@@ -14,7 +14,7 @@ use nix::sys::resource::getrlimit;
 use nix::sys::resource::getrusage;
 use nix::sys::time::TimeVal;
 use quorate_cluster::Level;
-use quorate_http::Asked;
+use quorate_http::HttpRequest;
 use quorate_http::Page;
 use quorate_http::StatusCode;
 use quorate_node::Condition;
@@ -169,7 +169,7 @@ impl Monitor {
     }
 
     /// Returns the page for a request.
-    pub(crate) async fn show(self: Arc<Self>, asked: Asked) -> Page {
+    pub(crate) async fn show(self: Arc<Self>, asked: HttpRequest) -> Page {
         let probe = |result: Result<(), String>, ok: &str| match result {
             Ok(()) => Page::plain(StatusCode::OK, format!("{ok}\n")),
             Err(why) => Page::plain(StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")),
@@ -217,7 +217,7 @@ impl Monitor {
     }
 
     /// Authenticates a request for metrics if `metrics_login` is set. Any role may read them.
-    async fn admit(&self, asked: &Asked) -> Result<(), Page> {
+    async fn admit(&self, asked: &HttpRequest) -> Result<(), Page> {
         if !self.requires_login {
             return Ok(());
         }

@@ -372,7 +372,7 @@ impl Operator for NodeOperator {
 
     fn restart(&self) -> Result<proto::RestartResponse, Status> {
         // Announce first, so that readiness checks fail from now on.
-        self.0.announce_end();
+        self.0.announce_shutdown();
         self.send_command(ProcessCommand::End)?;
         Ok(proto::RestartResponse {})
     }

@@ -24,9 +24,9 @@ use anyhow::Context;
 use clap::Args;
 use quorate_cluster::Level;
 use quorate_engine::EngineError;
-use quorate_internode::Doubt;
 use quorate_internode::Peers;
 use quorate_internode::PeersConfig;
+use quorate_internode::Suspicion;
 use quorate_native::NativeConfig;
 use quorate_node::Identity;
 use quorate_node::Node;
@@ -287,7 +287,7 @@ async fn open(
     );
     let identities = settings.identities()?;
     identities
-        .keep_current()
+        .reload_on_change()
         .context("cannot install the SIGHUP handler")?;
     monitor.watch_certificates(&identities);
     settings.warn_of_insecure_settings();
@@ -332,7 +332,7 @@ async fn open(
         renew_metadata(&identity, &config, &peers, &blobs).await?;
     }
     let engine = open_engine(settings, files, &blobs, host_id)?;
-    let mut doubts = peers.doubts();
+    let mut suspicions = peers.suspicions();
     let sandbox = settings.user_functions.then(Interpreter::default);
     let world = RealWorld::new(engine, blobs, peers, sandbox);
     let seeds = config.seeds.clone();
@@ -347,7 +347,7 @@ async fn open(
     }
     let detector = node.clone();
     tokio::spawn(async move {
-        while let Some(Doubt { at, is_refused }) = doubts.recv().await {
+        while let Some(Suspicion { at, is_refused }) = suspicions.recv().await {
             detector.doubt(&at, is_refused);
         }
     });
@@ -399,7 +399,9 @@ fn open_blobs(settings: &Settings, args: &ServeArgs) -> anyhow::Result<(BlobStor
     let mut blobs = open()?;
     // This precedes every step that may write, including --renew-metadata.
     quorate_node::check_format(|name| load_blob(&blobs, name))?;
-    if settings.replace_same_name && quorate_node::may_start_anew(|name| load_blob(&blobs, name)) {
+    if settings.replace_same_name
+        && quorate_node::may_erase_data_directory(|name| load_blob(&blobs, name))
+    {
         tracing::warn!(
             "this node was decommissioned and replace_same_name is set: erasing its data and joining as a new node"
         );
@@ -490,7 +492,7 @@ impl Servers {
         });
         // 1. Announce the shutdown: peers notify their drivers, and /ready fails for load
         // balancers.
-        node.announce_end();
+        node.announce_shutdown();
         // 2. Give clients time to react. Requests that still arrive are served.
         if node.is_serving() {
             within(delay, node.out_of_service(), &should_skip_waits).await;
@@ -553,7 +555,7 @@ async fn listen(host: &str, port: u16) -> anyhow::Result<TcpListener> {
 async fn report_own_aliases(node: Node<RealWorld>, seeds: Vec<Endpoint>, listens: SocketAddr) {
     while !node.is_serving() {
         let own = own_aliases(&seeds, &node.identity().internode, listens).await;
-        node.is_also_called(own);
+        node.set_seed_aliases(own);
         tokio::time::sleep(SEED_CHECK_INTERVAL).await;
     }
 }

@@ -21,14 +21,14 @@ use anyhow::Context;
 use anyhow::bail;
 use anyhow::ensure;
 use input::Input;
-use quorate_commitlog::DamagePolicy;
+use quorate_commitlog::CorruptionPolicy;
 use quorate_commitlog::SyncMode;
 use quorate_coordinator::HintPolicy;
 use quorate_native::NativeConfig;
 use quorate_node::InitialSuperuser;
 use quorate_node::NodeConfig;
 use quorate_storage::EngineConfig;
-use quorate_tls::read_named;
+use quorate_tls::read_config_file;
 use quorate_types::ConsistencyLevel;
 use quorate_types::Endpoint;
 use serde::Deserialize;
@@ -244,7 +244,7 @@ impl Settings {
     ) -> anyhow::Result<Self> {
         let mut input = Input::default();
         if let Some(path) = file {
-            let text = read_named(path)
+            let text = read_config_file(path)
                 .and_then(|text| String::from_utf8(text).map_err(io::Error::other))
                 .with_context(|| {
                     format!("the configuration file {} cannot be read", path.display())
@@ -431,10 +431,10 @@ impl Settings {
         })
     }
 
-    fn damage_policy(&self) -> anyhow::Result<DamagePolicy> {
+    fn damage_policy(&self) -> anyhow::Result<CorruptionPolicy> {
         Ok(match self.commit_log_damage.as_str() {
-            "refuse" => DamagePolicy::Refuse,
-            "skip" => DamagePolicy::Skip,
+            "refuse" => CorruptionPolicy::Refuse,
+            "skip" => CorruptionPolicy::Skip,
             other => bail!("commit_log_damage is '{other}', expected refuse or skip"),
         })
     }

@@ -77,7 +77,7 @@ impl Threads {
         for runtime in self.cores.runtimes() {
             runtime.spawn(commit_loop(engine.clone()));
         }
-        engine.share_turns(wake_commit_task);
+        engine.allow_inline_commits(wake_commit_task);
     }
 
     /// Stops all threads and their tasks. A thread that is stuck on an unresponsive disk is
@@ -114,12 +114,12 @@ async fn commit_loop(engine: DiskEngine) {
             tokio::task::yield_now().await;
             // and let their messages to peers be sent first.
             yield_to_ready_tasks().await;
-            let delay = engine.waits_for_company();
+            let delay = engine.group_commit_delay();
             if !delay.is_zero() {
                 tokio::time::sleep(delay).await;
                 yield_to_ready_tasks().await;
             }
-            if !engine.take_turn() {
+            if !engine.try_commit_inline() {
                 break;
             }
         }

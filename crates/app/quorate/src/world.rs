@@ -7,9 +7,9 @@ use quorate_engine::EngineError;
 use quorate_internode::Answered;
 use quorate_internode::CallError;
 use quorate_internode::Destination;
+use quorate_internode::MessageHeader;
 use quorate_internode::PeerRequest;
 use quorate_internode::Peers;
-use quorate_internode::Standing;
 use quorate_internode::Wanted;
 use quorate_node::World;
 use quorate_query::Sandbox;
@@ -98,7 +98,7 @@ impl World for RealWorld {
     fn call(
         &self,
         to: Destination,
-        standing: Standing,
+        standing: MessageHeader,
         timeout: Duration,
         request: PeerRequest,
     ) -> impl Future<Output = Result<Answered, CallError>> + Send + 'static {
@@ -108,7 +108,7 @@ impl World for RealWorld {
     fn call_then(
         &self,
         to: &Destination,
-        standing: Standing,
+        standing: MessageHeader,
         timeout: Duration,
         request: PeerRequest,
         wanted: Option<Wanted>,
@@ -118,15 +118,15 @@ impl World for RealWorld {
             .call_then(to, standing, timeout, request, wanted, on_complete);
     }
 
-    fn apply_then(
+    fn apply_with_callback(
         &self,
         mutation: EncodedMutation,
         on_complete: impl FnOnce(Result<(), EngineError>) + Send + 'static,
     ) {
-        self.engine.apply_then(mutation, on_complete);
+        self.engine.apply_with_callback(mutation, on_complete);
     }
 
-    fn send(&self, to: &Destination, standing: Standing, request: PeerRequest) {
+    fn send(&self, to: &Destination, standing: MessageHeader, request: PeerRequest) {
         self.peers.send(to, standing, request);
     }
 

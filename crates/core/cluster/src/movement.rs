@@ -22,9 +22,9 @@
 
 use crate::Keyspace;
 use crate::Metadata;
-use crate::NextReplicas;
 use crate::Node;
 use crate::NodeState;
+use crate::PendingReplicas;
 use crate::Replica;
 use crate::ReplicaSet;
 use crate::ReplicationStrategy;
@@ -134,7 +134,8 @@ impl ReplicaSet {
 
     /// Returns the current replicas that are not pending replicas.
     pub fn losing(&self) -> impl Iterator<Item = &Arc<Replica>> {
-        let stays = |next: &NextReplicas, host| next.replicas.iter().any(|one| one.host_id == host);
+        let stays =
+            |next: &PendingReplicas, host| next.replicas.iter().any(|one| one.host_id == host);
         let next = self.next.iter();
         next.flat_map(move |next| {
             let natural = self.natural.iter();
@@ -143,7 +144,7 @@ impl ReplicaSet {
     }
 
     /// Returns the replica that coordinates the post-streaming repair.
-    pub fn settler(&self) -> Option<HostId> {
+    pub fn repair_coordinator(&self) -> Option<HostId> {
         let first = self.gaining().next();
         let next = self.next.as_ref()?;
         first.or(next.replicas.first()).map(|one| one.host_id)
@@ -153,7 +154,7 @@ impl ReplicaSet {
 impl Metadata {
     /// Returns whether `host` must reject a request for a table because its plan, made at `epoch`, is stale
     /// (**MV2**).
-    pub fn is_void(
+    pub fn is_plan_stale(
         &self,
         host: HostId,
         access: Access,
@@ -249,7 +250,7 @@ impl Metadata {
             .flat_map(|keyspace| self.moving_ranges(keyspace));
         let participants = ranges.flat_map(|(_, replicas)| match movement.step {
             MovementStep::Copying => replicas.gaining().map(|one| one.host_id).collect(),
-            MovementStep::Settling => Vec::from_iter(replicas.settler()),
+            MovementStep::Settling => Vec::from_iter(replicas.repair_coordinator()),
         });
         participants.collect()
     }

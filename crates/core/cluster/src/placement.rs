@@ -7,8 +7,8 @@
 //! * **PL2** A rack that already has a replica gets another only while repeats are left; there is
 //!   no second pass over nodes that were skipped.
 
-use crate::NextReplicas;
 use crate::Node;
+use crate::PendingReplicas;
 use crate::Replica;
 use crate::ReplicaSet;
 use crate::ReplicationStrategy;
@@ -66,7 +66,7 @@ impl Placement {
             };
             let stays = strategy == next_strategy && hosts(&natural) == hosts(&replicas);
             let next = (!stays).then(|| {
-                Arc::new(NextReplicas {
+                Arc::new(PendingReplicas {
                     strategy: next_strategy.clone(),
                     replicas,
                     is_settling,

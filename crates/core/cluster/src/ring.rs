@@ -26,12 +26,12 @@ pub struct ReplicaSet {
     /// The current replicas; the first is the primary.
     pub natural: Arc<[Arc<Replica>]>,
     /// The pending replicas, while the token is moving.
-    pub next: Option<Arc<NextReplicas>>,
+    pub next: Option<Arc<PendingReplicas>>,
 }
 
 /// The pending replicas of a moving token. Requests must satisfy their consistency level over these too.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct NextReplicas {
+pub struct PendingReplicas {
     /// The pending strategy, which determines the number of replicas that a level requires.
     pub strategy: ReplicationStrategy,
     /// The replicas after the movement.

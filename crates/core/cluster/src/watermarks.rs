@@ -2,7 +2,7 @@
 //!
 //! A replica that missed a deletion still has the deleted data. If the other replicas purged the tombstone, a read
 //! would resurrect that data. All replicas of a range are therefore repaired first, and then receive a watermark
-//! ([`Proof`]): tombstones written at least `gc_grace_seconds` before the repair began may be purged. Reads omit
+//! ([`RepairWatermark`]): tombstones written at least `gc_grace_seconds` before the repair began may be purged. Reads omit
 //! such tombstones, and tombstone GC (the scan that purges dead data) removes them from disk, both using the same
 //! cutoff.
 //!
@@ -23,7 +23,7 @@ use std::sync::Arc;
 
 /// A repair watermark: the record that a full repair synchronized all replicas of a range.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, PartialOrd, Ord)]
-pub struct Proof {
+pub struct RepairWatermark {
     /// Tombstones written before this second may be purged.
     pub purge_before_secs: u32,
     /// The time at which the watermark was received, by the clock of the node that stores it.
@@ -33,9 +33,9 @@ pub struct Proof {
 /// The effective and pending watermarks of one range.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 struct RangeWatermarks {
-    effective: Proof,
+    effective: RepairWatermark,
     /// A watermark that is not in effect yet (**PF1**), or the default value if there is none.
-    pending: Proof,
+    pending: RepairWatermark,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,7 +46,7 @@ struct Piece {
 
 /// A node's repair watermarks, by table and range. Cloning is cheap.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Proofs {
+pub struct RepairWatermarks {
     /// The delay in seconds before a received watermark takes effect.
     delay_secs: u32,
     /// Sorted, disjoint ranges. Tokens between them have no watermark.
@@ -57,8 +57,8 @@ pub struct Proofs {
 const PIECE_BYTES: usize = 2 * 8 + 4 * 4;
 
 impl RangeWatermarks {
-    fn at(&self, now: NowInSeconds, delay_secs: u32) -> Proof {
-        let has_no_pending = self.pending == Proof::default();
+    fn at(&self, now: NowInSeconds, delay_secs: u32) -> RepairWatermark {
+        let has_no_pending = self.pending == RepairWatermark::default();
         if !has_no_pending && self.pending.is_older_than(delay_secs, now) {
             self.pending
         } else {
@@ -66,7 +66,7 @@ impl RangeWatermarks {
         }
     }
 
-    const fn newest(&self) -> Proof {
+    const fn newest(&self) -> RepairWatermark {
         if self.pending.purge_before_secs > self.effective.purge_before_secs {
             self.pending
         } else {
@@ -74,21 +74,22 @@ impl RangeWatermarks {
         }
     }
 
-    fn with(&self, proof: Proof, now: NowInSeconds, delay_secs: u32) -> Self {
+    fn with(&self, proof: RepairWatermark, now: NowInSeconds, delay_secs: u32) -> Self {
         let mut effective = self.at(now, delay_secs);
         // The clock may have been set back.
         effective.came = effective.came.min(now);
-        let is_waiting = self.pending != Proof::default()
+        let is_waiting = self.pending != RepairWatermark::default()
             && self.pending.came <= now
             && !self.pending.is_older_than(delay_secs, now);
         let waiting = Some(self.pending).filter(|_| is_waiting);
         // Raising `gc_grace_seconds` can produce an earlier cutoff, but a purge cannot be undone.
-        let merged = Proof {
+        let merged = RepairWatermark {
             purge_before_secs: proof.purge_before_secs.max(effective.purge_before_secs),
             came: proof.came.max(effective.came),
         };
         if merged.is_older_than(delay_secs, now) {
-            let later = |pending: &Proof| pending.purge_before_secs > merged.purge_before_secs;
+            let later =
+                |pending: &RepairWatermark| pending.purge_before_secs > merged.purge_before_secs;
             Self {
                 effective: merged,
                 pending: waiting.filter(later).unwrap_or_default(),
@@ -103,13 +104,13 @@ impl RangeWatermarks {
     }
 }
 
-impl Proof {
+impl RepairWatermark {
     const fn is_older_than(self, seconds: u32, now: NowInSeconds) -> bool {
         self.came.0.saturating_add(seconds) <= now.0
     }
 }
 
-impl Proofs {
+impl RepairWatermarks {
     /// Creates an empty set in which watermarks take effect `delay_secs` after they are received.
     pub const fn none(delay_secs: u32) -> Self {
         Self {
@@ -127,7 +128,7 @@ impl Proofs {
     }
 
     /// Returns the newest watermark that covers the whole range, whether or not it is in effect.
-    pub fn newest(&self, table: TableId, range: TokenRange) -> Proof {
+    pub fn newest(&self, table: TableId, range: TokenRange) -> RepairWatermark {
         self.lowest(table, range, RangeWatermarks::newest)
     }
 
@@ -135,8 +136,8 @@ impl Proofs {
         &self,
         table: TableId,
         range: TokenRange,
-        of: impl Fn(&RangeWatermarks) -> Proof,
-    ) -> Proof {
+        of: impl Fn(&RangeWatermarks) -> RepairWatermark,
+    ) -> RepairWatermark {
         let pieces = self.tables.get(&table).map_or(&[][..], |pieces| pieces);
         let first = pieces.partition_point(|piece| piece.range.end().value() <= range.start());
         let (mut covered, mut lowest) = (range.start(), None);
@@ -145,18 +146,18 @@ impl Proofs {
                 break;
             }
             let proof = of(&piece.watermarks);
-            lowest = Some(lowest.map_or(proof, |lowest: Proof| lowest.min(proof)));
+            lowest = Some(lowest.map_or(proof, |lowest: RepairWatermark| lowest.min(proof)));
             covered = piece.range.end().value();
             if covered >= range.end().value() {
                 return lowest.unwrap_or_default();
             }
         }
-        Proof::default()
+        RepairWatermark::default()
     }
 
     /// Returns whether a read made at `read_at` may hold rows of this token whose tombstones are purged or soon
     /// will be (**PF1**).
-    pub fn is_overtaken(
+    pub fn is_read_before_watermark(
         &self,
         table: TableId,
         token: Token,
@@ -167,11 +168,17 @@ impl Proofs {
         let proof = self.lowest(table, TokenRange::only(token), |watermarks| {
             watermarks.at(now, self.delay_secs / 2)
         });
-        proof != Proof::default() && proof.came <= now && read_at <= proof.came
+        proof != RepairWatermark::default() && proof.came <= now && read_at <= proof.came
     }
 
     /// Records a watermark for a range.
-    pub fn note(&mut self, table: TableId, range: TokenRange, proof: Proof, now: NowInSeconds) {
+    pub fn note(
+        &mut self,
+        table: TableId,
+        range: TokenRange,
+        proof: RepairWatermark,
+        now: NowInSeconds,
+    ) {
         let delay_secs = self.delay_secs;
         self.change(table, range, |watermarks| {
             watermarks.with(proof, now, delay_secs)
@@ -284,7 +291,7 @@ impl Piece {
         let (seconds, _) = rest.as_chunks::<4>();
         let second = |at: usize| seconds.get(at).copied().map(u32::from_be_bytes);
         let proof = |at: usize| {
-            Some(Proof {
+            Some(RepairWatermark {
                 purge_before_secs: second(at)?,
                 came: NowInSeconds(second(at + 1)?),
             })
@@ -310,8 +317,8 @@ mod tests {
         TokenRange::new(start, Token::new(end)).unwrap()
     }
 
-    const fn proof(purge_before_secs: u32, came: u32) -> Proof {
-        Proof {
+    const fn proof(purge_before_secs: u32, came: u32) -> RepairWatermark {
+        RepairWatermark {
             purge_before_secs,
             came: NowInSeconds(came),
         }
@@ -319,8 +326,10 @@ mod tests {
 
     #[test]
     fn watermark_takes_effect_after_delay_and_never_decreases() {
-        let mut proofs = Proofs::none(DELAY);
-        let at = |proofs: &Proofs, now| proofs.purge_before(TABLE, range(3, 4), NowInSeconds(now));
+        let mut proofs = RepairWatermarks::none(DELAY);
+        let at = |proofs: &RepairWatermarks, now| {
+            proofs.purge_before(TABLE, range(3, 4), NowInSeconds(now))
+        };
         proofs.note(TABLE, range(0, 10), proof(50, 100), NowInSeconds(100));
         assert_eq!([at(&proofs, 109), at(&proofs, 110)], [0, 50], "PF1");
         proofs.note(TABLE, range(0, 10), proof(40, 120), NowInSeconds(120));
@@ -336,28 +345,33 @@ mod tests {
 
     #[test]
     fn clock_set_back_does_not_block_watermarks_or_read_repair() {
-        let mut proofs = Proofs::none(DELAY);
-        let at = |proofs: &Proofs, now| proofs.purge_before(TABLE, range(3, 4), NowInSeconds(now));
+        let mut proofs = RepairWatermarks::none(DELAY);
+        let at = |proofs: &RepairWatermarks, now| {
+            proofs.purge_before(TABLE, range(3, 4), NowInSeconds(now))
+        };
         proofs.note(TABLE, range(0, 10), proof(50, 9_000), NowInSeconds(9_000));
         proofs.note(TABLE, range(0, 10), proof(60, 100), NowInSeconds(100));
         assert_eq!(at(&proofs, 110), 60);
         proofs.note(TABLE, range(0, 10), proof(70, 8_000), NowInSeconds(9_000));
         let (token, read_at, now) = (Token::new(5), NowInSeconds(200), NowInSeconds(200));
-        assert!(!proofs.is_overtaken(TABLE, token, read_at, now));
+        assert!(!proofs.is_read_before_watermark(TABLE, token, read_at, now));
     }
 
     #[test]
     fn read_before_watermark_is_rejected_before_it_takes_effect() {
-        let mut proofs = Proofs::none(DELAY);
+        let mut proofs = RepairWatermarks::none(DELAY);
         proofs.note(TABLE, range(0, 10), proof(50, 100), NowInSeconds(100));
-        let is_overtaken = |token, read_at, now| {
+        let is_read_before_watermark = |token, read_at, now| {
             let (read_at, now) = (NowInSeconds(read_at), NowInSeconds(now));
-            proofs.is_overtaken(TABLE, Token::new(token), read_at, now)
+            proofs.is_read_before_watermark(TABLE, Token::new(token), read_at, now)
         };
-        assert!(!is_overtaken(5, 100, 104));
-        assert!(is_overtaken(5, 100, 105));
-        assert!(!is_overtaken(5, 101, 105));
-        assert!(!is_overtaken(11, 0, 105), "nothing was proved there");
+        assert!(!is_read_before_watermark(5, 100, 104));
+        assert!(is_read_before_watermark(5, 100, 105));
+        assert!(!is_read_before_watermark(5, 101, 105));
+        assert!(
+            !is_read_before_watermark(11, 0, 105),
+            "nothing was proved there"
+        );
     }
 
     proptest! {
@@ -368,7 +382,7 @@ mod tests {
             asked in (-9_i64..9, 1_i64..6),
         ) {
             let now = NowInSeconds(1_000);
-            let mut proofs = Proofs::none(DELAY);
+            let mut proofs = RepairWatermarks::none(DELAY);
             let mut expected: BTreeMap<i64, u32> = BTreeMap::new();
             for (start, length, second) in notes {
                 let noted = range(start, start + length);
@@ -388,12 +402,12 @@ mod tests {
             let lowest = (asked.0 + 1..=asked.0 + asked.1).map(of).min().unwrap();
             let asked = range(asked.0, asked.0 + asked.1);
             prop_assert_eq!(proofs.purge_before(TABLE, asked, now), lowest);
-            prop_assert_eq!(Proofs::decode(DELAY, &proofs.encode()), Some(proofs));
+            prop_assert_eq!(RepairWatermarks::decode(DELAY, &proofs.encode()), Some(proofs));
         }
 
         #[test]
         fn decoding_arbitrary_bytes_never_panics(bytes: Vec<u8>) {
-            drop(Proofs::decode(DELAY, &bytes));
+            drop(RepairWatermarks::decode(DELAY, &bytes));
         }
     }
 }

@@ -14,7 +14,7 @@ const BATCH_LOG_REPLICAS: usize = 2;
 ///
 /// # Errors
 /// [`RequestError::Unavailable`] when no other node is alive.
-pub fn batch_keepers<'a>(
+pub fn batch_log_replicas<'a>(
     coordinator: &Node,
     others: impl Iterator<Item = &'a Node>,
     level: ConsistencyLevel,

@@ -9,7 +9,7 @@
 //!   response counts for each of the two sets that its replica belongs to.
 
 use crate::Replicas;
-use quorate_cluster::NextReplicas;
+use quorate_cluster::PendingReplicas;
 use quorate_cluster::Replica;
 use quorate_cluster::ReplicaSet;
 use quorate_cluster::ReplicationStrategy;
@@ -33,7 +33,7 @@ pub struct BlockFor {
 struct PendingRequirement {
     /// The current replicas.
     natural: Arc<[Arc<Replica>]>,
-    next: Arc<NextReplicas>,
+    next: Arc<PendingReplicas>,
     scope: Scope,
 }
 

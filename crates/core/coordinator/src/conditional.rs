@@ -6,12 +6,12 @@ use quorate_data::DataReply;
 use quorate_data::Entry;
 use quorate_data::reconcile::newest_timestamp;
 use quorate_data::register::Accepted;
-use quorate_data::register::Fate;
+use quorate_data::register::LwtOutcome;
 use quorate_data::register::Register;
 use quorate_data::register::RequestId;
 use quorate_paxos::electorate::Electorate;
+use quorate_paxos::register::CarriedChanges;
 use quorate_paxos::register::Entry as PaxosEntry;
-use quorate_paxos::register::Outlook;
 use quorate_types::HostId;
 
 /// A replica's reply to a successful prepare.
@@ -26,7 +26,7 @@ pub struct Promised {
     /// The replica's replies to the reads of the round.
     pub rows: Vec<DataReply>,
     /// The outcome that the replica has recorded for each queried request.
-    pub fates: Vec<Option<Fate>>,
+    pub fates: Vec<Option<LwtOutcome>>,
     /// The replica may have discarded the outcomes of requests with IDs at or before this time, in microseconds.
     pub remembers_since: u64,
 }
@@ -35,10 +35,10 @@ pub struct Promised {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Known {
     /// The request has this final outcome.
-    Fate(Fate),
+    LwtOutcome(LwtOutcome),
     /// The request is part of the undecided change that must be carried forward; deciding that change fixes the
     /// outcome.
-    Carried(Fate),
+    Carried(LwtOutcome),
     /// The request has not been chosen, and cannot be under a lower ballot.
     New,
     /// Too few replicas retain outcomes as old as this request.
@@ -68,7 +68,7 @@ impl<'p> Promises<'p> {
         };
         let entries: Vec<_> = self.accepted().map(entry).collect();
         let entries: Vec<_> = entries.iter().map(Option::as_ref).collect();
-        let Outlook { undecided, lacking } = Outlook::of(&entries);
+        let CarriedChanges { undecided, lacking } = CarriedChanges::of(&entries);
         (undecided.copied(), lacking.copied())
     }
 
@@ -80,7 +80,7 @@ impl<'p> Promises<'p> {
             decided.find_map(|accepted| accepted.fate_of(request))
         };
         if let Some(fate) = recorded.next().or_else(decided) {
-            return Known::Fate(fate);
+            return Known::LwtOutcome(fate);
         }
         let (undecided, _) = self.open_changes();
         if let Some(fate) = undecided.and_then(|accepted| accepted.fate_of(request)) {
@@ -137,7 +137,7 @@ mod tests {
                 proposer: host(1),
             },
             is_decided,
-            judged: vec![(id(request), Fate::Applied)],
+            judged: vec![(id(request), LwtOutcome::Applied)],
             carried: Vec::new(),
             entries: Vec::new(),
         });
@@ -164,14 +164,17 @@ mod tests {
             promised(2, Some((30, true, 20))),
         );
         let both = [one.clone(), two.clone()];
-        assert_eq!(fate(&both, 20), Known::Fate(Fate::Applied));
-        assert_eq!(fate(&both, 40), Known::Carried(Fate::Applied));
+        assert_eq!(fate(&both, 20), Known::LwtOutcome(LwtOutcome::Applied));
+        assert_eq!(fate(&both, 40), Known::Carried(LwtOutcome::Applied));
         assert_eq!(fate(&both, 45), Known::New);
         one.remembers_since = 45;
         assert_eq!(fate(&[one.clone(), two.clone()], 45), Known::Forgotten);
         assert_eq!(fate(&[one.clone(), two.clone()], 46), Known::New);
-        one.fates = vec![Some(Fate::Refused)];
-        assert_eq!(fate(&[one, two], 45), Known::Fate(Fate::Refused));
+        one.fates = vec![Some(LwtOutcome::Refused)];
+        assert_eq!(
+            fate(&[one, two], 45),
+            Known::LwtOutcome(LwtOutcome::Refused)
+        );
     }
 
     #[test]

@@ -46,7 +46,7 @@ impl HintPolicy {
 
 /// Returns whether a write made at `created_millis` is older than the table's `gc_grace_seconds`. Tombstones that
 /// cover the write may have been purged by now, so delivering it could resurrect deleted rows.
-pub const fn comes_too_late(created_millis: u64, gc_grace_secs: u32, now_millis: u64) -> bool {
+pub const fn is_past_gc_grace(created_millis: u64, gc_grace_secs: u32, now_millis: u64) -> bool {
     created_millis.saturating_add(gc_grace_secs as u64 * 1_000) <= now_millis
 }
 
@@ -82,9 +82,9 @@ mod tests {
 
     #[test]
     fn hint_expires_after_gc_grace() {
-        assert!(!comes_too_late(5_000, 10, 14_999));
-        assert!(comes_too_late(5_000, 10, 15_000));
-        assert!(comes_too_late(5_000, 0, 5_000));
-        assert!(!comes_too_late(u64::MAX, 10, 15_000));
+        assert!(!is_past_gc_grace(5_000, 10, 14_999));
+        assert!(is_past_gc_grace(5_000, 10, 15_000));
+        assert!(is_past_gc_grace(5_000, 0, 5_000));
+        assert!(!is_past_gc_grace(u64::MAX, 10, 15_000));
     }
 }

@@ -20,7 +20,7 @@ mod recovery;
 mod ring_read;
 pub mod write;
 
-pub use batch::batch_keepers;
+pub use batch::batch_log_replicas;
 pub use block_for::BlockFor;
 pub use block_for::Tally;
 pub use block_for::one_partition_only;
@@ -28,7 +28,7 @@ pub use clock::HybridClock;
 pub use clock::cluster_time_if_ahead;
 pub use hint::HintPolicy;
 pub use hint::HintRefusal;
-pub use hint::comes_too_late;
+pub use hint::is_past_gc_grace;
 pub use latency::LatencyTracker;
 pub use nearest::NearestRead;
 pub use nearest::NearestStep;

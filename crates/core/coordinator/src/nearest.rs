@@ -19,12 +19,12 @@ use quorate_data::DataReply;
 use quorate_data::Limits;
 use quorate_data::PartitionData;
 use quorate_data::ReadCommand;
-use quorate_data::read::Choice;
 use quorate_data::read::Nearest;
 use quorate_data::read::NearestRows;
 use quorate_data::read::Ranked;
+use quorate_data::read::ReplicaFilter;
 use quorate_data::read::Wanted;
-use quorate_data::vector::Closeness;
+use quorate_data::vector::SimilarityScore;
 use quorate_types::RequestError;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -50,7 +50,7 @@ pub enum NearestStep {
 #[derive(Debug)]
 pub struct NearestRead {
     command: ReadCommand,
-    choice: Choice,
+    choice: ReplicaFilter,
     wanted: Nearest,
     /// Whether rows are put together from several replicas.
     is_merged: bool,
@@ -60,7 +60,7 @@ pub struct NearestRead {
     candidates: BTreeSet<Ranked>,
     read: BTreeSet<(Bytes, Bytes)>,
     /// The best possible score of a row that no node has returned, or `None` if there is no such row.
-    unseen_score_max: Option<Closeness>,
+    unseen_score_max: Option<SimilarityScore>,
     has_scanned: bool,
     found: NearestRows,
 }
@@ -79,7 +79,7 @@ impl NearestRead {
             requested_keys: 0,
             candidates: BTreeSet::new(),
             read: BTreeSet::new(),
-            unseen_score_max: Some(Closeness(u64::MAX)),
+            unseen_score_max: Some(SimilarityScore(u64::MAX)),
             has_scanned: false,
         })
     }
@@ -125,7 +125,7 @@ impl NearestRead {
     }
 
     fn command_for(&self, wanted: Wanted) -> ReadCommand {
-        let choice = Choice {
+        let choice = ReplicaFilter {
             wanted,
             ..self.choice.clone()
         };

@@ -391,9 +391,9 @@ impl Read {
             }));
             if uses_index {
                 self.phase = Phase::CollectingKeys;
-                self.command.ask_for_keys();
+                self.command.request_candidate_keys();
             } else {
-                self.command.read_plainly();
+                self.command.remove_filter();
             }
         }
         self.ask_again(uses_index.is_some(), effects);

@@ -109,15 +109,15 @@ pub fn may_delete(mutation: &Mutation) -> bool {
 /// Associates a value with each of several counters of one partition. Sorted by entry suffix and column, without
 /// duplicates.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct OfCounters<T>(Vec<(Bytes, ColumnId, T)>);
+pub struct CounterMap<T>(Vec<(Bytes, ColumnId, T)>);
 
 /// The delta to add to each counter.
-pub type Increments = OfCounters<i64>;
+pub type Increments = CounterMap<i64>;
 
 /// One leader's shard of each counter.
-pub type Shards = OfCounters<Shard>;
+pub type Shards = CounterMap<Shard>;
 
-impl<T> OfCounters<T> {
+impl<T> CounterMap<T> {
     /// Returns the entry suffix, column and value for each counter.
     pub fn iter(&self) -> impl Iterator<Item = (&Bytes, ColumnId, &T)> {
         self.0
@@ -177,7 +177,7 @@ impl Increments {
                 increments.push((entry.suffix.clone(), cell.column, delta));
             }
         }
-        Ok(OfCounters(increments))
+        Ok(CounterMap(increments))
     }
 
     /// Adds up the increments for each counter.
@@ -191,7 +191,7 @@ impl Increments {
             }
             is_same
         });
-        OfCounters(sum)
+        CounterMap(sum)
     }
 
     /// Encodes the increments as a mutation for sending to a leader. This mutation must never be applied to storage.
@@ -215,7 +215,7 @@ impl Increments {
             let shard = Shard::after(before(suffix, column), *delta, now);
             (suffix.clone(), column, shard)
         });
-        OfCounters(counted.collect())
+        CounterMap(counted.collect())
     }
 }
 
@@ -248,7 +248,7 @@ mod tests {
 
     /// Returns the leader's row after it has applied one increment.
     fn counted(row: &Row, leader: &'static str, delta: i64, now: i64) -> Row {
-        let increments = OfCounters(vec![(row_suffix(b"8"), COLUMN, delta)]);
+        let increments = CounterMap(vec![(row_suffix(b"8"), COLUMN, delta)]);
         let leader = Bytes::from_static(leader.as_bytes());
         let before = |_: &Bytes, column| Shard::of_leader(row, column, &leader);
         let shards = increments.shards_after(before, now);
@@ -297,7 +297,7 @@ mod tests {
 
     #[test]
     fn increments_are_summed_and_round_trip_as_a_mutation() {
-        let one = |row, delta| OfCounters(vec![(row_suffix(row), COLUMN, delta)]);
+        let one = |row, delta| CounterMap(vec![(row_suffix(row), COLUMN, delta)]);
         let each = [one(b"98", 1), one(b"8", i64::MAX), one(b"8", 2)];
         let sum = Increments::sum(each.iter());
         let (suffixes, deltas): (Vec<_>, Vec<_>) = sum.iter().map(|(of, _, by)| (of, *by)).unzip();

@@ -22,13 +22,13 @@ use crate::fragment::codec;
 use crate::fragment::codec::ItemRef;
 use crate::key::is_hidden;
 use crate::read::Comparison;
+use crate::read::PredicateTarget;
 use crate::read::Source;
 use crate::read::Test;
-use crate::read::TestedPart;
 use crate::read::digest::murmur3;
 use crate::text::Folding;
 use crate::text::Pattern;
-use crate::vector::Centres;
+use crate::vector::Centroids;
 use crate::vector::Probe;
 use crate::vector::Similarity;
 use quorate_types::Epoch;
@@ -91,7 +91,7 @@ pub struct Generation {
     /// The common prefix of the generation's keys.
     pub prefix: [u8; Self::PREFIX_BYTES],
     /// The centroids of a vector index.
-    pub centres: Centres,
+    pub centroids: Centroids,
 }
 
 /// A partition entry, as input to indexing.
@@ -117,7 +117,7 @@ pub struct Entries {
 
 /// An index entry that may be stale, because a read found that its row did not match it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Suspect {
+pub struct SuspectEntry {
     /// The key of the index entry.
     pub(crate) key: Vec<u8>,
     /// The offset of the row's storage key within `key`.
@@ -134,12 +134,12 @@ impl Generation {
     }
 
     /// Creates generation `number` of an index.
-    pub fn new(index: Epoch, number: u32, centres: Centres) -> Self {
+    pub fn new(index: Epoch, number: u32, centroids: Centroids) -> Self {
         let mut prefix = [0; Self::PREFIX_BYTES];
         let (start, end) = prefix.split_at_mut(16);
         start.copy_from_slice(&Self::start_of(index));
         end.copy_from_slice(&number.to_be_bytes());
-        Self { prefix, centres }
+        Self { prefix, centroids }
     }
 
     /// Returns the generation's prefix followed by `parts`.
@@ -210,7 +210,7 @@ impl Entries {
     }
 }
 
-impl Suspect {
+impl SuspectEntry {
     /// Returns the key of the index entry.
     pub fn key(&self) -> &[u8] {
         &self.key
@@ -391,7 +391,7 @@ impl Index {
             IndexedPart::Vector(similarity) => {
                 let vector = Probe::new(value, similarity);
                 let term = |term: &mut Vec<u8>| {
-                    term.extend(list_start(target.0.centres.list_of(&vector)));
+                    term.extend(list_start(target.0.centroids.list_of(&vector)));
                     term.extend(vector_hash(value));
                 };
                 out.add(target, term, Some(&vector));
@@ -406,14 +406,14 @@ impl Index {
     /// Returns whether this index can find the rows that match a predicate.
     pub fn serves(&self, test: &Test) -> bool {
         let fits = match (self.part, &test.part, &test.comparison) {
-            (IndexedPart::Keys, TestedPart::Path(_), Comparison::Anything)
-            | (IndexedPart::Entries, TestedPart::Path(_), Comparison::OneOf(_)) => true,
+            (IndexedPart::Keys, PredicateTarget::Path(_), Comparison::Anything)
+            | (IndexedPart::Entries, PredicateTarget::Path(_), Comparison::OneOf(_)) => true,
             (IndexedPart::Tokens(analyzer), _, Comparison::Tokens(search)) => {
                 analyzer == search.analyzer
             }
             (_, _, Comparison::Anything | Comparison::Tokens(_)) => false,
-            (IndexedPart::Values, TestedPart::Any, _)
-            | (IndexedPart::Keys, TestedPart::Keys, _) => true,
+            (IndexedPart::Values, PredicateTarget::Any, _)
+            | (IndexedPart::Keys, PredicateTarget::Keys, _) => true,
             _ => false,
         };
         fits && self.source.is(&test.source) && self.folding == test.folding
@@ -438,8 +438,8 @@ impl<'t> Terms<'t> {
     /// Returns the term ranges of a predicate in an index that serves it (**IX1**).
     pub(crate) fn of(test: &'t Test) -> Vec<Self> {
         let path = match &test.part {
-            TestedPart::Path(path) => &path[..],
-            TestedPart::Any | TestedPart::Keys => &[],
+            PredicateTarget::Path(path) => &path[..],
+            PredicateTarget::Any | PredicateTarget::Keys => &[],
         };
         let term = |wire: &[u8]| {
             let mut term = path.to_vec();

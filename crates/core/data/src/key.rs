@@ -190,7 +190,7 @@ pub const fn static_suffix() -> Bytes {
 }
 
 /// The suffix of a partition's Paxos state.
-pub const fn register_suffix() -> Bytes {
+pub const fn paxos_state_suffix() -> Bytes {
     Bytes::from_static(const { &[EntryKind::Register.byte()] })
 }
 

@@ -236,7 +236,7 @@ impl Mutation {
 
     /// Returns whether the mutation changes the partition's Paxos state. Such a mutation is synced before it is
     /// acknowledged, regardless of the commit log's sync mode.
-    pub fn has_register(&self) -> bool {
+    pub fn has_paxos_state(&self) -> bool {
         let last = self.entries.last();
         last.is_some_and(|last| last.suffix.first() == Some(&EntryKind::Register.byte()))
     }

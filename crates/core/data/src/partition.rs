@@ -24,7 +24,7 @@ use crate::PartitionData;
 use crate::Position;
 use crate::ReadCommand;
 use crate::ReadTarget;
-use crate::index::Suspect;
+use crate::index::SuspectEntry;
 use crate::key::after_partition;
 use crate::key::partition_prefix;
 use crate::key::split_key;
@@ -161,7 +161,7 @@ pub fn read_indexed<P: Pairs>(
     pairs: &P,
     command: &ReadCommand,
     indexes: &[Built<'_>],
-    suspects: &mut Vec<Suspect>,
+    suspects: &mut Vec<SuspectEntry>,
 ) -> Result<Option<DataReply>, ReadError<P::Error>> {
     let (ReadTarget::Partition(_) | ReadTarget::Range(_), Some(choice)) =
         (&command.target, &command.choice)

@@ -44,7 +44,7 @@ pub struct ReadCommand {
     pub after: Option<Position>,
     /// The replica-side filter. `None` returns everything, including the tombstones needed for merging with other
     /// replicas.
-    pub choice: Option<Choice>,
+    pub choice: Option<ReplicaFilter>,
 }
 
 /// The partitions that a read covers.
@@ -149,9 +149,9 @@ pub(crate) mod window;
 pub use codec::CorruptReadMessage;
 pub(crate) use digest::has_same_content;
 pub(crate) use digest::put_content;
-pub use filter::Choice;
 pub use filter::Chosen;
 pub use filter::Nearest;
+pub use filter::ReplicaFilter;
 pub use filter::Wanted;
 pub use merge::MergedRead;
 pub use merge::merge_replies;
@@ -159,9 +159,9 @@ pub use nearest::NearestRows;
 pub use nearest::Ranked;
 pub use points::Point;
 pub use predicate::Comparison;
+pub use predicate::PredicateTarget;
 pub use predicate::Source;
 pub use predicate::Test;
-pub use predicate::TestedPart;
 pub use rows::LivePartition;
 pub use rows::live_rows;
 
@@ -206,7 +206,7 @@ impl ReadCommand {
     }
 
     /// Removes the filter, so that replicas return unfiltered rows.
-    pub fn read_plainly(&mut self) {
+    pub fn remove_filter(&mut self) {
         self.choice = None;
         self.limits.rows = UNFILTERED_ROWS;
     }

@@ -35,7 +35,7 @@ use crate::Mutation;
 use crate::Row;
 use crate::fragment::reader::ByteReader;
 use crate::fragment::reader::DecodeError;
-use crate::key::register_suffix;
+use crate::key::paxos_state_suffix;
 use crate::read::digest::murmur3;
 use bytes::Bytes;
 use message::Field;
@@ -65,7 +65,7 @@ impl fmt::Display for RequestId {
 
 /// Derives a request's UUID from the client's idempotency key and the statements, so that the same key with other
 /// statements is a different request. The result does not depend on how the statements were prepared.
-pub fn name_of_statements(name: Uuid, place: &Place, statements: &[Statement]) -> Uuid {
+pub fn request_uuid(name: Uuid, place: &Place, statements: &[Statement]) -> Uuid {
     let mut content = Vec::new();
     name.put(&mut content);
     place.table.put(&mut content);
@@ -79,7 +79,7 @@ pub fn name_of_statements(name: Uuid, place: &Place, statements: &[Statement]) -
 
 /// The final outcome of an LWT request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Fate {
+pub enum LwtOutcome {
     /// Its conditions held.
     Applied,
     /// The request was rejected or abandoned. No copy of it that is still in flight may be applied.
@@ -87,7 +87,7 @@ pub enum Fate {
 }
 
 /// Requests and their outcomes.
-pub type Fates = Vec<(RequestId, Fate)>;
+pub type LwtOutcomes = Vec<(RequestId, LwtOutcome)>;
 
 /// The last proposal that a replica has accepted.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -97,16 +97,16 @@ pub struct Accepted {
     /// Whether a majority has accepted it: its rows are applied.
     pub is_decided: bool,
     /// The requests that were evaluated under this ballot.
-    pub judged: Fates,
+    pub judged: LwtOutcomes,
     /// The requests that were carried over from earlier ballots.
-    pub carried: Fates,
+    pub carried: LwtOutcomes,
     /// The entries that the proposal writes. Once it is decided, only the suffixes remain and the fragments are empty.
     pub entries: Vec<Entry>,
 }
 
 impl Accepted {
     /// Returns the outcome that the proposal records for a request.
-    pub fn fate_of(&self, request: RequestId) -> Option<Fate> {
+    pub fn fate_of(&self, request: RequestId) -> Option<LwtOutcome> {
         let mut fates = self.judged.iter().chain(&self.carried);
         fates.find(|(id, _)| *id == request).map(|(_, fate)| *fate)
     }
@@ -207,7 +207,7 @@ pub fn write_promise(mutation: &mut Mutation, datacenter: Option<&Bytes>, ballot
     let mut proposer = Vec::new();
     ballot.proposer.put(&mut proposer);
     let row = row(PROMISED, datacenter, ballot, proposer.into());
-    mutation.insert(register_suffix(), &row);
+    mutation.insert(paxos_state_suffix(), &row);
 }
 
 /// A change that is proposed under a ballot.
@@ -218,9 +218,9 @@ pub struct Proposal {
     /// The datacenter for `LOCAL_SERIAL`, or `None` for the Paxos state that all replicas share.
     pub datacenter: Option<Bytes>,
     /// The requests that were evaluated under this ballot.
-    pub judged: Fates,
+    pub judged: LwtOutcomes,
     /// The requests that were carried over from earlier ballots.
-    pub carried: Fates,
+    pub carried: LwtOutcomes,
     /// The rows to write, without the Paxos state.
     pub rows: Mutation,
 }
@@ -260,14 +260,18 @@ impl Proposal {
             key: self.rows.key.clone(),
             ..self.rows
         };
-        mutation.insert(register_suffix(), &row);
+        mutation.insert(paxos_state_suffix(), &row);
         mutation
     }
 }
 
 /// Returns the outcomes that become final when the mutation is applied.
-pub fn fates_in(mutation: &Mutation) -> Fates {
-    let Some(register) = mutation.entries.last().filter(|_| mutation.has_register()) else {
+pub fn outcomes_in(mutation: &Mutation) -> LwtOutcomes {
+    let Some(register) = mutation
+        .entries
+        .last()
+        .filter(|_| mutation.has_paxos_state())
+    else {
         return Vec::new();
     };
     let cells = Row::decode_shared(&register.fragment).map(|row| row.cells);
@@ -323,7 +327,7 @@ mod tests {
         Proposal {
             ballot: ballot(micros),
             datacenter: datacenter.map(|name| Bytes::from_static(name.as_bytes())),
-            judged: vec![(id, Fate::Applied)],
+            judged: vec![(id, LwtOutcome::Applied)],
             carried: Vec::new(),
             rows,
         }
@@ -343,7 +347,7 @@ mod tests {
     }
 
     fn register(mutation: &Mutation) -> &Bytes {
-        assert!(mutation.has_register());
+        assert!(mutation.has_paxos_state());
         &mutation.entries.last().unwrap().fragment
     }
 
@@ -366,7 +370,7 @@ mod tests {
             assert_eq!(accepted.judged, proposal.judged);
             let fragment = &accepted.entries[0].fragment;
             assert_eq!(fragment.is_empty(), is_decided);
-            assert_eq!(fates_in(&mutation).len(), usize::from(is_decided));
+            assert_eq!(outcomes_in(&mutation).len(), usize::from(is_decided));
         }
     }
 

@@ -21,9 +21,9 @@ pub enum Similarity {
 
 /// The similarity score of a vector to the query vector, as a sortable integer. Larger is nearer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Closeness(pub u64);
+pub struct SimilarityScore(pub u64);
 
-impl Closeness {
+impl SimilarityScore {
     /// Converts a float, preserving its order. NaN gets the lowest score.
     fn of(number: f64) -> Self {
         let bits = (number + 0.0).to_bits();
@@ -132,17 +132,17 @@ impl Probe {
     }
 
     /// Returns the exact score of a vector.
-    pub fn closeness(&self, wire: &[u8]) -> Closeness {
+    pub fn score(&self, wire: &[u8]) -> SimilarityScore {
         let other = numbers(wire, self.similarity);
         let pairs = self.numbers.iter().zip(&other);
-        Closeness::of(match self.similarity {
+        SimilarityScore::of(match self.similarity {
             Similarity::Euclidean => -pairs.map(|(a, b)| (a - b) * (a - b)).sum::<f64>(),
             Similarity::Cosine | Similarity::DotProduct => pairs.map(|(a, b)| a * b).sum(),
         })
     }
 
     /// Returns an upper bound on the score of a vector, given its quantized form (**VE1**).
-    pub(crate) fn at_most(&self, quantized: &[u8]) -> Closeness {
+    pub(crate) fn at_most(&self, quantized: &[u8]) -> SimilarityScore {
         let ([_, error, length], _) = open(quantized);
         let unknown = self.length * error + self.error * (length + error);
         let slack = SLACK * (self.length + length).powi(2);
@@ -151,7 +151,7 @@ impl Probe {
             Similarity::Euclidean => most + 2.0 * unknown,
             Similarity::Cosine | Similarity::DotProduct => most + unknown,
         };
-        Closeness::of(if most.is_finite() {
+        SimilarityScore::of(if most.is_finite() {
             most
         } else {
             f64::INFINITY
@@ -187,24 +187,26 @@ fn product(long: &[i16], quantized: &[u8]) -> i64 {
 
 /// The quantized centroids of an index's inverted lists. Without centroids there is a single list.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Centres(pub Bytes);
+pub struct Centroids(pub Bytes);
 
-impl Centres {
+impl Centroids {
     fn each(&self, probe: &Probe) -> impl Iterator<Item = (u16, &[u8])> {
         (0..=u16::MAX).zip(self.0.chunks_exact(HEAD_BYTES + probe.numbers.len()))
     }
 
     /// Returns the list whose centroid is nearest to the vector.
     pub(crate) fn list_of(&self, vector: &Probe) -> u16 {
-        let near =
-            |centroid| Closeness::of(vector.approximate_score(centroid, Similarity::Euclidean));
+        let near = |centroid| {
+            SimilarityScore::of(vector.approximate_score(centroid, Similarity::Euclidean))
+        };
         let nearest = self.each(vector).max_by_key(|(_, centroid)| near(centroid));
         nearest.map_or(0, |(list, _)| list)
     }
 
     /// Returns all lists, in descending order of their centroid's score.
     pub(crate) fn lists_for(&self, probe: &Probe) -> Vec<u16> {
-        let near = |centroid| Closeness::of(probe.approximate_score(centroid, probe.similarity));
+        let near =
+            |centroid| SimilarityScore::of(probe.approximate_score(centroid, probe.similarity));
         let lists = self
             .each(probe)
             .map(|(list, centroid)| (near(centroid), list));
@@ -251,11 +253,11 @@ impl Sample {
 
     /// Trains centroids with k-means. Their number is about the square root of the number of vectors.
     /// `check_cancelled` is called every few milliseconds and can cancel the training.
-    pub fn centres<E>(
+    pub fn centroids<E>(
         &self,
         similarity: Similarity,
         mut check_cancelled: impl FnMut() -> Result<(), E>,
-    ) -> Result<Centres, E> {
+    ) -> Result<Centroids, E> {
         let width = self.vectors.first().map_or(HEAD_BYTES, Vec::len);
         let count = (self.seen.isqrt() as usize)
             .min(Self::CENTROIDS_MAX)
@@ -265,7 +267,7 @@ impl Sample {
             let count = count.min(self.vectors.len());
             (0..count).filter_map(move |at| self.vectors.get(at * self.vectors.len() / count))
         };
-        let mut centres = Centres(spread(count).flatten().copied().collect());
+        let mut centroids = Centroids(spread(count).flatten().copied().collect());
         for _ in 0..Self::ROUNDS {
             let mut sums = vec![(vec![0.0_f64; width - HEAD_BYTES], 0.0); count];
             for (at, quantized) in spread(count * Self::SAMPLES_PER_CENTROID).enumerate() {
@@ -273,20 +275,21 @@ impl Sample {
                     check_cancelled()?;
                 }
                 let vector = Probe::of(dequantize(quantized), similarity);
-                if let Some((sum, members)) = sums.get_mut(usize::from(centres.list_of(&vector))) {
+                if let Some((sum, members)) = sums.get_mut(usize::from(centroids.list_of(&vector)))
+                {
                     let pairs = sum.iter_mut().zip(&vector.numbers);
                     pairs.for_each(|(sum, number)| *sum += number);
                     *members += 1.0;
                 }
             }
-            let mut moved = Vec::with_capacity(centres.0.len());
+            let mut moved = Vec::with_capacity(centroids.0.len());
             for (sum, members) in sums.into_iter().filter(|(_, members)| *members > 0.0) {
                 let mean = sum.iter().map(|sum| sum / members).collect();
                 quantize(&normalized(mean, similarity), &mut moved);
             }
-            centres = Centres(moved.into());
+            centroids = Centroids(moved.into());
         }
-        Ok(centres)
+        Ok(centroids)
     }
 }
 
@@ -318,7 +321,7 @@ mod tests {
             for similarity in [Similarity::Cosine, Similarity::Euclidean, Similarity::DotProduct] {
                 let probe = Probe::new(&wire(&wanted), similarity);
                 let most = probe.at_most(&quantized(&other, similarity));
-                prop_assert!(most >= probe.closeness(&wire(&other)), "VE1 {:?}", similarity);
+                prop_assert!(most >= probe.score(&wire(&other)), "VE1 {:?}", similarity);
             }
         }
     }
@@ -332,11 +335,11 @@ mod tests {
         let similarity = Similarity::Euclidean;
         let mut sample = Sample::default();
         (0..900).for_each(|number| sample.offer(&quantized(&vector(number), similarity)));
-        let centres = sample.centres(similarity, || Ok::<_, ()>(())).unwrap();
+        let centroids = sample.centroids(similarity, || Ok::<_, ()>(())).unwrap();
         let probe = |number| Probe::new(&wire(&vector(number)), similarity);
-        let first = centres.lists_for(&probe(0))[0];
-        assert_eq!(centres.list_of(&probe(0)), first);
+        let first = centroids.lists_for(&probe(0))[0];
+        assert_eq!(centroids.list_of(&probe(0)), first);
         let mut others = (0..900).filter(|number| number % 7 != 0);
-        assert!(others.all(|number| centres.list_of(&probe(number)) != first));
+        assert!(others.all(|number| centroids.list_of(&probe(number)) != first));
     }
 }

@@ -98,7 +98,7 @@ impl Distribution {
     }
 
     /// Returns each bucket's upper bound in seconds and its cumulative count. The last bound is `None`.
-    pub fn cumulated(&self) -> impl Iterator<Item = (Option<f64>, u64)> {
+    pub fn cumulative(&self) -> impl Iterator<Item = (Option<f64>, u64)> {
         let counts = self.counts.iter().enumerate();
         counts.scan(0, |sum, (bucket, count)| {
             *sum += count;
@@ -136,8 +136,8 @@ mod tests {
             latencies.record(Duration::from_millis(1 << millis));
         }
         sum.add(&latencies.so_far());
-        assert_eq!(sum.cumulated().last(), Some((None, 30)));
-        let up_to_512_ms = sum.cumulated().find(|(bound, _)| *bound > Some(0.512));
+        assert_eq!(sum.cumulative().last(), Some((None, 30)));
+        let up_to_512_ms = sum.cumulative().find(|(bound, _)| *bound > Some(0.512));
         assert_eq!(up_to_512_ms.map(|(_, count)| count), Some(10));
     }
 }

@@ -36,8 +36,8 @@ pub trait Engine: Send + Sync + 'static {
     ) -> impl Future<Output = Result<(), EngineError>> + Send + 'static;
 
     /// Returns the classes of writes that the free disk space allows.
-    fn room(&self) -> Room {
-        Room::Everything
+    fn room(&self) -> DiskAdmission {
+        DiskAdmission::Everything
     }
 
     /// Returns a number that grows with every acknowledged write, also across restarts. It decreases only if
@@ -190,7 +190,7 @@ pub trait Engine: Send + Sync + 'static {
 
 /// The disk admission level: the writes that the free space allows. Each level includes those before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Room {
+pub enum DiskAdmission {
     /// No writes. Tables can still be dropped or truncated.
     Nothing,
     /// Writes that only delete.
@@ -201,7 +201,7 @@ pub enum Room {
     Everything,
 }
 
-impl Room {
+impl DiskAdmission {
     /// Checks that this level allows writes of the class `wanted`.
     ///
     /// # Errors
@@ -303,7 +303,7 @@ pub struct PurgePolicy {
     pub purge_before_secs: u32,
     /// Returns whether the policy is still valid, and is called immediately before each purge. A range that starts to
     /// move during the sweep may receive rows that are older than their tombstones.
-    pub still_holds: Arc<dyn Fn() -> bool + Send + Sync>,
+    pub is_still_valid: Arc<dyn Fn() -> bool + Send + Sync>,
 }
 
 impl PurgePolicy {
@@ -312,7 +312,7 @@ impl PurgePolicy {
         Self {
             now,
             purge_before_secs: now.0,
-            still_holds: Arc::new(|| true),
+            is_still_valid: Arc::new(|| true),
         }
     }
 }

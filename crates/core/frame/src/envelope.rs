@@ -90,7 +90,7 @@ impl EnvelopeReader {
 
     /// Releases the buffers if they hold no unread bytes.
     pub fn shrink(&mut self) {
-        if !self.is_within() {
+        if !self.has_partial_envelope() {
             self.whole = Bytes::new();
             self.joined = BytesMut::new();
         }
@@ -98,7 +98,7 @@ impl EnvelopeReader {
 
     /// Whether part of an envelope is buffered. This must not be the case once the envelopes of a
     /// self-contained segment have been read.
-    pub fn is_within(&self) -> bool {
+    pub fn has_partial_envelope(&self) -> bool {
         !self.whole.is_empty() || !self.joined.is_empty()
     }
 }

@@ -97,7 +97,7 @@ pub fn frame_sequence(data: &[u8]) {
 
 /// Corrects the segment checksums in an input for [`frame_sequence`], because a fuzzer cannot guess
 /// them. A truncated last segment is shortened to end with the stream.
-pub fn mend_checksums(data: &mut [u8]) {
+pub fn fix_checksums(data: &mut [u8]) {
     let Some((choice, mut stream)) = data.split_first_mut() else {
         return;
     };

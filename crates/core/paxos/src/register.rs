@@ -2,7 +2,7 @@
 //! its own ballot.
 //!
 //! Acceptors accept changes to rows, not whole values. Every chosen change must therefore stay visible: either as
-//! rows, or inside an accepted change that the next proposer carries forward ([`Outlook`]). The acceptor in this
+//! rows, or inside an accepted change that the next proposer carries forward ([`CarriedChanges`]). The acceptor in this
 //! module only compares ballots; the replica's store holds the rows and the [`Entry`].
 //!
 //! ```text
@@ -77,7 +77,7 @@ impl Promised {
 
 /// The earlier changes that a proposer must carry forward, derived from a majority of promises.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Outlook<'e, C> {
+pub struct CarriedChanges<'e, C> {
     /// A change that may have been chosen. It counts as applied and must be carried forward. No result based on the
     /// rows may be returned until it is decided.
     pub undecided: Option<&'e C>,
@@ -85,7 +85,7 @@ pub struct Outlook<'e, C> {
     pub lacking: Option<&'e C>,
 }
 
-impl<'e, C> Outlook<'e, C> {
+impl<'e, C> CarriedChanges<'e, C> {
     /// Examines the entries returned with the promises; `None` stands for a replica without an entry.
     pub fn of(entries: &[Option<&'e Entry<C>>]) -> Self {
         let known = || entries.iter().copied().flatten();
@@ -159,7 +159,7 @@ mod tests {
     #[test]
     fn undecided_and_missing_changes_are_carried_forward() {
         let outlook = |entries: &[Option<&Entry<char>>]| {
-            let Outlook { undecided, lacking } = Outlook::of(entries);
+            let CarriedChanges { undecided, lacking } = CarriedChanges::of(entries);
             (undecided.copied(), lacking.copied())
         };
         let (old, new) = (entry(1, true, 'a'), entry(2, true, 'b'));

@@ -10,7 +10,7 @@ use crate::names::Markers;
 use crate::names::Names;
 use crate::read::SelectPlan;
 use crate::schema;
-use crate::schema::QuestionPlan;
+use crate::schema::MetadataQueryPlan;
 use crate::schema::RolePlan;
 use crate::schema::SchemaPlan;
 use crate::write;
@@ -78,7 +78,7 @@ pub enum Plan {
     /// CREATE, ALTER, DROP, GRANT, REVOKE of roles and permissions.
     Roles(RolePlan),
     /// DESCRIBE and LIST.
-    Question(QuestionPlan),
+    Question(MetadataQueryPlan),
     /// USE, with a keyspace that was checked to exist.
     Use(String),
     /// SETTLE: resolves the unknown outcome of an LWT.
@@ -204,7 +204,9 @@ impl Plan {
             Statement::Rows(rows) => Self::Rows(RowPlan::new(rows, names)?),
             Statement::Schema(change) => Self::Schema(Box::new(schema::change(change, names)?)),
             Statement::Roles(change) => Self::Roles(schema::change_roles(change, names)?),
-            Statement::Question(question) => Self::Question(QuestionPlan::new(question, names)?),
+            Statement::Question(question) => {
+                Self::Question(MetadataQueryPlan::new(question, names)?)
+            }
             Statement::Use(name) => {
                 let is_known = quorate_system::is_system_keyspace(name)
                     || names.metadata.keyspace(name).is_ok();

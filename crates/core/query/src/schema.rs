@@ -28,7 +28,7 @@ use std::sync::Arc;
 
 /// A planned DESCRIBE or LIST. It reads the metadata when it is executed, not when it is planned.
 #[derive(Debug, Clone)]
-pub struct QuestionPlan(Kind);
+pub struct MetadataQueryPlan(Kind);
 
 #[derive(Debug, Clone)]
 enum Kind {
@@ -36,7 +36,7 @@ enum Kind {
     List(RoleListPlan),
 }
 
-impl QuestionPlan {
+impl MetadataQueryPlan {
     pub(crate) fn new(question: &Question, names: &Names<'_>) -> Result<Self, RequestError> {
         let kind = match question {
             Question::Describe(describe) => Kind::Describe(DescribePlan::new(describe, names)),

@@ -1,7 +1,7 @@
 //! Maps base table rows to materialized view entries: the entries that a write needs, the row that an entry
 //! yields, and when a stale entry may be deleted.
 //!
-//! A view stores no column values. At the view key of a base row, it stores a view entry (`Pointer`), which is
+//! A view stores no column values. At the view key of a base row, it stores a view entry (`ViewEntry`), which is
 //! a cell that holds the base row's key:
 //!
 //! ```text
@@ -11,7 +11,7 @@
 //!
 //! An entry is derived from the write alone, without a read. It may therefore refer to a row whose view key
 //! has changed, or that has not arrived yet; the base row is authoritative. Replicas and consistency levels
-//! are handled by the node (`app/node/src/views.rs`).
+//! are handled by the node (`app/node/src/services/views.rs`).
 //!
 //! # Invariants
 //!
@@ -76,7 +76,7 @@ pub struct RowKey {
 
 /// A view entry: a reference from one view key to one base row.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Pointer {
+pub struct ViewEntry {
     /// The view.
     pub view: TableId,
     /// The entry's key in the view.
@@ -89,7 +89,7 @@ pub struct Pointer {
 
 /// The result of looking up the base row of a view entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Followed {
+pub enum ViewLookup {
     /// The entry is current. Holds the row as the view presents it.
     Row(Entry),
     /// The entry is stale. No write with a timestamp up to this one can make it current again.
@@ -98,7 +98,7 @@ pub enum Followed {
 
 /// The mapping between a view and its base table.
 #[derive(Debug, Clone, Copy)]
-pub struct Pointing<'a> {
+pub struct ViewMapping<'a> {
     table: &'a TableSchema,
     view: &'a View,
     base: &'a TableSchema,
@@ -106,7 +106,7 @@ pub struct Pointing<'a> {
     regular_key_column: Option<ColumnId>,
 }
 
-impl<'a> Pointing<'a> {
+impl<'a> ViewMapping<'a> {
     /// Returns the mapping for a view, or `None` if the table does not exist or is not a view.
     pub fn of(metadata: &'a Metadata, table: TableId) -> Option<Self> {
         let table = metadata.table_by_id(table)?;
@@ -165,7 +165,7 @@ impl<'a> Pointing<'a> {
         self,
         written: &'a Mutation,
         now_micros: i64,
-    ) -> impl Iterator<Item = Result<Pointer, RequestError>> + 'a {
+    ) -> impl Iterator<Item = Result<ViewEntry, RequestError>> + 'a {
         let is_row = |entry: &&Entry| EntryKind::of_suffix(&entry.suffix) == Some(EntryKind::Row);
         let pointer = move |entry: &Entry| {
             let target = RowKey {
@@ -185,7 +185,7 @@ impl<'a> Pointing<'a> {
         target: RowKey,
         row: &Row,
         now_micros: i64,
-    ) -> Result<Option<Pointer>, RequestError> {
+    ) -> Result<Option<ViewEntry>, RequestError> {
         let Some(place) = self.place(&target, row)? else {
             return Ok(None);
         };
@@ -209,7 +209,7 @@ impl<'a> Pointing<'a> {
                 None => CellState::Live(value),
             },
         };
-        Ok(Some(Pointer {
+        Ok(Some(ViewEntry {
             view: self.table.id,
             place,
             target,
@@ -222,8 +222,8 @@ impl<'a> Pointing<'a> {
         &self,
         reply: &DataReply,
         now: NowInSeconds,
-    ) -> Result<Vec<Pointer>, RequestError> {
-        let mut found: Vec<Pointer> = Vec::new();
+    ) -> Result<Vec<ViewEntry>, RequestError> {
+        let mut found: Vec<ViewEntry> = Vec::new();
         for partition in &reply.partitions {
             for (clustering, row) in live_rows(partition, now).map_err(corrupt)?.rows {
                 let key = partition.key.clone();
@@ -234,7 +234,7 @@ impl<'a> Pointing<'a> {
                         Some(last) if last.place == place && last.target == target => {
                             last.cells.push(cell);
                         }
-                        _ => found.push(Pointer {
+                        _ => found.push(ViewEntry {
                             view: self.table.id,
                             place: place.clone(),
                             target,
@@ -250,12 +250,12 @@ impl<'a> Pointing<'a> {
     /// Checks a view entry against the reply to a read of only its base row (**VP1**).
     pub fn follow(
         &self,
-        pointer: &Pointer,
+        pointer: &ViewEntry,
         reply: &DataReply,
         now: NowInSeconds,
-    ) -> Result<Followed, RequestError> {
+    ) -> Result<ViewLookup, RequestError> {
         let Some(partition) = reply.partitions.first() else {
-            return Ok(Followed::Stale(None));
+            return Ok(ViewLookup::Stale(None));
         };
         let live = live_rows(partition, now).map_err(corrupt)?.rows.pop();
         // A row whose values are too long for a key is not in the view.
@@ -265,14 +265,14 @@ impl<'a> Pointing<'a> {
         };
         let Some(mut row) = live.map(|(_, row)| row).filter(belongs) else {
             let superseded = self.superseded_until(partition, &pointer.target.clustering)?;
-            return Ok(Followed::Stale(superseded));
+            return Ok(ViewLookup::Stale(superseded));
         };
         // The row is live, even if only through columns that the view does not select.
         let liveness = self.liveness_sources(&row).next();
         row.liveness = liveness;
         let is_shown = |cell: &Cell| self.table.column_by_id(cell.column).is_some();
         row.cells.retain(is_shown);
-        Ok(Followed::Row(Entry {
+        Ok(ViewLookup::Row(Entry {
             suffix: row_suffix(&pointer.place.clustering),
             fragment: row.encode(),
         }))
@@ -409,7 +409,7 @@ impl<'a> Pointing<'a> {
     }
 }
 
-impl Pointer {
+impl ViewEntry {
     /// Returns the approximate size of the entry in a mutation.
     pub fn bytes(&self) -> usize {
         let of_key = |row: &RowKey| row.key.len() + row.clustering.len();
@@ -435,7 +435,7 @@ impl Pointer {
 }
 
 /// Groups view entries into mutations, one for each view partition.
-pub fn mutations(metadata: &Metadata, mut pointers: Vec<Pointer>) -> Vec<Mutation> {
+pub fn mutations(metadata: &Metadata, mut pointers: Vec<ViewEntry>) -> Vec<Mutation> {
     pointers.sort_by(|a, b| (a.view, &a.place).cmp(&(b.view, &b.place)));
     let mut mutations: Vec<Mutation> = Vec::new();
     for pointer in pointers {

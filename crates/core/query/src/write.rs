@@ -22,7 +22,7 @@ pub use batch::Writes;
 pub use batch::batch;
 pub use batch::batch_reads;
 pub use conditional::Conditional;
-pub use conditional::GivenStatement;
+pub use conditional::StatementWithValues;
 pub(crate) use conditional::applied;
 pub use conditional::verdict;
 pub(crate) use delete::delete;

@@ -11,7 +11,7 @@ mod pace;
 pub use memory::FREE_BYTES;
 pub use memory::Held;
 pub use memory::Memory;
-pub use memory::NoRoom;
+pub use memory::MemoryExhausted;
 pub use memory::PAGE_BYTES;
 pub use memory::RESULT_BYTES_MAX;
 pub use memory::SLOW_AFTER;
@@ -83,7 +83,7 @@ pub struct Options {
     /// The client caches the metadata of prepared statements, so it must prepare a statement again
     /// when that changes. This includes protocol version 5, because some drivers take a new result
     /// metadata id only from the response to PREPARE.
-    pub keeps_columns: bool,
+    pub caches_result_metadata: bool,
     /// Whether to record a trace of the request in `system_traces`.
     pub trace: bool,
     /// The client's address, recorded in the trace.
@@ -296,7 +296,7 @@ pub trait Frontend: Clone + Send + Sync + 'static {
     ) -> impl Future<Output = Result<Login, RequestError>> + Send;
 
     /// Adds a connection to the client list that operators see, until the connection is dropped.
-    fn note_connection(&self, connection: Weak<dyn Connected>);
+    fn track_connection(&self, connection: Weak<dyn Connected>);
 
     /// Returns this node's current cluster metadata.
     fn metadata(&self) -> Arc<Metadata>;

@@ -69,13 +69,13 @@ pub struct Held {
 #[error(
     "The node is overloaded: client requests need more than its limit of {bytes_max} bytes of memory; retry later"
 )]
-pub struct NoRoom {
+pub struct MemoryExhausted {
     /// The size of the budget in bytes.
     pub bytes_max: usize,
 }
 
-impl From<NoRoom> for RequestError {
-    fn from(no_room: NoRoom) -> Self {
+impl From<MemoryExhausted> for RequestError {
+    fn from(no_room: MemoryExhausted) -> Self {
         Self::Overloaded(no_room.to_string())
     }
 }
@@ -159,7 +159,7 @@ impl Share {
     }
 
     /// Returns whether the connection is within its free allowance.
-    pub fn is_modest(&self) -> bool {
+    pub fn is_within_free_allowance(&self) -> bool {
         self.used() <= FREE_BYTES
     }
 
@@ -172,7 +172,7 @@ impl Share {
     }
 
     /// Reserves `bytes`, or fails if the node's budget is exhausted.
-    pub fn hold(&self, bytes: usize) -> Result<Held, NoRoom> {
+    pub fn hold(&self, bytes: usize) -> Result<Held, MemoryExhausted> {
         let mut held = self.nothing();
         held.resize(bytes)?;
         Ok(held)
@@ -180,13 +180,13 @@ impl Share {
 
     /// Returns whether this connection exceeds its free allowance while the node's budget is nearly exhausted,
     /// so that it may cause other requests to be rejected.
-    pub fn is_in_the_way(&self) -> bool {
+    pub fn is_blocking_others(&self) -> bool {
         let memory = &self.0.memory;
-        !self.is_modest() && memory.used() > memory.bytes_max / 8 * 7
+        !self.is_within_free_allowance() && memory.used() > memory.bytes_max / 8 * 7
     }
 
     /// Adds `bytes` to the counters. They are added even if the budget is exceeded and an error is returned.
-    fn add(&self, bytes: usize) -> Result<(), NoRoom> {
+    fn add(&self, bytes: usize) -> Result<(), MemoryExhausted> {
         let account = &*self.0;
         let before = account.used.fetch_add(bytes, Ordering::Relaxed);
         let added = round_down(before + bytes) - round_down(before);
@@ -199,10 +199,10 @@ impl Share {
             .fetch_add(added.cast_signed(), Ordering::Relaxed);
         let others = usize::try_from(others).unwrap_or(0);
         if memory.is_short() {
-            return Err(NoRoom { bytes_max: others });
+            return Err(MemoryExhausted { bytes_max: others });
         }
         if others + added > memory.bytes_max {
-            return Err(NoRoom {
+            return Err(MemoryExhausted {
                 bytes_max: memory.bytes_max,
             });
         }
@@ -228,7 +228,7 @@ const fn round_down(bytes: usize) -> usize {
 
 impl Held {
     /// Changes the reservation to `bytes`. On error, the reservation is unchanged.
-    pub fn resize(&mut self, bytes: usize) -> Result<(), NoRoom> {
+    pub fn resize(&mut self, bytes: usize) -> Result<(), MemoryExhausted> {
         let Some(share) = &self.share else {
             return Ok(());
         };
@@ -325,7 +325,7 @@ mod tests {
             .map(|share| share.hold(2 * MIB).unwrap())
             .collect();
         let light = memory.share();
-        let full = NoRoom { bytes_max: 8 * MIB };
+        let full = MemoryExhausted { bytes_max: 8 * MIB };
         assert_eq!(light.hold(MIB).unwrap_err(), full);
         assert_eq!((light.used(), used(&memory)), (0, 8 * MIB));
         let mut small = light.hold(FREE_BYTES - 1).unwrap();
@@ -345,7 +345,7 @@ mod tests {
             (light.used(), used(&memory)),
             (FREE_BYTES, 8 * MIB + FREE_BYTES)
         );
-        assert!(large.is_in_the_way() && !light.is_in_the_way());
+        assert!(large.is_blocking_others() && !light.is_blocking_others());
         drop(small);
         assert_eq!((light.used(), used(&memory)), (0, 8 * MIB));
     }

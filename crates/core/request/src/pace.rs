@@ -34,9 +34,9 @@ impl Pace {
 
     /// Returns whether the responses to `in_flight` requests and one more are expected to fit. An idle
     /// connection within its free allowance may always start a request, since the estimate may be outdated.
-    pub fn has_room_beside(&self, in_flight: usize) -> bool {
+    pub fn has_capacity_beside(&self, in_flight: usize) -> bool {
         let expected = self.expected.saturating_mul(in_flight + 1);
-        (in_flight == 0 && self.share.is_modest())
+        (in_flight == 0 && self.share.is_within_free_allowance())
             || self.share.used().saturating_add(expected) <= self.share.bytes_max()
     }
 
@@ -55,16 +55,16 @@ mod tests {
     #[test]
     fn concurrency_grows_with_small_responses_and_shrinks_after_a_large_one() {
         let mut pace = Pace::new(Memory::new(256 << 20).share());
-        assert!(pace.has_room_beside(15) && !pace.has_room_beside(16));
+        assert!(pace.has_capacity_beside(15) && !pace.has_capacity_beside(16));
         for _ in 0..100 {
             pace.note(100);
         }
-        assert!(pace.has_room_beside(100_000));
+        assert!(pace.has_capacity_beside(100_000));
         pace.note(8 << 20);
-        assert!(pace.has_room_beside(3) && !pace.has_room_beside(4));
+        assert!(pace.has_capacity_beside(3) && !pace.has_capacity_beside(4));
         pace.note(40 << 20);
-        assert!(pace.has_room_beside(0) && !pace.has_room_beside(1));
+        assert!(pace.has_capacity_beside(0) && !pace.has_capacity_beside(1));
         let _held = pace.share().hold(30 << 20).unwrap();
-        assert!(!pace.has_room_beside(0));
+        assert!(!pace.has_capacity_beside(0));
     }
 }

@@ -90,7 +90,7 @@ pub(crate) async fn strike(cluster: Cluster, copy: Option<DiskCopy>) {
             let other = (node + 1 + rng.index(plan.nodes - 1)) % plan.nodes;
             cluster.crash(node);
             cluster.crash(other);
-            cluster.cross_addresses(node, other);
+            cluster.swap_addresses(node, other);
             cluster.start(node, false);
             executor.sleep(plan.fault_time / 4).await;
             cluster.start(other, false);

@@ -227,7 +227,7 @@ impl Partition {
 
 /// The operation of a lightweight transaction (LWT) or a serial read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Deed {
+pub enum LwtOperation {
     /// Inserts a row if it does not exist.
     Insert {
         /// The clustering key.
@@ -271,7 +271,7 @@ pub enum Deed {
     Look,
 }
 
-impl Deed {
+impl LwtOperation {
     /// Applies the operation to a partition and returns the new state.
     ///
     /// # Errors
@@ -345,7 +345,7 @@ pub struct Decision {
     /// The time at which the outcome became known.
     pub completed: Option<u64>,
     /// The operation.
-    pub deed: Deed,
+    pub deed: LwtOperation,
     /// The outcome of the request.
     pub verdict: Verdict,
     /// The ticket with which `SETTLE` resolves an unknown outcome.
@@ -430,7 +430,7 @@ pub struct History {
     /// The invocation and acknowledgement times of its acknowledged truncations.
     pub truncated: Vec<(u64, u64)>,
     /// The writes to the view's base table, in order of invocation.
-    pub moves_of_rows: Vec<Move>,
+    pub base_writes: Vec<Move>,
     /// Reads of the view.
     pub view_reads: Vec<ViewRead>,
     /// The final contents of the view and of its base table.
@@ -517,7 +517,7 @@ impl History {
     /// Returns true if a read must overlap with the `holders` replicas that had a write at time `since`: R +
     /// W > N. A replica that has lost its log since then does not count, unless a quorum had the write and
     /// the replica is fenced.
-    pub fn must_meet(&self, holders: u32, since: u64, read: &Read) -> bool {
+    pub fn must_overlap(&self, holders: u32, since: u64, read: &Read) -> bool {
         let is_repaired = self.is_loss_fenced && holders > self.replication_factor / 2;
         let lost = !is_repaired
             && self

@@ -30,10 +30,10 @@ use quorate_internode::CallError;
 use quorate_internode::Destination;
 use quorate_internode::Handler;
 use quorate_internode::Introduction;
+use quorate_internode::MessageHeader;
 use quorate_internode::PeerReply;
 use quorate_internode::PeerRequest;
-use quorate_internode::RangeErrand;
-use quorate_internode::Standing;
+use quorate_internode::RangeCommand;
 use quorate_node::Node;
 use quorate_paxos::Request;
 use quorate_types::Endpoint;
@@ -123,7 +123,7 @@ enum Way {
 struct Letter {
     from: Sender,
     caller: Introduction,
-    standing: Standing,
+    standing: MessageHeader,
     timeout: Duration,
     request: PeerRequest,
     reply: Option<Reply>,
@@ -240,7 +240,7 @@ impl Network {
         &self,
         from: &Sender,
         to: &Destination,
-        standing: Standing,
+        standing: MessageHeader,
         timeout: Duration,
         request: PeerRequest,
     ) -> impl Future<Output = Result<Answered, CallError>> + Send + use<> {
@@ -281,7 +281,7 @@ impl Network {
         &self,
         from: &Sender,
         to: &Destination,
-        standing: Standing,
+        standing: MessageHeader,
         request: &PeerRequest,
     ) {
         let is_gossip = matches!(request, PeerRequest::Gossip { .. });
@@ -447,21 +447,21 @@ impl Network {
         &self,
         from: &Sender,
         (asked, index): (&Node<SimWorld>, NodeIndex),
-        (table, range, errand): (TableId, TokenRange, RangeErrand),
+        (table, range, errand): (TableId, TokenRange, RangeCommand),
         was_kept: bool,
     ) {
         let comparison = ((from.host, from.index), table, range);
         let replica = (asked.identity().host_id, index);
         match errand {
-            RangeErrand::Look if !was_kept => {
+            RangeCommand::Look if !was_kept => {
                 let both = [comparison.0, replica].into_iter();
                 let held = both.filter_map(|one| Some((one, self.held_by(one, table, range)?)));
                 lock(&self.0.witnesses).begin(comparison, held.collect::<Vec<_>>());
             }
-            RangeErrand::Keep if was_kept => {
+            RangeCommand::Keep if was_kept => {
                 lock(&self.0.witnesses).end(comparison, replica);
             }
-            RangeErrand::Note(_) if was_kept => {
+            RangeCommand::Note(_) if was_kept => {
                 let now = WALL_BEGIN_MICROS as u64 + self.0.executor.now_micros();
                 let now = (now / 1_000_000) as u32 + 1;
                 let command = everything_of(table, now, self.0.gc_grace);
@@ -477,7 +477,7 @@ impl Network {
                 };
                 lock(&self.0.witnesses).judge(comparison, held, seen);
             }
-            RangeErrand::Look | RangeErrand::Keep | RangeErrand::Note(_) => {}
+            RangeCommand::Look | RangeCommand::Keep | RangeCommand::Note(_) => {}
         }
     }
 
@@ -622,11 +622,11 @@ fn describe(request: &PeerRequest) -> (&'static str, u64) {
     }
 }
 
-const fn errand_kind(errand: &RangeErrand) -> &'static str {
+const fn errand_kind(errand: &RangeCommand) -> &'static str {
     match errand {
-        RangeErrand::Look => "look at range",
-        RangeErrand::Keep => "keep range",
-        RangeErrand::Note(_) => "note proof",
+        RangeCommand::Look => "look at range",
+        RangeCommand::Keep => "keep range",
+        RangeCommand::Note(_) => "note proof",
     }
 }
 

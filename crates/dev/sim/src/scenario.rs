@@ -438,7 +438,7 @@ async fn new_table_works(cluster: &Cluster) -> Result<(), String> {
         let text = "INSERT INTO ks.afterwards (pk, v) VALUES (?, ?)".to_owned();
         let values = vec![BoundValue::Integer(index as i64), BoundValue::Integer(1)];
         let options = Options {
-            consistency: Some(cluster.level_of_all()),
+            consistency: Some(cluster.full_read_level()),
             ..Options::default()
         };
         let asked = |node| execute(node, true, text, values, options);
@@ -597,7 +597,7 @@ fn compare_replicas(cluster: &Cluster) -> Vec<Violation> {
         let hosts = natural.iter().map(|replica| replica.host_id);
         let left: Vec<HostId> = hosts.filter(|host| replicas.contains_key(host)).collect();
         // Compare only if the final reads have contacted, and so repaired, every remaining replica.
-        let asked = match cluster.level_of_all() {
+        let asked = match cluster.full_read_level() {
             ConsistencyLevel::All => natural.len(),
             _ => natural.len() / 2 + 1,
         };

@@ -384,7 +384,7 @@ pub(crate) async fn read_finally(
     node: NodeIndex,
     selection: Selection,
 ) -> Result<(), String> {
-    let level = cluster.level_of_all();
+    let level = cluster.full_read_level();
     let invoked = cluster.executor().now_micros();
     let options = Options {
         consistency: Some(level),

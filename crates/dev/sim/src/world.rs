@@ -12,8 +12,8 @@ use bytes::Bytes;
 use quorate_internode::Answered;
 use quorate_internode::CallError;
 use quorate_internode::Destination;
+use quorate_internode::MessageHeader;
 use quorate_internode::PeerRequest;
-use quorate_internode::Standing;
 use quorate_node::World;
 use quorate_types::Monotonic;
 use std::future::Future;
@@ -118,7 +118,7 @@ impl World for SimWorld {
     fn call(
         &self,
         to: Destination,
-        standing: Standing,
+        standing: MessageHeader,
         timeout: Duration,
         request: PeerRequest,
     ) -> impl Future<Output = Result<Answered, CallError>> + Send + 'static {
@@ -127,7 +127,7 @@ impl World for SimWorld {
             .call(&life.sender, &to, standing, timeout, request)
     }
 
-    fn send(&self, to: &Destination, standing: Standing, request: PeerRequest) {
+    fn send(&self, to: &Destination, standing: MessageHeader, request: PeerRequest) {
         self.0.network.send(&self.0.sender, to, standing, &request);
     }
 

@@ -1,6 +1,6 @@
 //! Checks the dependencies between workspace crates against a table of layers.
 //!
-//! [`ARROWS`] is the authoritative dependency diagram. It is compared with the normal, build and test dependencies in
+//! [`ALLOWED_DEPENDENCIES`] is the authoritative dependency diagram. It is compared with the normal, build and test dependencies in
 //! `cargo metadata`. A dependency that is not in the table is reported, and so is a row whose crate no longer exists.
 //!
 //! The same pass confines RocksDB to one crate, and keeps clocks, sockets and randomness out of the manifests of
@@ -12,7 +12,7 @@ use crate::Finding;
 
 /// The allowed dependencies of each crate. `core/*` means every crate below `crates/core`, and `*` means any
 /// crate.
-pub const ARROWS: &[(&str, &[&str])] = &[
+pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     // core: pure
     ("quorate-types", &[]),
     ("quorate-value", &[]),

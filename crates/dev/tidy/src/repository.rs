@@ -127,7 +127,7 @@ fn check_packages(top: &Path, report: &mut Report) -> Result<(), String> {
     let packages = arrows::parse_metadata(&json)?;
     report
         .findings
-        .extend(arrows::check(&packages, arrows::ARROWS));
+        .extend(arrows::check(&packages, arrows::ALLOWED_DEPENDENCIES));
     for package in &packages {
         let path = top.join(&package.folder).join("Cargo.toml");
         let manifest =

@@ -1,13 +1,13 @@
 //! Checks the module layers inside large crates.
 //!
-//! [`ROOMS`] lists the top-level modules of a crate from the lowest layer up. A file may import from
+//! [`MODULE_LAYERS`] lists the top-level modules of a crate from the lowest layer up. A file may import from
 //! its own module, from lower layers, and from modules that are in no layer. Modules of the same
 //! layer may not import from each other.
 
 use crate::Finding;
 
 /// The layered crates, each with its layers from the lowest up.
-pub const ROOMS: &[(&str, &[&[&str]])] = &[
+pub const MODULE_LAYERS: &[(&str, &[&[&str]])] = &[
     (
         "crates/core/query",
         &[
@@ -86,7 +86,7 @@ pub(crate) fn is_test_file(place: &str) -> bool {
 
 /// Returns the layers of a file's crate and the file's top-level module, if that is in a layer.
 fn layers_of(place: &str) -> Option<(&'static [&'static [&'static str]], &str)> {
-    let (layers, path) = ROOMS.iter().find_map(|(folder, layers)| {
+    let (layers, path) = MODULE_LAYERS.iter().find_map(|(folder, layers)| {
         let path = place.strip_prefix(folder)?.strip_prefix("/src/")?;
         Some((*layers, path))
     })?;

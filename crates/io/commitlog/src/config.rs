@@ -23,7 +23,7 @@ pub enum SyncMode {
 
 /// The action to take when opening finds corruption that a crash cannot explain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum DamagePolicy {
+pub enum CorruptionPolicy {
     /// Opening fails with the segment and offset, and leaves the directory unchanged.
     #[default]
     Refuse,
@@ -43,7 +43,7 @@ pub struct LogConfig {
     /// [`CommitLog`](crate::CommitLog) itself syncs only on request.
     pub sync_mode: SyncMode,
     /// The action to take on corruption.
-    pub damage_policy: DamagePolicy,
+    pub damage_policy: CorruptionPolicy,
     /// Maximum number of discarded segments kept for reuse. Further ones are deleted.
     pub spare_segments_max: usize,
 }
@@ -56,7 +56,7 @@ impl LogConfig {
             directory: directory.into(),
             segment_bytes: 32 << 20,
             sync_mode: SyncMode::Group,
-            damage_policy: DamagePolicy::Refuse,
+            damage_policy: CorruptionPolicy::Refuse,
             spare_segments_max: 4,
         }
     }

@@ -50,7 +50,7 @@ pub enum LogError {
     },
     /// The log has corruption that a crash cannot explain. Nothing was changed.
     #[error("the commit log is corrupt at {0}")]
-    Damaged(Damage),
+    Damaged(LogCorruption),
     /// A file is of another format version. Nothing was changed.
     #[error("{path} has format version {found}, this program reads version {expected}")]
     FormatVersion {
@@ -83,18 +83,18 @@ pub enum LogError {
 
 /// Corruption in the log that a crash cannot explain.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Damage {
+pub struct LogCorruption {
     /// The position of the first unreadable record.
     pub position: LogPosition,
     /// The kind of corruption.
-    pub kind: DamageKind,
+    pub kind: CorruptionKind,
     /// Number of readable records after it in the same segment, which are skipped with it.
     pub records_after: u64,
 }
 
-/// The kinds of [`Damage`].
+/// The kinds of [`LogCorruption`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum DamageKind {
+pub enum CorruptionKind {
     /// The segment's header is unreadable or names another segment.
     Header,
     /// A record that had been synced is unreadable.
@@ -105,14 +105,14 @@ pub enum DamageKind {
     Missing,
 }
 
-impl fmt::Display for Damage {
+impl fmt::Display for LogCorruption {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let LogPosition { segment, offset } = self.position;
         let what = match self.kind {
-            DamageKind::Header => "unreadable header",
-            DamageKind::Record => "unreadable record",
-            DamageKind::Unclosed => "the segment ends too early",
-            DamageKind::Missing => "the segment is missing",
+            CorruptionKind::Header => "unreadable header",
+            CorruptionKind::Record => "unreadable record",
+            CorruptionKind::Unclosed => "the segment ends too early",
+            CorruptionKind::Missing => "the segment is missing",
         };
         write!(
             f,

@@ -23,8 +23,8 @@ mod replay;
 mod segment;
 mod writer;
 
-pub use config::{DamagePolicy, LogConfig, SyncMode};
-pub use error::{Damage, DamageKind, LogError};
+pub use config::{CorruptionPolicy, LogConfig, SyncMode};
+pub use error::{CorruptionKind, LogCorruption, LogError};
 pub use log::{CommitLog, SegmentInfo};
 pub use position::LogPosition;
 pub use record_file::{RecordFileError, RecordFileReader, RecordFileWriter};

@@ -237,7 +237,7 @@ impl CommitLog {
 
     /// Ensures that later records get positions at or after `known`. For callers that remember
     /// positions of a log that was lost, or whose end never reached the disk.
-    pub fn go_on_after(&mut self, known: LogPosition) -> Result<(), LogError> {
+    pub fn advance_past(&mut self, known: LogPosition) -> Result<(), LogError> {
         self.check_poison()?;
         self.next_id = self.next_id.max(known.segment.saturating_add(1));
         // Rolls more than once if segments with smaller ids are already prepared.

@@ -15,7 +15,7 @@ use crate::disk::{Disk, DiskFile};
 use crate::frame::{self, HEADER_BYTES, HeaderFault, Salt};
 use crate::replay::{ReplaySegment, ReplaySummary, TornTail};
 use crate::segment::{Content, Ending, FileName, PrepareError, PreparedSegment, prepare};
-use crate::{Damage, DamageKind, DamagePolicy, LogConfig, LogError, LogPosition};
+use crate::{CorruptionKind, CorruptionPolicy, LogConfig, LogCorruption, LogError, LogPosition};
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
 
@@ -73,7 +73,7 @@ pub(crate) fn recover(disk: &dyn Disk, config: &LogConfig) -> Result<Recovered, 
         mut next_id,
     } = take_inventory(disk, config)?;
     let validation = validate(&written, pristine.front());
-    if config.damage_policy == DamagePolicy::Refuse
+    if config.damage_policy == CorruptionPolicy::Refuse
         && let Some(damage) = validation.damage.first()
     {
         return Err(LogError::Damaged(damage.clone()));
@@ -313,7 +313,7 @@ fn split_off_empty(
 
 #[derive(Debug, Default)]
 struct Validation {
-    damage: Vec<Damage>,
+    damage: Vec<LogCorruption>,
     torn_tail: Option<TornTail>,
     last_is_damaged: bool,
 }
@@ -330,9 +330,9 @@ fn validate(written: &[ScannedSegment], first_pristine: Option<&ScannedSegment>)
         let next = next_written.or(first_pristine).map(|next| next.id);
         let is_last = next_written.is_none();
         let whole = if found.content.header.is_ok() {
-            DamageKind::Record
+            CorruptionKind::Record
         } else {
-            DamageKind::Header
+            CorruptionKind::Header
         };
         let damage = match found.content.ending {
             Ending::Closed { successor } if Some(successor) == next => None,
@@ -341,9 +341,9 @@ fn validate(written: &[ScannedSegment], first_pristine: Option<&ScannedSegment>)
                     segment: successor,
                     offset: 0,
                 };
-                Some(Damage {
+                Some(LogCorruption {
                     position,
-                    kind: DamageKind::Missing,
+                    kind: CorruptionKind::Missing,
                     records_after: 0,
                 })
             }
@@ -354,15 +354,17 @@ fn validate(written: &[ScannedSegment], first_pristine: Option<&ScannedSegment>)
                 });
                 None
             }
-            Ending::Torn { records_after } | Ending::Damaged { records_after } => Some(Damage {
-                position,
-                kind: whole,
-                records_after,
-            }),
+            Ending::Torn { records_after } | Ending::Damaged { records_after } => {
+                Some(LogCorruption {
+                    position,
+                    kind: whole,
+                    records_after,
+                })
+            }
             Ending::Clean if is_last => None,
-            Ending::Clean => Some(Damage {
+            Ending::Clean => Some(LogCorruption {
                 position,
-                kind: DamageKind::Unclosed,
+                kind: CorruptionKind::Unclosed,
                 records_after: 0,
             }),
         };

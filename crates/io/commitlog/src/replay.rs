@@ -6,7 +6,7 @@
 
 use crate::disk::DiskFile;
 use crate::frame::{self, Frame, HEADER_BYTES, Salt};
-use crate::{Damage, DamageKind, LogError, LogPosition};
+use crate::{CorruptionKind, LogCorruption, LogError, LogPosition};
 use bytes::Bytes;
 use std::collections::VecDeque;
 use std::path::PathBuf;
@@ -44,8 +44,8 @@ pub struct ReplaySummary {
     pub bytes: u64,
     /// The incomplete write at the end of the last segment, if any. Normal after a crash.
     pub torn_tail: Option<TornTail>,
-    /// The corruption that was skipped under [`DamagePolicy::Skip`](crate::DamagePolicy::Skip).
-    pub damage: Vec<Damage>,
+    /// The corruption that was skipped under [`CorruptionPolicy::Skip`](crate::CorruptionPolicy::Skip).
+    pub damage: Vec<LogCorruption>,
 }
 
 /// The end of a log whose last, never synced write is incomplete.
@@ -139,8 +139,8 @@ impl Current {
                 }
                 Frame::Synced { next } => self.at = next,
                 Frame::Closed { .. } | Frame::End | Frame::Bad => {
-                    let kind = DamageKind::Record;
-                    let damage = Damage {
+                    let kind = CorruptionKind::Record;
+                    let damage = LogCorruption {
                         position,
                         kind,
                         records_after: 0,

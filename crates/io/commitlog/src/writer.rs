@@ -8,7 +8,7 @@
 //! ```
 //!
 //! The log has its own thread, which sleeps while other threads commit inline when they run out of
-//! work ([`LogWriter::share_turns`]), so that a write wakes no thread. An inline commit never
+//! work ([`LogWriter::allow_inline_commits`]), so that a write wakes no thread. An inline commit never
 //! blocks for long. Slow work is left to the log's thread: items marked as long, rolling to a new
 //! segment, a sink that would block, and all batches while syncs are slow.
 //!
@@ -152,7 +152,7 @@ struct Shared<S: Sink> {
     /// The writer lock, whose holder commits batches. Acquired before `queue`, never after. `None`
     /// once the log is closed.
     writer: Mutex<Option<Box<Batches<S>>>>,
-    /// See [`LogWriter::share_turns`].
+    /// See [`LogWriter::allow_inline_commits`].
     will_take_turn: OnceLock<fn() -> bool>,
     /// Wakes the log's thread.
     wake: Condvar,
@@ -298,16 +298,16 @@ impl<S: Sink> fmt::Debug for LogWriter<S> {
 
 impl<S: Sink> LogWriter<S> {
     /// Enables inline commits. On each submission, `will_take_turn` reports whether the submitting
-    /// thread will call [`LogWriter::take_turn`] before it blocks. If not, the log's thread is
+    /// thread will call [`LogWriter::try_commit_inline`] before it blocks. If not, the log's thread is
     /// woken.
-    pub fn share_turns(&self, will_take_turn: fn() -> bool) {
+    pub fn allow_inline_commits(&self, will_take_turn: fn() -> bool) {
         // A second call would pass the same function, so it is ignored.
         let _ = self.shared.will_take_turn.set(will_take_turn);
     }
 
     /// Returns the remaining group commit delay, which lets more writes share a sync. Zero if
     /// enough items are queued.
-    pub fn waits_for_company(&self) -> Duration {
+    pub fn group_commit_delay(&self) -> Duration {
         let queue = self.shared.lock();
         let Some(not_before) = queue
             .not_before
@@ -320,7 +320,7 @@ impl<S: Sink> LogWriter<S> {
 
     /// Commits one batch inline, blocking for at most one fast sync. Returns whether more items are
     /// queued, in which case the caller must call again soon.
-    pub fn take_turn(&self) -> bool {
+    pub fn try_commit_inline(&self) -> bool {
         let shared = &*self.shared;
         if !shared.lock().can_commit_inline() {
             return false;

@@ -34,7 +34,7 @@ use quorate_request::SLOW_BYTES;
 use quorate_request::Share;
 use quorate_tls::Peer;
 use quorate_tls::Traffic;
-use quorate_tls::WeakVisitor;
+use quorate_tls::WeakConnectionPermit;
 use quorate_types::RequestError;
 use std::future::Future;
 use std::pin::Pin;
@@ -224,7 +224,7 @@ where
             };
             let mut answer = service.call(call).await?;
             if let Some(health_call) = &health_call {
-                health_call.traffic.begin_anew();
+                health_call.traffic.reset_limits();
             }
             let reservations = answer.extensions_mut().remove::<Reservations>();
             if reservations.is_none() && health_call.is_none() {
@@ -275,7 +275,7 @@ fn strip_unused_headers(mut call: Request<Body>) -> Request<Body> {
 async fn evict_slow_client(
     share: Share,
     unsent: Arc<AtomicUsize>,
-    visitor: WeakVisitor,
+    visitor: WeakConnectionPermit,
     traffic: Arc<Traffic>,
 ) {
     // While responses are unsent: the bytes written and the time at the start of the measurement.
@@ -295,8 +295,8 @@ async fn evict_slow_client(
             continue;
         }
         backlog = None;
-        if now.wrapping_sub(written) < SLOW_BYTES && share.is_in_the_way() {
-            visitor.send_away();
+        if now.wrapping_sub(written) < SLOW_BYTES && share.is_blocking_others() {
+            visitor.evict();
         }
     }
 }
@@ -340,8 +340,8 @@ async fn admit<F: Frontend>(
         let login = login::login_of(frontend, call.headers(), peer.address).await;
         drop(password_check);
         let login = login.map_err(|error| errors::status(&error))?;
-        let is_new = !peer.visitor.is_guest();
-        if !peer.visitor.introduce() {
+        let is_new = !peer.visitor.is_established();
+        if !peer.visitor.establish() {
             let message = "Too many clients are connected".to_owned();
             return Err(errors::status(&RequestError::Overloaded(message)));
         }

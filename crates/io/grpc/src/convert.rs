@@ -124,7 +124,7 @@ fn options(
         serial_consistency: serial.level(),
         now: None,
         // gRPC results always include their column metadata.
-        keeps_columns: false,
+        caches_result_metadata: false,
         trace: false,
         client: None,
         login: None,

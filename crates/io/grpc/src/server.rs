@@ -10,8 +10,8 @@ use crate::service::Service;
 use quorate_proto::REQUEST_BYTES_MAX;
 use quorate_request::Frontend;
 use quorate_request::Memory;
+use quorate_tls::ConnectionLimiter;
 use quorate_tls::Cores;
-use quorate_tls::Door;
 use quorate_tls::Identity;
 use quorate_tls::incoming;
 use std::future::Future;
@@ -112,7 +112,7 @@ pub async fn serve<F: Frontend, O: Operator>(
     .max_decoding_message_size(REQUEST_BYTES_MAX)
     .max_encoding_message_size(RESPONSE_BYTES_MAX);
     let (cores, memory) = (listener.cores, listener.memory);
-    let limiter = Door::new("client_port", listener.connections_max, cores.clone());
+    let limiter = ConnectionLimiter::new("client_port", listener.connections_max, cores.clone());
     let connections = incoming(listener.socket, listener.identity, limiter, move || {
         ConnectionState::new(memory.share())
     });

@@ -180,7 +180,7 @@ impl<F: Frontend> Quorate for Service<F> {
         let caller = Caller::of(&request)?;
         let session = Arc::new(Session::of(&request, caller.login.clone()));
         let known: Weak<Session> = Arc::downgrade(&session);
-        self.frontend.note_connection(known);
+        self.frontend.track_connection(known);
         let (responses, outgoing) = mpsc::channel(SESSION_RESPONSES_MAX);
         tokio::spawn(serve_session(
             self.frontend.clone(),
@@ -387,7 +387,8 @@ async fn serve_session<F: Frontend>(
         // A session that holds no memory itself is not blocked by other calls on the connection.
         let is_free = in_flight.is_empty() && responses.capacity() == SESSION_RESPONSES_MAX;
         let has_capacity = is_free
-            || (in_flight.len() < SESSION_IN_FLIGHT_MAX && pace.has_room_beside(in_flight.len()));
+            || (in_flight.len() < SESSION_IN_FLIGHT_MAX
+                && pace.has_capacity_beside(in_flight.len()));
         let ready = tokio::select! {
             received = requests.message(), if open && has_capacity => {
                 match received {

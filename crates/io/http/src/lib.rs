@@ -2,7 +2,7 @@
 //! even when the node is overloaded.
 //!
 //! The caller of [`start`] supplies the content of the pages. Connections stay pending for their
-//! whole life: new ones evict old ones ([`Door`]), and each has ten seconds for its request.
+//! whole life: new ones evict old ones ([`ConnectionLimiter`]), and each has ten seconds for its request.
 
 use bytes::Bytes;
 use http::Method;
@@ -20,11 +20,11 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use quorate_tls::Connection;
+use quorate_tls::ConnectionLimiter;
+use quorate_tls::ConnectionPermit;
 use quorate_tls::Cores;
-use quorate_tls::Door;
 use quorate_tls::HandshakeError;
 use quorate_tls::Identity;
-use quorate_tls::Visitor;
 use quorate_tls::part;
 use std::convert::Infallible;
 use std::io;
@@ -80,7 +80,7 @@ impl Page {
 }
 
 /// A `GET` or `HEAD` request.
-pub struct Asked {
+pub struct HttpRequest {
     /// The path, without the query string.
     pub path: String,
     /// The value of the `Authorization` header, if present.
@@ -95,7 +95,7 @@ pub struct Asked {
 /// Fails if the thread or its runtime cannot be created.
 pub fn start<P: Future<Output = Page> + Send>(
     listener: Listener,
-    show: impl Fn(Asked) -> P + Send + Sync + 'static,
+    show: impl Fn(HttpRequest) -> P + Send + Sync + 'static,
 ) -> io::Result<()> {
     let runtime = runtime::Builder::new_current_thread()
         .enable_all()
@@ -111,11 +111,11 @@ pub fn start<P: Future<Output = Page> + Send>(
 
 async fn serve<P: Future<Output = Page> + Send>(
     listener: Listener,
-    show: Arc<impl Fn(Asked) -> P + Send + Sync + 'static>,
+    show: Arc<impl Fn(HttpRequest) -> P + Send + Sync + 'static>,
 ) -> io::Result<()> {
     listener.socket.set_nonblocking(true)?;
     let socket = TcpListener::from_std(listener.socket)?;
-    let limiter = Door::new("http_port", CONNECTIONS_MAX, Cores::here());
+    let limiter = ConnectionLimiter::new("http_port", CONNECTIONS_MAX, Cores::here());
     loop {
         let (stream, from, visitor) = limiter.accept(&socket).await;
         let (identity, show) = (listener.identity.clone(), Arc::clone(&show));
@@ -123,7 +123,7 @@ async fn serve<P: Future<Output = Page> + Send>(
             let answering = answer(stream, from.ip(), identity, &visitor, &*show);
             tokio::select! {
                 _ = tokio::time::timeout(REQUEST_TIMEOUT, answering) => {}
-                () = visitor.sent_away() => {}
+                () = visitor.wait_for_eviction() => {}
             }
         });
     }
@@ -134,8 +134,8 @@ async fn answer<P: Future<Output = Page> + Send>(
     stream: TcpStream,
     from: IpAddr,
     identity: Option<Identity>,
-    visitor: &Visitor,
-    show: &impl Fn(Asked) -> P,
+    visitor: &ConnectionPermit,
+    show: &impl Fn(HttpRequest) -> P,
 ) {
     let connection = match identity {
         None => Ok(Connection::Plain(stream)),
@@ -145,7 +145,7 @@ async fn answer<P: Future<Output = Page> + Send>(
         Ok(connection) => connection,
         Err(HandshakeError::Gone) => return,
         Err(error) => {
-            visitor.note_refusal(&error);
+            visitor.log_rejection(&error);
             if let HandshakeError::Plaintext(stream) = error {
                 part(stream, TLS_REQUIRED).await;
             }
@@ -161,7 +161,7 @@ async fn answer<P: Future<Output = Page> + Send>(
             return Ok::<_, Infallible>(refusal);
         }
         let authorization = request.headers().get(AUTHORIZATION);
-        let asked = Asked {
+        let asked = HttpRequest {
             path: request.uri().path().to_owned(),
             authorization: authorization.and_then(|given| Some(given.to_str().ok()?.to_owned())),
             from,

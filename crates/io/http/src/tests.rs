@@ -13,7 +13,7 @@ fn echo() -> SocketAddr {
         socket,
         identity: None,
     };
-    start(listener, async |asked: Asked| {
+    start(listener, async |asked: HttpRequest| {
         Page::plain(StatusCode::OK, asked.path)
     })
     .unwrap();

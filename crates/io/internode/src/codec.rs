@@ -3,9 +3,9 @@
 
 use crate::message::PeerReply;
 use crate::message::PeerRequest;
-use crate::message::ProofMessage;
-use crate::message::RangeErrand;
+use crate::message::RangeCommand;
 use crate::message::RangeState;
+use crate::message::WatermarkMessage;
 use crate::proto;
 use bytes::Bytes;
 use proto::gossip::Message as GossipKind;
@@ -78,9 +78,9 @@ pub(crate) fn request_to_proto(request: PeerRequest) -> RequestBody {
             start: range.start(),
             end: range.end().value(),
             errand: Some(match errand {
-                RangeErrand::Look => ErrandKind::Look(proto::Nothing {}),
-                RangeErrand::Keep => ErrandKind::Keep(proto::Nothing {}),
-                RangeErrand::Note(proof) => ErrandKind::Note(proof_to_proto(proof)),
+                RangeCommand::Look => ErrandKind::Look(proto::Nothing {}),
+                RangeCommand::Keep => ErrandKind::Keep(proto::Nothing {}),
+                RangeCommand::Note(proof) => ErrandKind::Note(proof_to_proto(proof)),
             }),
         }),
         PeerRequest::Compare(command) => RequestBody::Compare(command),
@@ -138,9 +138,9 @@ pub(crate) fn request_from_proto(body: Option<RequestBody>) -> Result<PeerReques
             range: TokenRange::new(request.start, Token::new(request.end))
                 .ok_or(Malformed("a range"))?,
             errand: match request.errand.ok_or(Malformed("the range command"))? {
-                ErrandKind::Look(_) => RangeErrand::Look,
-                ErrandKind::Keep(_) => RangeErrand::Keep,
-                ErrandKind::Note(proof) => RangeErrand::Note(proof_from_proto(proof)),
+                ErrandKind::Look(_) => RangeCommand::Look,
+                ErrandKind::Keep(_) => RangeCommand::Keep,
+                ErrandKind::Note(proof) => RangeCommand::Note(proof_from_proto(proof)),
             },
         },
         RequestBody::Compare(command) => PeerRequest::Compare(command),
@@ -253,7 +253,7 @@ pub(crate) fn reply_from_proto(body: Option<ReplyBody>) -> Result<PeerReply, Mal
     })
 }
 
-const fn proof_to_proto(proof: ProofMessage) -> proto::RangeProof {
+const fn proof_to_proto(proof: WatermarkMessage) -> proto::RangeProof {
     proto::RangeProof {
         purge_before_secs: proof.purge_before_secs,
         age_secs: proof.age_secs,
@@ -261,8 +261,8 @@ const fn proof_to_proto(proof: ProofMessage) -> proto::RangeProof {
     }
 }
 
-const fn proof_from_proto(proof: proto::RangeProof) -> ProofMessage {
-    ProofMessage {
+const fn proof_from_proto(proof: proto::RangeProof) -> WatermarkMessage {
+    WatermarkMessage {
         purge_before_secs: proof.purge_before_secs,
         age_secs: proof.age_secs,
         clock_secs: proof.clock_secs,

@@ -47,7 +47,7 @@ pub struct Introduction {
 
 /// The sender's metadata epoch and clock, sent with every request and reply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Standing {
+pub struct MessageHeader {
     /// The sender's metadata epoch. A node that is behind fetches the missing entries.
     pub epoch: Epoch,
     /// The latest write timestamp that the sender has issued or observed.
@@ -91,7 +91,7 @@ pub enum PeerRequest {
         /// The range.
         range: TokenRange,
         /// The command to execute before replying.
-        errand: RangeErrand,
+        errand: RangeCommand,
     },
     /// A gossip message. It has no reply; responses are sent as separate messages.
     Gossip {
@@ -132,19 +132,19 @@ pub enum PeerRequest {
 
 /// A command that a replica executes before it reports the repair state of a range.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum RangeErrand {
+pub enum RangeCommand {
     /// Only reports the state.
     Look,
     /// Flushes the range's data to files, so that commit log corruption cannot lose it.
     Keep,
     /// Records a repair watermark.
-    Note(ProofMessage),
+    Note(WatermarkMessage),
 }
 
-/// A repair watermark ([`Proof`](quorate_cluster::Proof)) in a form that tolerates clock
+/// A repair watermark ([`RepairWatermark`](quorate_cluster::RepairWatermark)) in a form that tolerates clock
 /// differences between nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct ProofMessage {
+pub struct WatermarkMessage {
     /// Tombstones created before this second may be purged.
     pub purge_before_secs: u32,
     /// The watermark's age.
@@ -157,7 +157,7 @@ pub struct ProofMessage {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RangeState {
     /// The newest repair watermark that covers the whole range.
-    pub proof: ProofMessage,
+    pub proof: WatermarkMessage,
     /// Marks the writes that the replica has received for the range.
     pub mark: WriteMark,
 }
@@ -226,7 +226,7 @@ impl PeerRequest {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Answered {
     /// The peer's epoch and clock when it replied.
-    pub standing: Standing,
+    pub standing: MessageHeader,
     /// The reply.
     pub reply: PeerReply,
 }
@@ -255,13 +255,13 @@ pub trait Handler: Clone + Send + Sync + 'static {
     fn handle(
         &self,
         from: HostId,
-        standing: Standing,
+        standing: MessageHeader,
         timeout: Duration,
         request: PeerRequest,
     ) -> impl Future<Output = PeerReply> + Send;
 
     /// Returns the epoch and clock to send with replies.
-    fn standing(&self) -> Standing;
+    fn standing(&self) -> MessageHeader;
 }
 
 #[cfg(test)]

@@ -24,8 +24,8 @@ use crate::introduction;
 use crate::message::Answered;
 use crate::message::Destination;
 use crate::message::Introduction;
+use crate::message::MessageHeader;
 use crate::message::PeerRequest;
-use crate::message::Standing;
 use crate::proto;
 use crate::proto::internode_client::InternodeClient;
 use crate::secret;
@@ -151,7 +151,7 @@ struct Inner {
 
 /// A report that a peer may be down: a connection to it broke or could not be made.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Doubt {
+pub struct Suspicion {
     /// The peer's address.
     pub at: Endpoint,
     /// Whether the connection was refused, which means that nothing listens at the address.
@@ -206,9 +206,9 @@ impl Peers {
     }
 
     /// Subscribes to reports of peers that may be down. Replaces any earlier subscriber.
-    pub fn doubts(&self) -> mpsc::Receiver<Doubt> {
-        let (doubts, receiver) = mpsc::channel(SUSPICIONS_MAX);
-        locked(&self.0.outages.watcher).replace(doubts);
+    pub fn suspicions(&self) -> mpsc::Receiver<Suspicion> {
+        let (suspicions, receiver) = mpsc::channel(SUSPICIONS_MAX);
+        locked(&self.0.outages.watcher).replace(suspicions);
         receiver
     }
 
@@ -219,7 +219,7 @@ impl Peers {
     pub fn call(
         &self,
         to: &Destination,
-        standing: Standing,
+        standing: MessageHeader,
         timeout: Duration,
         request: PeerRequest,
     ) -> impl Future<Output = Result<Answered, CallError>> + Send + use<> {
@@ -255,7 +255,7 @@ impl Peers {
     pub fn call_then(
         &self,
         to: &Destination,
-        standing: Standing,
+        standing: MessageHeader,
         timeout: Duration,
         request: PeerRequest,
         wanted: Option<Wanted>,
@@ -274,7 +274,7 @@ impl Peers {
     }
 
     /// Sends a one-way message, with no confirmation of delivery.
-    pub fn send(&self, to: &Destination, standing: Standing, request: PeerRequest) {
+    pub fn send(&self, to: &Destination, standing: MessageHeader, request: PeerRequest) {
         // The protocols that use one-way messages (gossip, the metadata log) retry on their own.
         let _ = self.enqueue(to, standing, Duration::from_secs(10), request, None);
     }
@@ -282,7 +282,7 @@ impl Peers {
     fn enqueue(
         &self,
         to: &Destination,
-        standing: Standing,
+        standing: MessageHeader,
         timeout: Duration,
         request: PeerRequest,
         reply: Option<oneshot::Sender<Result<Answered, CallError>>>,
@@ -577,7 +577,7 @@ impl From<tonic::Status> for ConnectError {
 pub(crate) struct Outages {
     /// For each peer, when its last failure was logged and whether it was a rejection.
     logged: Mutex<HashMap<Endpoint, (Instant, bool)>>,
-    watcher: Mutex<Option<mpsc::Sender<Doubt>>>,
+    watcher: Mutex<Option<mpsc::Sender<Suspicion>>>,
 }
 
 impl Outages {
@@ -611,7 +611,7 @@ impl Outages {
         let at = at.clone();
         if let Some(watcher) = &*locked(&self.watcher) {
             // If the channel is full, drop the report: the next failure repeats it.
-            let _ = watcher.try_send(Doubt { at, is_refused });
+            let _ = watcher.try_send(Suspicion { at, is_refused });
         }
     }
 }
@@ -682,7 +682,7 @@ fn deliver(sent_calls: &SentCalls, batch: proto::ReplyBatch) {
         };
         let outcome = match codec::reply_from_proto(reply.body) {
             Ok(body) => Ok(Answered {
-                standing: Standing {
+                standing: MessageHeader {
                     epoch: Epoch(reply.epoch),
                     clock: WriteTimestamp::saturating(reply.clock),
                 },

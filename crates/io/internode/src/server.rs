@@ -7,8 +7,8 @@ use crate::data;
 use crate::introduction;
 use crate::message::Handler;
 use crate::message::Introduction;
+use crate::message::MessageHeader;
 use crate::message::PeerReply;
-use crate::message::Standing;
 use crate::peers::MESSAGE_BYTES_MAX;
 use crate::peers::PAYLOAD_BYTES_MAX;
 use crate::proto;
@@ -23,10 +23,10 @@ use futures_util::FutureExt;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use prost::Message;
+use quorate_tls::AcceptedConnection;
 use quorate_tls::Certificate;
+use quorate_tls::ConnectionLimiter;
 use quorate_tls::Cores;
-use quorate_tls::Door;
-use quorate_tls::Guest;
 use quorate_tls::Identity;
 use quorate_tls::Peer;
 use quorate_tls::incoming;
@@ -99,7 +99,7 @@ pub async fn serve<H: Handler>(
         stops: stops.clone(),
     };
     let cores = listener.cores;
-    let limiter = Door::new("internode_port", listener.connections_max, cores.clone());
+    let limiter = ConnectionLimiter::new("internode_port", listener.connections_max, cores.clone());
     let connections = incoming(listener.socket, listener.identity, limiter, || ());
     let service = InternodeServer::new(service)
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
@@ -157,8 +157,8 @@ pub async fn serve<H: Handler>(
 
 /// Dispatches a new connection by its first byte, to the data server or the gRPC server.
 async fn receive<H: Handler>(
-    mut connection: Guest<()>,
-    streams: &mpsc::Sender<Guest<()>>,
+    mut connection: AcceptedConnection<()>,
+    streams: &mpsc::Sender<AcceptedConnection<()>>,
     handler: H,
     secret: Option<Secret>,
     shutdown: Shutdown,
@@ -228,7 +228,7 @@ impl<H: Handler> Internode for Service<H> {
             }
             None => caller
                 .admit_to(&self.handler)
-                .inspect_err(|refusal| peer.visitor.note_refusal(refusal.message()))?,
+                .inspect_err(|refusal| peer.visitor.log_rejection(refusal.message()))?,
         }
         let (handler, stops) = (self.handler.clone(), self.stops.clone());
         let mut requests = request.into_inner();
@@ -239,10 +239,10 @@ impl<H: Handler> Internode for Service<H> {
                 admitted = proved.and_then(|()| caller.admit_to(&handler));
             }
             if let Err(refusal) = admitted {
-                peer.visitor.note_refusal(refusal.message());
+                peer.visitor.log_rejection(refusal.message());
                 // An error means that the caller has disconnected.
                 let _ = replies.send(Err(refusal)).await;
-            } else if peer.visitor.introduce() {
+            } else if peer.visitor.establish() {
                 answer_stream(handler, caller, requests, replies, stops).await;
             }
         });
@@ -360,7 +360,7 @@ async fn answer<H: Handler>(
 ) -> Option<proto::Reply> {
     let id = request.id;
     let timeout = Duration::from_micros(request.timeout_micros);
-    let standing = Standing {
+    let standing = MessageHeader {
         epoch: Epoch(request.epoch),
         clock: WriteTimestamp::saturating(request.clock),
     };
@@ -377,7 +377,7 @@ async fn answer<H: Handler>(
     if id == 0 {
         return None;
     }
-    let Standing { epoch, clock } = handler.standing();
+    let MessageHeader { epoch, clock } = handler.standing();
     let reply = |reply| proto::Reply {
         id,
         epoch: epoch.0,

@@ -7,12 +7,12 @@ use crate::Destination;
 use crate::Handler;
 use crate::Introduction;
 use crate::Listener;
+use crate::MessageHeader;
 use crate::PeerReply;
 use crate::PeerRequest;
 use crate::Peers;
 use crate::PeersConfig;
 use crate::Secret;
-use crate::Standing;
 use crate::Wanted;
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -41,7 +41,7 @@ use tokio::time::advance;
 use uuid::Uuid;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
-const STANDING: Standing = Standing {
+const STANDING: MessageHeader = MessageHeader {
     epoch: Epoch(1),
     clock: WriteTimestamp::MIN,
 };
@@ -92,7 +92,13 @@ impl Handler for Node {
         ClusterId(Uuid::from_u128(self.cluster.load(Ordering::Relaxed).into()))
     }
 
-    async fn handle(&self, _: HostId, _: Standing, _: Duration, request: PeerRequest) -> PeerReply {
+    async fn handle(
+        &self,
+        _: HostId,
+        _: MessageHeader,
+        _: Duration,
+        request: PeerRequest,
+    ) -> PeerReply {
         self.handled.fetch_add(1, Ordering::Relaxed);
         if request == PeerRequest::Mutate(NEVER) {
             return std::future::pending().await;
@@ -106,7 +112,7 @@ impl Handler for Node {
         PeerReply::Data(vec![7; bytes as usize].into())
     }
 
-    fn standing(&self) -> Standing {
+    fn standing(&self) -> MessageHeader {
         STANDING
     }
 }

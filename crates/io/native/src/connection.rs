@@ -52,11 +52,11 @@ use quorate_request::Held;
 use quorate_request::Pace;
 use quorate_request::SLOW_AFTER;
 use quorate_request::SLOW_BYTES;
-use quorate_tls::INTRODUCED_WITHIN;
-use quorate_tls::NEWCOMER_BYTES_MAX;
-use quorate_tls::Proving;
+use quorate_tls::ConnectionPermit;
+use quorate_tls::LOGIN_TIMEOUT;
+use quorate_tls::PENDING_BYTES_MAX;
+use quorate_tls::PasswordCheck;
 use quorate_tls::Sending;
-use quorate_tls::Visitor;
 use quorate_tls::send;
 use quorate_types::RequestError;
 use std::collections::BTreeMap;
@@ -105,12 +105,12 @@ pub(crate) async fn run<F: Frontend>(
     mut reader: impl AsyncRead + Unpin,
     mut writer: impl AsyncWrite + Unpin,
     session: Session,
-    visitor: Visitor,
+    visitor: ConnectionPermit,
     shared: &Arc<Shared<F>>,
 ) -> io::Result<()> {
     let mut connection = Connection::new(Arc::new(session), visitor.clone(), Arc::clone(shared));
     let known: Weak<Session> = Arc::downgrade(&connection.session);
-    shared.frontend.note_connection(known);
+    shared.frontend.track_connection(known);
     let mut events = shared.events.subscribe();
     let mut stops = shared.stops.clone();
     let mut stops_later = stops.clone();
@@ -124,7 +124,7 @@ pub(crate) async fn run<F: Frontend>(
     });
     let mut executor = Executor::new();
     let mut arrived = VecDeque::new();
-    let handshake = tokio::time::sleep(INTRODUCED_WITHIN);
+    let handshake = tokio::time::sleep(LOGIN_TIMEOUT);
     let mut deadline = pin!(handshake);
     let mut sending = Sending::default();
     let outcome: io::Result<()> = async {
@@ -153,7 +153,7 @@ pub(crate) async fn run<F: Frontend>(
                     Some(received) => connection.note_received(received?),
                 }
             }
-            let sleeping = || visitor.sleeping_cores();
+            let sleeping = || visitor.idle_runtimes();
             executor.begin(&mut arrived, sleeping, |done| {
                 connection.finish(done, &mut deadline);
             })?;
@@ -173,7 +173,7 @@ pub(crate) async fn run<F: Frontend>(
             if connection.is_slow_consumer() {
                 break;
             }
-            let has_large_backlog = owes && !connection.pace.share().is_modest();
+            let has_large_backlog = owes && !connection.pace.share().is_within_free_allowance();
             connection.incoming.reserve(executor.is_empty() && !owes);
             tokio::select! {
                 sent = send(&mut writer, &mut connection.outgoing.ready, &mut sending), if owes => {
@@ -248,9 +248,9 @@ struct Completed {
 struct Connection<F> {
     shared: Arc<Shared<F>>,
     session: Arc<Session>,
-    visitor: Visitor,
+    visitor: ConnectionPermit,
     /// Held while the password is being checked.
-    password_check: Option<Proving>,
+    password_check: Option<PasswordCheck>,
     /// Tracks the memory of requests and unsent responses, and limits how many more may start.
     pace: Pace,
     /// Reads whose responses did not fit in the memory share. They are run again when memory is
@@ -283,7 +283,7 @@ struct Connection<F> {
 }
 
 impl<F: Frontend> Connection<F> {
-    fn new(session: Arc<Session>, visitor: Visitor, shared: Arc<Shared<F>>) -> Self {
+    fn new(session: Arc<Session>, visitor: ConnectionPermit, shared: Arc<Shared<F>>) -> Self {
         let share = shared.memory.share();
         Self {
             shared,
@@ -316,9 +316,9 @@ impl<F: Frontend> Connection<F> {
             return false;
         }
         if self.phase != Phase::Ready {
-            return self.phase != Phase::Closing && self.outgoing.waiting() < NEWCOMER_BYTES_MAX;
+            return self.phase != Phase::Closing && self.outgoing.waiting() < PENDING_BYTES_MAX;
         }
-        let has_room = || in_flight < IN_FLIGHT_MAX && self.pace.has_room_beside(in_flight);
+        let has_room = || in_flight < IN_FLIGHT_MAX && self.pace.has_capacity_beside(in_flight);
         self.outgoing.waiting() <= self.pace.share().bytes_max()
             && (self.throws_on_overload || has_room())
     }
@@ -334,14 +334,14 @@ impl<F: Frontend> Connection<F> {
     /// Returns whether the connection may be closed for inactivity: always if it is pending,
     /// otherwise only if the node is waiting for nothing but the client's next request.
     fn may_time_out(&self, owes: bool) -> bool {
-        !self.visitor.is_guest() || (!owes && self.may_begin(0))
+        !self.visitor.is_established() || (!owes && self.may_begin(0))
     }
 
     /// Returns whether this client reads so slowly that its unsent responses deprive other
     /// connections of memory.
     fn is_slow_consumer(&mut self) -> bool {
         let share = self.pace.share();
-        if share.is_modest() || self.outgoing.waiting() == 0 {
+        if share.is_within_free_allowance() || self.outgoing.waiting() == 0 {
             self.last_progress = None;
             return false;
         }
@@ -351,14 +351,14 @@ impl<F: Frontend> Connection<F> {
             return false;
         }
         self.last_progress = Some(now);
-        now.0.wrapping_sub(sent_bytes) < SLOW_BYTES && share.is_in_the_way()
+        now.0.wrapping_sub(sent_bytes) < SLOW_BYTES && share.is_blocking_others()
     }
 
     fn note_received(&mut self, bytes: usize) {
         self.incoming.note_received();
         if self.phase != Phase::Ready {
             self.handshake_bytes += bytes;
-            if self.handshake_bytes > NEWCOMER_BYTES_MAX {
+            if self.handshake_bytes > PENDING_BYTES_MAX {
                 let message =
                     "Too much data was sent before STARTUP and authentication completed".to_owned();
                 self.refuse_and_close(0, &RequestError::Protocol(message));
@@ -451,7 +451,7 @@ impl<F: Frontend> Connection<F> {
                         return begun;
                     }
                 }
-                Ok(Some(Received::NoRoom(header, no_room))) => {
+                Ok(Some(Received::MemoryExhausted(header, no_room))) => {
                     self.refuse(header.stream, &no_room.into());
                 }
                 Ok(Some(Received::Oversized(header))) => {
@@ -548,7 +548,7 @@ impl<F: Frontend> Connection<F> {
     ) -> Option<impl Future<Output = Completed> + use<F>> {
         let stream = received.0.stream;
         let is_alone = self.pace.share().used() <= held.bytes();
-        if self.throws_on_overload && !is_alone && !self.pace.has_room_beside(0) {
+        if self.throws_on_overload && !is_alone && !self.pace.has_capacity_beside(0) {
             let message = "Request breached limit on bytes in flight. Server is currently in an overloaded state and cannot accept more requests.";
             self.refuse(stream, &RequestError::Overloaded(message.to_owned()));
             return None;
@@ -637,7 +637,7 @@ impl<F: Frontend> Connection<F> {
 
     /// Marks the connection as established, or rejects it if the connection limit is reached.
     fn become_ready(&mut self) {
-        if self.visitor.introduce() {
+        if self.visitor.establish() {
             self.incoming.allow(self.shared.config.frame_bytes_max);
             self.phase = Phase::Ready;
         } else {

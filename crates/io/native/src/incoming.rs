@@ -12,7 +12,7 @@ use quorate_frame::segment::SegmentReader;
 use quorate_frame::split_envelope;
 use quorate_request::FREE_BYTES;
 use quorate_request::Held;
-use quorate_request::NoRoom;
+use quorate_request::MemoryExhausted;
 use quorate_request::Share;
 use quorate_types::RequestError;
 
@@ -31,7 +31,7 @@ pub(crate) enum Received {
     /// A complete frame with its memory reservation.
     Frame(Header, Bytes, Held),
     /// The header of a frame for which no memory is available. The body is discarded as it arrives.
-    NoRoom(Header, NoRoom),
+    MemoryExhausted(Header, MemoryExhausted),
     /// The header of a frame whose body is too large. The body is discarded as it arrives, and the
     /// connection stays open.
     Oversized(Header),
@@ -135,8 +135,9 @@ impl Incoming {
     pub(crate) fn is_within_frame(&self) -> bool {
         let in_segments = self.segments.as_ref();
         !self.received.is_empty()
-            || in_segments
-                .is_some_and(|(segments, envelopes)| !segments.is_empty() || envelopes.is_within())
+            || in_segments.is_some_and(|(segments, envelopes)| {
+                !segments.is_empty() || envelopes.has_partial_envelope()
+            })
     }
 
     /// Returns the next complete or rejected frame, or `None` if more bytes are needed. Errors are
@@ -180,7 +181,7 @@ impl Incoming {
                 self.skipping = self.skipping.saturating_sub(segment.payload.len());
                 continue;
             }
-            if !envelopes.is_within() {
+            if !envelopes.has_partial_envelope() {
                 let head = segment.payload.first_chunk().map(Header::decode);
                 let is_whole = segment.is_self_contained;
                 if head.is_none() && !is_whole {
@@ -198,7 +199,7 @@ impl Incoming {
                 return Ok(None);
             };
             envelopes.push(segment.payload);
-            if segment.is_self_contained && envelopes.is_within() {
+            if segment.is_self_contained && envelopes.has_partial_envelope() {
                 // The first frame must end in this segment, or the self-contained flag is false.
                 return match envelopes.pop()? {
                     Some((header, body)) => Ok(Some(self.whole(header, body))),
@@ -233,7 +234,7 @@ impl Incoming {
             && !is_whole
             && let Err(no_room) = self.arriving.resize(body_bytes)
         {
-            return Ok(Some((Received::NoRoom(header, no_room), bytes)));
+            return Ok(Some((Received::MemoryExhausted(header, no_room), bytes)));
         }
         Ok(None)
     }
@@ -244,7 +245,7 @@ impl Incoming {
         }
         match self.share.hold(body.len()) {
             Ok(held) => Received::Frame(header, body, held),
-            Err(no_room) => Received::NoRoom(header, no_room),
+            Err(no_room) => Received::MemoryExhausted(header, no_room),
         }
     }
 
@@ -287,7 +288,7 @@ mod tests {
             incoming.note_received();
             while let Some(received) = incoming.next().unwrap() {
                 found.push(match received {
-                    Received::NoRoom(_, no_room) => panic!("{no_room}"),
+                    Received::MemoryExhausted(_, no_room) => panic!("{no_room}"),
                     Received::Frame(header, body, _) => {
                         assert_eq!(body.len(), header.body_bytes as usize);
                         header.stream

@@ -246,7 +246,7 @@ impl<F: Frontend> RequestContext<F> {
             keyspace: keyspace.or_else(|| self.session.keyspace()),
             timestamp: timestamp.map_err(|error| RequestError::Invalid(error.to_string()))?,
             now: now.transpose()?,
-            keeps_columns: true,
+            caches_result_metadata: true,
             trace: self.tracing,
             receipt: self.wants_receipt,
             operation: self.operation,

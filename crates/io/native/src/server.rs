@@ -14,12 +14,12 @@ use quorate_request::Frontend;
 use quorate_request::Held;
 use quorate_request::Memory;
 use quorate_request::SslView;
+use quorate_tls::ConnectionLimiter;
+use quorate_tls::ConnectionPermit;
 use quorate_tls::Cores;
-use quorate_tls::Door;
 use quorate_tls::HandshakeError;
-use quorate_tls::INTRODUCED_WITHIN;
 use quorate_tls::Identity;
-use quorate_tls::Visitor;
+use quorate_tls::LOGIN_TIMEOUT;
 use quorate_tls::part;
 use quorate_tls::refuse_calls;
 use quorate_types::RequestError;
@@ -123,7 +123,7 @@ async fn accept_all<F: Frontend>(
     open: &mpsc::Sender<()>,
 ) {
     let (connections_max, cores) = (listener.config.connections_max, listener.cores.clone());
-    let limiter = Door::new("native_port", connections_max, cores);
+    let limiter = ConnectionLimiter::new("native_port", connections_max, cores);
     limiter.set_backlog(&listener.socket);
     loop {
         let (stream, peer, visitor) = limiter.accept(&listener.socket).await;
@@ -150,7 +150,7 @@ async fn accept_all<F: Frontend>(
             };
             tokio::select! {
                 () = serving => {}
-                () = visitor.sent_away() => {}
+                () = visitor.wait_for_eviction() => {}
             }
             drop(open);
         });
@@ -162,7 +162,7 @@ async fn first_byte(stream: &TcpStream, stops: &watch::Receiver<bool>) -> Option
     let (mut first, mut stops) = ([0], stops.clone());
     let peeked = tokio::select! {
         peeked = stream.peek(&mut first) => peeked.ok()?,
-        () = tokio::time::sleep(INTRODUCED_WITHIN) => return None,
+        () = tokio::time::sleep(LOGIN_TIMEOUT) => return None,
         _ = stops.wait_for(|stops| *stops) => return None,
     };
     (peeked == 1).then_some(first[0])
@@ -183,7 +183,7 @@ async fn serve_one<F: Frontend>(
     (reader, writer): (impl AsyncRead + Unpin, impl AsyncWrite + Unpin),
     peer: SocketAddr,
     ssl: Option<SslView>,
-    visitor: Visitor,
+    visitor: ConnectionPermit,
     shared: &Arc<Shared<F>>,
 ) {
     let session = Session::new(peer, ssl, shared.frontend.requires_authentication());
@@ -196,7 +196,7 @@ async fn serve_encrypted<F: Frontend>(
     socket: TcpStream,
     peer: SocketAddr,
     identity: &Identity,
-    visitor: Visitor,
+    visitor: ConnectionPermit,
     shared: &Arc<Shared<F>>,
 ) {
     let error = match identity.accept(socket).await {
@@ -210,7 +210,7 @@ async fn serve_encrypted<F: Frontend>(
         Err(error) => error,
     };
     if !matches!(error, HandshakeError::Gone) {
-        visitor.note_refusal(&error);
+        visitor.log_rejection(&error);
     }
     if let HandshakeError::Plaintext(socket) = error {
         refuse_plaintext(socket).await;

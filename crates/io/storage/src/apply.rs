@@ -458,7 +458,7 @@ impl Sink for ApplySink {
 
     fn must_sync(item: &Item) -> bool {
         match item {
-            Item::Write(write) => write.entries.mutation.has_register(),
+            Item::Write(write) => write.entries.mutation.has_paxos_state(),
             // A control operation may rely on all earlier writes being durable.
             Item::Control(_) => true,
         }

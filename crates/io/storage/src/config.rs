@@ -8,7 +8,7 @@ use std::path::Path;
 use std::path::PathBuf;
 use std::thread;
 
-pub use quorate_commitlog::DamagePolicy;
+pub use quorate_commitlog::CorruptionPolicy;
 pub use quorate_commitlog::SyncMode;
 
 /// The engine's location and settings. [`EngineConfig::new`] returns defaults for a small machine: an idle engine stays
@@ -39,7 +39,7 @@ pub struct LogSettings {
     /// Size of a segment's file. A mutation may take half of it.
     pub segment_bytes: u32,
     /// The action to take on opening if the log has corruption that a crash cannot explain.
-    pub damage_policy: DamagePolicy,
+    pub damage_policy: CorruptionPolicy,
     /// The log size above which memtables are flushed so that old segments can be deleted. It also roughly bounds the
     /// replay after a crash.
     pub bytes_max: u64,
@@ -73,7 +73,7 @@ impl EngineConfig {
             log: LogSettings {
                 sync_mode: SyncMode::Group,
                 segment_bytes: 32 << 20,
-                damage_policy: DamagePolicy::Refuse,
+                damage_policy: CorruptionPolicy::Refuse,
                 bytes_max: 256 << 20,
             },
             memory: MemorySettings {

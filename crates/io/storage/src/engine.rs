@@ -52,6 +52,7 @@ use quorate_data::DataReply;
 use quorate_data::EncodedMutation;
 use quorate_data::ReadCommand;
 use quorate_data::partition::PartitionEstimate;
+use quorate_engine::DiskAdmission;
 use quorate_engine::Engine;
 use quorate_engine::EngineError;
 use quorate_engine::Hint;
@@ -59,7 +60,6 @@ use quorate_engine::HintPosition;
 use quorate_engine::HintSummary;
 use quorate_engine::IndexState;
 use quorate_engine::PurgePolicy;
-use quorate_engine::Room;
 use quorate_engine::SweepReport;
 use quorate_engine::TableStats;
 use quorate_engine::WriteMark;
@@ -170,20 +170,20 @@ impl DiskEngine {
 
     /// Lets otherwise idle threads run commit batches, so that a write need not wake the writer thread.
     /// `will_take_turn` is called on each submitting thread, and returns whether that thread will call
-    /// [`DiskEngine::take_turn`] before it blocks.
-    pub fn share_turns(&self, will_take_turn: fn() -> bool) {
-        self.inner.writer.share_turns(will_take_turn);
+    /// [`DiskEngine::try_commit_inline`] before it blocks.
+    pub fn allow_inline_commits(&self, will_take_turn: fn() -> bool) {
+        self.inner.writer.allow_inline_commits(will_take_turn);
     }
 
     /// Returns the group commit delay: the time to wait for more writes, so that they share one sync.
-    pub fn waits_for_company(&self) -> Duration {
-        self.inner.writer.waits_for_company()
+    pub fn group_commit_delay(&self) -> Duration {
+        self.inner.writer.group_commit_delay()
     }
 
     /// Runs one commit batch on the calling thread: syncs, applies and acknowledges the queued writes. Blocks for one
     /// short sync at most. Returns whether more writes are queued, in which case the caller must call it again soon.
-    pub fn take_turn(&self) -> bool {
-        self.inner.writer.take_turn()
+    pub fn try_commit_inline(&self) -> bool {
+        self.inner.writer.try_commit_inline()
     }
 
     /// Like [`DiskEngine::apply`] for several mutations, each in its own log record. Succeeds if all are applied.
@@ -208,7 +208,7 @@ impl DiskEngine {
 
     /// Like [`Engine::apply`], but calls `on_complete` once with the result, on any thread. The callback must not
     /// block.
-    pub fn apply_then(
+    pub fn apply_with_callback(
         &self,
         mutation: EncodedMutation,
         on_complete: impl FnOnce(Result<(), EngineError>) + Send + 'static,
@@ -311,7 +311,7 @@ impl DiskEngine {
 
     /// Resizes the block cache and sets the memory pressure state until the next call. While `is_short` is true, large
     /// writes and reads are rejected as overloaded, and so are all writes if flushes are behind.
-    pub fn fit_memory(&self, cache_bytes: usize, is_short: bool) {
+    pub fn set_memory_pressure(&self, cache_bytes: usize, is_short: bool) {
         let state = &self.inner.state;
         state.shared.resize_cache(cache_bytes);
         state.health.memory_short.store(is_short, Relaxed);
@@ -372,14 +372,14 @@ impl Engine for DiskEngine {
         mutation: EncodedMutation,
     ) -> impl Future<Output = Result<(), EngineError>> + Send + 'static {
         let (done, answer) = oneshot::channel();
-        self.apply_then(mutation, |result| drop(done.send(result)));
+        self.apply_with_callback(mutation, |result| drop(done.send(result)));
         answered(answer)
     }
 
-    fn room(&self) -> Room {
+    fn room(&self) -> DiskAdmission {
         let health = &self.inner.state.health;
         if health.disk_full.load(Relaxed) {
-            Room::Nothing
+            DiskAdmission::Nothing
         } else {
             health.room()
         }
@@ -551,7 +551,7 @@ impl Engine for DiskEngine {
     ) -> impl Future<Output = Result<(), EngineError>> + Send + 'static {
         // Allowed on a nearly full disk, because old hints are rewritten so that their files can be deleted. The node
         // stores no new hints in that state.
-        let has_room = self.room().check(Room::Deletions);
+        let has_room = self.room().check(DiskAdmission::Deletions);
         let stored = has_room.map(|()| self.inner.hints.store(target, &hint));
         async move { stored?.await }
     }

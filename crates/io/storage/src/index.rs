@@ -37,7 +37,7 @@ use quorate_data::index::IndexedRow;
 use quorate_data::partition::Built;
 use quorate_data::partition::PairCursor;
 use quorate_data::partition::Pairs;
-use quorate_data::vector::Centres;
+use quorate_data::vector::Centroids;
 use quorate_engine::EngineError;
 use quorate_engine::IndexState;
 use quorate_types::Epoch;
@@ -123,10 +123,10 @@ impl GenerationRecord {
 }
 
 impl LocalGeneration {
-    fn new(index: Epoch, number: u32, centres: Centres, record: GenerationRecord) -> Arc<Self> {
+    fn new(index: Epoch, number: u32, centroids: Centroids, record: GenerationRecord) -> Arc<Self> {
         Arc::new(Self {
             number,
-            generation: Generation::new(index, number, centres),
+            generation: Generation::new(index, number, centroids),
             written: AtomicU64::new(record.written),
             record: Mutex::new(record),
         })
@@ -309,8 +309,8 @@ pub(crate) fn load_generations(state: &State, table: &Table) -> Result<(), Engin
         let local = local.find(|local| key.starts_with(&Generation::start_of(local.index.id)));
         let end = [&prefix, END].concat();
         if let (Some(local), Some(record), Some(number)) = (local, record, key.last_chunk()) {
-            let centres = pairs.get(&[&prefix, CENTROIDS].concat()).map_err(failed)?;
-            let centres = Centres(centres.unwrap_or_else(Bytes::new));
+            let centroids = pairs.get(&[&prefix, CENTROIDS].concat()).map_err(failed)?;
+            let centroids = Centroids(centroids.unwrap_or_else(Bytes::new));
             let slot = if record.resume_key.is_empty() {
                 &mut local.complete
             } else {
@@ -320,7 +320,7 @@ pub(crate) fn load_generations(state: &State, table: &Table) -> Result<(), Engin
             *slot = Some(LocalGeneration::new(
                 local.index.id,
                 number,
-                centres,
+                centroids,
                 record,
             ));
         } else {

@@ -46,7 +46,7 @@ mod truncation;
 mod write_tracker;
 
 pub use blob::BlobStore;
-pub use config::DamagePolicy;
+pub use config::CorruptionPolicy;
 pub use config::EngineConfig;
 pub use config::HintSettings;
 pub use config::LogSettings;

@@ -31,7 +31,7 @@ use crate::truncation::Truncations;
 use crate::truncation::truncate;
 use quorate_cluster::TableSchema;
 use quorate_commitlog::CommitLog;
-use quorate_commitlog::Damage;
+use quorate_commitlog::LogCorruption;
 use quorate_commitlog::LogError;
 use quorate_commitlog::LogPosition;
 use quorate_commitlog::Replay;
@@ -110,7 +110,11 @@ pub(crate) fn open_files(
     let summary = replay.summary();
     let mut report = OpenReport {
         torn_tail: summary.torn_tail.as_ref().map(describe_torn_tail),
-        damage: summary.damage.iter().map(Damage::to_string).collect(),
+        damage: summary
+            .damage
+            .iter()
+            .map(LogCorruption::to_string)
+            .collect(),
         guarantee: guarantee(config.log.sync_mode),
         ..OpenReport::default()
     };
@@ -287,7 +291,7 @@ fn advance_log_past_known_positions(state: &State, log: &mut CommitLog) -> Resul
     tracing::warn!(log = %log.end(), files = %known, "the commit log ends before the position recorded in the SSTables: all or part of it was \
          lost, together with any writes that had not been flushed");
     record_lost_writes(&state.config, "the end of the commit log was missing")?;
-    log.go_on_after(known).map_err(|error| refused(&error))
+    log.advance_past(known).map_err(|error| refused(&error))
 }
 
 /// Replays commit log records.

@@ -18,8 +18,8 @@ use crate::stats::note_stall;
 use nix::fcntl::FallocateFlags;
 use nix::fcntl::fallocate;
 use nix::sys::statvfs::statvfs;
+use quorate_engine::DiskAdmission;
 use quorate_engine::EngineError;
-use quorate_engine::Room;
 use std::fs;
 use std::fs::File;
 use std::io;
@@ -84,15 +84,15 @@ const fn resume_threshold(mark: u64) -> u64 {
     mark.saturating_add(mark / 5)
 }
 
-fn next_admission(before: Room, free: u64, mark: u64) -> Room {
-    if free >= resume_threshold(mark) || free >= mark && before == Room::Everything {
-        Room::Everything
+fn next_admission(before: DiskAdmission, free: u64, mark: u64) -> DiskAdmission {
+    if free >= resume_threshold(mark) || free >= mark && before == DiskAdmission::Everything {
+        DiskAdmission::Everything
     } else if free >= mark / 4 * 3 {
-        Room::Repairs
+        DiskAdmission::Repairs
     } else if free >= mark / 4 {
-        Room::Deletions
+        DiskAdmission::Deletions
     } else {
-        Room::Nothing
+        DiskAdmission::Nothing
     }
 }
 
@@ -160,22 +160,22 @@ fn check_space(state: &State, has_reserve: &mut bool) {
     state.shared.allow_compactions(for_compactions);
     let before = state.health.room();
     let room = if is_compaction_starved(state, for_compactions) {
-        Room::Nothing
+        DiskAdmission::Nothing
     } else {
         next_admission(before, free, mark)
     };
     state.health.set_admission(room);
-    if room == Room::Everything && before != room {
+    if room == DiskAdmission::Everything && before != room {
         tracing::info!(
             free_bytes = free,
             "disk space is available again; accepting writes"
         );
     } else if room < before {
         let still_accepted = match room {
-            Room::Nothing => "no writes",
-            Room::Deletions => "deletions",
-            Room::Repairs => "deletions and repairs",
-            Room::Everything => "all writes",
+            DiskAdmission::Nothing => "no writes",
+            DiskAdmission::Deletions => "deletions",
+            DiskAdmission::Repairs => "deletions and repairs",
+            DiskAdmission::Everything => "all writes",
         };
         tracing::error!(
             free_bytes = free,
@@ -185,7 +185,7 @@ fn check_space(state: &State, has_reserve: &mut bool) {
         );
     }
     let reserve = (mark / 2).min(FLUSHED_BYTES_MAX);
-    if room == Room::Nothing {
+    if room == DiskAdmission::Nothing {
         delete_reserve(config);
         *has_reserve = false;
     } else if !*has_reserve
@@ -214,15 +214,15 @@ mod tests {
 
     #[test]
     fn writes_stop_at_the_threshold_and_resume_20_percent_above_it() {
-        let mut room = Room::Everything;
+        let mut room = DiskAdmission::Everything;
         for (free, expected) in [
-            (100, Room::Everything),
-            (99, Room::Repairs),
-            (74, Room::Deletions),
-            (24, Room::Nothing),
-            (119, Room::Repairs),
-            (120, Room::Everything),
-            (101, Room::Everything),
+            (100, DiskAdmission::Everything),
+            (99, DiskAdmission::Repairs),
+            (74, DiskAdmission::Deletions),
+            (24, DiskAdmission::Nothing),
+            (119, DiskAdmission::Repairs),
+            (120, DiskAdmission::Everything),
+            (101, DiskAdmission::Everything),
         ] {
             room = next_admission(room, free, 100);
             assert_eq!(room, expected, "{free}");

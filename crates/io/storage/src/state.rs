@@ -12,8 +12,8 @@ use crate::signal::Signal;
 use crate::table::Table;
 use crate::truncation::Truncations;
 use quorate_commitlog::LogPosition;
+use quorate_engine::DiskAdmission;
 use quorate_engine::EngineError;
-use quorate_engine::Room;
 use quorate_types::TableId;
 use rocksdb::DB;
 use rocksdb::FlushOptions;
@@ -154,7 +154,7 @@ impl State {
         let mut options = FlushOptions::default();
         options.set_wait(true);
         // With little disk space, the compactions that the flush would wait for may never run.
-        options.set_allow_write_stall(self.health.room() < Room::Everything);
+        options.set_allow_write_stall(self.health.room() < DiskAdmission::Everything);
         match self.db.flush_cf_opt(&family, &options) {
             Err(error) if !table.is_dropped() => Err(self.health.rocksdb_failed("flush", &error)),
             Ok(()) | Err(_) => Ok(()),
@@ -222,7 +222,7 @@ impl Health {
                 "too many memtables are waiting to be flushed",
             ));
         }
-        self.room().check(Room::Deletions)
+        self.room().check(DiskAdmission::Deletions)
     }
 
     /// Rejects large requests while memory is low. This also covers requests from peers, whose clients this node's
@@ -235,18 +235,18 @@ impl Health {
     }
 
     /// Returns the admission level that the disk space monitor has set.
-    pub(crate) fn room(&self) -> Room {
+    pub(crate) fn room(&self) -> DiskAdmission {
         match self.rejected_write_classes.load(Relaxed) {
-            0 => Room::Everything,
-            1 => Room::Repairs,
-            2 => Room::Deletions,
-            _ => Room::Nothing,
+            0 => DiskAdmission::Everything,
+            1 => DiskAdmission::Repairs,
+            2 => DiskAdmission::Deletions,
+            _ => DiskAdmission::Nothing,
         }
     }
 
-    pub(crate) fn set_admission(&self, room: Room) {
+    pub(crate) fn set_admission(&self, room: DiskAdmission) {
         self.rejected_write_classes
-            .store(Room::Everything as u8 - room as u8, Relaxed);
+            .store(DiskAdmission::Everything as u8 - room as u8, Relaxed);
     }
 
     /// Checks that no failure has left the state on disk unknown.

@@ -32,9 +32,9 @@ use crate::table::Table;
 use quorate_cluster::TableSchema;
 use quorate_commitlog::LogWriter;
 use quorate_data::key::token_bounds;
+use quorate_engine::DiskAdmission;
 use quorate_engine::EngineError;
 use quorate_engine::PurgePolicy;
-use quorate_engine::Room;
 use quorate_engine::SweepReport;
 use quorate_types::TokenRange;
 use rocksdb::CompactOptions;
@@ -62,7 +62,7 @@ pub(crate) fn sweep(
     policy: &PurgePolicy,
     range: TokenRange,
 ) -> Result<SweepReport, EngineError> {
-    state.health.room().check(Room::Deletions)?;
+    state.health.room().check(DiskAdmission::Deletions)?;
     let report = sweep_entries(state, writer, table, policy, range)?;
     if report.entries_purged() > 0 {
         compact_range(state, table, Some(range))?;

@@ -13,8 +13,8 @@ use crate::state::State;
 use crate::table::CLEAN;
 use quorate_commitlog::LogPosition;
 use quorate_commitlog::LogWriter;
+use quorate_engine::DiskAdmission;
 use quorate_engine::EngineError;
-use quorate_engine::Room;
 use quorate_types::TableId;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -69,7 +69,7 @@ pub(crate) fn trim(state: &State, writer: &LogWriter<ApplySink>) -> Result<(), E
     discard(state, writer)?;
     let cap = state.config.log.bytes_max;
     let bytes = state.log.bytes.load(Relaxed);
-    if bytes <= cap || state.health.room() == Room::Nothing {
+    if bytes <= cap || state.health.room() == DiskAdmission::Nothing {
         return Ok(());
     }
     // Trim to three quarters of the limit, so that not every new segment causes small flushes.

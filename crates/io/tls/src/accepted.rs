@@ -3,9 +3,9 @@
 
 use crate::Certificate;
 use crate::Connection;
-use crate::Visitor;
-use crate::limiter::INTRODUCED_WITHIN;
-use crate::limiter::NEWCOMER_BYTES_MAX;
+use crate::ConnectionPermit;
+use crate::limiter::LOGIN_TIMEOUT;
+use crate::limiter::PENDING_BYTES_MAX;
 use std::io;
 use std::io::IoSlice;
 use std::net::SocketAddr;
@@ -34,10 +34,10 @@ const PASSWORD_CHECK_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A connection accepted by [`incoming`](crate::incoming). `T` is the server's per-connection
 /// state.
 #[derive(Debug)]
-pub struct Guest<T> {
+pub struct AcceptedConnection<T> {
     connection: Connection,
     peer: Peer<T>,
-    /// See [`Guest::first_byte`].
+    /// See [`AcceptedConnection::first_byte`].
     first: Option<u8>,
     /// Bytes read while the connection was pending.
     read_bytes: usize,
@@ -67,7 +67,7 @@ impl Traffic {
 
     /// Resets the time and size limits of a pending connection, after a request that needs no
     /// authentication.
-    pub fn begin_anew(&self) {
+    pub fn reset_limits(&self) {
         self.should_reset_limits.store(true, Ordering::Relaxed);
     }
 }
@@ -82,18 +82,18 @@ pub struct Peer<T> {
     /// The peer's certificate, if the port requires one.
     pub certificate: Option<Certificate>,
     /// The connection's permit. The server marks it as established after authentication.
-    pub visitor: Visitor,
+    pub visitor: ConnectionPermit,
     /// The connection's write counter.
     pub traffic: Arc<Traffic>,
     /// The server's per-connection state.
     pub kept: T,
 }
 
-impl<T> Guest<T> {
+impl<T> AcceptedConnection<T> {
     pub(crate) fn new(
         connection: Connection,
         certificate: Option<Certificate>,
-        visitor: Visitor,
+        visitor: ConnectionPermit,
         kept: T,
     ) -> Self {
         let peer = Peer {
@@ -109,7 +109,7 @@ impl<T> Guest<T> {
             peer,
             first: None,
             read_bytes: 0,
-            deadline: Some(Box::pin(sleep(INTRODUCED_WITHIN))),
+            deadline: Some(Box::pin(sleep(LOGIN_TIMEOUT))),
         }
     }
 
@@ -128,7 +128,7 @@ impl<T> Guest<T> {
 
     /// Fails if the connection has been evicted, so that writes stop too.
     fn check_not_evicted(&self) -> io::Result<()> {
-        if self.peer.visitor.is_sent_away() {
+        if self.peer.visitor.was_evicted() {
             return Err(eviction_error());
         }
         Ok(())
@@ -147,10 +147,10 @@ impl<T> Guest<T> {
     /// Returns the number of bytes that may be read now, or `None` if there is no limit.
     fn poll_allowance(&mut self, context: &mut Context<'_>) -> Poll<io::Result<Option<usize>>> {
         let visitor = &self.peer.visitor;
-        if visitor.poll_sent_away(context).is_ready() {
+        if visitor.poll_evicted(context).is_ready() {
             return Poll::Ready(Err(eviction_error()));
         }
-        if visitor.is_guest() {
+        if visitor.is_established() {
             self.deadline = None;
         }
         let Some(deadline) = &mut self.deadline else {
@@ -168,7 +168,7 @@ impl<T> Guest<T> {
                 .reset(Instant::now() + HEALTH_CHECK_IDLE_TIMEOUT);
         }
         while deadline.as_mut().poll(context).is_ready() {
-            if !visitor.is_proving() {
+            if !visitor.is_checking_password() {
                 let message = "the connection did not complete its handshake and login in time";
                 return Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, message)));
             }
@@ -177,14 +177,14 @@ impl<T> Guest<T> {
                 .as_mut()
                 .reset(Instant::now() + PASSWORD_CHECK_POLL_INTERVAL);
         }
-        match NEWCOMER_BYTES_MAX.saturating_sub(self.read_bytes) {
+        match PENDING_BYTES_MAX.saturating_sub(self.read_bytes) {
             0 => Poll::Pending,
             left => Poll::Ready(Ok(Some(left))),
         }
     }
 }
 
-impl<T: Clone + Send + Sync + 'static> Connected for Guest<T> {
+impl<T: Clone + Send + Sync + 'static> Connected for AcceptedConnection<T> {
     type ConnectInfo = Peer<T>;
 
     fn connect_info(&self) -> Peer<T> {
@@ -192,7 +192,7 @@ impl<T: Clone + Send + Sync + 'static> Connected for Guest<T> {
     }
 }
 
-impl<T: Unpin> AsyncRead for Guest<T> {
+impl<T: Unpin> AsyncRead for AcceptedConnection<T> {
     fn poll_read(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -223,7 +223,7 @@ impl<T: Unpin> AsyncRead for Guest<T> {
     }
 }
 
-impl<T: Unpin> AsyncWrite for Guest<T> {
+impl<T: Unpin> AsyncWrite for AcceptedConnection<T> {
     fn poll_write(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,

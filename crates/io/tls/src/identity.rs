@@ -11,7 +11,7 @@ use crate::Connection;
 use crate::HandshakeError;
 use crate::TlsError;
 use crate::error::SECONDS_OF_DAY;
-use crate::read_named;
+use crate::read_config_file;
 use crate::socket::part;
 use arc_swap::ArcSwap;
 use rustls::CertificateError;
@@ -118,14 +118,14 @@ impl Identity {
         })))
     }
 
-    /// Makes [`Identity::keep_current`] read the files now.
+    /// Makes [`Identity::reload_on_change`] read the files now.
     pub fn reload(&self) {
         self.0.reload.notify_one();
     }
 
     /// Reloads the files whenever they change, and never returns. If they are invalid, logs the
     /// error once and keeps the previous identity.
-    pub async fn keep_current(self) {
+    pub async fn reload_on_change(self) {
         let mut refused = None;
         let mut warned: Option<Instant> = None;
         loop {
@@ -240,7 +240,7 @@ impl Identity {
 
     /// Returns the reasons why other nodes would reject this certificate when they connect to
     /// `host`. `name` is a name for which every node's certificate must be valid.
-    pub fn flaws_as_node(&self, host: &str, name: Option<&str>) -> Vec<String> {
+    pub fn node_certificate_problems(&self, host: &str, name: Option<&str>) -> Vec<String> {
         let current = self.0.current.load();
         let path = &self.0.files.certificate;
         let Ok(chain) = certificates(path, &current.pem.certificate) else {
@@ -329,7 +329,7 @@ impl Pem {
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
-    read_named(path).map_err(|error| TlsError::Read {
+    read_config_file(path).map_err(|error| TlsError::Read {
         path: path.to_owned(),
         error,
     })

@@ -1,12 +1,12 @@
 //! Turns a listener into streams of accepted connections, as tonic servers need them.
 
+use crate::AcceptedConnection;
 use crate::Connection;
-use crate::Door;
-use crate::Guest;
+use crate::ConnectionLimiter;
+use crate::ConnectionPermit;
 use crate::HandshakeError;
 use crate::Identity;
-use crate::NEWCOMER_BYTES_MAX;
-use crate::Visitor;
+use crate::PENDING_BYTES_MAX;
 use futures_util::Stream;
 use futures_util::StreamExt;
 use futures_util::future::join_all;
@@ -30,9 +30,9 @@ const FAILED_PRECONDITION: &str = "9";
 pub fn incoming<T: Send + Sync + 'static>(
     listener: TcpListener,
     identity: Option<Identity>,
-    limiter: Door,
+    limiter: ConnectionLimiter,
     keep: impl Fn() -> T + Send + Sync + 'static,
-) -> Vec<impl Stream<Item = io::Result<Guest<T>>>> {
+) -> Vec<impl Stream<Item = io::Result<AcceptedConnection<T>>>> {
     limiter.set_backlog(&listener);
     let cores = limiter.cores().runtimes();
     let (senders, accepted): (Vec<_>, Vec<_>) = cores.map(|_| mpsc::channel(16)).unzip();
@@ -52,9 +52,9 @@ pub fn incoming<T: Send + Sync + 'static>(
 async fn accept_all<T: Send + Sync + 'static>(
     listener: TcpListener,
     identity: Option<Identity>,
-    limiter: &Door,
+    limiter: &ConnectionLimiter,
     keep: &impl Fn() -> T,
-    senders: &[mpsc::Sender<Guest<T>>],
+    senders: &[mpsc::Sender<AcceptedConnection<T>>],
 ) {
     loop {
         let (socket, _, visitor) = limiter.accept(&listener).await;
@@ -73,12 +73,12 @@ async fn accept_all<T: Send + Sync + 'static>(
                         (connection, certificate)
                     }
                 };
-                let guest = Guest::new(connection, certificate, visitor.clone(), kept);
+                let guest = AcceptedConnection::new(connection, certificate, visitor.clone(), kept);
                 // An error means that the server has stopped.
                 senders.send(guest).await.ok()
             };
             tokio::select! {
-                () = visitor.sent_away() => {}
+                () = visitor.wait_for_eviction() => {}
                 _ = establishing => {}
             }
         });
@@ -88,13 +88,13 @@ async fn accept_all<T: Send + Sync + 'static>(
 async fn handshake(
     identity: &Identity,
     socket: TcpStream,
-    visitor: &Visitor,
+    visitor: &ConnectionPermit,
 ) -> Option<Connection> {
     match identity.accept(socket).await {
         Ok(connection) => Some(connection),
         Err(error) => {
             if !matches!(error, HandshakeError::Gone) {
-                visitor.note_refusal(&error);
+                visitor.log_rejection(&error);
             }
             if let HandshakeError::Plaintext(socket) = error {
                 let message = "TLS is required on this port (with quorate shell or quorate admin, use --tls-ca)";
@@ -121,7 +121,7 @@ async fn reject_calls(socket: TcpStream, message: &str) -> Result<(), h2::Error>
         .max_header_list_size(8 << 10)
         .max_concurrent_streams(1)
         .initial_window_size(1 << 10)
-        .initial_connection_window_size(NEWCOMER_BYTES_MAX as u32);
+        .initial_connection_window_size(PENDING_BYTES_MAX as u32);
     let mut connection = server.handshake::<_, &'static [u8]>(socket).await?;
     for _ in 0..REFUSED_CALLS_MAX {
         let Some(call) = connection.accept().await else {

@@ -1,5 +1,5 @@
-//! Limits the connections of a port. [`Door`] is the limiter, and each connection holds a
-//! [`Visitor`] as its permit.
+//! Limits the connections of a port. [`ConnectionLimiter`] is the limiter, and each connection holds a
+//! [`ConnectionPermit`] as its permit.
 //!
 //! ```text
 //!   accepted ──▶ pending ──authenticates──▶ established
@@ -49,9 +49,9 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::sync::Semaphore;
 
 /// Time limit for a pending connection to complete its handshake and login.
-pub const INTRODUCED_WITHIN: Duration = Duration::from_secs(10);
+pub const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of bytes read from a pending connection.
-pub const NEWCOMER_BYTES_MAX: usize = 64 << 10;
+pub const PENDING_BYTES_MAX: usize = 64 << 10;
 /// Time that a pending connection gets to authenticate before a flood of new ones can evict it.
 const EVICTION_GRACE: Duration = Duration::from_millis(200);
 /// Delay after a failed accept, which usually means that file descriptors are exhausted.
@@ -68,7 +68,7 @@ const BACKLOG_MIN: usize = 128;
 
 /// Limits the pending and established connections of a port. Clones share the same state.
 #[derive(Debug, Clone)]
-pub struct Door(Arc<Inner>);
+pub struct ConnectionLimiter(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
@@ -84,42 +84,42 @@ struct Inner {
 
 /// A connection's permit, held from accept to close. Clones share the same state.
 #[derive(Debug, Clone)]
-pub struct Visitor(Arc<PermitInner>);
+pub struct ConnectionPermit(Arc<PermitInner>);
 
 #[derive(Debug)]
 struct PermitInner {
-    limiter: Door,
+    limiter: ConnectionLimiter,
     state: Arc<ConnectionState>,
     /// The connection slot, acquired when the connection becomes established.
     slot: OnceLock<OwnedSemaphorePermit>,
     assignment: WorkerAssignment,
 }
 
-/// Marks a password check as in progress until dropped. See [`Visitor::proves`].
+/// Marks a password check as in progress until dropped. See [`ConnectionPermit::proves`].
 #[derive(Debug)]
-pub struct Proving(Arc<ConnectionState>);
+pub struct PasswordCheck(Arc<ConnectionState>);
 
-impl Drop for Proving {
+impl Drop for PasswordCheck {
     fn drop(&mut self) {
         self.0.password_checks.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
-/// A weak reference to a [`Visitor`], which does not keep the connection's slot.
+/// A weak reference to a [`ConnectionPermit`], which does not keep the connection's slot.
 #[derive(Debug)]
-pub struct WeakVisitor(Weak<PermitInner>);
+pub struct WeakConnectionPermit(Weak<PermitInner>);
 
 #[derive(Debug)]
 struct ConnectionState {
     address: IpAddr,
     /// Number of password checks in progress.
     password_checks: AtomicU32,
-    is_sent_away: AtomicBool,
+    was_evicted: AtomicBool,
     /// Wakes the task that reads the connection.
     waker: AtomicWaker,
 }
 
-impl Door {
+impl ConnectionLimiter {
     /// Creates a limiter for `established_max` connections, served on `cores`. `name` identifies
     /// the port in log messages.
     pub fn new(name: &'static str, established_max: usize, cores: Cores) -> Self {
@@ -148,7 +148,7 @@ impl Door {
     /// a client waits at least a second for its SYN to be sent again.
     ///
     /// A larger backlog would let a flood of silent connections delay other clients, because
-    /// [`Door::accept`] slows down while too many handshakes are pending.
+    /// [`ConnectionLimiter::accept`] slows down while too many handshakes are pending.
     pub fn set_backlog(&self, listener: &TcpListener) {
         let backlog = (4 * self.0.pending_max).max(BACKLOG_MIN);
         // On a socket that already listens, this only changes the backlog.
@@ -163,7 +163,10 @@ impl Door {
 
     /// Accepts the next connection. Adds a short delay if the limit on pending connections is
     /// reached.
-    pub async fn accept(&self, listener: &TcpListener) -> (TcpStream, SocketAddr, Visitor) {
+    pub async fn accept(
+        &self,
+        listener: &TcpListener,
+    ) -> (TcpStream, SocketAddr, ConnectionPermit) {
         let (socket, peer) = loop {
             match listener.accept().await {
                 Ok(accepted) => break accepted,
@@ -182,11 +185,11 @@ impl Door {
         (socket, peer, self.register(peer.ip()))
     }
 
-    fn register(&self, address: IpAddr) -> Visitor {
+    fn register(&self, address: IpAddr) -> ConnectionPermit {
         let state = Arc::new(ConnectionState {
             address,
             password_checks: AtomicU32::new(0),
-            is_sent_away: AtomicBool::new(false),
+            was_evicted: AtomicBool::new(false),
             waker: AtomicWaker::new(),
         });
         let mut pending = self.pending();
@@ -195,10 +198,10 @@ impl Door {
             && let Some(index) = eviction_candidate(&pending)
             && let Some(evicted) = pending.remove(index)
         {
-            evicted.send_away();
+            evicted.evict();
         }
         drop(pending);
-        Visitor(Arc::new(PermitInner {
+        ConnectionPermit(Arc::new(PermitInner {
             limiter: self.clone(),
             state,
             slot: OnceLock::new(),
@@ -232,20 +235,20 @@ fn eviction_candidate(pending: &VecDeque<Arc<ConnectionState>>) -> Option<usize>
 }
 
 impl ConnectionState {
-    fn send_away(&self) {
-        self.is_sent_away.store(true, Ordering::Release);
+    fn evict(&self) {
+        self.was_evicted.store(true, Ordering::Release);
         self.waker.wake();
     }
 }
 
-impl WeakVisitor {
+impl WeakConnectionPermit {
     /// Returns the permit, unless it has been dropped.
-    pub fn upgrade(&self) -> Option<Visitor> {
-        self.0.upgrade().map(Visitor)
+    pub fn upgrade(&self) -> Option<ConnectionPermit> {
+        self.0.upgrade().map(ConnectionPermit)
     }
 }
 
-impl Visitor {
+impl ConnectionPermit {
     /// Runs `serve` with the socket on the connection's assigned worker.
     pub fn serve<F>(&self, socket: TcpStream, serve: impl FnOnce(TcpStream) -> F + Send + 'static)
     where
@@ -255,7 +258,7 @@ impl Visitor {
     }
 
     /// Returns the other workers that are currently idle.
-    pub fn sleeping_cores(&self) -> impl Iterator<Item = &Handle> {
+    pub fn idle_runtimes(&self) -> impl Iterator<Item = &Handle> {
         self.0.assignment.idle_workers()
     }
 
@@ -265,7 +268,7 @@ impl Visitor {
     }
 
     /// Logs that the connection was rejected. Repeated rejections are rate-limited.
-    pub fn note_refusal(&self, reason: impl Display) {
+    pub fn log_rejection(&self, reason: impl Display) {
         let inner = &*self.0;
         let limiter = &inner.limiter.0;
         let (address, reason) = (inner.state.address, reason.to_string());
@@ -282,31 +285,31 @@ impl Visitor {
     }
 
     /// Returns a weak reference, which does not keep the connection's slot.
-    pub fn downgrade(&self) -> WeakVisitor {
-        WeakVisitor(Arc::downgrade(&self.0))
+    pub fn downgrade(&self) -> WeakConnectionPermit {
+        WeakConnectionPermit(Arc::downgrade(&self.0))
     }
 
     /// Marks a password check as in progress until the returned guard is dropped.
-    pub fn proves(&self) -> Proving {
+    pub fn proves(&self) -> PasswordCheck {
         let state = Arc::clone(&self.0.state);
         state.password_checks.fetch_add(1, Ordering::Relaxed);
-        Proving(state)
+        PasswordCheck(state)
     }
 
     /// Returns whether a password check is in progress.
-    pub fn is_proving(&self) -> bool {
+    pub fn is_checking_password(&self) -> bool {
         self.0.state.password_checks.load(Ordering::Relaxed) > 0
     }
 
-    /// Evicts the connection, pending or established. Takes effect where [`Self::poll_sent_away`]
+    /// Evicts the connection, pending or established. Takes effect where [`Self::poll_evicted`]
     /// is polled.
-    pub fn send_away(&self) {
-        self.0.state.send_away();
+    pub fn evict(&self) {
+        self.0.state.evict();
     }
 
     /// Marks the connection as established. Returns `false` if the connection limit is reached or
     /// the connection has just been evicted.
-    pub fn introduce(&self) -> bool {
+    pub fn establish(&self) -> bool {
         let inner = &*self.0;
         if inner.slot.get().is_some() {
             return true;
@@ -316,7 +319,7 @@ impl Visitor {
         if inner.slot.get().is_some() {
             return true;
         }
-        if inner.state.is_sent_away.load(Ordering::Relaxed) {
+        if inner.state.was_evicted.load(Ordering::Relaxed) {
             return false;
         }
         let Ok(slot) = Arc::clone(&inner.limiter.0.slots).try_acquire_owned() else {
@@ -330,20 +333,20 @@ impl Visitor {
     }
 
     /// Returns whether the connection is established.
-    pub fn is_guest(&self) -> bool {
+    pub fn is_established(&self) -> bool {
         self.0.slot.get().is_some()
     }
 
     /// Returns whether the connection has been evicted.
-    pub fn is_sent_away(&self) -> bool {
-        self.0.state.is_sent_away.load(Ordering::Acquire)
+    pub fn was_evicted(&self) -> bool {
+        self.0.state.was_evicted.load(Ordering::Acquire)
     }
 
     /// Polls for eviction. Only one task may wait at a time; it is also woken when the connection
     /// becomes established.
-    pub fn poll_sent_away(&self, context: &mut Context<'_>) -> Poll<()> {
+    pub fn poll_evicted(&self, context: &mut Context<'_>) -> Poll<()> {
         self.0.state.waker.register(context.waker());
-        if self.is_sent_away() {
+        if self.was_evicted() {
             Poll::Ready(())
         } else {
             Poll::Pending
@@ -351,8 +354,8 @@ impl Visitor {
     }
 
     /// Completes when the connection is evicted.
-    pub async fn sent_away(&self) {
-        poll_fn(|context| self.poll_sent_away(context)).await;
+    pub async fn wait_for_eviction(&self) {
+        poll_fn(|context| self.poll_evicted(context)).await;
     }
 }
 
@@ -373,14 +376,14 @@ mod tests {
         [10, 0, 0, last].into()
     }
 
-    fn is_evicted(visitor: &Visitor) -> bool {
-        visitor.sent_away().now_or_never().is_some()
+    fn is_evicted(visitor: &ConnectionPermit) -> bool {
+        visitor.wait_for_eviction().now_or_never().is_some()
     }
 
     #[tokio::test]
     async fn backlog_holds_a_burst_of_connections_that_are_not_accepted_yet() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        Door::new("test", 10_000, Cores::here()).set_backlog(&listener);
+        ConnectionLimiter::new("test", 10_000, Cores::here()).set_backlog(&listener);
         let address = listener.local_addr().unwrap();
         // With a full backlog, `connect` would never complete.
         let connect = || tokio::time::timeout(Duration::from_secs(30), TcpStream::connect(address));
@@ -392,10 +395,10 @@ mod tests {
 
     #[tokio::test]
     async fn eviction_takes_oldest_pending_and_spares_established() {
-        let limiter = Door::new("test", 12, Cores::here());
+        let limiter = ConnectionLimiter::new("test", 12, Cores::here());
         let established = limiter.register(address(1));
-        assert!(established.introduce() && established.introduce());
-        let pending: Vec<Visitor> = (0..4).map(|_| limiter.register(address(1))).collect();
+        assert!(established.establish() && established.establish());
+        let pending: Vec<ConnectionPermit> = (0..4).map(|_| limiter.register(address(1))).collect();
         let evicted: Vec<bool> = pending.iter().map(is_evicted).collect();
         assert_eq!(evicted, [true, false, false, false]);
         assert!(!is_evicted(&established));
@@ -405,19 +408,19 @@ mod tests {
 
     #[tokio::test]
     async fn eviction_prefers_address_with_most_pending() {
-        let limiter = Door::new("test", 16, Cores::here());
+        let limiter = ConnectionLimiter::new("test", 16, Cores::here());
         let alone = limiter.register(address(1));
         let logging_in = limiter.register(address(2));
         let _check = logging_in.proves();
-        let many: Vec<Visitor> = (0..100).map(|_| limiter.register(address(2))).collect();
+        let many: Vec<ConnectionPermit> = (0..100).map(|_| limiter.register(address(2))).collect();
         assert!(!is_evicted(&alone) && !is_evicted(&logging_in));
         assert_eq!(many.iter().filter(|one| !is_evicted(one)).count(), 2);
     }
 
     #[tokio::test]
     async fn eviction_tie_takes_oldest_connection() {
-        let limiter = Door::new("test", 16, Cores::here());
-        let all: Vec<Visitor> = [3, 9, 1, 7, 5]
+        let limiter = ConnectionLimiter::new("test", 16, Cores::here());
+        let all: Vec<ConnectionPermit> = [3, 9, 1, 7, 5]
             .map(|one| limiter.register(address(one)))
             .into();
         let evicted: Vec<bool> = all.iter().map(is_evicted).collect();
@@ -426,21 +429,21 @@ mod tests {
 
     #[tokio::test]
     async fn evicted_connection_cannot_be_established() {
-        let limiter = Door::new("test", 4, Cores::here());
+        let limiter = ConnectionLimiter::new("test", 4, Cores::here());
         let first = limiter.register(address(1));
         let second = limiter.register(address(1));
-        assert!(is_evicted(&first) && !first.introduce());
-        assert!(second.introduce());
+        assert!(is_evicted(&first) && !first.establish());
+        assert!(second.establish());
     }
 
     #[tokio::test]
     async fn connection_limit_rejects_until_a_slot_is_freed() {
-        let limiter = Door::new("test", 1, Cores::here());
+        let limiter = ConnectionLimiter::new("test", 1, Cores::here());
         let first = limiter.register(address(1));
-        assert!(first.introduce());
+        assert!(first.establish());
         let second = limiter.register(address(1));
-        assert!(!second.introduce() && !second.is_guest());
+        assert!(!second.establish() && !second.is_established());
         drop(first);
-        assert!(second.introduce());
+        assert!(second.establish());
     }
 }

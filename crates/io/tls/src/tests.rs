@@ -194,7 +194,7 @@ async fn changed_files_are_used_by_new_connections_only() {
     assert!(suite.starts_with("TLS_"), "{suite}");
 
     drop(clock);
-    tokio::spawn(server.clone().keep_current());
+    tokio::spawn(server.clone().reload_on_change());
     // Longer than the reload interval. The paused clock does not advance while files are being read.
     let reload = || tokio::time::sleep(Duration::from_millis(2_500));
     // An invalid change is ignored.

@@ -6,7 +6,7 @@ use super::NodeContext;
 use super::lock;
 use crate::World;
 use quorate_coordinator::cluster_time_if_ahead;
-use quorate_internode::Standing;
+use quorate_internode::MessageHeader;
 use quorate_types::HostId;
 use quorate_types::Monotonic;
 use quorate_types::NowInSeconds;
@@ -53,8 +53,8 @@ pub(crate) fn wall_time_of<W: World>(world: &W, at: Monotonic) -> i64 {
 
 impl<W: World> NodeContext<W> {
     /// Returns the header, with epoch and clock, that is sent with every message.
-    pub(crate) fn standing(&self) -> Standing {
-        Standing {
+    pub(crate) fn standing(&self) -> MessageHeader {
+        MessageHeader {
             epoch: self.epoch(),
             clock: self.inner().clock.latest(),
         }
@@ -72,7 +72,7 @@ impl<W: World> NodeContext<W> {
     }
 
     /// Processes the header of a peer's message: fetches missing metadata and advances the clock.
-    pub(crate) fn observe_header(&self, from: HostId, standing: Standing) {
+    pub(crate) fn observe_header(&self, from: HostId, standing: MessageHeader) {
         if standing.epoch > self.epoch() {
             self.report_newer_epoch(from, standing.epoch);
         }

@@ -4,8 +4,8 @@ use super::NodeContext;
 use super::lock;
 use crate::World;
 use arc_swap::ArcSwap;
+use quorate_engine::DiskAdmission;
 use quorate_engine::Engine;
-use quorate_engine::Room;
 use quorate_gossip::ApplicationState;
 use quorate_gossip::EndpointState;
 use quorate_types::HostId;
@@ -93,7 +93,7 @@ impl<W: World> NodeContext<W> {
     /// Returns whether a node's disk is full or stalled. Such a node is the last choice for reads, for leading
     /// LWTs and increments, and is no choice for the batch log.
     pub(crate) fn is_impaired(&self, host: HostId) -> bool {
-        host == self.me() && self.engine().room() < Room::Everything
+        host == self.me() && self.engine().room() < DiskAdmission::Everything
             || self.inner().conditions.impaired.load().contains(&host)
     }
 

@@ -5,8 +5,8 @@
 
 use super::NodeContext;
 use crate::World;
+use quorate_engine::DiskAdmission;
 use quorate_engine::Engine;
-use quorate_engine::Room;
 use quorate_gossip::ApplicationState;
 use quorate_types::HostId;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ impl<W: World> NodeContext<W> {
     /// Returns whether a node rejects new data. For a peer, the result lags by a few gossip rounds.
     pub(crate) fn is_full(&self, host: HostId) -> bool {
         if host == self.me() {
-            return self.engine().room() < Room::Everything;
+            return self.engine().room() < DiskAdmission::Everything;
         }
         self.inner().full_peers.load().contains(&host)
     }

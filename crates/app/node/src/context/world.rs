@@ -10,8 +10,8 @@ use quorate_engine::EngineError;
 use quorate_internode::Answered;
 use quorate_internode::CallError;
 use quorate_internode::Destination;
+use quorate_internode::MessageHeader;
 use quorate_internode::PeerRequest;
-use quorate_internode::Standing;
 use quorate_internode::Wanted;
 use quorate_query::Sandbox;
 use quorate_types::Monotonic;
@@ -43,7 +43,7 @@ pub trait World: Clone + Send + Sync + 'static {
     fn call(
         &self,
         to: Destination,
-        standing: Standing,
+        standing: MessageHeader,
         timeout: Duration,
         request: PeerRequest,
     ) -> impl Future<Output = Result<Answered, CallError>> + Send + 'static;
@@ -52,7 +52,7 @@ pub trait World: Clone + Send + Sync + 'static {
     fn call_then(
         &self,
         to: &Destination,
-        standing: Standing,
+        standing: MessageHeader,
         timeout: Duration,
         request: PeerRequest,
         wanted: Option<Wanted>,
@@ -65,7 +65,7 @@ pub trait World: Clone + Send + Sync + 'static {
     }
 
     /// Applies a mutation to the local engine. `on_complete` is called as in [`World::call_then`].
-    fn apply_then(
+    fn apply_with_callback(
         &self,
         mutation: EncodedMutation,
         on_complete: impl FnOnce(Result<(), EngineError>) + Send + 'static,
@@ -75,7 +75,7 @@ pub trait World: Clone + Send + Sync + 'static {
     }
 
     /// Sends a one-way message to a peer.
-    fn send(&self, to: &Destination, standing: Standing, request: PeerRequest);
+    fn send(&self, to: &Destination, standing: MessageHeader, request: PeerRequest);
 
     /// Returns the storage engine.
     fn engine(&self) -> &Self::Engine;

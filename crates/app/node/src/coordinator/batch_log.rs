@@ -29,7 +29,7 @@ use quorate_cluster::BATCHES_VALUE;
 use quorate_cluster::NodeState;
 use quorate_cluster::batches_table_id;
 use quorate_coordinator::Receipt;
-use quorate_coordinator::batch_keepers;
+use quorate_coordinator::batch_log_replicas;
 use quorate_data::Cell;
 use quorate_data::CellState;
 use quorate_data::EncodedMutation;
@@ -144,7 +144,7 @@ impl<W: World> Writer<W> {
         request: &WriteRequest,
         planned: Vec<Planned>,
     ) -> Result<Option<Receipt>, Unanswered> {
-        let keepers = self.batch_keepers(request)?;
+        let keepers = self.batch_log_replicas(request)?;
         let key = Bytes::copy_from_slice(&self.world().random().to_be_bytes());
         let timestamp = request.timestamp.micros();
         let encoded = planned.iter().map(|planned| &planned.work.mutation);
@@ -172,7 +172,7 @@ impl<W: World> Writer<W> {
         Ok(sum_up(request, outcomes)?)
     }
 
-    fn batch_keepers(&self, request: &WriteRequest) -> Result<Vec<HostId>, RequestError> {
+    fn batch_log_replicas(&self, request: &WriteRequest) -> Result<Vec<HostId>, RequestError> {
         let metadata = &request.metadata;
         let me = metadata.nodes.get(&self.me());
         let me = me.ok_or_else(|| {
@@ -183,7 +183,7 @@ impl<W: World> Writer<W> {
             // A joining or leaving node may be gone when the batch must be replayed.
             .filter(|node| node.host_id != me.host_id && node.state == NodeState::Normal);
         let is_up = |host| self.is_peer_up(host) && !self.is_impaired(host);
-        batch_keepers(me, others, request.level, is_up, || self.world().random())
+        batch_log_replicas(me, others, request.level, is_up, || self.world().random())
     }
 
     async fn store_batch(

@@ -14,7 +14,7 @@ use crate::replica::LocalReplica;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use quorate_coordinator::HintRefusal;
-use quorate_coordinator::comes_too_late;
+use quorate_coordinator::is_past_gc_grace;
 use quorate_coordinator::write::Input;
 use quorate_coordinator::write::WritePlan;
 use quorate_data::Mutation;
@@ -455,7 +455,7 @@ impl<W: World> HintDispatcher<W> {
         }
         let current = table.map_or(hint.gc_grace_secs, |table| self.replica().grace_secs(table));
         let grace_secs = current.min(hint.gc_grace_secs);
-        comes_too_late(hint.created_millis, grace_secs, self.expiry_millis())
+        is_past_gc_grace(hint.created_millis, grace_secs, self.expiry_millis())
     }
 }
 

@@ -8,7 +8,7 @@ use crate::coordinator::write_path::Writer;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use quorate_cluster::Access;
-use quorate_coordinator::comes_too_late;
+use quorate_coordinator::is_past_gc_grace;
 use quorate_data::EncodedMutation;
 use quorate_engine::EngineError;
 use quorate_internode::PeerRequest;
@@ -85,7 +85,7 @@ impl<W: World> Writer<W> {
             schema.options.gc_grace_secs()
         };
         let can_resurrect = !accepts_late_writes(schema);
-        if can_resurrect && comes_too_late(created_millis, late_after, self.unix_millis()) {
+        if can_resurrect && is_past_gc_grace(created_millis, late_after, self.unix_millis()) {
             let message =
                 "the write was rejected because it is older than the table's gc_grace_seconds";
             return Err(PeerFailure::new(FailureReason::Unknown, message));

@@ -38,7 +38,7 @@ use quorate_data::DataReply;
 use quorate_data::Mutation;
 use quorate_data::ReadCommand;
 use quorate_data::ReadTarget;
-use quorate_data::read::Choice;
+use quorate_data::read::ReplicaFilter;
 use quorate_engine::Engine;
 use quorate_internode::PeerReply;
 use quorate_internode::PeerRequest;
@@ -162,18 +162,18 @@ impl<W: World> Reader<W> {
 
     /// Chooses the indexed restriction with the fewest entries on this node to drive the read. The local
     /// ranges are a fair sample. Any choice finds the same rows, so a failure here is ignored.
-    pub(crate) async fn choose_lead(&self, table: &TableSchema, choice: &mut Choice) {
+    pub(crate) async fn choose_lead(&self, table: &TableSchema, choice: &mut ReplicaFilter) {
         let everything = ReadTarget::Range(TokenRange::FULL);
         let now = self.now_in_seconds();
         let mut command = ReadCommand::all_of((table.id, table.epoch), everything, now, 0);
         command.limits.tombstones = 0;
-        command.choice = Some(Choice {
+        command.choice = Some(ReplicaFilter {
             wanted: quorate_data::read::Wanted::Lead,
             ..choice.clone()
         });
         let reply = self.engine().read(command).await;
         if let Some(chosen) = reply.ok().and_then(|reply| reply.chosen) {
-            choice.let_lead(chosen.count as usize);
+            choice.set_lead(chosen.count as usize);
         }
     }
 
@@ -660,7 +660,7 @@ impl<W: World> Running<W> {
                 let now = running.reader.now();
                 let took = now.since(asked);
                 running.reader.latencies().record(now, host, took);
-                running.reader.metrics().heard_peer(host, took);
+                running.reader.metrics().record_peer_latency(host, took);
             }
             running.on_input(input);
         };

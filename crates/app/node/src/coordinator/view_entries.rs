@@ -11,8 +11,8 @@ use quorate_cluster::TableSchema;
 use quorate_data::Mutation;
 use quorate_data::register::Place;
 use quorate_query::view;
-use quorate_query::view::Pointer;
-use quorate_query::view::Pointing;
+use quorate_query::view::ViewEntry;
+use quorate_query::view::ViewMapping;
 use quorate_types::ConsistencyLevel;
 use quorate_types::Deadline;
 use quorate_types::Epoch;
@@ -47,7 +47,7 @@ impl<W: World> Writer<W> {
         &self,
         metadata: &Metadata,
         mutations: &[Mutation],
-    ) -> Result<Vec<Pointer>, RequestError> {
+    ) -> Result<Vec<ViewEntry>, RequestError> {
         let (mut pointers, mut bytes) = (Vec::new(), 0);
         let bytes_max = self.config().mutation_bytes_max;
         for mutation in mutations {
@@ -72,9 +72,9 @@ impl<W: World> Writer<W> {
         metadata: &'a Metadata,
         mutation: &'a Mutation,
         epoch: Epoch,
-    ) -> impl Iterator<Item = Result<Pointer, RequestError>> + 'a {
+    ) -> impl Iterator<Item = Result<ViewEntry, RequestError>> + 'a {
         let views = metadata.views_since(mutation.table, epoch);
-        let views = views.filter_map(|table| Pointing::of(metadata, table.id));
+        let views = views.filter_map(|table| ViewMapping::of(metadata, table.id));
         views.flat_map(|view| view.pointers(mutation, self.next_timestamp().micros()))
     }
 
@@ -139,7 +139,7 @@ impl<W: World> Writer<W> {
     ) -> Result<(), RequestError> {
         let mut pointers = self.view_entries_since(metadata, rows, epoch).flatten();
         loop {
-            let some: Vec<Pointer> = pointers.by_ref().take(ENTRIES_AT_ONCE).collect();
+            let some: Vec<ViewEntry> = pointers.by_ref().take(ENTRIES_AT_ONCE).collect();
             if some.is_empty() {
                 return Ok(());
             }
@@ -150,7 +150,7 @@ impl<W: World> Writer<W> {
     pub(crate) async fn write_view_entries(
         &self,
         metadata: &Arc<Metadata>,
-        pointers: Vec<Pointer>,
+        pointers: Vec<ViewEntry>,
         level: ConsistencyLevel,
     ) -> Result<(), RequestError> {
         let mutations = view::mutations(metadata, pointers).into_iter();

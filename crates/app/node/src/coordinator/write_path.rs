@@ -26,15 +26,15 @@ use quorate_coordinator::Answer;
 use quorate_coordinator::Receipt;
 use quorate_coordinator::ReplicaReceipt;
 use quorate_coordinator::Step;
-use quorate_coordinator::comes_too_late;
+use quorate_coordinator::is_past_gc_grace;
 use quorate_coordinator::write::Effect;
 use quorate_coordinator::write::Input;
 use quorate_coordinator::write::Write;
 use quorate_coordinator::write::WritePlan;
 use quorate_data::EncodedMutation;
 use quorate_data::Mutation;
+use quorate_engine::DiskAdmission;
 use quorate_engine::EngineError;
-use quorate_engine::Room;
 use quorate_internode::PeerRequest;
 use quorate_paxos::ProposeReply;
 use quorate_types::ConsistencyLevel;
@@ -290,7 +290,7 @@ impl<W: World> Writer<W> {
         }
         let late_after = self.replica().grace_secs(table);
         if !accepts_late_writes(table)
-            && comes_too_late(created_millis, late_after, self.expiry_millis())
+            && is_past_gc_grace(created_millis, late_after, self.expiry_millis())
         {
             return true;
         }
@@ -605,7 +605,7 @@ impl<W: World> Running<W> {
             (WriteKind::Decided(_), Some(own)) if !writer.lacks_view_entries(&own) => {
                 writer
                     .replica()
-                    .apply_here_then(own, Room::Everything, move |applied| {
+                    .apply_here_then(own, DiskAdmission::Everything, move |applied| {
                         sent(match applied {
                             // The change was decided before its table was truncated, so nothing of it
                             // remains.

@@ -49,7 +49,7 @@ impl Departure {
 }
 
 /// Returns whether a node's blobs show that its data directory is no longer needed (**NS1**).
-pub fn may_start_anew(load_blob: impl Fn(&str) -> Result<Option<Bytes>, String>) -> bool {
+pub fn may_erase_data_directory(load_blob: impl Fn(&str) -> Result<Option<Bytes>, String>) -> bool {
     load_blob(LEAVING_BLOB).is_ok_and(|said| said.as_deref() == Some(RETIRED))
 }
 
@@ -196,7 +196,7 @@ mod tests {
                     cluster.tell(&metadata);
                 }
                 node.departure_tracker().note_retired().await;
-                let erases = may_start_anew(|name| node.world().load_blob(name));
+                let erases = may_erase_data_directory(|name| node.world().load_blob(name));
                 assert_eq!(erases, may_erase, "NS1: {absence:?}");
             });
         }

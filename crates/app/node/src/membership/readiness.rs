@@ -137,7 +137,7 @@ impl<W: World> ReadinessProbe<W> {
 
     /// Announces that this node is about to stop. Peers notify their drivers, and the readiness check fails.
     /// Requests that still arrive are served.
-    pub(crate) fn announce_end(&self) {
+    pub(crate) fn announce_shutdown(&self) {
         self.inner().readiness.ends.store(true, Ordering::Relaxed);
         self.gossip()
             .set(ApplicationState::Draining, "true".to_owned());

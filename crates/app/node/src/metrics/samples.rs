@@ -29,13 +29,13 @@ impl Samples {
         let mut count = 0;
         // There may be hundreds of tables, so each gets only nine buckets, from 256 µs in steps of four.
         let is_coarse = metric.labels.contains(&"table");
-        for (bucket, (bound, cumulated)) in distribution.cumulated().enumerate() {
+        for (bucket, (bound, cumulative)) in distribution.cumulative().enumerate() {
             if is_coarse && bound.is_some() && !((4..=32).contains(&bucket) && bucket % 4 == 0) {
                 continue;
             }
             let bound = bound.map_or_else(|| "+Inf".to_owned(), |bound| bound.to_string());
-            self.line(metric, "_bucket", labels, Some(&bound), cumulated as f64);
-            count = cumulated;
+            self.line(metric, "_bucket", labels, Some(&bound), cumulative as f64);
+            count = cumulative;
         }
         self.line(metric, "_sum", labels, None, distribution.seconds());
         self.line(metric, "_count", labels, None, count as f64);

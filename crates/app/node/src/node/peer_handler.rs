@@ -24,9 +24,9 @@ use quorate_data::ReadTarget;
 use quorate_internode::Certificate;
 use quorate_internode::Handler;
 use quorate_internode::Introduction;
+use quorate_internode::MessageHeader;
 use quorate_internode::PeerReply;
 use quorate_internode::PeerRequest;
-use quorate_internode::Standing;
 use quorate_types::ClusterId;
 use quorate_types::Deadline;
 use quorate_types::Endpoint;
@@ -404,7 +404,7 @@ impl<W: World> Handler for PeerHandler<W> {
     async fn handle(
         &self,
         from: HostId,
-        standing: Standing,
+        standing: MessageHeader,
         timeout: Duration,
         request: PeerRequest,
     ) -> PeerReply {
@@ -450,7 +450,7 @@ impl<W: World> Handler for PeerHandler<W> {
         self.current_metadata().cluster_id
     }
 
-    fn standing(&self) -> Standing {
+    fn standing(&self) -> MessageHeader {
         NodeContext::standing(self)
     }
 }

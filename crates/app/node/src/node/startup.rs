@@ -874,7 +874,7 @@ impl<W: World> Startup<W> {
     }
 
     /// Sets the seeds that are other names of this node, for use while it looks for its cluster.
-    pub(crate) fn is_also_called(&self, own_names: Vec<Endpoint>) {
+    pub(crate) fn set_seed_aliases(&self, own_names: Vec<Endpoint>) {
         self.inner().own_names.store(Arc::new(own_names));
     }
 }

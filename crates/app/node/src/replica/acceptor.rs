@@ -30,9 +30,9 @@ use quorate_data::Entry;
 use quorate_data::Mutation;
 use quorate_data::ReadCommand;
 use quorate_data::ReadTarget;
-use quorate_data::key::register_suffix;
-use quorate_data::register::Fate;
-use quorate_data::register::Fates;
+use quorate_data::key::paxos_state_suffix;
+use quorate_data::register::LwtOutcome;
+use quorate_data::register::LwtOutcomes;
 use quorate_data::register::Place;
 use quorate_data::register::Register;
 use quorate_data::register::RequestId;
@@ -119,7 +119,7 @@ pub(crate) struct Given {
     pub(crate) register: Option<Bytes>,
     pub(crate) last: Vec<Entry>,
     pub(crate) rows: Vec<DataReply>,
-    pub(crate) fates: Vec<Option<Fate>>,
+    pub(crate) fates: Vec<Option<LwtOutcome>>,
     pub(crate) remembers_since: u64,
 }
 
@@ -205,7 +205,7 @@ impl Acceptor {
     }
 
     /// Records the outcomes of requests.
-    pub(crate) fn note<W: World>(&self, replica: &LocalReplica<W>, fates: Fates) {
+    pub(crate) fn note<W: World>(&self, replica: &LocalReplica<W>, fates: LwtOutcomes) {
         let mut known = self.fates.lock().unwrap_or_else(PoisonError::into_inner);
         known.note(fates, unix_micros(replica));
     }
@@ -463,7 +463,7 @@ async fn stored<W: World>(
     replica: &LocalReplica<W>,
     place: &Place,
 ) -> Result<(Option<Bytes>, Register), Refusal> {
-    let entries = entries(replica, place, vec![register_suffix()]).await?;
+    let entries = entries(replica, place, vec![paxos_state_suffix()]).await?;
     let Some(entry) = entries.into_iter().next() else {
         return Ok((None, Register::NEW));
     };

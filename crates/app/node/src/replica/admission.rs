@@ -26,8 +26,8 @@ impl<W: World> LocalReplica<W> {
         range: impl FnOnce() -> TokenRange,
     ) -> Option<Admitted> {
         let metadata = self.peek();
-        let is_void = metadata.is_void(self.me(), access, (table, epoch), range);
-        (!is_void).then(|| Admitted {
+        let is_plan_stale = metadata.is_plan_stale(self.me(), access, (table, epoch), range);
+        (!is_plan_stale).then(|| Admitted {
             table,
             epoch,
             layout: metadata.layout.changed,

@@ -1,7 +1,7 @@
 //! Stores repair watermarks and exchanges them with other replicas. Tombstones older than a range's watermark may be
 //! purged.
 //!
-//! [`Proofs`] has the rules, and `services/repair/session.rs` compares the replicas.
+//! [`RepairWatermarks`] has the rules, and `services/repair/session.rs` compares the replicas.
 
 use super::LocalReplica;
 use crate::World;
@@ -9,15 +9,15 @@ use crate::context::peer_calls::PeerFailure;
 use arc_swap::ArcSwap;
 use quorate_cluster::Access;
 use quorate_cluster::Metadata;
-use quorate_cluster::Proof;
-use quorate_cluster::Proofs;
+use quorate_cluster::RepairWatermark;
+use quorate_cluster::RepairWatermarks;
 use quorate_cluster::TableSchema;
 use quorate_data::EncodedMutation;
 use quorate_engine::Engine;
 use quorate_engine::WriteMark;
-use quorate_internode::ProofMessage;
-use quorate_internode::RangeErrand;
+use quorate_internode::RangeCommand;
 use quorate_internode::RangeState;
+use quorate_internode::WatermarkMessage;
 use quorate_types::Epoch;
 use quorate_types::FailureReason;
 use quorate_types::HostId;
@@ -45,7 +45,7 @@ const CLOCKS_APART_MAX_SECS: u32 = 30;
 
 /// The repair state of this node's ranges.
 pub(crate) struct RepairState {
-    proofs: ArcSwap<Proofs>,
+    proofs: ArcSwap<RepairWatermarks>,
     /// The last complete comparison of each range, by table and end token.
     pub(crate) scans: Mutex<BTreeMap<(TableId, Token), Scan>>,
     /// The reason why the last repair of a range failed, by table and end token.
@@ -69,9 +69,9 @@ impl RepairState {
     pub(crate) fn load<W: World>(world: &W, delay: Duration) -> Result<Self, String> {
         let delay_secs = u32::try_from(delay.as_secs()).unwrap_or(u32::MAX);
         let kept = world.load_blob(BLOB)?;
-        let proofs = kept.and_then(|bytes| Proofs::decode(delay_secs, &bytes));
+        let proofs = kept.and_then(|bytes| RepairWatermarks::decode(delay_secs, &bytes));
         Ok(Self {
-            proofs: ArcSwap::from_pointee(proofs.unwrap_or(Proofs::none(delay_secs))),
+            proofs: ArcSwap::from_pointee(proofs.unwrap_or(RepairWatermarks::none(delay_secs))),
             scans: Mutex::default(),
             failures: Mutex::default(),
             is_keeping: AtomicBool::new(false),
@@ -82,9 +82,9 @@ impl RepairState {
         self.failures.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn change(&self, change: impl Fn(&mut Proofs)) {
+    fn change(&self, change: impl Fn(&mut RepairWatermarks)) {
         self.proofs.rcu(|proofs| {
-            let mut proofs = Proofs::clone(proofs);
+            let mut proofs = RepairWatermarks::clone(proofs);
             change(&mut proofs);
             proofs
         });
@@ -126,7 +126,7 @@ impl<W: World> LocalReplica<W> {
     }
 
     /// Returns the newest watermark of a range.
-    pub(crate) fn newest_watermark(&self, table: TableId, range: TokenRange) -> Proof {
+    pub(crate) fn newest_watermark(&self, table: TableId, range: TokenRange) -> RepairWatermark {
         self.repair_state().proofs.load().newest(table, range)
     }
 
@@ -160,7 +160,7 @@ impl<W: World> LocalReplica<W> {
         let now = self.now_in_seconds();
         self.repair_state().change(|proofs| {
             for (table, purge_before_secs) in tables {
-                let proof = Proof {
+                let proof = RepairWatermark {
                     purge_before_secs: *purge_before_secs,
                     came: NowInSeconds::default(),
                 };
@@ -191,7 +191,7 @@ impl<W: World> LocalReplica<W> {
     ) -> Result<(), PeerFailure> {
         let (table, token) = (mutation.table, mutation.token());
         let proofs = self.repair_state().proofs.load_full();
-        if proofs.is_overtaken(table, token, read_at, self.now_in_seconds()) {
+        if proofs.is_read_before_watermark(table, token, read_at, self.now_in_seconds()) {
             let message = "the repair data was rejected as too old: tombstones that cover it may have been purged since it was read";
             return Err(PeerFailure::new(FailureReason::Timeout, message));
         }
@@ -204,19 +204,19 @@ impl<W: World> LocalReplica<W> {
         &self,
         (table, epoch): (TableId, Epoch),
         range: TokenRange,
-        errand: RangeErrand,
+        errand: RangeCommand,
     ) -> Result<RangeState, PeerFailure> {
         let admitted = self.admit_planned(Access::Write, (table, epoch), || range);
         let admitted = admitted.ok_or_else(PeerFailure::stale)?;
         let now = self.now_in_seconds();
         match errand {
-            RangeErrand::Look => {}
-            RangeErrand::Keep => self.engine().flush(Some(table)).await?,
-            RangeErrand::Note(message) => {
+            RangeCommand::Look => {}
+            RangeCommand::Keep => self.engine().flush(Some(table)).await?,
+            RangeCommand::Note(message) => {
                 if !is_near(message.clock_secs, now) {
                     return Err(clocks_differ());
                 }
-                let proof = Proof {
+                let proof = RepairWatermark {
                     purge_before_secs: message.purge_before_secs,
                     came: NowInSeconds(now.0.saturating_sub(message.age_secs)),
                 };
@@ -232,7 +232,7 @@ impl<W: World> LocalReplica<W> {
         }
         let proof = self.newest_watermark(table, range);
         Ok(RangeState {
-            proof: ProofMessage {
+            proof: WatermarkMessage {
                 purge_before_secs: proof.purge_before_secs,
                 age_secs: now.0.saturating_sub(proof.came.0),
                 clock_secs: now.0,

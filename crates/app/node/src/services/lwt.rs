@@ -360,11 +360,11 @@ impl<W: World> LwtCall<'_, W> {
                 }
             };
             match answer {
-                Answer::Elsewhere(other) => wanted = Some(other),
-                Answer::Anew if self.is_named => {
+                Answer::NotLeader(other) => wanted = Some(other),
+                Answer::RetryWithNewId if self.is_named => {
                     return Ok((Answer::Nothing(Told::default()), sent_after));
                 }
-                Answer::Anew => {
+                Answer::RetryWithNewId => {
                     self.id = lwt.new_request_id();
                     self.was_sent = false;
                 }
@@ -521,7 +521,7 @@ impl<W: World> LwtCall<'_, W> {
                 "the outcome of this LWT is no longer recorded; read the row to check its current state".to_owned(),
             )),
             Answer::Failed(message) => Err(RequestError::Server(message)),
-            Answer::Anew | Answer::Elsewhere(_) => Err(RequestError::Server(
+            Answer::RetryWithNewId | Answer::NotLeader(_) => Err(RequestError::Server(
                 "no replica is available to lead LWTs for this partition; retry later".to_owned(),
             )),
         }

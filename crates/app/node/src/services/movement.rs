@@ -394,7 +394,7 @@ impl<W: World> MovementService<W> {
         );
         let is_mine = |set: &ReplicaSet| match step {
             MovementStep::Copying => set.gaining().any(|one| one.host_id == host),
-            MovementStep::Settling => set.next.is_some() && set.settler() == Some(host),
+            MovementStep::Settling => set.next.is_some() && set.repair_coordinator() == Some(host),
         };
         // Each range has a single replica set.
         let keyspaces = metadata.keyspaces.values();

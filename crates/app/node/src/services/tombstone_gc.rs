@@ -96,7 +96,7 @@ impl<W: World> TombstoneGc<W> {
         let policy = PurgePolicy {
             now: self.expiry_time(),
             purge_before_secs,
-            still_holds: Arc::new(move || {
+            is_still_valid: Arc::new(move || {
                 service.replica().purge_before(&service.peek(), &of, range) >= purge_before_secs
             }),
         };

@@ -223,7 +223,7 @@ impl<W: World> Executor<W> {
     async fn execute_planned(
         &self,
         execute: &mut Execute,
-        asked: &mut Asked,
+        asked: &mut HttpRequest,
     ) -> Result<Response, RequestError> {
         let share = execute.options.share.as_ref();
         let _counted = self.admit(share)?;
@@ -315,7 +315,7 @@ impl<W: World> Executor<W> {
     async fn run_batch(
         &self,
         batch: &mut Batch,
-        asked: &mut Asked,
+        asked: &mut HttpRequest,
     ) -> Result<Response, RequestError> {
         let share = batch.options.share.as_ref();
         let _counted = self.admit(share)?;
@@ -416,7 +416,7 @@ impl<W: World> Frontend for Executor<W> {
         self.access().log_in(name, password, from).await
     }
 
-    fn note_connection(&self, connection: Weak<dyn Connected>) {
+    fn track_connection(&self, connection: Weak<dyn Connected>) {
         self.system_tables().clients().note(connection);
     }
 
@@ -455,7 +455,7 @@ impl<W: World> Frontend for Executor<W> {
 }
 
 /// The data for a request's metrics, whatever its outcome.
-struct Asked {
+struct HttpRequest {
     /// For a batch, the first table.
     table: Option<TableId>,
     operation: Operation,
@@ -538,9 +538,9 @@ impl<W: World> Executor<W> {
         ))
     }
 
-    fn asked(&self, operation: Operation, options: &Options) -> Asked {
+    fn asked(&self, operation: Operation, options: &Options) -> HttpRequest {
         let usual = self.config().default_consistency;
-        Asked {
+        HttpRequest {
             table: None,
             operation,
             level: options.consistency.unwrap_or(usual),
@@ -548,7 +548,7 @@ impl<W: World> Executor<W> {
         }
     }
 
-    fn note_answer(&self, asked: &Asked, error: Option<&RequestError>) {
+    fn note_answer(&self, asked: &HttpRequest, error: Option<&RequestError>) {
         let answered = Answered {
             table: asked.table,
             operation: asked.operation,
@@ -565,7 +565,7 @@ impl<W: World> Executor<W> {
         let in_flight = self.in_flight().fetch_add(1, Ordering::Relaxed);
         let counted = Counted(NodeContext::clone(self));
         let mut in_flight_max = self.config().requests_in_flight_max;
-        if share.is_some_and(Share::is_modest) {
+        if share.is_some_and(Share::is_within_free_allowance) {
             in_flight_max *= 2;
         }
         if in_flight >= in_flight_max {
@@ -577,7 +577,11 @@ impl<W: World> Executor<W> {
     }
 
     /// Determines the metadata snapshot, consistency level and times that the whole request uses.
-    fn begin<'a>(&self, options: &'a Options, asked: &Asked) -> Result<Request<'a>, RequestError> {
+    fn begin<'a>(
+        &self,
+        options: &'a Options,
+        asked: &HttpRequest,
+    ) -> Result<Request<'a>, RequestError> {
         if options.page_size == Some(0) {
             return Err(RequestError::Protocol(
                 "The page size cannot be 0".to_owned(),
@@ -666,7 +670,7 @@ impl<W: World> Executor<W> {
                 is_kept: true,
             })?;
         }
-        if cached.is_outdated && request.options.keeps_columns {
+        if cached.is_outdated && request.options.caches_result_metadata {
             return Err(unprepared());
         }
         Ok(cached)

@@ -29,11 +29,11 @@ pub(crate) struct Identities {
 
 impl Identities {
     /// Reloads the files from now on: periodically, and on SIGHUP.
-    pub(crate) fn keep_current(&self) -> std::io::Result<()> {
+    pub(crate) fn reload_on_change(&self) -> std::io::Result<()> {
         let all = [&self.client, &self.native, &self.http, &self.internode];
         let all: Vec<Identity> = all.into_iter().flatten().cloned().collect();
         for identity in &all {
-            tokio::spawn(identity.clone().keep_current());
+            tokio::spawn(identity.clone().reload_on_change());
         }
         let mut hangups = signal(SignalKind::hangup())?;
         tokio::spawn(async move {
@@ -95,7 +95,7 @@ impl Settings {
     /// Logs the reasons why other nodes would reject this node's certificate.
     pub(crate) fn warn_of_own_certificate(&self, internode: Option<&Identity>) {
         let name = Some(self.internode_tls_name.as_str()).filter(|name| !name.is_empty());
-        let flaws = internode.map(|own| own.flaws_as_node(self.advertised(), name));
+        let flaws = internode.map(|own| own.node_certificate_problems(self.advertised(), name));
         for flaw in flaws.into_iter().flatten() {
             tracing::error!(
                 flaw,

@@ -75,7 +75,7 @@ fn is_enough(level: ConsistencyLevel, is_read: bool, is_settling: bool, answers:
             .map(|number| Arc::new(replica(*number, "dc1")))
             .collect()
     };
-    let next = NextReplicas {
+    let next = PendingReplicas {
         strategy: ReplicationStrategy::Simple { factor: 4 },
         replicas: replicas(&[3, 4, 5, 6]).into(),
         is_settling,

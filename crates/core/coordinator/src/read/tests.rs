@@ -13,8 +13,8 @@ use quorate_data::ReadTarget;
 use quorate_data::Row;
 use quorate_data::Slice;
 use quorate_data::key::row_suffix;
-use quorate_data::read::Choice;
 use quorate_data::read::Chosen;
+use quorate_data::read::ReplicaFilter;
 use quorate_data::read::Wanted;
 use quorate_types::Epoch;
 use quorate_types::NowInSeconds;
@@ -345,7 +345,7 @@ fn filtered_rows(timestamp: i64, candidates: u128) -> DataReply {
 
 fn filtering_command() -> ReadCommand {
     ReadCommand {
-        choice: Some(Choice {
+        choice: Some(ReplicaFilter {
             tests: Vec::new(),
             indexed: 0,
             wanted: Wanted::Rows,

@@ -62,10 +62,10 @@ const COUNTED: ColumnId = ColumnId(1);
 
 /// The reason for rejecting an operation ID.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum BadOperation {
+pub enum InvalidOperationId {
     /// The ID contains no timestamp.
     #[error("the idempotency key (operation ID) must be a time UUID (version 1), but {0} is not")]
-    NoTime(Uuid),
+    NotTimeUuid(Uuid),
     /// The ID's time is outside the accepted window, so the records cannot show whether the operation was counted.
     #[error(
         "idempotency key {0} is too old or too far in the future: its time must be at most 5 minutes ago and at most 10 seconds ahead"
@@ -146,14 +146,14 @@ pub fn named_at(operation: Uuid) -> Option<i64> {
 /// Checks that an operation is acceptable at `now_micros`, and returns its [`named_at`] time.
 ///
 /// # Errors
-/// [`BadOperation`].
-pub fn judge(operation: Uuid, now_micros: i64) -> Result<i64, BadOperation> {
-    let named_at = named_at(operation).ok_or(BadOperation::NoTime(operation))?;
+/// [`InvalidOperationId`].
+pub fn judge(operation: Uuid, now_micros: i64) -> Result<i64, InvalidOperationId> {
+    let named_at = named_at(operation).ok_or(InvalidOperationId::NotTimeUuid(operation))?;
     let age = now_micros.saturating_sub(named_at);
     if (-AHEAD_MAX_MICROS..=AGE_MAX_MICROS).contains(&age) {
         Ok(named_at)
     } else {
-        Err(BadOperation::OutOfTime(operation))
+        Err(InvalidOperationId::OutOfTime(operation))
     }
 }
 
@@ -177,7 +177,7 @@ mod tests {
     use crate::ReadCommand;
     use crate::ReadTarget;
     use crate::Slice;
-    use crate::counter::OfCounters;
+    use crate::counter::CounterMap;
     use crate::key::row_suffix;
     use crate::memory::MemoryTable;
     use crate::partition;
@@ -199,7 +199,7 @@ mod tests {
 
     fn adding(delta: i64) -> Increments {
         let one = (row_suffix(b"8"), ColumnId(1), delta);
-        Increments::sum([OfCounters(vec![one])].iter())
+        Increments::sum([CounterMap(vec![one])].iter())
     }
 
     #[test]
@@ -262,10 +262,10 @@ mod tests {
         let operation = attempt(None).operation;
         let named_at = |later: i64| judge(operation, NOW_MICROS + later * MICROS_PER_SEC);
         assert_eq!([0, 300, -10].map(named_at), [Ok(NOW_MICROS); 3]);
-        let late = Err(BadOperation::OutOfTime(attempt(None).operation));
+        let late = Err(InvalidOperationId::OutOfTime(attempt(None).operation));
         assert_eq!([301, -11].map(named_at), [late; 2]);
         let nameless = Uuid::from_u128(7);
-        let refused = Err(BadOperation::NoTime(nameless));
+        let refused = Err(InvalidOperationId::NotTimeUuid(nameless));
         assert_eq!(judge(nameless, NOW_MICROS), refused);
     }
 

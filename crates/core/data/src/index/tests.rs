@@ -17,9 +17,9 @@ use crate::partition::Built;
 use crate::partition::is_stale;
 use crate::partition::read_indexed;
 use crate::partition::test_support::*;
-use crate::read::Choice;
 use crate::read::Nearest;
 use crate::read::NearestRows;
+use crate::read::ReplicaFilter;
 use crate::read::Wanted;
 use crate::read::live_rows;
 use crate::read::merge_replies;
@@ -35,9 +35,9 @@ struct Replica {
 }
 
 impl Replica {
-    fn of(indexes: Vec<Index>, centres: &Centres, mutations: &[Mutation]) -> Self {
+    fn of(indexes: Vec<Index>, centroids: &Centroids, mutations: &[Mutation]) -> Self {
         let generation = |index: Index| {
-            let generation = Generation::new(index.id, 0, centres.clone());
+            let generation = Generation::new(index.id, 0, centroids.clone());
             (index, generation)
         };
         let indexes: Vec<_> = indexes.into_iter().map(generation).collect();
@@ -125,11 +125,11 @@ fn any_test() -> impl Strategy<Value = Test> {
     ];
     let index = proptest::sample::select(all_indexes());
     (index, comparison, value()).prop_map(|(index, comparison, value)| {
-        let path = TestedPart::Path(Bytes::from_static(b"p"));
+        let path = PredicateTarget::Path(Bytes::from_static(b"p"));
         let (part, comparison) = match index.part {
             IndexedPart::Keys => (path, Comparison::Anything),
             IndexedPart::Entries => (path, Comparison::OneOf(vec![value])),
-            _ => (TestedPart::Any, comparison),
+            _ => (PredicateTarget::Any, comparison),
         };
         Test {
             source: index.source,
@@ -141,8 +141,8 @@ fn any_test() -> impl Strategy<Value = Test> {
     })
 }
 
-fn choice(tests: Vec<Test>) -> Choice {
-    Choice {
+fn choice(tests: Vec<Test>) -> ReplicaFilter {
+    ReplicaFilter {
         indexed: tests.len() as u8,
         has_static_rows: tests.iter().all(|test| test.source.is_of_partition()),
         tests,
@@ -198,7 +198,7 @@ proptest! {
     fn indexed_read_matches_scan_before_and_after_cleanup(
         mutations in any_mutations(), command in any_indexed_command(),
     ) {
-        let mut replica = Replica::of(all_indexes(), &Centres::default(), &mutations);
+        let mut replica = Replica::of(all_indexes(), &Centroids::default(), &mutations);
         let scanned = Store::of(&mutations);
         for _ in 0..2 {
             in_pages(&command, |command| {
@@ -214,7 +214,7 @@ proptest! {
     fn single_replica_indexed_read_matches_scan_for_any_page_size(
         mutations in any_mutations(), commands in vec(any_indexed_command(), 1..4), rows_read_max in 1u32..4,
     ) {
-        let mut replica = Replica::of(all_indexes(), &Centres::default(), &mutations);
+        let mut replica = Replica::of(all_indexes(), &Centroids::default(), &mutations);
         for mut command in commands {
             command.now = NowInSeconds(100);
             let expected = in_pages(&command, |command| Store::of(&mutations).read(command));
@@ -231,8 +231,8 @@ proptest! {
         command in any_indexed_command(),
     ) {
         let all = |more: &[Mutation]| [&both, more].concat();
-        let mut one_replica = Replica::of(all_indexes(), &Centres::default(), &all(&one));
-        let mut other_replica = Replica::of(Vec::new(), &Centres::default(), &all(&other));
+        let mut one_replica = Replica::of(all_indexes(), &Centroids::default(), &all(&one));
+        let mut other_replica = Replica::of(Vec::new(), &Centroids::default(), &all(&other));
         let mut read = |command: &ReadCommand| [one_replica.read(command).0, other_replica.read(command).0];
         let found = in_pages(&command, |command| {
             let [first, second] = read(command);
@@ -240,7 +240,7 @@ proptest! {
                 return first;
             }
             let mut keys = command.clone();
-            keys.ask_for_keys();
+            keys.request_candidate_keys();
             let (points, stop) = keys.of_candidates(&read(&keys));
             let mut merged = merge_replies(&points, &read(&points)).unwrap().reply;
             merged.stopped_at = merged.stopped_at.into_iter().chain(stop).min();
@@ -274,14 +274,14 @@ proptest! {
         let index = Index { folding, cql_type: Scalar::Text.into(), ..all_indexes().remove(0) };
         let test = Test {
             source: index.source.clone(),
-            part: TestedPart::Any,
+            part: PredicateTarget::Any,
             cql_type: index.cql_type.clone(),
             folding,
             comparison,
         };
         let mutations: Vec<_> = (0..).zip(texts).map(|(key, text)| write(key, 1, text.into())).collect();
         let command = ReadCommand { choice: Some(choice(vec![test])), ..everything() };
-        let (found, is_indexed) = Replica::of(vec![index], &Centres::default(), &mutations).read(&command);
+        let (found, is_indexed) = Replica::of(vec![index], &Centroids::default(), &mutations).read(&command);
         prop_assert!(is_indexed);
         prop_assert_eq!(found.partitions, Store::of(&mutations).read(&command).partitions, "IX1");
     }
@@ -326,12 +326,12 @@ fn a_row_with_too_many_elements_has_one_entry_and_is_found() {
     let index = all_indexes().remove(1);
     let test = |number| Test {
         source: index.source.clone(),
-        part: TestedPart::Path(element(number).path.unwrap()),
+        part: PredicateTarget::Path(element(number).path.unwrap()),
         cql_type: Scalar::Blob.into(),
         folding: Folding::NONE,
         comparison: Comparison::Anything,
     };
-    let mut replica = Replica::of(vec![index.clone()], &Centres::default(), &[large]);
+    let mut replica = Replica::of(vec![index.clone()], &Centroids::default(), &[large]);
     assert_eq!(replica.store.pairs.len(), 2, "IX2");
     for (number, rows) in [(5_000, 0), (999, 1)] {
         let choice = Some(choice(vec![test(number)]));
@@ -351,7 +351,7 @@ fn rows_under_a_long_key_share_the_index_size_budget() {
     };
     let one = write_cells(0, (0..64).map(element).collect());
     let (index, mut entries) = (all_indexes().remove(1), Entries::default());
-    let generation = Generation::new(index.id, 0, Centres::default());
+    let generation = Generation::new(index.id, 0, Centroids::default());
     for number in 0..1_000_u16 {
         let row = IndexedRow {
             key: b"k",
@@ -368,16 +368,16 @@ fn rows_under_a_long_key_share_the_index_size_budget() {
 fn predicate_with_fewest_entries_becomes_lead() {
     let value = |key: u32| Bytes::from(vec![u8::from(key.is_multiple_of(5)) + u8::from(key == 0)]);
     let mutations: Vec<_> = (0..3_000).map(|key| write(key, 1, value(key))).collect();
-    let mut replica = Replica::of(all_indexes(), &Centres::default(), &mutations);
+    let mut replica = Replica::of(all_indexes(), &Centroids::default(), &mutations);
     let test = |value: u8| Test {
         source: Source::Row(ColumnId(0)),
-        part: TestedPart::Any,
+        part: PredicateTarget::Any,
         cql_type: Scalar::Blob.into(),
         folding: Folding::NONE,
         comparison: Comparison::OneOf(vec![vec![value].into()]),
     };
     for (values, best) in [(&[0, 1][..], 1), (&[1, 0], 0), (&[0, 2, 1], 1)] {
-        let choice = Some(Choice {
+        let choice = Some(ReplicaFilter {
             wanted: Wanted::Lead,
             ..choice(values.iter().copied().map(test).collect())
         });
@@ -413,9 +413,9 @@ fn vector_search_matches_scan_after_reordered_overwrites() {
             Probe::new(&vector(seed), similarity).quantize(&mut short);
             sample.offer(&short);
         }
-        let centres = sample.centres(similarity, || Ok::<_, ()>(())).unwrap();
+        let centroids = sample.centroids(similarity, || Ok::<_, ()>(())).unwrap();
         let index = index(1, Source::Row(ColumnId(0)), IndexedPart::Vector(similarity));
-        let mut replica = Replica::of(vec![index], &centres, &mutations);
+        let mut replica = Replica::of(vec![index], &centroids, &mutations);
         let entries = replica.store.pairs.len();
         for seed in 5_000..5_020 {
             let nearest = Nearest {
@@ -424,7 +424,7 @@ fn vector_search_matches_scan_after_reordered_overwrites() {
                 vector: vector(seed),
                 count: 10,
             };
-            let choice = Choice {
+            let choice = ReplicaFilter {
                 wanted: Wanted::Nearest(Box::new(nearest)),
                 is_compared: false,
                 has_static_rows: false,

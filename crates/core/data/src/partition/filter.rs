@@ -6,9 +6,9 @@ use crate::Position;
 use crate::RowDigest;
 use crate::fragment::reader::put_sized;
 use crate::index::vector_hash;
-use crate::read::Choice;
 use crate::read::Chosen;
 use crate::read::NearestRows;
+use crate::read::ReplicaFilter;
 use crate::read::Source;
 use crate::read::Wanted;
 use crate::read::digest::murmur3;
@@ -23,7 +23,7 @@ const NEAREST_BYTES_MAX: usize = 4 << 20;
 /// The filtering state of a read in progress.
 #[derive(Debug)]
 pub(super) struct FilterState<'c> {
-    pub(super) choice: &'c Choice,
+    pub(super) choice: &'c ReplicaFilter,
     now: NowInSeconds,
     digest: u128,
     count: u64,
@@ -56,7 +56,7 @@ pub(super) struct Candidate<'a> {
 }
 
 impl<'c> FilterState<'c> {
-    pub(super) fn new(choice: &'c Choice, now: NowInSeconds) -> Box<Self> {
+    pub(super) fn new(choice: &'c ReplicaFilter, now: NowInSeconds) -> Box<Self> {
         Box::new(Self {
             choice,
             now,
@@ -135,11 +135,7 @@ impl<'c> FilterState<'c> {
         let vector = nearest.vector_in(row.fragment, self.now)?;
         self.vector_hash = vector.filter(|_| self.is_by_index).map(vector_hash);
         if let Some(vector) = vector.filter(|_| is_selected) {
-            rows.offer(
-                rows.probe.closeness(vector),
-                (row.key, row.suffix),
-                Vec::new,
-            );
+            rows.offer(rows.probe.score(vector), (row.key, row.suffix), Vec::new);
             rows.keep_within(NEAREST_BYTES_MAX);
         }
         Ok(false)

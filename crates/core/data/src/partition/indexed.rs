@@ -20,14 +20,14 @@ use crate::index::Entries;
 use crate::index::Generation;
 use crate::index::Index;
 use crate::index::IndexedRow;
-use crate::index::Suspect;
+use crate::index::SuspectEntry;
 use crate::index::TERM_END;
 use crate::index::Terms;
 use crate::key::after_partition;
 use crate::key::partition_prefix;
 use crate::key::split_key;
 use crate::key::token_bounds;
-use crate::read::Choice;
+use crate::read::ReplicaFilter;
 use crate::read::Source;
 use crate::read::Test;
 use bytes::Bytes;
@@ -117,7 +117,7 @@ impl<'a> IndexLookup<'a> {
 /// Returns the position of the indexed predicate with the fewest entries. The first one wins a tie.
 pub(super) fn best_lead<P: Pairs>(
     pairs: &P,
-    choice: &Choice,
+    choice: &ReplicaFilter,
     indexes: &[Built<'_>],
 ) -> Result<usize, ReadError<P::Error>> {
     let (mut best, mut fewest) = (0, u64::MAX);
@@ -288,16 +288,16 @@ impl<P: Pairs> RowKeys<'_, P> {
 
     /// Returns whether the reply has used up its work budget. Replicas with different stale entries then stop at
     /// different positions.
-    fn is_over_budget(&self, choice: &Choice) -> bool {
+    fn is_over_budget(&self, choice: &ReplicaFilter) -> bool {
         self.batch.is_empty() && self.steps > STEPS_MAX
             || self.taken > 2 * u64::from(choice.rows_read_max)
     }
 
-    fn suspect(&self, [row, term]: &[Vec<u8>; 2], suspects: &mut Vec<Suspect>) {
+    fn suspect(&self, [row, term]: &[Vec<u8>; 2], suspects: &mut Vec<SuspectEntry>) {
         if suspects.len() < SUSPECTS_MAX {
             let key = self.lead.built.generation.key(&[term, &[TERM_END], row]);
             let row_at = key.len() - row.len();
-            suspects.extend(Suspect::of(key, row_at));
+            suspects.extend(SuspectEntry::of(key, row_at));
         }
     }
 }
@@ -326,7 +326,7 @@ pub(super) fn read_by_lead<P: Pairs>(
     pairs: &P,
     scan: &mut Scan<'_>,
     indexes: &[Built<'_>],
-    suspects: &mut Vec<Suspect>,
+    suspects: &mut Vec<SuspectEntry>,
 ) -> Result<bool, ReadError<P::Error>> {
     let command = scan.command;
     let Some((choice, test)) = command.choice.as_ref().and_then(|c| Some((c, c.lead()?))) else {
@@ -410,8 +410,8 @@ fn read_rows<P: Pairs>(
     keys: &mut RowKeys<'_, P>,
     partition: &mut PartitionScan<'_, '_>,
     scan: &mut Scan<'_>,
-    choice: &Choice,
-    suspects: &mut Vec<Suspect>,
+    choice: &ReplicaFilter,
+    suspects: &mut Vec<SuspectEntry>,
 ) -> Result<(), ReadError<P::Error>> {
     let (pairs, prefix, mut is_open) = (keys.pairs, partition.prefix, false);
     while let Some(found) = keys.next_in(prefix)? {
@@ -443,7 +443,7 @@ fn read_rows<P: Pairs>(
 pub fn is_stale<P: Pairs>(
     pairs: &P,
     built: Built<'_>,
-    suspect: &Suspect,
+    suspect: &SuspectEntry,
     now: NowInSeconds,
 ) -> Result<bool, ReadError<P::Error>> {
     let row = suspect.key.get(suspect.row_at..).unwrap_or_default();

@@ -18,7 +18,7 @@ use crate::ReadCommand;
 use crate::ReadTarget;
 use crate::key::header_suffix;
 use crate::key::partition_prefix;
-use crate::key::register_suffix;
+use crate::key::paxos_state_suffix;
 use crate::key::split_key;
 use crate::key::token_bounds;
 use bytes::Bytes;
@@ -104,7 +104,7 @@ pub(super) fn registers<P: Pairs>(
     while let Some((storage_key, _)) = cursor.item().map_err(ReadError::Store)? {
         let (token, key, suffix) = split_storage_key(storage_key)?;
         let prefix = storage_key.get(..storage_key.len() - suffix.len());
-        let register = [prefix.unwrap_or_default(), &register_suffix()].concat();
+        let register = [prefix.unwrap_or_default(), &paxos_state_suffix()].concat();
         let is_before = |cursor: &P::Cursor<'_>| {
             let item = cursor.item().map_err(ReadError::Store)?;
             Ok(item.is_some_and(|(storage_key, _)| storage_key < &register[..]))
@@ -120,7 +120,7 @@ pub(super) fn registers<P: Pairs>(
         if let Some((storage_key, fragment)) = cursor.item().map_err(ReadError::Store)?
             && storage_key == &register[..]
         {
-            reply.take(&key, &register_suffix(), fragment);
+            reply.take(&key, &paxos_state_suffix(), fragment);
             cursor.next();
         }
         partitions += 1;

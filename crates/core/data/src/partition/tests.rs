@@ -13,12 +13,12 @@ use crate::key::header_suffix;
 use crate::key::range_tombstone_suffix;
 use crate::key::row_suffix;
 use crate::key::static_suffix;
-use crate::read::Choice;
 use crate::read::Comparison;
 use crate::read::LivePartition;
+use crate::read::PredicateTarget;
+use crate::read::ReplicaFilter;
 use crate::read::Source;
 use crate::read::Test;
-use crate::read::TestedPart;
 use crate::read::live_rows;
 use crate::text::Folding;
 use proptest::prelude::*;
@@ -423,7 +423,7 @@ const fn source(column: ColumnId, is_static: bool) -> Source {
 }
 
 /// Generates filters on the columns that [`any_mutations`] writes: one simple column and one collection.
-fn any_choice() -> impl Strategy<Value = Choice> {
+fn any_choice() -> impl Strategy<Value = ReplicaFilter> {
     let values = proptest::collection::vec(0u8..2, 0..2).prop_map(Bytes::from);
     let comparison = prop_oneof![
         values
@@ -437,25 +437,27 @@ fn any_choice() -> impl Strategy<Value = Choice> {
             source: source(ColumnId(column), is_static),
             folding: Folding::NONE,
             part: if column == 1 {
-                TestedPart::Path(value(b"p"))
+                PredicateTarget::Path(value(b"p"))
             } else {
-                TestedPart::Any
+                PredicateTarget::Any
             },
             cql_type: quorate_value::Scalar::Blob.into(),
             comparison,
         });
-    (proptest::collection::vec(test, 0..3), any::<bool>()).prop_map(|(tests, is_count)| Choice {
-        // A partition without rows counts as a row only if no predicate restricts rows.
-        has_static_rows: tests.iter().all(|test| test.source.is_of_partition()),
-        tests,
-        indexed: 0,
-        wanted: if is_count {
-            Wanted::Count
-        } else {
-            Wanted::Rows
-        },
-        is_compared: true,
-        rows_read_max: u32::MAX,
+    (proptest::collection::vec(test, 0..3), any::<bool>()).prop_map(|(tests, is_count)| {
+        ReplicaFilter {
+            // A partition without rows counts as a row only if no predicate restricts rows.
+            has_static_rows: tests.iter().all(|test| test.source.is_of_partition()),
+            tests,
+            indexed: 0,
+            wanted: if is_count {
+                Wanted::Count
+            } else {
+                Wanted::Rows
+            },
+            is_compared: true,
+            rows_read_max: u32::MAX,
+        }
     })
 }
 
@@ -478,13 +480,13 @@ fn digests_differ_when_row_and_static_value_are_on_different_replicas() {
     let test = |is_static| Test {
         source: source(column, is_static),
         folding: Folding::NONE,
-        part: TestedPart::Any,
+        part: PredicateTarget::Any,
         cql_type: quorate_value::Scalar::Blob.into(),
         comparison: Comparison::OneOf(vec![value(b"5")]),
     };
     for tests in [vec![test(true), test(false)], vec![test(true)]] {
         let command = ReadCommand {
-            choice: Some(Choice {
+            choice: Some(ReplicaFilter {
                 tests,
                 indexed: 0,
                 wanted: Wanted::Rows,
@@ -502,7 +504,11 @@ fn digests_differ_when_row_and_static_value_are_on_different_replicas() {
 }
 
 /// Returns the rows that a filter must select, by evaluating it on an unfiltered read.
-fn filter_naively(store: &Store, command: &ReadCommand, choice: &Choice) -> Vec<(Bytes, Bytes)> {
+fn filter_naively(
+    store: &Store,
+    command: &ReadCommand,
+    choice: &ReplicaFilter,
+) -> Vec<(Bytes, Bytes)> {
     let plain = ReadCommand {
         choice: None,
         ..command.clone()
@@ -584,7 +590,7 @@ proptest! {
         let expected = filter_naively(&store, &command, &choice);
         let is_count = choice.wanted == Wanted::Count;
         let command = ReadCommand {
-            choice: Some(Choice { rows_read_max, ..choice }),
+            choice: Some(ReplicaFilter { rows_read_max, ..choice }),
             limits: Limits { rows: if is_count { u32::MAX } else { rows }, ..UNLIMITED },
             ..command
         };

@@ -19,13 +19,13 @@ use super::scan::Scan;
 use crate::ReadTarget;
 use crate::index::Generation;
 use crate::index::IndexedPart;
-use crate::index::Suspect;
+use crate::index::SuspectEntry;
 use crate::index::VECTOR_TERM_BYTES;
 use crate::index::VECTORS_EXACT_MAX;
 use crate::index::list_start;
 use crate::key::token_bounds;
 use crate::read::Source;
-use crate::vector::Closeness;
+use crate::vector::SimilarityScore;
 use std::collections::BinaryHeap;
 
 /// A search examines at least one in this many index entries.
@@ -40,7 +40,7 @@ const STATIC_BYTES_PER_ROW: usize = 2_048;
 struct Pending {
     keys: Vec<u8>,
     /// Each entry's upper bound on the score, and the start and end of its key in `keys`.
-    entries: Vec<(Closeness, usize, usize)>,
+    entries: Vec<(SimilarityScore, usize, usize)>,
 }
 
 /// Searches the vector index for the nearest rows. Returns `false` if there is no such index, if the lead predicate
@@ -50,7 +50,7 @@ pub(super) fn read_nearest<P: Pairs>(
     pairs: &P,
     scan: &mut Scan<'_>,
     indexes: &[Built<'_>],
-    suspects: &mut Vec<Suspect>,
+    suspects: &mut Vec<SuspectEntry>,
 ) -> Result<bool, ReadError<P::Error>> {
     let command = scan.command;
     let (ReadTarget::Range(range), Some(choice), None) =
@@ -81,7 +81,7 @@ pub(super) fn read_nearest<P: Pairs>(
     let enough = VECTORS_EXACT_MAX.max(built.entries / PROBE_DIVISOR);
     let (mut pending, mut seen) = (Pending::default(), 0);
     let mut rows_left = choice.rows_read_max;
-    for list in built.generation.centres.lists_for(&probe) {
+    for list in built.generation.centroids.lists_for(&probe) {
         let start = built.generation.key(&[&list_start(list)]);
         let end = built.generation.key(&[&list_start(list), &[0xFF; 9]]);
         let mut cursor = pairs.cursor(&start, Some(&end));
@@ -111,12 +111,12 @@ pub(super) fn read_nearest<P: Pairs>(
     pending.read(pairs, scan, &mut rows_left, suspects)
 }
 
-fn farthest(scan: &Scan<'_>) -> Option<Closeness> {
+fn farthest(scan: &Scan<'_>) -> Option<SimilarityScore> {
     scan.nearest()?.farthest()
 }
 
 impl Pending {
-    fn add(&mut self, key: &[u8], at_most: Closeness, scan: &Scan<'_>) {
+    fn add(&mut self, key: &[u8], at_most: SimilarityScore, scan: &Scan<'_>) {
         if Some(at_most) > farthest(scan) {
             let start = self.keys.len();
             self.keys.extend_from_slice(key);
@@ -130,7 +130,7 @@ impl Pending {
         pairs: &P,
         scan: &mut Scan<'_>,
         rows_left: &mut u32,
-        suspects: &mut Vec<Suspect>,
+        suspects: &mut Vec<SuspectEntry>,
     ) -> Result<bool, ReadError<P::Error>> {
         let Self { keys, entries } = std::mem::take(self);
         let mut entries = BinaryHeap::from(entries);
@@ -163,7 +163,7 @@ impl Pending {
                 .is_some_and(|hash| term.ends_with(&hash));
             if is_stale && suspects.len() < SUSPECTS_MAX {
                 let row_at = Generation::PREFIX_BYTES + VECTOR_TERM_BYTES + 1;
-                suspects.extend(Suspect::of(entry.to_vec(), row_at));
+                suspects.extend(SuspectEntry::of(entry.to_vec(), row_at));
             }
             scan.close(partition)?;
             // Rows are not read in key order, so there is no position to resume from.

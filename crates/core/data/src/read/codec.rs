@@ -1,8 +1,8 @@
 //! The wire encoding of read commands, replies and positions (`docs/formats/read-reply.md`).
 
-use super::Choice;
 use super::Chosen;
 use super::Point;
+use super::ReplicaFilter;
 use crate::Bound;
 use crate::DataReply;
 use crate::Entry;
@@ -137,7 +137,7 @@ impl ReadCommand {
             tombstones: input.varint_u32("a limit of tombstones")?,
         };
         let after = read_position(&mut input, &bytes)?;
-        let choice = has_choice.then(|| Choice::read(&mut input, &bytes));
+        let choice = has_choice.then(|| ReplicaFilter::read(&mut input, &bytes));
         let choice = choice.transpose()?;
         input.end()?;
         Ok(Self {

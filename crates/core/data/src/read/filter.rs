@@ -29,8 +29,8 @@ use quorate_types::NowInSeconds;
 
 /// A replica-side filter: the predicates and the form of the output.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Choice {
-    /// The predicates, all of which a row must match. At most [`Choice::TESTS_MAX`].
+pub struct ReplicaFilter {
+    /// The predicates, all of which a row must match. At most [`ReplicaFilter::PREDICATES_MAX`].
     pub tests: Vec<Test>,
     /// The number of leading predicates that an index serves. The result does not depend on whether a replica has built
     /// that index yet.
@@ -143,9 +143,9 @@ const LEAD: u8 = 4;
 /// A flag that is combined with the output codes above if indexes serve predicates.
 const INDEXED: u8 = 0x10;
 
-impl Choice {
+impl ReplicaFilter {
     /// The maximum number of predicates in a filter.
-    pub const TESTS_MAX: usize = 64;
+    pub const PREDICATES_MAX: usize = 64;
 
     /// Returns the lead: the predicate whose index is used to find rows.
     pub fn lead(&self) -> Option<&Test> {
@@ -153,7 +153,7 @@ impl Choice {
     }
 
     /// Makes the predicate at position `test` the lead, if an index serves it.
-    pub fn let_lead(&mut self, test: usize) {
+    pub fn set_lead(&mut self, test: usize) {
         if test < usize::from(self.indexed).min(self.tests.len()) {
             self.tests.swap(0, test);
         }
@@ -205,7 +205,7 @@ impl Choice {
 
     /// Returns the bit mask of all predicates.
     pub(crate) fn all(&self) -> u64 {
-        let unused = Self::TESTS_MAX - self.tests.len().min(Self::TESTS_MAX);
+        let unused = Self::PREDICATES_MAX - self.tests.len().min(Self::PREDICATES_MAX);
         u64::MAX.checked_shr(unused as u32).unwrap_or(0)
     }
 
@@ -264,7 +264,7 @@ impl Choice {
         let rows_read_max = input.varint_u32("a limit of rows read")?;
         let too_many = input.error("at most 64 predicates");
         let count = input.count("a predicate count")?;
-        if count > Self::TESTS_MAX || usize::from(indexed) > count {
+        if count > Self::PREDICATES_MAX || usize::from(indexed) > count {
             return Err(too_many);
         }
         let tests = (0..count).map(|_| Test::read(input, bytes));

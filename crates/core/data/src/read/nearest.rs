@@ -6,8 +6,8 @@ use crate::DataReply;
 use crate::Entry;
 use crate::EntryKind;
 use crate::PartitionData;
-use crate::vector::Closeness;
 use crate::vector::Probe;
+use crate::vector::SimilarityScore;
 use bytes::Bytes;
 use quorate_types::NowInSeconds;
 use quorate_types::RequestError;
@@ -19,7 +19,7 @@ use std::collections::BTreeSet;
 const FOUND_BYTES_MAX: usize = 64 << 20;
 
 /// The sort key of a row: its score, partition key and suffix. The nearest row sorts first.
-pub type Ranked = (Reverse<Closeness>, Bytes, Bytes);
+pub type Ranked = (Reverse<SimilarityScore>, Bytes, Bytes);
 
 /// The nearest of the rows that were offered.
 #[derive(Debug)]
@@ -52,23 +52,23 @@ impl NearestRows {
     }
 
     /// Returns the score of the farthest row, or `None` until the requested number of rows is collected.
-    pub fn farthest(&self) -> Option<Closeness> {
-        let ((Reverse(closeness), ..), _) = self.rows.last_key_value()?;
-        (self.rows.len() >= self.count).then_some(*closeness)
+    pub fn farthest(&self) -> Option<SimilarityScore> {
+        let ((Reverse(score), ..), _) = self.rows.last_key_value()?;
+        (self.rows.len() >= self.count).then_some(*score)
     }
 
     /// Adds a row if it is among the nearest.
     pub(crate) fn offer(
         &mut self,
-        closeness: Closeness,
+        score: SimilarityScore,
         (key, suffix): (&[u8], &[u8]),
         entries: impl FnOnce() -> Vec<Entry>,
     ) {
-        if self.farthest().is_some_and(|farthest| closeness < farthest) {
+        if self.farthest().is_some_and(|farthest| score < farthest) {
             return;
         }
         let [key, suffix] = [key, suffix].map(Bytes::copy_from_slice);
-        let row = ((Reverse(closeness), key, suffix), entries());
+        let row = ((Reverse(score), key, suffix), entries());
         if !self.rows.contains_key(&row.0) {
             self.bytes += bytes_of(&row);
             self.rows.insert(row.0, row.1);
@@ -122,7 +122,7 @@ impl NearestRows {
                     continue;
                 };
                 let entries = || statics.iter().cloned().chain([copy(row)]).collect();
-                self.offer(self.probe.closeness(vector), (key, &row.suffix), entries);
+                self.offer(self.probe.score(vector), (key, &row.suffix), entries);
                 if self.bytes > FOUND_BYTES_MAX {
                     return Err(RequestError::Invalid(format!(
                         "The result of the ANN query exceeds {FOUND_BYTES_MAX} bytes: use a smaller LIMIT"
@@ -153,8 +153,8 @@ impl NearestRows {
 
     /// Like `into_rows`, but with each row's score in place of its fragment.
     pub(crate) fn into_keys(self) -> Vec<PartitionData> {
-        let key = |(Reverse(closeness), key, suffix): Ranked| {
-            let fragment = Bytes::copy_from_slice(&closeness.0.to_be_bytes());
+        let key = |(Reverse(score), key, suffix): Ranked| {
+            let fragment = Bytes::copy_from_slice(&score.0.to_be_bytes());
             let entries = vec![Entry { suffix, fragment }];
             PartitionData { key, entries }
         };
@@ -165,8 +165,8 @@ impl NearestRows {
     pub fn keys_of(reply: &DataReply) -> impl Iterator<Item = Ranked> {
         reply.partitions.iter().filter_map(|partition| {
             let Entry { suffix, fragment } = partition.entries.first()?;
-            let closeness = Closeness(u64::from_be_bytes(*fragment.first_chunk()?));
-            Some((Reverse(closeness), partition.key.clone(), suffix.clone()))
+            let score = SimilarityScore(u64::from_be_bytes(*fragment.first_chunk()?));
+            Some((Reverse(score), partition.key.clone(), suffix.clone()))
         })
     }
 }

@@ -29,7 +29,7 @@ pub struct Point {
 
 impl ReadCommand {
     /// Changes a filtered read to return the keys of the lead's candidates instead of the matching rows.
-    pub fn ask_for_keys(&mut self) {
+    pub fn request_candidate_keys(&mut self) {
         let Some(choice) = &mut self.choice else {
             return;
         };
@@ -82,7 +82,7 @@ impl ReadCommand {
             Point { token, key, slices }
         });
         let mut command = self.clone();
-        command.read_plainly();
+        command.remove_filter();
         command.limits.rows = command.limits.rows.max(count + 1);
         command.target = ReadTarget::Points(range, points.collect());
         command

@@ -23,7 +23,7 @@ pub struct Test {
     /// The column.
     pub source: Source,
     /// The cells of the column that are tested.
-    pub part: TestedPart,
+    pub part: PredicateTarget,
     /// The type of the compared values, without the names of user types.
     pub cql_type: CqlType,
     /// The normalization that is applied to text before the comparison. The operands are already normalized.
@@ -47,7 +47,7 @@ pub enum Source {
 
 /// The cells of a column that a predicate tests. One matching cell is enough.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum TestedPart {
+pub enum PredicateTarget {
     /// The values of all cells.
     Any,
     /// The value of the cell with this path.
@@ -172,12 +172,12 @@ impl Test {
             self.comparison.holds(&self.cql_type, &folded)
         };
         match (&self.part, path) {
-            (TestedPart::Any, _) => holds(value),
-            (TestedPart::Path(wanted), Some(path)) => wanted == path && holds(value),
-            (TestedPart::Keys, Some(mut path)) => {
+            (PredicateTarget::Any, _) => holds(value),
+            (PredicateTarget::Path(wanted), Some(path)) => wanted == path && holds(value),
+            (PredicateTarget::Keys, Some(mut path)) => {
                 decode_component(&self.cql_type, false, &mut path).is_ok_and(|key| holds(&key))
             }
-            (TestedPart::Path(_) | TestedPart::Keys, None) => false,
+            (PredicateTarget::Path(_) | PredicateTarget::Keys, None) => false,
         }
     }
 
@@ -202,9 +202,9 @@ impl Test {
         }
         put_type(&self.cql_type, out);
         match &self.part {
-            TestedPart::Any => out.push(ANY),
-            TestedPart::Keys => out.push(KEYS),
-            TestedPart::Path(path) => {
+            PredicateTarget::Any => out.push(ANY),
+            PredicateTarget::Keys => out.push(KEYS),
+            PredicateTarget::Path(path) => {
                 out.push(PATH);
                 put_sized(path, out);
             }
@@ -246,9 +246,9 @@ impl Test {
         let cql_type = read_type(input, TYPE_DEPTH_MAX)?;
         let wrong_part = input.error("which cells are tested");
         let part = match input.byte("which cells are tested")? {
-            ANY => TestedPart::Any,
-            KEYS => TestedPart::Keys,
-            PATH => TestedPart::Path(input.sized_shared(bytes, "a path")?),
+            ANY => PredicateTarget::Any,
+            KEYS => PredicateTarget::Keys,
+            PATH => PredicateTarget::Path(input.sized_shared(bytes, "a path")?),
             _ => return Err(wrong_part),
         };
         let wrong = input.error("a comparison");

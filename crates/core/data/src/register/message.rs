@@ -3,7 +3,7 @@
 //! A coordinator sends a request to the partition's LWT leader, which runs Paxos rounds by sending `Prepare` and
 //! `Propose` to the replicas. Each message is encoded as a version byte followed by its fields in order.
 
-use super::Fate;
+use super::LwtOutcome;
 use super::RequestId;
 use crate::Entry;
 use crate::fragment::reader::ByteReader;
@@ -91,7 +91,7 @@ pub struct Promise {
     /// A data reply to each command.
     pub rows: Vec<Bytes>,
     /// The outcome of each queried request, if known.
-    pub fates: Vec<Option<Fate>>,
+    pub fates: Vec<Option<LwtOutcome>>,
     /// The outcomes of requests created at or before this time (in microseconds) may have been discarded.
     pub remembers_since: u64,
 }
@@ -211,9 +211,9 @@ pub enum Answer {
     /// The outcome can no longer be determined.
     Forgotten,
     /// Nothing was done, because the request ID is too old or too new. The request may be retried with a new ID.
-    Anew,
+    RetryWithNewId,
     /// Nothing was done, because the given node is the partition's leader.
-    Elsewhere(HostId),
+    NotLeader(HostId),
     /// Too few replicas are up. Nothing was done.
     Unavailable {
         /// The level that cannot be reached.
@@ -406,7 +406,7 @@ as_field! {
     TableId as Uuid: |table| table.0, |id| Some(Self(id));
     Epoch as u64: |epoch| epoch.0, |number| Some(Self(number));
     NowInSeconds as u32: |now| now.0, |secs| Some(Self(secs));
-    Fate as bool: |fate| *fate == Self::Applied, |is_applied| {
+    LwtOutcome as bool: |fate| *fate == Self::Applied, |is_applied| {
         Some(if is_applied { Self::Applied } else { Self::Refused })
     };
     ConsistencyLevel as u32: |level| u32::from(level.code()), |code| {
@@ -472,8 +472,8 @@ variants! {
         4 Nothing(told),
         5 Unknown(told),
         6 Forgotten,
-        7 Anew,
-        8 Elsewhere(host),
+        7 RetryWithNewId,
+        8 NotLeader(host),
         9 Unavailable { level, required, alive },
         10 Overloaded,
         11 Invalid(message),
@@ -648,7 +648,7 @@ mod tests {
                 fragment: Bytes::new(),
             }],
             rows: vec![Bytes::new()],
-            fates: vec![None, Some(Fate::Refused)],
+            fates: vec![None, Some(LwtOutcome::Refused)],
             remembers_since: 8,
         };
         for reply in [

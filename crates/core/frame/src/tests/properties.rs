@@ -45,7 +45,7 @@ proptest! {
     #[test]
     fn arbitrary_stream_terminates_without_panic(mut data in vec(prop_oneof![0_u8..8, any::<u8>()], 0..300)) {
         fuzz::frame_sequence(&data);
-        fuzz::mend_checksums(&mut data);
+        fuzz::fix_checksums(&mut data);
         fuzz::frame_sequence(&data);
     }
 

@@ -128,13 +128,13 @@ fn fuzz_helper_fixes_checksums_and_shortens_truncated_segment() {
         corrupt.extend_from_slice(&whole[..whole.len() - 2]);
         let choice = if compress { 3 } else { 2 };
         let mut data = [&[choice][..], &corrupt].concat();
-        crate::fuzz::mend_checksums(&mut data);
+        crate::fuzz::fix_checksums(&mut data);
         let segments = read(&data[1..], compress, 1000).unwrap();
         let payloads: Vec<&[u8]> = segments.iter().map(|s| &s.payload[..]).collect();
         assert_eq!(payloads, [&b"hello"[..], b"hel"]);
     }
     let mut short = [2, 0, 0, 0];
-    crate::fuzz::mend_checksums(&mut short);
+    crate::fuzz::fix_checksums(&mut short);
     assert_eq!(short, [2, 0, 0, 0]);
 }
 
@@ -166,7 +166,7 @@ fn envelopes_are_read_from_single_shared_and_split_segments() {
         }
     }
     assert_eq!(streams, [1, 1, 2, 1]);
-    assert!(!envelopes.is_within());
+    assert!(!envelopes.has_partial_envelope());
 }
 
 proptest! {
@@ -215,6 +215,6 @@ proptest! {
             }
         }
         prop_assert_eq!(found, bodies);
-        prop_assert!(!reader.is_within());
+        prop_assert!(!reader.has_partial_envelope());
     }
 }

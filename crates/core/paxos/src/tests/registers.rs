@@ -5,8 +5,8 @@
 //! proposer must see exactly the changes chosen before, and no chosen change may be lost. The check must also
 //! detect each injected bug.
 
+use crate::register::CarriedChanges;
 use crate::register::Entry;
-use crate::register::Outlook;
 use crate::register::Promised;
 use crate::tests::ballot;
 use quorate_types::Ballot;
@@ -320,7 +320,7 @@ impl World {
                 return Some("rows are shown that were not chosen");
             }
             let entries = [one.entry.as_ref(), other.entry.as_ref()];
-            let undecided = Outlook::of(&entries).undecided.copied();
+            let undecided = CarriedChanges::of(&entries).undecided.copied();
             if all & !(rows | undecided.unwrap_or(0)) != 0 {
                 return Some("a majority does not show what was chosen");
             }
@@ -342,7 +342,7 @@ fn decide(
         return None;
     }
     let entries: Vec<_> = replies.iter().map(|(entry, _)| entry.as_ref()).collect();
-    let Outlook { undecided, lacking } = Outlook::of(&entries);
+    let CarriedChanges { undecided, lacking } = CarriedChanges::of(&entries);
     let undecided = undecided.filter(|_| !has_bug(InjectedBug::IgnoresUndecided));
     let leaves_gap = has_bug(InjectedBug::LeavesGap) || has_bug(InjectedBug::OnlyBringsIt);
     let lacking = lacking.filter(|_| !leaves_gap);

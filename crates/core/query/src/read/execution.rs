@@ -48,7 +48,7 @@ use quorate_data::PartitionData;
 use quorate_data::Position;
 use quorate_data::Row;
 use quorate_data::key::row_suffix;
-use quorate_data::read::Choice;
+use quorate_data::read::ReplicaFilter;
 use quorate_data::read::live_rows;
 use quorate_types::NowInSeconds;
 use quorate_types::RequestError;
@@ -198,7 +198,7 @@ impl SelectExecution {
         let choice = pushdown::of(&shape, &filters, nearest);
         let is_fully_pushed_down = choice.as_ref().is_some_and(|(_, is_all)| *is_all);
         let choice = choice.map(|(choice, _)| choice);
-        let wanted = choice.as_ref().and_then(Choice::nearest);
+        let wanted = choice.as_ref().and_then(ReplicaFilter::nearest);
         let nearest_rows =
             wanted.map(|it| NearestCollector::new(&shape, it, std::mem::take(&mut filters), now));
         let mut reader = Reader::new(&shape, metadata, now, choice, &mut scope)?;
@@ -286,13 +286,13 @@ impl SelectExecution {
 
     /// Returns the pushed-down filters if several are indexed, so that the caller can choose the leading
     /// index. Valid only before the first read.
-    pub fn open_choice(&mut self) -> Option<&mut Choice> {
+    pub fn open_choice(&mut self) -> Option<&mut ReplicaFilter> {
         self.reader.choice.as_mut().filter(|it| it.indexed > 1)
     }
 
     /// For a vector search, returns the filters that candidate rows must pass. The caller needs them to
     /// perform the reads.
-    pub fn filters_of_nearest(&self) -> Option<Arc<Filters>> {
+    pub fn nearest_filters(&self) -> Option<Arc<Filters>> {
         self.nearest_rows
             .as_ref()
             .map(|nearest_rows| Arc::clone(&nearest_rows.filters))

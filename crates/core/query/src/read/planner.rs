@@ -25,7 +25,7 @@ use crate::typing::Compiler;
 use crate::typing::Receiver;
 use crate::typing::Selected;
 use crate::typing::undefined_column;
-use crate::view::Pointing;
+use crate::view::ViewMapping;
 use quorate_cluster::Column;
 use quorate_cluster::ColumnKind;
 use quorate_cluster::TableSchema;
@@ -107,7 +107,7 @@ pub(crate) fn select(
     // The order of a view and its paging states reveal a key column that is a regular column in the base
     // table.
     let regular_key_column =
-        Pointing::of(names.metadata, table.id).and_then(|view| view.regular_key_column());
+        ViewMapping::of(names.metadata, table.id).and_then(|view| view.regular_key_column());
     let masked_conditions = masked_columns
         .filter(|column| {
             Some(column.id) == regular_key_column || conditions().any(|name| *name == column.name)

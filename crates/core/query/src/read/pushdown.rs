@@ -5,11 +5,11 @@ use super::Shape;
 use super::filter::BoundFilter;
 use super::filter::Test as FilterTest;
 use bytes::Bytes;
-use quorate_data::read::Choice;
 use quorate_data::read::Comparison;
 use quorate_data::read::Nearest;
+use quorate_data::read::PredicateTarget;
+use quorate_data::read::ReplicaFilter;
 use quorate_data::read::Test;
-use quorate_data::read::TestedPart;
 use quorate_data::read::Wanted;
 use quorate_data::text::Folding;
 use quorate_value::CqlType;
@@ -25,7 +25,7 @@ pub(super) fn of(
     shape: &Shape,
     filters: &[BoundFilter],
     nearest: Option<Box<Nearest>>,
-) -> Option<(Choice, bool)> {
+) -> Option<(ReplicaFilter, bool)> {
     if quorate_system::is_system_keyspace(&shape.table.keyspace) {
         return None;
     }
@@ -43,7 +43,7 @@ pub(super) fn of(
         );
         (!leads, *leads && is_range, test.source.is_of_partition())
     });
-    tests.truncate(Choice::TESTS_MAX);
+    tests.truncate(ReplicaFilter::PREDICATES_MAX);
     let indexed = tests.iter().filter(|(_, leads)| *leads).count() as u8;
     let is_all = tests.len() == filters.len();
     let wanted = match nearest {
@@ -60,7 +60,7 @@ pub(super) fn of(
         None if tests.is_empty() => return None,
         None => Wanted::Rows,
     };
-    let choice = Choice {
+    let choice = ReplicaFilter {
         tests: tests.into_iter().map(|(test, _)| test).collect(),
         indexed,
         wanted,
@@ -81,17 +81,17 @@ fn test(shape: &Shape, filter: &BoundFilter) -> Option<Test> {
     }
     let blob = Scalar::Blob.into();
     let (part, cql_type, comparison) = match (&filter.test, &column.cql_type) {
-        (FilterTest::Value(comparison), whole) => (TestedPart::Any, whole, comparison.clone()),
+        (FilterTest::Value(comparison), whole) => (PredicateTarget::Any, whole, comparison.clone()),
         (FilterTest::Contains(element), CqlType::Set(of))
         | (FilterTest::ContainsKey(element), CqlType::Map(of, _)) => {
             if filter.folding == Folding::NONE {
                 (path_of(of, element), &blob, Comparison::Anything)
             } else {
-                (TestedPart::Keys, &**of, one(element))
+                (PredicateTarget::Keys, &**of, one(element))
             }
         }
         (FilterTest::Contains(value), CqlType::List(of) | CqlType::Map(_, of)) => {
-            (TestedPart::Any, &**of, one(value))
+            (PredicateTarget::Any, &**of, one(value))
         }
         (FilterTest::Entry(key, value), CqlType::Map(of_key, of)) => {
             (path_of(of_key, key), &**of, one(value))
@@ -116,8 +116,8 @@ fn one(value: &Bytes) -> Comparison {
 }
 
 /// Returns the cell path of a set element or map key.
-fn path_of(cql_type: &CqlType, wire: &[u8]) -> TestedPart {
+fn path_of(cql_type: &CqlType, wire: &[u8]) -> PredicateTarget {
     let mut path = Vec::new();
     encode_component(cql_type, wire, false, &mut path);
-    TestedPart::Path(path.into())
+    PredicateTarget::Path(path.into())
 }

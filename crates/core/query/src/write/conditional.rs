@@ -48,7 +48,7 @@ use std::sync::Arc;
 const TOMBSTONES_MAX: u32 = 100_000;
 
 /// A statement with its values, and with their names if they are bound by name.
-pub type GivenStatement<'p, 'v> = (&'p RowPlan, &'v [BoundValue], Option<&'v [String]>);
+pub type StatementWithValues<'p, 'v> = (&'p RowPlan, &'v [BoundValue], Option<&'v [String]>);
 
 /// A bound LWT: statements on one partition, of which at least one has conditions.
 #[derive(Debug)]
@@ -94,7 +94,7 @@ impl<'p> Conditional<'p> {
     /// # Errors
     /// Fails with Cassandra's message if the statements cannot form one conditional request.
     pub fn bind(
-        statements: &[GivenStatement<'p, '_>],
+        statements: &[StatementWithValues<'p, '_>],
         is_batch: bool,
         context: &mut Context<'_>,
     ) -> Result<Self, RequestError> {

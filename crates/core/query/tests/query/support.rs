@@ -497,7 +497,7 @@ impl TestDb {
         // Return all rows instead of the nearest, as a serial read does.
         command.choice.take_if(|choice| choice.nearest().is_some());
         if self.differs && command.choice.is_some() {
-            command.read_plainly();
+            command.remove_filter();
         }
         command.limits.rows = command.limits.rows.min(self.reply_rows);
         let table = self.metadata.table_by_id(command.table);

@@ -41,7 +41,7 @@ fn bounds(history: &History, read: &Read, counter: Register) -> (i64, i64) {
             && at <= read.invoked
         {
             let holders = history.replicas_at(increment.level);
-            if history.must_meet(holders, at, read) {
+            if history.must_overlap(holders, at, read) {
                 least += delta;
             }
         }

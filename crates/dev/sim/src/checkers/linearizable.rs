@@ -92,9 +92,9 @@ fn search(partition: i64, decisions: &[Decision]) -> Found {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::Deed;
+    use crate::history::LwtOperation;
 
-    fn decision(deed: Deed, invoked: u64, completed: u64, verdict: Verdict) -> Decision {
+    fn decision(deed: LwtOperation, invoked: u64, completed: u64, verdict: Verdict) -> Decision {
         Decision {
             invoked,
             completed: (verdict != Verdict::Unknown).then_some(completed),
@@ -104,8 +104,8 @@ mod tests {
         }
     }
 
-    fn insert(value: i64) -> Deed {
-        Deed::Insert { row: 0, value }
+    fn insert(value: i64) -> LwtOperation {
+        LwtOperation::Insert { row: 0, value }
     }
 
     fn sees(value: i64) -> Verdict {
@@ -114,7 +114,7 @@ mod tests {
 
     #[test]
     fn linearizable_history_is_accepted() {
-        let replace = Deed::Replace {
+        let replace = LwtOperation::Replace {
             row: 0,
             old: 7,
             value: 8,
@@ -123,8 +123,8 @@ mod tests {
             decision(insert(7), 0, 10, Verdict::Applied),
             decision(insert(9), 5, 8, Verdict::Shown(vec![1, 0, 7])),
             decision(replace, 20, 0, Verdict::Unknown),
-            decision(Deed::Look, 30, 40, sees(7)),
-            decision(Deed::Look, 50, 60, sees(8)),
+            decision(LwtOperation::Look, 30, 40, sees(7)),
+            decision(LwtOperation::Look, 50, 60, sees(8)),
         ];
         assert_eq!(search(1, &history), Found::Order);
     }
@@ -137,21 +137,21 @@ mod tests {
         ];
         let stale = [
             decision(insert(7), 0, 10, Verdict::Applied),
-            decision(Deed::Look, 11, 12, Verdict::Shown(Vec::new())),
+            decision(LwtOperation::Look, 11, 12, Verdict::Shown(Vec::new())),
         ];
         let backwards = [
             decision(insert(7), 0, 0, Verdict::Unknown),
-            decision(Deed::Look, 1, 2, sees(7)),
-            decision(Deed::Look, 3, 4, Verdict::Shown(Vec::new())),
+            decision(LwtOperation::Look, 1, 2, sees(7)),
+            decision(LwtOperation::Look, 3, 4, Verdict::Shown(Vec::new())),
         ];
         let settled = [
             decision(insert(7), 0, 5, Verdict::Never),
-            decision(Deed::Look, 1, 2, sees(7)),
+            decision(LwtOperation::Look, 1, 2, sees(7)),
         ];
         let torn = [
             decision(insert(7), 0, 1, Verdict::Applied),
             decision(
-                Deed::Both {
+                LwtOperation::Both {
                     row: 0,
                     old: 7,
                     value: 8,
@@ -161,7 +161,7 @@ mod tests {
                 0,
                 Verdict::Unknown,
             ),
-            decision(Deed::Look, 3, 4, sees(8)),
+            decision(LwtOperation::Look, 3, 4, sees(8)),
         ];
         for history in [&two_winners[..], &stale, &backwards, &settled, &torn] {
             assert_eq!(search(1, history), Found::None, "{history:?}");

@@ -69,7 +69,7 @@ impl<'a> Timeline<'a> {
         self.writes(register)
             .filter(|(write, _)| {
                 let holders = self.history.replicas_at(write.level);
-                self.history.must_meet(holders, write.invoked, read)
+                self.history.must_overlap(holders, write.invoked, read)
                     && matches!(write.outcome, WriteOutcome::Acknowledged(at) if at < read.invoked)
             })
             .map(|(write, value)| Version {

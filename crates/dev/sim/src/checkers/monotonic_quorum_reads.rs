@@ -37,7 +37,7 @@ pub fn check(history: &History, timeline: &Timeline<'_>) -> Vec<Violation> {
                 *greatest = version.max(*greatest);
             }
         }
-        let meets_all = history.must_meet(quorum, 0, read);
+        let meets_all = history.must_overlap(quorum, 0, read);
         let floor = |register| {
             let before = shown.get(&(false, register)).filter(|_| meets_all);
             before.max(shown.get(&(true, register))).copied()

@@ -62,7 +62,9 @@ fn must_show(history: &History, windows: &[Window], row: &FilledRow, read: &Read
     };
     let may_be_gone = |window: &Window| window.end > row.invoked && window.begin <= read.completed;
     let holders = history.replicas_at(ConsistencyLevel::Quorum);
-    at <= read.invoked && !windows.iter().any(may_be_gone) && history.must_meet(holders, at, read)
+    at <= read.invoked
+        && !windows.iter().any(may_be_gone)
+        && history.must_overlap(holders, at, read)
 }
 
 /// Returns the windows of all truncations, whether or not they were acknowledged.

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 /// Checks every read of the view.
 pub fn check(history: &History) -> Vec<Violation> {
     let mut rows: BTreeMap<i64, Vec<&Move>> = BTreeMap::new();
-    let sent = history.moves_of_rows.iter();
+    let sent = history.base_writes.iter();
     for one in sent.filter(|one| one.outcome != WriteOutcome::Refused) {
         rows.entry(one.row).or_default().push(one);
     }
@@ -92,7 +92,7 @@ mod tests {
             outcome: *outcome,
         });
         let history = History {
-            moves_of_rows: moves.collect(),
+            base_writes: moves.collect(),
             view_reads: vec![ViewRead {
                 group: 1,
                 invoked: 50,

@@ -170,7 +170,7 @@ impl Cluster {
 
     /// Returns the consistency level that reads all remaining replicas: ALL, or QUORUM if a replica has lost
     /// its disk.
-    pub fn level_of_all(&self) -> ConsistencyLevel {
+    pub fn full_read_level(&self) -> ConsistencyLevel {
         if self.indices().all(|index| self.is_member(index)) {
             ConsistencyLevel::All
         } else {
@@ -209,7 +209,7 @@ impl Cluster {
     }
 
     /// Swaps the addresses of two stopped nodes.
-    pub fn cross_addresses(&self, one: NodeIndex, other: NodeIndex) {
+    pub fn swap_addresses(&self, one: NodeIndex, other: NodeIndex) {
         let mut stations = lock(&self.0.stations);
         if let Ok([one, other]) = stations.get_disjoint_mut([one, other]) {
             mem::swap(&mut one.address, &mut other.address);

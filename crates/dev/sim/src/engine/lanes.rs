@@ -126,7 +126,7 @@ impl Effect {
                 policy,
                 report,
             } => {
-                if !(policy.still_holds)() {
+                if !(policy.is_still_valid)() {
                     return Ok(());
                 }
                 disk.check_readable(id, range)?;

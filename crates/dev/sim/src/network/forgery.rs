@@ -10,8 +10,8 @@ use quorate_data::ReadTarget;
 use quorate_data::Row;
 use quorate_gossip::Message;
 use quorate_internode::PeerRequest;
-use quorate_internode::ProofMessage;
-use quorate_internode::RangeErrand;
+use quorate_internode::RangeCommand;
+use quorate_internode::WatermarkMessage;
 use quorate_node::Node;
 use quorate_node::World;
 use quorate_types::NowInSeconds;
@@ -95,17 +95,17 @@ pub(super) fn forge(
             }
         }
         (_, PeerRequest::Range { errand, .. }) => match (bug, errand) {
-            (PlantedBug::ProveWithoutAll, errand @ RangeErrand::Look) => {
-                *errand = RangeErrand::Note(ProofMessage {
+            (PlantedBug::ProveWithoutAll, errand @ RangeCommand::Look) => {
+                *errand = RangeCommand::Note(WatermarkMessage {
                     purge_before_secs: now_secs - grace_secs,
                     age_secs: 0,
                     clock_secs: now_secs,
                 });
             }
-            (PlantedBug::ProveWithoutGrace, RangeErrand::Note(proof)) => {
+            (PlantedBug::ProveWithoutGrace, RangeCommand::Note(proof)) => {
                 proof.purge_before_secs += grace_secs;
             }
-            (PlantedBug::ProveAtOnce, RangeErrand::Note(proof)) => {
+            (PlantedBug::ProveAtOnce, RangeCommand::Note(proof)) => {
                 proof.age_secs += asked.config().purge_delay.as_secs() as u32;
             }
             _ => {}

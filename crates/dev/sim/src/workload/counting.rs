@@ -195,5 +195,5 @@ pub(crate) async fn read_counters_finally(
     cluster: &Cluster,
     node: NodeIndex,
 ) -> Result<(), String> {
-    read(cluster, node, cluster.level_of_all(), None).await
+    read(cluster, node, cluster.full_read_level(), None).await
 }

@@ -11,7 +11,7 @@ use crate::cluster::Cluster;
 use crate::cluster::NoAnswer;
 use crate::executor::lock;
 use crate::history::Decision;
-use crate::history::Deed;
+use crate::history::LwtOperation;
 use crate::history::Partition;
 use crate::history::ROWS;
 use crate::history::Verdict;
@@ -58,7 +58,7 @@ fn values_of(answer: &Answer) -> Result<(Option<bool>, Vec<i64>), String> {
     Ok((is_applied, values.collect()))
 }
 
-impl Deed {
+impl LwtOperation {
     /// Returns the operation as CQL.
     fn text(self, partition: i64) -> String {
         let replace = |row: i64, old: i64, value: i64| {
@@ -115,11 +115,15 @@ impl Client {
         let commit = self.rng.pick(&cluster.plan().write_levels).copied();
         let commit = commit.unwrap_or(ConsistencyLevel::Quorum);
         let mut options = Options {
-            consistency: Some(if deed == Deed::Look { serial } else { commit }),
+            consistency: Some(if deed == LwtOperation::Look {
+                serial
+            } else {
+                commit
+            }),
             serial_consistency: Some(serial),
             ..Options::default()
         };
-        if deed != Deed::Look && self.rng.chance(0.5) {
+        if deed != LwtOperation::Look && self.rng.chance(0.5) {
             options.operation = Some(Operation {
                 id: self.name_operation(),
                 is_repeated: false,
@@ -194,7 +198,7 @@ impl Client {
         }
     }
 
-    fn deed(&mut self, state: &Partition) -> Deed {
+    fn deed(&mut self, state: &Partition) -> LwtOperation {
         self.values += 1;
         let value = (self.values << 8 | self.number) as i64;
         let row = self.rng.index(ROWS);
@@ -204,21 +208,21 @@ impl Client {
         let other = ((row + 1) % ROWS) as i64;
         let row = row as i64;
         match self.rng.below(10) {
-            0 | 1 => Deed::Look,
-            2 => Deed::Remove { row },
-            3 => Deed::Share {
+            0 | 1 => LwtOperation::Look,
+            2 => LwtOperation::Remove { row },
+            3 => LwtOperation::Share {
                 old: state.shared,
                 value,
             },
-            4 => Deed::Both {
+            4 => LwtOperation::Both {
                 row,
                 old,
                 value,
                 other,
             },
-            5 | 6 => Deed::Insert { row, value },
-            _ if known.is_none() => Deed::Insert { row, value },
-            _ => Deed::Replace { row, old, value },
+            5 | 6 => LwtOperation::Insert { row, value },
+            _ if known.is_none() => LwtOperation::Insert { row, value },
+            _ => LwtOperation::Replace { row, old, value },
         }
     }
 }
@@ -238,7 +242,7 @@ const fn is_final(answer: &Answer) -> bool {
     matches!(answer, Ok(Err(RequestError::ConditionalTimeout { .. })))
 }
 
-fn verdict_of(answer: &Answer, deed: Deed) -> Verdict {
+fn verdict_of(answer: &Answer, deed: LwtOperation) -> Verdict {
     match answer {
         Err(NoAnswer::NotConnected) => return Verdict::Never,
         Ok(Err(RequestError::ConditionalTimeout { is_applied, .. })) => {
@@ -257,7 +261,7 @@ fn verdict_of(answer: &Answer, deed: Deed) -> Verdict {
     match values_of(answer) {
         Ok((Some(true), _)) => Verdict::Applied,
         Ok((_, values)) => Verdict::Shown(values),
-        Err(_) if deed == Deed::Look => Verdict::Never,
+        Err(_) if deed == LwtOperation::Look => Verdict::Never,
         Err(_) => Verdict::Unknown,
     }
 }
@@ -327,12 +331,15 @@ pub(crate) async fn settle_finally(
     }
     let partitions: Vec<i64> = lock(cluster.history()).decisions.keys().copied().collect();
     for partition in partitions {
-        for level in [serial_level(cluster), cluster.level_of_all()] {
+        for level in [serial_level(cluster), cluster.full_read_level()] {
             let options = Options {
                 consistency: Some(level),
                 ..Options::default()
             };
-            let (invoked, text) = (cluster.executor().now_micros(), Deed::Look.text(partition));
+            let (invoked, text) = (
+                cluster.executor().now_micros(),
+                LwtOperation::Look.text(partition),
+            );
             let asked = |node| execute(node, false, text, Vec::new(), options);
             let (_, values) = values_of(&cluster.request(a_node(), PATIENCE, asked).await)?;
             let mut history = lock(cluster.history());
@@ -340,7 +347,7 @@ pub(crate) async fn settle_finally(
             decisions.push(Decision {
                 invoked,
                 completed: Some(cluster.executor().now_micros()),
-                deed: Deed::Look,
+                deed: LwtOperation::Look,
                 verdict: Verdict::Shown(values),
                 ticket: None,
             });

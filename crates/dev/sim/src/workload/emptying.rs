@@ -127,7 +127,7 @@ async fn read(
 /// Reads all partitions from all remaining replicas, through a running node.
 pub(crate) async fn read_rows_finally(cluster: &Cluster, node: NodeIndex) -> Result<(), String> {
     for partition in 0..PARTITIONS as i64 {
-        read(cluster, node, cluster.level_of_all(), partition).await?;
+        read(cluster, node, cluster.full_read_level(), partition).await?;
     }
     Ok(())
 }

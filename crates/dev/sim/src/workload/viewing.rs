@@ -58,7 +58,7 @@ impl Client {
             _ => (format!("{insert} USING TIMESTAMP {timestamp}"), Some(group)),
         };
         let index = {
-            let moves = &mut lock(self.cluster.history()).moves_of_rows;
+            let moves = &mut lock(self.cluster.history()).base_writes;
             moves.push(Move {
                 row,
                 group,
@@ -74,7 +74,7 @@ impl Client {
         let (client, said) = (self.number, summary(&answer));
         let executor = self.cluster.executor();
         executor.note(format_args!("c{client} n{node} {text}: {said}"));
-        if let Some(one) = lock(self.cluster.history()).moves_of_rows.get_mut(index) {
+        if let Some(one) = lock(self.cluster.history()).base_writes.get_mut(index) {
             one.outcome = outcome_of(&answer, self.now());
         }
     }
@@ -147,7 +147,7 @@ pub(crate) async fn make_view(cluster: Cluster) {
 /// Reads the view and its base table from all remaining replicas, through a running node. The view cannot
 /// finish building if a replica is missing.
 pub(crate) async fn read_view_finally(cluster: &Cluster, node: NodeIndex) -> Result<(), String> {
-    let level = cluster.level_of_all();
+    let level = cluster.full_read_level();
     let base = select(cluster, node, level, "SELECT pk, g, mark FROM ks.viewed").await?;
     let view = match select(cluster, node, level, "SELECT pk, g, mark FROM ks.grouped").await {
         Err(why) if why.contains("being built") && level != ConsistencyLevel::All => return Ok(()),

@@ -3,11 +3,11 @@
 
 use super::*;
 use crate::disk::simulated::{Rng, SimulatedDisk};
-use crate::{Damage, DamageKind, DamagePolicy, ReplaySummary, TornTail};
+use crate::{CorruptionKind, CorruptionPolicy, LogCorruption, ReplaySummary, TornTail};
 use proptest::prelude::*;
 use std::ops::Range;
 
-fn config(segment_bytes: u32, damage_policy: DamagePolicy) -> LogConfig {
+fn config(segment_bytes: u32, damage_policy: CorruptionPolicy) -> LogConfig {
     LogConfig {
         segment_bytes,
         damage_policy,
@@ -45,7 +45,7 @@ fn open_with(disk: &SimulatedDisk, config: LogConfig) -> Result<Opened, LogError
 }
 
 fn open(disk: &SimulatedDisk) -> Opened {
-    open_with(disk, config(512, DamagePolicy::Refuse)).unwrap()
+    open_with(disk, config(512, CorruptionPolicy::Refuse)).unwrap()
 }
 
 /// Appends payloads of `sizes` bytes, each starting with a distinct number.
@@ -92,17 +92,17 @@ fn three_segments() -> (SimulatedDisk, Records) {
     (disk.killed(), records)
 }
 
-fn damage(segment: u64, offset: u32, kind: DamageKind, records_after: u64) -> Damage {
-    Damage {
+fn damage(segment: u64, offset: u32, kind: CorruptionKind, records_after: u64) -> LogCorruption {
+    LogCorruption {
         position: LogPosition { segment, offset },
         kind,
         records_after,
     }
 }
 
-fn refused(disk: &SimulatedDisk) -> Damage {
+fn refused(disk: &SimulatedDisk) -> LogCorruption {
     let before = disk.operations();
-    match open_with(disk, config(512, DamagePolicy::Refuse)) {
+    match open_with(disk, config(512, CorruptionPolicy::Refuse)) {
         Err(LogError::Damaged(damage)) => {
             assert_eq!(disk.operations(), before, "a refusal changes nothing");
             damage
@@ -255,7 +255,7 @@ fn power_cut_during_header_rewrite_is_not_corruption() {
         disk.set_content(&segment_name(1), &[7; 10]);
         // Opening takes fourteen operations, the last ones at the old segment.
         disk.fail_at(1 + case % 14, true);
-        let opened = open_with(&disk, config(512, DamagePolicy::Refuse));
+        let opened = open_with(&disk, config(512, CorruptionPolicy::Refuse));
         assert_eq!(opened.is_ok(), case % 14 == 13);
         assert_eq!(open(&disk.power_cut(&mut rng, case / 14 % 5)).records, []);
     }
@@ -277,9 +277,12 @@ fn every_flipped_bit_is_reported() {
             let hit = records.iter().position(|record| at < bytes_of(record).end);
             let record = &records[hit.unwrap()];
             let (offset, kind) = match at {
-                0..24 => (0, DamageKind::Header),
-                _ if at >= bytes_of(record).start => (record.0.offset, DamageKind::Record),
-                _ => (record.0.offset - frame::SYNCED_BYTES, DamageKind::Record),
+                0..24 => (0, CorruptionKind::Header),
+                _ if at >= bytes_of(record).start => (record.0.offset, CorruptionKind::Record),
+                _ => (
+                    record.0.offset - frame::SYNCED_BYTES,
+                    CorruptionKind::Record,
+                ),
             };
             let found = refused(&disk);
             assert_eq!(
@@ -291,7 +294,7 @@ fn every_flipped_bit_is_reported() {
                 records: replayed,
                 summary,
                 ..
-            } = open_with(&disk, config(512, DamagePolicy::Skip)).unwrap();
+            } = open_with(&disk, config(512, CorruptionPolicy::Skip)).unwrap();
             assert_eq!(summary.damage, [found]);
             let before = records
                 .iter()
@@ -329,7 +332,7 @@ fn every_flipped_bit_of_a_closed_segment_is_reported() {
             mut log,
             records: replayed,
             summary,
-        } = open_with(&disk, config(512, DamagePolicy::Skip)).unwrap();
+        } = open_with(&disk, config(512, CorruptionPolicy::Skip)).unwrap();
         assert_eq!(summary.damage, std::slice::from_ref(&found));
         let left: Vec<_> = records
             .iter()
@@ -355,7 +358,10 @@ fn missing_segment_is_corruption() {
     for (id, offset) in [(2, 0), (3, 0)] {
         let (disk, _) = three_segments();
         disk.remove_file(&segment_name(id));
-        assert_eq!(refused(&disk), damage(id, offset, DamageKind::Missing, 0));
+        assert_eq!(
+            refused(&disk),
+            damage(id, offset, CorruptionKind::Missing, 0)
+        );
     }
     let (disk, records) = three_segments();
     disk.remove_file(&segment_name(3));
@@ -363,7 +369,7 @@ fn missing_segment_is_corruption() {
         mut log,
         records: replayed,
         ..
-    } = open_with(&disk, config(512, DamagePolicy::Skip)).unwrap();
+    } = open_with(&disk, config(512, CorruptionPolicy::Skip)).unwrap();
     assert_eq!(replayed, records[..replayed.len()]);
     assert_eq!(
         append(&mut log, 50, &[9])[0].0.segment,
@@ -386,7 +392,7 @@ fn truncated_closed_segment_is_corruption() {
     disk.set_content(&segment_name(2), &bytes[..end]);
     assert_eq!(
         refused(&disk),
-        damage(2, end as u32, DamageKind::Unclosed, 0)
+        damage(2, end as u32, CorruptionKind::Unclosed, 0)
     );
 }
 
@@ -398,7 +404,7 @@ fn zeroed_synced_record_is_corruption() {
     disk.set_content(&segment_name(1), &bytes);
     assert_eq!(
         refused(&disk),
-        damage(1, records[1].0.offset, DamageKind::Record, 3)
+        damage(1, records[1].0.offset, CorruptionKind::Record, 3)
     );
 }
 
@@ -441,7 +447,7 @@ fn a_segment_of_another_format_version_is_refused_whatever_the_policy() {
     let crc = crc32fast::hash(&bytes[..20]);
     bytes[20..24].copy_from_slice(&crc.to_be_bytes());
     disk.set_content(&segment_name(1), &bytes);
-    let opened = open_with(&disk, config(512, DamagePolicy::Skip));
+    let opened = open_with(&disk, config(512, CorruptionPolicy::Skip));
     assert!(matches!(
         opened,
         Err(LogError::FormatVersion {
@@ -488,7 +494,7 @@ fn spare_segments_are_kept_up_to_their_limit_and_used_again() {
     let disk = SimulatedDisk::default();
     let few = LogConfig {
         spare_segments_max: 2,
-        ..config(512, DamagePolicy::Refuse)
+        ..config(512, CorruptionPolicy::Refuse)
     };
     let mut log = open_with(&disk, few).unwrap().log;
     let records = append(&mut log, 0, &[100; 40]);
@@ -518,7 +524,7 @@ fn segment_size_can_change_between_runs() {
     let disk = SimulatedDisk::default();
     let mut expected = Vec::new();
     for (round, segment_bytes) in [512, 1024, 256, 512].into_iter().enumerate() {
-        let opened = open_with(&disk, config(segment_bytes, DamagePolicy::Refuse)).unwrap();
+        let opened = open_with(&disk, config(segment_bytes, CorruptionPolicy::Refuse)).unwrap();
         assert_eq!(opened.records, expected);
         let mut log = opened.log;
         if round % 2 == 1 {
@@ -572,7 +578,7 @@ fn a_spare_that_could_not_be_opened_is_not_lost() {
 #[test]
 fn a_segment_that_cannot_be_made_is_tried_again_after_a_pause() {
     let disk = SimulatedDisk::default();
-    let config = config(512, DamagePolicy::Refuse);
+    let config = config(512, CorruptionPolicy::Refuse);
     let pause = Duration::from_hours(1);
     let opened = CommitLog::open_on(Arc::new(disk.clone()), config, false, pause);
     let (mut log, _) = opened.unwrap();
@@ -626,10 +632,10 @@ fn positions_continue_after_a_known_position() {
         segment: 7,
         offset: 300,
     };
-    log.go_on_after(known).unwrap();
+    log.advance_past(known).unwrap();
     let records = append(&mut log, 0, &[100; 5]);
     assert!(records[0].0 > known);
-    log.go_on_after(known).unwrap();
+    log.advance_past(known).unwrap();
     log.sync().unwrap();
     assert_eq!(log.end().segment, 9, "once is enough");
     assert_eq!(open(&disk.killed()).records, records);
@@ -638,7 +644,7 @@ fn positions_continue_after_a_known_position() {
 #[test]
 fn failed_preallocation_is_retried_on_demand() {
     let disk = SimulatedDisk::default();
-    let config = config(512, DamagePolicy::Refuse);
+    let config = config(512, CorruptionPolicy::Refuse);
     let (mut log, _) =
         CommitLog::open_on(Arc::new(disk.clone()), config, true, Duration::ZERO).unwrap();
     let before = disk.operations();
@@ -663,7 +669,7 @@ fn segment_id_mismatch_is_corruption() {
     disk.set_content(&segment_name(1), &bytes);
     assert_eq!(
         refused(&disk),
-        damage(1, 0, DamageKind::Header, records.len() as u64)
+        damage(1, 0, CorruptionKind::Header, records.len() as u64)
     );
 }
 
@@ -851,7 +857,7 @@ fn a_power_cut_at_any_operation_loses_nothing_that_was_synced() {
             // The fault may also occur during opening.
             disk.fail_at(1 + rng.below(110), true);
             let segment_bytes = if rng.below(8) == 0 { 640 } else { 512 };
-            if let Ok(opened) = open_with(&disk, config(segment_bytes, DamagePolicy::Refuse)) {
+            if let Ok(opened) = open_with(&disk, config(segment_bytes, CorruptionPolicy::Refuse)) {
                 run.check(&opened, case);
                 let mut log = opened.log;
                 let _ = run.play(&mut log, &script(rng.below(1 << 40)));
@@ -876,7 +882,7 @@ fn a_power_cut_at_each_operation_of_one_run_loses_nothing_that_was_synced() {
             let disk = SimulatedDisk::default();
             disk.fail_at(at, true);
             let mut run = Run::new();
-            if let Ok(mut opened) = open_with(&disk, config(512, DamagePolicy::Refuse))
+            if let Ok(mut opened) = open_with(&disk, config(512, CorruptionPolicy::Refuse))
                 && run.play(&mut opened.log, &steps).is_ok()
             {
                 assert!(at > 60, "the run has that many operations");
@@ -938,7 +944,7 @@ proptest! {
                 file.write_at(&frame::encode_header(frame::SEGMENT_MAGIC, id), 0).unwrap();
             }
         }
-        for policy in [DamagePolicy::Refuse, DamagePolicy::Skip] {
+        for policy in [CorruptionPolicy::Refuse, CorruptionPolicy::Skip] {
             if let Ok(opened) = open_with(&disk.killed(), config(512, policy)) {
                 prop_assert_eq!(opened.records, vec![]);
             }

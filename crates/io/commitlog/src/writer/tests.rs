@@ -498,7 +498,7 @@ fn a_sink_that_panics_ends_the_writer_and_not_the_program() {
 /// work.
 fn shared_rig(sync_mode: SyncMode) -> Rig {
     let rig = rig(sync_mode, WriterConfig::default());
-    rig.writer.share_turns(|| true);
+    rig.writer.allow_inline_commits(|| true);
     rig.wait_until_idle();
     rig
 }
@@ -514,16 +514,16 @@ fn inline_commit_drains_queue_and_acknowledges_after_sync() {
     assert_eq!(rig.writer.queued().0, 3, "nobody else takes them");
     rig.disk.hold_syncs(true);
     thread::scope(|scope| {
-        let turn = scope.spawn(|| rig.writer.take_turn());
+        let turn = scope.spawn(|| rig.writer.try_commit_inline());
         rig.disk.wait_for_held_sync();
         assert!(rig.answers.try_recv().is_err(), "L7");
-        assert!(!rig.writer.take_turn(), "the turn is taken");
+        assert!(!rig.writer.try_commit_inline(), "the turn is taken");
         rig.disk.hold_syncs(false);
         assert!(!turn.join().unwrap(), "nothing is left");
     });
     assert_eq!(rig.names(), ["a", "b", "c"]);
     assert_eq!(rig.syncs(), 1);
-    assert!(!rig.writer.take_turn());
+    assert!(!rig.writer.try_commit_inline());
     rig.end().unwrap();
     assert_eq!(replayed(&rig.disk).len(), 3);
 }
@@ -534,13 +534,13 @@ fn inline_commit_reports_items_queued_meanwhile() {
     rig.submit("a");
     rig.disk.hold_syncs(true);
     thread::scope(|scope| {
-        let turn = scope.spawn(|| rig.writer.take_turn());
+        let turn = scope.spawn(|| rig.writer.try_commit_inline());
         rig.disk.wait_for_held_sync();
         rig.submit("b");
-        assert!(!rig.writer.take_turn());
+        assert!(!rig.writer.try_commit_inline());
         rig.disk.hold_syncs(false);
         assert!(turn.join().unwrap(), "an item is left");
-        rig.writer.take_turn();
+        rig.writer.try_commit_inline();
     });
     assert_eq!(rig.answers.recv().unwrap().0, "a");
     assert_eq!(rig.answers.recv().unwrap().0, "b");
@@ -556,7 +556,7 @@ fn long_items_run_on_the_log_thread_in_order() {
     assert!(rig.writer.submit(Item::Control(control)).is_ok());
     rig.submit("b");
     while rig.writer.queued().0 > 0 {
-        rig.writer.take_turn();
+        rig.writer.try_commit_inline();
     }
     assert_ne!(threads.recv().unwrap(), thread::current().id());
     rig.end().unwrap();
@@ -576,7 +576,7 @@ fn slow_syncs_disable_inline_commits() {
         rig.disk.hold_syncs(true);
         rig.submit("slow");
         thread::scope(|scope| {
-            let turn = scope.spawn(|| rig.writer.take_turn());
+            let turn = scope.spawn(|| rig.writer.try_commit_inline());
             rig.disk.wait_for_held_sync();
             rig.advance(2 * SLOW_SYNC);
             rig.disk.hold_syncs(false);
@@ -594,7 +594,7 @@ fn slow_syncs_disable_inline_commits() {
     assert!((SYNC_SAMPLES..10_000).contains(&answered), "{answered}");
     rig.submit("ours");
     assert!(!rig.writer.shared.lock().is_notified);
-    rig.writer.take_turn();
+    rig.writer.try_commit_inline();
     assert_eq!(answer(), "ours");
     rig.end().unwrap();
 }
@@ -605,7 +605,7 @@ fn deferred_batch_is_applied_before_later_ones() {
     rig.is_stalled.store(true, Ordering::Relaxed);
     rig.submit("a");
     rig.submit("b");
-    rig.writer.take_turn();
+    rig.writer.try_commit_inline();
     rig.submit("c");
     rig.end().unwrap();
     assert_eq!(rig.names(), ["a", "b", "c"], "L9");
@@ -618,7 +618,7 @@ fn inline_commits_keep_order_across_segment_rolls() {
     let payload = "x".repeat(1 << 12);
     for number in 0..40 {
         assert!(rig.submit(&format!("{number} {payload}")));
-        rig.writer.take_turn();
+        rig.writer.try_commit_inline();
     }
     rig.end().unwrap();
     let names = rig.names();
@@ -638,7 +638,7 @@ fn concurrent_inline_commits_apply_every_item() {
                     for number in 0..500 {
                         let name = format!("{submitter} {number}");
                         assert!(writer.submit(Item::Write(name.into_bytes())).is_ok());
-                        while writer.take_turn() {}
+                        while writer.try_commit_inline() {}
                     }
                 });
             }
@@ -663,7 +663,7 @@ fn concurrent_inline_commits_apply_every_item() {
 fn the_mark_of_the_last_sync_is_written_although_nothing_follows() {
     let rig = shared_rig(SyncMode::Group);
     rig.submit("a");
-    rig.writer.take_turn();
+    rig.writer.try_commit_inline();
     let before = rig.disk.operations();
     rig.wait_until_idle();
     let shared = &rig.writer.shared;
@@ -686,7 +686,7 @@ fn periodic_syncs_continue_with_inline_commits() {
     let shared = &rig.writer.shared;
     for (syncs, name) in (0..).zip(["a", "b"]) {
         rig.submit(name);
-        rig.writer.take_turn();
+        rig.writer.try_commit_inline();
         assert_eq!(rig.answers.recv().unwrap().0, name);
         rig.wait_until_idle();
         // Before "b", the thread was waiting for the later deadline of the sync mark.
@@ -706,7 +706,7 @@ fn full_queue_wakes_the_log_thread() {
         ..WriterConfig::default()
     };
     let rig = rig(SyncMode::Group, few);
-    rig.writer.share_turns(|| true);
+    rig.writer.allow_inline_commits(|| true);
     // The test never commits inline, like a thread that only retries its submission.
     for number in 0..20 {
         while !rig.submit(&number.to_string()) {
@@ -735,7 +735,11 @@ fn panic_in_inline_commit_stops_the_writer() {
     let rig = shared_rig(SyncMode::Group);
     assert!(rig.writer.submit(Item::Panic).is_ok());
     let writer = rig.writer.clone();
-    assert!(thread::spawn(move || writer.take_turn()).join().is_err());
+    assert!(
+        thread::spawn(move || writer.try_commit_inline())
+            .join()
+            .is_err()
+    );
     assert!(matches!(rig.writer.join(), Err(LogError::Poisoned { .. })));
     assert!(!rig.submit("a"));
 }

@@ -3,13 +3,13 @@
 use super::*;
 use prost::Message as _;
 
-const PROOF: ProofMessage = ProofMessage {
+const PROOF: WatermarkMessage = WatermarkMessage {
     purge_before_secs: 5,
     age_secs: 6,
     clock_secs: 7,
 };
 
-fn about_range(errand: RangeErrand) -> PeerRequest {
+fn about_range(errand: RangeCommand) -> PeerRequest {
     PeerRequest::Range {
         table: TableId(Uuid::from_u128(4)),
         epoch: Epoch(3),
@@ -122,9 +122,9 @@ fn requests() -> Vec<PeerRequest> {
             mutation: value.clone(),
             read_at: NowInSeconds(7),
         },
-        about_range(RangeErrand::Look),
-        about_range(RangeErrand::Keep),
-        about_range(RangeErrand::Note(PROOF)),
+        about_range(RangeCommand::Look),
+        about_range(RangeCommand::Keep),
+        about_range(RangeCommand::Note(PROOF)),
         PeerRequest::Compare(value.clone()),
         PeerRequest::Hint {
             mutation: value.clone(),

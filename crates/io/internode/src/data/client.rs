@@ -9,8 +9,8 @@ use super::handshake;
 use crate::error::CallError;
 use crate::message::Answered;
 use crate::message::Destination;
+use crate::message::MessageHeader;
 use crate::message::PeerRequest;
-use crate::message::Standing;
 use crate::peers::ConnectError;
 use crate::peers::Outages;
 use crate::peers::PeersConfig;
@@ -119,7 +119,7 @@ struct Queue {
 
 #[derive(Debug)]
 struct Call {
-    standing: Standing,
+    standing: MessageHeader,
     request: PeerRequest,
     deadline: Instant,
     reply: Completion,
@@ -153,7 +153,7 @@ impl PeerConnection {
     pub(crate) fn call(
         &self,
         config: &PeersConfig,
-        standing: Standing,
+        standing: MessageHeader,
         timeout: Duration,
         request: PeerRequest,
         reply: Completion,

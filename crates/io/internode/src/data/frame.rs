@@ -2,9 +2,9 @@
 //! request id, the sender's epoch and clock, and the payload.
 
 use crate::message::Answered;
+use crate::message::MessageHeader;
 use crate::message::PeerReply;
 use crate::message::PeerRequest;
-use crate::message::Standing;
 use crate::peers::MESSAGE_BYTES_MAX;
 use bytes::Buf;
 use bytes::BufMut;
@@ -50,7 +50,7 @@ pub(crate) struct Malformed(&'static str);
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct RequestFrame {
     pub(crate) id: u64,
-    pub(crate) standing: Standing,
+    pub(crate) standing: MessageHeader,
     /// The time remaining until the caller's deadline.
     pub(crate) timeout: Duration,
     pub(crate) request: PeerRequest,
@@ -80,7 +80,7 @@ pub(crate) fn payload_bytes(request: &PeerRequest) -> usize {
 /// Appends a request frame. Does nothing if the request is not a data request.
 pub(crate) fn put_request(
     id: u64,
-    standing: Standing,
+    standing: MessageHeader,
     timeout: Duration,
     request: &PeerRequest,
     out: &mut BytesMut,
@@ -103,7 +103,7 @@ pub(crate) fn put_request(
 /// Appends a reply, or a failure if it exceeds `bytes_max`, which is the most that the caller accepts.
 pub(crate) fn put_reply(
     id: u64,
-    standing: Standing,
+    standing: MessageHeader,
     reply: &PeerReply,
     bytes_max: usize,
     out: &mut BytesMut,
@@ -140,7 +140,7 @@ pub(crate) fn put_reply(
 
 fn put_failure(
     id: u64,
-    standing: Standing,
+    standing: MessageHeader,
     reason: FailureReason,
     message: &str,
     out: &mut BytesMut,
@@ -150,7 +150,7 @@ fn put_failure(
     out.put_slice(message.as_bytes());
 }
 
-fn put_head(kind: u8, id: u64, standing: Standing, more_bytes: usize, out: &mut BytesMut) {
+fn put_head(kind: u8, id: u64, standing: MessageHeader, more_bytes: usize, out: &mut BytesMut) {
     let bytes = HEAD_BYTES + more_bytes;
     out.reserve(LENGTH_BYTES + bytes);
     out.put_u32(u32::try_from(bytes).unwrap_or(u32::MAX));
@@ -202,7 +202,7 @@ fn ensure_capacity(bytes: usize, received: &mut BytesMut) {
 struct Head {
     kind: u8,
     id: u64,
-    standing: Standing,
+    standing: MessageHeader,
 }
 
 fn read_head(frame: &mut Bytes) -> Result<Head, Malformed> {
@@ -212,7 +212,7 @@ fn read_head(frame: &mut Bytes) -> Result<Head, Malformed> {
     Ok(Head {
         kind: frame.get_u8(),
         id: frame.get_u64(),
-        standing: Standing {
+        standing: MessageHeader {
             epoch: Epoch(frame.get_u64()),
             clock: WriteTimestamp::saturating(frame.get_i64()),
         },
@@ -267,7 +267,7 @@ pub(crate) fn read_reply(mut frame: Bytes) -> Result<(u64, Answered), Malformed>
 mod tests {
     use super::*;
 
-    const STANDING: Standing = Standing {
+    const STANDING: MessageHeader = MessageHeader {
         epoch: Epoch(5),
         clock: WriteTimestamp::MIN,
     };
@@ -333,7 +333,7 @@ mod tests {
     #[test]
     fn encoding_matches_documented_example() {
         let clock = WriteTimestamp::saturating(1_000);
-        let standing = Standing { clock, ..STANDING };
+        let standing = MessageHeader { clock, ..STANDING };
         let mut out = BytesMut::new();
         let request = PeerRequest::Mutate(Bytes::from_static(b"\xAB\xCD"));
         put_request(1, standing, TIMEOUT, &request, &mut out);

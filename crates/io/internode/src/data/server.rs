@@ -14,7 +14,7 @@ use bytes::BytesMut;
 use futures_util::FutureExt;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use quorate_tls::Guest;
+use quorate_tls::AcceptedConnection;
 use quorate_tls::Sending;
 use quorate_tls::send;
 use std::io;
@@ -28,7 +28,7 @@ const REPLIES_AT_ONCE_MAX: usize = 512;
 
 /// Performs the handshake, then serves requests until the connection closes or the listener stops.
 pub(crate) async fn answer<H: Handler>(
-    mut connection: Guest<()>,
+    mut connection: AcceptedConnection<()>,
     handler: H,
     secret: Option<Secret>,
     shutdown: Shutdown,
@@ -37,7 +37,7 @@ pub(crate) async fn answer<H: Handler>(
     let certificate = peer.certificate.as_ref();
     let opened = handshake::accept(&mut connection, secret.as_ref(), |caller| {
         handler.admit(caller, certificate)?;
-        let has_room = peer.visitor.introduce();
+        let has_room = peer.visitor.establish();
         has_room
             .then_some(())
             .ok_or_else(|| "too many nodes are connected".to_owned())
@@ -48,7 +48,7 @@ pub(crate) async fn answer<H: Handler>(
     };
     let (caller, reply_bytes_max) = match opened {
         Ok(Ok(opened)) => opened,
-        Ok(Err(refusal)) => return peer.visitor.note_refusal(refusal),
+        Ok(Err(refusal)) => return peer.visitor.log_rejection(refusal),
         Err(error) => return tracing::debug!(%error, "failed to open a data connection"),
     };
     let still_admitted = || handler.admit(&caller, certificate);
@@ -66,7 +66,7 @@ pub(crate) async fn answer<H: Handler>(
 }
 
 async fn serve<H: Handler>(
-    connection: Guest<()>,
+    connection: AcceptedConnection<()>,
     handler: &H,
     from: quorate_types::HostId,
     reply_bytes_max: usize,

@@ -10,8 +10,8 @@ use quorate_request::Login;
 use quorate_request::Memory;
 use quorate_request::Options;
 use quorate_request::PreparedStatement;
+use quorate_tls::ConnectionLimiter;
 use quorate_tls::Cores;
-use quorate_tls::Door;
 use quorate_types::HostId;
 use std::net::IpAddr;
 use tokio::io::DuplexStream;
@@ -63,7 +63,7 @@ impl Frontend for FakeNode {
         unsupported().await
     }
 
-    fn note_connection(&self, _: Weak<dyn Connected>) {}
+    fn track_connection(&self, _: Weak<dyn Connected>) {}
 
     fn metadata(&self) -> Arc<Metadata> {
         Arc::new(Metadata::empty("test"))
@@ -89,7 +89,7 @@ impl Frontend for FakeNode {
 /// Serves in-memory connections, of which one at a time may be ready.
 struct Server {
     shared: Arc<Shared<FakeNode>>,
-    door: Door,
+    door: ConnectionLimiter,
     /// Dropping this would stop the connections.
     _stop: watch::Sender<bool>,
 }
@@ -108,7 +108,7 @@ impl Server {
                 memory: Memory::new(64 << 20),
                 stops,
             }),
-            door: Door::new("test", 1, Cores::here()),
+            door: ConnectionLimiter::new("test", 1, Cores::here()),
             _stop: stop,
         }
     }
@@ -178,7 +178,7 @@ async fn connection_without_startup_is_closed_at_the_handshake_deadline() {
     let server = Server::new(None);
     let mut client = server.connect().await;
     assert_eq!(request(&mut client, OPTIONS).await, SUPPORTED);
-    assert!(is_closed_within(&mut client, INTRODUCED_WITHIN + GRACE).await);
+    assert!(is_closed_within(&mut client, LOGIN_TIMEOUT + GRACE).await);
 }
 
 #[tokio::test]

@@ -2,7 +2,7 @@
 
 use super::test_support::*;
 use super::*;
-use crate::DamagePolicy;
+use crate::CorruptionPolicy;
 use crate::SyncMode;
 use bytes::Bytes;
 use quorate_commitlog::Sink;
@@ -10,7 +10,7 @@ use quorate_data::ReadTarget;
 use quorate_data::Row;
 use quorate_data::Tombstone;
 use quorate_data::key::header_suffix;
-use quorate_data::key::register_suffix;
+use quorate_data::key::paxos_state_suffix;
 use quorate_data::key::row_suffix;
 use quorate_data::key::static_suffix;
 use quorate_data::register::Proposal;
@@ -127,7 +127,7 @@ fn accepted(micros: u64, is_decided: bool) -> EncodedMutation {
 fn paxos_state_keeps_the_highest_ballot() {
     let dir = temp_dir();
     let (mut engine, _) = open(dir.path(), &[schema(1, 0)]);
-    let target = ReadTarget::Entries(Bytes::from_static(b"k"), vec![register_suffix()]);
+    let target = ReadTarget::Entries(Bytes::from_static(b"k"), vec![paxos_state_suffix()]);
     let mut largest = (0, false);
     for (number, (micros, is_decided)) in [
         (10, false),
@@ -471,7 +471,7 @@ fn corruption_inside_the_log_prevents_startup() {
     let error = DiskEngine::open(config(dir.path()), &[schema(1, 0)]).unwrap_err();
     assert!(error.to_string().contains("corrupt at segment"), "{error}");
     let mut skipping = config(dir.path());
-    skipping.log.damage_policy = DamagePolicy::Skip;
+    skipping.log.damage_policy = CorruptionPolicy::Skip;
     let (engine, report) = DiskEngine::open(skipping, &[schema(1, 0)]).unwrap();
     assert_eq!((report.records_replayed, report.damage.len()), (4, 1));
     assert_eq!(value(&engine, 1, b"k", 3).unwrap(), "UNMISTAKABLE");

@@ -39,10 +39,10 @@ use quorate_data::index::IndexedRow;
 use quorate_data::index::VECTORS_EXACT_MAX;
 use quorate_data::key::split_key;
 use quorate_data::partition::PairCursor;
-use quorate_data::vector::Centres;
+use quorate_data::vector::Centroids;
 use quorate_data::vector::Sample;
+use quorate_engine::DiskAdmission;
 use quorate_engine::EngineError;
-use quorate_engine::Room;
 use quorate_types::Epoch;
 use rocksdb::WriteBatch;
 use std::sync::Arc;
@@ -197,7 +197,7 @@ impl IndexJob<'_> {
         let written = complete.map(|complete| complete.written());
         let (mut live, mut sample) = (0, Sample::default());
         if complete.is_some() || similarity.is_some() {
-            let any = Generation::new(self.id, 0, Centres::default());
+            let any = Generation::new(self.id, 0, Centroids::default());
             self.walk(&any, ROWS_START.to_vec(), |_, entries, _| {
                 live += entries.count() as u64;
                 let vectors = entries.iter().filter(|_| similarity.is_some());
@@ -220,19 +220,23 @@ impl IndexJob<'_> {
             resume_key: ROWS_START.to_vec(),
             ..GenerationRecord::default()
         };
-        let mut centres = Centres::default();
+        let mut centroids = Centroids::default();
         if let Some(similarity) = similarity.filter(|_| live > VECTORS_EXACT_MAX) {
-            centres = sample.centres(similarity, || self.throttle())?;
+            centroids = sample.centroids(similarity, || self.throttle())?;
             record.trained = live;
         }
         let number = complete.map_or(0, |complete| complete.number.wrapping_add(1));
-        let next = LocalGeneration::new(self.id, number, centres, record);
+        let next = LocalGeneration::new(self.id, number, centroids, record);
         let (id, stored) = (self.id, Arc::clone(&next));
         self.on_writer(move |context, table| {
             change(context, table, |indexes, family, batch| {
                 let generation = &stored.generation;
                 batch.put_cf(family, generation.prefix, stored.record().encode());
-                batch.put_cf(family, generation.key(&[CENTROIDS]), &generation.centres.0);
+                batch.put_cf(
+                    family,
+                    generation.key(&[CENTROIDS]),
+                    &generation.centroids.0,
+                );
                 if let Some(local) = indexes.find_mut(id) {
                     local.next = Some(stored);
                 }
@@ -305,7 +309,7 @@ impl IndexJob<'_> {
         &self,
         act: impl FnOnce(&WriterContext<'_>, &Table) -> Result<T, EngineError> + Send + 'static,
     ) -> Result<T, JobError> {
-        self.state.health.room().check(Room::Everything)?;
+        self.state.health.room().check(DiskAdmission::Everything)?;
         let (table, id, table_generation) =
             (Arc::clone(self.table), self.id, self.table_generation);
         let done = run_on_writer(self.state, self.writer, move |context| {

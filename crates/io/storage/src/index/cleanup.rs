@@ -13,12 +13,12 @@ use crate::pairs::StoredPairs;
 use crate::state::State;
 use crate::table::Table;
 use quorate_commitlog::LogWriter;
-use quorate_data::index::Suspect;
+use quorate_data::index::SuspectEntry;
 use quorate_data::partition::Built;
 use quorate_data::partition::ReadError;
 use quorate_data::partition::is_stale;
+use quorate_engine::DiskAdmission;
 use quorate_engine::EngineError;
-use quorate_engine::Room;
 use quorate_types::NowInSeconds;
 use rocksdb::WriteBatch;
 use std::collections::BTreeSet;
@@ -44,7 +44,7 @@ pub(crate) struct CleanupQueue(Mutex<PendingCleanup>);
 
 #[derive(Debug, Default)]
 struct PendingCleanup {
-    entries: BTreeSet<Suspect>,
+    entries: BTreeSet<SuspectEntry>,
     bytes: usize,
     /// Generations whose deletion is in memtables, where it slows every read.
     deleted: Vec<Arc<LocalGeneration>>,
@@ -55,7 +55,7 @@ impl CleanupQueue {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn add(&self, suspects: Vec<Suspect>) {
+    pub(crate) fn add(&self, suspects: Vec<SuspectEntry>) {
         let mut pending = self.lock();
         for suspect in suspects {
             let bytes = suspect.key().len();
@@ -96,7 +96,7 @@ pub(super) fn clean(
         }
     }
     let mut entries = pending.entries.into_iter().peekable();
-    while entries.peek().is_some() && state.health.room() >= Room::Deletions {
+    while entries.peek().is_some() && state.health.room() >= DiskAdmission::Deletions {
         // Check on this thread first, which saves the writer thread the valid entries and the disk reads.
         let pairs = pairs_of(state, table)?.filling_cache().within(STEPS_MAX);
         let chunk = stale(state, &pairs, table, entries.by_ref().take(CHUNK_ENTRIES))?;
@@ -113,8 +113,8 @@ pub(super) fn stale(
     state: &State,
     pairs: &StoredPairs<'_>,
     table: &Table,
-    suspects: impl Iterator<Item = Suspect>,
-) -> Result<Vec<Suspect>, EngineError> {
+    suspects: impl Iterator<Item = SuspectEntry>,
+) -> Result<Vec<SuspectEntry>, EngineError> {
     let (indexes, now) = (table.indexes().unwrap_or_default(), expiry_cutoff(state));
     let (built, mut stale) = (indexes.built(), Vec::new());
     for suspect in suspects {
@@ -134,7 +134,7 @@ pub(super) fn stale(
 pub(super) fn delete(
     context: &WriterContext<'_>,
     table: &Table,
-    mut suspects: Vec<Suspect>,
+    mut suspects: Vec<SuspectEntry>,
 ) -> Result<(), EngineError> {
     let pairs = pairs_of(context.state, table)?.within(STEPS_MAX);
     if !cfg!(feature = "planted-clean-unjudged") {

@@ -120,7 +120,7 @@ impl SweepChunk {
         let (state, watch) = (context.state, context.watch.as_ref());
         let mut counts = SweepCounts::default();
         let is_same = !self.table.is_dropped() && self.table.generation() == self.generation;
-        let family = (is_same && (self.policy.still_holds)())
+        let family = (is_same && (self.policy.is_still_valid)())
             .then(|| self.table.handle(&state.db))
             .flatten();
         let Some(family) = family else {

@@ -87,7 +87,7 @@ impl<W: World> MetadataService<W> {
         let mut seen = Ballot::NONE;
         let mut pause_max = PAUSE_MIN;
         let mut round_timeout = ROUND_TIMEOUT;
-        let turn = self.take_turn(deadline).await?;
+        let turn = self.try_commit_inline(deadline).await?;
         // Writes are paused between these two entries, so a node that hangs must not delay the way from one to the other.
         let pauses_writes = matches!(
             transformation,
@@ -151,7 +151,10 @@ impl<W: World> MetadataService<W> {
     }
 
     /// Waits until no other change of this node is being proposed.
-    async fn take_turn(&self, deadline: Deadline) -> Result<MutexGuard<'_, ()>, CommitError> {
+    async fn try_commit_inline(
+        &self,
+        deadline: Deadline,
+    ) -> Result<MutexGuard<'_, ()>, CommitError> {
         let turn = Box::pin(self.inner().log.turn.lock());
         let timer = Box::pin(self.world().sleep(deadline.remaining(self.now())));
         match select(turn, timer).await {

@@ -1,7 +1,7 @@
 //! A cache of LWT outcomes, for retries and for `SETTLE`.
 
-use quorate_data::register::Fate;
-use quorate_data::register::Fates;
+use quorate_data::register::LwtOutcome;
+use quorate_data::register::LwtOutcomes;
 use quorate_data::register::RequestId;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,16 +14,16 @@ const COUNT_MAX: usize = 262_144;
 /// The outcomes of the requests decided on this node, ordered by request id and therefore by age.
 #[derive(Debug, Default)]
 pub(super) struct OutcomeCache {
-    fates: BTreeMap<RequestId, Fate>,
+    fates: BTreeMap<RequestId, LwtOutcome>,
     remembers_since: u64,
 }
 
 impl OutcomeCache {
-    pub(super) fn note(&mut self, fates: Fates, now_micros: u64) {
+    pub(super) fn note(&mut self, fates: LwtOutcomes, now_micros: u64) {
         self.fates.extend(fates);
         let kept = u64::try_from(KEPT.as_micros()).unwrap_or(u64::MAX);
         let oldest = now_micros.saturating_sub(kept);
-        let is_over = |fates: &BTreeMap<RequestId, Fate>| {
+        let is_over = |fates: &BTreeMap<RequestId, LwtOutcome>| {
             let first = fates.first_key_value();
             fates.len() > COUNT_MAX || first.is_some_and(|(id, _)| id.micros < oldest)
         };
@@ -34,7 +34,7 @@ impl OutcomeCache {
         }
     }
 
-    pub(super) fn of(&self, request: RequestId) -> Option<Fate> {
+    pub(super) fn of(&self, request: RequestId) -> Option<LwtOutcome> {
         self.fates.get(&request).copied()
     }
 
@@ -59,14 +59,17 @@ mod tests {
     #[test]
     fn oldest_outcomes_are_evicted_and_the_horizon_advances() {
         let mut known = OutcomeCache::default();
-        known.note(vec![(id(10), Fate::Applied), (id(20), Fate::Refused)], 30);
+        known.note(
+            vec![(id(10), LwtOutcome::Applied), (id(20), LwtOutcome::Refused)],
+            30,
+        );
         assert_eq!(
             (known.of(id(10)), known.remembers_since()),
-            (Some(Fate::Applied), 0)
+            (Some(LwtOutcome::Applied), 0)
         );
         let later = KEPT.as_micros() as u64 + 15;
-        known.note(vec![(id(later), Fate::Applied)], later);
+        known.note(vec![(id(later), LwtOutcome::Applied)], later);
         assert_eq!((known.of(id(10)), known.remembers_since()), (None, 10));
-        assert_eq!(known.of(id(20)), Some(Fate::Refused));
+        assert_eq!(known.of(id(20)), Some(LwtOutcome::Refused));
     }
 }

@@ -247,7 +247,7 @@ impl<W: World> Rounds<W> {
         }
         for one in requests {
             if one.ask.may_move && !one.was_proposed() {
-                one.answer(|_| Answer::Elsewhere(other));
+                one.answer(|_| Answer::NotLeader(other));
             }
         }
     }

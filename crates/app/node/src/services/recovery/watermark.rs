@@ -13,8 +13,8 @@ use quorate_data::Mutation;
 use quorate_data::ReadTarget;
 use quorate_data::Tombstone;
 use quorate_data::reconcile::normalize;
-use quorate_internode::ProofMessage;
-use quorate_internode::RangeErrand;
+use quorate_internode::RangeCommand;
+use quorate_internode::WatermarkMessage;
 use quorate_types::HostId;
 use quorate_types::NowInSeconds;
 use quorate_types::TokenRange;
@@ -31,14 +31,14 @@ pub(super) async fn adopt<W: World>(
     range: TokenRange,
 ) -> Result<(), String> {
     let comparer = comparison.comparer;
-    let states = comparison.ask_about(range, RangeErrand::Look).await;
+    let states = comparison.ask_about(range, RangeCommand::Look).await;
     let states = states.map_err(|failure| failure.message)?;
     let watermarks = comparison
         .hosts
         .iter()
         .copied()
         .zip(states.iter().map(|state| state.proof));
-    let watermarks: Vec<(HostId, ProofMessage)> = watermarks.collect();
+    let watermarks: Vec<(HostId, WatermarkMessage)> = watermarks.collect();
     let newest = watermarks
         .iter()
         .max_by_key(|(host, proof)| (proof.purge_before_secs, !comparer.is_full(*host)));
@@ -108,7 +108,7 @@ async fn send_recent_writes<W: World>(
     }
     // The keeper's commit log may be in periodic mode.
     comparison
-        .ask_about(range, RangeErrand::Look)
+        .ask_about(range, RangeCommand::Look)
         .await
         .map(drop)
 }
@@ -142,7 +142,7 @@ fn written_since(entry: Entry, second: u32) -> Result<Option<Entry>, CorruptFrag
 async fn clear<W: World>(
     comparison: &RepairSession<'_, W>,
     range: TokenRange,
-    newest: ProofMessage,
+    newest: WatermarkMessage,
 ) -> Result<(), String> {
     let (node, table) = (comparison.comparer, comparison.table);
     node.replica()
@@ -151,7 +151,7 @@ async fn clear<W: World>(
     // Repairs carry the cluster's time, and are refused if they seem older than the watermark.
     let now = node.now_in_seconds().0;
     let ahead_secs = now.saturating_sub(node.expiry_time().0);
-    let note = RangeErrand::Note(ProofMessage {
+    let note = RangeCommand::Note(WatermarkMessage {
         age_secs: newest.age_secs.saturating_add(ahead_secs),
         clock_secs: now,
         ..newest

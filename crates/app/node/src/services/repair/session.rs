@@ -36,7 +36,7 @@ use quorate_data::RowDigest;
 use quorate_data::read::merge_replies;
 use quorate_internode::PeerReply;
 use quorate_internode::PeerRequest;
-use quorate_internode::RangeErrand;
+use quorate_internode::RangeCommand;
 use quorate_types::Deadline;
 use quorate_types::Epoch;
 use quorate_types::HostId;
@@ -96,7 +96,7 @@ pub(crate) enum RepairTrigger {
     /// Scheduled background repair, which yields to other work.
     Routine,
     /// A repair that an operator or a recovery waits for.
-    Asked,
+    HttpRequest,
     /// Post-streaming repair in a range movement.
     Settling,
 }
@@ -136,7 +136,7 @@ impl<W: World> RepairSession<'_, W> {
             self.run(left).await
         };
         if self.trigger == RepairTrigger::Settling
-            && let Err(failure) = self.confirm(&participants, range, RangeErrand::Look).await
+            && let Err(failure) = self.confirm(&participants, range, RangeCommand::Look).await
         {
             // CM2
             *left = Some(range);
@@ -330,7 +330,7 @@ impl<W: World> RepairSession<'_, W> {
                     let pause = (own.took + self.comparer.now().since(told)) * THROTTLE_FACTOR;
                     self.comparer.world().sleep(pause).await;
                 }
-                RepairTrigger::Asked => {}
+                RepairTrigger::HttpRequest => {}
                 RepairTrigger::Settling => {
                     let page = [&command.after, &stopped_at];
                     self.comparer

@@ -8,14 +8,14 @@ use crate::testing::TestWorld;
 use crate::testing::with_nodes;
 use bytes::Bytes;
 use futures_util::StreamExt;
-use quorate_cluster::Proof;
+use quorate_cluster::RepairWatermark;
 use quorate_cluster::TableSchema;
 use quorate_data::Mutation;
 use quorate_data::ReadCommand;
 use quorate_data::ReadTarget;
 use quorate_engine::Engine;
-use quorate_internode::ProofMessage;
-use quorate_internode::RangeErrand;
+use quorate_internode::RangeCommand;
+use quorate_internode::WatermarkMessage;
 use quorate_types::ConsistencyLevel::All;
 use quorate_types::ConsistencyLevel::Quorum;
 use quorate_types::Token;
@@ -116,7 +116,7 @@ fn late_tombstone_reaches_all_replicas_even_with_a_short_gc_grace() {
         // The range was compared just before the tombstone reached this replica.
         let node = cluster.node(3);
         for other in cluster.nodes() {
-            let message = ProofMessage {
+            let message = WatermarkMessage {
                 purge_before_secs: other.context().now_in_seconds().0
                     - other.replica().grace_secs(&table),
                 age_secs: 0,
@@ -126,7 +126,7 @@ fn late_tombstone_reaches_all_replicas_even_with_a_short_gc_grace() {
             let noted =
                 other
                     .replica()
-                    .state_of_range(plan, TokenRange::FULL, RangeErrand::Note(message));
+                    .state_of_range(plan, TokenRange::FULL, RangeCommand::Note(message));
             noted.await.unwrap();
         }
         let (from, created_millis) = (cluster.node(1).me(), node.context().unix_millis() - 60_000);
@@ -154,7 +154,7 @@ fn watermark_from_a_skewed_clock_is_rejected() {
         let table = cluster.create_table(2, 0);
         let node = cluster.node(1);
         let now = node.context().now_in_seconds().0;
-        let message = ProofMessage {
+        let message = WatermarkMessage {
             purge_before_secs: now + 5_000,
             age_secs: 500,
             clock_secs: now + 9_000,
@@ -162,11 +162,11 @@ fn watermark_from_a_skewed_clock_is_rejected() {
         let plan = (table.id, node.context().epoch());
         let noted =
             node.replica()
-                .state_of_range(plan, TokenRange::FULL, RangeErrand::Note(message));
+                .state_of_range(plan, TokenRange::FULL, RangeCommand::Note(message));
         noted.await.unwrap_err();
         assert_eq!(
             node.replica().newest_watermark(table.id, TokenRange::FULL),
-            Proof::default()
+            RepairWatermark::default()
         );
     });
 }
@@ -250,7 +250,7 @@ fn gained_range_has_no_watermark() {
         let lost: Vec<TokenRange> = lost.map(|(range, _)| range).collect();
         assert!(!lost.is_empty());
         let is_proved = |range: &TokenRange| {
-            node.replica().newest_watermark(table.id, *range) != Proof::default()
+            node.replica().newest_watermark(table.id, *range) != RepairWatermark::default()
         };
         assert!(lost.iter().all(is_proved));
         cluster.tell(&replicate(3));

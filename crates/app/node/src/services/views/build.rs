@@ -31,8 +31,8 @@ use quorate_data::ReadCommand;
 use quorate_data::ReadTarget;
 use quorate_data::Slice;
 use quorate_data::read::live_rows;
-use quorate_query::view::Pointing;
 use quorate_query::view::RowKey;
+use quorate_query::view::ViewMapping;
 use quorate_types::Deadline;
 use quorate_types::Epoch;
 use quorate_types::HostId;
@@ -97,7 +97,7 @@ impl<W: World> ViewService<W> {
 
     async fn build(&self, view: TableId, progress: &mut Progress) -> Result<(), RequestError> {
         let metadata = self.current_metadata();
-        let pointing = Pointing::of(&metadata, view).ok_or_else(dropped)?;
+        let pointing = ViewMapping::of(&metadata, view).ok_or_else(dropped)?;
         let Some(left) = pointing.view().unbuilt() else {
             return Ok(());
         };
@@ -166,7 +166,7 @@ impl<W: World> ViewService<W> {
     pub(super) async fn build_from_pending_replicas(
         &self,
         metadata: &Arc<Metadata>,
-        pointing: Pointing<'_>,
+        pointing: ViewMapping<'_>,
         unbuilt: TokenRange,
     ) -> Result<(), RequestError> {
         for (range, set) in metadata.ranges_of(pointing.base()) {
@@ -204,7 +204,7 @@ impl<W: World> ViewService<W> {
         after: Option<Position>,
     ) -> Result<Option<Position>, RequestError> {
         let metadata = self.current_metadata();
-        let pointing = Pointing::of(&metadata, view).ok_or_else(dropped)?;
+        let pointing = ViewMapping::of(&metadata, view).ok_or_else(dropped)?;
         let now = self.expiry_time();
         let page = self
             .page_of(&metadata, pointing.base(), range, after)
@@ -217,7 +217,7 @@ impl<W: World> ViewService<W> {
     async fn write_entries(
         &self,
         metadata: &Arc<Metadata>,
-        pointing: Pointing<'_>,
+        pointing: ViewMapping<'_>,
         page: &DataReply,
         now: NowInSeconds,
     ) -> Result<(), RequestError> {

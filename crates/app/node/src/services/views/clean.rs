@@ -16,9 +16,9 @@ use futures_util::future::join_all;
 use futures_util::stream;
 use quorate_cluster::Metadata;
 use quorate_query::view;
-use quorate_query::view::Followed;
-use quorate_query::view::Pointer;
-use quorate_query::view::Pointing;
+use quorate_query::view::ViewEntry;
+use quorate_query::view::ViewLookup;
+use quorate_query::view::ViewMapping;
 use quorate_types::ConsistencyLevel;
 use quorate_types::RequestError;
 use quorate_types::TableId;
@@ -42,10 +42,10 @@ impl<W: World> ViewService<W> {
     /// lose against its row.
     pub(super) fn deleted(
         &self,
-        pointing: Pointing<'_>,
-        pointer: &Pointer,
+        pointing: ViewMapping<'_>,
+        pointer: &ViewEntry,
         closed: Option<i64>,
-    ) -> Option<Pointer> {
+    ) -> Option<ViewEntry> {
         let grace = Duration::from_secs(self.replica().grace_secs(pointing.base()).into());
         // While ranges move, the effective `gc_grace_seconds` is at least the hint window.
         let age = grace + self.config().hints.window + AGE_MARGIN;
@@ -59,7 +59,7 @@ impl<W: World> ViewService<W> {
     }
 
     /// Checks and deletes stale entries of one view in the background, while the read continues.
-    pub(super) fn clean_later(&self, metadata: &Arc<Metadata>, stale: Vec<Pointer>) {
+    pub(super) fn clean_later(&self, metadata: &Arc<Metadata>, stale: Vec<ViewEntry>) {
         let cleaners = &self.inner().cleaners;
         if stale.is_empty() || cleaners.available_permits() == 0 {
             return;
@@ -78,28 +78,28 @@ impl<W: World> ViewService<W> {
     async fn clean(
         &self,
         metadata: &Arc<Metadata>,
-        pointers: Vec<Pointer>,
+        pointers: Vec<ViewEntry>,
     ) -> Result<(), RequestError> {
         let view = pointers.first().map(|first| first.view);
-        let Some(pointing) = view.and_then(|view| Pointing::of(metadata, view)) else {
+        let Some(pointing) = view.and_then(|view| ViewMapping::of(metadata, view)) else {
             return Ok(());
         };
         let of_base = &self.read_of_all(metadata, pointing.base());
         let now = self.expiry_time();
-        let judge = |pointer: Pointer| async move {
+        let judge = |pointer: ViewEntry| async move {
             Ok::<_, RequestError>(
                 match self
                     .look_up_base_row(pointing, of_base, &pointer, now)
                     .await?
                     .0
                 {
-                    Followed::Row(_) => None,
-                    Followed::Stale(closed) => self.deleted(pointing, &pointer, closed),
+                    ViewLookup::Row(_) => None,
+                    ViewLookup::Stale(closed) => self.deleted(pointing, &pointer, closed),
                 },
             )
         };
         let judged = stream::iter(pointers).map(judge).buffered(ROWS_AT_ONCE);
-        let judged: Vec<Option<Pointer>> = judged.try_collect().await?;
+        let judged: Vec<Option<ViewEntry>> = judged.try_collect().await?;
         let deletions = view::mutations(metadata, judged.into_iter().flatten().collect());
         let deletions = deletions
             .into_iter()
@@ -154,7 +154,7 @@ impl<W: World> ViewService<W> {
         let mut after = None;
         loop {
             let (begun, metadata) = (self.now(), self.current_metadata());
-            let pointing = Pointing::of(&metadata, view).ok_or_else(dropped)?;
+            let pointing = ViewMapping::of(&metadata, view).ok_or_else(dropped)?;
             let page = self
                 .page_of(&metadata, pointing.table(), range, after)
                 .await?;

@@ -17,10 +17,10 @@ use quorate_data::ReadCommand;
 use quorate_data::ReadTarget;
 use quorate_data::Slice;
 use quorate_data::key::row_suffix;
-use quorate_query::view::Followed;
-use quorate_query::view::Pointer;
-use quorate_query::view::Pointing;
 use quorate_query::view::RowKey;
+use quorate_query::view::ViewEntry;
+use quorate_query::view::ViewLookup;
+use quorate_query::view::ViewMapping;
 use quorate_request::Held;
 use quorate_types::ConsistencyLevel;
 use quorate_types::NowInSeconds;
@@ -49,7 +49,7 @@ impl<W: World> ViewService<W> {
     ) -> Result<(DataReply, Option<Receipt>), RequestError> {
         let mut of_view = self.when_built(request).await?;
         let metadata = Arc::clone(&of_view.metadata);
-        let pointing = Pointing::of(&metadata, request.table.id).ok_or_else(dropped)?;
+        let pointing = ViewMapping::of(&metadata, request.table.id).ok_or_else(dropped)?;
         let base = metadata.table_by_id(pointing.base().id);
         let of_base = ReadRequest {
             table: Arc::clone(base.ok_or_else(dropped)?),
@@ -91,7 +91,7 @@ impl<W: World> ViewService<W> {
         loop {
             let seen = self.last_change();
             let metadata = self.current_metadata();
-            let pointing = Pointing::of(&metadata, request.table.id).ok_or_else(dropped)?;
+            let pointing = ViewMapping::of(&metadata, request.table.id).ok_or_else(dropped)?;
             let Some(left) = pointing.view().unbuilt() else {
                 return Ok(ReadRequest {
                     metadata,
@@ -115,18 +115,18 @@ impl<W: World> ViewService<W> {
     /// Looks up the base rows of a reply's entries, up to the size limit of a reply.
     async fn follow_all(
         &self,
-        pointing: Pointing<'_>,
+        pointing: ViewMapping<'_>,
         of_base: &ReadRequest,
         command: &ReadCommand,
         pointers: DataReply,
         holding: Holding<'_>,
     ) -> Result<(DataReply, Option<Receipt>), RequestError> {
-        let follow = |pointer: Pointer| async move {
+        let follow = |pointer: ViewEntry| async move {
             let (followed, part) = self
                 .look_up_base_row(pointing, of_base, &pointer, command.now)
                 .await?;
             let mut held = holding();
-            if let Followed::Row(entry) = &followed {
+            if let ViewLookup::Row(entry) = &followed {
                 held.resize(entry.fragment.len())?;
             }
             Ok::<_, RequestError>((pointer, followed, part, held))
@@ -142,11 +142,11 @@ impl<W: World> ViewService<W> {
             let (pointer, followed, part, _held) = next?;
             receipt = Receipt::sum(receipt, part);
             match followed {
-                Followed::Stale(closed) => {
+                ViewLookup::Stale(closed) => {
                     let deleted = self.deleted(pointing, &pointer, closed);
                     stale.extend(deleted.map(|_| pointer));
                 }
-                Followed::Row(entry) => {
+                ViewLookup::Row(entry) => {
                     bytes += entry.fragment.len();
                     add_row(&mut reply, &pointer.place, entry);
                     if bytes >= command.limits.reply_bytes as usize {
@@ -163,11 +163,11 @@ impl<W: World> ViewService<W> {
     /// Reads the base row of an entry.
     pub(super) async fn look_up_base_row(
         &self,
-        pointing: Pointing<'_>,
+        pointing: ViewMapping<'_>,
         of_base: &ReadRequest,
-        pointer: &Pointer,
+        pointer: &ViewEntry,
         now: NowInSeconds,
-    ) -> Result<(Followed, Option<Receipt>), RequestError> {
+    ) -> Result<(ViewLookup, Option<Receipt>), RequestError> {
         let (base, RowKey { key, clustering }) = (pointing.base(), &pointer.target);
         let target = ReadTarget::Partition(key.clone());
         let command = ReadCommand {

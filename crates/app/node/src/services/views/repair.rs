@@ -9,7 +9,7 @@ use crate::services::repair::Repaired;
 use futures_util::Stream;
 use futures_util::stream;
 use quorate_cluster::TableSchema;
-use quorate_query::view::Pointing;
+use quorate_query::view::ViewMapping;
 use quorate_types::RequestError;
 use quorate_types::TableId;
 use quorate_types::TokenRange;
@@ -25,7 +25,7 @@ impl<W: World> ViewService<W> {
         let metadata = self.current_metadata();
         let mut ranges = Vec::new();
         for (view, _) in metadata.views() {
-            let Some(pointing) = Pointing::of(&metadata, view.id) else {
+            let Some(pointing) = ViewMapping::of(&metadata, view.id) else {
                 continue;
             };
             let ids = [view.id, pointing.base().id];

@@ -15,7 +15,7 @@ use quorate_data::ReadTarget;
 use quorate_engine::Engine;
 use quorate_query::Plan;
 use quorate_query::RowPlan;
-use quorate_query::view::Pointing;
+use quorate_query::view::ViewMapping;
 use quorate_request::Execute;
 use quorate_request::Frontend;
 use quorate_request::Options;
@@ -114,7 +114,7 @@ async fn pointers(cluster: &TestCluster) -> usize {
     let everything = ReadTarget::Range(TokenRange::FULL);
     let command = ReadCommand::all_of((view, metadata.epoch), everything, now, u32::MAX);
     let reply = node.engine().read(command).await.unwrap();
-    let pointing = Pointing::of(&metadata, view).unwrap();
+    let pointing = ViewMapping::of(&metadata, view).unwrap();
     pointing.found(&reply, now).unwrap().len()
 }
 
@@ -471,7 +471,7 @@ fn the_build_finds_a_row_that_only_a_pending_replica_has() {
         cluster.tell(&with_view(cluster, BY_V));
         let metadata = node.current_metadata();
         let view = metadata.table("ks", "by_v").unwrap().id;
-        let pointing = Pointing::of(&metadata, view).unwrap();
+        let pointing = ViewMapping::of(&metadata, view).unwrap();
         let built = node
             .views()
             .build_from_pending_replicas(&metadata, pointing, TokenRange::FULL);

@@ -12,12 +12,12 @@ use crate::services::lwt::written_down;
 use crate::services::prepared::CachedStatement;
 use quorate_cluster::ReplicationStrategy;
 use quorate_cluster::TableSchema;
-use quorate_data::counter::operation::BadOperation;
+use quorate_data::counter::operation::InvalidOperationId;
 use quorate_data::counter::operation::judge;
 use quorate_data::register::Place;
 use quorate_data::register::RequestId;
 use quorate_data::register::Wish;
-use quorate_data::register::name_of_statements;
+use quorate_data::register::request_uuid;
 use quorate_query::BoundValue;
 use quorate_query::Conditional;
 use quorate_query::Plan;
@@ -118,7 +118,7 @@ impl<W: World> Executor<W> {
         let Some(operation) = request.options.operation else {
             return Ok(None);
         };
-        let refused = |why: BadOperation| RequestError::Invalid(why.to_string());
+        let refused = |why: InvalidOperationId| RequestError::Invalid(why.to_string());
         let micros = judge(operation.id, self.world().unix_micros()).map_err(refused)?;
         // Omit the results of user-defined functions, which may differ on a retry.
         let mut statements = written_down(own);
@@ -128,7 +128,7 @@ impl<W: World> Executor<W> {
         Ok(Some(Name {
             id: RequestId {
                 micros: u64::try_from(micros).unwrap_or(0),
-                unique: name_of_statements(operation.id, place, &statements),
+                unique: request_uuid(operation.id, place, &statements),
             },
             was_sent: operation.is_repeated || operation.may_repeat_silently,
         }))

@@ -54,12 +54,10 @@ impl<W: World> Executor<W> {
             started: request.started,
             deadline: request.deadline(timeout),
             wants_receipt: request.wants_receipt,
-            nearest: execution
-                .filters_of_nearest()
-                .map(|filters| NearestRequest {
-                    filters,
-                    share: request.options.share.clone(),
-                }),
+            nearest: execution.nearest_filters().map(|filters| NearestRequest {
+                filters,
+                share: request.options.share.clone(),
+            }),
         };
         let login = request.options.login.as_ref();
         let mut system_table =

@@ -224,25 +224,25 @@ fn old_plans_are_stale_after_replicas_are_added() {
         .unwrap()
         .host_id;
     let gainer = moved.gaining().next().unwrap().host_id;
-    let is_void = |at: &Metadata, host, access, planned: &Metadata| {
-        at.is_void(host, access, (table, planned.epoch), || range)
+    let is_plan_stale = |at: &Metadata, host, access, planned: &Metadata| {
+        at.is_plan_stale(host, access, (table, planned.epoch), || range)
     };
     let (read, write) = (Access::Read, Access::Write);
-    assert!(!is_void(&before, keeper, write, &before));
-    assert!(is_void(&copying, keeper, write, &before), "MV2");
-    assert!(!is_void(&copying, keeper, read, &before));
+    assert!(!is_plan_stale(&before, keeper, write, &before));
+    assert!(is_plan_stale(&copying, keeper, write, &before), "MV2");
+    assert!(!is_plan_stale(&copying, keeper, read, &before));
     assert!(
-        is_void(&copying, gainer, read, &before),
+        is_plan_stale(&copying, gainer, read, &before),
         "it has nothing yet"
     );
-    assert!(is_void(&settling, keeper, read, &copying), "MV2");
-    assert!(!is_void(&settling, keeper, write, &copying));
-    assert!(!is_void(&after, keeper, write, &settling));
+    assert!(is_plan_stale(&settling, keeper, read, &copying), "MV2");
+    assert!(!is_plan_stale(&settling, keeper, write, &copying));
+    assert!(!is_plan_stale(&after, keeper, write, &settling));
     assert!(
-        is_void(&after, loser, write, &settling),
+        is_plan_stale(&after, loser, write, &settling),
         "it is none of its own"
     );
-    assert!(is_void(&after, gainer, write, &before), "MV2");
+    assert!(is_plan_stale(&after, gainer, write, &before), "MV2");
 }
 
 #[test]

@@ -95,11 +95,11 @@ proptest! {
         let test = crate::read::Test {
             source: crate::read::Source::Static(crate::ColumnId(3)),
             folding: crate::text::Folding::NONE,
-            part: crate::read::TestedPart::Path(Bytes::from_static(b"path")),
+            part: crate::read::PredicateTarget::Path(Bytes::from_static(b"path")),
             cql_type: quorate_value::Scalar::Int.into(),
             comparison: crate::read::Comparison::Between(None, Some((Bytes::from_static(b"v"), true))),
         };
-        let choice = limits.rows.is_multiple_of(2).then(|| Choice {
+        let choice = limits.rows.is_multiple_of(2).then(|| ReplicaFilter {
             tests: vec![test],
             indexed: u8::from(limits.rows > 3),
             wanted: if limits.rows > 5 { crate::read::Wanted::Count } else { crate::read::Wanted::Keys },

@@ -8,7 +8,7 @@ use super::super::paging::refused;
 use super::super::pushdown::ROWS_READ_MAX;
 use crate::error::invalid;
 use crate::expr::Scope;
-use crate::view::Pointing;
+use crate::view::ViewMapping;
 use bytes::Bytes;
 use quorate_cluster::Metadata;
 use quorate_data::DataReply;
@@ -17,7 +17,7 @@ use quorate_data::Position;
 use quorate_data::ReadCommand;
 use quorate_data::ReadTarget;
 use quorate_data::Slice;
-use quorate_data::read::Choice;
+use quorate_data::read::ReplicaFilter;
 use quorate_data::read::Wanted;
 use quorate_types::NowInSeconds;
 use quorate_types::RequestError;
@@ -54,7 +54,7 @@ pub(super) struct Reader {
     /// The size of the buffered replies.
     reply_bytes: usize,
     /// The filters that are pushed down to replicas.
-    pub(super) choice: Option<Choice>,
+    pub(super) choice: Option<ReplicaFilter>,
 }
 
 #[derive(Debug)]
@@ -69,7 +69,7 @@ impl Reader {
         shape: &Shape,
         metadata: &Metadata,
         now: NowInSeconds,
-        choice: Option<Choice>,
+        choice: Option<ReplicaFilter>,
         scope: &mut Scope<'_>,
     ) -> Result<Self, RequestError> {
         let clause = &shape.clause;
@@ -81,7 +81,7 @@ impl Reader {
         };
         let mut keys = clause.partitions.keys(&shape.table, scope)?;
         if shape.table.view.is_some()
-            && let Some(view) = Pointing::of(metadata, shape.table.id)
+            && let Some(view) = ViewMapping::of(metadata, shape.table.id)
         {
             for key in &mut keys {
                 *key = view.stored_key(key)?;

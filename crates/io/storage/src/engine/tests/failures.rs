@@ -145,7 +145,7 @@ fn commit_batch_on_a_request_thread_never_blocks_on_a_write_stall() {
     };
     assert_eq!(applied, Ok(Applied::Later));
     // From here on the test runs the commit batches, as a request thread does.
-    engine.share_turns(|| true);
+    engine.allow_inline_commits(|| true);
     let (first, second) = (
         engine.apply(insert(1, b"k", 2, b"first", 1)),
         engine.apply(insert(1, b"k", 3, b"second", 1)),
@@ -154,7 +154,7 @@ fn commit_batch_on_a_request_thread_never_blocks_on_a_write_stall() {
     let (done, is_done) = mpsc::channel();
     thread::scope(|scope| {
         scope.spawn(|| {
-            while engine.take_turn() {}
+            while engine.try_commit_inline() {}
             done.send(()).unwrap();
         });
         if is_done.recv_timeout(HANG_LIMIT).is_err() {

@@ -6,11 +6,11 @@ use quorate_cluster::IndexSchema;
 use quorate_cluster::IndexTarget;
 use quorate_data::ColumnId;
 use quorate_data::index::INDEXES_START;
-use quorate_data::read::Choice;
 use quorate_data::read::Comparison;
+use quorate_data::read::PredicateTarget;
+use quorate_data::read::ReplicaFilter;
 use quorate_data::read::Source;
 use quorate_data::read::Test;
-use quorate_data::read::TestedPart;
 use quorate_data::read::Wanted;
 use quorate_data::text::Folding;
 use quorate_value::Scalar;
@@ -56,12 +56,12 @@ fn find(engine: &DiskEngine, value: u8) -> (usize, bool) {
     let read = |indexed| {
         let test = Test {
             source: Source::Row(ColumnId(3)),
-            part: TestedPart::Any,
+            part: PredicateTarget::Any,
             cql_type: Scalar::Blob.into(),
             folding: Folding::NONE,
             comparison: Comparison::OneOf(vec![vec![value].into()]),
         };
-        let choice = Some(Choice {
+        let choice = Some(ReplicaFilter {
             tests: vec![test],
             indexed,
             wanted: Wanted::Rows,

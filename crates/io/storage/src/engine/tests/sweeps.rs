@@ -111,7 +111,7 @@ fn purge_policy_cannot_shorten_gc_grace() {
     block_on(engine.sweep(table_id(1), TokenRange::FULL, late)).unwrap();
     assert_eq!(stored_entries(&engine), 1, "the caller may lengthen it");
     let taken_back = PurgePolicy {
-        still_holds: Arc::new(|| false),
+        is_still_valid: Arc::new(|| false),
         ..PurgePolicy::after_gc_grace(NowInSeconds(9_000))
     };
     block_on(engine.sweep(table_id(1), TokenRange::FULL, taken_back)).unwrap();

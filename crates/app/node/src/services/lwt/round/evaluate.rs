@@ -19,8 +19,8 @@ use quorate_data::memory::MemoryTable;
 use quorate_data::partition;
 use quorate_data::read::MergedRead;
 use quorate_data::register::Answer;
-use quorate_data::register::Fate;
-use quorate_data::register::Fates;
+use quorate_data::register::LwtOutcome;
+use quorate_data::register::LwtOutcomes;
 use quorate_data::register::Wish;
 use quorate_types::RequestError;
 use quorate_types::WriteTimestamp;
@@ -33,7 +33,7 @@ pub(super) struct Evaluation<'j, W: World> {
     pub(super) merged: &'j [MergedRead],
     pub(super) commands: &'j [ReadCommand],
     pub(super) table: MemoryTable,
-    pub(super) judged: Fates,
+    pub(super) judged: LwtOutcomes,
     pub(super) rows: Mutation,
 }
 
@@ -126,10 +126,10 @@ impl<W: World> Evaluation<'_, W> {
             .promises
             .fate(index, request, &self.round_context.electors.electorate);
         let is_refused = match known {
-            Known::Fate(Fate::Applied) | Known::Carried(Fate::Applied) => {
+            Known::LwtOutcome(LwtOutcome::Applied) | Known::Carried(LwtOutcome::Applied) => {
                 return Ok(RoundReply::Applied);
             }
-            Known::Fate(Fate::Refused) | Known::Carried(Fate::Refused) => true,
+            Known::LwtOutcome(LwtOutcome::Refused) | Known::Carried(LwtOutcome::Refused) => true,
             Known::New => false,
             Known::Forgotten => {
                 let may_be_known = waiting.ask.was_sent || waiting.was_proposed();
@@ -137,7 +137,7 @@ impl<W: World> Evaluation<'_, W> {
                     if may_be_known {
                         Answer::Forgotten
                     } else {
-                        Answer::Anew
+                        Answer::RetryWithNewId
                     }
                 });
                 return Ok(RoundReply::Nothing);
@@ -146,13 +146,13 @@ impl<W: World> Evaluation<'_, W> {
         let Some(conditional) = &item.conditional else {
             // `SETTLE` records the rejection, so that delayed copies of the request find it.
             if !is_refused {
-                self.judged.push((request, Fate::Refused));
+                self.judged.push((request, LwtOutcome::Refused));
             }
             return Ok(RoundReply::Shown(DataReply::default().encode()));
         };
         if let Some(mistake) = waiting.mistake() {
             if !is_refused {
-                self.judged.push((request, Fate::Refused));
+                self.judged.push((request, LwtOutcome::Refused));
             }
             return Ok(RoundReply::Invalid(mistake));
         }
@@ -182,22 +182,22 @@ impl<W: World> Evaluation<'_, W> {
                 let error: RequestError = error;
                 // Record the rejection for delayed copies of the request.
                 if waiting.ask.was_sent && !is_refused {
-                    self.judged.push((request, Fate::Refused));
+                    self.judged.push((request, LwtOutcome::Refused));
                 }
                 Ok(RoundReply::Invalid(error.to_string()))
             }
             Ok(None) => {
                 if waiting.ask.was_sent && !is_refused {
                     // Another leader may still hold a copy of the request.
-                    self.judged.push((request, Fate::Refused));
+                    self.judged.push((request, LwtOutcome::Refused));
                 }
                 Ok(RoundReply::Shown(seen.encode()))
             }
             Ok(Some(_)) if is_refused => {
                 // The request was rejected earlier, but its conditions hold now. While that rejection is only
                 // carried, another proposal may still be chosen.
-                if matches!(known, Known::Fate(_)) {
-                    waiting.answer(|_| Answer::Anew);
+                if matches!(known, Known::LwtOutcome(_)) {
+                    waiting.answer(|_| Answer::RetryWithNewId);
                 }
                 Ok(RoundReply::Nothing)
             }
@@ -205,7 +205,7 @@ impl<W: World> Evaluation<'_, W> {
                 self.table.apply(&mutation);
                 let empty = Mutation::new(mutation.table, mutation.epoch, mutation.key.clone());
                 self.rows = std::mem::replace(&mut self.rows, empty).merge(mutation);
-                self.judged.push((request, Fate::Applied));
+                self.judged.push((request, LwtOutcome::Applied));
                 Ok(RoundReply::Applied)
             }
         }

@@ -26,7 +26,7 @@ use quorate_data::ReadCommand;
 use quorate_data::read::MergedRead;
 use quorate_data::read::merge_replies;
 use quorate_data::register::Accepted;
-use quorate_data::register::Fates;
+use quorate_data::register::LwtOutcomes;
 use quorate_data::register::Message;
 use quorate_data::register::Place;
 use quorate_data::register::Promise;
@@ -282,7 +282,7 @@ impl<W: World> Rounds<W> {
         undecided: Option<&Accepted>,
         lacking: Option<&Accepted>,
         promises: &[Promised],
-    ) -> Result<(Mutation, Fates), RoundError> {
+    ) -> Result<(Mutation, LwtOutcomes), RoundError> {
         let mut rows = Mutation::new(self.place.table, epoch, self.place.key.clone());
         let mut fates = BTreeMap::new();
         if let Some(undecided) = undecided {

@@ -6,7 +6,7 @@ use crate::testing::host;
 use crate::testing::with_nodes;
 use quorate_coordinator::conditional::Promised;
 use quorate_data::register::Accepted;
-use quorate_data::register::Fate;
+use quorate_data::register::LwtOutcome;
 use quorate_data::register::Register;
 use uuid::Uuid;
 
@@ -23,7 +23,7 @@ fn replica_that_fails_to_catch_up_is_contacted_last() {
         };
         let fate = |micros| {
             let unique = Uuid::nil();
-            (RequestId { micros, unique }, Fate::Applied)
+            (RequestId { micros, unique }, LwtOutcome::Applied)
         };
         let last = Accepted {
             ballot: Ballot {

@@ -10,9 +10,9 @@ use crate::replica::watermarks::is_near;
 use futures_util::future::join_all;
 use quorate_internode::PeerReply;
 use quorate_internode::PeerRequest;
-use quorate_internode::ProofMessage;
-use quorate_internode::RangeErrand;
+use quorate_internode::RangeCommand;
 use quorate_internode::RangeState;
+use quorate_internode::WatermarkMessage;
 use quorate_types::FailureReason;
 use quorate_types::NowInSeconds;
 use quorate_types::TokenRange;
@@ -35,7 +35,7 @@ impl<W: World> RepairSession<'_, W> {
     pub(crate) async fn ask_about(
         &self,
         range: TokenRange,
-        errand: RangeErrand,
+        errand: RangeCommand,
     ) -> Result<Vec<RangeState>, PeerFailure> {
         let (table, epoch) = (self.table, self.epoch);
         let asked = self.hosts.iter().map(async |host| {
@@ -66,18 +66,18 @@ impl<W: World> RepairSession<'_, W> {
     /// Distributes the newest watermark before the comparison, so that all replicas omit the same tombstones.
     pub(crate) async fn agree(&self, range: TokenRange) -> Result<RepairParticipants, PeerFailure> {
         let (begun, begun_secs) = (self.comparer.now(), self.comparer.now_in_seconds());
-        let states = self.ask_about(range, RangeErrand::Look).await?;
+        let states = self.ask_about(range, RangeCommand::Look).await?;
         let mut clocks = states.iter().map(|state| state.proof.clock_secs);
         let clocks_agree = clocks.all(|clock_secs| is_near(clock_secs, begun_secs));
         let proofs = states.iter().map(|state| state.proof);
         let newest = proofs.max_by_key(|proof| proof.purge_before_secs);
-        let newest = ProofMessage {
+        let newest = WatermarkMessage {
             clock_secs: self.comparer.now_in_seconds().0,
             ..newest.unwrap_or_default()
         };
         let lacks = |state: &RangeState| state.proof.purge_before_secs < newest.purge_before_secs;
         if clocks_agree && states.iter().any(lacks) {
-            self.ask_about(range, RangeErrand::Note(newest)).await?;
+            self.ask_about(range, RangeCommand::Note(newest)).await?;
         }
         let hosts = self.hosts.iter().copied();
         Ok(RepairParticipants {
@@ -105,7 +105,7 @@ impl<W: World> RepairSession<'_, W> {
         &self,
         participants: &RepairParticipants,
         range: TokenRange,
-        errand: RangeErrand,
+        errand: RangeCommand,
     ) -> Result<Vec<RangeState>, PeerFailure> {
         // Retry, so that one lost message does not waste the whole repair.
         let mut asked = self.ask_about(range, errand).await;
@@ -138,7 +138,7 @@ impl<W: World> RepairSession<'_, W> {
             return Err(clocks_differ());
         }
         let kept = self
-            .confirm(&participants, proved, RangeErrand::Keep)
+            .confirm(&participants, proved, RangeCommand::Keep)
             .await?;
         let RepairParticipants {
             begun_secs, scan, ..
@@ -151,12 +151,12 @@ impl<W: World> RepairSession<'_, W> {
         if kept.iter().any(is_fresh) {
             return Ok(());
         }
-        let proof = ProofMessage {
+        let proof = WatermarkMessage {
             purge_before_secs: begun_secs.0.saturating_sub(gc_grace_secs),
             age_secs: 0,
             clock_secs: self.comparer.now_in_seconds().0,
         };
-        self.ask_about(proved, RangeErrand::Note(proof)).await?;
+        self.ask_about(proved, RangeCommand::Note(proof)).await?;
         if was_read && self.trigger == RepairTrigger::Routine && proved == scan.range {
             let scans = self.comparer.replica().repair_state().scans.lock();
             let mut scans = scans.unwrap_or_else(PoisonError::into_inner);

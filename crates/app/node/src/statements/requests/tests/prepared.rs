@@ -34,7 +34,7 @@ async fn execute(
         values: values.iter().copied().map(BoundValue::Integer).collect(),
         names: names.map(|names| names.iter().copied().map(str::to_owned).collect()),
         options: Options {
-            keeps_columns: true,
+            caches_result_metadata: true,
             ..Options::default()
         },
     };
