@@ -43,6 +43,7 @@ use quorate_types::ConsistencyLevel;
 use quorate_types::FailureReason;
 use quorate_types::HostId;
 use quorate_types::RequestError;
+use smallvec::SmallVec;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -73,12 +74,22 @@ impl ReadPlan {
         distance: impl Fn(&Replica) -> u64,
     ) -> Result<Self, RequestError> {
         let block_for = BlockFor::read(level, strategy, replicas, local_datacenter)?;
-        let (mut alive, down): (Replicas, Replicas) = replicas
-            .all()
-            .filter(|replica| replicas.asks(replica.host_id, Access::Read))
-            .cloned()
-            .partition(|replica| is_up(replica.host_id));
-        alive.sort_by_key(|replica| distance(replica));
+        let readable = |replica: &&Arc<Replica>| replicas.asks(replica.host_id, Access::Read);
+        // A sort would compute each distance several times, and it may change between two calls.
+        let mut by_distance = SmallVec::<[(u64, &Arc<Replica>); 6]>::new();
+        let mut down = Replicas::new();
+        for replica in replicas.all().filter(readable) {
+            if is_up(replica.host_id) {
+                by_distance.push((distance(replica), replica));
+            } else {
+                down.push(Arc::clone(replica));
+            }
+        }
+        by_distance.sort_by_key(|(distance, _)| *distance);
+        let alive: Replicas = by_distance
+            .iter()
+            .map(|(_, replica)| Arc::clone(replica))
+            .collect();
         block_for.check_available(alive.iter().map(AsRef::as_ref))?;
         let (contacts, spare) = block_for.choose(alive);
         assert!(
