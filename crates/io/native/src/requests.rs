@@ -33,7 +33,6 @@ use quorate_types::NowInSeconds;
 use quorate_types::RequestError;
 use quorate_types::WriteTimestamp;
 use std::collections::BTreeMap;
-use std::pin::Pin;
 use std::sync::Arc;
 use uuid::Uuid;
 
@@ -92,7 +91,7 @@ impl<F: Frontend> RequestContext<F> {
         let work: BoxFuture<'static, _> = match frame.request {
             Request::Query { text, parameters } => {
                 let statement = Ok(Statement::Text(text));
-                pin_in_place(|| self.execute(stream, statement, None, parameters))
+                Box::pin(self.execute(stream, statement, None, parameters))
             }
             Request::Execute {
                 id,
@@ -100,7 +99,7 @@ impl<F: Frontend> RequestContext<F> {
                 parameters,
             } => {
                 let statement = statement_id(&id).map(Statement::Prepared);
-                pin_in_place(|| self.execute(stream, statement, result_metadata_id, parameters))
+                Box::pin(self.execute(stream, statement, result_metadata_id, parameters))
             }
             other => Box::pin(self.execute_other(stream, other)),
         };
@@ -150,7 +149,6 @@ impl<F: Frontend> RequestContext<F> {
         }
     }
 
-    #[inline(never)] // A call writes its result straight into the box of `pin_in_place`.
     fn execute(
         self,
         stream: i16,
@@ -302,9 +300,4 @@ impl<F: Frontend> RequestContext<F> {
         frame.custom_payload = custom_payload;
         Answer::Frame(frame)
     }
-}
-
-/// Boxes a large future. Allocating first lets the compiler build it in the box instead of copying it there.
-fn pin_in_place<T>(make: impl FnOnce() -> T) -> Pin<Box<T>> {
-    Box::into_pin(Box::write(Box::new_uninit(), make()))
 }
