@@ -296,7 +296,7 @@ impl<W: World> Recovery<W> {
             table,
             epoch,
             hosts: std::iter::once(service.me()).chain(others).collect(),
-            trigger: RepairTrigger::HttpRequest,
+            trigger: RepairTrigger::Requested,
         }
     }
 

@@ -175,7 +175,7 @@ impl<W: World> RepairService<W> {
         let told = stream::unfold(begun, async |(service, mut ranges, mut sum)| {
             let (table, range) = ranges.next()?;
             sum += service
-                .repair_range(&table, range, RepairTrigger::HttpRequest)
+                .repair_range(&table, range, RepairTrigger::Requested)
                 .await;
             Some((sum, (service, ranges, sum)))
         });

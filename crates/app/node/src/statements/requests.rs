@@ -223,17 +223,17 @@ impl<W: World> Executor<W> {
     async fn execute_planned(
         &self,
         execute: &mut Execute,
-        asked: &mut HttpRequest,
+        summary: &mut RequestSummary,
     ) -> Result<Response, RequestError> {
         let share = execute.options.share.as_ref();
         let _counted = self.admit(share)?;
         let _planned = hold_plans(share, [&execute.statement])?;
-        let mut request = self.begin(&execute.options, asked)?;
+        let mut request = self.begin(&execute.options, summary)?;
         let is_prepared = matches!(execute.statement, Statement::Prepared(_));
         let cached = self.plan_of(&mut execute.statement, &request)?;
         let plan = &cached.prepared.plan;
-        asked.operation = operation_of(plan);
-        asked.table = table_of(plan);
+        summary.operation = operation_of(plan);
+        summary.table = table_of(plan);
         request.wants_receipt |= matches!(plan, Plan::ExplainConsistency(_));
         self.access()
             .authorize(&request.metadata, &execute.options, &cached.prepared)?;
@@ -315,12 +315,12 @@ impl<W: World> Executor<W> {
     async fn run_batch(
         &self,
         batch: &mut Batch,
-        asked: &mut HttpRequest,
+        summary: &mut RequestSummary,
     ) -> Result<Response, RequestError> {
         let share = batch.options.share.as_ref();
         let _counted = self.admit(share)?;
         let _planned = hold_plans(share, batch.statements.iter().map(|(one, _)| one))?;
-        let request = self.begin(&batch.options, asked)?;
+        let request = self.begin(&batch.options, summary)?;
         let mut prepared = Vec::with_capacity(batch.statements.len());
         let mut computed: Vec<Held> = Vec::new();
         for (statement, values) in &mut batch.statements {
@@ -338,11 +338,11 @@ impl<W: World> Executor<W> {
             Ok::<_, RequestError>((plan, *values))
         });
         let statements = statements.collect::<Result<Vec<_>, _>>()?;
-        asked.table = statements.first().map(|(plan, _)| plan.table().id);
+        summary.table = statements.first().map(|(plan, _)| plan.table().id);
         let shown = format!("a batch of {} statements", statements.len());
         let title = "Execute batch of CQL3 queries";
         if statements.iter().any(|(plan, _)| plan.is_conditional()) {
-            asked.operation = Operation::Conditional;
+            summary.operation = Operation::Conditional;
             let given: Vec<_> = prepared
                 .iter()
                 .map(|(cached, values)| (Arc::clone(cached), *values, None))
@@ -370,9 +370,9 @@ impl<W: World> Executor<W> {
 
 impl<W: World> Frontend for Executor<W> {
     async fn execute(&self, mut execute: Execute) -> Result<Response, RequestError> {
-        let mut asked = self.asked(Operation::Unplanned, &execute.options);
-        let answer = self.execute_planned(&mut execute, &mut asked).await;
-        self.note_answer(&asked, answer.as_ref().err());
+        let mut summary = self.summarize(Operation::Unplanned, &execute.options);
+        let answer = self.execute_planned(&mut execute, &mut summary).await;
+        self.note_answer(&summary, answer.as_ref().err());
         answer
     }
 
@@ -381,16 +381,16 @@ impl<W: World> Frontend for Executor<W> {
         text: String,
         options: Options,
     ) -> Result<PreparedStatement, RequestError> {
-        let asked = self.asked(Operation::Prepare, &options);
+        let summary = self.summarize(Operation::Prepare, &options);
         let answer = self.prepare_planned(text, options);
-        self.note_answer(&asked, answer.as_ref().err());
+        self.note_answer(&summary, answer.as_ref().err());
         answer
     }
 
     async fn batch(&self, mut batch: Batch) -> Result<Response, RequestError> {
-        let mut asked = self.asked(Operation::Write, &batch.options);
-        let answer = self.run_batch(&mut batch, &mut asked).await;
-        self.note_answer(&asked, answer.as_ref().err());
+        let mut summary = self.summarize(Operation::Write, &batch.options);
+        let answer = self.run_batch(&mut batch, &mut summary).await;
+        self.note_answer(&summary, answer.as_ref().err());
         answer
     }
 
@@ -455,7 +455,7 @@ impl<W: World> Frontend for Executor<W> {
 }
 
 /// The data for a request's metrics, whatever its outcome.
-struct HttpRequest {
+struct RequestSummary {
     /// For a batch, the first table.
     table: Option<TableId>,
     operation: Operation,
@@ -538,9 +538,9 @@ impl<W: World> Executor<W> {
         ))
     }
 
-    fn asked(&self, operation: Operation, options: &Options) -> HttpRequest {
+    fn summarize(&self, operation: Operation, options: &Options) -> RequestSummary {
         let usual = self.config().default_consistency;
-        HttpRequest {
+        RequestSummary {
             table: None,
             operation,
             level: options.consistency.unwrap_or(usual),
@@ -548,12 +548,12 @@ impl<W: World> Executor<W> {
         }
     }
 
-    fn note_answer(&self, asked: &HttpRequest, error: Option<&RequestError>) {
+    fn note_answer(&self, summary: &RequestSummary, error: Option<&RequestError>) {
         let answered = Answered {
-            table: asked.table,
-            operation: asked.operation,
-            level: asked.level,
-            took: self.now().since(asked.started),
+            table: summary.table,
+            operation: summary.operation,
+            level: summary.level,
+            took: self.now().since(summary.started),
         };
         self.metrics().answered(answered, error);
     }
@@ -580,7 +580,7 @@ impl<W: World> Executor<W> {
     fn begin<'a>(
         &self,
         options: &'a Options,
-        asked: &HttpRequest,
+        summary: &RequestSummary,
     ) -> Result<Request<'a>, RequestError> {
         if options.page_size == Some(0) {
             return Err(RequestError::Protocol(
@@ -610,8 +610,8 @@ impl<W: World> Executor<W> {
         Ok(Request {
             options,
             metadata: self.current_metadata(),
-            level: asked.level,
-            started: asked.started,
+            level: summary.level,
+            started: summary.started,
             now: options.now.unwrap_or_else(|| self.now_in_seconds()),
             // A retry with the same operation id uses the same time.
             now_millis: options

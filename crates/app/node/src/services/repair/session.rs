@@ -96,7 +96,7 @@ pub(crate) enum RepairTrigger {
     /// Scheduled background repair, which yields to other work.
     Routine,
     /// A repair that an operator or a recovery waits for.
-    HttpRequest,
+    Requested,
     /// Post-streaming repair in a range movement.
     Settling,
 }
@@ -330,7 +330,7 @@ impl<W: World> RepairSession<'_, W> {
                     let pause = (own.took + self.comparer.now().since(told)) * THROTTLE_FACTOR;
                     self.comparer.world().sleep(pause).await;
                 }
-                RepairTrigger::HttpRequest => {}
+                RepairTrigger::Requested => {}
                 RepairTrigger::Settling => {
                     let page = [&command.after, &stopped_at];
                     self.comparer
