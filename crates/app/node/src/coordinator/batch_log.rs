@@ -1,6 +1,6 @@
 //! Logged batches: all mutations of a batch are eventually applied, even if the coordinator dies.
 //!
-//! The whole batch is first written to the batch log of two other nodes. Its mutations are sent only when that copy is
+//! The whole batch is first written to the batch log of up to two other nodes. Its mutations are sent only when that is
 //! durable. A node replays any batch that remains in its log for too long. As with hints, timestamps are preserved, and
 //! each replica checks whether a mutation is too old.
 //!
@@ -24,6 +24,7 @@ use bytes::Buf;
 use bytes::BufMut;
 use bytes::Bytes;
 use bytes::BytesMut;
+use futures_util::FutureExt;
 use futures_util::future::join_all;
 use quorate_cluster::BATCHES_VALUE;
 use quorate_cluster::NodeState;
@@ -144,12 +145,12 @@ impl<W: World> Writer<W> {
         request: &WriteRequest,
         planned: Vec<Planned>,
     ) -> Result<Option<Receipt>, Unanswered> {
-        let keepers = self.batch_log_replicas(request)?;
+        let replicas = self.batch_log_replicas(request, &[])?;
         let key = Bytes::copy_from_slice(&self.world().random().to_be_bytes());
         let timestamp = request.timestamp.micros();
         let encoded = planned.iter().map(|planned| &planned.work.mutation);
         let stored = batch_record(&key, self.write_millis(), timestamp, encoded);
-        self.store_batch(request, &keepers, stored.into()).await?;
+        let contacted = self.store_batch(request, replicas, stored.into()).await?;
         let writes = planned
             .into_iter()
             .map(|planned| self.write_as_planned(request, planned));
@@ -166,13 +167,17 @@ impl<W: World> Writer<W> {
         self.world().spawn(async move {
             let settled = join_all(writes.iter().map(|write| write.settled())).await;
             if !settled.contains(&false) {
-                service.remove_batch(keepers, forgotten).await; // BL2
+                service.remove_batch(contacted, forgotten).await; // BL2
             }
         });
         Ok(sum_up(request, outcomes)?)
     }
 
-    fn batch_log_replicas(&self, request: &WriteRequest) -> Result<Vec<HostId>, RequestError> {
+    fn batch_log_replicas(
+        &self,
+        request: &WriteRequest,
+        failed: &[HostId],
+    ) -> Result<Vec<HostId>, RequestError> {
         let metadata = &request.metadata;
         let me = metadata.nodes.get(&self.me());
         let me = me.ok_or_else(|| {
@@ -182,38 +187,60 @@ impl<W: World> Writer<W> {
             .present_nodes()
             // A joining or leaving node may be gone when the batch must be replayed.
             .filter(|node| node.host_id != me.host_id && node.state == NodeState::Normal);
-        let is_up = |host| self.is_peer_up(host) && !self.is_impaired(host);
+        let is_up =
+            |host| self.is_peer_up(host) && !self.is_impaired(host) && !failed.contains(&host);
         batch_log_replicas(me, others, request.level, is_up, || self.world().random())
     }
 
+    /// Stores a batch on its batch log replicas, and returns all nodes that may now hold it.
+    ///
+    /// A replica can fail before gossip reports it as down, for example while it stops. The replicas are then chosen
+    /// again as if it were down.
     async fn store_batch(
         &self,
         request: &WriteRequest,
-        keepers: &[HostId],
-        stored: EncodedMutation,
-    ) -> Result<(), RequestError> {
-        self.refuse_oversized(request, &stored)?;
-        let sends = keepers
-            .iter()
-            .map(|host| self.send_batch(*host, &stored, request.deadline));
-        let received = join_all(sends)
-            .await
-            .into_iter()
-            .filter(|kept| *kept)
-            .count();
-        if received == keepers.len() {
-            return Ok(());
+        mut replicas: Vec<HostId>,
+        record: EncodedMutation,
+    ) -> Result<Vec<HostId>, RequestError> {
+        self.refuse_oversized(request, &record)?;
+        let (mut stored, mut failed) = (Vec::new(), Vec::new());
+        loop {
+            let missing = replicas.iter().filter(|host| !stored.contains(*host));
+            let sends = missing.map(|host| {
+                let sent = self.send_batch(*host, &record, request.deadline);
+                sent.map(|is_stored| (*host, is_stored))
+            });
+            for (host, is_stored) in join_all(sends).await {
+                if is_stored {
+                    stored.push(host);
+                } else {
+                    failed.push(host);
+                }
+            }
+            let received = replicas.iter().filter(|host| stored.contains(host)).count();
+            if received == replicas.len() {
+                stored.append(&mut failed);
+                return Ok(stored);
+            }
+            let timeout = RequestError::WriteTimeout {
+                level: if replicas.len() == 2 {
+                    ConsistencyLevel::Two
+                } else {
+                    ConsistencyLevel::One
+                },
+                received: received as u32,
+                block_for: replicas.len() as u32,
+                write_type: WriteType::BatchLog,
+            };
+            // The coordinator's own log is the last resort, so it has no replacement.
+            if request.deadline.has_passed(self.now()) || failed.contains(&self.me()) {
+                return Err(timeout);
+            }
+            // BL1: the batch may be in a log by now, so it must not be reported as rejected.
+            replicas = self
+                .batch_log_replicas(request, &failed)
+                .map_err(|_| timeout)?;
         }
-        Err(RequestError::WriteTimeout {
-            level: if keepers.len() == 2 {
-                ConsistencyLevel::Two
-            } else {
-                ConsistencyLevel::One
-            },
-            received: received as u32,
-            block_for: keepers.len() as u32,
-            write_type: WriteType::BatchLog,
-        })
     }
 
     pub(crate) async fn send_batch(
@@ -230,11 +257,11 @@ impl<W: World> Writer<W> {
             .is_ok()
     }
 
-    async fn remove_batch(&self, keepers: Vec<HostId>, forgotten: Mutation) {
+    async fn remove_batch(&self, hosts: Vec<HostId>, forgotten: Mutation) {
         let forgotten = EncodedMutation::from(forgotten);
         let deadline = Deadline(self.now().after(self.config().write_timeout));
         join_all(
-            keepers
+            hosts
                 .into_iter()
                 .map(|host| self.send_batch(host, &forgotten, deadline)),
         )

@@ -147,6 +147,45 @@ fn batch_is_kept_until_each_replica_has_the_write_or_a_hint() {
 }
 
 #[test]
+fn batch_log_replica_that_fails_before_it_is_marked_down_is_replaced() {
+    with_nodes(3, async |cluster| {
+        let table = cluster.create_table(3, WEEK);
+        let failing = || Faults {
+            writes_fail: true,
+            ..Faults::default()
+        };
+        cluster.node(3).engine().set_faults(failing());
+        let batch = twenty_rows("");
+        cluster
+            .execute(1, &batch, ConsistencyLevel::Quorum)
+            .await
+            .unwrap();
+        assert_eq!(cluster.node(2).engine().count(table.id), 20);
+        cluster.sleep(MINUTE).await;
+        assert_eq!(kept_by(&cluster.node(2)).await, 0);
+
+        // Without any copy in a batch log, no mutation is sent.
+        cluster.node(2).engine().set_faults(failing());
+        let applied = cluster.node(1).engine().applied();
+        let error = cluster
+            .execute(1, &batch, ConsistencyLevel::One)
+            .await
+            .unwrap_err();
+        assert!(
+            matches!(
+                error,
+                RequestError::WriteTimeout {
+                    write_type: WriteType::BatchLog,
+                    ..
+                }
+            ),
+            "{error}"
+        );
+        assert_eq!(cluster.node(1).engine().applied(), applied);
+    });
+}
+
+#[test]
 fn batch_expires_after_gc_grace() {
     with_nodes(3, async |cluster| {
         let table = cluster.create_table(3, 2 * WEEK);
