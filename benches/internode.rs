@@ -24,7 +24,7 @@ use quorate_internode::PeerReply;
 use quorate_internode::PeerRequest;
 use quorate_internode::Peers;
 use quorate_internode::PeersConfig;
-use quorate_tls::Cores;
+use quorate_net::Cores;
 use quorate_types::ClusterId;
 use quorate_types::Endpoint;
 use quorate_types::Epoch;

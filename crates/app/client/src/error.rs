@@ -78,7 +78,7 @@ fn format_attempts(tried: &[(String, String)]) -> String {
 
 /// Formats an error with its chain of causes. A TLS failure gets a readable description instead.
 pub(crate) fn with_causes(error: &(dyn std::error::Error + 'static)) -> String {
-    if let Some(refusal) = quorate_tls::refusal_of(error) {
+    if let Some(refusal) = quorate_net::refusal_of(error) {
         return refusal;
     }
     let mut text = error.to_string();

@@ -9,8 +9,8 @@
 //! the peers sync in parallel with this node.
 
 use anyhow::Context;
+use quorate_net::Cores;
 use quorate_storage::DiskEngine;
-use quorate_tls::Cores;
 use std::cell::OnceCell;
 use std::future::poll_fn;
 use std::sync::Arc;

@@ -1,11 +1,11 @@
 //! The sessions of gRPC clients, as operators see them in `system_views.clients`.
 
 use crate::admission::ConnectionState;
+use quorate_net::Peer;
 use quorate_request::ClientView;
 use quorate_request::Connected;
 use quorate_request::Login;
 use quorate_request::SslView;
-use quorate_tls::Peer;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::net::SocketAddr;

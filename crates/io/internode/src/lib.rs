@@ -47,7 +47,7 @@ pub use peers::PeersConfig;
 pub use peers::Suspicion;
 pub use peers::Wanted;
 pub use peers::thread_number;
-pub use quorate_tls::Certificate;
+pub use quorate_net::Certificate;
 pub use secret::Secret;
 pub use server::Listener;
 pub use server::ServeError;

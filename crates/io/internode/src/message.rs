@@ -4,7 +4,7 @@ use bytes::Bytes;
 use quorate_data::RowDigest;
 use quorate_data::counter::operation::Attempt;
 use quorate_engine::WriteMark;
-use quorate_tls::Certificate;
+use quorate_net::Certificate;
 use quorate_types::ClusterId;
 use quorate_types::ConsistencyLevel;
 use quorate_types::Endpoint;

@@ -34,7 +34,7 @@ use crate::secret::Secret;
 use crate::secret::Side;
 use crate::secret::Transcript;
 use prost::Message;
-use quorate_tls::Identity;
+use quorate_net::Identity;
 use quorate_types::Endpoint;
 use quorate_types::Epoch;
 use quorate_types::HostId;
@@ -543,21 +543,21 @@ impl ConnectError {
 
 impl From<io::Error> for ConnectError {
     fn from(error: io::Error) -> Self {
-        quorate_tls::refusal_of(&error)
+        quorate_net::refusal_of(&error)
             .map_or_else(|| Self::broken(&error), |refusal| Self::rejected(&refusal))
     }
 }
 
 impl From<tonic::transport::Error> for ConnectError {
     fn from(error: tonic::transport::Error) -> Self {
-        quorate_tls::refusal_of(&error)
+        quorate_net::refusal_of(&error)
             .map_or_else(|| Self::broken(&error), |refusal| Self::rejected(&refusal))
     }
 }
 
 impl From<tonic::Status> for ConnectError {
     fn from(status: tonic::Status) -> Self {
-        if let Some(refusal) = quorate_tls::refusal_of(&status) {
+        if let Some(refusal) = quorate_net::refusal_of(&status) {
             return Self::rejected(&refusal);
         }
         let rejected = [Code::PermissionDenied, Code::FailedPrecondition];

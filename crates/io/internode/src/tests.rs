@@ -17,7 +17,7 @@ use crate::Wanted;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
-use quorate_tls::Cores;
+use quorate_net::Cores;
 use quorate_types::ClusterId;
 use quorate_types::Endpoint;
 use quorate_types::Epoch;

@@ -3,8 +3,8 @@
 use super::Settings;
 use anyhow::Context;
 use anyhow::ensure;
-use quorate_tls::Identity;
-use quorate_tls::TlsFiles;
+use quorate_net::Identity;
+use quorate_net::TlsFiles;
 use std::path::PathBuf;
 use tokio::signal::unix::SignalKind;
 use tokio::signal::unix::signal;

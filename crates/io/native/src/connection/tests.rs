@@ -3,6 +3,8 @@
 use super::*;
 use crate::NativeConfig;
 use quorate_cluster::Metadata;
+use quorate_net::ConnectionLimiter;
+use quorate_net::Cores;
 use quorate_request::Batch;
 use quorate_request::Connected;
 use quorate_request::Execute;
@@ -10,8 +12,6 @@ use quorate_request::Login;
 use quorate_request::Memory;
 use quorate_request::Options;
 use quorate_request::PreparedStatement;
-use quorate_tls::ConnectionLimiter;
-use quorate_tls::Cores;
 use quorate_types::HostId;
 use std::net::IpAddr;
 use tokio::io::DuplexStream;
