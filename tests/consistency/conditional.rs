@@ -1,34 +1,21 @@
 //! Tests lightweight transactions (LWTs) over both protocols while nodes are killed and paused. Each LWT is
 //! applied at most once, and a client can resolve an unknown outcome.
 
-use crate::KEYSPACE;
-use crate::inject_faults;
-use anyhow::Context;
-use anyhow::ensure;
+use crate::{KEYSPACE, inject_faults};
+use anyhow::{Context, ensure};
 use futures_util::future::join_all;
-use quorate_client::Client;
-use quorate_client::ClientError;
-use quorate_client::ConsistencyLevel;
-use quorate_client::Operation;
-use quorate_client::Query;
-use quorate_client::QueryResult;
-use quorate_client::RequestOptions;
-use quorate_tests::Cluster;
-use quorate_tests::Random;
-use quorate_tests::Setup;
-use quorate_tests::until;
-use quorate_tests::with_cluster;
+use quorate_client::{
+    Client, ClientError, ConsistencyLevel, Operation, Query, QueryResult, RequestOptions,
+};
+use quorate_tests::{Cluster, Random, Setup, until, with_cluster};
+use quorate_types::sync::lock;
 use scylla::client::execution_profile::ExecutionProfile;
 use scylla::client::session::Session;
 use scylla::client::session_builder::SessionBuilder;
-use scylla::statement::Consistency;
-use scylla::statement::SerialConsistency;
+use scylla::statement::{Consistency, SerialConsistency};
 use std::collections::BTreeSet;
-use std::sync::Arc;
-use std::sync::Mutex;
-use std::sync::PoisonError;
-use std::sync::atomic::AtomicI32;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicI32, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::task::JoinSet;
 
@@ -197,7 +184,7 @@ fn lwt_increments_are_exact_while_nodes_are_killed_and_paused() -> anyhow::Resul
                     let Some(tally) = tallies.get(key as usize) else {
                         return;
                     };
-                    let mut tally = tally.lock().unwrap_or_else(PoisonError::into_inner);
+                    let mut tally = lock(&tally);
                     match outcome {
                         Outcome::Applied => tally.applied.insert(name),
                         Outcome::NotApplied => tally.refused.insert(name),
@@ -222,7 +209,7 @@ fn lwt_increments_are_exact_while_nodes_are_killed_and_paused() -> anyhow::Resul
                 .split(", ")
                 .filter_map(|name| name.parse().ok())
                 .collect();
-            let tally = tally.lock().unwrap_or_else(PoisonError::into_inner);
+            let tally = lock(&tally);
             ensure!(
                 value as usize == names.len(),
                 "{value} is the sum of {}",

@@ -1,25 +1,13 @@
 //! Kills all nodes at once under load, repeatedly, and checks that no acknowledged write is lost.
 
-use anyhow::Context;
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use futures_util::TryStreamExt;
-use quorate_client::Client;
-use quorate_client::ClientError;
-use quorate_client::PreparedStatement;
-use quorate_client::Query;
-use quorate_client::RequestOptions;
-use quorate_tests::Cluster;
-use quorate_tests::Random;
-use quorate_tests::Setup;
-use quorate_tests::until;
-use quorate_tests::with_cluster;
+use quorate_client::{Client, ClientError, PreparedStatement, Query, RequestOptions};
+use quorate_tests::{Cluster, Random, Setup, until, with_cluster};
+use quorate_types::sync::lock;
 use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::sync::Mutex;
-use std::sync::PoisonError;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::AtomicI64;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 const ROUNDS: u32 = 20;
@@ -39,10 +27,7 @@ struct WriteLog {
 
 impl WriteLog {
     fn note(&self, key: i64, value: i64) {
-        let mut acknowledged = self
-            .acknowledged
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut acknowledged = lock(&self.acknowledged);
         acknowledged.insert(key, value);
         self.count.fetch_add(1, Ordering::Relaxed);
     }
@@ -52,10 +37,7 @@ impl WriteLog {
     }
 
     fn acknowledged(&self) -> BTreeMap<i64, i64> {
-        self.acknowledged
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        lock(&self.acknowledged).clone()
     }
 }
 

@@ -9,31 +9,22 @@
 //! * **SN2** No call is left waiting after the connection breaks.
 //! * **SN3** At most `in_flight_max` requests are queued or in flight.
 
-use crate::Access;
-use crate::error::of_status;
-use crate::error::with_causes;
-use crate::proto;
+use crate::error::{of_status, with_causes};
 use crate::settings::Settings;
+use crate::{Access, proto};
 use futures_util::Stream;
 use proto::quorate_client::QuorateClient;
 use proto::session_request::Request;
 use proto::session_response::Response;
 use quorate_types::RequestError;
+use quorate_types::sync::lock;
 use std::collections::HashMap;
 use std::pin::Pin;
-use std::sync::Arc;
-use std::sync::Mutex;
-use std::sync::MutexGuard;
-use std::sync::PoisonError;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::Ordering;
-use std::task::Context;
-use std::task::Poll;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll};
 use std::time::Duration;
-use tokio::sync::OwnedSemaphorePermit;
-use tokio::sync::Semaphore;
-use tokio::sync::mpsc;
-use tokio::sync::oneshot;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tonic::Streaming;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
@@ -84,11 +75,6 @@ struct InFlight {
 }
 
 type Shared = Arc<Mutex<InFlight>>;
-
-fn lock(shared: &Shared) -> MutexGuard<'_, InFlight> {
-    // No holder of the lock can panic in the middle of an update.
-    shared.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// Opens a gRPC channel to `address`, or returns a description of the failure.
 pub(crate) async fn connect(address: &str, settings: &Settings) -> Result<Channel, String> {

@@ -15,65 +15,32 @@ pub(crate) mod peer_calls;
 pub(crate) mod sources;
 pub(crate) mod world;
 
-use crate::Liveness;
-use crate::NodeConfig;
-use crate::World;
 use crate::metrics::Metrics;
-use arc_swap::ArcSwap;
-use arc_swap::ArcSwapOption;
-use arc_swap::Guard;
+use crate::{Liveness, NodeConfig, World};
+use arc_swap::{ArcSwap, ArcSwapOption, Guard};
 use clocks::PeerClocks;
 use conditions::Conditions;
 use fence::Fence;
 use in_progress::Requests;
-use quorate_cluster::Keyspace;
-use quorate_cluster::Metadata;
-use quorate_cluster::Node as ClusterNode;
-use quorate_cluster::NodeState;
-use quorate_cluster::TableSchema;
-use quorate_coordinator::HybridClock;
-use quorate_coordinator::LatencyTracker;
+use quorate_cluster::{Keyspace, Metadata, Node as ClusterNode, NodeState, TableSchema};
+use quorate_coordinator::{HybridClock, LatencyTracker};
 use quorate_data::Mutation;
-use quorate_engine::Engine;
-use quorate_engine::TableStats;
-use quorate_gossip::ApplicationState;
-use quorate_gossip::EndpointState;
-use quorate_gossip::Generation;
-use quorate_gossip::Gossip;
-use quorate_gossip::Verdict;
+use quorate_engine::{Engine, TableStats};
+use quorate_gossip::{ApplicationState, EndpointState, Generation, Gossip, Verdict};
 use quorate_internode::Destination;
-use quorate_types::Endpoint;
-use quorate_types::Epoch;
-use quorate_types::HostId;
-use quorate_types::Monotonic;
-use quorate_types::NowInSeconds;
-use quorate_types::TokenRange;
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use quorate_types::sync::lock;
+use quorate_types::{Endpoint, Epoch, HostId, Monotonic, NowInSeconds, TokenRange};
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
-use std::sync::Arc;
-use std::sync::Mutex;
-use std::sync::MutexGuard;
-use std::sync::OnceLock;
-use std::sync::PoisonError;
-use std::sync::Weak;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::AtomicU64;
-use std::sync::atomic::AtomicUsize;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 use std::time::Duration;
-use tokio::sync::Notify;
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, oneshot};
 
 /// The reason for not serving until startup has a more specific one.
 pub(crate) const STARTING: &str = "the node is starting";
 /// The interval at which the reason for a wait is logged.
 const WAIT_LOG_INTERVAL: Duration = Duration::from_secs(10);
-
-/// Locks a mutex whose data stays usable after a panic.
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// The identity, addresses and location of a node.
 #[derive(Debug, Clone, PartialEq, Eq)]

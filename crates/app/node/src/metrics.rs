@@ -9,21 +9,16 @@ pub(crate) mod samples;
 pub use samples::Samples;
 
 use quorate_cluster::Metadata;
-use quorate_coordinator::Coverage;
-use quorate_coordinator::DigestVerdict;
+use quorate_coordinator::{Coverage, DigestVerdict};
 use quorate_engine::Distribution;
 use quorate_internode::thread_number;
-use quorate_types::ConsistencyLevel;
-use quorate_types::HostId;
-use quorate_types::RequestError;
-use quorate_types::TableId;
+use quorate_types::sync::lock;
+use quorate_types::{ConsistencyLevel, HostId, RequestError, TableId};
 use std::cell::Cell;
 use std::collections::BTreeMap;
-use std::sync::Mutex;
-use std::sync::MutexGuard;
-use std::sync::PoisonError;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 use uuid::Uuid;
 
@@ -168,7 +163,7 @@ struct TableTally {
 impl Tally {
     /// Locks the keyed statistics. Nothing panics while the lock is held.
     fn keyed(&self) -> MutexGuard<'_, Keyed> {
-        self.keyed.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.keyed)
     }
 }
 

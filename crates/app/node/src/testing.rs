@@ -3,87 +3,42 @@
 //!
 //! Nothing is random, and nothing fails unless the test injects it. Randomized faults belong in the simulator.
 
-use crate::Identity;
-use crate::Node;
-use crate::NodeConfig;
-use crate::World;
+use crate::{Identity, Node, NodeConfig, World};
 use bytes::Bytes;
-use futures_util::FutureExt;
-use futures_util::StreamExt;
-use futures_util::future::BoxFuture;
-use futures_util::future::Either;
+use futures_util::future::{BoxFuture, Either};
 use futures_util::stream::FuturesUnordered;
-use quorate_cluster::Metadata;
-use quorate_cluster::MovementChange;
-use quorate_cluster::Node as ClusterNode;
-use quorate_cluster::NodeChange;
-use quorate_cluster::NodeState;
-use quorate_cluster::SchemaChange;
-use quorate_cluster::TableSchema;
-use quorate_cluster::Transformation;
-use quorate_data::DataReply;
-use quorate_data::EncodedMutation;
-use quorate_data::Mutation;
-use quorate_data::ReadCommand;
+use futures_util::{FutureExt, StreamExt};
+use quorate_cluster::{
+    Metadata, MovementChange, Node as ClusterNode, NodeChange, NodeState, SchemaChange,
+    TableSchema, Transformation,
+};
 use quorate_data::memory::MemoryTable;
-use quorate_data::partition::PartitionEstimate;
-use quorate_data::partition::estimate_partitions;
-use quorate_engine::Engine;
-use quorate_engine::EngineError;
-use quorate_engine::Hint;
-use quorate_engine::HintPosition;
-use quorate_engine::HintSummary;
-use quorate_engine::PurgePolicy;
-use quorate_engine::SweepReport;
-use quorate_engine::TableStats;
-use quorate_engine::WriteMark;
-use quorate_internode::Answered;
-use quorate_internode::CallError;
-use quorate_internode::Destination;
-use quorate_internode::Handler;
-use quorate_internode::MessageHeader;
-use quorate_internode::PeerRequest;
+use quorate_data::partition::{PartitionEstimate, estimate_partitions};
+use quorate_data::{DataReply, EncodedMutation, Mutation, ReadCommand};
+use quorate_engine::{
+    Engine, EngineError, Hint, HintPosition, HintSummary, PurgePolicy, SweepReport, TableStats,
+    WriteMark,
+};
+use quorate_internode::{Answered, CallError, Destination, Handler, MessageHeader, PeerRequest};
 use quorate_query::Plan;
-use quorate_request::Execute;
-use quorate_request::Frontend;
-use quorate_request::Operation;
-use quorate_request::Options;
-use quorate_request::Response;
-use quorate_request::Statement;
-use quorate_types::ClusterId;
-use quorate_types::ConsistencyLevel;
-use quorate_types::Endpoint;
-use quorate_types::Epoch;
-use quorate_types::HostId;
-use quorate_types::Monotonic;
-use quorate_types::RequestError;
-use quorate_types::TableId;
-use quorate_types::TokenRange;
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
-use std::future::Future;
-use std::future::ready;
-use std::pin::Pin;
-use std::pin::pin;
-use std::sync::Arc;
-use std::sync::Mutex;
-use std::sync::MutexGuard;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::Ordering;
-use std::task::Context;
-use std::task::Poll;
-use std::task::Wake;
-use std::task::Waker;
+use quorate_request::{Execute, Frontend, Operation, Options, Response, Statement};
+use quorate_types::sync::lock;
+use quorate_types::{
+    ClusterId, ConsistencyLevel, Endpoint, Epoch, HostId, Monotonic, RequestError, TableId,
+    TokenRange,
+};
+use std::collections::{BTreeMap, BTreeSet};
+use std::future::{Future, ready};
+use std::pin::{Pin, pin};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 use tokio::sync::oneshot;
 use uuid::Uuid;
 
 /// The initial wall clock time in microseconds since 1970.
 const WALL_BEGIN_MICROS: i64 = 1_750_000_000_000_000;
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap()
-}
 
 /// The nodes of one test, and their time.
 #[derive(Clone, Default)]

@@ -2,45 +2,27 @@
 //! reports the node's status to systemd.
 
 use crate::limits::bytes_in;
-use crate::monitoring;
-use crate::settings::Identities;
-use crate::settings::Settings;
-use crate::systemd;
-use crate::telemetry;
+use crate::settings::{Identities, Settings};
 use crate::world::RealWorld;
-use nix::sys::resource::Resource;
-use nix::sys::resource::UsageWho;
-use nix::sys::resource::getrlimit;
-use nix::sys::resource::getrusage;
+use crate::{monitoring, systemd, telemetry};
+use nix::sys::resource::{Resource, UsageWho, getrlimit, getrusage};
 use nix::sys::time::TimeVal;
 use quorate_cluster::Level;
-use quorate_http::HttpRequest;
-use quorate_http::Page;
-use quorate_http::StatusCode;
-use quorate_net::Cores;
-use quorate_net::Identity;
-use quorate_node::Condition;
-use quorate_node::Node;
-use quorate_node::metrics::Samples;
-use quorate_node::metrics::catalogue;
+use quorate_http::{HttpRequest, Page, StatusCode};
+use quorate_net::{Cores, Identity};
+use quorate_node::metrics::{Samples, catalogue};
+use quorate_node::{Condition, Node};
 use quorate_request::Memory;
 use quorate_storage::Space;
 use quorate_types::RequestError;
+use quorate_types::sync::lock;
 use std::fs;
 use std::path::PathBuf;
-use std::sync::Arc;
-use std::sync::Mutex;
-use std::sync::MutexGuard;
-use std::sync::OnceLock;
-use std::sync::PoisonError;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
-use std::time::Instant;
-use std::time::SystemTime;
-use std::time::UNIX_EPOCH;
-use tokio::runtime::Handle;
-use tokio::runtime::RuntimeMetrics;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use tokio::runtime::{Handle, RuntimeMetrics};
 
 /// Time after which a stalled worker thread, or low memory, fails the liveness probe. It is long
 /// because waiting for the disk may take minutes, and a restart would not fix that.
@@ -98,7 +80,7 @@ impl Drop for NodeGuard {
 impl Monitor {
     /// Locks the stage. Nothing panics while the lock is held.
     fn stage(&self) -> MutexGuard<'_, Stage> {
-        self.stage.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.stage)
     }
 
     pub(crate) fn new(settings: &Settings) -> Self {
@@ -320,8 +302,7 @@ impl Monitor {
     }
 
     fn metrics_text(&self) -> String {
-        let metrics_text = self.metrics_text.lock();
-        let mut metrics_text = metrics_text.unwrap_or_else(PoisonError::into_inner);
+        let mut metrics_text = lock(&self.metrics_text);
         let known = metrics_text.as_ref();
         if let Some((_, text)) = known.filter(|(read, _)| read.elapsed() < METRICS_CACHE_TTL) {
             return text.clone();

@@ -1,9 +1,9 @@
 //! The terminal's width and the `---MORE---` paging prompt.
 
+use quorate_types::sync::lock;
 use rustyline::DefaultEditor;
 use rustyline::error::ReadlineError;
 use std::sync::Mutex;
-use std::sync::PoisonError;
 
 /// The terminal attached to standard output. It is initialized on first use.
 #[derive(Default)]
@@ -33,7 +33,7 @@ impl Terminal {
     }
 
     fn with_editor<T>(&self, ask: impl FnOnce(&mut DefaultEditor) -> T) -> Option<T> {
-        let mut editor = self.editor.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut editor = lock(&self.editor);
         if editor.is_none() {
             *editor = DefaultEditor::new().ok();
         }

@@ -12,30 +12,18 @@
 
 use crate::rng::Rng;
 use crate::trace::Trace;
+use quorate_types::sync::lock;
 use std::collections::BTreeMap;
-use std::fmt;
 use std::future::Future;
-use std::mem;
 use std::pin::Pin;
-use std::sync::Arc;
-use std::sync::Mutex;
-use std::sync::MutexGuard;
-use std::sync::PoisonError;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::Ordering;
-use std::task::Context;
-use std::task::Poll;
-use std::task::Wake;
-use std::task::Waker;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
+use std::{fmt, mem};
 
 /// The number of polls without progress of time after which the run counts as livelocked.
 const POLLS_PER_INSTANT_MAX: u64 = 200_000;
-
-/// Locks a mutex and ignores poisoning. The run that panicked reports the panic, not the next lock.
-pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// A set of tasks that are paused and killed together.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -3,13 +3,11 @@
 use crate::cluster::Cluster;
 use crate::engine::DiskProfile;
 use crate::executor::Group;
-use crate::executor::lock;
-use crate::network::NodeIndex;
-use crate::network::Weather;
+use crate::network::{NodeIndex, Weather};
 use crate::plan::FaultKind;
 use crate::rng::Rng;
-use std::sync::Arc;
-use std::sync::Mutex;
+use quorate_types::sync::lock;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// Injects faults until it is stopped. Clones share the same state.

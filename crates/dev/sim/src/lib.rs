@@ -29,24 +29,20 @@ pub mod trace;
 mod workload;
 pub mod world;
 
-use checkers::Violation;
-use checkers::check_history;
+use checkers::{Violation, check_history};
 use cluster::Cluster;
 use drills::Drill;
 use executor::Executor;
-use executor::lock;
 use history::History;
 use network::Network;
-use plan::Disaster;
-use plan::Plan;
+use plan::{Disaster, Plan};
 use planted::PlantedBug;
+use quorate_types::sync::lock;
 use rng::Rng;
 use std::fmt;
-use std::sync::Arc;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use trace::Trace;
-use trace::TraceSink;
+use trace::{Trace, TraceSink};
 
 /// The virtual time after which a run counts as stuck.
 const TIME_MAX: Duration = Duration::from_hours(1);

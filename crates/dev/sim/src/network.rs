@@ -9,45 +9,28 @@ mod forgery;
 mod weather;
 
 use crate::checkers::Violation;
-use crate::checkers::proofs_hold::Held;
-use crate::checkers::proofs_hold::Process;
-use crate::checkers::proofs_hold::Witnesses;
-use crate::executor::Executor;
-use crate::executor::Group;
-use crate::executor::lock;
+use crate::checkers::proofs_hold::{Held, Process, Witnesses};
+use crate::executor::{Executor, Group};
 use crate::planted::PlantedBug;
 use crate::rng::Rng;
 use crate::scenario::everything_of;
 use crate::trace::hash_bytes;
-use crate::world::SimWorld;
-use crate::world::WALL_BEGIN_MICROS;
-use futures_util::future::Either;
-use futures_util::future::pending;
-use futures_util::future::select;
+use crate::world::{SimWorld, WALL_BEGIN_MICROS};
+use futures_util::future::{Either, pending, select};
 use quorate_data::partition;
-use quorate_internode::Answered;
-use quorate_internode::CallError;
-use quorate_internode::Destination;
-use quorate_internode::Handler;
-use quorate_internode::Introduction;
-use quorate_internode::MessageHeader;
-use quorate_internode::PeerReply;
-use quorate_internode::PeerRequest;
-use quorate_internode::RangeCommand;
+use quorate_internode::{
+    Answered, CallError, Destination, Handler, Introduction, MessageHeader, PeerReply, PeerRequest,
+    RangeCommand,
+};
 use quorate_node::Node;
 use quorate_paxos::Request;
-use quorate_types::Endpoint;
-use quorate_types::HostId;
-use quorate_types::TableId;
-use quorate_types::TokenRange;
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use quorate_types::sync::lock;
+use quorate_types::{Endpoint, HostId, TableId, TokenRange};
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
-use std::sync::Arc;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use tokio::sync::Notify;
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, oneshot};
 
 pub use weather::Weather;
 

@@ -5,63 +5,36 @@
 //!        ──▶ read everything at ALL ──▶ compare the replicas
 //! ```
 
-use crate::checkers::Violation;
-use crate::checkers::only_replicas_hold;
-use crate::checkers::replicas_equal_after_healing;
-use crate::checkers::replicas_equal_after_healing::Holdings;
-use crate::checkers::replicas_equal_after_healing::PartitionName;
-use crate::checkers::stored_hints_arrive;
-use crate::cluster::Cluster;
-use crate::cluster::DiskCopy;
+use crate::checkers::replicas_equal_after_healing::{Holdings, PartitionName};
+use crate::checkers::{
+    Violation, only_replicas_hold, replicas_equal_after_healing, stored_hints_arrive,
+};
+use crate::cluster::{Cluster, DiskCopy};
 use crate::disasters;
 use crate::engine::DiskProfile;
 use crate::executor::Group;
-use crate::executor::lock;
 use crate::faults::Nemesis;
-use crate::history::Register;
-use crate::history::WriteOutcome;
+use crate::history::{Register, WriteOutcome};
 use crate::network::NodeIndex;
 use crate::planted::PlantedBug;
 use crate::rng::Rng;
-use crate::schema_work::PATIENCE;
-use crate::schema_work::change_schema;
-use crate::schema_work::replication;
-use crate::schema_work::statement;
+use crate::schema_work::{PATIENCE, change_schema, replication, statement};
 use crate::statements::Statements;
-use crate::topology_work::change_topology;
-use crate::topology_work::strike_movers;
-use crate::workload::Client;
-use crate::workload::counting;
-use crate::workload::deciding;
-use crate::workload::emptying;
-use crate::workload::execute;
-use crate::workload::read_finally;
-use crate::workload::searching;
-use crate::workload::summary;
-use crate::workload::viewing;
+use crate::topology_work::{change_topology, strike_movers};
+use crate::workload::{
+    Client, counting, deciding, emptying, execute, read_finally, searching, summary, viewing,
+};
 use crate::world::WALL_BEGIN_MICROS;
 use quorate_cluster::Metadata;
-use quorate_data::EncodedMutation;
-use quorate_data::Limits;
-use quorate_data::ReadCommand;
-use quorate_data::ReadTarget;
-use quorate_data::Slice;
-use quorate_data::partition;
+use quorate_data::{EncodedMutation, Limits, ReadCommand, ReadTarget, Slice, partition};
 use quorate_engine::Engine;
 use quorate_node::Node;
 use quorate_query::BoundValue;
-use quorate_request::Frontend;
-use quorate_request::Options;
-use quorate_types::ConsistencyLevel;
-use quorate_types::Epoch;
-use quorate_types::HostId;
-use quorate_types::NowInSeconds;
-use quorate_types::TableId;
-use quorate_types::Token;
-use quorate_types::TokenRange;
+use quorate_request::{Frontend, Options};
+use quorate_types::sync::lock;
+use quorate_types::{ConsistencyLevel, Epoch, HostId, NowInSeconds, TableId, Token, TokenRange};
 use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// Timeout for the cluster to form.

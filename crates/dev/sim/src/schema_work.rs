@@ -3,19 +3,15 @@
 
 use crate::cluster::Cluster;
 use crate::executor::Group;
-use crate::executor::lock;
-use crate::history::SchemaAction;
-use crate::history::SchemaRequest;
-use crate::history::WriteOutcome;
+use crate::history::{SchemaAction, SchemaRequest, WriteOutcome};
 use crate::network::NodeIndex;
 use crate::rng::Rng;
-use crate::workload::execute;
-use crate::workload::summary;
+use crate::workload::{execute, summary};
 use futures_util::future::join_all;
 use quorate_request::Options;
 use quorate_types::RequestError;
-use std::sync::Arc;
-use std::sync::Mutex;
+use quorate_types::sync::lock;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// The client's timeout for a schema change.

@@ -2,18 +2,14 @@
 
 use crate::cluster::Cluster;
 use crate::executor::Group;
-use crate::executor::lock;
 use crate::history::WriteOutcome;
 use crate::network::NodeIndex;
 use crate::rng::Rng;
-use crate::schema_work::PATIENCE;
-use crate::schema_work::replication;
-use crate::schema_work::statement;
-use futures_util::future::Either;
-use futures_util::future::select;
+use crate::schema_work::{PATIENCE, replication, statement};
+use futures_util::future::{Either, select};
 use quorate_node::LayoutChange;
-use std::sync::Arc;
-use std::sync::Mutex;
+use quorate_types::sync::lock;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// The mean time between changes.

@@ -2,25 +2,17 @@
 
 use crate::disk::Disk;
 use crate::engine::SimEngine;
-use crate::executor::Executor;
-use crate::executor::Group;
-use crate::executor::lock;
-use crate::network::Network;
-use crate::network::Sender;
+use crate::executor::{Executor, Group};
+use crate::network::{Network, Sender};
 use crate::rng::Rng;
 use bytes::Bytes;
-use quorate_internode::Answered;
-use quorate_internode::CallError;
-use quorate_internode::Destination;
-use quorate_internode::MessageHeader;
-use quorate_internode::PeerRequest;
+use quorate_internode::{Answered, CallError, Destination, MessageHeader, PeerRequest};
 use quorate_node::World;
 use quorate_types::Monotonic;
+use quorate_types::sync::lock;
 use std::future::Future;
-use std::sync::Arc;
-use std::sync::Mutex;
-use std::sync::atomic::AtomicI64;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// The true time at the start of a run, in microseconds since 1970.

@@ -1,19 +1,14 @@
 //! Runs simulated clusters under faults for many seeds, and tests the simulator itself.
 
 use clap::ValueEnum;
-use quorate_sim::Report;
 use quorate_sim::drills::Drill;
 use quorate_sim::planted::PlantedBug;
-use quorate_sim::run_drill;
-use quorate_sim::run_seed;
-use std::env;
+use quorate_sim::{Report, run_drill, run_seed};
+use quorate_types::sync::{IgnorePoison, lock};
 use std::ops::Range;
-use std::panic;
 use std::sync::Mutex;
-use std::sync::PoisonError;
-use std::sync::atomic::AtomicU64;
-use std::sync::atomic::Ordering;
-use std::thread;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::{env, panic, thread};
 
 /// The number of seeds in the fast tier.
 const SEEDS: u64 = 50;
@@ -44,7 +39,7 @@ fn run_seeds(seeds: Range<u64>, planted: Option<PlantedBug>, stop_at_first: bool
             let work = || {
                 loop {
                     let seed = next.fetch_add(1, Ordering::Relaxed);
-                    let found = || failures.lock().unwrap_or_else(PoisonError::into_inner);
+                    let found = || lock(&failures);
                     if seed >= seeds.end || (stop_at_first && !found().is_empty()) {
                         return;
                     }
@@ -63,9 +58,7 @@ fn run_seeds(seeds: Range<u64>, planted: Option<PlantedBug>, stop_at_first: bool
                 .expect("a thread can be started");
         }
     });
-    failures
-        .into_inner()
-        .unwrap_or_else(PoisonError::into_inner)
+    failures.into_inner().ignore_poison()
 }
 
 #[test]

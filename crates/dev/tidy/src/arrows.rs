@@ -81,13 +81,13 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "quorate-commitlog",
         ],
     ),
-    ("quorate-net", &[]),
+    ("quorate-net", &["quorate-types"]),
     ("quorate-proto", &["quorate-types"]),
     ("quorate-internode", &["core/*", "quorate-net"]),
     ("quorate-grpc", &["core/*", "quorate-proto", "quorate-net"]),
     ("quorate-native", &["core/*", "quorate-net"]),
     ("quorate-http", &["quorate-net"]),
-    ("quorate-wasm", &["quorate-query"]),
+    ("quorate-wasm", &["quorate-types", "quorate-query"]),
     // app: services and programs; the node uses the engine only through a trait
     ("quorate-node", &["core/*", "quorate-internode"]),
     (

@@ -29,12 +29,12 @@ mod delay;
 use crate::{CommitLog, LogError, LogPosition};
 use batches::Batches;
 use clock::Clock;
+use quorate_types::sync::{IgnorePoison, lock};
 use std::collections::VecDeque;
-use std::fmt;
-use std::io;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError, TryLockError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, TryLockError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
+use std::{fmt, io};
 
 /// The group commit delay is skipped once this many items are queued.
 const DELAY_ITEMS_MAX: usize = 64;
@@ -202,7 +202,7 @@ impl<I> Queue<I> {
 impl<S: Sink> Shared<S> {
     /// Locks the queue. Poisoning is ignored, because a panic cannot leave the queue inconsistent.
     fn lock(&self) -> MutexGuard<'_, Queue<S::Item>> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.queue)
     }
 
     /// Asks the log's thread to check for work.
@@ -411,20 +411,11 @@ impl<S: Sink> LogWriter<S> {
     pub fn join(&self) -> Result<(), LogError> {
         let mut queue = self.shared.lock();
         while !queue.stopped {
-            queue = self
-                .shared
-                .ended
-                .wait(queue)
-                .unwrap_or_else(PoisonError::into_inner);
+            queue = self.shared.ended.wait(queue).ignore_poison();
         }
         let failure = queue.failure.clone();
         drop(queue);
-        let thread = self
-            .shared
-            .thread
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .take();
+        let thread = lock(&self.shared.thread).take();
         // A panic of the thread is already recorded in `failure`.
         let _ = thread.map(JoinHandle::join);
         match failure {
@@ -479,7 +470,7 @@ fn spawn_with_clock<S: Sink>(
         .name(shared.config.thread_name.clone())
         .spawn(move || own.run());
     let thread = started.expect("a program that cannot start threads cannot start");
-    *shared.thread.lock().unwrap_or_else(PoisonError::into_inner) = Some(thread);
+    *lock(&shared.thread) = Some(thread);
     LogWriter { shared }
 }
 
@@ -489,7 +480,7 @@ impl<S: Sink> Shared<S> {
         loop {
             // From here on, an inline commit that leaves periodic work notifies this thread again.
             self.lock().wakes_at = None;
-            let slot = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
+            let slot = lock(&self.writer);
             // If the log is gone, a panic has stopped the writer.
             let Some(mut guard) = WriterGuard::new(self, slot) else {
                 return;
@@ -504,7 +495,7 @@ impl<S: Sink> Shared<S> {
                 break;
             }
         }
-        let slot = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
+        let slot = lock(&self.writer);
         let Some(mut guard) = WriterGuard::new(self, slot) else {
             return;
         };
@@ -541,12 +532,9 @@ impl<S: Sink> Shared<S> {
             queue = match left {
                 Some(left) => {
                     let woken = self.wake.wait_timeout(queue, left);
-                    woken.unwrap_or_else(PoisonError::into_inner).0
+                    woken.ignore_poison().0
                 }
-                None => self
-                    .wake
-                    .wait(queue)
-                    .unwrap_or_else(PoisonError::into_inner),
+                None => self.wake.wait(queue).ignore_poison(),
             };
             queue.idle = false;
         }

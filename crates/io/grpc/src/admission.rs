@@ -13,45 +13,24 @@
 //! * **K2** A request message counts against the connection's memory share as soon as its length is
 //!   known, and a response until its last byte is written to the connection.
 
-use crate::errors;
-use crate::login;
+use crate::{errors, login};
 use bytes::Bytes;
-use http::HeaderMap;
-use http::HeaderName;
-use http::HeaderValue;
-use http::Request;
-use http::Response;
-use http_body::Frame;
-use http_body::SizeHint;
+use http::{HeaderMap, HeaderName, HeaderValue, Request, Response};
+use http_body::{Frame, SizeHint};
 use http_body_util::BodyExt;
-use quorate_net::Peer;
-use quorate_net::Traffic;
-use quorate_net::WeakConnectionPermit;
+use quorate_net::{Peer, Traffic, WeakConnectionPermit};
 use quorate_proto::REQUEST_BYTES_MAX;
-use quorate_request::FREE_BYTES;
-use quorate_request::Frontend;
-use quorate_request::Held;
-use quorate_request::Login;
-use quorate_request::SLOW_AFTER;
-use quorate_request::SLOW_BYTES;
-use quorate_request::Share;
+use quorate_request::{FREE_BYTES, Frontend, Held, Login, SLOW_AFTER, SLOW_BYTES, Share};
 use quorate_types::RequestError;
+use quorate_types::sync::lock;
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::Arc;
-use std::sync::Mutex;
-use std::sync::MutexGuard;
-use std::sync::PoisonError;
-use std::sync::atomic::AtomicUsize;
-use std::sync::atomic::Ordering;
-use std::task::Context;
-use std::task::Poll;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::task::{Context, Poll};
 use std::time::Duration;
-use tokio::sync::OwnedSemaphorePermit;
-use tokio::sync::Semaphore;
-use tokio::time::Instant;
-use tokio::time::Sleep;
-use tokio::time::sleep;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::{Instant, Sleep, sleep};
 use tonic::Status;
 use tonic::body::Body;
 use tower_layer::Layer;
@@ -160,7 +139,7 @@ pub(crate) struct Reservations(Arc<Mutex<Vec<Unsent>>>);
 
 impl Reservations {
     fn messages(&self) -> MutexGuard<'_, Vec<Unsent>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 
     /// Adds the reservation of a message.

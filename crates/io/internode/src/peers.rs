@@ -17,44 +17,22 @@
 //! * **N3** A stream opened by DNS name does not stay connected to a node with a different name. A
 //!   pod's name can resolve to its former address for a while.
 
-use crate::codec;
-use crate::data;
 use crate::error::CallError;
-use crate::introduction;
-use crate::message::Answered;
-use crate::message::Destination;
-use crate::message::Introduction;
-use crate::message::MessageHeader;
-use crate::message::PeerRequest;
-use crate::proto;
+use crate::message::{Answered, Destination, Introduction, MessageHeader, PeerRequest};
 use crate::proto::internode_client::InternodeClient;
-use crate::secret;
-use crate::secret::Nonce;
-use crate::secret::Secret;
-use crate::secret::Side;
-use crate::secret::Transcript;
+use crate::secret::{Nonce, Secret, Side, Transcript};
+use crate::{codec, data, introduction, proto, secret};
 use prost::Message;
 use quorate_net::Identity;
-use quorate_types::Endpoint;
-use quorate_types::Epoch;
-use quorate_types::HostId;
-use quorate_types::WriteTimestamp;
-use std::collections::BTreeMap;
-use std::collections::HashMap;
+use quorate_types::sync::lock;
+use quorate_types::{Endpoint, Epoch, HostId, WriteTimestamp};
+use std::collections::{BTreeMap, HashMap};
 use std::error::Error;
 use std::io;
-use std::sync::Arc;
-use std::sync::Mutex;
-use std::sync::MutexGuard;
-use std::sync::PoisonError;
-use std::sync::Weak;
-use std::sync::atomic::AtomicU64;
-use std::sync::atomic::AtomicUsize;
-use std::sync::atomic::Ordering;
-use std::time::Duration;
-use std::time::Instant;
-use tokio::sync::mpsc;
-use tokio::sync::oneshot;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, Weak};
+use std::time::{Duration, Instant};
+use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Code;
 use tonic::metadata::MetadataMap;
@@ -189,11 +167,6 @@ struct Queued {
 
 type SentCalls = Arc<Mutex<HashMap<u64, oneshot::Sender<Result<Answered, CallError>>>>>;
 
-/// Locks `mutex`. Poisoning is ignored, because the data is consistent between any two statements.
-pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Peers {
     /// Creates the pool. Connections are opened on demand.
     pub fn new(config: PeersConfig) -> Self {
@@ -208,7 +181,7 @@ impl Peers {
     /// Subscribes to reports of peers that may be down. Replaces any earlier subscriber.
     pub fn suspicions(&self) -> mpsc::Receiver<Suspicion> {
         let (suspicions, receiver) = mpsc::channel(SUSPICIONS_MAX);
-        locked(&self.0.outages.watcher).replace(suspicions);
+        lock(&self.0.outages.watcher).replace(suspicions);
         receiver
     }
 
@@ -327,7 +300,7 @@ impl Peers {
     /// peer's address has changed.
     fn data_connection(&self, host: HostId, to: &Destination) -> data::PeerConnection {
         let key = (thread_number() % DATA_CONNECTIONS_MAX, host);
-        let mut connections = locked(&self.0.data);
+        let mut connections = lock(&self.0.data);
         if let Some(connection) = connections
             .get(&key)
             .filter(|connection| connection.is_open_to(to))
@@ -343,7 +316,7 @@ impl Peers {
 
     /// Returns the stream to a peer. Opens a new one if there is none or the last one broke.
     fn stream(&self, to: &Destination) -> PeerStream {
-        let mut connections = locked(&self.0.streams);
+        let mut connections = lock(&self.0.streams);
         if let Some(connection) = connections
             .get(to)
             .filter(|connection| !connection.queue.is_closed())
@@ -407,7 +380,7 @@ async fn run_stream(
         broken = receiving => Some(broken),
     };
     // Dropping the senders fails the outstanding calls.
-    locked(&sent_calls).clear();
+    lock(&sent_calls).clear();
     // Report last, as above.
     match broken {
         Some(Ok(())) => outages.suspect(&to.address, false),
@@ -585,7 +558,7 @@ impl Outages {
     /// periodically.
     pub(crate) fn note(&self, peer: &Endpoint, error: &ConnectError) {
         let is_rejected = error.cause == Cause::Rejected;
-        let mut logged = locked(&self.logged);
+        let mut logged = lock(&self.logged);
         let is_logged = logged.get(peer).is_some_and(|(at, rejected)| {
             *rejected == is_rejected && (!is_rejected || at.elapsed() < REJECTION_LOG_INTERVAL)
         });
@@ -604,12 +577,12 @@ impl Outages {
     /// Ends an outage after a connection was made. Keeps a rejection, because the peer may still
     /// reject the new connection.
     pub(crate) fn end(&self, peer: &Endpoint) {
-        locked(&self.logged).retain(|one, (_, is_rejected)| one != peer || *is_rejected);
+        lock(&self.logged).retain(|one, (_, is_rejected)| one != peer || *is_rejected);
     }
 
     pub(crate) fn suspect(&self, at: &Endpoint, is_refused: bool) {
         let at = at.clone();
-        if let Some(watcher) = &*locked(&self.watcher) {
+        if let Some(watcher) = &*lock(&self.watcher) {
             // If the channel is full, drop the report: the next failure repeats it.
             let _ = watcher.try_send(Suspicion { at, is_refused });
         }
@@ -641,7 +614,7 @@ async fn send_batches(
             request.timeout_micros =
                 u64::try_from((deadline - now).as_micros()).unwrap_or(u64::MAX);
             if let Some(reply) = reply {
-                locked(&sent_calls).insert(request.id, reply);
+                lock(&sent_calls).insert(request.id, reply);
             }
             bytes += payload_bytes(&request);
             batch.requests.push(request);
@@ -661,7 +634,7 @@ async fn send_batches(
 
 /// Removes the entries of calls that have timed out, once there are many entries.
 fn remove_abandoned(sent_calls: &SentCalls) {
-    let mut sent_calls = locked(sent_calls);
+    let mut sent_calls = lock(sent_calls);
     if sent_calls.len() > 4 * BATCH_COUNT_MAX {
         sent_calls.retain(|_, reply| !reply.is_closed());
     }
@@ -677,7 +650,7 @@ fn payload_bytes(request: &proto::Request) -> usize {
 
 fn deliver(sent_calls: &SentCalls, batch: proto::ReplyBatch) {
     for reply in batch.replies {
-        let Some(waiter) = locked(sent_calls).remove(&reply.id) else {
+        let Some(waiter) = lock(sent_calls).remove(&reply.id) else {
             continue;
         };
         let outcome = match codec::reply_from_proto(reply.body) {

@@ -1,18 +1,12 @@
 //! Per-connection client state: STARTUP options, login and current keyspace.
 
 use quorate_frame::Version;
-use quorate_request::ClientView;
-use quorate_request::Connected;
-use quorate_request::Login;
-use quorate_request::SslView;
+use quorate_request::{ClientView, Connected, Login, SslView};
+use quorate_types::sync::lock;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::Mutex;
-use std::sync::MutexGuard;
-use std::sync::OnceLock;
-use std::sync::PoisonError;
-use std::sync::atomic::AtomicU64;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, MutexGuard, OnceLock};
 
 /// Limits on the number and length of the STARTUP options that are kept for operators to inspect.
 const OPTIONS_MAX: usize = 32;
@@ -73,7 +67,7 @@ impl Session {
 
     fn in_use(&self) -> MutexGuard<'_, Option<String>> {
         // Nothing panics while the lock is held.
-        self.keyspace.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.keyspace)
     }
 
     pub(crate) fn login(&self) -> Option<Login> {

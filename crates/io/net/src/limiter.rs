@@ -22,31 +22,19 @@ use crate::Cores;
 use crate::cores::WorkerAssignment;
 use crate::socket::configure_inbound;
 use futures_util::task::AtomicWaker;
+use quorate_types::sync::lock;
 use socket2::SockRef;
-use std::collections::BTreeMap;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Display;
 use std::future::poll_fn;
-use std::net::IpAddr;
-use std::net::SocketAddr;
-use std::sync::Arc;
-use std::sync::Mutex;
-use std::sync::MutexGuard;
-use std::sync::OnceLock;
-use std::sync::PoisonError;
-use std::sync::Weak;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::AtomicU32;
-use std::sync::atomic::Ordering;
-use std::task::Context;
-use std::task::Poll;
-use std::time::Duration;
-use std::time::Instant;
-use tokio::net::TcpListener;
-use tokio::net::TcpStream;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
+use std::task::{Context, Poll};
+use std::time::{Duration, Instant};
+use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Handle;
-use tokio::sync::OwnedSemaphorePermit;
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Time limit for a pending connection to complete its handshake and login.
 pub const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -140,8 +128,7 @@ impl ConnectionLimiter {
     /// Locks the queue. Poisoning is ignored, because the queue is consistent between any two
     /// statements.
     fn pending(&self) -> MutexGuard<'_, VecDeque<Arc<ConnectionState>>> {
-        let pending = self.0.pending.lock();
-        pending.unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0.pending)
     }
 
     /// Sizes the listen backlog for the port's connection limit, up to 4,096. When the backlog is full,
@@ -272,10 +259,7 @@ impl ConnectionPermit {
         let inner = &*self.0;
         let limiter = &inner.limiter.0;
         let (address, reason) = (inner.state.address, reason.to_string());
-        let mut refusals = limiter
-            .refusals
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut refusals = lock(&limiter.refusals);
         refusals.retain(|_, logged_at| logged_at.elapsed() < REFUSAL_INTERVAL);
         if refusals.len() >= REFUSALS_MAX || refusals.contains_key(&(address, reason.clone())) {
             return;

@@ -14,46 +14,26 @@
 mod control;
 
 use crate::error;
-use crate::index::Derived;
-use crate::index::put_all;
-use crate::trim::RESUME_PERIOD;
-use crate::trim::resume_after_full_disk;
-pub(crate) use control::Control;
-pub(crate) use control::WriterContext;
-pub(crate) use control::mark_clean;
-pub(crate) use control::run_on_writer;
-pub(crate) use control::submit_control;
-use std::time::Duration;
-use std::time::Instant;
+use crate::index::{Derived, put_all};
+use crate::trim::{RESUME_PERIOD, resume_after_full_disk};
+pub(crate) use control::{Control, WriterContext, mark_clean, run_on_writer, submit_control};
+use quorate_types::sync::lock;
+use std::time::{Duration, Instant};
 
-use crate::rocks::POSITION_KEY;
-use crate::rocks::position_value;
-use crate::rocks::write_options;
-use crate::state::Health;
-use crate::state::State;
+use crate::rocks::{POSITION_KEY, position_value, write_options};
+use crate::state::{Health, State};
 use crate::sweep::SweepWatch;
 use crate::table::Table;
-use quorate_commitlog::Applied;
-use quorate_commitlog::CommitLog;
-use quorate_commitlog::LogError;
-use quorate_commitlog::LogPosition;
-use quorate_commitlog::Sink;
+use quorate_commitlog::{Applied, CommitLog, LogError, LogPosition, Sink};
 use quorate_data::EncodedMutation;
-use quorate_data::key::EntryKind;
-use quorate_data::key::partition_prefix;
+use quorate_data::key::{EntryKind, partition_prefix};
 use quorate_engine::EngineError;
 use quorate_types::TableId;
-use rocksdb::BoundColumnFamily;
-use rocksdb::ErrorKind;
-use rocksdb::WriteBatch;
-use rocksdb::WriteOptions;
+use rocksdb::{BoundColumnFamily, ErrorKind, WriteBatch, WriteOptions};
 use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::sync::Mutex;
-use std::sync::PoisonError;
 use std::sync::atomic::AtomicUsize;
-use std::sync::atomic::Ordering::AcqRel;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::Ordering::{AcqRel, Relaxed};
+use std::sync::{Arc, Mutex};
 use std::thread;
 
 /// Larger mutations take so long to sync that request threads leave them to the writer thread.
@@ -202,7 +182,7 @@ impl Ack {
         match self {
             Self::One(completion) => completion.complete(result),
             Self::Many(many) => {
-                let mut answer = many.answer.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut answer = lock(&many.answer);
                 if let Err(error) = result {
                     answer.error.get_or_insert(error);
                 }

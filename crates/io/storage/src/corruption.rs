@@ -6,15 +6,13 @@
 
 use crate::apply::WriterContext;
 use crate::state::State;
-use crate::table::Table;
-use crate::table::table_of_family;
-use crate::truncation::Truncation;
-use crate::truncation::empty;
+use crate::table::{Table, table_of_family};
+use crate::truncation::{Truncation, empty};
 use quorate_engine::EngineError;
+use quorate_types::sync::lock;
 use std::collections::BTreeMap;
 use std::fs;
 use std::sync::Mutex;
-use std::sync::PoisonError;
 
 /// RocksDB's error messages by the name of the corrupt file, until [`isolate`] assigns them to tables.
 #[derive(Debug, Default)]
@@ -26,13 +24,13 @@ impl CorruptFiles {
         let Some(name) = corrupt_file_name(message) else {
             return false;
         };
-        let mut reports = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut reports = lock(&self.0);
         reports.insert(name, message.to_owned());
         true
     }
 
     fn take(&self) -> BTreeMap<String, String> {
-        std::mem::take(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut lock(&self.0))
     }
 }
 

@@ -3,86 +3,42 @@
 //! This module starts and stops the engine's threads and delegates each operation: writes to `apply`, reads to `read`,
 //! tombstone GC to `sweep` and hints to `hints`. Rare, long operations each run on a thread of their own.
 
-use crate::Counts;
-use crate::EngineConfig;
-use crate::Space;
-use crate::apply::Ack;
-use crate::apply::ApplySink;
-use crate::apply::Completion;
-use crate::apply::Item;
-use crate::apply::ManyAck;
-use crate::apply::PreparedEntries;
-use crate::apply::Write;
-use crate::apply::WriterContext;
-use crate::apply::mark_clean;
-use crate::apply::run_on_writer;
-use crate::clear::clear;
-use crate::clear::compact_soon;
-use crate::clear::drop_files;
-use crate::corruption;
-use crate::error;
+use crate::apply::{
+    Ack, ApplySink, Completion, Item, ManyAck, PreparedEntries, Write, WriterContext, mark_clean,
+    run_on_writer,
+};
+use crate::clear::{clear, compact_soon, drop_files};
 use crate::hints::Hints;
-use crate::index;
 use crate::index::spawn_indexer;
-use crate::open::OpenReport;
-use crate::open::Opened;
-use crate::open::open_files;
-use crate::read::Readers;
-use crate::read::read;
-use crate::read::spawn_readers;
+use crate::open::{OpenReport, Opened, open_files};
+use crate::read::{Readers, read, spawn_readers};
 use crate::rocks::changeable_options;
 use crate::signal::Signal;
-use crate::space::check_space_for_schema_change;
-use crate::space::spawn_watcher;
+use crate::space::{check_space_for_schema_change, spawn_watcher};
 use crate::state::State;
-use crate::stats::Figures;
-use crate::stats::SAMPLE_PERIOD;
-use crate::stats::engine_stats;
-use crate::stats::estimate_partitions;
-use crate::stats::table_stats;
-use crate::sweep;
+use crate::stats::{Figures, SAMPLE_PERIOD, engine_stats, estimate_partitions, table_stats};
 use crate::table::Table;
-use crate::trim::spawn_trimmer;
-use crate::trim::trim;
+use crate::trim::{spawn_trimmer, trim};
+use crate::{Counts, EngineConfig, Space, corruption, error, index, sweep};
 use quorate_cluster::TableSchema;
-use quorate_commitlog::LogWriter;
-use quorate_commitlog::WriterConfig;
-use quorate_commitlog::spawn_writer;
-use quorate_data::DataReply;
-use quorate_data::EncodedMutation;
-use quorate_data::ReadCommand;
+use quorate_commitlog::{LogWriter, WriterConfig, spawn_writer};
 use quorate_data::partition::PartitionEstimate;
-use quorate_engine::DiskAdmission;
-use quorate_engine::Engine;
-use quorate_engine::EngineError;
-use quorate_engine::Hint;
-use quorate_engine::HintPosition;
-use quorate_engine::HintSummary;
-use quorate_engine::IndexState;
-use quorate_engine::PurgePolicy;
-use quorate_engine::SweepReport;
-use quorate_engine::TableStats;
-use quorate_engine::WriteMark;
-use quorate_types::Epoch;
-use quorate_types::HostId;
-use quorate_types::NowInSeconds;
-use quorate_types::TableId;
-use quorate_types::TokenRange;
+use quorate_data::{DataReply, EncodedMutation, ReadCommand};
+use quorate_engine::{
+    DiskAdmission, Engine, EngineError, Hint, HintPosition, HintSummary, IndexState, PurgePolicy,
+    SweepReport, TableStats, WriteMark,
+};
+use quorate_types::sync::{IgnorePoison, lock};
+use quorate_types::{Epoch, HostId, NowInSeconds, TableId, TokenRange};
 use rocksdb::checkpoint::Checkpoint;
 use std::cell::Cell;
 use std::collections::BTreeSet;
-use std::fmt;
-use std::fs;
 use std::path::PathBuf;
-use std::sync::Arc;
-use std::sync::Mutex;
-use std::sync::PoisonError;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::mpsc;
-use std::thread;
+use std::sync::{Arc, Mutex, mpsc};
 use std::thread::JoinHandle;
-use std::time::Duration;
-use std::time::Instant;
+use std::time::{Duration, Instant};
+use std::{fmt, fs, thread};
 use tokio::sync::oneshot;
 
 /// The rows and hints of one node. A clone is a handle to the same engine. Dropping the last handle stops the threads
@@ -159,11 +115,7 @@ impl DiskEngine {
         threads.push(spawn_watcher(Arc::clone(&state), watching).map_err(failed)?);
         threads.push(spawn_indexer(Arc::clone(&state), writer.clone()).map_err(failed)?);
         threads.push(spawn_trimmer(state, writer, Arc::clone(&trim_signal)).map_err(failed)?);
-        *engine
-            .inner
-            .threads
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner) = threads;
+        *lock(&engine.inner.threads) = threads;
         trim_signal.request();
         Ok((engine, report))
     }
@@ -625,10 +577,7 @@ impl Inner {
         let state = &self.state;
         state.health.check_running()?;
         check_space_for_schema_change(&state.config)?;
-        let _guard = self
-            .schema_lock
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let _guard = lock(&self.schema_lock);
         let kept: BTreeSet<TableId> = tables.iter().map(|schema| schema.id).collect();
         for table in state.all_tables() {
             if !kept.contains(&table.id) {
@@ -665,22 +614,14 @@ impl Inner {
 
     fn drop_table(&self, table: Arc<Table>) -> Result<(), EngineError> {
         let state = &self.state;
-        state
-            .tables
-            .write()
-            .unwrap_or_else(PoisonError::into_inner)
-            .remove(&table.id);
+        state.tables.write().ignore_poison().remove(&table.id);
         let dropping = Arc::clone(&table);
         let dropped = run_on_writer(state, &self.writer, move |context| {
             drop_family(context, &dropping)
         });
         if dropped.is_err() && table.handle(&state.db).is_some() {
             // Restore the table so that the drop can be retried.
-            state
-                .tables
-                .write()
-                .unwrap_or_else(PoisonError::into_inner)
-                .insert(table.id, table);
+            state.tables.write().ignore_poison().insert(table.id, table);
         }
         dropped
     }
@@ -724,8 +665,7 @@ impl Inner {
             tracing::error!(%error, "the commit log was not closed cleanly");
         }
         self.hints.close();
-        let threads =
-            std::mem::take(&mut *self.threads.lock().unwrap_or_else(PoisonError::into_inner));
+        let threads = std::mem::take(&mut *lock(&self.threads));
         for thread in threads {
             if thread.join().is_err() {
                 tracing::error!("a storage engine thread panicked");

@@ -16,22 +16,15 @@
 mod files;
 mod worker;
 
-use crate::EngineConfig;
-use crate::error;
-use bytes::Bytes;
-use bytes::BytesMut;
-use quorate_engine::EngineError;
-use quorate_engine::Hint;
-use quorate_engine::HintPosition;
-use quorate_engine::HintSummary;
+use crate::{EngineConfig, error};
+use bytes::{Bytes, BytesMut};
+use quorate_engine::{EngineError, Hint, HintPosition, HintSummary};
 use quorate_types::HostId;
+use quorate_types::sync::lock;
 use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::sync::Mutex;
-use std::sync::PoisonError;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::mpsc;
+use std::sync::{Arc, Mutex, mpsc};
 use std::thread;
 use std::thread::JoinHandle;
 use tokio::sync::oneshot;
@@ -173,26 +166,14 @@ impl Hints {
     }
 
     pub(crate) fn summary(&self) -> Vec<HintSummary> {
-        let summaries = self
-            .summaries
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let summaries = lock(&self.summaries);
         summaries.values().cloned().collect()
     }
 
     /// Lets the thread finish what is queued, and waits for it.
     pub(crate) fn close(&self) {
-        drop(
-            self.jobs
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .take(),
-        );
-        let thread = self
-            .thread
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .take();
+        drop(lock(&self.jobs).take());
+        let thread = lock(&self.thread).take();
         if thread.is_some_and(|thread| thread.join().is_err()) {
             tracing::error!("the hint thread panicked");
         }
@@ -218,7 +199,7 @@ impl Hints {
     fn submit(&self, bytes: usize, job: HintJob) -> Result<(), EngineError> {
         const FULL: EngineError =
             EngineError::Overloaded("too many hints are waiting to be written to disk");
-        let jobs = self.jobs.lock().unwrap_or_else(PoisonError::into_inner);
+        let jobs = lock(&self.jobs);
         let jobs = jobs.as_ref().ok_or(EngineError::Closed)?;
         let queued = self.queued_bytes.fetch_add(bytes, Relaxed);
         let sent = if queued > 0 && queued.saturating_add(bytes) > self.queue_bytes_max {

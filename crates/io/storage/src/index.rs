@@ -20,36 +20,23 @@ pub(crate) use cleanup::CleanupQueue;
 
 use crate::apply::WriterContext;
 use crate::error;
-use crate::pairs::ReadStop;
-use crate::pairs::StoredPairs;
-use crate::pairs::Tier;
+use crate::pairs::{ReadStop, StoredPairs, Tier};
 use crate::rocks::write_options;
 use crate::state::State;
 use crate::table::Table;
 use bytes::Bytes;
 use quorate_cluster::TableSchema;
 use quorate_data::Mutation;
-use quorate_data::index::Entries;
-use quorate_data::index::Generation;
-use quorate_data::index::INDEXES_START;
-use quorate_data::index::Index;
-use quorate_data::index::IndexedRow;
-use quorate_data::partition::Built;
-use quorate_data::partition::PairCursor;
-use quorate_data::partition::Pairs;
+use quorate_data::index::{Entries, Generation, INDEXES_START, Index, IndexedRow};
+use quorate_data::partition::{Built, PairCursor, Pairs};
 use quorate_data::vector::Centroids;
-use quorate_engine::EngineError;
-use quorate_engine::IndexState;
-use quorate_types::Epoch;
-use quorate_types::NowInSeconds;
-use rocksdb::BoundColumnFamily;
-use rocksdb::WriteBatch;
-use std::sync::Arc;
-use std::sync::Mutex;
-use std::sync::MutexGuard;
-use std::sync::PoisonError;
+use quorate_engine::{EngineError, IndexState};
+use quorate_types::sync::lock;
+use quorate_types::{Epoch, NowInSeconds};
+use rocksdb::{BoundColumnFamily, WriteBatch};
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex, MutexGuard};
 
 /// The smallest possible row key.
 const ROWS_START: [u8; 8] = 1_u64.to_be_bytes();
@@ -133,7 +120,7 @@ impl LocalGeneration {
     }
 
     fn record(&self) -> MutexGuard<'_, GenerationRecord> {
-        self.record.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.record)
     }
 
     fn written(&self) -> u64 {

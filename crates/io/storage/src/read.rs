@@ -4,33 +4,23 @@
 //! of read threads, which may block on the disk. Bulk reads for streaming and repair have a separate thread, so that
 //! clients never queue behind them. `quorate_data::partition` computes the reply.
 
-use crate::pairs::ReadStop;
-use crate::pairs::StoredPairs;
-use crate::pairs::Tier;
+use crate::pairs::{ReadStop, StoredPairs, Tier};
 use crate::state::State;
 use crate::stats::SAMPLE_PERIOD;
 use crate::table::Table;
 use bytes::Bytes;
-use quorate_data::DataReply;
-use quorate_data::ReadCommand;
-use quorate_data::ReadTarget;
-use quorate_data::partition;
 use quorate_data::partition::ReadError;
+use quorate_data::{DataReply, ReadCommand, ReadTarget, partition};
 use quorate_engine::EngineError;
 use quorate_types::TableId;
+use quorate_types::sync::{IgnorePoison, lock};
 use std::collections::VecDeque;
-use std::io;
-use std::panic::AssertUnwindSafe;
-use std::panic::catch_unwind;
-use std::sync::Arc;
-use std::sync::Condvar;
-use std::sync::Mutex;
-use std::sync::MutexGuard;
-use std::sync::PoisonError;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::Ordering::Relaxed;
-use std::thread;
+use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::thread::JoinHandle;
 use std::time::Instant;
+use std::{io, thread};
 use tokio::sync::oneshot;
 
 /// Reads of a partition that ask for more rows than this go to the read threads at once.
@@ -294,12 +284,12 @@ impl Readers {
             if let Some(job) = queue.of(is_bulk).pop_front() {
                 return Some(job);
             }
-            queue = changed.wait(queue).unwrap_or_else(PoisonError::into_inner);
+            queue = changed.wait(queue).ignore_poison();
         }
     }
 
     fn lock(&self) -> MutexGuard<'_, ReadQueue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.queue)
     }
 }
 

@@ -1,9 +1,7 @@
 //! A signal for waking and stopping periodic background threads.
 
-use std::sync::Condvar;
-use std::sync::Mutex;
-use std::sync::MutexGuard;
-use std::sync::PoisonError;
+use quorate_types::sync::{IgnorePoison, lock};
+use std::sync::{Condvar, Mutex, MutexGuard};
 use std::time::Duration;
 
 /// Wakes and stops a thread.
@@ -32,7 +30,7 @@ impl Signal {
     }
 
     fn lock(&self) -> MutexGuard<'_, Flags> {
-        self.flags.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.flags)
     }
 
     /// Waits for a request or until `period` has passed. Returns `false` if the thread must stop.
@@ -42,7 +40,7 @@ impl Signal {
         let mut flags = self
             .changed
             .wait_timeout_while(flags, period, idle)
-            .unwrap_or_else(PoisonError::into_inner)
+            .ignore_poison()
             .0;
         flags.work = false;
         !flags.stop

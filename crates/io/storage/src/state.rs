@@ -2,33 +2,22 @@
 //!
 //! `State` looks up, creates and flushes tables. `Health` determines whether writes are accepted.
 
-use crate::Counts;
-use crate::EngineConfig;
 use crate::corruption::CorruptFiles;
-use crate::error;
-use crate::rocks;
 use crate::rocks::Shared;
 use crate::signal::Signal;
 use crate::table::Table;
 use crate::truncation::Truncations;
+use crate::{Counts, EngineConfig, error, rocks};
 use quorate_commitlog::LogPosition;
-use quorate_engine::DiskAdmission;
-use quorate_engine::EngineError;
+use quorate_engine::{DiskAdmission, EngineError};
 use quorate_types::TableId;
-use rocksdb::DB;
-use rocksdb::FlushOptions;
+use quorate_types::sync::{IgnorePoison, lock};
+use rocksdb::{DB, FlushOptions};
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::Arc;
-use std::sync::Mutex;
-use std::sync::MutexGuard;
-use std::sync::PoisonError;
-use std::sync::RwLock;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::AtomicU8;
-use std::sync::atomic::AtomicU32;
-use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64};
+use std::sync::{Arc, Mutex, MutexGuard, RwLock};
 use std::time::Instant;
 use tokio::sync::SetOnce;
 
@@ -97,17 +86,13 @@ impl State {
 
     /// Returns a stored table, even if it is not in the schema.
     pub(crate) fn stored_table(&self, id: TableId) -> Option<Arc<Table>> {
-        self.tables
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .get(&id)
-            .cloned()
+        self.tables.read().ignore_poison().get(&id).cloned()
     }
 
     pub(crate) fn all_tables(&self) -> Vec<Arc<Table>> {
         self.tables
             .read()
-            .unwrap_or_else(PoisonError::into_inner)
+            .ignore_poison()
             .values()
             .cloned()
             .collect()
@@ -117,7 +102,7 @@ impl State {
         let table = Arc::new(table);
         self.tables
             .write()
-            .unwrap_or_else(PoisonError::into_inner)
+            .ignore_poison()
             .insert(table.id, Arc::clone(&table));
         table
     }
@@ -189,18 +174,16 @@ impl fmt::Debug for State {
 impl LogState {
     /// Locks the start time of the sync that is in progress, if any.
     pub(crate) fn sync_began(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.sync_began
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        lock(&self.sync_began)
     }
 
     pub(crate) fn set_end(&self, end: LogPosition) {
-        *self.end.lock().unwrap_or_else(PoisonError::into_inner) = Some(end);
+        *lock(&self.end) = Some(end);
     }
 
     /// Returns the position before which all records have been applied.
     pub(crate) fn applied_to(&self) -> LogPosition {
-        let end = *self.end.lock().unwrap_or_else(PoisonError::into_inner);
+        let end = *lock(&self.end);
         end.unwrap_or(LogPosition::START)
     }
 }

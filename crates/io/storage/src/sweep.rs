@@ -32,14 +32,11 @@ use crate::table::Table;
 use quorate_cluster::TableSchema;
 use quorate_commitlog::LogWriter;
 use quorate_data::key::token_bounds;
-use quorate_engine::DiskAdmission;
-use quorate_engine::EngineError;
-use quorate_engine::PurgePolicy;
-use quorate_engine::SweepReport;
+use quorate_engine::{DiskAdmission, EngineError, PurgePolicy, SweepReport};
 use quorate_types::TokenRange;
+use quorate_types::sync::lock;
 use rocksdb::CompactOptions;
 use std::sync::Arc;
-use std::sync::PoisonError;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// Returns the second before which this table's tombstones may be purged.
@@ -78,10 +75,7 @@ fn sweep_entries(
     range: TokenRange,
 ) -> Result<SweepReport, EngineError> {
     let schema = table.schema().ok_or(EngineError::UnknownTable(table.id))?;
-    let _guard = state
-        .sweep_lock
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner);
+    let _guard = lock(&state.sweep_lock);
     let purge_before_secs = purge_before(policy, &schema);
     let report = scan::scan(
         state,

@@ -2,26 +2,16 @@
 //!
 //! A truncation replaces the column family, so access to its handle is synchronized here.
 
-use crate::index::CleanupQueue;
-use crate::index::Indexes;
+use crate::index::{CleanupQueue, Indexes};
 use crate::write_tracker::WriteTracker;
 use quorate_cluster::TableSchema;
 use quorate_data::reconcile::Versions;
-use quorate_types::Epoch;
-use quorate_types::TableId;
-use rocksdb::BoundColumnFamily;
-use rocksdb::DB;
-use std::sync::Arc;
-use std::sync::Mutex;
-use std::sync::MutexGuard;
-use std::sync::PoisonError;
-use std::sync::RwLock;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::AtomicU64;
-use std::sync::atomic::Ordering::AcqRel;
-use std::sync::atomic::Ordering::Acquire;
-use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::Ordering::Release;
+use quorate_types::sync::{IgnorePoison, lock};
+use quorate_types::{Epoch, TableId};
+use rocksdb::{BoundColumnFamily, DB};
+use std::sync::atomic::Ordering::{AcqRel, Acquire, Relaxed, Release};
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::{Arc, Mutex, MutexGuard, RwLock};
 use uuid::Uuid;
 
 /// The [`Table::dirty_segment`] of a table without unflushed writes.
@@ -105,7 +95,7 @@ impl Table {
     /// Returns the table's indexes, or `None` if it has none.
     #[inline]
     pub(crate) fn indexes(&self) -> Option<Arc<Indexes>> {
-        let indexes = || self.indexes.read().unwrap_or_else(PoisonError::into_inner);
+        let indexes = || self.indexes.read().ignore_poison();
         self.is_indexed
             .load(Acquire)
             .then(|| Arc::clone(&indexes()))
@@ -113,19 +103,19 @@ impl Table {
 
     /// Returns whether `known` is still the table's current set of indexes.
     pub(crate) fn has_indexes(&self, known: &Arc<Indexes>) -> bool {
-        let indexes = self.indexes.read().unwrap_or_else(PoisonError::into_inner);
+        let indexes = self.indexes.read().ignore_poison();
         Arc::ptr_eq(&indexes, known)
     }
 
     pub(crate) fn set_indexes(&self, indexes: Arc<Indexes>) {
-        let mut known = self.indexes.write().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.indexes.write().ignore_poison();
         self.is_indexed.store(!indexes.is_empty(), Release);
         *known = indexes;
     }
 
     /// The column family; `None` once it was dropped.
     pub(crate) fn handle<'db>(&self, db: &'db DB) -> Option<Arc<BoundColumnFamily<'db>>> {
-        let _gate = self.gate.read().unwrap_or_else(PoisonError::into_inner);
+        let _gate = self.gate.read().ignore_poison();
         db.cf_handle(&self.family)
     }
 
@@ -134,7 +124,7 @@ impl Table {
         &self,
         replace: impl FnOnce() -> Result<(), E>,
     ) -> Result<(), E> {
-        let _gate = self.gate.write().unwrap_or_else(PoisonError::into_inner);
+        let _gate = self.gate.write().ignore_poison();
         let replaced = replace();
         if replaced.is_ok() {
             *self.versions() = AllVersions::NONE;
@@ -147,9 +137,7 @@ impl Table {
     }
 
     pub(crate) fn corrupt_file(&self) -> MutexGuard<'_, Option<String>> {
-        self.corrupt_file
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        lock(&self.corrupt_file)
     }
 
     /// Turns off the optimizations that depend on the stored summary of the table's contents.
@@ -162,7 +150,7 @@ impl Table {
     }
 
     pub(crate) fn versions(&self) -> MutexGuard<'_, AllVersions> {
-        self.versions.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.versions)
     }
 
     /// Records that the table receives an entry other than a row: a partition or range tombstone, or a static row. Must
@@ -190,21 +178,15 @@ impl Table {
     }
 
     pub(crate) fn schema(&self) -> Option<Arc<TableSchema>> {
-        self.schema
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.schema.read().ignore_poison().clone()
     }
 
     pub(crate) fn set_schema(&self, schema: &Arc<TableSchema>) {
-        *self.schema.write().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(schema));
+        *self.schema.write().ignore_poison() = Some(Arc::clone(schema));
     }
 
     pub(crate) fn is_known(&self) -> bool {
-        self.schema
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .is_some()
+        self.schema.read().ignore_poison().is_some()
     }
 
     pub(crate) fn is_dropped(&self) -> bool {

@@ -6,22 +6,18 @@
 //!
 //! The legacy format has the same layout, with a time in place of the epoch: see [`Truncation::legacy_millis`].
 
-use crate::apply::DirtyTables;
-use crate::apply::mark_clean;
-use crate::blob::read_checked;
-use crate::blob::write_checked;
+use crate::apply::{DirtyTables, mark_clean};
+use crate::blob::{read_checked, write_checked};
 use crate::error;
 use crate::state::State;
 use crate::table::Table;
 use quorate_commitlog::LogPosition;
 use quorate_engine::EngineError;
-use quorate_types::Epoch;
-use quorate_types::TableId;
+use quorate_types::sync::lock;
+use quorate_types::{Epoch, TableId};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::Mutex;
-use std::sync::MutexGuard;
-use std::sync::PoisonError;
+use std::sync::{Mutex, MutexGuard};
 use uuid::Uuid;
 
 const ENTRY_BYTES: usize = 36;
@@ -144,7 +140,7 @@ impl Truncations {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<TableId, Truncation>> {
-        self.by_table.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.by_table)
     }
 }
 

@@ -15,24 +15,14 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use quorate_query::Instance;
-use quorate_query::Sandbox;
+use quorate_query::{Instance, Sandbox};
+use quorate_types::sync::lock;
 use std::collections::VecDeque;
-use std::sync::Arc;
-use std::sync::Mutex;
-use std::sync::MutexGuard;
-use std::sync::PoisonError;
-use wasmi::CompilationMode;
-use wasmi::Config;
-use wasmi::EnforcedLimits;
-use wasmi::Engine;
-use wasmi::Memory;
-use wasmi::Module;
-use wasmi::Store;
-use wasmi::StoreLimits;
-use wasmi::StoreLimitsBuilder;
-use wasmi::TrapCode;
-use wasmi::TypedFunc;
+use std::sync::{Arc, Mutex, MutexGuard};
+use wasmi::{
+    CompilationMode, Config, EnforcedLimits, Engine, Memory, Module, Store, StoreLimits,
+    StoreLimitsBuilder, TrapCode, TypedFunc,
+};
 
 const MODULE_BYTES_MAX: usize = 256 << 10;
 const MEMORY_BYTES_MAX: usize = 16 << 20;
@@ -104,7 +94,7 @@ impl Sandbox for Interpreter {
 impl Interpreter {
     /// Locks the cache. Nothing panics while the lock is held.
     fn cache(&self) -> MutexGuard<'_, VecDeque<(Arc<str>, Compiled)>> {
-        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.cache)
     }
 
     fn compiled(&self, text: &Arc<str>) -> Result<Compiled, String> {

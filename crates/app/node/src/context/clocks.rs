@@ -3,17 +3,13 @@
 //! The timestamps of this node must not fall behind those of its peers.
 
 use super::NodeContext;
-use super::lock;
 use crate::World;
 use quorate_coordinator::cluster_time_if_ahead;
 use quorate_internode::MessageHeader;
-use quorate_types::HostId;
-use quorate_types::Monotonic;
-use quorate_types::NowInSeconds;
-use quorate_types::WriteTimestamp;
+use quorate_types::sync::lock;
+use quorate_types::{HostId, Monotonic, NowInSeconds, WriteTimestamp};
 use std::collections::BTreeMap;
-use std::sync::Mutex;
-use std::sync::MutexGuard;
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 use uuid::Uuid;
 

@@ -1,17 +1,13 @@
 //! Publishes the problems of this node's disk, data and clock, and tracks those of its peers.
 
 use super::NodeContext;
-use super::lock;
 use crate::World;
 use arc_swap::ArcSwap;
-use quorate_engine::DiskAdmission;
-use quorate_engine::Engine;
-use quorate_gossip::ApplicationState;
-use quorate_gossip::EndpointState;
-use quorate_types::HostId;
-use quorate_types::Monotonic;
-use std::sync::Arc;
-use std::sync::Mutex;
+use quorate_engine::{DiskAdmission, Engine};
+use quorate_gossip::{ApplicationState, EndpointState};
+use quorate_types::sync::lock;
+use quorate_types::{HostId, Monotonic};
+use std::sync::{Arc, Mutex};
 
 /// A health problem that restricts the work of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

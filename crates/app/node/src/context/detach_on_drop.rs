@@ -2,15 +2,12 @@
 
 use crate::World;
 use futures_util::future::BoxFuture;
+use quorate_types::sync::lock;
 use std::fmt;
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::Arc;
-use std::sync::Mutex;
-use std::sync::MutexGuard;
-use std::sync::PoisonError;
-use std::task::Context;
-use std::task::Poll;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::task::{Context, Poll};
 use tokio::sync::oneshot;
 
 /// Runs work in the caller's task, which usually saves a task switch. The work moves to its own task if the
@@ -60,7 +57,7 @@ impl<W: World, T: Send + 'static> DetachOnDrop<W, T> {
 
 impl<W> Work<W> {
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 }
 

@@ -10,26 +10,19 @@
 //!   [`Lineage`] against the progress that this peer remembers.
 
 use super::NodeContext;
-use super::lock;
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
 use arc_swap::ArcSwapOption;
 use bytes::Bytes;
-use quorate_data::ReadCommand;
-use quorate_data::ReadTarget;
+use quorate_data::{ReadCommand, ReadTarget};
 use quorate_engine::Engine;
-use quorate_gossip::Generation;
-use quorate_gossip::Lineage;
-use quorate_gossip::Progress;
+use quorate_gossip::{Generation, Lineage, Progress};
 use quorate_internode::PeerRequest;
 use quorate_paxos::Request;
-use quorate_types::Ballot;
-use quorate_types::Epoch;
-use quorate_types::FailureReason;
-use quorate_types::HostId;
+use quorate_types::sync::lock;
+use quorate_types::{Ballot, Epoch, FailureReason, HostId};
 use std::sync::Mutex;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::Notify;
 
 /// The blob with the encoded [`Lineage`].

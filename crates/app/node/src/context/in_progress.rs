@@ -7,16 +7,10 @@
 use super::NodeContext;
 use crate::World;
 use quorate_internode::thread_number;
-use quorate_types::HostId;
-use quorate_types::Monotonic;
-use quorate_types::RequestError;
-use std::sync::Arc;
-use std::sync::Mutex;
-use std::sync::MutexGuard;
-use std::sync::PoisonError;
-use std::sync::Weak;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::Ordering;
+use quorate_types::sync::lock;
+use quorate_types::{HostId, Monotonic, RequestError};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 /// The interval at which a non-empty table is scanned. A deadline may be enforced this much too late.
@@ -73,16 +67,11 @@ fn live_requests(table: &Table) -> Vec<Arc<dyn InProgress>> {
     table.iter().filter_map(Weak::upgrade).collect()
 }
 
-/// Locks a table. A panic while it is locked cannot leave it inconsistent.
-fn locked(table: &Mutex<Table>) -> MutexGuard<'_, Table> {
-    table.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl<W: World> NodeContext<W> {
     /// Registers a request so that its deadline is enforced.
     pub(crate) fn add_in_progress(&self, request: Weak<dyn InProgress>) {
         let number = thread_number() % TABLES;
-        let mut table = locked(self.inner().requests.table(number));
+        let mut table = lock(self.inner().requests.table(number));
         table.push(request);
         let is_first = table.len() == 1;
         drop(table);
@@ -98,7 +87,7 @@ impl<W: World> NodeContext<W> {
         loop {
             self.world().sleep(SWEEP_INTERVAL).await;
             let left = {
-                let mut table = locked(table);
+                let mut table = lock(table);
                 table.retain(|request| request.strong_count() > 0);
                 if table.is_empty() {
                     return;
@@ -119,7 +108,7 @@ impl<W: World> NodeContext<W> {
         loop {
             let mut is_needed = false;
             for table in &requests.tables {
-                let left = live_requests(&locked(table));
+                let left = live_requests(&lock(table));
                 for request in left {
                     is_needed |= request.check_deadline(self.now(), true);
                 }
@@ -145,7 +134,7 @@ mod tests {
     fn noted(node: &Node<impl World>) -> (usize, usize) {
         let tables = node.context().inner().requests.tables.iter();
         tables.fold((0, 0), |(all, left), table| {
-            let table = locked(table);
+            let table = lock(table);
             let open = table.iter().filter(|request| request.strong_count() > 0);
             (all + table.len(), left + open.count())
         })

@@ -3,8 +3,8 @@
 //! Gossip needs seconds to detect a crash, but a refused connection shows it at once. An unreachable peer is therefore
 //! treated as down for a short time, and then tried again.
 
-use quorate_types::HostId;
-use quorate_types::Monotonic;
+use quorate_types::sync::IgnorePoison;
+use quorate_types::{HostId, Monotonic};
 use std::collections::BTreeMap;
 use std::sync::RwLock;
 use std::time::Duration;
@@ -82,15 +82,11 @@ impl Liveness {
 
     // Locks the map. A panic cannot leave it inconsistent, so poisoning is ignored.
     fn read(&self) -> std::sync::RwLockReadGuard<'_, BTreeMap<HostId, PeerLiveness>> {
-        self.peers
-            .read()
-            .unwrap_or_else(std::sync::PoisonError::into_inner)
+        self.peers.read().ignore_poison()
     }
 
     fn write(&self) -> std::sync::RwLockWriteGuard<'_, BTreeMap<HostId, PeerLiveness>> {
-        self.peers
-            .write()
-            .unwrap_or_else(std::sync::PoisonError::into_inner)
+        self.peers.write().ignore_poison()
     }
 }
 

@@ -8,62 +8,35 @@ mod nearest;
 
 use crate::World;
 use crate::context::NodeContext;
-use crate::context::in_progress::InProgress;
-use crate::context::in_progress::Unanswered;
+use crate::context::in_progress::{InProgress, Unanswered};
 use crate::context::peer_calls::PeerFailure;
 use crate::membership::metadata_log::MetadataService;
 use crate::replica::LocalReplica;
 use bytes::Bytes;
-use futures_util::FutureExt;
-use futures_util::StreamExt;
-use futures_util::future::BoxFuture;
-use futures_util::future::OptionFuture;
-use futures_util::future::try_join_all;
+use futures_util::future::{BoxFuture, OptionFuture, try_join_all};
 use futures_util::stream::FuturesOrdered;
-use quorate_cluster::Keyspace;
-use quorate_cluster::Metadata;
-use quorate_cluster::ReadRepair;
-use quorate_cluster::ReplicaSet;
-use quorate_cluster::SpeculativeRetryPolicy;
-use quorate_cluster::TableSchema;
-use quorate_coordinator::Answer;
-use quorate_coordinator::Receipt;
-use quorate_coordinator::RingRead;
-use quorate_coordinator::Step;
-use quorate_coordinator::read::Effect;
-use quorate_coordinator::read::Input;
-use quorate_coordinator::read::Read;
-use quorate_coordinator::read::ReadPlan;
-use quorate_data::DataReply;
-use quorate_data::Mutation;
-use quorate_data::ReadCommand;
-use quorate_data::ReadTarget;
+use futures_util::{FutureExt, StreamExt};
+use quorate_cluster::{
+    Keyspace, Metadata, ReadRepair, ReplicaSet, SpeculativeRetryPolicy, TableSchema,
+};
+use quorate_coordinator::read::{Effect, Input, Read, ReadPlan};
+use quorate_coordinator::{Answer, Receipt, RingRead, Step};
 use quorate_data::read::ReplicaFilter;
+use quorate_data::{DataReply, Mutation, ReadCommand, ReadTarget};
 use quorate_engine::Engine;
-use quorate_internode::PeerReply;
-use quorate_internode::PeerRequest;
-use quorate_internode::Wanted;
+use quorate_internode::{PeerReply, PeerRequest, Wanted};
 use quorate_query::Filters;
 use quorate_request::Share;
-use quorate_types::ConsistencyLevel;
-use quorate_types::Deadline;
-use quorate_types::FailureReason;
-use quorate_types::HostId;
-use quorate_types::Monotonic;
-use quorate_types::RequestError;
-use quorate_types::Token;
-use quorate_types::TokenRange;
+use quorate_types::sync::lock;
+use quorate_types::{
+    ConsistencyLevel, Deadline, FailureReason, HostId, Monotonic, RequestError, Token, TokenRange,
+};
 use smallvec::SmallVec;
 use std::future::poll_fn;
 use std::ops::Deref;
 use std::pin::pin;
-use std::sync::Arc;
-use std::sync::Mutex;
-use std::sync::MutexGuard;
-use std::sync::PoisonError;
-use std::sync::Weak;
-use std::task::Poll;
-use std::task::Waker;
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::task::{Poll, Waker};
 use std::time::Duration;
 
 /// The parameters that all reads of one request share.
@@ -524,7 +497,7 @@ impl<W: World> Running<W> {
     /// Locks the state. Poisoning is ignored, because continuing is better than leaving the request
     /// unanswered.
     fn lock(&self) -> MutexGuard<'_, Progress> {
-        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.progress)
     }
 
     /// Waits for the result. After `timeout`, a speculative retry is sent to another replica.

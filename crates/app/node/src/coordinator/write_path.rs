@@ -6,57 +6,31 @@
 
 use crate::World;
 use crate::context::NodeContext;
-use crate::context::in_progress::InProgress;
-use crate::context::in_progress::Unanswered;
+use crate::context::in_progress::{InProgress, Unanswered};
 use crate::context::peer_calls::PeerFailure;
-use crate::coordinator::hints::HintStore;
-use crate::coordinator::hints::PendingHint;
-use crate::coordinator::hints::predates_legacy_truncation;
+use crate::coordinator::hints::{HintStore, PendingHint, predates_legacy_truncation};
 use crate::coordinator::view_entries::accepts_late_writes;
 use crate::membership::metadata_log::MetadataService;
 use crate::replica::LocalReplica;
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
-use futures_util::future::Shared;
-use futures_util::future::join_all;
-use quorate_cluster::Access;
-use quorate_cluster::Metadata;
-use quorate_cluster::TableSchema;
-use quorate_coordinator::Answer;
-use quorate_coordinator::Receipt;
-use quorate_coordinator::ReplicaReceipt;
-use quorate_coordinator::Step;
-use quorate_coordinator::is_past_gc_grace;
-use quorate_coordinator::write::Effect;
-use quorate_coordinator::write::Input;
-use quorate_coordinator::write::Write;
-use quorate_coordinator::write::WritePlan;
-use quorate_data::EncodedMutation;
-use quorate_data::Mutation;
-use quorate_engine::DiskAdmission;
-use quorate_engine::EngineError;
+use futures_util::future::{BoxFuture, Shared, join_all};
+use quorate_cluster::{Access, Metadata, TableSchema};
+use quorate_coordinator::write::{Effect, Input, Write, WritePlan};
+use quorate_coordinator::{Answer, Receipt, ReplicaReceipt, Step, is_past_gc_grace};
+use quorate_data::{EncodedMutation, Mutation};
+use quorate_engine::{DiskAdmission, EngineError};
 use quorate_internode::PeerRequest;
 use quorate_paxos::ProposeReply;
-use quorate_types::ConsistencyLevel;
-use quorate_types::Deadline;
-use quorate_types::Epoch;
-use quorate_types::HostId;
-use quorate_types::Monotonic;
-use quorate_types::RequestError;
-use quorate_types::Token;
-use quorate_types::TokenRange;
-use quorate_types::WriteTimestamp;
-use quorate_types::WriteType;
+use quorate_types::sync::lock;
+use quorate_types::{
+    ConsistencyLevel, Deadline, Epoch, HostId, Monotonic, RequestError, Token, TokenRange,
+    WriteTimestamp, WriteType,
+};
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::ops::Deref;
-use std::sync::Arc;
-use std::sync::Mutex;
-use std::sync::MutexGuard;
-use std::sync::PoisonError;
-use std::sync::Weak;
-use std::task::Poll;
-use std::task::Waker;
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::task::{Poll, Waker};
 use std::time::Duration;
 
 /// The parameters that all mutations of one request share.
@@ -519,7 +493,7 @@ impl<W: World> Running<W> {
     /// Locks the state. Poisoning is ignored, because continuing is better than leaving the request
     /// unanswered.
     fn lock(&self) -> MutexGuard<'_, Progress> {
-        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.progress)
     }
 
     // W4 Count acknowledgements, enforce the timeout and decide on hints.

@@ -14,15 +14,12 @@
 use crate::World;
 use crate::context::NodeContext;
 use crate::context::liveness::DOWN_NODE_TIMEOUT;
-use crate::context::lock;
 use bytes::Bytes;
-use quorate_cluster::Metadata;
-use quorate_cluster::NodeState;
-use quorate_types::HostId;
-use quorate_types::Monotonic;
+use quorate_cluster::{Metadata, NodeState};
+use quorate_types::sync::lock;
+use quorate_types::{HostId, Monotonic};
 use std::ops::Deref;
-use std::sync::Arc;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 
 /// The blob that records the stage of this node's departure.
 const LEAVING_BLOB: &str = "leaving";
@@ -162,10 +159,8 @@ impl<W: World> DepartureTracker<W> {
 mod tests {
     use super::*;
     use crate::LayoutChange;
-    use crate::testing::host;
-    use crate::testing::with_nodes;
-    use quorate_cluster::MovementChange;
-    use quorate_cluster::Transformation;
+    use crate::testing::{host, with_nodes};
+    use quorate_cluster::{MovementChange, Transformation};
     use std::collections::BTreeSet;
     use std::time::Duration;
 

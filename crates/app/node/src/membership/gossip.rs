@@ -1,34 +1,22 @@
 //! Runs the gossip state machine: a round at each interval, and incoming messages as they arrive.
 
-use crate::Condition;
-use crate::World;
 use crate::context::NodeContext;
 use crate::context::fence::Cause;
-use crate::context::lock;
 use crate::membership::departure::DepartureTracker;
-use crate::membership::metadata_log::CommitError;
-use crate::membership::metadata_log::MetadataService;
+use crate::membership::metadata_log::{CommitError, MetadataService};
 use crate::membership::peer_progress::PeerProgress;
+use crate::{Condition, World};
 use bytes::Bytes;
-use quorate_cluster::Metadata;
-use quorate_cluster::NodeChange;
-use quorate_cluster::Transformation;
+use quorate_cluster::{Metadata, NodeChange, Transformation};
 use quorate_engine::Engine;
-use quorate_gossip::ApplicationState;
-use quorate_gossip::Effect;
-use quorate_gossip::Generation;
-use quorate_gossip::Message;
-use quorate_gossip::WallSeconds;
+use quorate_gossip::{ApplicationState, Effect, Generation, Message, WallSeconds};
 use quorate_internode::PeerRequest;
-use quorate_types::Endpoint;
-use quorate_types::Epoch;
-use quorate_types::HostId;
+use quorate_types::sync::lock;
+use quorate_types::{Endpoint, Epoch, HostId};
 use std::collections::BTreeSet;
 use std::ops::Deref;
-use std::sync::Arc;
-use std::sync::Mutex;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// The interval between rounds while a starting node looks for its peers.

@@ -3,14 +3,12 @@
 
 use crate::World;
 use crate::context::fence::Cause;
-use crate::context::lock;
 use crate::membership::gossip::Gossiper;
 use futures_util::future::select;
 use quorate_engine::Engine;
-use quorate_gossip::Generation;
-use quorate_gossip::Progress;
-use quorate_gossip::ProgressExchange;
+use quorate_gossip::{Generation, Progress, ProgressExchange};
 use quorate_types::HostId;
+use quorate_types::sync::lock;
 use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::Mutex;

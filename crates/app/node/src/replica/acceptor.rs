@@ -24,38 +24,18 @@ use bytes::Bytes;
 use ceiling::Ceiling;
 use outcomes::OutcomeCache;
 use quorate_cluster::Access;
-use quorate_data::DataReply;
-use quorate_data::EncodedMutation;
-use quorate_data::Entry;
-use quorate_data::Mutation;
-use quorate_data::ReadCommand;
-use quorate_data::ReadTarget;
 use quorate_data::key::paxos_state_suffix;
-use quorate_data::register::LwtOutcome;
-use quorate_data::register::LwtOutcomes;
-use quorate_data::register::Place;
-use quorate_data::register::Register;
-use quorate_data::register::RequestId;
-use quorate_data::register::write_promise;
-use quorate_engine::Engine;
-use quorate_engine::EngineError;
-use quorate_paxos::register::Outbid;
-use quorate_paxos::register::Promised;
-use quorate_types::Ballot;
-use quorate_types::Epoch;
-use quorate_types::HostId;
-use quorate_types::Monotonic;
-use quorate_types::NowInSeconds;
-use quorate_types::Token;
-use quorate_types::TokenRange;
-use quorate_types::WriteTimestamp;
+use quorate_data::register::{LwtOutcome, LwtOutcomes, Place, Register, RequestId, write_promise};
+use quorate_data::{DataReply, EncodedMutation, Entry, Mutation, ReadCommand, ReadTarget};
+use quorate_engine::{Engine, EngineError};
+use quorate_paxos::register::{Outbid, Promised};
+use quorate_types::sync::lock;
+use quorate_types::{
+    Ballot, Epoch, HostId, Monotonic, NowInSeconds, Token, TokenRange, WriteTimestamp,
+};
 use std::collections::HashMap;
-use std::sync::Arc;
-use std::sync::Mutex;
-use std::sync::MutexGuard;
-use std::sync::PoisonError;
-use std::sync::atomic::AtomicU64;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use uuid::Uuid;
 
@@ -164,7 +144,7 @@ impl Acceptor {
     /// Locks the promises. Poisoning is ignored, because a panic leaves no inconsistency that is worse than
     /// stopping.
     fn lock(&self) -> MutexGuard<'_, Open> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.open)
     }
 
     fn of(&self, place: &Place, now_micros: u64) -> Arc<tokio::sync::Mutex<Promised>> {
@@ -206,7 +186,7 @@ impl Acceptor {
 
     /// Records the outcomes of requests.
     pub(crate) fn note<W: World>(&self, replica: &LocalReplica<W>, fates: LwtOutcomes) {
-        let mut known = self.fates.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = lock(&self.fates);
         known.note(fates, unix_micros(replica));
     }
 
@@ -286,7 +266,7 @@ impl Acceptor {
             return Err(Refusal::Stale(replica.me()));
         }
         drop(promised);
-        let known = self.fates.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = lock(&self.fates);
         Ok(Given {
             register: fragment,
             last,

@@ -7,31 +7,17 @@ use super::LocalReplica;
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
 use arc_swap::ArcSwap;
-use quorate_cluster::Access;
-use quorate_cluster::Metadata;
-use quorate_cluster::RepairWatermark;
-use quorate_cluster::RepairWatermarks;
-use quorate_cluster::TableSchema;
+use quorate_cluster::{Access, Metadata, RepairWatermark, RepairWatermarks, TableSchema};
 use quorate_data::EncodedMutation;
-use quorate_engine::Engine;
-use quorate_engine::WriteMark;
-use quorate_internode::RangeCommand;
-use quorate_internode::RangeState;
-use quorate_internode::WatermarkMessage;
-use quorate_types::Epoch;
-use quorate_types::FailureReason;
-use quorate_types::HostId;
-use quorate_types::Monotonic;
-use quorate_types::NowInSeconds;
-use quorate_types::TableId;
-use quorate_types::Token;
-use quorate_types::TokenRange;
+use quorate_engine::{Engine, WriteMark};
+use quorate_internode::{RangeCommand, RangeState, WatermarkMessage};
+use quorate_types::sync::lock;
+use quorate_types::{
+    Epoch, FailureReason, HostId, Monotonic, NowInSeconds, TableId, Token, TokenRange,
+};
 use std::collections::BTreeMap;
-use std::sync::Mutex;
-use std::sync::MutexGuard;
-use std::sync::PoisonError;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 /// The blob with the watermarks that tombstone GC has used.
@@ -79,7 +65,7 @@ impl RepairState {
     }
 
     pub(crate) fn failures(&self) -> MutexGuard<'_, BTreeMap<(TableId, Token), String>> {
-        self.failures.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.failures)
     }
 
     fn change(&self, change: impl Fn(&mut RepairWatermarks)) {
@@ -243,8 +229,7 @@ impl<W: World> LocalReplica<W> {
 
     /// Returns whether no replica has changed since the last comparison found them equal.
     pub(crate) fn is_unchanged(&self, table: TableId, scan: &Scan) -> bool {
-        let scans = self.repair_state().scans.lock();
-        let scans = scans.unwrap_or_else(PoisonError::into_inner);
+        let scans = lock(&self.repair_state().scans);
         let last = scans.get(&(table, scan.range.end()));
         last.is_some_and(|last| {
             let is_same =
@@ -260,8 +245,7 @@ impl<W: World> LocalReplica<W> {
             .failures()
             .retain(|(table, _), _| is_there(*table));
         let now = self.now();
-        let scans = self.repair_state().scans.lock();
-        let mut scans = scans.unwrap_or_else(PoisonError::into_inner);
+        let mut scans = lock(&self.repair_state().scans);
         scans.retain(|_, scan| now.since(scan.begun) < TRUST_MAX);
     }
 }

@@ -9,17 +9,11 @@ use crate::context::NodeContext;
 use bytes::Bytes;
 use quorate_data::Position;
 use quorate_gossip::ApplicationState;
-use quorate_types::Epoch;
-use quorate_types::Monotonic;
-use quorate_types::TableId;
-use quorate_types::Token;
-use quorate_types::TokenRange;
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use quorate_types::sync::lock;
+use quorate_types::{Epoch, Monotonic, TableId, Token, TokenRange};
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
-use std::sync::Arc;
-use std::sync::Mutex;
-use std::sync::PoisonError;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use uuid::Uuid;
 
@@ -132,8 +126,7 @@ impl<W: World> ProgressTracker<W> {
 
     /// Starts tracking a step that streams or repairs these ranges.
     pub(super) fn begin_step(&self, ranges: impl Iterator<Item = (TableId, TokenRange)>) {
-        let copied = self.inner().copied.0.lock();
-        let mut copied = copied.unwrap_or_else(PoisonError::into_inner);
+        let mut copied = lock(&self.inner().copied.0);
         *copied = Tables {
             begun: self.now(),
             told: self.now(),
@@ -149,8 +142,7 @@ impl<W: World> ProgressTracker<W> {
     /// Gossips a failure. It is shown until the next progress report.
     pub(super) fn note_obstacle(&self, obstacle: &str) {
         let progress = {
-            let copied = self.inner().copied.0.lock();
-            let mut copied = copied.unwrap_or_else(PoisonError::into_inner);
+            let mut copied = lock(&self.inner().copied.0);
             copied.told = self.now();
             CopyProgress {
                 obstacle: obstacle.chars().take(OBSTACLE_CHARS_MAX).collect(),
@@ -175,8 +167,7 @@ impl<W: World> ProgressTracker<W> {
         let part = TokenRange::new(from, to.as_ref().map_or(range.end(), |to| to.token));
         let now = self.now();
         let news = {
-            let copied = self.inner().copied.0.lock();
-            let mut copied = copied.unwrap_or_else(PoisonError::into_inner);
+            let mut copied = lock(&self.inner().copied.0);
             let one = copied.tables.entry(table).or_default();
             one.done += part.map_or(0.0, TokenRange::fraction);
             one.bytes += bytes as u64;
@@ -204,11 +195,7 @@ impl<W: World> ProgressTracker<W> {
         });
         let done = kept.and_then(|bytes| decode(movement, &bytes));
         let done = done.unwrap_or_default();
-        let copied = self.inner().copied.0.lock();
-        copied
-            .unwrap_or_else(PoisonError::into_inner)
-            .done
-            .clone_from(&done);
+        lock(&self.inner().copied.0).done.clone_from(&done);
         done
     }
 
@@ -220,8 +207,7 @@ impl<W: World> ProgressTracker<W> {
     ) -> Result<(), String> {
         let now = self.now();
         let bytes = {
-            let copied = self.inner().copied.0.lock();
-            let mut copied = copied.unwrap_or_else(PoisonError::into_inner);
+            let mut copied = lock(&self.inner().copied.0);
             copied.done.insert(range);
             if now.since(copied.kept) < REPORT_INTERVAL {
                 return Ok(());

@@ -1,12 +1,9 @@
 //! The connections of this node's clients, for `system_views.clients`.
 
-use quorate_request::ClientView;
-use quorate_request::Connected;
+use quorate_request::{ClientView, Connected};
+use quorate_types::sync::lock;
 use std::fmt;
-use std::sync::Mutex;
-use std::sync::MutexGuard;
-use std::sync::PoisonError;
-use std::sync::Weak;
+use std::sync::{Mutex, MutexGuard, Weak};
 
 /// Closed connections are removed when they may outnumber the open ones, and the list has at least this many.
 const ENDED_MIN: usize = 64;
@@ -32,7 +29,7 @@ impl fmt::Debug for Clients {
 impl Clients {
     /// Locks the list. Nothing panics while the lock is held.
     fn noted(&self) -> MutexGuard<'_, Noted> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 
     pub(crate) fn note(&self, connection: Weak<dyn Connected>) {

@@ -17,12 +17,11 @@ pub(crate) use permits::at_once_max;
 use permits::Permits;
 use quorate_cluster::SaltedHash;
 use quorate_types::RequestError;
+use quorate_types::sync::lock;
 use ring::hmac;
 use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::Mutex;
-use std::sync::MutexGuard;
-use std::sync::PoisonError;
+use std::sync::{Mutex, MutexGuard};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
@@ -74,7 +73,7 @@ impl Passwords {
 
     /// Locks the cache. Nothing panics while the lock is held.
     fn known(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.known)
     }
 
     fn digest<const PARTS: usize>(&self, parts: [&str; PARTS]) -> Digest {

@@ -7,31 +7,18 @@ use crate::World;
 use crate::context::NodeContext;
 use crate::statements::system_tables::native_of;
 use futures_util::future::join_all;
-use quorate_cluster::Metadata;
-use quorate_cluster::TableSchema;
-use quorate_coordinator::Answer;
-use quorate_coordinator::Receipt;
-use quorate_coordinator::ReplicaReceipt;
-use quorate_data::DataReply;
-use quorate_data::Limits;
-use quorate_data::Mutation;
-use quorate_data::ReadCommand;
-use quorate_data::ReadTarget;
-use quorate_data::Slice;
+use quorate_cluster::{Metadata, TableSchema};
+use quorate_coordinator::{Answer, Receipt, ReplicaReceipt};
 use quorate_data::memory::MemoryTable;
-use quorate_internode::PeerReply;
-use quorate_internode::PeerRequest;
-use quorate_system::TraceEvent;
-use quorate_system::TraceView;
-use quorate_types::Deadline;
-use quorate_types::HostId;
-use std::collections::BTreeMap;
-use std::collections::VecDeque;
+use quorate_data::{DataReply, Limits, Mutation, ReadCommand, ReadTarget, Slice};
+use quorate_internode::{PeerReply, PeerRequest};
+use quorate_system::{TraceEvent, TraceView};
+use quorate_types::sync::lock;
+use quorate_types::{Deadline, HostId};
+use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
 use std::ops::Deref;
-use std::sync::Arc;
-use std::sync::Mutex;
-use std::sync::PoisonError;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use uuid::Uuid;
 
@@ -53,12 +40,12 @@ pub(crate) struct Traces {
 impl Traces {
     pub(crate) fn all(&self) -> Vec<Arc<TraceView>> {
         // Nothing panics while the lock is held.
-        let kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
+        let kept = lock(&self.kept);
         kept.iter().cloned().collect()
     }
 
     fn keep(&self, trace: TraceView) {
-        let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut kept = lock(&self.kept);
         if kept.len() >= COUNT_MAX {
             kept.pop_front();
         }

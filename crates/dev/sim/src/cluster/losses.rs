@@ -1,20 +1,15 @@
 //! Simulates data loss: lost disks and commit logs, restored copies, clones, corruption and dead nodes.
 
-use super::Cluster;
-use super::host_id;
+use super::{Cluster, host_id};
 use crate::disk::Disk;
-use crate::executor::lock;
 use crate::network::NodeIndex;
-use crate::scenario::all_together;
-use crate::scenario::until;
-use quorate_cluster::Metadata;
-use quorate_cluster::NodeState;
+use crate::scenario::{all_together, until};
+use quorate_cluster::{Metadata, NodeState};
 use quorate_request::Frontend;
-use quorate_types::ConsistencyLevel;
-use quorate_types::TokenRange;
+use quorate_types::sync::lock;
+use quorate_types::{ConsistencyLevel, TokenRange};
 use std::mem;
-use std::sync::Arc;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// The time that peers get to persist their knowledge of a restart.

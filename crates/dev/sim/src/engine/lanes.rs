@@ -2,20 +2,14 @@
 
 use super::SimEngine;
 use crate::disk::Disk;
-use crate::executor::lock;
 use crate::planted::PlantedBug;
 use bytes::Bytes;
 use quorate_cluster::TableSchema;
 use quorate_data::EncodedMutation;
-use quorate_engine::EngineError;
-use quorate_engine::Hint;
-use quorate_engine::PurgePolicy;
-use quorate_engine::SweepReport;
-use quorate_types::HostId;
-use quorate_types::TableId;
-use quorate_types::TokenRange;
-use std::sync::Arc;
-use std::sync::Mutex;
+use quorate_engine::{EngineError, Hint, PurgePolicy, SweepReport};
+use quorate_types::sync::lock;
+use quorate_types::{HostId, TableId, TokenRange};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::oneshot;
 

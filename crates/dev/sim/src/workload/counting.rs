@@ -1,28 +1,15 @@
 //! The counter workload: clients increment and read counters.
 
-use super::Client;
-use super::PATIENCE;
-use super::execute;
-use super::outcome_of;
-use super::rows_of;
-use super::summary;
+use super::{Client, PATIENCE, execute, outcome_of, rows_of, summary};
 use crate::cluster::Cluster;
-use crate::executor::lock;
-use crate::history::Read;
-use crate::history::Register;
-use crate::history::Seen;
-use crate::history::Stamp;
-use crate::history::Write;
-use crate::history::WriteOutcome;
-use crate::history::integer;
+use crate::history::{Read, Register, Seen, Stamp, Write, WriteOutcome, integer};
 use crate::network::NodeIndex;
 use quorate_query::BoundValue;
-use quorate_request::Operation;
-use quorate_request::Options;
+use quorate_request::{Operation, Options};
 use quorate_types::ConsistencyLevel;
+use quorate_types::sync::lock;
 use std::time::Duration;
-use uuid::Timestamp;
-use uuid::Uuid;
+use uuid::{Timestamp, Uuid};
 
 /// The CREATE statement of the counter table.
 pub(crate) const CREATE: &str =

@@ -1,28 +1,13 @@
 //! The LWT workload: conditional inserts, updates and deletes, and serial reads. A client resolves an unknown
 //! outcome by retrying or with `SETTLE`.
 
-use super::Answer;
-use super::Client;
-use super::PATIENCE;
-use super::execute;
-use super::is_refusal;
-use super::summary;
-use crate::cluster::Cluster;
-use crate::cluster::NoAnswer;
-use crate::executor::lock;
-use crate::history::Decision;
-use crate::history::LwtOperation;
-use crate::history::Partition;
-use crate::history::ROWS;
-use crate::history::Verdict;
-use crate::history::integer;
+use super::{Answer, Client, PATIENCE, execute, is_refusal, summary};
+use crate::cluster::{Cluster, NoAnswer};
+use crate::history::{Decision, LwtOperation, Partition, ROWS, Verdict, integer};
 use crate::network::NodeIndex;
-use quorate_request::Operation;
-use quorate_request::Options;
-use quorate_request::Outcome;
-use quorate_request::Response;
-use quorate_types::ConsistencyLevel;
-use quorate_types::RequestError;
+use quorate_request::{Operation, Options, Outcome, Response};
+use quorate_types::sync::lock;
+use quorate_types::{ConsistencyLevel, RequestError};
 use std::time::Duration;
 
 /// The CREATE statement of the LWT table.

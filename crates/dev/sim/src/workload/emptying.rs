@@ -1,26 +1,15 @@
 //! The truncation workload: clients use a table that is truncated repeatedly.
 
-use super::Client;
-use super::PATIENCE;
-use super::execute;
-use super::outcome_of;
-use super::rows_of;
-use super::summary;
+use super::{Client, PATIENCE, execute, outcome_of, rows_of, summary};
 use crate::cluster::Cluster;
-use crate::executor::lock;
-use crate::history::FilledRow;
-use crate::history::Read;
-use crate::history::Register;
-use crate::history::Seen;
-use crate::history::WriteOutcome;
-use crate::history::integer;
+use crate::history::{FilledRow, Read, Register, Seen, WriteOutcome, integer};
 use crate::network::NodeIndex;
 use crate::rng::Rng;
 use crate::schema_work;
 use quorate_request::Options;
 use quorate_types::ConsistencyLevel;
-use std::sync::Arc;
-use std::sync::Mutex;
+use quorate_types::sync::lock;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// The CREATE statement of the table.

@@ -2,13 +2,11 @@
 //! which gives the same results.
 
 use super::Client;
-use crate::executor::lock;
-use crate::history::Read;
-use crate::history::Search;
-use crate::plan::COLUMNS;
-use crate::plan::TablePlan;
+use crate::history::{Read, Search};
+use crate::plan::{COLUMNS, TablePlan};
 use crate::statements::Statements;
 use quorate_types::ConsistencyLevel;
+use quorate_types::sync::lock;
 
 /// Returns the statements that create an index on each column of a table.
 pub(crate) fn create_indexes(table: &TablePlan) -> [String; COLUMNS.len()] {

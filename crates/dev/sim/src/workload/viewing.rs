@@ -1,23 +1,15 @@
 //! The view workload: clients move rows between the partitions of a materialized view, which is created while
 //! they run.
 
-use super::Client;
-use super::PATIENCE;
-use super::execute;
-use super::outcome_of;
-use super::rows_of;
-use super::summary;
+use super::{Client, PATIENCE, execute, outcome_of, rows_of, summary};
 use crate::cluster::Cluster;
-use crate::executor::lock;
-use crate::history::Move;
-use crate::history::ViewRead;
-use crate::history::WriteOutcome;
-use crate::history::integer;
+use crate::history::{Move, ViewRead, WriteOutcome, integer};
 use crate::network::NodeIndex;
 use crate::rng::Rng;
 use crate::schema_work;
 use quorate_request::Options;
 use quorate_types::ConsistencyLevel;
+use quorate_types::sync::lock;
 use std::time::Duration;
 
 /// The CREATE statement of the base table.

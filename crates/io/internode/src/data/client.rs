@@ -3,35 +3,20 @@
 //! Callers append to a bounded queue. The connection's task encodes queued calls into frames,
 //! matches replies to sent calls by id, and fails the calls that time out.
 
-use super::UNSENT_BYTES_MAX;
-use super::frame;
-use super::handshake;
+use super::{UNSENT_BYTES_MAX, frame, handshake};
 use crate::error::CallError;
-use crate::message::Answered;
-use crate::message::Destination;
-use crate::message::MessageHeader;
-use crate::message::PeerRequest;
-use crate::peers::ConnectError;
-use crate::peers::Outages;
-use crate::peers::PeersConfig;
-use crate::peers::Wanted;
-use crate::peers::locked;
+use crate::message::{Answered, Destination, MessageHeader, PeerRequest};
+use crate::peers::{ConnectError, Outages, PeersConfig, Wanted};
 use bytes::BytesMut;
-use quorate_net::Connection;
-use quorate_net::Sending;
-use quorate_net::connect;
-use quorate_net::send;
+use quorate_net::{Connection, Sending, connect, send};
+use quorate_types::sync::lock;
 use std::collections::VecDeque;
-use std::fmt;
-use std::io;
-use std::sync::Arc;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
+use std::{fmt, io};
 use tokio::io::AsyncReadExt;
-use tokio::sync::Notify;
-use tokio::sync::oneshot;
-use tokio::time::Instant;
-use tokio::time::MissedTickBehavior;
+use tokio::sync::{Notify, oneshot};
+use tokio::time::{Instant, MissedTickBehavior};
 
 /// Interval at which outstanding calls are checked for timeouts.
 const EXPIRY_INTERVAL: Duration = Duration::from_millis(100);
@@ -146,7 +131,7 @@ impl PeerConnection {
 
     /// Returns whether this is an open connection to `to`.
     pub(crate) fn is_open_to(&self, to: &Destination) -> bool {
-        self.0.to == *to && !locked(&self.0.queue).is_closed
+        self.0.to == *to && !lock(&self.0.queue).is_closed
     }
 
     /// Queues a call. `reply` receives its result (**ND1**).
@@ -165,7 +150,7 @@ impl PeerConnection {
             deadline: Instant::now() + timeout,
             reply,
         };
-        let mut queue = locked(&self.0.queue);
+        let mut queue = lock(&self.0.queue);
         let is_full = queue.calls.len() >= config.queue_count_max
             || (queue.bytes > 0 && queue.bytes + bytes > config.data_queue_bytes_max());
         let refused = if queue.is_closed {
@@ -190,7 +175,7 @@ impl PeerConnection {
     fn take(&self, sent_calls: &mut SentCalls, ready: &mut BytesMut) -> bool {
         let now = Instant::now();
         let mut late = Vec::new();
-        let mut queue = locked(&self.0.queue);
+        let mut queue = lock(&self.0.queue);
         while ready.len() < UNSENT_BYTES_MAX
             && let Some(call) = queue.calls.pop_front()
         {
@@ -215,7 +200,7 @@ impl PeerConnection {
     fn expire(&self) {
         let now = Instant::now();
         let mut late = Vec::new();
-        let mut queue = locked(&self.0.queue);
+        let mut queue = lock(&self.0.queue);
         if queue.calls.iter().all(|call| call.is_wanted(now)) {
             return;
         }
@@ -234,13 +219,13 @@ impl PeerConnection {
     /// Stops accepting calls, because another connection replaces this one. It closes once its
     /// outstanding calls complete.
     pub(crate) fn retire(&self) {
-        locked(&self.0.queue).is_closed = true;
+        lock(&self.0.queue).is_closed = true;
         self.0.filled.notify_one();
     }
 
     /// Stops accepting calls and fails the queued ones.
     fn close(&self, why: CallError) {
-        let mut queue = locked(&self.0.queue);
+        let mut queue = lock(&self.0.queue);
         queue.is_closed = true;
         queue.bytes = 0;
         let calls = std::mem::take(&mut queue.calls);

@@ -1,23 +1,17 @@
 //! The hint thread: takes a batch of queued jobs, appends the hints, syncs each file once, and replies.
 
-use super::HintJob;
-use super::Reply;
-use super::Summaries;
 use super::files::TargetFiles;
+use super::{HintJob, Reply, Summaries};
 use crate::error;
-use quorate_engine::EngineError;
-use quorate_engine::HintSummary;
+use quorate_engine::{EngineError, HintSummary};
 use quorate_types::HostId;
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use quorate_types::sync::lock;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::path::Path;
-use std::path::PathBuf;
-use std::sync::Arc;
-use std::sync::PoisonError;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::mpsc;
+use std::sync::{Arc, mpsc};
 use uuid::Uuid;
 
 /// The maximum number of further jobs that are batched with the first.
@@ -170,10 +164,7 @@ impl HintWorker {
     }
 
     fn publish(&self, target: HostId) {
-        let mut summaries = self
-            .summaries
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut summaries = lock(&self.summaries);
         let files = self.targets.get(&target);
         match files.and_then(|files| files.summary(target)) {
             Some(summary) => drop::<Option<HintSummary>>(summaries.insert(target, summary)),

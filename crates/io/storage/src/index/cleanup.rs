@@ -1,32 +1,21 @@
 //! Deletes the stale index entries that reads have found. Each entry is checked again on the writer thread, where no
 //! write can intervene.
 
-use super::END;
-use super::LocalGeneration;
-use super::pairs_of;
-use super::write;
-use crate::apply::ApplySink;
-use crate::apply::WriterContext;
-use crate::apply::run_on_writer;
-use crate::pairs::ReadStop;
-use crate::pairs::StoredPairs;
+use super::{END, LocalGeneration, pairs_of, write};
+use crate::apply::{ApplySink, WriterContext, run_on_writer};
+use crate::pairs::{ReadStop, StoredPairs};
 use crate::state::State;
 use crate::table::Table;
 use quorate_commitlog::LogWriter;
 use quorate_data::index::SuspectEntry;
-use quorate_data::partition::Built;
-use quorate_data::partition::ReadError;
-use quorate_data::partition::is_stale;
-use quorate_engine::DiskAdmission;
-use quorate_engine::EngineError;
+use quorate_data::partition::{Built, ReadError, is_stale};
+use quorate_engine::{DiskAdmission, EngineError};
 use quorate_types::NowInSeconds;
+use quorate_types::sync::lock;
 use rocksdb::WriteBatch;
 use std::collections::BTreeSet;
-use std::sync::Arc;
-use std::sync::Mutex;
-use std::sync::MutexGuard;
-use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::SystemTime;
 
 /// The maximum number of entries that are checked in one control operation.
@@ -52,7 +41,7 @@ struct PendingCleanup {
 
 impl CleanupQueue {
     fn lock(&self) -> MutexGuard<'_, PendingCleanup> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 
     pub(crate) fn add(&self, suspects: Vec<SuspectEntry>) {

@@ -1,40 +1,21 @@
 //! Vector search. `quorate_coordinator::NearestRead` makes the decisions, and this module queries the nodes and reads
 //! the rows.
 
-use super::NotRead;
-use super::Outdated;
-use super::ReadRequest;
-use super::Reader;
+use super::{NotRead, Outdated, ReadRequest, Reader};
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
-use futures_util::StreamExt;
-use futures_util::future::Either;
-use futures_util::future::join_all;
-use futures_util::future::select;
-use futures_util::stream;
-use quorate_cluster::Keyspace;
-use quorate_cluster::ReplicaSet;
-use quorate_coordinator::NearestRead;
-use quorate_coordinator::NearestStep;
-use quorate_coordinator::Receipt;
-use quorate_coordinator::ring_pieces;
-use quorate_data::DataReply;
-use quorate_data::ReadCommand;
-use quorate_data::ReadTarget;
+use futures_util::future::{Either, join_all, select};
+use futures_util::{StreamExt, stream};
+use quorate_cluster::{Keyspace, ReplicaSet};
+use quorate_coordinator::{NearestRead, NearestStep, Receipt, ring_pieces};
+use quorate_data::{DataReply, ReadCommand, ReadTarget};
 use quorate_query::Filters;
-use quorate_request::Held;
-use quorate_request::Share;
-use quorate_types::FailureReason;
-use quorate_types::HostId;
-use quorate_types::RequestError;
-use quorate_types::Token;
-use quorate_types::TokenRange;
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use quorate_request::{Held, Share};
+use quorate_types::sync::{IgnorePoison, lock};
+use quorate_types::{FailureReason, HostId, RequestError, Token, TokenRange};
+use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
-use std::sync::Mutex;
-use std::sync::MutexGuard;
-use std::sync::PoisonError;
+use std::sync::{Mutex, MutexGuard};
 
 /// The number of subranges whose rows are read concurrently.
 const AT_ONCE: usize = 16;
@@ -86,7 +67,7 @@ impl<W: World> Reader<W> {
         match search.run().await {
             Ok(()) => {
                 let found = search.found.into_inner();
-                let (read, receipt, _) = found.unwrap_or_else(PoisonError::into_inner);
+                let (read, receipt, _) = found.ignore_poison();
                 Ok((read.finish(), receipt))
             }
             Err(NotRead::Outdated(mut outdated)) => {
@@ -100,7 +81,7 @@ impl<W: World> Reader<W> {
 
 impl<W: World> Search<'_, W> {
     fn found(&self) -> MutexGuard<'_, (NearestRead, Option<Receipt>, Held)> {
-        self.found.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.found)
     }
 
     async fn run(&self) -> Result<(), NotRead> {

@@ -2,46 +2,26 @@
 
 use super::CounterService;
 use crate::World;
-use crate::context::detach_on_drop::Detach;
-use crate::context::detach_on_drop::DetachOnDrop;
+use crate::context::detach_on_drop::{Detach, DetachOnDrop};
 use crate::services::counters::cache::Era;
 use crate::services::counters::catch_up;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::Either;
 use quorate_cluster::TableSchema;
-use quorate_data::EncodedMutation;
-use quorate_data::Entry;
-use quorate_data::Limits;
-use quorate_data::Mutation;
-use quorate_data::ReadCommand;
-use quorate_data::ReadTarget;
-use quorate_data::Row;
-use quorate_data::Slice;
-use quorate_data::counter::Increments;
-use quorate_data::counter::Shard;
-use quorate_data::counter::operation;
-use quorate_data::counter::operation::Attempt;
-use quorate_data::counter::operation::Record;
-use quorate_data::key::row_suffix;
-use quorate_data::key::static_suffix;
+use quorate_data::counter::operation::{Attempt, Record};
+use quorate_data::counter::{Increments, Shard, operation};
+use quorate_data::key::{row_suffix, static_suffix};
 use quorate_data::read::live_rows;
-use quorate_engine::Engine;
-use quorate_engine::EngineError;
-use quorate_types::Deadline;
-use quorate_types::Epoch;
-use quorate_types::Monotonic;
-use quorate_types::TableId;
-use quorate_types::Token;
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
-use std::collections::btree_map;
+use quorate_data::{EncodedMutation, Entry, Limits, Mutation, ReadCommand, ReadTarget, Row, Slice};
+use quorate_engine::{Engine, EngineError};
+use quorate_types::sync::lock;
+use quorate_types::{Deadline, Epoch, Monotonic, TableId, Token};
+use std::collections::{BTreeMap, BTreeSet, btree_map};
 use std::future::Future;
 use std::panic::AssertUnwindSafe;
-use std::sync::Arc;
-use std::sync::Mutex;
-use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
 use tokio::sync::oneshot;
 
 /// The number of tombstones at which a leader's read of its counters fails.
@@ -113,7 +93,7 @@ impl BatchQueues {
         };
         let (tell, told) = oneshot::channel();
         let first = {
-            let mut queues = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut queues = lock(&self.0);
             let mut line = match queues.entry(place) {
                 btree_map::Entry::Occupied(line) => line,
                 btree_map::Entry::Vacant(line) => {
@@ -149,7 +129,7 @@ impl BatchQueues {
 
     /// Takes the next batch of a partition, up to [`BATCH_ROWS_MAX`] rows. If it is empty, removes the queue.
     fn next(&self, place: &Place, now: Monotonic) -> Vec<Waiting> {
-        let mut queues = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut queues = lock(&self.0);
         let Some(line) = queues.get_mut(place) else {
             return Vec::new();
         };

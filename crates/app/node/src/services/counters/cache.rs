@@ -7,15 +7,12 @@
 use crate::services::counters::batches::Place;
 use bytes::Bytes;
 use quorate_data::ColumnId;
-use quorate_data::counter::Increments;
-use quorate_data::counter::Shard;
-use quorate_data::counter::Shards;
+use quorate_data::counter::{Increments, Shard, Shards};
 use quorate_types::Epoch;
+use quorate_types::sync::lock;
 use std::collections::HashMap;
 use std::sync::Mutex;
-use std::sync::PoisonError;
-use std::sync::atomic::AtomicU64;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The capacity of each of the cache's two generations.
 const HALF_MAX: usize = 32_768;
@@ -74,7 +71,7 @@ impl KnownShards {
 
     /// Returns the shards of these counters in order, if all are cached.
     pub(super) fn of(&self, era: Era, place: &Place, of: &Increments) -> Option<Vec<Shard>> {
-        let halves = self.halves.lock().unwrap_or_else(PoisonError::into_inner);
+        let halves = lock(&self.halves);
         let known = |(suffix, column, _)| {
             let key = key_of(place, suffix, column)?;
             let mut known = halves.younger.get(&key);
@@ -86,7 +83,7 @@ impl KnownShards {
 
     /// Caches the shards that were written.
     pub(super) fn keep(&self, era: Era, place: &Place, counted: &Shards) {
-        let mut halves = self.halves.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut halves = lock(&self.halves);
         for (suffix, column, shard) in counted.iter() {
             let Some(key) = key_of(place, suffix, column) else {
                 continue;

@@ -3,31 +3,18 @@
 
 use super::LwtService;
 use crate::World;
-use crate::replica::acceptor::NAMED_AHEAD_MAX_MICROS;
-use crate::replica::acceptor::unix_micros;
+use crate::replica::acceptor::{NAMED_AHEAD_MAX_MICROS, unix_micros};
 use crate::services::lwt::round::Rounds;
 use crate::services::prepared::CachedStatement;
-use futures_util::future::Either;
-use futures_util::future::select;
+use futures_util::future::{Either, select};
 use quorate_cluster::Metadata;
-use quorate_data::register::Answer;
-use quorate_data::register::Ask;
-use quorate_data::register::Given;
-use quorate_data::register::Place;
-use quorate_data::register::Statement;
-use quorate_data::register::Told;
-use quorate_data::register::Wish;
+use quorate_data::register::{Answer, Ask, Given, Place, Statement, Told, Wish};
 use quorate_query::BoundValue;
-use quorate_types::Monotonic;
-use quorate_types::RequestError;
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
-use std::collections::VecDeque;
+use quorate_types::sync::lock;
+use quorate_types::{Monotonic, RequestError};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::pin::pin;
-use std::sync::Arc;
-use std::sync::Mutex;
-use std::sync::MutexGuard;
-use std::sync::PoisonError;
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::oneshot;
 
@@ -79,7 +66,7 @@ enum Stage {
 impl Waiting {
     /// Locks the state. A panic cannot leave it inconsistent.
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     /// Returns whether the request still needs a round.
@@ -178,7 +165,7 @@ impl Waiting {
 
 impl LeaderQueues {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Place, VecDeque<Arc<Waiting>>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 
     /// Takes the requests for the next round. If there are none, removes the queue.

@@ -1,13 +1,10 @@
 //! A fair queue for password checks. Permits rotate among client addresses, and among the names tried from one address.
 
-use std::collections::BTreeMap;
-use std::collections::VecDeque;
+use quorate_types::sync::lock;
+use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
 use std::ops::Bound;
-use std::sync::Arc;
-use std::sync::Mutex;
-use std::sync::MutexGuard;
-use std::sync::PoisonError;
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread;
 use tokio::sync::oneshot;
 
@@ -81,7 +78,7 @@ impl Permits {
 
     /// Locks the queue. Nothing panics while the lock is held.
     fn queue(&self) -> MutexGuard<'_, Queue> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 
     /// Waits for a permit. Returns `None` if the queue is full, unless the client `has_logged_in`.

@@ -1,22 +1,13 @@
 //! The steps of a repair session that exchange and advance the repair watermarks of its replicas.
 
-use super::RepairSession;
-use super::RepairTrigger;
+use super::{RepairSession, RepairTrigger};
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
-use crate::replica::watermarks::Scan;
-use crate::replica::watermarks::clocks_differ;
-use crate::replica::watermarks::is_near;
+use crate::replica::watermarks::{Scan, clocks_differ, is_near};
 use futures_util::future::join_all;
-use quorate_internode::PeerReply;
-use quorate_internode::PeerRequest;
-use quorate_internode::RangeCommand;
-use quorate_internode::RangeState;
-use quorate_internode::WatermarkMessage;
-use quorate_types::FailureReason;
-use quorate_types::NowInSeconds;
-use quorate_types::TokenRange;
-use std::sync::PoisonError;
+use quorate_internode::{PeerReply, PeerRequest, RangeCommand, RangeState, WatermarkMessage};
+use quorate_types::sync::lock;
+use quorate_types::{FailureReason, NowInSeconds, TokenRange};
 use std::time::Duration;
 
 /// The number of attempts to get the replicas' confirmation. `CONFIRM_PAUSE` separates them.
@@ -158,8 +149,7 @@ impl<W: World> RepairSession<'_, W> {
         };
         self.ask_about(proved, RangeCommand::Note(proof)).await?;
         if was_read && self.trigger == RepairTrigger::Routine && proved == scan.range {
-            let scans = self.comparer.replica().repair_state().scans.lock();
-            let mut scans = scans.unwrap_or_else(PoisonError::into_inner);
+            let mut scans = lock(&self.comparer.replica().repair_state().scans);
             scans.insert((self.table, proved.end()), scan);
         }
         Ok(())
