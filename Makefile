@@ -8,7 +8,7 @@ SHELL := bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
 .NOTPARALLEL: # one cargo at a time, and the order of prerequisites matters
-.PHONY: help demo test test-release check build install package image kubernetes upgrade endurance verify bench budget compare soak fuzz rocksdb setup setup-test fmt-check tidy clippy doc docs lint
+.PHONY: help demo test test-release check build install package image kubernetes upgrade endurance verify bench budget compare soak fuzz rocksdb setup setup-test fmt fmt-check tidy clippy doc docs lint
 
 IN_ENV := scripts/env.sh
 
@@ -96,8 +96,12 @@ setup-test:
 
 # The cheap checks first: a wrong space should not cost a build.
 fmt-check:
-	@cargo fmt --all --check
-	@cargo fmt --manifest-path tests/fuzz/Cargo.toml --check
+	@$(MAKE) --no-print-directory fmt RUSTFMT_FLAGS=--check
+
+# Stable rustfmt accepts imports_granularity on the command line, but not in rustfmt.toml.
+fmt: ## format the Rust code, and group its imports by module
+	@cargo fmt --all -- --config imports_granularity=Module $(RUSTFMT_FLAGS)
+	@cargo fmt --manifest-path tests/fuzz/Cargo.toml -- --config imports_granularity=Module $(RUSTFMT_FLAGS)
 
 tidy:
 	@$(IN_ENV) cargo run --quiet -p quorate-tidy

@@ -5,27 +5,16 @@ use anyhow::Context;
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use quorate_benches::Run;
-use quorate_benches::Table;
-use quorate_benches::cpu;
-use quorate_benches::micros;
-use quorate_benches::per_second;
 use quorate_benches::random::Random;
-use quorate_commitlog::Applied;
-use quorate_commitlog::CommitLog;
-use quorate_commitlog::LogConfig;
-use quorate_commitlog::LogError;
-use quorate_commitlog::LogPosition;
-use quorate_commitlog::LogWriter;
-use quorate_commitlog::Sink;
-use quorate_commitlog::SyncMode;
-use quorate_commitlog::WriterConfig;
-use quorate_commitlog::spawn_writer;
+use quorate_benches::{Run, Table, cpu, micros, per_second};
+use quorate_commitlog::{
+    Applied, CommitLog, LogConfig, LogError, LogPosition, LogWriter, Sink, SyncMode, WriterConfig,
+    spawn_writer,
+};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
 const WRITERS: [usize; 5] = [1, 4, 16, 64, 256];

@@ -3,18 +3,14 @@
 
 use anyhow::anyhow;
 use bytes::Bytes;
-use quorate_benches::Run;
-use quorate_benches::Table;
-use quorate_benches::native::Connection;
-use quorate_benches::native::up_to;
-use quorate_benches::nodes::Cluster;
-use quorate_benches::nodes::Stop;
+use quorate_benches::native::{Connection, up_to};
+use quorate_benches::nodes::{Cluster, Stop};
 use quorate_benches::random::Random;
+use quorate_benches::{Run, Table};
 use quorate_frame::WireValue;
 use quorate_types::ConsistencyLevel;
 use std::thread;
-use std::time::Duration;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use tokio::runtime::Runtime;
 
 const ROW_BYTES: usize = 300;

@@ -14,36 +14,20 @@
 //! CPU time is counted until the servers are idle again, and is summed over all rounds, because an
 //! index defers work that medians would hide. If Cassandra cannot run, only Quorate is measured.
 
-use anyhow::Context;
-use anyhow::bail;
-use anyhow::ensure;
+use anyhow::{Context, bail, ensure};
 use bytes::Bytes;
 use hdrhistogram::Histogram;
-use quorate_benches::Run;
-use quorate_benches::Table;
 use quorate_benches::cassandra::Cassandra;
-use quorate_benches::cpu;
-use quorate_benches::micros;
-use quorate_benches::native::Connection;
-use quorate_benches::native::Statement;
-use quorate_benches::native::number;
-use quorate_benches::native::until;
-use quorate_benches::native::up_to;
+use quorate_benches::native::{Connection, Statement, number, until, up_to};
 use quorate_benches::nodes::Cluster;
-use quorate_benches::per_second;
 use quorate_benches::random::Random;
-use quorate_benches::vectors::Space;
-use quorate_benches::vectors::point;
-use quorate_benches::vectors::product;
-use quorate_frame::QueryParameters;
-use quorate_frame::Request;
-use quorate_frame::Response;
-use quorate_frame::WireValue;
+use quorate_benches::vectors::{Space, point, product};
+use quorate_benches::{Run, Table, cpu, micros, per_second};
+use quorate_frame::{QueryParameters, Request, Response, WireValue};
 use quorate_types::ConsistencyLevel;
 use std::collections::BTreeSet;
 use std::thread;
-use std::time::Duration;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use tokio::runtime::Runtime;
 
 /// The measurement time for each kind of request in each round. `QUORATE_BENCH_SECONDS` overrides it.

@@ -4,42 +4,23 @@
 
 use anyhow::Context;
 use bytes::Bytes;
-use futures_util::FutureExt;
-use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
-use quorate_benches::Run;
-use quorate_benches::Table;
-use quorate_benches::cpu;
-use quorate_benches::micros;
-use quorate_benches::per_second;
+use futures_util::{FutureExt, StreamExt};
 use quorate_benches::random::Random;
-use quorate_benches::unary;
-use quorate_internode::Certificate;
-use quorate_internode::Destination;
-use quorate_internode::Handler;
-use quorate_internode::Introduction;
-use quorate_internode::MessageHeader;
-use quorate_internode::PeerReply;
-use quorate_internode::PeerRequest;
-use quorate_internode::Peers;
-use quorate_internode::PeersConfig;
+use quorate_benches::{Run, Table, cpu, micros, per_second, unary};
+use quorate_internode::{
+    Certificate, Destination, Handler, Introduction, MessageHeader, PeerReply, PeerRequest, Peers,
+    PeersConfig,
+};
 use quorate_net::Cores;
-use quorate_types::ClusterId;
-use quorate_types::Endpoint;
-use quorate_types::Epoch;
-use quorate_types::HostId;
-use quorate_types::WriteTimestamp;
-use std::time::Duration;
-use std::time::Instant;
+use quorate_types::{ClusterId, Endpoint, Epoch, HostId, WriteTimestamp};
+use std::time::{Duration, Instant};
 use tokio::net::TcpListener;
 use tokio_stream::wrappers::TcpListenerStream;
-use tonic::Request;
-use tonic::Response;
-use tonic::Status;
+use tonic::{Request, Response, Status};
 use unary::unary_client::UnaryClient;
-use unary::unary_server::Unary;
-use unary::unary_server::UnaryServer;
+use unary::unary_server::{Unary, UnaryServer};
 use uuid::Uuid;
 
 const IN_FLIGHT: [usize; 3] = [1, 16, 256];

@@ -3,15 +3,11 @@
 //! sets the number of rows that each measurement writes.
 
 use bytes::Bytes;
-use quorate_benches::Run;
-use quorate_benches::Table;
-use quorate_benches::micros;
-use quorate_benches::native::Connection;
-use quorate_benches::native::up_to;
+use quorate_benches::native::{Connection, up_to};
 use quorate_benches::nodes::Cluster;
-use quorate_benches::per_second;
 use quorate_benches::random::Random;
 use quorate_benches::samples::VALUE_BYTES;
+use quorate_benches::{Run, Table, micros, per_second};
 use quorate_frame::WireValue;
 use quorate_types::ConsistencyLevel;
 use std::thread;

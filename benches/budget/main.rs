@@ -7,25 +7,17 @@
 
 mod callgrind;
 
-use anyhow::Context;
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use bytes::Bytes;
 use callgrind::Counting;
-use quorate_benches::Run;
-use quorate_benches::Table;
-use quorate_benches::native::Connection;
-use quorate_benches::native::Statement;
-use quorate_benches::native::up_to;
-use quorate_benches::nodes::Cluster;
-use quorate_benches::nodes::Stop;
+use quorate_benches::native::{Connection, Statement, up_to};
+use quorate_benches::nodes::{Cluster, Stop};
 use quorate_benches::random::Random;
-use quorate_benches::switches;
+use quorate_benches::{Run, Table, switches};
 use quorate_frame::WireValue;
 use quorate_types::ConsistencyLevel;
-use std::path::Path;
-use std::path::PathBuf;
-use std::time::Duration;
-use std::time::Instant;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 /// The allowed cost of one request at QUORUM, summed over all three nodes.
 struct Budget {

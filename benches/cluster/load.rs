@@ -1,24 +1,17 @@
 //! The closed-loop workload: prepared writes and reads of `bench.kv`. Each of a fixed number of workers
 //! waits for its response before it sends the next request.
 
-use anyhow::Context;
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use hdrhistogram::Histogram;
-use quorate_benches::cpu;
-use quorate_benches::flights;
 use quorate_benches::flights::Flights;
 use quorate_benches::nodes::Cluster;
 use quorate_benches::random::Random;
-use quorate_benches::samples;
-use quorate_client::Client;
-use quorate_client::ConsistencyLevel;
-use quorate_client::PreparedStatement;
-use quorate_client::RequestOptions;
-use std::time::Duration;
-use std::time::Instant;
+use quorate_benches::{cpu, flights, samples};
+use quorate_client::{Client, ConsistencyLevel, PreparedStatement, RequestOptions};
+use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 
 /// Values are slices of this many random bytes.

@@ -7,22 +7,12 @@
 mod load;
 mod model;
 
-use load::Kind;
-use load::Load;
-use load::Measurement;
-use quorate_benches::Run;
-use quorate_benches::Table;
+use load::{Kind, Load, Measurement};
 use quorate_benches::flights::Flights;
-use quorate_benches::micros;
-use quorate_benches::nodes::Cluster;
-use quorate_benches::nodes::Started;
-use quorate_benches::nodes::Stop;
-use quorate_benches::nodes::binary;
-use quorate_benches::per_second;
-use quorate_client::Client;
-use quorate_client::ConsistencyLevel;
-use std::time::Duration;
-use std::time::Instant;
+use quorate_benches::nodes::{Cluster, Started, Stop, binary};
+use quorate_benches::{Run, Table, micros, per_second};
+use quorate_client::{Client, ConsistencyLevel};
+use std::time::{Duration, Instant};
 
 /// The number of rows that are read and written.
 const ROWS: u64 = 50_000;

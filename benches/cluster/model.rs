@@ -1,19 +1,12 @@
 //! Measures the cost of sets, counters and `count(*)`, compared with plain rows in the same run.
 
-use crate::load::Measurement;
-use crate::load::Stopwatch;
-use crate::load::at;
-use crate::load::histogram;
+use crate::load::{Measurement, Stopwatch, at, histogram};
 use anyhow::Context;
 use hdrhistogram::Histogram;
 use quorate_benches::nodes::Cluster;
 use quorate_benches::random::Random;
-use quorate_client::Client;
-use quorate_client::ConsistencyLevel;
-use quorate_client::PreparedStatement;
-use quorate_client::Value;
-use std::time::Duration;
-use std::time::Instant;
+use quorate_client::{Client, ConsistencyLevel, PreparedStatement, Value};
+use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 
 const TABLES: [&str; 5] = [

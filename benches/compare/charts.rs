@@ -2,8 +2,7 @@
 
 use anyhow::Context;
 use std::fmt::Write;
-use std::path::Path;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// The colours of Quorate and Cassandra.
 const COLOURS: [&str; 2] = ["#2a7f62", "#c0783c"];

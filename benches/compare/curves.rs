@@ -1,29 +1,17 @@
 //! Scaling benchmarks. Rows, tables and connections are compared with Cassandra. Nodes and threads are
 //! measured for Quorate only, because each Cassandra node would need gigabytes of memory.
 
-use crate::Server;
-use crate::charts;
-use crate::joined;
+use crate::{Server, charts, joined};
 use anyhow::Context;
-use quorate_benches::Table;
-use quorate_benches::cpu;
-use quorate_benches::micros;
-use quorate_benches::native::Connection;
-use quorate_benches::native::Seen;
-use quorate_benches::native::Statement;
-use quorate_benches::native::number;
-use quorate_benches::native::until;
-use quorate_benches::native::up_to;
+use quorate_benches::native::{Connection, Seen, Statement, number, until, up_to};
 use quorate_benches::nodes::Cluster;
-use quorate_benches::per_second;
 use quorate_benches::random::Random;
-use quorate_frame::Request;
-use quorate_frame::WireValue;
+use quorate_benches::{Table, cpu, micros, per_second};
+use quorate_frame::{Request, WireValue};
 use quorate_types::ConsistencyLevel;
 use std::path::Path;
 use std::thread;
-use std::time::Duration;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use tokio::runtime::Runtime;
 
 /// The maximum number of rows, chosen to keep the run short. `QUORATE_BENCH_ROWS` overrides it.

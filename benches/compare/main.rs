@@ -12,25 +12,18 @@ mod workloads;
 
 use anyhow::Context;
 use charts::Bar;
-use quorate_benches::Run;
-use quorate_benches::Table;
 use quorate_benches::cassandra::Cassandra;
-use quorate_benches::cpu;
-use quorate_benches::native::Connection;
-use quorate_benches::native::OpenLoopResult;
-use quorate_benches::native::until;
+use quorate_benches::native::{Connection, OpenLoopResult, until};
 use quorate_benches::nodes::Cluster;
-use quorate_benches::per_second;
+use quorate_benches::{Run, Table, cpu, per_second};
 use quorate_types::ConsistencyLevel;
 use slow_disk::SlowDisk;
 use std::path::Path;
 use std::process::Command;
 use std::thread;
-use std::time::Duration;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use tokio::runtime::Runtime;
-use workloads::Client;
-use workloads::WORKLOADS;
+use workloads::{Client, WORKLOADS};
 
 /// The measurement time for each kind of request in each round. `QUORATE_BENCH_SECONDS` overrides it.
 const SECONDS: u64 = 4;

@@ -1,7 +1,6 @@
 //! Simulates a slow disk with a preloaded library that delays each sync.
 
-use anyhow::Context;
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use std::process::Command;
 use std::time::Duration;
 use tempfile::TempDir;

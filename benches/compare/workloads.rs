@@ -1,16 +1,10 @@
 //! The workloads sent to both servers: tables, statements and request sequences.
 
 use quorate_benches::Run;
-use quorate_benches::native::Connection;
-use quorate_benches::native::Statement;
-use quorate_benches::native::number;
-use quorate_benches::native::up_to;
-use quorate_benches::native::value;
+use quorate_benches::native::{Connection, Statement, number, up_to, value};
 use quorate_benches::random::Random;
-use quorate_frame::BatchKind;
-use quorate_frame::Request;
-use std::time::Duration;
-use std::time::Instant;
+use quorate_frame::{BatchKind, Request};
+use std::time::{Duration, Instant};
 
 /// The number of 300-byte rows for point reads and writes.
 const POINTS: u64 = 50_000;

@@ -5,19 +5,11 @@ use bytes::Bytes;
 use quorate_data::Mutation;
 use quorate_data::key::partition_prefix;
 use quorate_data::reconcile::merge_or_quarantine;
-use rocksdb::BlockBasedOptions;
-use rocksdb::BoundColumnFamily;
-use rocksdb::Cache;
-use rocksdb::ColumnFamilyDescriptor;
-use rocksdb::DB;
-use rocksdb::DBCompressionType;
-use rocksdb::DataBlockIndexType;
-use rocksdb::MergeOperands;
-use rocksdb::Options;
-use rocksdb::SliceTransform;
-use rocksdb::WriteBatch;
-use rocksdb::WriteBufferManager;
-use rocksdb::WriteOptions;
+use rocksdb::{
+    BlockBasedOptions, BoundColumnFamily, Cache, ColumnFamilyDescriptor, DB, DBCompressionType,
+    DataBlockIndexType, MergeOperands, Options, SliceTransform, WriteBatch, WriteBufferManager,
+    WriteOptions,
+};
 use std::path::Path;
 use std::sync::Arc;
 

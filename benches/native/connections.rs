@@ -4,11 +4,9 @@ use anyhow::ensure;
 use quorate_benches::Table;
 use quorate_benches::nodes::Cluster;
 use std::time::Duration;
-use tokio::io::AsyncReadExt;
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tonic::transport::Channel;
-use tonic::transport::Endpoint;
+use tonic::transport::{Channel, Endpoint};
 
 /// The numbers of connections to hold open.
 const HELD: [usize; 3] = [1, 100, 5_000];

@@ -8,13 +8,9 @@
 mod connections;
 
 use anyhow::Context;
-use quorate_benches::Run;
-use quorate_benches::Table;
 use quorate_benches::latte::Latte;
-use quorate_benches::micros;
-use quorate_benches::nodes::Cluster;
-use quorate_benches::nodes::binary;
-use quorate_benches::per_second;
+use quorate_benches::nodes::{Cluster, binary};
+use quorate_benches::{Run, Table, micros, per_second};
 
 /// The measurement time for each kind of request. `QUORATE_BENCH_SECONDS` overrides it.
 const SECONDS: u64 = 5;

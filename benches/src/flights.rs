@@ -4,10 +4,7 @@ use anyhow::Context;
 use quorate_client::Value;
 use std::io::BufReader;
 use std::path::Path;
-use std::process::Child;
-use std::process::ChildStdout;
-use std::process::Command;
-use std::process::Stdio;
+use std::process::{Child, ChildStdout, Command, Stdio};
 
 /// The statement that creates the table.
 pub const TABLE: &str = "CREATE TABLE bench.flights (

@@ -18,10 +18,7 @@ pub mod samples;
 pub mod switches;
 pub mod vectors;
 
-pub use report::Run;
-pub use report::Table;
-pub use report::micros;
-pub use report::per_second;
+pub use report::{Run, Table, micros, per_second};
 
 /// The same allocator as the server binary, so that allocation costs match.
 #[global_allocator]

@@ -2,39 +2,21 @@
 //! and sends all ready requests in one write. It supports closed-loop load (`drive`) and open-loop load
 //! at a fixed rate.
 
-use anyhow::Context;
-use anyhow::bail;
-use anyhow::ensure;
-use bytes::Bytes;
-use bytes::BytesMut;
+use anyhow::{Context, bail, ensure};
+use bytes::{Bytes, BytesMut};
 use hdrhistogram::Histogram;
-use quorate_frame::Batch;
-use quorate_frame::BatchKind;
-use quorate_frame::BatchQuery;
-use quorate_frame::BatchStatement;
-use quorate_frame::ErrorDetail;
-use quorate_frame::Header;
-use quorate_frame::Opcode;
-use quorate_frame::QueryParameters;
-use quorate_frame::Request;
-use quorate_frame::RequestFrame;
-use quorate_frame::Response;
-use quorate_frame::Version;
-use quorate_frame::WireValue;
-use quorate_frame::decode_response;
-use quorate_frame::encode_request;
-use quorate_frame::split_envelope;
+use quorate_frame::{
+    Batch, BatchKind, BatchQuery, BatchStatement, ErrorDetail, Header, Opcode, QueryParameters,
+    Request, RequestFrame, Response, Version, WireValue, decode_response, encode_request,
+    split_envelope,
+};
 use quorate_types::ConsistencyLevel;
 use std::collections::BTreeMap;
-use std::io::Read;
-use std::io::Write;
+use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::AtomicU64;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
-use std::time::Duration;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 const VERSION: Version = Version::V4;
 const BODY_BYTES_MAX: u32 = 16 << 20;

@@ -3,34 +3,17 @@
 
 use anyhow::Context;
 use bytes::Bytes;
-use quorate_cluster::ColumnDefinition;
-use quorate_cluster::Metadata;
-use quorate_cluster::Node;
-use quorate_cluster::NodeChange;
-use quorate_cluster::NodeState;
-use quorate_cluster::TableDefinition;
-use quorate_cluster::TableSchema;
-use quorate_cluster::Transformation;
-use quorate_data::Cell;
-use quorate_data::CellState;
-use quorate_data::ColumnId;
-use quorate_data::Limits;
-use quorate_data::Liveness;
-use quorate_data::Mutation;
-use quorate_data::ReadCommand;
-use quorate_data::ReadTarget;
-use quorate_data::Row;
-use quorate_data::Slice;
+use quorate_cluster::{
+    ColumnDefinition, Metadata, Node, NodeChange, NodeState, TableDefinition, TableSchema,
+    Transformation,
+};
 use quorate_data::key::row_suffix;
-use quorate_types::ClusterId;
-use quorate_types::Endpoint;
-use quorate_types::Epoch;
-use quorate_types::HostId;
-use quorate_types::NowInSeconds;
-use quorate_types::TableId;
+use quorate_data::{
+    Cell, CellState, ColumnId, Limits, Liveness, Mutation, ReadCommand, ReadTarget, Row, Slice,
+};
+use quorate_types::{ClusterId, Endpoint, Epoch, HostId, NowInSeconds, TableId};
 use quorate_value::Scalar;
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use uuid::Uuid;
 

@@ -1,21 +1,13 @@
 //! Tests counters while nodes are killed and paused. Every acknowledged increment is counted, and none is
 //! counted twice.
 
-use crate::KEYSPACE;
-use crate::inject_faults;
-use anyhow::Context;
-use anyhow::ensure;
-use quorate_client::proto::Consistency;
-use quorate_client::proto::Value;
+use crate::{KEYSPACE, inject_faults};
+use anyhow::{Context, ensure};
 use quorate_client::proto::value::Kind;
-use quorate_tests::Random;
-use quorate_tests::Setup;
-use quorate_tests::rows_of;
-use quorate_tests::until;
-use quorate_tests::with_cluster;
+use quorate_client::proto::{Consistency, Value};
+use quorate_tests::{Random, Setup, rows_of, until, with_cluster};
 use std::sync::Arc;
-use std::sync::atomic::AtomicI64;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 use tokio::task::JoinSet;
 

@@ -1,20 +1,11 @@
 //! Tests hinted handoff: writes that a replica missed are stored as hints and delivered later.
 
 use crate::KEYSPACE;
-use anyhow::Context;
-use anyhow::ensure;
-use futures_util::StreamExt;
-use futures_util::TryStreamExt;
-use futures_util::stream;
-use quorate_client::Client;
-use quorate_client::RequestOptions;
+use anyhow::{Context, ensure};
+use futures_util::{StreamExt, TryStreamExt, stream};
 use quorate_client::proto::Consistency;
-use quorate_tests::Cluster;
-use quorate_tests::Setup;
-use quorate_tests::integer;
-use quorate_tests::text;
-use quorate_tests::until;
-use quorate_tests::with_cluster;
+use quorate_client::{Client, RequestOptions};
+use quorate_tests::{Cluster, Setup, integer, text, until, with_cluster};
 use std::time::Duration;
 
 const WRITES: i32 = 10_000;

@@ -3,15 +3,8 @@
 use crate::KEYSPACE;
 use anyhow::ensure;
 use quorate_client::proto::Consistency;
-use quorate_tests::Cluster;
-use quorate_tests::Direct;
-use quorate_tests::Refusal;
-use quorate_tests::Setup;
-use quorate_tests::integer;
-use quorate_tests::rows_of;
-use quorate_tests::with_cluster;
-use std::time::Duration;
-use std::time::Instant;
+use quorate_tests::{Cluster, Direct, Refusal, Setup, integer, rows_of, with_cluster};
+use std::time::{Duration, Instant};
 
 const UNAVAILABLE: u32 = 0x1000;
 const INSERT: &str = "INSERT INTO shop.carts (user, count) VALUES (?, ?)";
@@ -94,10 +87,7 @@ fn explain_consistency_executes_the_statement_and_returns_a_report() -> anyhow::
 
 #[test]
 fn driver_returns_typed_unavailable_error_with_replica_counts() -> anyhow::Result<()> {
-    use quorate_client::ClientError;
-    use quorate_client::ConsistencyLevel;
-    use quorate_client::Query;
-    use quorate_client::RequestOptions;
+    use quorate_client::{ClientError, ConsistencyLevel, Query, RequestOptions};
     use quorate_types::RequestError;
     with_cluster(Setup::nodes(3), async |cluster| {
         set_up(cluster).await?;

@@ -9,8 +9,7 @@ mod read_repair;
 mod repair;
 mod views;
 
-use quorate_tests::Cluster;
-use quorate_tests::Random;
+use quorate_tests::{Cluster, Random};
 use std::time::Duration;
 use tokio::task::JoinSet;
 

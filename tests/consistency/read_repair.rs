@@ -3,13 +3,8 @@
 use crate::KEYSPACE;
 use anyhow::ensure;
 use quorate_client::RequestOptions;
-use quorate_client::proto::Consistency;
-use quorate_client::proto::Options;
-use quorate_client::proto::Value;
-use quorate_tests::Cluster;
-use quorate_tests::Setup;
-use quorate_tests::rows_of;
-use quorate_tests::with_cluster;
+use quorate_client::proto::{Consistency, Options, Value};
+use quorate_tests::{Cluster, Setup, rows_of, with_cluster};
 
 const USERS: i32 = 100;
 const ITEMS: i32 = 3;

@@ -1,16 +1,9 @@
 //! Tests anti-entropy repair, which delivers missed writes without a read, and the purging of tombstones.
 
-use anyhow::Context;
-use anyhow::ensure;
-use futures_util::StreamExt;
-use futures_util::TryStreamExt;
-use futures_util::stream;
+use anyhow::{Context, ensure};
+use futures_util::{StreamExt, TryStreamExt, stream};
 use quorate_client::proto::Consistency;
-use quorate_tests::Cluster;
-use quorate_tests::Setup;
-use quorate_tests::integer;
-use quorate_tests::until;
-use quorate_tests::with_cluster;
+use quorate_tests::{Cluster, Setup, integer, until, with_cluster};
 use std::time::Duration;
 
 const ROWS: i32 = 300;

@@ -2,12 +2,7 @@
 
 use anyhow::ensure;
 use quorate_client::proto::Consistency;
-use quorate_tests::Direct;
-use quorate_tests::Setup;
-use quorate_tests::integer;
-use quorate_tests::text;
-use quorate_tests::until;
-use quorate_tests::with_cluster;
+use quorate_tests::{Direct, Setup, integer, text, until, with_cluster};
 use std::time::Duration;
 
 const SCHEMA: [&str; 2] = [

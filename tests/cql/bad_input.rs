@@ -1,31 +1,15 @@
 //! Tests invalid client input: each request fails with the correct error code, and the node keeps serving.
 
-use anyhow::Context;
-use anyhow::ensure;
-use bytes::Buf;
-use bytes::BufMut;
-use bytes::Bytes;
+use anyhow::{Context, ensure};
+use bytes::{Buf, BufMut, Bytes};
 use prost::Message;
-use quorate_client::Access;
-use quorate_client::proto;
-use quorate_tests::Cluster;
-use quorate_tests::Direct;
-use quorate_tests::Random;
-use quorate_tests::Refusal;
-use quorate_tests::Setup;
-use quorate_tests::integer;
-use quorate_tests::rows_of;
-use quorate_tests::text;
-use quorate_tests::until;
-use quorate_tests::wire;
-use quorate_tests::with_cluster;
+use quorate_client::{Access, proto};
+use quorate_tests::{
+    Cluster, Direct, Random, Refusal, Setup, integer, rows_of, text, until, wire, with_cluster,
+};
 use std::io::Write;
 use std::time::Duration;
-use tonic::codec::Codec;
-use tonic::codec::DecodeBuf;
-use tonic::codec::Decoder;
-use tonic::codec::EncodeBuf;
-use tonic::codec::Encoder;
+use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::codegen::http::uri::PathAndQuery;
 
 const PROTOCOL: u32 = 0x000a;

@@ -5,17 +5,11 @@ use anyhow::Context as _;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use futures_util::future::join_all;
-use quorate_client::Operation;
-use quorate_client::Query;
-use quorate_client::RequestOptions;
 use quorate_client::proto::Consistency;
-use quorate_tests::Cluster;
-use quorate_tests::SUPERUSER;
-use quorate_tests::SUPERUSER_PASSWORD;
-use quorate_tests::Setup;
-use quorate_tests::integer;
-use quorate_tests::rows_of;
-use quorate_tests::with_cluster;
+use quorate_client::{Operation, Query, RequestOptions};
+use quorate_tests::{
+    Cluster, SUPERUSER, SUPERUSER_PASSWORD, Setup, integer, rows_of, with_cluster,
+};
 use scylla::client::session::Session;
 use scylla::client::session_builder::SessionBuilder;
 use scylla::statement::batch::Batch;

@@ -2,25 +2,12 @@
 //! as a copy without indexes, even if replicas have missed writes. Also tests nearest-neighbour vector
 //! search.
 
-use crate::random_statements::inject_outage;
-use crate::random_statements::reachable;
-use crate::random_statements::restore;
-use anyhow::Context;
-use anyhow::ensure;
-use futures_util::StreamExt;
-use futures_util::TryStreamExt;
-use futures_util::stream;
-use quorate_client::proto::Consistency;
-use quorate_client::proto::Options;
-use quorate_client::proto::Value;
+use crate::random_statements::{inject_outage, reachable, restore};
+use anyhow::{Context, ensure};
+use futures_util::{StreamExt, TryStreamExt, stream};
 use quorate_client::proto::execute_response::Result as Outcome;
-use quorate_tests::Cluster;
-use quorate_tests::Direct;
-use quorate_tests::Random;
-use quorate_tests::Setup;
-use quorate_tests::integer;
-use quorate_tests::until;
-use quorate_tests::with_cluster;
+use quorate_client::proto::{Consistency, Options, Value};
+use quorate_tests::{Cluster, Direct, Random, Setup, integer, until, with_cluster};
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_mins(1);

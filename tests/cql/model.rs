@@ -5,8 +5,7 @@
 //! ascending and `c2` descending, a static column `s`, the columns `v` and `w`, a set `e` and a map `m`.
 
 use quorate_types::Token;
-use std::cmp::Ordering;
-use std::cmp::Reverse;
+use std::cmp::{Ordering, Reverse};
 use std::collections::BTreeMap;
 
 /// The number of partitions.

@@ -1,19 +1,9 @@
 //! Generates random SELECT statements, and computes their expected results from the model.
 
-use crate::model::Ambiguous;
-use crate::model::Datum;
-use crate::model::Found;
-use crate::model::Model;
-use crate::model::PARTITIONS;
-use crate::model::Row;
-use crate::model::Rows;
-use crate::model::TimeSpan;
-use crate::statements::random_rows;
-use crate::statements::rows_cql;
+use crate::model::{Ambiguous, Datum, Found, Model, PARTITIONS, Row, Rows, TimeSpan};
+use crate::statements::{random_rows, rows_cql};
 use quorate_client::proto::Value;
-use quorate_tests::Random;
-use quorate_tests::integer;
-use quorate_tests::text;
+use quorate_tests::{Random, integer, text};
 
 const COLUMNS: &str =
     "p, c1, c2, s, v, w, writetime(s), writetime(v), writetime(w), to_json(e), to_json(m)";

@@ -4,31 +4,15 @@
 //! Statements are written at QUORUM and retried until they are acknowledged. They have explicit timestamps,
 //! so retries are idempotent. Hinted handoff is disabled, so only read repair delivers missed writes.
 
-use crate::model::Model;
-use crate::model::PARTITIONS;
-use crate::model::TimeSpan;
+use crate::model::{Model, PARTITIONS, TimeSpan};
 use crate::queries::Query;
-use crate::statements::Statement;
-use crate::statements::Statements;
-use anyhow::Context;
-use anyhow::bail;
-use futures_util::StreamExt;
-use futures_util::TryStreamExt;
-use futures_util::stream;
-use quorate_client::proto::Consistency;
-use quorate_client::proto::Options;
-use quorate_client::proto::Value;
+use crate::statements::{Statement, Statements};
+use anyhow::{Context, bail};
+use futures_util::{StreamExt, TryStreamExt, stream};
 use quorate_client::proto::execute_response::Result as Outcome;
-use quorate_tests::Cluster;
-use quorate_tests::Direct;
-use quorate_tests::Random;
-use quorate_tests::Setup;
-use quorate_tests::until;
-use quorate_tests::with_cluster;
-use std::time::Duration;
-use std::time::Instant;
-use std::time::SystemTime;
-use std::time::UNIX_EPOCH;
+use quorate_client::proto::{Consistency, Options, Value};
+use quorate_tests::{Cluster, Direct, Random, Setup, until, with_cluster};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 const WRITES_PER_ROUND: usize = 500;
 const QUERIES_PER_ROUND: usize = 340;

@@ -1,18 +1,9 @@
 //! Generates random INSERT, UPDATE and DELETE statements, with their effects on the model.
 
-use crate::model::Applied;
-use crate::model::Bound;
-use crate::model::Column;
-use crate::model::Datum;
-use crate::model::ELEMENTS;
-use crate::model::Effect;
-use crate::model::FIRSTS;
-use crate::model::Key;
-use crate::model::Model;
-use crate::model::PARTITIONS;
-use crate::model::Rows;
-use crate::model::SECONDS;
-use crate::model::TimeSpan;
+use crate::model::{
+    Applied, Bound, Column, Datum, ELEMENTS, Effect, FIRSTS, Key, Model, PARTITIONS, Rows, SECONDS,
+    TimeSpan,
+};
 use quorate_tests::Random;
 use std::collections::BTreeSet;
 use std::fmt::Write as _;

@@ -6,19 +6,11 @@
 //!
 //! A second, smaller program for each driver tests TLS and authentication.
 
-use crate::clients::check_no_passwords;
-use crate::clients::host;
-use crate::clients::pass_credentials;
-use crate::clients::run_client;
-use crate::clients::wait_for_native_port;
-use anyhow::Context;
-use anyhow::bail;
-use anyhow::ensure;
-use quorate_tests::Cluster;
-use quorate_tests::Setup;
-use quorate_tests::integer;
-use quorate_tests::proto;
-use quorate_tests::with_cluster;
+use crate::clients::{
+    check_no_passwords, host, pass_credentials, run_client, wait_for_native_port,
+};
+use anyhow::{Context, bail, ensure};
+use quorate_tests::{Cluster, Setup, integer, proto, with_cluster};
 use std::process::Command;
 
 /// The number of nodes.

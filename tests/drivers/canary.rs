@@ -1,19 +1,10 @@
 //! Tests that passwords never leak. Correct and wrong passwords are sent along every possible path. Then the
 //! trace-level logs, errors, query traces, system tables and all files on disk are searched for them.
 
-use crate::clients::NATIVE_PORT;
-use crate::clients::host;
-use crate::clients::wait_for_native_port;
-use anyhow::Context;
-use anyhow::ensure;
-use quorate_client::Access;
-use quorate_client::Client;
-use quorate_tests::Cluster;
-use quorate_tests::SUPERUSER;
-use quorate_tests::SUPERUSER_PASSWORD;
-use quorate_tests::Setup;
-use quorate_tests::paths_below;
-use quorate_tests::with_cluster;
+use crate::clients::{NATIVE_PORT, host, wait_for_native_port};
+use anyhow::{Context, ensure};
+use quorate_client::{Access, Client};
+use quorate_tests::{Cluster, SUPERUSER, SUPERUSER_PASSWORD, Setup, paths_below, with_cluster};
 use scylla::client::session::Session;
 use scylla::client::session_builder::SessionBuilder;
 use scylla::statement::Statement;

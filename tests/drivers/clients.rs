@@ -10,25 +10,13 @@
 //! A client program for a secured cluster reads its credentials from the environment: see
 //! [`pass_credentials`].
 
-use anyhow::Context;
-use anyhow::bail;
-use anyhow::ensure;
-use quorate_tests::CertificateDefect;
-use quorate_tests::Cluster;
-use quorate_tests::SUPERUSER;
-use quorate_tests::SUPERUSER_PASSWORD;
-use quorate_tests::until;
+use anyhow::{Context, bail, ensure};
+use quorate_tests::{CertificateDefect, Cluster, SUPERUSER, SUPERUSER_PASSWORD, until};
 use std::fs::File;
-use std::path::Path;
-use std::path::PathBuf;
-use std::process::Command;
-use std::process::Output;
-use std::process::Stdio;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output, Stdio};
 use std::time::Duration;
-use tokio::io::AsyncBufReadExt;
-use tokio::io::AsyncReadExt;
-use tokio::io::AsyncWriteExt;
-use tokio::io::BufReader;
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 
 /// The port of the CQL native protocol.

@@ -1,21 +1,12 @@
 //! Tests the unmodified cqlsh: connecting, a DESCRIBE round trip, COPY in both directions, paging, tracing
 //! and error messages.
 
-use crate::clients::check_no_passwords;
-use crate::clients::host;
-use crate::clients::wait_for_native_port;
+use crate::clients::{check_no_passwords, host, wait_for_native_port};
 use crate::native_python::environment;
-use anyhow::Context;
-use anyhow::ensure;
-use quorate_tests::Cluster;
-use quorate_tests::SUPERUSER;
-use quorate_tests::SUPERUSER_PASSWORD;
-use quorate_tests::Setup;
-use quorate_tests::program;
-use quorate_tests::with_cluster;
+use anyhow::{Context, ensure};
+use quorate_tests::{Cluster, SUPERUSER, SUPERUSER_PASSWORD, Setup, program, with_cluster};
 use std::fmt::Write;
-use std::path::Path;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 use tempfile::TempDir;

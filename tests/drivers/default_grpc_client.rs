@@ -1,16 +1,11 @@
 //! Tests a generated gRPC client that keeps its default settings and has no CQL codec.
 
 use anyhow::ensure;
-use quorate_tests::Setup;
-use quorate_tests::integer;
-use quorate_tests::proto;
 use quorate_tests::proto::Consistency;
 use quorate_tests::proto::execute_request::Statement;
 use quorate_tests::proto::quorate_client::QuorateClient;
 use quorate_tests::proto::value::Kind;
-use quorate_tests::rows_of;
-use quorate_tests::wire;
-use quorate_tests::with_cluster;
+use quorate_tests::{Setup, integer, proto, rows_of, wire, with_cluster};
 
 const KEYSPACE: &str =
     "CREATE KEYSPACE shop WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}";

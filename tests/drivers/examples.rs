@@ -1,14 +1,9 @@
 //! Runs the example programs against a cluster.
 
-use crate::clients::host;
-use crate::clients::run;
-use crate::clients::run_client;
-use crate::clients::wait_for_native_port;
+use crate::clients::{host, run, run_client, wait_for_native_port};
 use crate::native_python::program;
-use anyhow::Context;
-use anyhow::ensure;
-use quorate_tests::Setup;
-use quorate_tests::with_cluster;
+use anyhow::{Context, ensure};
+use quorate_tests::{Setup, with_cluster};
 use std::process::Command;
 
 #[test]

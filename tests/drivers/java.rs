@@ -1,11 +1,9 @@
 //! Tests a Java program that uses Apache's driver.
 
 use crate::application;
-use crate::clients::run;
-use crate::clients::with_cache_lock;
+use crate::clients::{run, with_cache_lock};
 use anyhow::Context;
-use std::path::Path;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// The Maven project that lists the required jars.

@@ -1,14 +1,9 @@
 //! Tests that latte, a load generator for Cassandra, runs write, read and mixed workloads without errors.
 
-use crate::clients::host;
-use crate::clients::run;
-use crate::clients::wait_for_native_port;
-use crate::clients::with_cache_lock;
+use crate::clients::{host, run, wait_for_native_port, with_cache_lock};
 use anyhow::ensure;
-use quorate_tests::Setup;
-use quorate_tests::with_cluster;
-use std::path::Path;
-use std::path::PathBuf;
+use quorate_tests::{Setup, with_cluster};
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// The parameter that sets the number of rows.

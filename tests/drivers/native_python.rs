@@ -1,17 +1,11 @@
 //! Tests Cassandra's unmodified Python driver against three nodes: each protocol version, node restarts,
 //! authentication and TLS.
 
-use crate::clients::check_no_passwords;
-use crate::clients::host;
-use crate::clients::pass_credentials;
-use crate::clients::python;
-use crate::clients::run_client;
-use crate::clients::wait_for_native_port;
-use quorate_tests::SUPERUSER_PASSWORD;
-use quorate_tests::Setup;
-use quorate_tests::with_cluster;
-use std::path::Path;
-use std::path::PathBuf;
+use crate::clients::{
+    check_no_passwords, host, pass_credentials, python, run_client, wait_for_native_port,
+};
+use quorate_tests::{SUPERUSER_PASSWORD, Setup, with_cluster};
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// The driver, cqlsh and their compression libraries. Versions are pinned, so a new failure is Quorate's.

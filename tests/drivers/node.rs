@@ -1,10 +1,8 @@
 //! Tests a Node.js program that uses cassandra-driver.
 
 use crate::application;
-use crate::clients::run;
-use crate::clients::with_cache_lock;
-use std::path::Path;
-use std::path::PathBuf;
+use crate::clients::{run, with_cache_lock};
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// The manifest that names the driver's version.

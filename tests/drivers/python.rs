@@ -1,11 +1,8 @@
 //! Tests a Python client that uses only grpcio and the proto files.
 
-use crate::clients::python;
-use crate::clients::run;
-use crate::clients::run_client;
+use crate::clients::{python, run, run_client};
 use anyhow::Context;
-use quorate_tests::Setup;
-use quorate_tests::with_cluster;
+use quorate_tests::{Setup, with_cluster};
 use std::path::Path;
 use std::process::Command;
 

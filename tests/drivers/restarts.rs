@@ -3,26 +3,15 @@
 //! The requests are idempotent, so a driver may retry one whose connection was closed. The programs
 //! themselves never retry.
 
-use crate::clients::NATIVE_PORT;
-use crate::clients::host;
-use crate::clients::wait_for_native_port;
-use crate::go;
-use crate::java;
-use crate::native_python;
-use crate::node;
-use crate::steady::SCHEMA;
-use crate::steady::SteadyWorkload;
-use crate::steady::until_used;
-use anyhow::Context;
-use anyhow::ensure;
-use quorate_tests::Cluster;
-use quorate_tests::Setup;
-use quorate_tests::with_cluster;
+use crate::clients::{NATIVE_PORT, host, wait_for_native_port};
+use crate::steady::{SCHEMA, SteadyWorkload, until_used};
+use crate::{go, java, native_python, node};
+use anyhow::{Context, ensure};
+use quorate_tests::{Cluster, Setup, with_cluster};
 use scylla::client::session_builder::SessionBuilder;
 use scylla::statement::Consistency;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::time::sleep;
 

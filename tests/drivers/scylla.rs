@@ -1,47 +1,26 @@
 //! Tests ScyllaDB's unmodified Rust driver against three nodes, with one contact point.
 
-use crate::clients::NATIVE_PORT;
-use crate::clients::host;
-use crate::clients::wait_for_native_port;
-use anyhow::Context;
-use anyhow::bail;
-use anyhow::ensure;
+use crate::clients::{NATIVE_PORT, host, wait_for_native_port};
+use anyhow::{Context, bail, ensure};
 use futures_util::TryStreamExt;
-use quorate_tests::Cluster;
-use quorate_tests::Setup;
-use quorate_tests::integer;
-use quorate_tests::proto;
-use quorate_tests::until;
-use quorate_tests::with_cluster;
+use quorate_tests::{Cluster, Setup, integer, proto, until, with_cluster};
 use scylla::client::Compression;
 use scylla::client::execution_profile::ExecutionProfile;
 use scylla::client::session::Session;
 use scylla::client::session_builder::SessionBuilder;
 use scylla::statement::Consistency;
-use scylla::statement::batch::Batch;
-use scylla::statement::batch::BatchType;
+use scylla::statement::batch::{Batch, BatchType};
 use scylla::statement::prepared::PreparedStatement;
-use scylla::value::Counter;
-use scylla::value::CqlDate;
-use scylla::value::CqlDecimal;
-use scylla::value::CqlDuration;
-use scylla::value::CqlTime;
-use scylla::value::CqlTimestamp;
-use scylla::value::CqlTimeuuid;
-use scylla::value::CqlValue;
-use scylla::value::CqlVarint;
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
-use std::net::IpAddr;
-use std::net::Ipv4Addr;
-use std::net::Ipv6Addr;
+use scylla::value::{
+    Counter, CqlDate, CqlDecimal, CqlDuration, CqlTime, CqlTimestamp, CqlTimeuuid, CqlValue,
+    CqlVarint,
+};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::AtomicU64;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
-use tokio::task::JoinSet;
-use tokio::task::yield_now;
+use tokio::task::{JoinSet, yield_now};
 use uuid::Uuid;
 
 /// The number of nodes.

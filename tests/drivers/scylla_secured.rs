@@ -1,22 +1,11 @@
 //! Tests ScyllaDB's Rust driver with TLS and password authentication, with valid and invalid credentials.
 
-use crate::clients::NATIVE_PORT;
-use crate::clients::check_no_passwords;
-use crate::clients::host;
-use crate::clients::wait_for_native_port;
-use anyhow::Context;
-use anyhow::bail;
-use anyhow::ensure;
-use quorate_tests::CertificateDefect;
-use quorate_tests::SUPERUSER;
-use quorate_tests::SUPERUSER_PASSWORD;
-use quorate_tests::Setup;
-use quorate_tests::until;
-use quorate_tests::with_cluster;
-use rustls::ClientConfig;
-use rustls::RootCertStore;
+use crate::clients::{NATIVE_PORT, check_no_passwords, host, wait_for_native_port};
+use anyhow::{Context, bail, ensure};
+use quorate_tests::{CertificateDefect, SUPERUSER, SUPERUSER_PASSWORD, Setup, until, with_cluster};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
+use rustls::{ClientConfig, RootCertStore};
 use scylla::client::Compression;
 use scylla::client::execution_profile::ExecutionProfile;
 use scylla::client::session::Session;

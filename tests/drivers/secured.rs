@@ -1,27 +1,15 @@
 //! Tests the gRPC clients of a secured cluster: the Rust driver, the shell and `quorate admin`. Each connects
 //! with valid certificates and password, and otherwise receives a clear error.
 
-use crate::clients::NATIVE_PORT;
-use crate::clients::host;
-use anyhow::Context;
-use anyhow::ensure;
-use quorate_client::Access;
-use quorate_client::Client;
-use quorate_client::ClientError;
-use quorate_client::RequestError;
-use quorate_client::Tls;
-use quorate_tests::CertificateDefect;
-use quorate_tests::Cluster;
-use quorate_tests::SUPERUSER;
-use quorate_tests::SUPERUSER_PASSWORD;
-use quorate_tests::Setup;
-use quorate_tests::program;
-use quorate_tests::until;
-use quorate_tests::with_cluster;
+use crate::clients::{NATIVE_PORT, host};
+use anyhow::{Context, ensure};
+use quorate_client::{Access, Client, ClientError, RequestError, Tls};
+use quorate_tests::{
+    CertificateDefect, Cluster, SUPERUSER, SUPERUSER_PASSWORD, Setup, program, until, with_cluster,
+};
 use std::process::Output;
 use std::time::Duration;
-use tokio::io::AsyncReadExt;
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 /// Timeout for a change to take effect.

@@ -1,11 +1,9 @@
 //! Tests the features that generic gRPC tools rely on: health checks, reflection and graceful stream
 //! shutdown.
 
-use anyhow::Context;
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use quorate_client::proto;
-use quorate_tests::Setup;
-use quorate_tests::with_cluster;
+use quorate_tests::{Setup, with_cluster};
 use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;

@@ -1,21 +1,11 @@
 //! Tests that idle, slow and non-reading clients use little of a node's memory, and are eventually
 //! disconnected.
 
-use crate::clients::NATIVE_PORT;
-use crate::clients::host;
-use crate::clients::wait_for_native_port;
-use anyhow::Context;
-use anyhow::ensure;
-use quorate_tests::Cluster;
-use quorate_tests::Setup;
-use quorate_tests::integer;
-use quorate_tests::proto;
-use quorate_tests::until;
-use quorate_tests::with_cluster;
-use std::time::Duration;
-use std::time::Instant;
-use tokio::io::AsyncReadExt;
-use tokio::io::AsyncWriteExt;
+use crate::clients::{NATIVE_PORT, host, wait_for_native_port};
+use anyhow::{Context, ensure};
+use quorate_tests::{Cluster, Setup, integer, proto, until, with_cluster};
+use std::time::{Duration, Instant};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 /// The number of half-open connections of each kind.

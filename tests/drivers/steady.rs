@@ -1,22 +1,14 @@
 //! Controls programs that write and read back at QUORUM, each with its own driver, until they are stopped or
 //! a request fails.
 
-use anyhow::Context;
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use quorate_client::proto::Consistency;
-use quorate_tests::Cluster;
-use quorate_tests::until;
+use quorate_tests::{Cluster, until};
 use std::collections::BTreeSet;
-use std::process::Command;
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 use std::time::Duration;
-use tokio::io::AsyncBufReadExt;
-use tokio::io::AsyncWriteExt;
-use tokio::io::BufReader;
-use tokio::io::Lines;
-use tokio::process::Child;
-use tokio::process::ChildStdin;
-use tokio::process::ChildStdout;
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
+use tokio::process::{Child, ChildStdin, ChildStdout};
 
 /// The schema that the programs use.
 pub(crate) const SCHEMA: [&str; 2] = [

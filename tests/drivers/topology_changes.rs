@@ -1,26 +1,14 @@
 //! Tests that drivers in three languages see no error at QUORUM while nodes join and leave.
 
-use crate::clients::host;
-use crate::clients::wait_for_native_port;
-use crate::go;
-use crate::native_python;
-use crate::node;
-use crate::steady::SCHEMA;
-use crate::steady::SteadyWorkload;
-use crate::steady::until_used;
-use anyhow::Context;
-use anyhow::ensure;
-use futures_util::StreamExt;
-use futures_util::TryStreamExt;
+use crate::clients::{host, wait_for_native_port};
+use crate::steady::{SCHEMA, SteadyWorkload, until_used};
+use crate::{go, native_python, node};
+use anyhow::{Context, ensure};
 use futures_util::future::try_join_all;
-use futures_util::stream;
+use futures_util::{StreamExt, TryStreamExt, stream};
 use quorate_client::RequestOptions;
-use quorate_tests::Cluster;
-use quorate_tests::Setup;
-use quorate_tests::until;
-use quorate_tests::with_cluster;
-use std::time::Duration;
-use std::time::Instant;
+use quorate_tests::{Cluster, Setup, until, with_cluster};
+use std::time::{Duration, Instant};
 
 /// Megabytes of 1 KB rows to load before a node joins. `QUORATE_MOVED_MB` overrides this for measurements. It
 /// also enables the latency check, so use it only on an otherwise idle machine.

@@ -1,19 +1,13 @@
 //! Zipkin, unmodified, creates its schema, stores spans and finds them by tag through a tokenizing index.
 
-use crate::clients::run;
-use crate::clients::wait_for_native_port;
-use crate::clients::with_cache_lock;
+use crate::clients::{run, wait_for_native_port, with_cache_lock};
 use anyhow::ensure;
-use quorate_tests::Setup;
-use quorate_tests::until;
-use quorate_tests::with_cluster;
-use serde_json::Value;
-use serde_json::json;
+use quorate_tests::{Setup, until, with_cluster};
+use serde_json::{Value, json};
 use std::fs::File;
 use std::path::PathBuf;
 use std::process::Command;
-use std::time::Duration;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 const VERSION: &str = "3.5.1";
 const WITHIN: Duration = Duration::from_mins(3);

@@ -1,13 +1,9 @@
 //! Tests that a logged batch is atomic, even if its coordinator crashes partway through.
 
 use anyhow::ensure;
-use futures_util::StreamExt;
-use futures_util::stream;
+use futures_util::{StreamExt, stream};
 use quorate_client::proto::Consistency;
-use quorate_tests::Cluster;
-use quorate_tests::Setup;
-use quorate_tests::until;
-use quorate_tests::with_cluster;
+use quorate_tests::{Cluster, Setup, until, with_cluster};
 use std::collections::BTreeMap;
 use std::time::Duration;
 

@@ -1,16 +1,10 @@
 //! Tests clean shutdown, which leaves no recovery work for the next start.
 
-use anyhow::Context;
-use anyhow::ensure;
-use quorate_client::Client;
-use quorate_client::RequestOptions;
+use anyhow::{Context, ensure};
 use quorate_client::proto::Consistency;
-use quorate_tests::Cluster;
-use quorate_tests::Setup;
-use quorate_tests::until;
-use quorate_tests::with_cluster;
-use std::time::Duration;
-use std::time::Instant;
+use quorate_client::{Client, RequestOptions};
+use quorate_tests::{Cluster, Setup, until, with_cluster};
+use std::time::{Duration, Instant};
 
 const ROWS: i64 = 2_000;
 

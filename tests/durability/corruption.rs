@@ -1,13 +1,9 @@
 //! Tests that corruption or loss that a crash cannot explain is reported, not silently ignored.
 
-use crate::clean_stop::count;
-use crate::clean_stop::fill;
-use anyhow::Context;
-use anyhow::ensure;
-use quorate_tests::Setup;
-use quorate_tests::with_cluster;
-use std::path::Path;
-use std::path::PathBuf;
+use crate::clean_stop::{count, fill};
+use anyhow::{Context, ensure};
+use quorate_tests::{Setup, with_cluster};
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// Returns the path, number and used bytes of the fullest commit log segment.

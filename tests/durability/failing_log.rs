@@ -1,15 +1,9 @@
 //! Tests commit log write failures. A node survives a transient failure and exits after a permanent one.
 
-use anyhow::Context;
-use anyhow::ensure;
-use quorate_client::Client;
-use quorate_client::PreparedStatement;
-use quorate_client::RequestOptions;
+use anyhow::{Context, ensure};
 use quorate_client::proto::Consistency;
-use quorate_tests::Cluster;
-use quorate_tests::Setup;
-use quorate_tests::until;
-use quorate_tests::with_cluster;
+use quorate_client::{Client, PreparedStatement, RequestOptions};
+use quorate_tests::{Cluster, Setup, until, with_cluster};
 use std::time::Duration;
 
 /// The size of a value. About a hundred values fill a commit log segment.

@@ -1,13 +1,8 @@
 //! A replica that has lost acknowledged writes stays out of quorums and repairs itself.
 
-use anyhow::Context;
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use quorate_client::proto::Consistency;
-use quorate_tests::Cluster;
-use quorate_tests::Random;
-use quorate_tests::Setup;
-use quorate_tests::until;
-use quorate_tests::with_cluster;
+use quorate_tests::{Cluster, Random, Setup, until, with_cluster};
 use std::fs;
 use std::path::Path;
 use std::process::Command;

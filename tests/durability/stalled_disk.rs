@@ -2,14 +2,10 @@
 
 use anyhow::ensure;
 use quorate_client::proto::Consistency;
-use quorate_tests::Setup;
-use quorate_tests::binary;
-use quorate_tests::until;
-use quorate_tests::with_cluster;
+use quorate_tests::{Setup, binary, until, with_cluster};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 

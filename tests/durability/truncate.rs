@@ -2,10 +2,7 @@
 
 use anyhow::ensure;
 use quorate_client::proto::Consistency;
-use quorate_tests::Cluster;
-use quorate_tests::Setup;
-use quorate_tests::integer;
-use quorate_tests::with_cluster;
+use quorate_tests::{Cluster, Setup, integer, with_cluster};
 
 const KEYSPACE: &str =
     "CREATE KEYSPACE shop WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}";

@@ -1,19 +1,11 @@
 //! Tests nodes in control groups, where the kernel kills a node that exceeds its memory limit.
 
-use crate::MINUTE;
-use crate::is_in_control_group;
 use crate::rows::Rows;
-use anyhow::Context;
-use anyhow::ensure;
+use crate::{MINUTE, is_in_control_group};
+use anyhow::{Context, ensure};
 use futures_util::future::try_join_all;
-use quorate_tests::Cluster;
-use quorate_tests::Random;
-use quorate_tests::Setup;
-use quorate_tests::skipped;
-use quorate_tests::until;
-use quorate_tests::with_cluster;
-use std::time::Duration;
-use std::time::Instant;
+use quorate_tests::{Cluster, Random, Setup, skipped, until, with_cluster};
+use std::time::{Duration, Instant};
 
 /// The duration of the load. `QUORATE_LOAD_SECONDS` overrides it (`make endurance` uses 600).
 const LOAD_SECONDS: u64 = 30;

@@ -1,9 +1,7 @@
 //! Nodes on emulated processors that lack optional instructions.
 
 use anyhow::ensure;
-use quorate_tests::Setup;
-use quorate_tests::binary;
-use quorate_tests::with_cluster;
+use quorate_tests::{Setup, binary, with_cluster};
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 

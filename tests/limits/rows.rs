@@ -1,11 +1,8 @@
 //! A test table whose values are derived from their keys and do not compress.
 
 use anyhow::ensure;
-use quorate_client::Client;
-use quorate_client::PreparedStatement;
-use quorate_client::RequestOptions;
-use quorate_tests::Cluster;
-use quorate_tests::Random;
+use quorate_client::{Client, PreparedStatement, RequestOptions};
+use quorate_tests::{Cluster, Random};
 
 #[derive(Clone)]
 pub(crate) struct Rows {

@@ -1,15 +1,9 @@
 //! Tests the number and the scheduling priority of a node's threads.
 
-use crate::MINUTE;
-use crate::is_in_control_group;
 use crate::rows::Rows;
-use anyhow::Context;
-use anyhow::ensure;
-use quorate_tests::Cluster;
-use quorate_tests::Setup;
-use quorate_tests::skipped;
-use quorate_tests::until;
-use quorate_tests::with_cluster;
+use crate::{MINUTE, is_in_control_group};
+use anyhow::{Context, ensure};
+use quorate_tests::{Cluster, Setup, skipped, until, with_cluster};
 use std::fs;
 
 /// Returns the name and nice value of each thread of node 1.

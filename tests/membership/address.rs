@@ -1,14 +1,9 @@
 //! Tests that a node's identity comes from its data directory, not from its address.
 
 use crate::KEYSPACE;
-use anyhow::Context;
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use quorate_client::proto::Consistency;
-use quorate_tests::Cluster;
-use quorate_tests::Setup;
-use quorate_tests::integer;
-use quorate_tests::until;
-use quorate_tests::with_cluster;
+use quorate_tests::{Cluster, Setup, integer, until, with_cluster};
 use std::time::Duration;
 
 /// Returns the host ID of the node at `address`, as `observer` sees it.

@@ -1,17 +1,11 @@
 //! Tests cluster creation and metadata recovery. Losing a node's data never creates a second cluster.
 
 use crate::KEYSPACE;
-use anyhow::Context;
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use quorate_client::proto::Consistency;
-use quorate_tests::Cluster;
-use quorate_tests::Setup;
-use quorate_tests::integer;
-use quorate_tests::until;
-use quorate_tests::with_cluster;
+use quorate_tests::{Cluster, Setup, integer, until, with_cluster};
 use std::net::Ipv4Addr;
-use std::path::Path;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 const WITHIN: Duration = Duration::from_secs(20);

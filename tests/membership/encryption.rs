@@ -1,17 +1,10 @@
 //! Tests internode TLS: nodes authenticate each other by certificates, which can be replaced at run time.
 
-use anyhow::Context;
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use quorate_client::Client;
-use quorate_tests::CertificateDefect;
-use quorate_tests::Cluster;
-use quorate_tests::Setup;
-use quorate_tests::until;
-use quorate_tests::with_cluster;
+use quorate_tests::{CertificateDefect, Cluster, Setup, until, with_cluster};
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::AtomicU32;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
 /// Timeout for a message to appear in a log.

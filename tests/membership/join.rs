@@ -2,10 +2,7 @@
 
 use anyhow::ensure;
 use quorate_client::proto::Consistency;
-use quorate_tests::Setup;
-use quorate_tests::rows_of;
-use quorate_tests::wire;
-use quorate_tests::with_cluster;
+use quorate_tests::{Setup, rows_of, wire, with_cluster};
 use std::time::Duration;
 
 #[test]

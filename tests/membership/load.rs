@@ -2,17 +2,11 @@
 
 use crate::KEYSPACE;
 use anyhow::ensure;
-use quorate_client::Client;
-use quorate_client::PreparedStatement;
-use quorate_client::RequestOptions;
-use quorate_tests::Cluster;
-use quorate_tests::until;
+use quorate_client::{Client, PreparedStatement, RequestOptions};
+use quorate_tests::{Cluster, until};
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::AtomicI64;
-use std::sync::atomic::Ordering;
-use std::time::Duration;
-use std::time::Instant;
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::time::{Duration, Instant};
 use tokio::task::JoinHandle;
 
 const WORKERS: i64 = 6;

@@ -1,19 +1,11 @@
 //! Tests `quorate dev`, which runs a local cluster, including address conflicts with other processes.
 
-use anyhow::Context;
-use anyhow::ensure;
-use quorate_tests::Setup;
-use quorate_tests::program;
-use quorate_tests::signal;
-use quorate_tests::until;
-use quorate_tests::with_cluster;
+use anyhow::{Context, ensure};
+use quorate_tests::{Setup, program, signal, until, with_cluster};
 use std::fs::File;
 use std::net::TcpListener;
 use std::os::unix::net::UnixDatagram;
-use std::process::Child;
-use std::process::Command;
-use std::process::ExitStatus;
-use std::process::Stdio;
+use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 use tempfile::TempDir;
 

@@ -1,29 +1,19 @@
 //! Tests a node's HTTP monitoring endpoints, and the dashboard and alerts with a real Prometheus.
 
 use crate::load::Load;
-use anyhow::Context;
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use quorate_client::proto::Consistency;
-use quorate_node::metrics::catalogue::ALERTS;
-use quorate_node::metrics::catalogue::CATALOGUE;
-use quorate_tests::CertificateDefect;
-use quorate_tests::Cluster;
-use quorate_tests::SUPERUSER;
-use quorate_tests::SUPERUSER_PASSWORD;
-use quorate_tests::Setup;
-use quorate_tests::until;
-use quorate_tests::with_cluster;
+use quorate_node::metrics::catalogue::{ALERTS, CATALOGUE};
+use quorate_tests::{
+    CertificateDefect, Cluster, SUPERUSER, SUPERUSER_PASSWORD, Setup, until, with_cluster,
+};
 use serde_json::Value;
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::path::Path;
-use std::process::Command;
-use std::process::Stdio;
-use std::time::Duration;
-use std::time::Instant;
-use tokio::io::AsyncReadExt;
-use tokio::io::AsyncWriteExt;
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 const MINUTE: Duration = Duration::from_mins(1);
 const DASHBOARD: &str = include_str!("../../deploy/monitoring/dashboard.json");

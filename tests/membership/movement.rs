@@ -2,14 +2,9 @@
 
 use crate::KEYSPACE;
 use crate::load::Load;
-use anyhow::Context;
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use quorate_client::proto::Consistency;
-use quorate_tests::Cluster;
-use quorate_tests::Setup;
-use quorate_tests::until;
-use quorate_tests::wire;
-use quorate_tests::with_cluster;
+use quorate_tests::{Cluster, Setup, until, wire, with_cluster};
 use std::time::Duration;
 use tokio::net::TcpStream;
 use uuid::Uuid;

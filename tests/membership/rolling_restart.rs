@@ -2,10 +2,7 @@
 
 use crate::load::Load;
 use anyhow::ensure;
-use quorate_tests::Cluster;
-use quorate_tests::Setup;
-use quorate_tests::until;
-use quorate_tests::with_cluster;
+use quorate_tests::{Cluster, Setup, until, with_cluster};
 use std::time::Duration;
 
 /// Keeps the cluster under load while each node in turn is taken down by `leave` and restarted.

@@ -2,12 +2,8 @@
 //! `tests/kubernetes`.
 
 use crate::load::Load;
-use anyhow::Context;
-use anyhow::ensure;
-use quorate_tests::Cluster;
-use quorate_tests::Setup;
-use quorate_tests::until;
-use quorate_tests::with_cluster;
+use anyhow::{Context, ensure};
+use quorate_tests::{Cluster, Setup, until, with_cluster};
 use std::time::Duration;
 use uuid::Uuid;
 

@@ -3,16 +3,10 @@
 use crate::KEYSPACE;
 use anyhow::ensure;
 use futures_util::future::join_all;
-use quorate_client::proto::Consistency;
-use quorate_client::proto::ExecuteResponse;
 use quorate_client::proto::cluster_snapshot::Table;
 use quorate_client::proto::execute_response::Result as Outcome;
-use quorate_tests::Cluster;
-use quorate_tests::Refusal;
-use quorate_tests::Setup;
-use quorate_tests::integer;
-use quorate_tests::rows_of;
-use quorate_tests::with_cluster;
+use quorate_client::proto::{Consistency, ExecuteResponse};
+use quorate_tests::{Cluster, Refusal, Setup, integer, rows_of, with_cluster};
 
 const CREATORS: u8 = 20;
 const ALREADY_EXISTS: u32 = 0x2400;

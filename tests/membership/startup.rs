@@ -1,20 +1,11 @@
 //! Tests node startup. A node that cannot start reports the reason and does not affect the cluster.
 
 use crate::KEYSPACE;
-use anyhow::Context;
-use anyhow::ensure;
-use quorate_client::Access;
-use quorate_client::Client;
-use quorate_client::ClientError;
-use quorate_client::RequestError;
+use anyhow::{Context, ensure};
 use quorate_client::proto::Consistency;
-use quorate_tests::SUPERUSER;
-use quorate_tests::SUPERUSER_PASSWORD;
-use quorate_tests::Setup;
-use quorate_tests::until;
-use quorate_tests::with_cluster;
-use std::time::Duration;
-use std::time::Instant;
+use quorate_client::{Access, Client, ClientError, RequestError};
+use quorate_tests::{SUPERUSER, SUPERUSER_PASSWORD, Setup, until, with_cluster};
+use std::time::{Duration, Instant};
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;

@@ -4,13 +4,8 @@
 use crate::KEYSPACE;
 use anyhow::ensure;
 use quorate_client::proto::Consistency;
-use quorate_tests::Cluster;
-use quorate_tests::Setup;
-use quorate_tests::program;
-use quorate_tests::until;
-use quorate_tests::with_cluster;
-use std::time::Duration;
-use std::time::Instant;
+use quorate_tests::{Cluster, Setup, program, until, with_cluster};
+use std::time::{Duration, Instant};
 
 /// The limit for detecting a killed node. Missed one-second heartbeats alone would take about 18 s.
 const SECONDS: Duration = Duration::from_secs(5);

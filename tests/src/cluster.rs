@@ -3,32 +3,17 @@
 //! [`Setup`] describes the cluster and [`with_cluster`] runs a test on it. [`Cluster`] starts, stops, kills
 //! and pauses nodes, and connects clients to them.
 
-use crate::CertificateDefect;
-use crate::Direct;
-use crate::SUPERUSER;
-use crate::SUPERUSER_PASSWORD;
-use crate::Security;
-use crate::network::CLIENT_PORT;
-use crate::network::HTTP_PORT;
-use crate::network::INTERNODE_PORT;
-use crate::network::Network;
-use crate::process::Limits;
-use crate::process::Process;
-use crate::process::program;
-use crate::until;
-use anyhow::Context;
-use anyhow::anyhow;
-use anyhow::ensure;
-use quorate_client::Access;
-use quorate_client::Client;
-use quorate_client::ConsistencyLevel;
+use crate::network::{CLIENT_PORT, HTTP_PORT, INTERNODE_PORT, Network};
+use crate::process::{Limits, Process, program};
+use crate::{CertificateDefect, Direct, SUPERUSER, SUPERUSER_PASSWORD, Security, until};
+use anyhow::{Context, anyhow, ensure};
+use quorate_client::{Access, Client, ConsistencyLevel};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::process::ExitStatus;
 use std::time::Duration;
 use tempfile::TempDir;
-use tokio::io::AsyncReadExt;
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 /// Timeout for the nodes to see each other as up. It is generous because other tests run in parallel.

@@ -1,8 +1,7 @@
 //! Lists the files in a node's data directory.
 
 use std::fs;
-use std::path::Path;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// Returns `folder` and every path below it. Directories that vanish during the walk are not descended into,
 /// because a running node creates and deletes files.

@@ -2,8 +2,7 @@
 
 use anyhow::Context;
 use std::net::TcpListener;
-use std::sync::atomic::AtomicU8;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU8, Ordering};
 
 /// The internode port. All nodes use the same ports, because each has its own address.
 pub(crate) const INTERNODE_PORT: u16 = 7000;

@@ -1,16 +1,11 @@
 //! Manages the process of one node: its resource limits, signals, data directory and log.
 
-use anyhow::Context;
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use std::ffi::OsStr;
 use std::fmt::Write;
 use std::fs::File;
-use std::path::Path;
-use std::path::PathBuf;
-use std::process::Child;
-use std::process::Command;
-use std::process::ExitStatus;
-use std::process::Stdio;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, ExitStatus, Stdio};
 
 /// Resource limits of a process. `None` means unlimited.
 #[derive(Debug, Clone, Copy, Default)]

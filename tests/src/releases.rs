@@ -1,11 +1,8 @@
 //! Binaries of earlier releases.
 
-use anyhow::Context;
-use anyhow::ensure;
-use std::path::Path;
-use std::path::PathBuf;
-use std::process::Command;
-use std::process::Stdio;
+use anyhow::{Context, ensure};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
 
 /// Returns the binary of a release, given its name or commit. The first call on a machine builds it, which takes minutes.
 ///

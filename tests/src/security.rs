@@ -1,21 +1,13 @@
 //! Issues the TLS certificates of a test cluster, for each node and for the client.
 
-use crate::SUPERUSER;
-use crate::SUPERUSER_PASSWORD;
-use quorate_client::Access;
-use quorate_client::Tls;
-use rcgen::BasicConstraints;
-use rcgen::CertificateParams;
-use rcgen::CertifiedIssuer;
-use rcgen::DnType;
-use rcgen::ExtendedKeyUsagePurpose;
-use rcgen::IsCa;
-use rcgen::KeyPair;
-use rcgen::KeyUsagePurpose;
-use rcgen::date_time_ymd;
+use crate::{SUPERUSER, SUPERUSER_PASSWORD};
+use quorate_client::{Access, Tls};
+use rcgen::{
+    BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa,
+    KeyPair, KeyUsagePurpose, date_time_ymd,
+};
 use std::fmt;
-use std::path::Path;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// A deliberate defect in a certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

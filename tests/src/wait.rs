@@ -1,8 +1,7 @@
 //! Polls a condition until it holds.
 
 use anyhow::Context;
-use std::time::Duration;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// The delay between two attempts.
 const PAUSE: Duration = Duration::from_millis(40);

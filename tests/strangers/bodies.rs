@@ -1,24 +1,17 @@
 //! Tests the gRPC port with incomplete request bodies, large headers and unread responses.
 
-use crate::harness::EVE;
-use crate::harness::EVES_PASSWORD;
-use crate::harness::MIB;
-use crate::harness::with_abuse;
+use crate::harness::{EVE, EVES_PASSWORD, MIB, with_abuse};
 use anyhow::ensure;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use h2::RecvStream;
-use h2::SendStream;
-use h2::client::ResponseFuture;
-use h2::client::SendRequest;
+use h2::client::{ResponseFuture, SendRequest};
+use h2::{RecvStream, SendStream};
 use http::Request;
 use quorate_client::proto;
 use quorate_client::proto::session_response::Response;
-use quorate_tests::Cluster;
-use quorate_tests::Setup;
-use std::time::Duration;
-use std::time::Instant;
+use quorate_tests::{Cluster, Setup};
+use std::time::{Duration, Instant};
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 

@@ -1,20 +1,10 @@
 //! Tests connection limits and timeouts with clients that send nothing or invalid data.
 
-use crate::harness::MIB;
-use crate::harness::with_abuse;
-use crate::native::Native;
-use crate::native::OPTIONS;
-use crate::native::PORT;
-use crate::native::RESULT;
-use crate::native::frame;
-use crate::native::query;
-use crate::native::startup;
+use crate::harness::{MIB, with_abuse};
+use crate::native::{Native, OPTIONS, PORT, RESULT, frame, query, startup};
 use anyhow::ensure;
 use quorate_client::Access;
-use quorate_tests::Direct;
-use quorate_tests::SUPERUSER;
-use quorate_tests::SUPERUSER_PASSWORD;
-use quorate_tests::Setup;
+use quorate_tests::{Direct, SUPERUSER, SUPERUSER_PASSWORD, Setup};
 use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;

@@ -2,9 +2,7 @@
 
 use anyhow::ensure;
 use quorate_client::proto::Consistency;
-use quorate_tests::Setup;
-use quorate_tests::paths_below;
-use quorate_tests::with_cluster;
+use quorate_tests::{Setup, paths_below, with_cluster};
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;

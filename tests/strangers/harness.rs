@@ -1,25 +1,14 @@
 //! Runs an abusive workload against a node, while a well-behaved client checks that it is still served.
 
-use crate::native::Native;
-use crate::native::RESULT;
-use crate::native::query;
-use anyhow::Context;
-use anyhow::ensure;
+use crate::native::{Native, RESULT, query};
+use anyhow::{Context, ensure};
 use quorate_client::Access;
 use quorate_client::proto::Consistency;
-use quorate_tests::Cluster;
-use quorate_tests::Direct;
-use quorate_tests::SUPERUSER;
-use quorate_tests::SUPERUSER_PASSWORD;
-use quorate_tests::Setup;
-use quorate_tests::integer;
-use quorate_tests::rows_of;
-use quorate_tests::until;
-use quorate_tests::with_cluster;
+use quorate_tests::{
+    Cluster, Direct, SUPERUSER, SUPERUSER_PASSWORD, Setup, integer, rows_of, until, with_cluster,
+};
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::AtomicU32;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 use tokio::task::JoinHandle;
 

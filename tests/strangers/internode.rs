@@ -1,24 +1,12 @@
 //! Tests authentication on the internode port.
 
 use anyhow::ensure;
-use quorate_internode::CallError;
-use quorate_internode::Destination;
-use quorate_internode::MessageHeader;
-use quorate_internode::PeerReply;
-use quorate_internode::PeerRequest;
-use quorate_internode::Peers;
-use quorate_internode::PeersConfig;
-use quorate_internode::Secret;
-use quorate_net::Identity;
-use quorate_net::TlsFiles;
-use quorate_tests::CertificateDefect;
-use quorate_tests::Cluster;
-use quorate_tests::Setup;
-use quorate_tests::with_cluster;
-use quorate_types::ClusterId;
-use quorate_types::Epoch;
-use quorate_types::HostId;
-use quorate_types::WriteTimestamp;
+use quorate_internode::{
+    CallError, Destination, MessageHeader, PeerReply, PeerRequest, Peers, PeersConfig, Secret,
+};
+use quorate_net::{Identity, TlsFiles};
+use quorate_tests::{CertificateDefect, Cluster, Setup, with_cluster};
+use quorate_types::{ClusterId, Epoch, HostId, WriteTimestamp};
 use std::time::Duration;
 use uuid::Uuid;
 

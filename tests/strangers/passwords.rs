@@ -1,17 +1,10 @@
 //! Tests floods of wrong passwords, and roles that are dropped and recreated.
 
-use crate::harness::EVE;
-use crate::harness::EVES_PASSWORD;
-use crate::harness::with_abuse;
-use crate::native::ERROR;
-use crate::native::Native;
-use crate::native::RESULT;
-use crate::native::query;
+use crate::harness::{EVE, EVES_PASSWORD, with_abuse};
+use crate::native::{ERROR, Native, RESULT, query};
 use anyhow::ensure;
 use quorate_client::proto::Consistency;
-use quorate_tests::Cluster;
-use quorate_tests::Setup;
-use quorate_tests::until;
+use quorate_tests::{Cluster, Setup, until};
 use std::time::Duration;
 use tokio::task::JoinSet;
 

@@ -1,27 +1,10 @@
 //! Tests the memory limits for the requests and responses of authenticated clients.
 
-use crate::harness::EVE;
-use crate::harness::EVES_PASSWORD;
-use crate::harness::MIB;
-use crate::harness::with_abuse;
-use crate::native::ERROR;
-use crate::native::Native;
-use crate::native::QUERY;
-use crate::native::REGISTER;
-use crate::native::RESULT;
-use crate::native::Response;
-use crate::native::frame;
-use crate::native::query;
-use crate::native::startup;
-use anyhow::Context;
-use anyhow::ensure;
+use crate::harness::{EVE, EVES_PASSWORD, MIB, with_abuse};
+use crate::native::{ERROR, Native, QUERY, REGISTER, RESULT, Response, frame, query, startup};
+use anyhow::{Context, ensure};
 use quorate_client::proto::Consistency;
-use quorate_tests::Cluster;
-use quorate_tests::SUPERUSER;
-use quorate_tests::SUPERUSER_PASSWORD;
-use quorate_tests::Setup;
-use quorate_tests::integer;
-use quorate_tests::wire;
+use quorate_tests::{Cluster, SUPERUSER, SUPERUSER_PASSWORD, Setup, integer, wire};
 use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 

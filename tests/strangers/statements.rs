@@ -1,17 +1,10 @@
 //! Tests statements that are cheap to send but expensive to parse, execute or cache.
 
-use crate::harness::EVE;
-use crate::harness::EVES_PASSWORD;
-use crate::harness::with_abuse;
-use crate::native::ERROR;
-use crate::native::Native;
-use crate::native::prepare;
-use crate::native::query;
+use crate::harness::{EVE, EVES_PASSWORD, with_abuse};
+use crate::native::{ERROR, Native, prepare, query};
 use anyhow::ensure;
 use quorate_client::proto::Consistency;
-use quorate_tests::SUPERUSER;
-use quorate_tests::SUPERUSER_PASSWORD;
-use quorate_tests::Setup;
+use quorate_tests::{SUPERUSER, SUPERUSER_PASSWORD, Setup};
 
 /// `'0', '1', …`
 fn list(count: u32) -> String {

@@ -8,8 +8,7 @@
 //! `cargo install --git` does not read that file. A check of the processor is linked in the same way.
 
 use std::error::Error;
-use std::path::Path;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Returns freed memory to the system within one second instead of ten: a control group counts it

@@ -2,12 +2,9 @@
 
 use super::transcript;
 use super::transcript::PROMPT;
-use anyhow::Context;
-use anyhow::ensure;
-use quorate_tests::Cluster;
-use quorate_tests::Setup;
-use quorate_tests::paths_below;
+use anyhow::{Context, ensure};
 use quorate_tests::proto::Consistency;
+use quorate_tests::{Cluster, Setup, paths_below};
 use std::fs;
 use std::process::Command;
 

@@ -3,14 +3,10 @@
 use super::blobs;
 use super::fixture::Fixture;
 use super::transcript::TIMEOUT;
-use anyhow::Context;
-use anyhow::ensure;
-use quorate_tests::Cluster;
-use quorate_tests::paths_below;
-use quorate_tests::with_cluster;
+use anyhow::{Context, ensure};
+use quorate_tests::{Cluster, paths_below, with_cluster};
 use std::collections::BTreeMap;
-use std::path::Path;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// The version byte of a snapshot or an entry is its level plus this.
 const VERSION_OFFSET: u8 = 8;

@@ -4,8 +4,7 @@ use super::fixture::Fixture;
 use super::transcript::TIMEOUT;
 use super::upgrade;
 use anyhow::ensure;
-use quorate_tests::until;
-use quorate_tests::with_cluster;
+use quorate_tests::{until, with_cluster};
 use std::fs;
 
 fn opens_and_upgrades(fixture: Fixture) -> anyhow::Result<()> {

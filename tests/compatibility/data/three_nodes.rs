@@ -1,17 +1,13 @@
 //! Opens the three-node fixtures. In each, node 3 has missed schema changes and writes, node 1 holds hints for it,
 //! and node 2 holds a logged batch that was never applied.
 
-use super::blobs;
 use super::fixture::Fixture;
 use super::transcript::TIMEOUT;
-use super::upgrade;
-use anyhow::Context;
-use anyhow::ensure;
+use super::{blobs, upgrade};
+use anyhow::{Context, ensure};
 use bytes::Bytes;
-use quorate_tests::Cluster;
 use quorate_tests::proto::Consistency;
-use quorate_tests::until;
-use quorate_tests::with_cluster;
+use quorate_tests::{Cluster, until, with_cluster};
 use uuid::Uuid;
 
 /// Returns the epoch and the encoding of the metadata that a node has stored.

@@ -1,20 +1,13 @@
 //! Runs a query and formats its answer as text. The fixture generator and the tests share this file, so
 //! that the answers of a release and of the build under test can be compared line by line.
 
-use anyhow::Context;
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use quorate_client::Access;
-use quorate_tests::Direct;
-use quorate_tests::SUPERUSER;
-use quorate_tests::SUPERUSER_PASSWORD;
-use quorate_tests::proto;
 use quorate_tests::proto::value::Kind;
-use quorate_tests::until;
+use quorate_tests::{Direct, SUPERUSER, SUPERUSER_PASSWORD, proto, until};
 use std::fmt::Write;
-use std::path::Path;
-use std::path::PathBuf;
-use std::time::Duration;
-use std::time::SystemTime;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
 
 /// The start of a query's line in a transcript. The lines up to the next such line are its answer.
 pub(crate) const PROMPT: &str = "> ";

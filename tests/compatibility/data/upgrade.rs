@@ -3,12 +3,9 @@
 use super::fixture::Fixture;
 use super::transcript;
 use super::transcript::TIMEOUT;
-use anyhow::Context;
-use anyhow::ensure;
-use quorate_tests::Cluster;
-use quorate_tests::proto;
+use anyhow::{Context, ensure};
 use quorate_tests::proto::Consistency;
-use quorate_tests::until;
+use quorate_tests::{Cluster, proto, until};
 
 /// The clustering keys of the partition `kept` that a row or range tombstone covers.
 const DELETED_ROWS: [i32; 4] = [1, 2, 5, 6];

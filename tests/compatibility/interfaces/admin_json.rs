@@ -1,11 +1,9 @@
 //! Compares the output of every `quorate admin` verb with `--output json`.
 
-use super::admin_mock;
 use super::admin_mock::Fields;
-use super::baseline;
 use super::baseline::Facts;
-use super::cli;
 use super::json_shape::shape;
+use super::{admin_mock, baseline, cli};
 use anyhow::ensure;
 use quorate_tests::program;
 use tokio::process::Command;

@@ -4,17 +4,12 @@
 //! need lost nodes. The mock returns every field at once and needs no change when an RPC is added.
 
 use anyhow::Context;
-use bytes::BufMut;
-use bytes::Bytes;
-use prost::Message;
-use prost::encoding;
-use prost_types::DescriptorProto;
-use prost_types::FileDescriptorProto;
-use prost_types::FileDescriptorSet;
+use bytes::{BufMut, Bytes};
+use prost::{Message, encoding};
 use prost_types::field_descriptor_proto::Type;
+use prost_types::{DescriptorProto, FileDescriptorProto, FileDescriptorSet};
 use std::sync::Arc;
-use tokio::net::TcpListener;
-use tokio::net::TcpStream;
+use tokio::net::{TcpListener, TcpStream};
 
 /// Fields that are never set, as pairs of method and field. They would make a verb wait or fail.
 const UNSET: [(&str, &str); 4] = [

@@ -1,11 +1,9 @@
 //! Reads, compares and records the baseline files in `released/`.
 
-use anyhow::Context;
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::Path;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// Statements about an interface that programs may rely on, one line each.
 pub(super) type Facts = BTreeSet<String>;

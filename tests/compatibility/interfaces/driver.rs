@@ -2,10 +2,7 @@
 //!
 //! `scripts/driver-api.sh` compares the whole API with the latest release.
 
-use quorate_client::CqlType;
-use quorate_client::FailureReason;
-use quorate_client::Scalar;
-use quorate_client::Value;
+use quorate_client::{CqlType, FailureReason, Scalar, Value};
 
 #[test]
 fn scalar_constants_work_as_values_and_patterns() {

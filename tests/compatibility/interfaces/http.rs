@@ -3,13 +3,10 @@
 use super::baseline;
 use super::baseline::Facts;
 use anyhow::Context;
-use quorate_tests::Setup;
-use quorate_tests::until;
-use quorate_tests::with_cluster;
+use quorate_tests::{Setup, until, with_cluster};
 use std::collections::BTreeSet;
 use std::time::Duration;
-use tokio::io::AsyncReadExt;
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 /// Requests a path and returns a fact such as `GET /live 200 text/plain`.

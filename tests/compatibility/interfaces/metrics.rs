@@ -2,12 +2,8 @@
 
 use super::baseline;
 use super::baseline::Facts;
-use anyhow::Context;
-use anyhow::ensure;
-use quorate_tests::Cluster;
-use quorate_tests::Setup;
-use quorate_tests::until;
-use quorate_tests::with_cluster;
+use anyhow::{Context, ensure};
+use quorate_tests::{Cluster, Setup, until, with_cluster};
 use serde_json::Value;
 use std::time::Duration;
 

@@ -3,17 +3,10 @@
 //! There, `Error.failures` was a `map<string, string>`, and `table` and `datacenter` were not
 //! `optional`. On the wire a map is a repeated message with fields 1 and 2, as `Failure` is now.
 
-use anyhow::Context;
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use prost::Message;
-use quorate_client::ConsistencyLevel;
-use quorate_client::FailureReason;
-use quorate_client::RequestError;
-use quorate_client::WriteType;
-use quorate_tests::Setup;
-use quorate_tests::proto;
-use quorate_tests::until;
-use quorate_tests::with_cluster;
+use quorate_client::{ConsistencyLevel, FailureReason, RequestError, WriteType};
+use quorate_tests::{Setup, proto, until, with_cluster};
 use std::collections::BTreeMap;
 use std::time::Duration;
 

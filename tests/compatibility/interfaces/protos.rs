@@ -2,18 +2,14 @@
 
 use super::baseline;
 use super::baseline::Facts;
-use anyhow::Context;
-use anyhow::bail;
+use anyhow::{Context, bail};
 use prost::Message;
-use prost_types::DescriptorProto;
-use prost_types::EnumDescriptorProto;
-use prost_types::FieldDescriptorProto;
-use prost_types::FileDescriptorProto;
-use prost_types::FileDescriptorSet;
-use prost_types::field_descriptor_proto::Label;
-use prost_types::field_descriptor_proto::Type;
-use quorate_tests::Setup;
-use quorate_tests::with_cluster;
+use prost_types::field_descriptor_proto::{Label, Type};
+use prost_types::{
+    DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto,
+    FileDescriptorSet,
+};
+use quorate_tests::{Setup, with_cluster};
 use tonic::transport::Channel;
 use tonic_reflection::pb::v1::ServerReflectionRequest;
 use tonic_reflection::pb::v1::server_reflection_client::ServerReflectionClient;

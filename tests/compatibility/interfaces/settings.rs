@@ -5,17 +5,9 @@
 
 use super::baseline;
 use super::baseline::Facts;
-use anyhow::Context;
-use anyhow::anyhow;
-use anyhow::ensure;
-use quorate_client::Access;
-use quorate_client::Client;
-use quorate_tests::SUPERUSER;
-use quorate_tests::SUPERUSER_PASSWORD;
-use quorate_tests::Setup;
-use quorate_tests::program;
-use quorate_tests::until;
-use quorate_tests::with_cluster;
+use anyhow::{Context, anyhow, ensure};
+use quorate_client::{Access, Client};
+use quorate_tests::{SUPERUSER, SUPERUSER_PASSWORD, Setup, program, until, with_cluster};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fs;

@@ -1,17 +1,10 @@
 //! Runs the programs of the README and the driver pages against three nodes.
 
 use super::blocks;
-use crate::clients::run;
-use crate::clients::wait_for_native_port;
-use crate::go;
-use crate::java;
-use crate::native_python;
-use crate::node;
-use anyhow::Context;
-use anyhow::ensure;
-use quorate_tests::Setup;
-use quorate_tests::program;
-use quorate_tests::with_cluster;
+use crate::clients::{run, wait_for_native_port};
+use crate::{go, java, native_python, node};
+use anyhow::{Context, ensure};
+use quorate_tests::{Setup, program, with_cluster};
 use std::path::Path;
 use std::process::Command;
 

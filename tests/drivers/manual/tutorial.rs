@@ -1,13 +1,8 @@
 //! Follows the tutorial, and starts the README's server.
 
 use super::blocks;
-use anyhow::Context;
-use anyhow::ensure;
-use quorate_tests::Setup;
-use quorate_tests::program;
-use quorate_tests::signal;
-use quorate_tests::until;
-use quorate_tests::with_cluster;
+use anyhow::{Context, ensure};
+use quorate_tests::{Setup, program, signal, until, with_cluster};
 use std::fs::File;
 use std::process::Child;
 use std::time::Duration;

@@ -7,21 +7,15 @@ mod nodes;
 mod transcript;
 mod workload;
 
-use anyhow::Context;
-use anyhow::bail;
-use anyhow::ensure;
+use anyhow::{Context, bail, ensure};
 use nodes::Nodes;
-use quorate_tests::paths_below;
-use quorate_tests::proto;
 use quorate_tests::proto::Consistency;
-use quorate_tests::until;
+use quorate_tests::{paths_below, proto, until};
 use std::fmt::Write;
 use std::path::Path;
 use std::process::Command;
 use tokio_stream::StreamExt;
-use transcript::PROMPT;
-use transcript::RING;
-use transcript::TIMEOUT;
+use transcript::{PROMPT, RING, TIMEOUT};
 
 /// The number of metadata entries after which every release has written a snapshot.
 const ENTRIES_FOR_SNAPSHOT: u32 = 520;

@@ -5,23 +5,12 @@
 
 use crate::transcript;
 use crate::transcript::TIMEOUT;
-use anyhow::Context;
-use anyhow::ensure;
-use quorate_tests::Direct;
-use quorate_tests::SUPERUSER;
-use quorate_tests::SUPERUSER_PASSWORD;
-use quorate_tests::old_release;
-use quorate_tests::proto;
-use quorate_tests::signal;
-use quorate_tests::until;
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use anyhow::{Context, ensure};
+use quorate_tests::{Direct, SUPERUSER, SUPERUSER_PASSWORD, old_release, proto, signal, until};
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
-use std::path::Path;
-use std::path::PathBuf;
-use std::process::Child;
-use std::process::Command;
-use std::process::Stdio;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
 use tempfile::TempDir;
 
 /// A network that neither test clusters nor benchmarks use.

@@ -1,7 +1,6 @@
 //! Selects the statements of `workload.cql` that apply to a fixture.
 
-use anyhow::Context;
-use anyhow::bail;
+use anyhow::{Context, bail};
 
 const SCRIPT: &str = include_str!("workload.cql");
 

@@ -4,11 +4,8 @@
 //! resident, which misses memory that was claimed and never touched. So the claims are counted
 //! here: a length in a message that is believed before its bytes are there becomes a crash.
 
-use std::alloc::GlobalAlloc;
-use std::alloc::Layout;
-use std::alloc::System;
-use std::sync::atomic::AtomicUsize;
-use std::sync::atomic::Ordering;
+use std::alloc::{GlobalAlloc, Layout, System};
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// What a target may hold at one time. An input has at most 64 KiB; decompressed and decoded it
 /// becomes some megabytes at the worst.

@@ -1,16 +1,12 @@
 //! Login and TLS arguments shared by the shell and the admin commands. [`AccessArgs`] turns them into
 //! the driver's configuration. This crate opens no connections.
 
-use anyhow::Context;
-use anyhow::bail;
-use anyhow::ensure;
+use anyhow::{Context, bail, ensure};
 use clap::Args;
-use quorate_client::Access;
-use quorate_client::Tls;
+use quorate_client::{Access, Tls};
 use std::fmt;
 use std::io::IsTerminal;
-use std::path::Path;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// As whom to log in, and how to encrypt.
 #[derive(Debug, Clone, Default, Args)]

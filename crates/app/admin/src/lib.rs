@@ -46,13 +46,10 @@ mod text;
 #[cfg(test)]
 mod tests;
 
-pub use nodetool::nodetool_equivalent;
-pub use nodetool::nodetool_syntax;
+pub use nodetool::{nodetool_equivalent, nodetool_syntax};
 
 use anyhow::Context;
-use clap::Args;
-use clap::Subcommand;
-use clap::ValueEnum;
+use clap::{Args, Subcommand, ValueEnum};
 use quorate_access::AccessArgs;
 use std::io::Write;
 use std::process::ExitCode;

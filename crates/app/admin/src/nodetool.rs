@@ -2,9 +2,7 @@
 //!
 //! These commands are unknown to the argument parser, so that it never suggests one of them.
 
-use clap::error::ContextKind;
-use clap::error::ContextValue;
-use clap::error::ErrorKind;
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 
 /// Pairs of space-separated nodetool command names and the advice to print for them.
 const EQUIVALENTS: &[(&str, &str)] = &[

@@ -3,11 +3,9 @@
 use crate::report::Report;
 use crate::rpc;
 use crate::rpc::Service;
-use quorate_client::Access;
-use quorate_client::proto;
+use quorate_client::{Access, proto};
 use std::io::Write;
-use std::time::Duration;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use tonic::Status;
 
 /// The maximum wait for a node to become ready.

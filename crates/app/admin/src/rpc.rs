@@ -1,24 +1,17 @@
 //! Runs admin commands as RPCs to one node and converts the responses to a `Report`. Long operations,
 //! such as repair and range movements, print their progress to standard error.
 
-use crate::LayoutChange;
-use crate::MovementAction;
-use crate::Tables;
-use crate::Verb;
 use crate::report::Report;
-use crate::text;
+use crate::{LayoutChange, MovementAction, Tables, Verb, text};
 use bytes::Bytes;
-use quorate_client::Access;
-use quorate_client::proto;
 use quorate_client::proto::admin_client::AdminClient;
+use quorate_client::{Access, proto};
 use std::io::Write;
 use std::net::SocketAddr;
-use std::time::Duration;
-use std::time::Instant;
-use tonic::Code;
-use tonic::Status;
+use std::time::{Duration, Instant};
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
+use tonic::{Code, Status};
 use uuid::Uuid;
 
 const PORT: u16 = 9160;

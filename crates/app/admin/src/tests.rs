@@ -1,23 +1,15 @@
 //! Tests of argument parsing, and of the admin commands against a fake server.
 
-use crate::AdminArgs;
-use crate::Output;
-use crate::Tables;
-use crate::Verb;
 use crate::report::Report;
-use crate::rpc;
-use crate::text;
+use crate::{AdminArgs, Output, Tables, Verb, rpc, text};
 use bytes::Bytes;
 use clap::Parser;
 use quorate_client::proto;
-use quorate_client::proto::admin_server::Admin;
-use quorate_client::proto::admin_server::AdminServer;
+use quorate_client::proto::admin_server::{Admin, AdminServer};
 use std::process::ExitCode;
 use tokio::net::TcpListener;
 use tokio_stream::wrappers::TcpListenerStream;
-use tonic::Request;
-use tonic::Response;
-use tonic::Status;
+use tonic::{Request, Response, Status};
 
 #[derive(Debug, Parser)]
 struct Line {

@@ -1,22 +1,11 @@
 //! Formats command results as text, in the style of nodetool.
 
-use crate::layout::Age;
-use crate::layout::Alignment;
-use crate::layout::Percent;
-use crate::layout::Size;
-use crate::layout::columns;
-use crate::report::Cluster;
-use crate::report::GossipEndpoint;
-use crate::report::HintTarget;
-use crate::report::Movement;
-use crate::report::Node;
-use crate::report::RepairStatus;
-use crate::report::Report;
-use crate::report::RingToken;
-use crate::report::Table;
+use crate::layout::{Age, Alignment, Percent, Size, columns};
+use crate::report::{
+    Cluster, GossipEndpoint, HintTarget, Movement, Node, RepairStatus, Report, RingToken, Table,
+};
 use std::fmt::Write;
-use std::time::SystemTime;
-use std::time::UNIX_EPOCH;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Returns the text to print for a report.
 pub(crate) fn of(report: &Report) -> String {

@@ -5,16 +5,10 @@
 //! many requests failed. Restart nodes during that time to observe failover.
 
 use futures_util::TryStreamExt;
-use quorate_client::Batch;
-use quorate_client::Client;
-use quorate_client::ClientError;
-use quorate_client::ConsistencyLevel;
-use quorate_client::Query;
-use quorate_client::RequestOptions;
+use quorate_client::{Batch, Client, ClientError, ConsistencyLevel, Query, RequestOptions};
 use std::collections::BTreeMap;
 use std::io::Write;
-use std::time::Duration;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {

@@ -4,15 +4,10 @@ use crate::ClientError;
 use crate::error::of_status;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use tonic::Request;
-use tonic::Status;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::service::Interceptor;
-use tonic::transport::Certificate;
-use tonic::transport::ClientTlsConfig;
-use tonic::transport::Endpoint;
-use tonic::transport::Error;
-use tonic::transport::Identity;
+use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Error, Identity};
+use tonic::{Request, Status};
 
 /// The user agent under which nodes list this client.
 const USER_AGENT: &str = concat!("quorate-client/", env!("CARGO_PKG_VERSION"));

@@ -1,9 +1,6 @@
 //! Batches: several modifications sent as one request.
 
-use crate::PreparedStatement;
-use crate::RequestOptions;
-use crate::Value;
-use crate::Values;
+use crate::{PreparedStatement, RequestOptions, Value, Values};
 use quorate_proto::v1::batch_request::Kind;
 
 /// A batch of INSERT, UPDATE and DELETE statements, sent as one request.

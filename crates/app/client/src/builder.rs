@@ -1,14 +1,10 @@
 //! `ClientBuilder`: configures a client and makes the first connection to the cluster.
 
-use crate::Access;
-use crate::Client;
-use crate::ClientError;
-use crate::Tls;
 use crate::session::Failure;
 use crate::settings::Settings;
 use crate::watch::Subscription;
-use quorate_types::ConsistencyLevel;
-use quorate_types::Endpoint;
+use crate::{Access, Client, ClientError, Tls};
+use quorate_types::{ConsistencyLevel, Endpoint};
 use std::sync::Arc;
 use std::time::Duration;
 

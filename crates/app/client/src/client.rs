@@ -1,35 +1,23 @@
 //! `Client`, the driver's entry point. Its methods turn statements into protocol requests and pass them
 //! to the `executor` module, which routes and retries them.
 
-use crate::Batch;
-use crate::ClientError;
-use crate::ClusterView;
-use crate::Operation;
-use crate::PreparedStatement;
-use crate::Query;
-use crate::QueryResult;
-use crate::RequestOptions;
-use crate::Row;
-use crate::Values;
 use crate::batch::Statement;
-use crate::convert;
-use crate::executor::Inner;
-use crate::executor::Job;
-use crate::pages::pages_from;
-use crate::pages::rows_of;
-use crate::proto;
+use crate::executor::{Inner, Job};
+use crate::pages::{pages_from, rows_of};
 use crate::query::is_select;
 use crate::routing::Routing;
 use crate::settings::Settings;
-use crate::watch;
 use crate::watch::Subscription;
+use crate::{
+    Batch, ClientError, ClusterView, Operation, PreparedStatement, Query, QueryResult,
+    RequestOptions, Row, Values, convert, proto, watch,
+};
 use bytes::Bytes;
 use futures_util::Stream;
 use proto::execute_request::Statement as StatementKind;
 use proto::session_request::Request;
 use proto::session_response::Response;
-use quorate_types::ConsistencyLevel;
-use quorate_types::RequestError;
+use quorate_types::{ConsistencyLevel, RequestError};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;

@@ -4,10 +4,8 @@
 //!
 //! * **DT1** The timestamps of one client increase strictly, even if the system clock goes back.
 
-use std::sync::atomic::AtomicI64;
-use std::sync::atomic::Ordering;
-use std::time::SystemTime;
-use std::time::UNIX_EPOCH;
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 /// A generator of strictly increasing timestamps, in microseconds since 1970.
 #[derive(Debug, Default)]

@@ -1,20 +1,13 @@
 //! The driver's view of the cluster: nodes, keyspaces, tables and replica placement. Each snapshot that
 //! a node sends produces a new immutable `ClusterView`.
 
-use crate::convert::UserTypes;
-use crate::convert::cql_type;
-use crate::convert::host_id;
-use crate::convert::user_types;
+use crate::convert::{UserTypes, cql_type, host_id, user_types};
 use crate::proto;
 use proto::cluster_snapshot;
-use quorate_cluster::ReplicationStrategy;
-use quorate_cluster::Topology;
-use quorate_types::HostId;
-use quorate_types::Token;
-use quorate_value::CqlType;
-use quorate_value::UserType;
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use quorate_cluster::{ReplicationStrategy, Topology};
+use quorate_types::{HostId, Token};
+use quorate_value::{CqlType, UserType};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use uuid::Uuid;
 

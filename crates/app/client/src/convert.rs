@@ -1,24 +1,14 @@
 //! Conversions between the driver's types and protobuf messages.
 
-use crate::ColumnSpec;
-use crate::Decision;
-use crate::PreparedStatement;
-use crate::QueryResult;
-use crate::Receipt;
-use crate::ReplicaReceipt;
-use crate::Row;
-use crate::SchemaChange;
-use crate::StepReceipt;
-use crate::Value;
-use crate::Values;
 use crate::prepared::Prepared;
-use crate::proto;
+use crate::{
+    ColumnSpec, Decision, PreparedStatement, QueryResult, Receipt, ReplicaReceipt, Row,
+    SchemaChange, StepReceipt, Value, Values, proto,
+};
 use proto::execute_response::Result as ResultKind;
 use proto::value::Kind;
-use quorate_types::HostId;
-use quorate_types::RequestError;
-use quorate_value::CqlType;
-use quorate_value::UserType;
+use quorate_types::{HostId, RequestError};
+use quorate_value::{CqlType, UserType};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use uuid::Uuid;

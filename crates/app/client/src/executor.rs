@@ -11,35 +11,23 @@
 //! * **RN3** A counter update or LWT that may have been applied is resent only with its idempotency
 //!   key, and is marked as a retry.
 
-use crate::ClientError;
-use crate::ClusterView;
-use crate::PreparedStatement;
 use crate::clock::Clock;
 use crate::node::Node;
-use crate::proto;
-use crate::retry::Decision;
-use crate::retry::Retries;
-use crate::routing::Routing;
-use crate::routing::RoutingHint;
+use crate::retry::{Decision, Retries};
+use crate::routing::{Routing, RoutingHint};
 use crate::session::Failure;
 use crate::settings::Settings;
-use arc_swap::ArcSwap;
-use arc_swap::ArcSwapOption;
+use crate::{ClientError, ClusterView, PreparedStatement, proto};
+use arc_swap::{ArcSwap, ArcSwapOption};
 use bytes::Bytes;
 use prost::Message;
 use proto::execute_request::Statement as StatementKind;
 use proto::session_request::Request;
 use proto::session_response::Response;
 use quorate_proto::REQUEST_BYTES_MAX;
-use quorate_types::ConsistencyLevel;
-use quorate_types::HostId;
-use quorate_types::RequestError;
-use quorate_types::Token;
-use std::sync::Arc;
-use std::sync::OnceLock;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::AtomicUsize;
-use std::sync::atomic::Ordering;
+use quorate_types::{ConsistencyLevel, HostId, RequestError, Token};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::task::JoinHandle;
 

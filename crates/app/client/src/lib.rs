@@ -95,33 +95,18 @@ mod watch;
 #[cfg(test)]
 mod tests;
 
-pub use access::Access;
-pub use access::Tls;
+pub use access::{Access, Tls};
 pub use batch::Batch;
 pub use builder::ClientBuilder;
 pub use client::Client;
-pub use cluster::ClusterView;
-pub use cluster::ColumnKind;
-pub use cluster::ColumnView;
-pub use cluster::KeyspaceView;
-pub use cluster::NodeView;
-pub use cluster::TableView;
+pub use cluster::{ClusterView, ColumnKind, ColumnView, KeyspaceView, NodeView, TableView};
 pub use error::ClientError;
 pub use operation::Operation;
 pub use prepared::PreparedStatement;
-pub use query::Query;
-pub use query::RequestOptions;
-pub use receipt::Decision;
-pub use receipt::Receipt;
-pub use receipt::ReplicaReceipt;
-pub use receipt::StepReceipt;
-pub use result::ColumnIndex;
-pub use result::ColumnSpec;
-pub use result::QueryResult;
-pub use result::Row;
-pub use result::SchemaChange;
-pub use value::FromValue;
-pub use value::Value;
+pub use query::{Query, RequestOptions};
+pub use receipt::{Decision, Receipt, ReplicaReceipt, StepReceipt};
+pub use result::{ColumnIndex, ColumnSpec, QueryResult, Row, SchemaChange};
+pub use value::{FromValue, Value};
 pub use values::Values;
 
 // Not part of the driver's stable API. Applications use the types at the crate root.
@@ -129,11 +114,5 @@ pub use values::Values;
 pub use quorate_proto::v1 as proto;
 
 pub use quorate_proto::REQUEST_BYTES_MAX;
-pub use quorate_types::ConsistencyLevel;
-pub use quorate_types::FailureReason;
-pub use quorate_types::HostId;
-pub use quorate_types::RequestError;
-pub use quorate_types::Token;
-pub use quorate_types::WriteType;
-pub use quorate_value::CqlType;
-pub use quorate_value::Scalar;
+pub use quorate_types::{ConsistencyLevel, FailureReason, HostId, RequestError, Token, WriteType};
+pub use quorate_value::{CqlType, Scalar};

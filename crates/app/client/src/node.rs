@@ -9,17 +9,14 @@
 //! last, and a background task reconnects with exponential backoff.
 
 use crate::proto;
-use crate::session::Failure;
-use crate::session::Session;
+use crate::session::{Failure, Session};
 use crate::settings::Settings;
 use arc_swap::ArcSwapOption;
 use proto::session_request::Request;
 use proto::session_response::Response;
 use quorate_types::HostId;
-use std::sync::Arc;
-use std::sync::Weak;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::Mutex;
 

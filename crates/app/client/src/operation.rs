@@ -1,8 +1,7 @@
 //! Idempotency keys for counter updates and lightweight transactions (LWTs).
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use uuid::Uuid;
 
 /// An idempotency key. A counter update or lightweight transaction that carries one is applied at most

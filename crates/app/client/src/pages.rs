@@ -1,12 +1,8 @@
 //! Streams of result pages. Each page is fetched on demand, with the paging state of the previous one.
 
-use crate::ClientError;
-use crate::QueryResult;
-use crate::Row;
+use crate::{ClientError, QueryResult, Row};
 use bytes::Bytes;
-use futures_util::Stream;
-use futures_util::TryStreamExt;
-use futures_util::stream;
+use futures_util::{Stream, TryStreamExt, stream};
 
 /// Flattens a stream of pages into a stream of rows.
 pub(crate) fn rows_of(

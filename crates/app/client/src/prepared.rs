@@ -1,7 +1,6 @@
 //! Prepared statements, and the computation of a routing token from their bound values.
 
-use crate::ColumnSpec;
-use crate::Values;
+use crate::{ColumnSpec, Values};
 use bytes::Bytes;
 use quorate_types::Token;
 use quorate_value::partition_key;

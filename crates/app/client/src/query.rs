@@ -1,10 +1,8 @@
 //! Unprepared statements (`Query`) and per-request options (`RequestOptions`).
 
-use crate::Operation;
-use crate::Values;
+use crate::{Operation, Values};
 use bytes::Bytes;
-use quorate_types::ConsistencyLevel;
-use quorate_types::HostId;
+use quorate_types::{ConsistencyLevel, HostId};
 use std::time::Duration;
 
 /// The options of one request. An unset option takes the client's default, or else the server's.

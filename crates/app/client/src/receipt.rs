@@ -1,7 +1,6 @@
 //! Receipts: the server's report of how a request was executed and which guarantee it provides.
 
-use quorate_types::ConsistencyLevel;
-use quorate_types::HostId;
+use quorate_types::{ConsistencyLevel, HostId};
 use std::fmt;
 
 /// One request's receipt.

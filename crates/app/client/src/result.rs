@@ -1,9 +1,6 @@
 //! Query results: rows, column metadata and schema changes.
 
-use crate::ClientError;
-use crate::FromValue;
-use crate::Receipt;
-use crate::Value;
+use crate::{ClientError, FromValue, Receipt, Value};
 use bytes::Bytes;
 use quorate_value::CqlType;
 use std::sync::Arc;

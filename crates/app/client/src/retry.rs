@@ -7,9 +7,7 @@
 //! * **RY2** Each kind of error is retried once. The exceptions are `Overloaded` and `Bootstrapping`,
 //!   whose retries are bounded by the number of nodes.
 
-use quorate_types::FailureReason;
-use quorate_types::RequestError;
-use quorate_types::WriteType;
+use quorate_types::{FailureReason, RequestError, WriteType};
 
 /// The action to take after a server error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -9,8 +9,7 @@
 
 use crate::ClusterView;
 use crate::node::Node;
-use quorate_types::HostId;
-use quorate_types::Token;
+use quorate_types::{HostId, Token};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -124,9 +123,8 @@ fn order(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::KeyspaceView;
-    use crate::NodeView;
     use crate::cluster::Placements;
+    use crate::{KeyspaceView, NodeView};
     use uuid::Uuid;
 
     /// Returns nodes 0 to 2 in `near` and 3 and 4 in `far`, at tokens 0, 10, … 40, with three replicas.

@@ -1,42 +1,23 @@
 //! Tests of the driver against scripted mock servers.
 
-use crate::Batch;
-use crate::Client;
-use crate::ClientError;
-use crate::ConsistencyLevel;
-use crate::Operation;
-use crate::PreparedStatement;
-use crate::Query;
-use crate::RequestError;
-use crate::RequestOptions;
-use crate::Values;
-use crate::WriteType;
-use crate::proto;
+use crate::{
+    Batch, Client, ClientError, ConsistencyLevel, Operation, PreparedStatement, Query,
+    RequestError, RequestOptions, Values, WriteType, proto,
+};
 use bytes::Bytes;
-use futures_util::FutureExt;
-use futures_util::TryStreamExt;
+use futures_util::{FutureExt, TryStreamExt};
 use proto::execute_request::Statement;
 use proto::execute_response::Result as ResultKind;
 use proto::session_request::Request;
 use proto::session_response::Response;
-use quorate_mock::Action;
-use quorate_mock::HANG_LIMIT;
-use quorate_mock::MockCluster;
-use quorate_mock::execute;
-use quorate_mock::hold_clock;
-use quorate_mock::node_id;
-use quorate_mock::void;
+use quorate_mock::{Action, HANG_LIMIT, MockCluster, execute, hold_clock, node_id, void};
 use quorate_types::Token;
 use quorate_value::Scalar;
 use std::collections::BTreeSet;
 use std::pin::pin;
-use std::sync::Arc;
-use std::sync::Mutex;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::AtomicUsize;
-use std::sync::atomic::Ordering;
-use std::time::Duration;
-use std::time::Instant;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 use tokio::time::advance;
 
 const ID: &[u8] = &[7; 16];

@@ -7,12 +7,8 @@
 mod composite;
 
 use bytes::Bytes;
-use quorate_value::CqlType;
-use quorate_value::InvalidValue;
-use quorate_value::Scalar;
-use quorate_value::compose;
-use quorate_value::text::format_text;
-use quorate_value::text::parse_text;
+use quorate_value::text::{format_text, parse_text};
+use quorate_value::{CqlType, InvalidValue, Scalar, compose};
 use std::net::IpAddr;
 use uuid::Uuid;
 

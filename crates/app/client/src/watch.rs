@@ -1,18 +1,14 @@
 //! Keeps the cluster view up to date through a subscription to one node, and fails over to another node
 //! when the subscription breaks.
 
-use crate::ClusterView;
 use crate::executor::Inner;
-use crate::proto;
-use crate::session::Failure;
-use crate::session::connect;
-use crate::session::service;
+use crate::session::{Failure, connect, service};
 use crate::settings::Settings;
+use crate::{ClusterView, proto};
 use quorate_types::RequestError;
 use std::sync::Weak;
 use std::time::Duration;
-use tonic::Code;
-use tonic::Streaming;
+use tonic::{Code, Streaming};
 
 const BACKOFF_MIN: Duration = Duration::from_millis(100);
 const BACKOFF_MAX: Duration = Duration::from_secs(2);

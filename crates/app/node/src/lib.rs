@@ -21,26 +21,19 @@ mod statements;
 #[cfg(test)]
 mod testing;
 
-pub use admin::operations::HintTarget;
-pub use admin::operations::NodeStatus;
+pub use admin::operations::{HintTarget, NodeStatus};
 pub use context::Identity;
 pub use context::conditions::Condition;
-pub use context::config::InitialSuperuser;
-pub use context::config::NodeConfig;
+pub use context::config::{InitialSuperuser, NodeConfig};
 pub use context::liveness::Liveness;
 pub use context::world::World;
 pub use membership::departure::may_erase_data_directory;
-pub use membership::metadata_log::CommitError;
-pub use membership::metadata_log::NewerFormat;
-pub use membership::metadata_log::Renewal;
-pub use membership::metadata_log::check_format;
-pub use membership::metadata_log::knows_cluster;
-pub use membership::metadata_log::recorded_metadata;
-pub use membership::metadata_log::recorded_tables;
+pub use membership::metadata_log::{
+    CommitError, NewerFormat, Renewal, check_format, knows_cluster, recorded_metadata,
+    recorded_tables,
+};
 pub use node::Node;
 pub use node::startup::StartError;
-pub use services::movement::LayoutChange;
-pub use services::movement::MovementPlan;
-pub use services::movement::NodePlan;
+pub use services::movement::{LayoutChange, MovementPlan, NodePlan};
 pub use services::movement_progress::CopyProgress;
 pub use services::tombstone_gc::CompactReport;

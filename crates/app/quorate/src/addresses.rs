@@ -3,13 +3,10 @@
 //! for the cluster would wait forever.
 
 use anyhow::Context;
-use futures_util::future::join;
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use nix::ifaddrs::getifaddrs;
 use quorate_types::Endpoint;
-use std::net::IpAddr;
-use std::net::SocketAddr;
-use std::net::UdpSocket;
+use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
 /// Time limit for a DNS lookup.

@@ -8,12 +8,10 @@ use crate::limits::anonymous_rss_bytes;
 use crate::monitor::Monitor;
 use quorate_request::Memory;
 use quorate_storage::MemorySettings;
-use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::thread;
-use std::time::Duration;
-use std::time::Instant;
+use std::time::{Duration, Instant};
+use std::{io, thread};
 
 /// Minimum client memory. Less would not hold the largest request.
 pub(crate) const CLIENT_BYTES_MIN: usize = 32 << 20;

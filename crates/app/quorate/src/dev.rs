@@ -7,26 +7,19 @@
 mod control;
 mod node;
 
-use crate::serve::LISTENING;
-use crate::serve::stop_signal;
-use anyhow::Context;
-use anyhow::ensure;
+use crate::serve::{LISTENING, stop_signal};
+use anyhow::{Context, ensure};
 use clap::Args;
-use control::Action;
-use control::Listener;
-use control::Request;
+use control::{Action, Listener, Request};
 use futures_util::future::try_join_all;
 use node::Node;
 use std::cell::Cell;
-use std::fs::File;
-use std::fs::TryLockError;
+use std::fs::{File, TryLockError};
 use std::net::Ipv4Addr;
-use std::path::Path;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::thread;
-use tokio::signal::unix::SignalKind;
-use tokio::signal::unix::signal;
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 
 /// The setting with the first node's address.

@@ -1,8 +1,7 @@
 //! Checks the settings that a first start requires. Reports all missing ones at once, with an
 //! example command that supplies them.
 
-use crate::settings::PASSWORD_VARIABLE;
-use crate::settings::Settings;
+use crate::settings::{PASSWORD_VARIABLE, Settings};
 use anyhow::anyhow;
 use std::io;
 

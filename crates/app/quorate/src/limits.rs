@@ -4,12 +4,9 @@
 //! Descriptors are reserved for the node's own files, so that no number of connections can keep it
 //! from writing.
 
-use nix::sys::resource::Resource;
-use nix::sys::resource::getrlimit;
-use nix::sys::resource::setrlimit;
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use std::fs;
-use std::path::Path;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// Maximum number of open table files.
 const TABLE_FILES_MAX: u64 = 512;

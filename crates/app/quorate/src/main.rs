@@ -20,10 +20,8 @@ mod telemetry;
 mod threads;
 mod world;
 
-use clap::CommandFactory;
-use clap::Parser;
-use clap::Subcommand;
 use clap::error::ErrorKind;
+use clap::{CommandFactory, Parser, Subcommand};
 use std::path::PathBuf;
 use std::process::ExitCode;
 

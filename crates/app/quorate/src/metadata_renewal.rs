@@ -1,22 +1,11 @@
 //! `quorate serve --renew-metadata`: asks the other nodes for the metadata log before the engine opens.
 
 use crate::world::load_blob;
-use anyhow::Context;
-use anyhow::ensure;
-use quorate_internode::Destination;
-use quorate_internode::MessageHeader;
-use quorate_internode::PeerReply;
-use quorate_internode::PeerRequest;
-use quorate_internode::Peers;
-use quorate_node::Identity;
-use quorate_node::NodeConfig;
-use quorate_node::Renewal;
+use anyhow::{Context, ensure};
+use quorate_internode::{Destination, MessageHeader, PeerReply, PeerRequest, Peers};
+use quorate_node::{Identity, NodeConfig, Renewal};
 use quorate_storage::BlobStore;
-use quorate_types::ClusterId;
-use quorate_types::Endpoint;
-use quorate_types::Epoch;
-use quorate_types::HostId;
-use quorate_types::WriteTimestamp;
+use quorate_types::{ClusterId, Endpoint, Epoch, HostId, WriteTimestamp};
 use std::time::Duration;
 
 /// How long a node may take to answer.

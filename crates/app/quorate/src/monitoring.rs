@@ -1,13 +1,8 @@
 //! Generates Prometheus alert rules, a Grafana dashboard and the metrics reference from the metrics
 //! catalogue. A test checks that the committed copies are current.
 
-use quorate_node::metrics::catalogue::ALERTS;
-use quorate_node::metrics::catalogue::CATALOGUE;
-use quorate_node::metrics::catalogue::Kind;
-use quorate_node::metrics::catalogue::Metric;
-use quorate_node::metrics::catalogue::Question;
-use serde_json::Value;
-use serde_json::json;
+use quorate_node::metrics::catalogue::{ALERTS, CATALOGUE, Kind, Metric, Question};
+use serde_json::{Value, json};
 use std::fmt::Write;
 
 /// Panels side by side, of Grafana's 24 columns.

@@ -1,13 +1,11 @@
 //! Restricts file permissions to the node's own user, because the files contain rows and password
 //! hashes.
 
-use nix::sys::stat::Mode;
-use nix::sys::stat::umask;
-use std::fs;
+use nix::sys::stat::{Mode, umask};
 use std::fs::Permissions;
-use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
+use std::{fs, io};
 
 /// The permission bits of the group and of other users.
 const OTHERS: u32 = 0o077;

@@ -3,13 +3,10 @@
 
 use crate::Cli;
 use crate::settings::DOCUMENTED;
-use clap::Arg;
-use clap::Command;
-use clap::CommandFactory;
-use std::env;
+use clap::{Arg, Command, CommandFactory};
 use std::fmt::Write;
-use std::fs;
 use std::path::Path;
+use std::{env, fs};
 
 const SETTINGS_INTRODUCTION: &str = r#"# Settings
 

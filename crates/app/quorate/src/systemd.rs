@@ -1,14 +1,12 @@
 //! Sends startup, status and shutdown notifications to systemd, if the node runs as a `Type=notify`
 //! service.
 
-use std::env;
 use std::ffi::OsStr;
-use std::io;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::net::SocketAddr;
-use std::os::unix::net::UnixDatagram;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::path::Path;
+use std::{env, io};
 
 /// Returns whether systemd expects notifications.
 pub(crate) fn is_enabled() -> bool {

@@ -5,14 +5,10 @@ use anyhow::Context;
 use std::panic;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
-use tracing::Event;
-use tracing::Level;
-use tracing::Subscriber;
-use tracing_subscriber::EnvFilter;
-use tracing_subscriber::Layer;
-use tracing_subscriber::layer;
+use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
+use tracing_subscriber::{EnvFilter, Layer, layer};
 
 /// Warnings in the log since the start.
 pub(crate) static WARNINGS: AtomicU64 = AtomicU64::new(0);

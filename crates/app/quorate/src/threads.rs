@@ -13,15 +13,12 @@ use quorate_net::Cores;
 use quorate_storage::DiskEngine;
 use std::cell::OnceCell;
 use std::future::poll_fn;
-use std::sync::Arc;
-use std::sync::mpsc;
+use std::sync::{Arc, mpsc};
 use std::task::Poll;
 use std::thread;
 use std::time::Duration;
-use tokio::runtime::Builder;
-use tokio::runtime::Runtime;
-use tokio::sync::Notify;
-use tokio::sync::watch;
+use tokio::runtime::{Builder, Runtime};
+use tokio::sync::{Notify, watch};
 
 /// Time limit for the remaining tasks to end at shutdown.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);

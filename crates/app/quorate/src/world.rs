@@ -4,25 +4,17 @@
 use bytes::Bytes;
 use quorate_data::EncodedMutation;
 use quorate_engine::EngineError;
-use quorate_internode::Answered;
-use quorate_internode::CallError;
-use quorate_internode::Destination;
-use quorate_internode::MessageHeader;
-use quorate_internode::PeerRequest;
-use quorate_internode::Peers;
-use quorate_internode::Wanted;
+use quorate_internode::{
+    Answered, CallError, Destination, MessageHeader, PeerRequest, Peers, Wanted,
+};
 use quorate_node::World;
 use quorate_query::Sandbox;
-use quorate_storage::BlobStore;
-use quorate_storage::DiskEngine;
+use quorate_storage::{BlobStore, DiskEngine};
 use quorate_types::Monotonic;
 use quorate_wasm::Interpreter;
 use std::future::Future;
 use std::sync::Arc;
-use std::time::Duration;
-use std::time::Instant;
-use std::time::SystemTime;
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use tokio::runtime::Handle;
 
 /// The environment of this process's node.

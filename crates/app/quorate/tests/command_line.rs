@@ -1,8 +1,7 @@
 //! Tests the program's command line. Having a test here also makes cargo build the program with the
 //! tests, once, for all tests that need it.
 
-use std::process::Command;
-use std::process::Output;
+use std::process::{Command, Output};
 
 fn quorate(arguments: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_quorate"))

@@ -1,16 +1,10 @@
 //! Executes shell commands. COPY has its own module.
 
-use crate::command::Capture;
-use crate::command::Command;
-use crate::command::Paging;
-use crate::command::Show;
-use crate::command::Switch;
+use crate::command::{Capture, Command, Paging, Show, Switch};
 use crate::errors::ShellError;
 use crate::help::help;
-use crate::session::Flow;
-use crate::session::Session;
-use quorate_client::ConsistencyLevel;
-use quorate_client::Token;
+use crate::session::{Flow, Session};
+use quorate_client::{ConsistencyLevel, Token};
 use std::path::Path;
 
 /// The supported CQL version.

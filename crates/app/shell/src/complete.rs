@@ -4,20 +4,12 @@
 //! tokens. There is no full CQL parser here.
 
 use crate::command::COMMAND_WORDS;
-use crate::copy::Direction;
-use crate::copy::option_names;
+use crate::copy::{Direction, option_names};
 use crate::format::OutputFormat;
 use crate::help::topics;
-use crate::script::UnitKind;
-use crate::script::units;
-use quorate_client::ClusterView;
-use quorate_client::ConsistencyLevel;
-use quorate_cql::KEYWORDS;
-use quorate_cql::Token;
-use quorate_cql::TokenKind;
-use quorate_cql::Unterminated;
-use quorate_cql::quote_identifier;
-use quorate_cql::tokenize;
+use crate::script::{UnitKind, units};
+use quorate_client::{ClusterView, ConsistencyLevel};
+use quorate_cql::{KEYWORDS, Token, TokenKind, Unterminated, quote_identifier, tokenize};
 
 /// Words that begin a CQL statement.
 const STATEMENTS: [&str; 15] = [
@@ -491,10 +483,7 @@ impl Finder<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_client::ColumnKind;
-    use quorate_client::ColumnView;
-    use quorate_client::KeyspaceView;
-    use quorate_client::TableView;
+    use quorate_client::{ColumnKind, ColumnView, KeyspaceView, TableView};
     use quorate_value::Scalar;
     use std::collections::BTreeMap;
     use uuid::Uuid;

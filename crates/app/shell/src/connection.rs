@@ -2,11 +2,7 @@
 
 use crate::args::ShellArgs;
 use arc_swap::ArcSwapOption;
-use quorate_client::Access;
-use quorate_client::Client;
-use quorate_client::ClientError;
-use quorate_client::ClusterView;
-use quorate_client::HostId;
+use quorate_client::{Access, Client, ClientError, ClusterView, HostId};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Mutex;

@@ -34,12 +34,9 @@ mod values;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use command::CopyCommand;
-pub(crate) use command::is_complete_command;
-pub(crate) use decode::decode;
-pub(crate) use decode::needs_decoding;
-pub(crate) use options::Direction;
-pub(crate) use options::option_names;
+pub(crate) use command::{CopyCommand, is_complete_command};
+pub(crate) use decode::{decode, needs_decoding};
+pub(crate) use options::{Direction, option_names};
 pub(crate) use source::discard_inline_data;
 
 use crate::errors::ShellError;

@@ -3,17 +3,12 @@
 use crate::complete::complete;
 use crate::connection::Connection;
 use crate::format::Style;
-use quorate_cql::TokenKind;
-use quorate_cql::tokenize;
-use rustyline::Context;
-use rustyline::Helper;
-use rustyline::completion::Completer;
-use rustyline::completion::FilenameCompleter;
-use rustyline::completion::Pair;
-use rustyline::highlight::CmdKind;
-use rustyline::highlight::Highlighter;
+use quorate_cql::{TokenKind, tokenize};
+use rustyline::completion::{Completer, FilenameCompleter, Pair};
+use rustyline::highlight::{CmdKind, Highlighter};
 use rustyline::hint::Hinter;
 use rustyline::validate::Validator;
+use rustyline::{Context, Helper};
 use std::borrow::Cow;
 use std::sync::Arc;
 

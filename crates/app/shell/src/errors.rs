@@ -1,8 +1,6 @@
 //! The shell's error type, and formatting of errors in the style of cqlsh.
 
-use quorate_client::ClientError;
-use quorate_client::FailureReason;
-use quorate_client::RequestError;
+use quorate_client::{ClientError, FailureReason, RequestError};
 use std::io;
 
 /// The exit code after a failed statement.
@@ -239,8 +237,7 @@ const fn python_bool(value: bool) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_client::ConsistencyLevel;
-    use quorate_client::WriteType;
+    use quorate_client::{ConsistencyLevel, WriteType};
 
     fn check(error: RequestError, expected: &str) {
         assert_eq!(describe(&error.into()), expected);

@@ -2,20 +2,13 @@
 
 use crate::describe::write_description;
 use crate::errors::ShellError;
-use crate::format::OutputFormat;
-use crate::format::escape_controls;
-use crate::format::printer;
+use crate::format::{OutputFormat, escape_controls, printer};
 use crate::session::Session;
 use crate::trace::write_trace;
-use quorate_client::Client;
-use quorate_client::ClientError;
-use quorate_client::Query;
-use quorate_client::QueryResult;
-use quorate_client::Receipt;
-use quorate_client::RequestError;
-use quorate_client::RequestOptions;
-use quorate_cql::TokenKind;
-use quorate_cql::tokenize;
+use quorate_client::{
+    Client, ClientError, Query, QueryResult, Receipt, RequestError, RequestOptions,
+};
+use quorate_cql::{TokenKind, tokenize};
 use std::io::Write;
 use std::mem;
 

@@ -8,18 +8,11 @@ mod style;
 mod table;
 mod width;
 
-pub(crate) use csv::Dialect;
-pub(crate) use csv::write_record;
+pub(crate) use csv::{Dialect, write_record};
 pub(crate) use style::Style;
-pub(crate) use width::escape_controls;
-pub(crate) use width::fit;
-pub(crate) use width::printable;
-pub(crate) use width::width;
+pub(crate) use width::{escape_controls, fit, printable, width};
 
-use quorate_client::ColumnSpec;
-use quorate_client::CqlType;
-use quorate_client::Row;
-use quorate_client::Value;
+use quorate_client::{ColumnSpec, CqlType, Row, Value};
 use quorate_value::Scalar;
 use std::io;
 use std::io::Write;

@@ -1,28 +1,18 @@
 //! The interactive loop: the prompt, line editing with history and completion, and Ctrl-C handling.
 
-use crate::command::Command;
-use crate::command::parse_command;
+use crate::command::{Command, parse_command};
 use crate::commands::version;
 use crate::connection::Connection;
 use crate::editor::ShellHelper;
 use crate::errors::ShellError;
-use crate::format::Style;
-use crate::format::width;
-use crate::script::Unit;
-use crate::script::UnitKind;
-use crate::script::is_complete;
-use crate::script::units;
-use crate::session::Flow;
-use crate::session::Session;
+use crate::format::{Style, width};
+use crate::script::{Unit, UnitKind, is_complete, units};
+use crate::session::{Flow, Session};
 use anyhow::Context as _;
 use quorate_cql::tokenize;
-use rustyline::CompletionType;
-use rustyline::Config;
-use rustyline::Editor;
 use rustyline::error::ReadlineError;
-use rustyline::history::DefaultHistory;
-use rustyline::history::History;
-use rustyline::history::SearchDirection;
+use rustyline::history::{DefaultHistory, History, SearchDirection};
+use rustyline::{CompletionType, Config, Editor};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;

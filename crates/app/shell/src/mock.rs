@@ -4,17 +4,13 @@ use crate::ShellArgs;
 use crate::output::Output;
 use crate::session::Session;
 use clap::Parser;
-use quorate_client::Access;
-use quorate_client::RequestError;
-use quorate_client::proto;
 use quorate_client::proto::session_request::Request;
 use quorate_client::proto::session_response::Response;
-use quorate_mock::Action;
-use quorate_mock::MockCluster;
+use quorate_client::{Access, RequestError, proto};
+use quorate_mock::{Action, MockCluster};
 use std::io;
 use std::io::Write;
-use std::sync::Arc;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 
 /// A mock cluster of one node.
 pub(crate) struct MockNode(MockCluster);

@@ -2,18 +2,12 @@
 //!
 //! Results are buffered, so callers must flush before they wait for a statement or for input.
 
-use crate::format::Screen;
-use crate::format::Style;
-use crate::format::escape_controls;
+use crate::format::{Screen, Style, escape_controls};
 use crate::terminal::Terminal;
-use std::fs::File;
-use std::fs::OpenOptions;
+use std::fs::{File, OpenOptions};
 use std::io;
-use std::io::BufWriter;
-use std::io::IsTerminal;
-use std::io::Write;
-use std::path::Path;
-use std::path::PathBuf;
+use std::io::{BufWriter, IsTerminal, Write};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// The shell's output.

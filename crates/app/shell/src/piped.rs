@@ -3,13 +3,8 @@
 
 use crate::copy::needs_decoding;
 use crate::errors::ShellError;
-use crate::script::is_complete;
-use crate::script::normalize;
-use crate::script::read_script;
-use crate::script::units;
-use crate::script::utf8;
-use crate::session::Flow;
-use crate::session::Session;
+use crate::script::{is_complete, normalize, read_script, units, utf8};
+use crate::session::{Flow, Session};
 use std::io;
 use std::io::BufRead;
 

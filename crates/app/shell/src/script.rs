@@ -10,18 +10,11 @@
 
 mod text;
 
-pub(crate) use text::normalize;
-pub(crate) use text::read_script;
-pub(crate) use text::utf8;
+pub(crate) use text::{normalize, read_script, utf8};
 
 use crate::command::is_command_word;
 use crate::copy;
-use quorate_cql::Ending;
-use quorate_cql::Token;
-use quorate_cql::TokenKind;
-use quorate_cql::Unterminated;
-use quorate_cql::split_statements;
-use quorate_cql::tokenize;
+use quorate_cql::{Ending, Token, TokenKind, Unterminated, split_statements, tokenize};
 use std::ops::Range;
 
 /// One statement or command.

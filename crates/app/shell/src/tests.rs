@@ -1,30 +1,17 @@
 //! Tests of whole sessions against a scripted node: scripts, paging, errors and COPY.
 
 use crate::errors::ShellError;
-use crate::mock::MockNode;
-use crate::mock::Sink;
-use crate::mock::carts;
-use crate::mock::column;
-use crate::mock::column_kinds;
-use crate::mock::int;
-use crate::mock::rows;
-use crate::mock::session;
-use crate::mock::text;
-use crate::mock::void;
-use crate::session::Flow;
-use crate::session::Session;
-use quorate_client::ConsistencyLevel;
-use quorate_client::RequestError;
-use quorate_client::proto;
+use crate::mock::{MockNode, Sink, carts, column, column_kinds, int, rows, session, text, void};
+use crate::session::{Flow, Session};
 use quorate_client::proto::execute_request::Statement;
 use quorate_client::proto::session_request::Request;
 use quorate_client::proto::session_response::Response;
 use quorate_client::proto::value::Kind;
+use quorate_client::{ConsistencyLevel, RequestError, proto};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::Path;
-use std::sync::Arc;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 
 async fn run(session: &mut Session, script: &str) -> Result<Flow, ShellError> {
     session.run_script(script, "<stdin>").await

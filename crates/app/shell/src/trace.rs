@@ -1,13 +1,7 @@
 //! Formats a receipt as a timeline, like the trace table of cqlsh.
 
-use crate::format::OutputFormat;
-use crate::format::Screen;
-use crate::format::printer;
-use quorate_client::ColumnSpec;
-use quorate_client::Receipt;
-use quorate_client::ReplicaReceipt;
-use quorate_client::Row;
-use quorate_client::Value;
+use crate::format::{OutputFormat, Screen, printer};
+use quorate_client::{ColumnSpec, Receipt, ReplicaReceipt, Row, Value};
 use quorate_value::Scalar;
 use std::io;
 use std::io::Write;
@@ -86,8 +80,7 @@ fn answer(replica: &ReplicaReceipt) -> &str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_client::HostId;
-    use quorate_client::StepReceipt;
+    use quorate_client::{HostId, StepReceipt};
     use uuid::Uuid;
 
     #[test]

@@ -1,7 +1,6 @@
 //! Splits a shell command into words, using the CQL tokenizer.
 
-use quorate_cql::TokenKind;
-use quorate_cql::tokenize;
+use quorate_cql::{TokenKind, tokenize};
 
 /// A word of a command.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -7,15 +7,9 @@
 //! bounded by a step count rather than a clock, seeds its generator from the cluster and datacenter names, and uses
 //! integer arithmetic.
 
-use crate::Metadata;
-use crate::Node;
-use crate::NodeState;
-use crate::Place;
-use quorate_types::HostId;
-use quorate_types::Token;
-use quorate_types::murmur3_h1;
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use crate::{Metadata, Node, NodeState, Place};
+use quorate_types::{HostId, Token, murmur3_h1};
+use std::collections::{BTreeMap, BTreeSet};
 
 mod balance;
 

@@ -28,13 +28,7 @@ mod truncate;
 mod types;
 mod views;
 
-use crate::Change;
-use crate::Metadata;
-use crate::NodeChange;
-use crate::Refused;
-use crate::SchemaChange;
-use crate::TableSchema;
-use crate::Transformation;
+use crate::{Change, Metadata, NodeChange, Refused, SchemaChange, TableSchema, Transformation};
 use nodes::NodeUpdate;
 use std::sync::Arc;
 

@@ -7,10 +7,7 @@
 //! * **Z2** Grants on all keyspaces do not cover the system keyspaces.
 //! * **Z3** Only superusers read `system_auth`.
 
-use crate::Login;
-use crate::Metadata;
-use crate::Resource;
-use crate::Role;
+use crate::{Login, Metadata, Resource, Role};
 use quorate_types::Permission;
 use std::collections::BTreeSet;
 

@@ -19,24 +19,13 @@ mod types;
 mod views;
 mod wire;
 
-use crate::LayoutEpochs;
-use crate::Level;
-use crate::Metadata;
-use crate::Movement;
-use crate::MovementStep;
-use crate::Node;
-use crate::NodeChange;
-use crate::NodeState;
-use crate::Place;
-use crate::RoleChange;
-use crate::SchemaChange;
-use crate::Transformation;
-use crate::Waiting;
+use crate::{
+    LayoutEpochs, Level, Metadata, Movement, MovementStep, Node, NodeChange, NodeState, Place,
+    RoleChange, SchemaChange, Transformation, Waiting,
+};
 use bytes::Bytes;
 use std::collections::BTreeSet;
-use wire::Coded;
-use wire::Reader;
-use wire::coded_struct;
+use wire::{Coded, Reader, coded_struct};
 
 /// The number of encoding versions before the first format level. Each level uses the next version.
 const VERSIONS_BEFORE: u8 = 8;

@@ -1,21 +1,13 @@
 //! Renders schema objects as CQL statements, in the form that cqlsh shows. Running the statements recreates an
 //! equal schema.
 
-use crate::Column;
-use crate::ColumnKind;
-use crate::DroppedColumn;
-use crate::IndexSchema;
-use crate::Keyspace;
-use crate::Property;
-use crate::TableSchema;
-use crate::View;
-use crate::ViewCondition;
-use crate::ViewTest;
+use crate::{
+    Column, ColumnKind, DroppedColumn, IndexSchema, Keyspace, Property, TableSchema, View,
+    ViewCondition, ViewTest,
+};
 use bytes::Bytes;
-use quorate_value::CqlType;
-use quorate_value::UserType;
-use quorate_value::quoted_name;
 use quorate_value::text::format_literal;
+use quorate_value::{CqlType, UserType, quoted_name};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 

@@ -4,22 +4,15 @@
 //! There is one index implementation. The class only determines the accepted options, and which queries need no
 //! ALLOW FILTERING.
 
-use crate::Column;
-use crate::ColumnKind;
-use crate::Keyspace;
-use crate::TableSchema;
+use crate::{Column, ColumnKind, Keyspace, TableSchema};
 use quorate_data::ColumnId;
-use quorate_data::analyzer::Analyzer;
-use quorate_data::analyzer::Language;
-use quorate_data::index::Index;
-use quorate_data::index::IndexedPart;
+use quorate_data::analyzer::{Analyzer, Language};
+use quorate_data::index::{Index, IndexedPart};
 use quorate_data::read::Source;
 use quorate_data::text::Folding;
 use quorate_data::vector::Similarity;
 use quorate_types::Epoch;
-use quorate_value::CqlType;
-use quorate_value::Scalar;
-use quorate_value::quoted_name;
+use quorate_value::{CqlType, Scalar, quoted_name};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

@@ -9,10 +9,8 @@
 //! * **LG1** Applying a legacy entry to a legacy snapshot gives the state that is read from the legacy
 //!   snapshot of the next epoch. Nodes therefore agree, whichever snapshot each of them starts from.
 
-use crate::NodeChange;
-use crate::Transformation;
-use quorate_types::ClusterId;
-use quorate_types::murmur3_h1;
+use crate::{NodeChange, Transformation};
+use quorate_types::{ClusterId, murmur3_h1};
 use uuid::Builder;
 
 /// An entry of the metadata log in the legacy format.

@@ -16,9 +16,7 @@
 //! * **LV1** At a level, bytes and decisions are those of the first build of that level.
 //! * **LV2** No member of a cluster is known to run a build that is older than the cluster's level.
 
-use crate::Change;
-use crate::Metadata;
-use crate::Refused;
+use crate::{Change, Metadata, Refused};
 use std::fmt;
 
 /// Between the version and the level in the name of a build.
@@ -101,11 +99,8 @@ impl Metadata {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Node;
-    use crate::NodeChange;
-    use crate::Transformation;
-    use crate::testing::cluster_of;
-    use crate::testing::node;
+    use crate::testing::{cluster_of, node};
+    use crate::{Node, NodeChange, Transformation};
 
     const FINALIZE: Transformation = Transformation::Nodes(NodeChange::Finalize {
         level: Level::NEWEST,

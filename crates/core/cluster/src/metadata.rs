@@ -7,32 +7,13 @@
 //! * **MD2** A request looks up tables and replicas without allocating.
 //! * **MD3** Columns and fields use the current definitions of their keyspace's user types.
 
-use crate::Keyspace;
-use crate::LayoutEpochs;
-use crate::Level;
-use crate::Movement;
-use crate::MovementStep;
-use crate::Node;
-use crate::NodeState;
-use crate::Replica;
-use crate::ReplicaSet;
-use crate::ReplicationStrategy;
-use crate::Role;
-use crate::Routines;
-use crate::TableSchema;
-use crate::TokenRing;
-use crate::Waiting;
-use crate::placement::Placement;
-use crate::placement::RingMembers;
-use quorate_types::ClusterId;
-use quorate_types::Epoch;
-use quorate_types::HostId;
-use quorate_types::TableId;
-use quorate_types::Token;
-use quorate_types::TokenRange;
-use quorate_types::murmur3_h1;
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use crate::placement::{Placement, RingMembers};
+use crate::{
+    Keyspace, LayoutEpochs, Level, Movement, MovementStep, Node, NodeState, Replica, ReplicaSet,
+    ReplicationStrategy, Role, Routines, TableSchema, TokenRing, Waiting,
+};
+use quorate_types::{ClusterId, Epoch, HostId, TableId, Token, TokenRange, murmur3_h1};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use uuid::Uuid;
 

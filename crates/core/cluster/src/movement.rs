@@ -20,21 +20,11 @@
 //!   so a movement can be aborted at any moment.
 //! * **MV2** A node that knows that a step has begun serves no request that was planned before that step.
 
-use crate::Keyspace;
-use crate::Metadata;
-use crate::Node;
-use crate::NodeState;
-use crate::PendingReplicas;
-use crate::Replica;
-use crate::ReplicaSet;
-use crate::ReplicationStrategy;
-use quorate_types::Epoch;
-use quorate_types::HostId;
-use quorate_types::TableId;
-use quorate_types::Token;
-use quorate_types::TokenRange;
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use crate::{
+    Keyspace, Metadata, Node, NodeState, PendingReplicas, Replica, ReplicaSet, ReplicationStrategy,
+};
+use quorate_types::{Epoch, HostId, TableId, Token, TokenRange};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// A range movement in progress.

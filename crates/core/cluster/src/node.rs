@@ -1,9 +1,7 @@
 //! A node as recorded in the metadata log: its identity, addresses, location and tokens. Liveness is tracked by
 //! gossip.
 
-use quorate_types::Endpoint;
-use quorate_types::HostId;
-use quorate_types::Token;
+use quorate_types::{Endpoint, HostId, Token};
 use std::collections::BTreeSet;
 use std::fmt;
 

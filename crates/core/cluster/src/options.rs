@@ -8,8 +8,7 @@ mod property;
 mod speculative_retry;
 
 pub use property::Property;
-pub use speculative_retry::SpeculativeRetry;
-pub use speculative_retry::SpeculativeRetryPolicy;
+pub use speculative_retry::{SpeculativeRetry, SpeculativeRetryPolicy};
 
 use crate::Refused;
 use std::collections::BTreeMap;

@@ -7,15 +7,9 @@
 //! * **PL2** A rack that already has a replica gets another only while repeats are left; there is
 //!   no second pass over nodes that were skipped.
 
-use crate::Node;
-use crate::PendingReplicas;
-use crate::Replica;
-use crate::ReplicaSet;
-use crate::ReplicationStrategy;
-use crate::TokenRing;
+use crate::{Node, PendingReplicas, Replica, ReplicaSet, ReplicationStrategy, TokenRing};
 use quorate_types::HostId;
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The replica set of every ring token, by its index.

@@ -2,9 +2,7 @@
 //! moving. Otherwise purging needs a [repair watermark](crate::RepairWatermarks). Expired cells are treated alike, because
 //! they shadow older values as tombstones do.
 
-use crate::Metadata;
-use crate::TableSchema;
-use crate::is_system_keyspace;
+use crate::{Metadata, TableSchema, is_system_keyspace};
 use quorate_types::NowInSeconds;
 
 impl Metadata {
@@ -25,9 +23,7 @@ impl Metadata {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::SchemaChange;
-    use crate::batches_table;
-    use crate::testing;
+    use crate::{SchemaChange, batches_table, testing};
 
     /// Returns the purge cutoff at second 1,000, for these nodes, this replication and a `gc_grace_seconds` of 100.
     fn purge_by_age(places: &[(&str, &str)], replication: &[(&str, &str)]) -> Option<u32> {

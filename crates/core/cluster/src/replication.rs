@@ -1,8 +1,7 @@
 //! Replication strategies and the parsing of their options. The ring walk that picks replicas is in `placement`.
 
 use crate::Refused;
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The replication strategy of a keyspace.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -1,10 +1,7 @@
 //! The token ring, and the replica sets that requests carry.
 
 use crate::ReplicationStrategy;
-use quorate_types::Endpoint;
-use quorate_types::HostId;
-use quorate_types::Token;
-use quorate_types::TokenRange;
+use quorate_types::{Endpoint, HostId, Token, TokenRange};
 use std::sync::Arc;
 
 /// A node as a replica of a token.

@@ -2,10 +2,8 @@
 //! changes roles.
 
 use crate::RoutineName;
-use quorate_types::Epoch;
-use quorate_types::Permission;
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use quorate_types::{Epoch, Permission};
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
@@ -151,16 +149,9 @@ impl Resource {
 
     /// Returns the permissions that apply to this kind of resource.
     pub const fn applicable(&self) -> &'static [Permission] {
-        use Permission::Alter;
-        use Permission::Authorize;
-        use Permission::Create;
-        use Permission::Describe;
-        use Permission::Drop;
-        use Permission::Execute;
-        use Permission::Modify;
-        use Permission::Select;
-        use Permission::SelectMasked;
-        use Permission::Unmask;
+        use Permission::{
+            Alter, Authorize, Create, Describe, Drop, Execute, Modify, Select, SelectMasked, Unmask,
+        };
         match self {
             Self::AllKeyspaces | Self::Keyspace(_) | Self::AllTables(_) => &[
                 Create,

@@ -1,14 +1,11 @@
 //! Routines: user-defined functions and aggregates. These are plain data; `apply` validates them, and nothing here
 //! inspects a WebAssembly module.
 
-use crate::Metadata;
-use crate::UserTypes;
-use crate::quoted_text;
 use crate::user_types::resolve;
+use crate::{Metadata, UserTypes, quoted_text};
 use bytes::Bytes;
-use quorate_value::CqlType;
-use quorate_value::quoted_name;
 use quorate_value::text::format_literal;
+use quorate_value::{CqlType, quoted_name};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;

@@ -9,17 +9,11 @@
 //!   regulars by name.
 //! * **S2** A [`ColumnId`] is never given to two columns of one table, dropped ones included.
 
-use crate::IndexSchema;
-use crate::ReplicationStrategy;
-use crate::TableOptions;
-use crate::UserTypes;
-use crate::View;
+use crate::{IndexSchema, ReplicationStrategy, TableOptions, UserTypes, View};
 use bytes::Bytes;
 use quorate_data::ColumnId;
-use quorate_types::Epoch;
-use quorate_types::TableId;
-use quorate_value::CqlType;
-use quorate_value::Scalar;
+use quorate_types::{Epoch, TableId};
+use quorate_value::{CqlType, Scalar};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

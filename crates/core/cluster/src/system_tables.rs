@@ -1,12 +1,8 @@
 //! Node-local system tables, which exist in the storage engine but not in the metadata.
 
-use crate::ColumnDefinition;
-use crate::Property;
-use crate::TableDefinition;
-use crate::TableSchema;
+use crate::{ColumnDefinition, Property, TableDefinition, TableSchema};
 use quorate_data::ColumnId;
-use quorate_types::Epoch;
-use quorate_types::TableId;
+use quorate_types::{Epoch, TableId};
 use quorate_value::Scalar;
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,30 +1,13 @@
 //! Clusters and definitions for tests.
 
-use crate::Change;
-use crate::ColumnDefinition;
-use crate::Metadata;
-use crate::Node;
-use crate::NodeChange;
-use crate::NodeState;
-use crate::Property;
-use crate::Refused;
-use crate::Resource;
-use crate::RoleChange;
-use crate::SaltedHash;
-use crate::SchemaChange;
-use crate::TableChange;
-use crate::TableDefinition;
-use crate::TableSchema;
-use crate::Transformation;
-use quorate_types::ClusterId;
-use quorate_types::Endpoint;
-use quorate_types::HostId;
-use quorate_types::Permission;
-use quorate_types::TableId;
-use quorate_types::Token;
+use crate::{
+    Change, ColumnDefinition, Metadata, Node, NodeChange, NodeState, Property, Refused, Resource,
+    RoleChange, SaltedHash, SchemaChange, TableChange, TableDefinition, TableSchema,
+    Transformation,
+};
+use quorate_types::{ClusterId, Endpoint, HostId, Permission, TableId, Token};
 use quorate_value::CqlType;
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use uuid::Uuid;
 

@@ -1,29 +1,13 @@
 //! Transformations (the entries of the metadata log) and the changes that they report. These are plain data;
 //! `apply` validates them.
 
-use crate::IndexDefinition;
-use crate::Level;
-use crate::Mask;
-use crate::MovementStep;
-use crate::Node;
-use crate::Place;
-use crate::Property;
-use crate::Refused;
-use crate::Resource;
-use crate::Routine;
-use crate::RoutineKind;
-use crate::RoutineName;
-use crate::SaltedHash;
-use crate::ViewChange;
-use quorate_types::ClusterId;
-use quorate_types::Endpoint;
-use quorate_types::Epoch;
-use quorate_types::HostId;
-use quorate_types::Permission;
-use quorate_types::TableId;
+use crate::{
+    IndexDefinition, Level, Mask, MovementStep, Node, Place, Property, Refused, Resource, Routine,
+    RoutineKind, RoutineName, SaltedHash, ViewChange,
+};
+use quorate_types::{ClusterId, Endpoint, Epoch, HostId, Permission, TableId};
 use quorate_value::CqlType;
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// An entry of the metadata log. It carries the request of a client or node unresolved: every node resolves and
 /// validates it in the same way against the state that it is applied to.

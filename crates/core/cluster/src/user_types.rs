@@ -2,11 +2,9 @@
 //!
 //! A column's type embeds the definitions of its user types, so reading a value needs no lookup.
 
-use crate::Keyspace;
-use crate::TableSchema;
+use crate::{Keyspace, TableSchema};
 use quorate_types::Epoch;
-use quorate_value::CqlType;
-use quorate_value::UserType;
+use quorate_value::{CqlType, UserType};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

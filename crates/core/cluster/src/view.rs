@@ -11,15 +11,10 @@
 //! * **VW2** No replica accepts a client's write to the base table that was planned before the view was created,
 //!   because that write has no view entries.
 
-use crate::Metadata;
-use crate::Property;
-use crate::TableSchema;
+use crate::{Metadata, Property, TableSchema};
 use bytes::Bytes;
 use quorate_data::ColumnId;
-use quorate_types::Epoch;
-use quorate_types::TableId;
-use quorate_types::Token;
-use quorate_types::TokenRange;
+use quorate_types::{Epoch, TableId, Token, TokenRange};
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,8 +1,6 @@
 //! Client warnings for schema changes that succeeded.
 
-use crate::Change;
-use crate::Metadata;
-use crate::ReplicationStrategy;
+use crate::{Change, Metadata, ReplicationStrategy};
 
 impl Metadata {
     /// Returns the warnings for a change that led to this state: a replication factor above the number of nodes, or
@@ -58,9 +56,7 @@ fn too_few_nodes(keyspace: &str, factor: u32, nodes: usize) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use crate::SchemaChange;
-    use crate::Transformation;
-    use crate::testing;
+    use crate::{SchemaChange, Transformation, testing};
 
     /// The warnings of CREATE KEYSPACE k in a cluster of three nodes, two of them in dc1, and of
     /// an ALTER to the same.

@@ -13,12 +13,8 @@
 //! * **PF2** A watermark covers the replicas that its range had, and none added later: a node that gains a range
 //!   has no watermark for it until it has been repaired with the other replicas.
 
-use quorate_types::NowInSeconds;
-use quorate_types::TableId;
-use quorate_types::Token;
-use quorate_types::TokenRange;
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use quorate_types::{NowInSeconds, TableId, Token, TokenRange};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// A repair watermark: the record that a full repair synchronized all replicas of a range.

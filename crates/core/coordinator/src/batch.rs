@@ -1,9 +1,7 @@
 //! Selects the batch log replicas, which store a logged batch until all of its mutations are written.
 
 use quorate_cluster::Node;
-use quorate_types::ConsistencyLevel;
-use quorate_types::HostId;
-use quorate_types::RequestError;
+use quorate_types::{ConsistencyLevel, HostId, RequestError};
 
 /// The number of batch log replicas.
 const BATCH_LOG_REPLICAS: usize = 2;

@@ -9,13 +9,8 @@
 //!   response counts for each of the two sets that its replica belongs to.
 
 use crate::Replicas;
-use quorate_cluster::PendingReplicas;
-use quorate_cluster::Replica;
-use quorate_cluster::ReplicaSet;
-use quorate_cluster::ReplicationStrategy;
-use quorate_types::ConsistencyLevel;
-use quorate_types::HostId;
-use quorate_types::RequestError;
+use quorate_cluster::{PendingReplicas, Replica, ReplicaSet, ReplicationStrategy};
+use quorate_types::{ConsistencyLevel, HostId, RequestError};
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -10,8 +10,7 @@
 //! begins after another was acknowledged gets the later timestamp on any coordinator, to within the message delay.
 
 use quorate_types::WriteTimestamp;
-use std::sync::atomic::AtomicI64;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicI64, Ordering};
 
 /// A wall clock that is ahead of the cluster by more than this must not expire data.
 const AHEAD_MAX_MICROS: i64 = 30_000_000;

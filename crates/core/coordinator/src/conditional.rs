@@ -1,17 +1,11 @@
 //! Interprets a majority of Paxos promises for one partition: which earlier changes are or may be chosen, the rows,
 //! and the outcomes of earlier requests (step C5). `quorate_paxos::register` defines the rules.
 
-use quorate_data::CorruptFragment;
-use quorate_data::DataReply;
-use quorate_data::Entry;
 use quorate_data::reconcile::newest_timestamp;
-use quorate_data::register::Accepted;
-use quorate_data::register::LwtOutcome;
-use quorate_data::register::Register;
-use quorate_data::register::RequestId;
+use quorate_data::register::{Accepted, LwtOutcome, Register, RequestId};
+use quorate_data::{CorruptFragment, DataReply, Entry};
 use quorate_paxos::electorate::Electorate;
-use quorate_paxos::register::CarriedChanges;
-use quorate_paxos::register::Entry as PaxosEntry;
+use quorate_paxos::register::{CarriedChanges, Entry as PaxosEntry};
 use quorate_types::HostId;
 
 /// A replica's reply to a successful prepare.

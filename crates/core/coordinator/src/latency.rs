@@ -2,8 +2,7 @@
 //! for speculative retries, and throttles streaming when it slows down client reads.
 
 use hdrhistogram::Histogram;
-use quorate_types::HostId;
-use quorate_types::Monotonic;
+use quorate_types::{HostId, Monotonic};
 use std::collections::BTreeMap;
 use std::time::Duration;
 

@@ -15,16 +15,9 @@
 //! * **NR1** No row is omitted for which a queried replica has a nearer vector in the lists that it read.
 
 use bytes::Bytes;
-use quorate_data::DataReply;
-use quorate_data::Limits;
-use quorate_data::PartitionData;
-use quorate_data::ReadCommand;
-use quorate_data::read::Nearest;
-use quorate_data::read::NearestRows;
-use quorate_data::read::Ranked;
-use quorate_data::read::ReplicaFilter;
-use quorate_data::read::Wanted;
+use quorate_data::read::{Nearest, NearestRows, Ranked, ReplicaFilter, Wanted};
 use quorate_data::vector::SimilarityScore;
+use quorate_data::{DataReply, Limits, PartitionData, ReadCommand};
 use quorate_types::RequestError;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;

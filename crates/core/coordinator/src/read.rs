@@ -22,27 +22,11 @@
 //! * **CR4** With blocking read repair, rows are answered only when replicas satisfying the level
 //!   are known to hold them: a later read at the level never sees less.
 
-use crate::Answer;
-use crate::BlockFor;
-use crate::Coverage;
-use crate::DigestVerdict;
-use crate::ReplicaReceipt;
-use crate::Replicas;
-use crate::Tally;
-use quorate_cluster::Access;
-use quorate_cluster::Replica;
-use quorate_cluster::ReplicaSet;
-use quorate_cluster::ReplicationStrategy;
-use quorate_data::DataReply;
-use quorate_data::Mutation;
-use quorate_data::Position;
-use quorate_data::ReadCommand;
-use quorate_data::RowDigest;
+use crate::{Answer, BlockFor, Coverage, DigestVerdict, ReplicaReceipt, Replicas, Tally};
+use quorate_cluster::{Access, Replica, ReplicaSet, ReplicationStrategy};
 use quorate_data::read::merge_replies;
-use quorate_types::ConsistencyLevel;
-use quorate_types::FailureReason;
-use quorate_types::HostId;
-use quorate_types::RequestError;
+use quorate_data::{DataReply, Mutation, Position, ReadCommand, RowDigest};
+use quorate_types::{ConsistencyLevel, FailureReason, HostId, RequestError};
 use smallvec::SmallVec;
 use std::sync::Arc;
 use std::time::Duration;

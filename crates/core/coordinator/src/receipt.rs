@@ -1,11 +1,7 @@
 //! Receipts: reports of how a request was executed and which guarantee it delivered. Any request can return one.
 
 use quorate_cluster::Replica;
-use quorate_types::Ballot;
-use quorate_types::ConsistencyLevel;
-use quorate_types::Epoch;
-use quorate_types::FailureReason;
-use quorate_types::WriteTimestamp;
+use quorate_types::{Ballot, ConsistencyLevel, Epoch, FailureReason, WriteTimestamp};
 use std::fmt;
 use std::time::Duration;
 

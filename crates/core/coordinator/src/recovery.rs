@@ -25,9 +25,7 @@ pub fn sources_suffice(replicas: usize, sources: &[Source]) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::Source::Healthy;
-    use super::Source::Incomplete;
-    use super::Source::Unreachable;
+    use super::Source::{Healthy, Incomplete, Unreachable};
     use super::*;
 
     #[test]

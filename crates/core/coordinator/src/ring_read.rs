@@ -7,22 +7,10 @@
 //! The caller interprets the rows. This module counts live rows only when the limit may have been reached and
 //! pieces remain.
 
-use quorate_cluster::Keyspace;
-use quorate_cluster::Metadata;
-use quorate_cluster::Replica;
-use quorate_cluster::ReplicaSet;
-use quorate_data::DataReply;
-use quorate_data::PartitionData;
-use quorate_data::Position;
-use quorate_data::ReadCommand;
-use quorate_data::ReadTarget;
-use quorate_data::RowDigest;
-use quorate_data::read::Chosen;
-use quorate_data::read::live_rows;
-use quorate_types::NowInSeconds;
-use quorate_types::RequestError;
-use quorate_types::Token;
-use quorate_types::TokenRange;
+use quorate_cluster::{Keyspace, Metadata, Replica, ReplicaSet};
+use quorate_data::read::{Chosen, live_rows};
+use quorate_data::{DataReply, PartitionData, Position, ReadCommand, ReadTarget, RowDigest};
+use quorate_types::{NowInSeconds, RequestError, Token, TokenRange};
 use std::collections::VecDeque;
 use std::sync::Arc;
 

@@ -19,20 +19,9 @@
 //! * **CW4** A write needs no retry (`is_settled`) only when it is durable somewhere, and every replica that is not
 //!   left to repair has the write or a stored hint.
 
-use crate::Answer;
-use crate::BlockFor;
-use crate::Coverage;
-use crate::ReplicaReceipt;
-use crate::Replicas;
-use crate::Tally;
-use quorate_cluster::Replica;
-use quorate_cluster::ReplicaSet;
-use quorate_cluster::ReplicationStrategy;
-use quorate_types::ConsistencyLevel;
-use quorate_types::FailureReason;
-use quorate_types::HostId;
-use quorate_types::RequestError;
-use quorate_types::WriteType;
+use crate::{Answer, BlockFor, Coverage, ReplicaReceipt, Replicas, Tally};
+use quorate_cluster::{Replica, ReplicaSet, ReplicationStrategy};
+use quorate_types::{ConsistencyLevel, FailureReason, HostId, RequestError, WriteType};
 use smallvec::SmallVec;
 use std::sync::Arc;
 use std::time::Duration;

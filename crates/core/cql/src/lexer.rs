@@ -12,8 +12,7 @@
 //! * **LX2** Tokens are in order and do not overlap; between them is only white space.
 //! * **LX3** Each byte is looked at a bounded number of times.
 
-use crate::keywords::WordClass;
-use crate::keywords::classify;
+use crate::keywords::{WordClass, classify};
 use std::ops::Range;
 
 /// A lexical token: its kind and its position in the text.

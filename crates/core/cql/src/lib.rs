@@ -36,20 +36,10 @@ mod quote;
 mod script;
 
 pub use error::SyntaxError;
-pub use keywords::KEYWORDS;
-pub use keywords::RESERVED_KEYWORDS;
-pub use lexer::Token;
-pub use lexer::TokenKind;
-pub use lexer::Unterminated;
-pub use lexer::tokenize;
-pub use parser::NESTING_MAX;
-pub use parser::OPERATORS_MAX;
-pub use parser::TOKENS_MAX;
-pub use parser::count_tokens;
-pub use parser::parse_statement;
-pub use parser::parse_type;
-pub use quote::quote_identifier;
-pub use quote::quote_string;
-pub use script::Ending;
-pub use script::ScriptStatement;
-pub use script::split_statements;
+pub use keywords::{KEYWORDS, RESERVED_KEYWORDS};
+pub use lexer::{Token, TokenKind, Unterminated, tokenize};
+pub use parser::{
+    NESTING_MAX, OPERATORS_MAX, TOKENS_MAX, count_tokens, parse_statement, parse_type,
+};
+pub use quote::{quote_identifier, quote_string};
+pub use script::{Ending, ScriptStatement, split_statements};

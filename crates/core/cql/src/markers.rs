@@ -1,25 +1,10 @@
 //! Finds the bind markers of a statement.
 
-use crate::ast::Assignment;
-use crate::ast::Batch;
-use crate::ast::BindMarker;
-use crate::ast::ConditionTest;
-use crate::ast::Delete;
-use crate::ast::Expression;
-use crate::ast::IfClause;
-use crate::ast::InValues;
-use crate::ast::Insert;
-use crate::ast::InsertSource;
-use crate::ast::JsonValue;
-use crate::ast::Modification;
-use crate::ast::Relation;
-use crate::ast::RowStatement;
-use crate::ast::Select;
-use crate::ast::Selection;
-use crate::ast::Statement;
-use crate::ast::Target;
-use crate::ast::Update;
-use crate::ast::Using;
+use crate::ast::{
+    Assignment, Batch, BindMarker, ConditionTest, Delete, Expression, IfClause, InValues, Insert,
+    InsertSource, JsonValue, Modification, Relation, RowStatement, Select, Selection, Statement,
+    Target, Update, Using,
+};
 
 impl Statement {
     /// Returns the bind markers of the statement, sorted: the n-th has index n.

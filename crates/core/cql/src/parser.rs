@@ -26,16 +26,11 @@ mod statement;
 mod table;
 mod types;
 
-pub(crate) use name::NO_FUNCTION_NAMES;
-pub(crate) use name::RESERVED_TYPE_NAMES;
+pub(crate) use name::{NO_FUNCTION_NAMES, RESERVED_TYPE_NAMES};
 
-use crate::ast::BindMarker;
-use crate::ast::Statement;
-use crate::ast::TypeName;
+use crate::ast::{BindMarker, Statement, TypeName};
 use crate::error::SyntaxError;
-use crate::lexer::Token;
-use crate::lexer::TokenKind;
-use crate::lexer::tokens;
+use crate::lexer::{Token, TokenKind, tokens};
 
 /// Maximum nesting depth of types, literals, terms and parentheses.
 pub const NESTING_MAX: u32 = 64;

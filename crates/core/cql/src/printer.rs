@@ -20,8 +20,7 @@ mod statement;
 use crate::ast::QualifiedName;
 use crate::quote::quote_identifier;
 use std::fmt;
-use std::fmt::Display;
-use std::fmt::Formatter;
+use std::fmt::{Display, Formatter};
 
 /// Writes `items` with `separator` between them.
 fn separated<T: Display>(f: &mut Formatter<'_>, items: &[T], separator: &str) -> fmt::Result {

@@ -1,10 +1,8 @@
 //! Quotes identifiers and strings so that they parse back unchanged.
 
 use crate::ast::NativeType;
-use crate::keywords::WordClass;
-use crate::keywords::classify;
-use crate::parser::NO_FUNCTION_NAMES;
-use crate::parser::RESERVED_TYPE_NAMES;
+use crate::keywords::{WordClass, classify};
+use crate::parser::{NO_FUNCTION_NAMES, RESERVED_TYPE_NAMES};
 
 /// Formats an identifier: bare if it is lower case and not reserved, otherwise in double quotes.
 pub fn quote_identifier(name: &str) -> String {

@@ -1,10 +1,7 @@
 //! Splits a script into statements without parsing them, for the shell. A semicolon inside a
 //! string, a `$$` body, a comment or a batch does not end a statement.
 
-use crate::lexer::Token;
-use crate::lexer::TokenKind;
-use crate::lexer::Unterminated;
-use crate::lexer::tokenize;
+use crate::lexer::{Token, TokenKind, Unterminated, tokenize};
 use std::ops::Range;
 
 /// A statement of a script.

@@ -2,8 +2,7 @@
 //! patterns against the tokens.
 
 use crate::text::Pattern;
-use rust_stemmers::Algorithm;
-use rust_stemmers::Stemmer;
+use rust_stemmers::{Algorithm, Stemmer};
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::panic;

@@ -17,16 +17,9 @@
 
 pub mod operation;
 
-use crate::Cell;
-use crate::CellState;
-use crate::ColumnId;
-use crate::CorruptFragment;
-use crate::Entry;
-use crate::Mutation;
-use crate::Row;
+use crate::{Cell, CellState, ColumnId, CorruptFragment, Entry, Mutation, Row};
 use bytes::Bytes;
-use quorate_types::Epoch;
-use quorate_types::TableId;
+use quorate_types::{Epoch, TableId};
 
 /// A counter shard: the total that one leader has added to one counter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

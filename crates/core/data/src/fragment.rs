@@ -15,11 +15,7 @@ pub(crate) mod reader;
 
 use crate::reconcile::merge_rows;
 use bytes::Bytes;
-use codec::ActiveTombstones;
-use codec::FragmentWriter;
-use codec::Head;
-use codec::ItemRef;
-use codec::Items;
+use codec::{ActiveTombstones, FragmentWriter, Head, ItemRef, Items};
 
 /// A column's number, unique for the life of its table: a dropped and re-added column gets a new one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]

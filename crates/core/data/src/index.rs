@@ -14,29 +14,18 @@
 //!   ranges.
 //! * **IX2** Apart from one entry per row, the entries of a mutation take a bounded multiple of the mutation's size.
 
-use crate::CellStateRef;
-use crate::CorruptFragment;
-use crate::EntryKind;
 use crate::analyzer::Analyzer;
 use crate::fragment::codec;
 use crate::fragment::codec::ItemRef;
 use crate::key::is_hidden;
-use crate::read::Comparison;
-use crate::read::PredicateTarget;
-use crate::read::Source;
-use crate::read::Test;
 use crate::read::digest::murmur3;
-use crate::text::Folding;
-use crate::text::Pattern;
-use crate::vector::Centroids;
-use crate::vector::Probe;
-use crate::vector::Similarity;
-use quorate_types::Epoch;
-use quorate_types::NowInSeconds;
-use quorate_value::CqlType;
-use quorate_value::Scalar;
-use quorate_value::ordered::decode_component;
-use quorate_value::ordered::encode_component;
+use crate::read::{Comparison, PredicateTarget, Source, Test};
+use crate::text::{Folding, Pattern};
+use crate::vector::{Centroids, Probe, Similarity};
+use crate::{CellStateRef, CorruptFragment, EntryKind};
+use quorate_types::{Epoch, NowInSeconds};
+use quorate_value::ordered::{decode_component, encode_component};
+use quorate_value::{CqlType, Scalar};
 use std::collections::BTreeSet;
 
 /// The prefix of all index keys. No token encodes to these bytes.

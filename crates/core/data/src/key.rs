@@ -11,11 +11,9 @@
 //! begins with `70`.
 
 use bytes::Bytes;
-use quorate_types::Token;
-use quorate_types::TokenRange;
+use quorate_types::{Token, TokenRange};
 use quorate_value::CorruptKey;
-use quorate_value::ordered::decode_blob_escaped;
-use quorate_value::ordered::encode_blob_escaped;
+use quorate_value::ordered::{decode_blob_escaped, encode_blob_escaped};
 
 /// The kind of a partition entry. The discriminant is the kind byte, which determines the storage order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -21,29 +21,13 @@ pub mod register;
 pub mod text;
 pub mod vector;
 
-pub use fragment::Cell;
-pub use fragment::CellRef;
-pub use fragment::CellState;
-pub use fragment::CellStateRef;
-pub use fragment::ColumnId;
-pub use fragment::CorruptFragment;
-pub use fragment::Expiring;
-pub use fragment::FragmentView;
-pub use fragment::Liveness;
-pub use fragment::Row;
-pub use fragment::Tombstone;
-pub use key::Bound;
-pub use key::EntryKind;
-pub use key::Slice;
-pub use mutation::CorruptMutation;
-pub use mutation::EncodedMutation;
-pub use mutation::Mutation;
-pub use read::CorruptReadMessage;
-pub use read::DataReply;
-pub use read::Entry;
-pub use read::Limits;
-pub use read::PartitionData;
-pub use read::Position;
-pub use read::ReadCommand;
-pub use read::ReadTarget;
-pub use read::RowDigest;
+pub use fragment::{
+    Cell, CellRef, CellState, CellStateRef, ColumnId, CorruptFragment, Expiring, FragmentView,
+    Liveness, Row, Tombstone,
+};
+pub use key::{Bound, EntryKind, Slice};
+pub use mutation::{CorruptMutation, EncodedMutation, Mutation};
+pub use read::{
+    CorruptReadMessage, DataReply, Entry, Limits, PartitionData, Position, ReadCommand, ReadTarget,
+    RowDigest,
+};

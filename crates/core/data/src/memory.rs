@@ -4,33 +4,16 @@
 //! [`partition::read`](crate::partition::read) as the disk engine. The simulator runs on it, and the disk engine's
 //! tests compare their results with it.
 
-use crate::CorruptFragment;
-use crate::EntryKind;
-use crate::FragmentView;
-use crate::Mutation;
-use crate::Row;
-use crate::Tombstone;
-use crate::key::is_hidden;
-use crate::key::partition_prefix;
-use crate::key::split_key;
-use crate::key::split_range_tombstone;
-use crate::key::token_bounds;
-use crate::partition::Pair;
-use crate::partition::PairCursor;
-use crate::partition::Pairs;
-use crate::partition::RangeTombstones;
-use crate::reconcile::SweepVerdict;
-use crate::reconcile::merge_or_quarantine;
-use crate::reconcile::sweep;
+use crate::key::{is_hidden, partition_prefix, split_key, split_range_tombstone, token_bounds};
+use crate::partition::{Pair, PairCursor, Pairs, RangeTombstones};
+use crate::reconcile::{SweepVerdict, merge_or_quarantine, sweep};
+use crate::{CorruptFragment, EntryKind, FragmentView, Mutation, Row, Tombstone};
 use bytes::Bytes;
-use quorate_types::NowInSeconds;
-use quorate_types::TokenRange;
+use quorate_types::{NowInSeconds, TokenRange};
 use quorate_value::CorruptKey;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::ops::Bound::Excluded;
-use std::ops::Bound::Included;
-use std::ops::Bound::Unbounded;
+use std::ops::Bound::{Excluded, Included, Unbounded};
 
 /// The entries of one table.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -332,14 +315,9 @@ impl PairCursor for MemoryCursor<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Cell;
-    use crate::CellState;
-    use crate::ColumnId;
-    use crate::Slice;
-    use crate::key::header_suffix;
-    use crate::key::row_suffix;
-    use quorate_types::Epoch;
-    use quorate_types::TableId;
+    use crate::key::{header_suffix, row_suffix};
+    use crate::{Cell, CellState, ColumnId, Slice};
+    use quorate_types::{Epoch, TableId};
     use uuid::Uuid;
 
     fn mutation() -> Mutation {

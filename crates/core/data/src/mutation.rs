@@ -4,27 +4,14 @@
 //! The coordinator encodes a mutation once, and replicas store its fragments unchanged. Decoding therefore validates
 //! everything.
 
-use crate::Cell;
-use crate::CellState;
-use crate::Entry;
-use crate::EntryKind;
-use crate::FragmentView;
-use crate::PartitionData;
-use crate::Row;
-use crate::Slice;
-use crate::Tombstone;
-use crate::fragment::reader::ByteReader;
-use crate::fragment::reader::DecodeError;
-use crate::fragment::reader::put_sized;
-use crate::fragment::reader::put_varint;
-use crate::fragment::reader::varint_len;
-use crate::key::header_suffix;
-use crate::key::range_tombstone_suffix;
+use crate::fragment::reader::{ByteReader, DecodeError, put_sized, put_varint, varint_len};
+use crate::key::{header_suffix, range_tombstone_suffix};
 use crate::reconcile::merge_or_quarantine;
+use crate::{
+    Cell, CellState, Entry, EntryKind, FragmentView, PartitionData, Row, Slice, Tombstone,
+};
 use bytes::Bytes;
-use quorate_types::Epoch;
-use quorate_types::TableId;
-use quorate_types::Token;
+use quorate_types::{Epoch, TableId, Token};
 use std::cmp::Ordering;
 use std::iter;
 use std::ops::Deref;

@@ -17,31 +17,17 @@ mod raw_scan;
 mod scan;
 mod vector_search;
 
-use crate::CorruptFragment;
-use crate::DataReply;
-use crate::Entry;
-use crate::PartitionData;
-use crate::Position;
-use crate::ReadCommand;
-use crate::ReadTarget;
 use crate::index::SuspectEntry;
-use crate::key::after_partition;
-use crate::key::partition_prefix;
-use crate::key::split_key;
-use crate::key::token_bounds;
-use crate::read::Point;
-use crate::read::Wanted;
+use crate::key::{after_partition, partition_prefix, split_key, token_bounds};
+use crate::read::{Point, Wanted};
+use crate::{CorruptFragment, DataReply, Entry, PartitionData, Position, ReadCommand, ReadTarget};
 use bytes::Bytes;
-use quorate_types::Token;
-use quorate_types::TokenRange;
+use quorate_types::{Token, TokenRange};
 use quorate_value::CorruptKey;
-use scan::PartitionScan;
-use scan::Scan;
+use scan::{PartitionScan, Scan};
 
-pub use estimate::PartitionEstimate;
-pub use estimate::estimate_partitions;
-pub use indexed::Built;
-pub use indexed::is_stale;
+pub use estimate::{PartitionEstimate, estimate_partitions};
+pub use indexed::{Built, is_stale};
 pub use range_tombstones::RangeTombstones;
 
 /// A sorted store of merged fragments: one table of one replica.

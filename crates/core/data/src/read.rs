@@ -5,11 +5,7 @@
 
 use crate::Slice;
 use bytes::Bytes;
-use quorate_types::Epoch;
-use quorate_types::NowInSeconds;
-use quorate_types::TableId;
-use quorate_types::Token;
-use quorate_types::TokenRange;
+use quorate_types::{Epoch, NowInSeconds, TableId, Token, TokenRange};
 
 /// One entry of a partition: its key's suffix (kind and clustering) and its encoded fragment.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -147,23 +143,13 @@ mod rows;
 pub(crate) mod window;
 
 pub use codec::CorruptReadMessage;
-pub(crate) use digest::has_same_content;
-pub(crate) use digest::put_content;
-pub use filter::Chosen;
-pub use filter::Nearest;
-pub use filter::ReplicaFilter;
-pub use filter::Wanted;
-pub use merge::MergedRead;
-pub use merge::merge_replies;
-pub use nearest::NearestRows;
-pub use nearest::Ranked;
+pub(crate) use digest::{has_same_content, put_content};
+pub use filter::{Chosen, Nearest, ReplicaFilter, Wanted};
+pub use merge::{MergedRead, merge_replies};
+pub use nearest::{NearestRows, Ranked};
 pub use points::Point;
-pub use predicate::Comparison;
-pub use predicate::PredicateTarget;
-pub use predicate::Source;
-pub use predicate::Test;
-pub use rows::LivePartition;
-pub use rows::live_rows;
+pub use predicate::{Comparison, PredicateTarget, Source, Test};
+pub use rows::{LivePartition, live_rows};
 
 /// The row limit of the unfiltered read that follows a digest mismatch on a filtered read.
 const UNFILTERED_ROWS: u32 = 1_000;

@@ -15,35 +15,17 @@ mod normalize;
 mod overwrite;
 mod quarantine;
 
-use crate::Cell;
-use crate::ColumnId;
-use crate::CorruptFragment;
-use crate::Row;
-use crate::Tombstone;
-use crate::fragment::CellRef;
-use crate::fragment::CellStateRef;
-use crate::fragment::Expiring;
-use crate::fragment::Liveness;
-use crate::fragment::codec;
-use crate::fragment::codec::ActiveTombstones;
-use crate::fragment::codec::FragmentWriter;
-use crate::fragment::codec::Head;
-use crate::fragment::codec::ItemRef;
+use crate::fragment::codec::{ActiveTombstones, FragmentWriter, Head, ItemRef};
+use crate::fragment::{CellRef, CellStateRef, Expiring, Liveness, codec};
+use crate::{Cell, ColumnId, CorruptFragment, Row, Tombstone};
 use bytes::Bytes;
-use std::cmp::Ordering;
-use std::cmp::Reverse;
+use std::cmp::{Ordering, Reverse};
 use std::collections::BTreeMap;
 
-pub use normalize::RowVerdict;
-pub use normalize::SweepVerdict;
-pub use normalize::normalize;
-pub use normalize::sweep;
-pub use overwrite::Versions;
-pub use overwrite::newest_timestamp;
+pub use normalize::{RowVerdict, SweepVerdict, normalize, sweep};
+pub use overwrite::{Versions, newest_timestamp};
 pub(crate) use quarantine::QUARANTINE_VERSION;
-pub use quarantine::QUARANTINED;
-pub use quarantine::Quarantined;
-pub use quarantine::merge_or_quarantine;
+pub use quarantine::{QUARANTINED, Quarantined, merge_or_quarantine};
 
 /// Returns the winner of two versions of a cell (semantics 1.2).
 #[inline]
@@ -61,9 +43,7 @@ fn compare_cells(a: &CellRef<'_>, b: &CellRef<'_>) -> Ordering {
 /// Orders cell states with the same timestamp. The greater one wins. A tombstone beats an expiring cell, which beats a
 /// plain one, so expiry never uncovers a replaced value.
 fn compare_states(a: &CellStateRef<'_>, b: &CellStateRef<'_>) -> Ordering {
-    use CellStateRef::Expiring;
-    use CellStateRef::Live;
-    use CellStateRef::Tombstone;
+    use CellStateRef::{Expiring, Live, Tombstone};
     match (a, b) {
         (Live(a), Live(b)) => a.cmp(b),
         (Expiring(a, a_expiring), Expiring(b, b_expiring)) => {

@@ -12,31 +12,15 @@
 
 mod message;
 
-pub use message::Answer;
-pub use message::Ask;
-pub use message::CorruptMessage;
-pub use message::Given;
-pub use message::Message;
-pub use message::Place;
-pub use message::Prepare;
-pub use message::Promise;
-pub use message::Propose;
-pub use message::Reply;
-pub use message::Statement;
-pub use message::Told;
-pub use message::Wish;
+pub use message::{
+    Answer, Ask, CorruptMessage, Given, Message, Place, Prepare, Promise, Propose, Reply,
+    Statement, Told, Wish,
+};
 
-use crate::Cell;
-use crate::CellState;
-use crate::ColumnId;
-use crate::CorruptFragment;
-use crate::Entry;
-use crate::Mutation;
-use crate::Row;
-use crate::fragment::reader::ByteReader;
-use crate::fragment::reader::DecodeError;
+use crate::fragment::reader::{ByteReader, DecodeError};
 use crate::key::paxos_state_suffix;
 use crate::read::digest::murmur3;
+use crate::{Cell, CellState, ColumnId, CorruptFragment, Entry, Mutation, Row};
 use bytes::Bytes;
 use message::Field;
 use quorate_types::Ballot;
@@ -292,9 +276,7 @@ mod tests {
     use crate::fragment::samples::example;
     use crate::key::row_suffix;
     use crate::reconcile::merge_or_quarantine;
-    use quorate_types::Epoch;
-    use quorate_types::HostId;
-    use quorate_types::TableId;
+    use quorate_types::{Epoch, HostId, TableId};
 
     fn ballot(micros: u64) -> Ballot {
         Ballot {

@@ -1,9 +1,7 @@
 //! Storage engine errors, and the state that each leaves behind.
 
 use bytes::Bytes;
-use quorate_types::FailureReason;
-use quorate_types::TableId;
-use quorate_types::Token;
+use quorate_types::{FailureReason, TableId, Token};
 
 /// The reason that the engine rejected or failed an operation.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -7,20 +7,13 @@ mod error;
 mod latencies;
 
 pub use error::EngineError;
-pub use latencies::Distribution;
-pub use latencies::Latencies;
+pub use latencies::{Distribution, Latencies};
 
 use bytes::Bytes;
 use quorate_cluster::TableSchema;
-use quorate_data::DataReply;
-use quorate_data::EncodedMutation;
-use quorate_data::ReadCommand;
 use quorate_data::partition::PartitionEstimate;
-use quorate_types::Epoch;
-use quorate_types::HostId;
-use quorate_types::NowInSeconds;
-use quorate_types::TableId;
-use quorate_types::TokenRange;
+use quorate_data::{DataReply, EncodedMutation, ReadCommand};
+use quorate_types::{Epoch, HostId, NowInSeconds, TableId, TokenRange};
 use std::future::Future;
 use std::ops::AddAssign;
 use std::sync::Arc;

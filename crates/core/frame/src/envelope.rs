@@ -3,11 +3,8 @@
 //! [`split_envelope`] works on an unframed stream, and [`EnvelopeReader`] on the payloads of
 //! version 5 segments.
 
-use crate::HEADER_BYTES;
-use crate::Header;
-use crate::ProtocolViolation;
-use bytes::Bytes;
-use bytes::BytesMut;
+use crate::{HEADER_BYTES, Header, ProtocolViolation};
+use bytes::{Bytes, BytesMut};
 
 /// Removes the first envelope from `buffer`, or returns `None` if it is incomplete. A body longer
 /// than `body_bytes_max` is rejected as soon as its header has arrived, and nothing is removed.

@@ -11,14 +11,11 @@
 
 mod conversion;
 
-use crate::ProtocolViolation;
-use crate::Version;
 use crate::reader::Reader;
 use crate::writer::Writer;
+use crate::{ProtocolViolation, Version};
 use bytes::Bytes;
-use quorate_types::ConsistencyLevel;
-use quorate_types::FailureReason;
-use quorate_types::WriteType;
+use quorate_types::{ConsistencyLevel, FailureReason, WriteType};
 use std::net::IpAddr;
 
 const AUTHENTICATION: u32 = 0x0100;

@@ -1,9 +1,8 @@
 //! Events that the server pushes to registered clients: topology, status and schema changes.
 
-use crate::ProtocolViolation;
-use crate::Version;
 use crate::reader::Reader;
 use crate::writer::Writer;
+use crate::{ProtocolViolation, Version};
 use std::net::SocketAddr;
 
 type Result<T> = std::result::Result<T, ProtocolViolation>;

@@ -2,22 +2,12 @@
 //! that every decoded message is unchanged by encoding and decoding it again. See
 //! `tests/fuzz/README.md`.
 
-use crate::Compression;
-use crate::EnvelopeReader;
-use crate::HEADER_BYTES;
-use crate::Header;
-use crate::RequestFrame;
-use crate::ResponseFrame;
-use crate::Version;
-use crate::decode_request;
-use crate::decode_response;
-use crate::encode_request;
-use crate::encode_response;
-use crate::segment::SegmentReader;
-use crate::segment::fix_segment_checksums;
-use crate::split_envelope;
-use bytes::Bytes;
-use bytes::BytesMut;
+use crate::segment::{SegmentReader, fix_segment_checksums};
+use crate::{
+    Compression, EnvelopeReader, HEADER_BYTES, Header, RequestFrame, ResponseFrame, Version,
+    decode_request, decode_response, encode_request, encode_response, split_envelope,
+};
+use bytes::{Bytes, BytesMut};
 
 const BODY_BYTES_MAX: u32 = 1 << 20;
 

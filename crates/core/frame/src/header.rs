@@ -4,10 +4,8 @@
 //!   version 1 (high bit: response) │ flags 1 │ stream 2 │ opcode 1 │ body bytes 4
 //! ```
 
-use crate::ProtocolViolation;
-use crate::Version;
-use bytes::BufMut;
-use bytes::BytesMut;
+use crate::{ProtocolViolation, Version};
+use bytes::{BufMut, BytesMut};
 
 /// Length of a header. Versions 1 and 2 had eight bytes; the first byte identifies the version.
 pub const HEADER_BYTES: usize = 9;

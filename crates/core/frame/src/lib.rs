@@ -41,47 +41,22 @@ mod version;
 mod violation;
 mod writer;
 
-pub use compression::Compression;
-pub use compression::CompressionError;
-pub use envelope::EnvelopeReader;
-pub use envelope::split_envelope;
-pub use error_body::Acks;
-pub use error_body::ErrorBody;
-pub use error_body::ErrorDetail;
-pub use error_body::Failures;
-pub use event::Event;
-pub use event::EventKind;
-pub use event::SchemaChange;
-pub use event::SchemaChangeKind;
-pub use event::SchemaTarget;
-pub use event::StatusChange;
-pub use event::TopologyChange;
-pub use header::HEADER_BYTES;
-pub use header::Header;
-pub use header::Opcode;
-pub use parameters::QueryParameters;
-pub use parameters::WireValue;
-pub use request::Batch;
-pub use request::BatchKind;
-pub use request::BatchQuery;
-pub use request::BatchStatement;
-pub use request::Request;
-pub use request::RequestFrame;
-pub use request::Unencodable;
-pub use request::decode_request;
-pub use request::encode_request;
-pub use response::Response;
-pub use response::ResponseFrame;
-pub use response::decode_response;
-pub use response::encode_response;
-pub use response::encode_rows;
-pub use response::encode_unsupported_version;
-pub use rows::ColumnRef;
-pub use rows::ColumnSpec;
-pub use rows::Columns;
-pub use rows::Prepared;
-pub use rows::Rows;
-pub use rows::RowsMetadata;
-pub use rows::RowsRef;
+pub use compression::{Compression, CompressionError};
+pub use envelope::{EnvelopeReader, split_envelope};
+pub use error_body::{Acks, ErrorBody, ErrorDetail, Failures};
+pub use event::{
+    Event, EventKind, SchemaChange, SchemaChangeKind, SchemaTarget, StatusChange, TopologyChange,
+};
+pub use header::{HEADER_BYTES, Header, Opcode};
+pub use parameters::{QueryParameters, WireValue};
+pub use request::{
+    Batch, BatchKind, BatchQuery, BatchStatement, Request, RequestFrame, Unencodable,
+    decode_request, encode_request,
+};
+pub use response::{
+    Response, ResponseFrame, decode_response, encode_response, encode_rows,
+    encode_unsupported_version,
+};
+pub use rows::{ColumnRef, ColumnSpec, Columns, Prepared, Rows, RowsMetadata, RowsRef};
 pub use version::Version;
 pub use violation::ProtocolViolation;

@@ -9,10 +9,9 @@
 //! A BATCH ends with the same structure, without values, skip-metadata flag, page size and paging
 //! state.
 
-use crate::ProtocolViolation;
-use crate::Version;
 use crate::reader::Reader;
 use crate::writer::Writer;
+use crate::{ProtocolViolation, Version};
 use bytes::Bytes;
 use quorate_types::ConsistencyLevel;
 

@@ -3,16 +3,12 @@
 //! Every declared length is checked against the remaining bytes before it is used. The capacity of
 //! a list is limited to the number of items that the remaining bytes could hold.
 
-use crate::ProtocolViolation;
-use crate::Version;
-use crate::WireValue;
-use bytes::Buf;
-use bytes::Bytes;
+use crate::{ProtocolViolation, Version, WireValue};
+use bytes::{Buf, Bytes};
 use quorate_types::ConsistencyLevel;
 use quorate_value::text::Hex;
 use std::collections::BTreeMap;
-use std::net::IpAddr;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use uuid::Uuid;
 
 type Result<T> = std::result::Result<T, ProtocolViolation>;

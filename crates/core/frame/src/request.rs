@@ -1,22 +1,13 @@
 //! Request messages, with [`decode_request`] for the server and [`encode_request`] for clients.
 
-use crate::Compression;
-use crate::EventKind;
-use crate::Header;
-use crate::Opcode;
-use crate::ProtocolViolation;
-use crate::QueryParameters;
-use crate::Version;
-use crate::WireValue;
-use crate::header::BODY_BYTES_MAX;
-use crate::header::flag;
-use crate::parameters::read_values;
-use crate::parameters::write_values;
+use crate::header::{BODY_BYTES_MAX, flag};
+use crate::parameters::{read_values, write_values};
 use crate::reader::Reader;
-use crate::writer::Writer;
-use crate::writer::write_envelope;
-use bytes::Bytes;
-use bytes::BytesMut;
+use crate::writer::{Writer, write_envelope};
+use crate::{
+    Compression, EventKind, Header, Opcode, ProtocolViolation, QueryParameters, Version, WireValue,
+};
+use bytes::{Bytes, BytesMut};
 use quorate_types::ConsistencyLevel;
 use std::collections::BTreeMap;
 

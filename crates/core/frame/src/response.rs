@@ -1,24 +1,13 @@
 //! Response messages, with [`encode_response`] for the server and [`decode_response`] for clients.
 
-use crate::ColumnRef;
-use crate::Compression;
-use crate::ErrorBody;
-use crate::Event;
-use crate::Header;
-use crate::Opcode;
-use crate::Prepared;
-use crate::ProtocolViolation;
-use crate::Rows;
-use crate::RowsRef;
-use crate::SchemaChange;
-use crate::Version;
-use crate::header::BODY_BYTES_MAX;
-use crate::header::flag;
+use crate::header::{BODY_BYTES_MAX, flag};
 use crate::reader::Reader;
-use crate::writer::Writer;
-use crate::writer::write_envelope;
-use bytes::Bytes;
-use bytes::BytesMut;
+use crate::writer::{Writer, write_envelope};
+use crate::{
+    ColumnRef, Compression, ErrorBody, Event, Header, Opcode, Prepared, ProtocolViolation, Rows,
+    RowsRef, SchemaChange, Version,
+};
+use bytes::{Bytes, BytesMut};
 use quorate_types::RequestError;
 use std::collections::BTreeMap;
 use uuid::Uuid;

@@ -7,12 +7,10 @@
 //!
 //! Rows can be encoded from borrowed data ([`RowsRef`]). Decoded values are slices of the body.
 
-use crate::ProtocolViolation;
-use crate::Version;
 use crate::reader::Reader;
-use crate::type_option::read_type;
-use crate::type_option::write_type;
+use crate::type_option::{read_type, write_type};
 use crate::writer::Writer;
+use crate::{ProtocolViolation, Version};
 use bytes::Bytes;
 use quorate_value::CqlType;
 use std::sync::Arc;

@@ -12,10 +12,7 @@
 //! the envelopes out of the payloads either way.
 
 use crate::compression::decompress_block;
-use bytes::Buf;
-use bytes::BufMut;
-use bytes::Bytes;
-use bytes::BytesMut;
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 /// Maximum length of a payload, before compression.
 pub const PAYLOAD_BYTES_MAX: usize = (1 << 17) - 1;

@@ -8,20 +8,11 @@ mod seeds;
 mod segments;
 mod strategies;
 
-use crate::Header;
-use crate::Opcode;
-use crate::ProtocolViolation;
-use crate::RequestFrame;
-use crate::Response;
-use crate::ResponseFrame;
-use crate::Version;
-use crate::decode_request;
-use crate::decode_response;
-use crate::encode_request;
-use crate::encode_response;
-use crate::split_envelope;
-use bytes::Bytes;
-use bytes::BytesMut;
+use crate::{
+    Header, Opcode, ProtocolViolation, RequestFrame, Response, ResponseFrame, Version,
+    decode_request, decode_response, encode_request, encode_response, split_envelope,
+};
+use bytes::{Bytes, BytesMut};
 use quorate_value::text::Hex;
 
 /// Decodes hex digits, ignoring white space and `//` comments.

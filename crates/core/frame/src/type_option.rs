@@ -3,14 +3,11 @@
 //! A type that has no code in the message's version is sent as `custom`, with the name of its
 //! Cassandra class.
 
-use crate::ProtocolViolation;
-use crate::Version;
 use crate::reader::Reader;
 use crate::writer::Writer;
-use quorate_value::CqlType;
-use quorate_value::Scalar;
-use quorate_value::UserType;
+use crate::{ProtocolViolation, Version};
 use quorate_value::text::Hex;
+use quorate_value::{CqlType, Scalar, UserType};
 use std::sync::Arc;
 
 const CUSTOM: u16 = 0x00;

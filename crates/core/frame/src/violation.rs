@@ -1,9 +1,7 @@
 //! Decoding errors. The messages are Cassandra's where it has one, because drivers match on some.
 
-use crate::CompressionError;
-use crate::Version;
-use quorate_types::RequestError;
-use quorate_types::UnknownConsistencyCode;
+use crate::{CompressionError, Version};
+use quorate_types::{RequestError, UnknownConsistencyCode};
 
 /// Bytes that are not a valid protocol message. The request was not executed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -4,19 +4,12 @@
 //! the writer records that. Truncation is acceptable for the text of an error, but makes the
 //! encoding of a request fail.
 
-use crate::Compression;
-use crate::Header;
-use crate::Version;
-use crate::header::BODY_BYTES_AT;
-use crate::header::HEADER_BYTES;
-use crate::header::flag;
-use bytes::BufMut;
-use bytes::Bytes;
-use bytes::BytesMut;
+use crate::header::{BODY_BYTES_AT, HEADER_BYTES, flag};
+use crate::{Compression, Header, Version};
+use bytes::{BufMut, Bytes, BytesMut};
 use quorate_types::ConsistencyLevel;
 use std::collections::BTreeMap;
-use std::net::IpAddr;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 /// Shorter bodies are not worth compressing.
 const COMPRESS_BYTES_MIN: usize = 256;

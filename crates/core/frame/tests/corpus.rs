@@ -3,8 +3,7 @@
 use quorate_frame::fuzz;
 use std::fs;
 use std::panic::catch_unwind;
-use std::path::Path;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// Runs both fuzz entry points on every input in one folder, since each accepts arbitrary bytes.
 fn replay(target: &str) {

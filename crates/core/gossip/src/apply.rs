@@ -11,10 +11,7 @@
 //!   node restarts and receives the reply to a request of its previous run.)
 
 use crate::message::Delta;
-use crate::state::ApplicationState;
-use crate::state::EndpointState;
-use crate::state::HeartbeatVersion;
-use crate::state::VersionedValue;
+use crate::state::{ApplicationState, EndpointState, HeartbeatVersion, VersionedValue};
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 

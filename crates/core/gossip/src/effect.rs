@@ -1,12 +1,8 @@
 //! The outputs of the gossip state machine: effects for the caller to perform, and the liveness status of a peer.
 
 use crate::message::Message;
-use crate::state::ApplicationState;
-use crate::state::Generation;
-use crate::state::HeartbeatVersion;
-use quorate_types::Endpoint;
-use quorate_types::HostId;
-use quorate_types::Monotonic;
+use crate::state::{ApplicationState, Generation, HeartbeatVersion};
+use quorate_types::{Endpoint, HostId, Monotonic};
 
 /// An action or event for the caller, which must handle effects in order.
 #[derive(Debug, Clone, PartialEq, Eq)]

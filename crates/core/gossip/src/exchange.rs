@@ -3,11 +3,8 @@
 //! These are stateless helpers of the gossip state machine. A digest states the highest version known in one
 //! generation of a node. The response is to request the rest, to send the rest, or to do nothing.
 
-use crate::message::Delta;
-use crate::message::GossipDigest;
-use crate::state::EndpointState;
-use crate::state::Generation;
-use crate::state::HeartbeatVersion;
+use crate::message::{Delta, GossipDigest};
+use crate::state::{EndpointState, Generation, HeartbeatVersion};
 use quorate_types::HostId;
 use std::cmp::Ordering;
 
@@ -87,8 +84,7 @@ pub(crate) fn delta_after(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state::ApplicationState;
-    use crate::state::VersionedValue;
+    use crate::state::{ApplicationState, VersionedValue};
     use uuid::Uuid;
 
     const HOST: HostId = HostId(Uuid::from_u128(1));

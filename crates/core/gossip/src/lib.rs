@@ -27,20 +27,11 @@ mod state;
 mod tests;
 
 pub use config::Config;
-pub use detector::FailureDetector;
-pub use detector::Phi;
-pub use effect::Effect;
-pub use effect::Verdict;
-pub use lineage::Lineage;
-pub use lineage::Progress;
-pub use lineage::ProgressExchange;
+pub use detector::{FailureDetector, Phi};
+pub use effect::{Effect, Verdict};
+pub use lineage::{Lineage, Progress, ProgressExchange};
 pub use machine::Gossip;
-pub use message::Delta;
-pub use message::GossipDigest;
-pub use message::Message;
-pub use state::ApplicationState;
-pub use state::EndpointState;
-pub use state::Generation;
-pub use state::HeartbeatVersion;
-pub use state::VersionedValue;
-pub use state::WallSeconds;
+pub use message::{Delta, GossipDigest, Message};
+pub use state::{
+    ApplicationState, EndpointState, Generation, HeartbeatVersion, VersionedValue, WallSeconds,
+};

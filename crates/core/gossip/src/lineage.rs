@@ -5,8 +5,7 @@
 //! unknown run, or from beyond the point where a run ended, proves that acknowledged writes may be missing.
 
 use crate::Generation;
-use quorate_types::Epoch;
-use quorate_types::HostId;
+use quorate_types::{Epoch, HostId};
 
 /// The number of runs that are remembered. Reports about older ones are ignored.
 const RUNS_MAX: usize = 64;

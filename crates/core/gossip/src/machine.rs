@@ -27,27 +27,18 @@
 //!   it yet cannot reintroduce it.
 //! * **G6** After its shutdown a node sends nothing.
 
-use crate::apply;
 use crate::apply::MergeOutcome;
 use crate::config::Config;
 use crate::detector::FailureDetector;
-use crate::effect::Effect;
-use crate::effect::Verdict;
-use crate::exchange;
+use crate::effect::{Effect, Verdict};
 use crate::exchange::Exchange;
-use crate::message::Delta;
-use crate::message::GossipDigest;
-use crate::message::Message;
+use crate::message::{Delta, GossipDigest, Message};
 use crate::round::Candidates;
-use crate::state::ApplicationState;
-use crate::state::EndpointState;
-use crate::state::Generation;
-use crate::state::HeartbeatVersion;
-use crate::state::VersionedValue;
-use crate::state::WallSeconds;
-use quorate_types::Endpoint;
-use quorate_types::HostId;
-use quorate_types::Monotonic;
+use crate::state::{
+    ApplicationState, EndpointState, Generation, HeartbeatVersion, VersionedValue, WallSeconds,
+};
+use crate::{apply, exchange};
+use quorate_types::{Endpoint, HostId, Monotonic};
 use std::collections::BTreeMap;
 
 /// A rival that is silent for this many intervals is considered stopped.

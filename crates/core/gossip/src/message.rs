@@ -9,9 +9,7 @@
 //! An `Ack` or `Ack2` follows a `Syn` whose cluster name was checked, so they carry none. `Echo` verifies a peer's
 //! identity before it is marked up. `Shutdown` is unsolicited, so it names its cluster.
 
-use crate::state::EndpointState;
-use crate::state::Generation;
-use crate::state::HeartbeatVersion;
+use crate::state::{EndpointState, Generation, HeartbeatVersion};
 use quorate_types::HostId;
 
 /// The highest known version of one node's state. In [`Message::Ack::wanted`], a request for everything newer.

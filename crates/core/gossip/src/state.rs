@@ -8,8 +8,7 @@
 //!   always the later update.
 //! * **GS2** An application state whose code this build does not know is stored and forwarded.
 
-use quorate_types::Endpoint;
-use quorate_types::Epoch;
+use quorate_types::{Endpoint, Epoch};
 use std::collections::BTreeMap;
 use std::fmt;
 

@@ -17,10 +17,8 @@
 
 use crate::codec;
 use crate::codec::DecodeError;
-use crate::message::PrepareReply;
-use crate::message::ProposeReply;
-use bytes::BufMut;
-use bytes::Bytes;
+use crate::message::{PrepareReply, ProposeReply};
+use bytes::{BufMut, Bytes};
 use quorate_types::Ballot;
 
 /// The state of a Paxos acceptor for a single decision.

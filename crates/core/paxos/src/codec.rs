@@ -13,13 +13,8 @@
 //! The leading 1 is the format version. There is no checksum or length, because the container of these bytes (a
 //! commit log record or a table cell) provides both.
 
-use bytes::Buf;
-use bytes::BufMut;
-use bytes::Bytes;
-use bytes::BytesMut;
-use quorate_types::Ballot;
-use quorate_types::Epoch;
-use quorate_types::HostId;
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use quorate_types::{Ballot, Epoch, HostId};
 use uuid::Uuid;
 
 /// The format that this build writes, and the only one it reads.

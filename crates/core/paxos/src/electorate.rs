@@ -5,8 +5,7 @@
 //! * **Q2** Each acceptor counts once. A node outside the electorate never counts.
 
 use crate::message::ProposeReply;
-use quorate_types::Ballot;
-use quorate_types::HostId;
+use quorate_types::{Ballot, HostId};
 use std::collections::BTreeSet;
 
 /// The acceptors of which a majority must agree. During a range movement, both a majority of the current replicas
@@ -135,8 +134,7 @@ impl Votes {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tests::ballot;
-    use crate::tests::host;
+    use crate::tests::{ballot, host};
 
     fn hosts(numbers: &[u64]) -> BTreeSet<HostId> {
         numbers.iter().copied().map(host).collect()

@@ -26,14 +26,7 @@ mod tests;
 
 pub use acceptor::AcceptorState;
 pub use codec::DecodeError;
-pub use log::Disagreement;
-pub use log::RecoverError;
-pub use log::SlotLog;
-pub use message::PrepareReply;
-pub use message::ProposeReply;
-pub use message::Reply;
-pub use message::Request;
-pub use persist::Persist;
-pub use persist::Record;
-pub use proposer::Action;
-pub use proposer::Proposer;
+pub use log::{Disagreement, RecoverError, SlotLog};
+pub use message::{PrepareReply, ProposeReply, Reply, Request};
+pub use persist::{Persist, Record};
+pub use proposer::{Action, Proposer};

@@ -23,14 +23,10 @@
 //!   sent.
 
 use crate::acceptor::AcceptorState;
-use crate::message::PrepareReply;
-use crate::message::Reply;
-use crate::message::Request;
-use crate::persist::Persist;
-use crate::persist::Record;
+use crate::message::{PrepareReply, Reply, Request};
+use crate::persist::{Persist, Record};
 use bytes::Bytes;
-use quorate_types::Ballot;
-use quorate_types::Epoch;
+use quorate_types::{Ballot, Epoch};
 use std::collections::BTreeMap;
 
 /// The highest valid slot. The limit ensures that computing the next slot cannot overflow.

@@ -1,8 +1,7 @@
 //! Paxos requests and replies. These are plain values; the transport defines their encoding.
 
 use bytes::Bytes;
-use quorate_types::Ballot;
-use quorate_types::Epoch;
+use quorate_types::{Ballot, Epoch};
 
 /// An acceptor's answer to a prepare.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]

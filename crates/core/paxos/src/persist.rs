@@ -26,8 +26,7 @@
 use crate::acceptor::AcceptorState;
 use crate::codec;
 use crate::codec::DecodeError;
-use bytes::BufMut;
-use bytes::Bytes;
+use bytes::{BufMut, Bytes};
 use quorate_types::Epoch;
 
 /// A change of a [`SlotLog`](crate::SlotLog) for the disk.

@@ -20,19 +20,11 @@
 //!   proposal or ever will: both mean that the attempt had no effect. Any other failure is [`Action::Uncertain`].
 //! * **Q5** It finishes once; afterwards every action is [`Action::Wait`].
 
-use crate::electorate::Electorate;
-use crate::electorate::Verdict;
-use crate::electorate::Votes;
-use crate::message::PrepareReply;
-use crate::message::ProposeReply;
-use crate::message::Reply;
-use crate::message::Request;
+use crate::electorate::{Electorate, Verdict, Votes};
+use crate::message::{PrepareReply, ProposeReply, Reply, Request};
 use bytes::Bytes;
-use quorate_types::Ballot;
-use quorate_types::Epoch;
-use quorate_types::HostId;
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use quorate_types::{Ballot, Epoch, HostId};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The next action that the caller of a [`Proposer`] must take.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]

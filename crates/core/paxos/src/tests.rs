@@ -5,8 +5,7 @@ mod proposing;
 mod registers;
 mod schedules;
 
-use quorate_types::Ballot;
-use quorate_types::HostId;
+use quorate_types::{Ballot, HostId};
 use uuid::Uuid;
 
 /// Returns the ballot with this number for proposer 9; 0 gives `Ballot::NONE`.

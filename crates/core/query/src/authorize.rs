@@ -1,12 +1,8 @@
 //! Authorization of plans: the permissions that a node checks before it executes a statement.
 
-use crate::plan::Plan;
-use crate::plan::RowPlan;
-use quorate_cluster::Metadata;
-use quorate_cluster::Resource;
-use quorate_cluster::TableSchema;
-use quorate_types::Permission;
-use quorate_types::RequestError;
+use crate::plan::{Plan, RowPlan};
+use quorate_cluster::{Metadata, Resource, TableSchema};
+use quorate_types::{Permission, RequestError};
 
 impl Plan {
     /// Checks that the logged-in role `actor` may execute the plan. Permissions for user-defined functions are

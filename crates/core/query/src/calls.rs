@@ -7,21 +7,12 @@
 
 use crate::authorize::require;
 use crate::error::invalid;
-use crate::expr::Expr;
-use crate::expr::Scope;
-use crate::function::Runner;
-use crate::function::Sandbox;
+use crate::expr::{Expr, Scope};
+use crate::function::{Runner, Sandbox};
 use crate::plan::Prepared;
-use crate::term::Bound;
-use crate::term::BoundValue;
-use crate::term::Context;
-use crate::term::bind_markers;
-use quorate_cluster::Metadata;
-use quorate_cluster::Resource;
-use quorate_cluster::Routine;
-use quorate_cluster::RoutineName;
-use quorate_types::Permission;
-use quorate_types::RequestError;
+use crate::term::{Bound, BoundValue, Context, bind_markers};
+use quorate_cluster::{Metadata, Resource, Routine, RoutineName};
+use quorate_types::{Permission, RequestError};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

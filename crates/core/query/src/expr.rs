@@ -8,35 +8,19 @@ mod slots;
 mod times;
 
 pub(crate) use slots::Slots;
-pub(crate) use times::CellTimes;
-pub(crate) use times::TimeKind;
-pub(crate) use times::TimePart;
-pub(crate) use times::Times;
-pub(crate) use times::TimesOf;
+pub(crate) use times::{CellTimes, TimeKind, TimePart, Times, TimesOf};
 
-use crate::error::invalid;
-use crate::error::of_value;
-use crate::function::Accumulator;
-use crate::function::AggregateKind;
-use crate::function::Function;
-use crate::function::Runner;
-use crate::function::UserAccumulator;
-use crate::function::UserAggregate;
-use crate::term::Bound;
-use crate::term::IdSource;
+use crate::error::{invalid, of_value};
+use crate::function::{
+    Accumulator, AggregateKind, Function, Runner, UserAccumulator, UserAggregate,
+};
+use crate::term::{Bound, IdSource};
 use bytes::Bytes;
 use quorate_types::RequestError;
-use quorate_value::ArithmeticError;
-use quorate_value::ArithmeticOp;
-use quorate_value::CqlType;
-use quorate_value::Part;
-use quorate_value::Scalar;
-use quorate_value::arithmetic;
-use quorate_value::cast;
-use quorate_value::encode_parts;
-use quorate_value::in_order;
-use quorate_value::negate;
-use quorate_value::parts;
+use quorate_value::{
+    ArithmeticError, ArithmeticOp, CqlType, Part, Scalar, arithmetic, cast, encode_parts, in_order,
+    negate, parts,
+};
 use std::sync::Arc;
 
 /// An expression and the type of its values.

@@ -11,32 +11,20 @@ mod sandbox;
 mod time;
 mod user;
 
-use crate::error::invalid;
-use crate::error::of_value;
+use crate::error::{invalid, of_value};
 use crate::term::IdSource;
 use bytes::Bytes;
-use quorate_cluster::Routine;
-use quorate_cluster::TableSchema;
-use quorate_types::RequestError;
-use quorate_types::Token;
-use quorate_value::CqlType;
-use quorate_value::Scalar;
-use quorate_value::floor;
-use quorate_value::partition_key;
+use quorate_cluster::{Routine, TableSchema};
+use quorate_types::{RequestError, Token};
 use quorate_value::text::Hex;
+use quorate_value::{CqlType, Scalar, floor, partition_key};
 use std::sync::Arc;
 
-pub(crate) use aggregate::Accumulator;
-pub(crate) use aggregate::AggregateKind;
-pub(crate) use generic::Generic;
-pub(crate) use generic::GenericCall;
+pub(crate) use aggregate::{Accumulator, AggregateKind};
+pub(crate) use generic::{Generic, GenericCall};
 pub(crate) use math::MathFunction;
-pub use sandbox::Instance;
-pub use sandbox::Sandbox;
-pub(crate) use user::Runner;
-pub(crate) use user::UserAccumulator;
-pub(crate) use user::UserAggregate;
-pub(crate) use user::user_signatures;
+pub use sandbox::{Instance, Sandbox};
+pub(crate) use user::{Runner, UserAccumulator, UserAggregate, user_signatures};
 
 /// A scalar function with its argument types resolved.
 #[derive(Debug, Clone, PartialEq, Eq)]

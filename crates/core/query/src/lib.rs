@@ -59,34 +59,15 @@ pub mod view;
 mod write;
 
 pub use explanation::explanation;
-pub use function::Instance;
-pub use function::Sandbox;
+pub use function::{Instance, Sandbox};
 pub use names::ColumnSpec;
-pub use plan::Plan;
-pub use plan::Prepared;
-pub use plan::RowPlan;
-pub use plan::plan_bytes;
-pub use plan::prepare;
-pub use plan::prepare_statement;
+pub use plan::{Plan, Prepared, RowPlan, plan_bytes, prepare, prepare_statement};
 pub use quorate_cql::ast::BatchKind;
-pub use read::Filters;
-pub use read::MessageLimit;
-pub use read::SelectExecution;
-pub use read::SelectPlan;
+pub use read::{Filters, MessageLimit, SelectExecution, SelectPlan};
 pub use result::ResultSet;
-pub use schema::MetadataQueryPlan;
-pub use schema::RolePlan;
-pub use schema::SchemaPlan;
-pub use schema::refused;
-pub use term::BoundValue;
-pub use term::Context;
-pub use term::TimestampLimits;
-pub use write::BatchPlan;
-pub use write::Conditional;
-pub use write::Found;
-pub use write::ModifyPlan;
-pub use write::StatementWithValues;
-pub use write::Writes;
-pub use write::batch;
-pub use write::batch_reads;
-pub use write::verdict;
+pub use schema::{MetadataQueryPlan, RolePlan, SchemaPlan, refused};
+pub use term::{BoundValue, Context, TimestampLimits};
+pub use write::{
+    BatchPlan, Conditional, Found, ModifyPlan, StatementWithValues, Writes, batch, batch_reads,
+    verdict,
+};

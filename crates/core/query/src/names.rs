@@ -10,19 +10,12 @@ pub(crate) use spec::Markers;
 
 use crate::calls::Calls;
 use crate::digest::murmur3;
-use crate::error::invalid;
-use crate::error::unsupported;
-use quorate_cluster::Metadata;
-use quorate_cluster::TableSchema;
-use quorate_cluster::UserTypes;
-use quorate_cql::ast::NativeType;
-use quorate_cql::ast::QualifiedName;
-use quorate_cql::ast::TypeName;
+use crate::error::{invalid, unsupported};
+use quorate_cluster::{Metadata, TableSchema, UserTypes};
+use quorate_cql::ast::{NativeType, QualifiedName, TypeName};
 use quorate_types::RequestError;
-use quorate_value::CqlType;
-use quorate_value::Scalar;
-use std::cell::Cell;
-use std::cell::RefCell;
+use quorate_value::{CqlType, Scalar};
+use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
 /// The name resolver for one statement.

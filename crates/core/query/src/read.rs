@@ -22,19 +22,13 @@ pub(crate) use planner::select;
 
 use crate::authorize::of_table;
 use crate::error::invalid;
-use crate::expr::Expr;
-use crate::expr::Scope;
-use crate::expr::Typed;
+use crate::expr::{Expr, Scope, Typed};
 use crate::names::ColumnSpec;
 use crate::restrict::Where;
-use crate::term::Bound;
-use crate::term::Context;
-use crate::term::bind_markers;
+use crate::term::{Bound, Context, bind_markers};
 use crate::typing::Selected;
-use quorate_cluster::Metadata;
-use quorate_cluster::TableSchema;
-use quorate_types::Permission;
-use quorate_types::RequestError;
+use quorate_cluster::{Metadata, TableSchema};
+use quorate_types::{Permission, RequestError};
 use quorate_value::CqlType;
 use std::sync::Arc;
 

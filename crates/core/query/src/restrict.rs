@@ -22,20 +22,16 @@ mod merge;
 mod product;
 mod relation;
 
-pub(crate) use bounds::Prefix;
-pub(crate) use bounds::clustering_prefixes;
-pub(crate) use conditions::Condition;
-pub(crate) use conditions::ConditionTest;
-pub(crate) use keys::Partitions;
-pub(crate) use keys::listed;
+pub(crate) use bounds::{Prefix, clustering_prefixes};
+pub(crate) use conditions::{Condition, ConditionTest};
+pub(crate) use keys::{Partitions, listed};
 pub(crate) use product::KeyProduct;
 
 use crate::error::invalid;
 use crate::expr::Expr;
 use crate::typing::Compiler;
 use conditions::check_like;
-use quorate_cluster::Column;
-use quorate_cluster::TableSchema;
+use quorate_cluster::{Column, TableSchema};
 use quorate_cql::ast::Relation;
 use quorate_types::RequestError;
 use std::collections::BTreeMap;

@@ -10,17 +10,15 @@ mod routines;
 mod view;
 mod warnings;
 
-pub use change::SchemaPlan;
 pub(crate) use change::compile as change;
-pub use change::refused;
+pub use change::{SchemaPlan, refused};
 use describe::DescribePlan;
 use listing::RoleListPlan;
 pub use roles::RolePlan;
 pub(crate) use roles::compile as change_roles;
 
 use crate::ResultSet;
-use crate::names::ColumnSpec;
-use crate::names::Names;
+use crate::names::{ColumnSpec, Names};
 use quorate_cluster::Metadata;
 use quorate_cql::ast::Question;
 use quorate_types::RequestError;

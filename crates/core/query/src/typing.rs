@@ -14,39 +14,18 @@ mod user;
 
 pub(crate) use inference::InferredExpr;
 
-use crate::error::invalid;
-use crate::error::unsupported;
-use crate::expr::AggregateSpec;
-use crate::expr::Expr;
-use crate::expr::Slots;
-use crate::expr::TimeKind;
-use crate::expr::TimePart;
-use crate::expr::TimesOf;
-use crate::expr::Typed;
-use crate::expr::operator_name;
-use crate::names::Markers;
-use crate::names::Names;
-use crate::names::native_type;
+use crate::error::{invalid, unsupported};
+use crate::expr::{AggregateSpec, Expr, Slots, TimeKind, TimePart, TimesOf, Typed, operator_name};
+use crate::names::{Markers, Names, native_type};
 use crate::steps;
 use crate::term::literal;
-use inference::Fit;
-use inference::InferredType;
-use inference::OperandError;
-use inference::arithmetic_op;
-use inference::element_of;
-use inference::is_assignable;
-use inference::operand_types;
+use inference::{
+    Fit, InferredType, OperandError, arithmetic_op, element_of, is_assignable, operand_types,
+};
 use quorate_cluster::TableSchema;
-use quorate_cql::ast::ArithmeticOperator;
-use quorate_cql::ast::BindMarker;
-use quorate_cql::ast::CellMetadata;
-use quorate_cql::ast::Expression;
-use quorate_cql::ast::LiteralKind;
+use quorate_cql::ast::{ArithmeticOperator, BindMarker, CellMetadata, Expression, LiteralKind};
 use quorate_types::RequestError;
-use quorate_value::CqlType;
-use quorate_value::Scalar;
-use quorate_value::arithmetic_type;
-use quorate_value::can_cast;
+use quorate_value::{CqlType, Scalar, arithmetic_type, can_cast};
 
 /// The maximum number of element and slice selections in one statement.
 const ELEMENTS_MAX: usize = 256;

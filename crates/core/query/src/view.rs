@@ -22,35 +22,18 @@
 //! * **VP3** Of two entries with the same path, the winner does not expire earlier. No entry expires before
 //!   its write.
 
-use crate::error::invalid;
-use crate::error::of_value;
+use crate::error::{invalid, of_value};
 use bytes::Bytes;
-use quorate_cluster::Column;
-use quorate_cluster::Metadata;
-use quorate_cluster::TableSchema;
-use quorate_cluster::View;
-use quorate_cluster::ViewCondition;
-use quorate_data::Cell;
-use quorate_data::CellState;
-use quorate_data::ColumnId;
-use quorate_data::DataReply;
-use quorate_data::Entry;
-use quorate_data::EntryKind;
-use quorate_data::Expiring;
-use quorate_data::Liveness;
-use quorate_data::Mutation;
-use quorate_data::PartitionData;
-use quorate_data::Row;
-use quorate_data::key::row_suffix;
-use quorate_data::key::split_range_tombstone;
+use quorate_cluster::{Column, Metadata, TableSchema, View, ViewCondition};
+use quorate_data::key::{row_suffix, split_range_tombstone};
 use quorate_data::read::live_rows;
-use quorate_types::NowInSeconds;
-use quorate_types::RequestError;
-use quorate_types::TableId;
-use quorate_value::ordered::decode_component;
-use quorate_value::ordered::encode_component;
-use quorate_value::partition_key;
-use quorate_value::partition_key_components;
+use quorate_data::{
+    Cell, CellState, ColumnId, DataReply, Entry, EntryKind, Expiring, Liveness, Mutation,
+    PartitionData, Row,
+};
+use quorate_types::{NowInSeconds, RequestError, TableId};
+use quorate_value::ordered::{decode_component, encode_component};
+use quorate_value::{partition_key, partition_key_components};
 use std::cmp::Ordering;
 use std::fmt::Display;
 

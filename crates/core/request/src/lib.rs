@@ -8,40 +8,22 @@
 mod memory;
 mod pace;
 
-pub use memory::FREE_BYTES;
-pub use memory::Held;
-pub use memory::Memory;
-pub use memory::MemoryExhausted;
-pub use memory::PAGE_BYTES;
-pub use memory::RESULT_BYTES_MAX;
-pub use memory::SLOW_AFTER;
-pub use memory::SLOW_BYTES;
-pub use memory::Share;
+pub use memory::{
+    FREE_BYTES, Held, Memory, MemoryExhausted, PAGE_BYTES, RESULT_BYTES_MAX, SLOW_AFTER,
+    SLOW_BYTES, Share,
+};
 pub use pace::Pace;
 pub use quorate_cluster::Login;
-pub use quorate_system::ClientView;
-pub use quorate_system::SslView;
+pub use quorate_system::{ClientView, SslView};
 
 use bytes::Bytes;
-use quorate_cluster::Metadata;
-use quorate_cluster::RoutineKind;
-use quorate_cluster::RoutineName;
+use quorate_cluster::{Metadata, RoutineKind, RoutineName};
 use quorate_coordinator::Receipt;
-use quorate_query::BatchKind;
-use quorate_query::BoundValue;
-use quorate_query::ColumnSpec;
-use quorate_query::MessageLimit;
-use quorate_query::ResultSet;
-use quorate_types::ConsistencyLevel;
-use quorate_types::Epoch;
-use quorate_types::HostId;
-use quorate_types::NowInSeconds;
-use quorate_types::RequestError;
-use quorate_types::WriteTimestamp;
+use quorate_query::{BatchKind, BoundValue, ColumnSpec, MessageLimit, ResultSet};
+use quorate_types::{ConsistencyLevel, Epoch, HostId, NowInSeconds, RequestError, WriteTimestamp};
 use std::future::Future;
 use std::net::IpAddr;
-use std::sync::Arc;
-use std::sync::Weak;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use uuid::Uuid;
 

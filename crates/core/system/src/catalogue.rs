@@ -5,21 +5,12 @@
 //! * **Y4** A table's id is derived from its keyspace name and its own name, so it is the same on
 //!   every node and in every release.
 
-use crate::tables::KEYSPACES;
-use crate::tables::KeyspaceDefinition;
-use crate::tables::SystemTable;
-use quorate_cluster::ColumnDefinition;
-use quorate_cluster::Keyspace;
-use quorate_cluster::Property;
-use quorate_cluster::TableDefinition;
-use quorate_cluster::TableSchema;
-use quorate_types::Epoch;
-use quorate_types::TableId;
-use quorate_types::murmur3_h1;
+use crate::tables::{KEYSPACES, KeyspaceDefinition, SystemTable};
+use quorate_cluster::{ColumnDefinition, Keyspace, Property, TableDefinition, TableSchema};
+use quorate_types::{Epoch, TableId, murmur3_h1};
 use quorate_value::CqlType;
 use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 
 static CATALOGUE: LazyLock<Catalogue> = LazyLock::new(Catalogue::new);
 

@@ -9,18 +9,12 @@ mod sizes;
 mod traces;
 mod views;
 
-use crate::Snapshot;
-use crate::rows::TableBuilder;
-use crate::rows::blob;
-use crate::rows::text;
-use crate::rows::text_or_null;
-use crate::table_by_id;
+use crate::rows::{TableBuilder, blob, text, text_or_null};
+use crate::{Snapshot, table_by_id};
 use quorate_data::memory::MemoryTable;
 use quorate_types::TableId;
 
-pub use sizes::primary_fraction;
-pub use sizes::selects_size_estimate;
-pub use sizes::shows_size_estimates;
+pub use sizes::{primary_fraction, selects_size_estimate, shows_size_estimates};
 
 /// Returns the rows of a system table, or `None` if `table` is not a system table.
 pub fn contents(table: TableId, snapshot: &Snapshot<'_>) -> Option<MemoryTable> {

@@ -14,26 +14,13 @@ mod rows;
 mod snapshot;
 mod tables;
 
-pub use catalogue::keyspaces;
-pub use catalogue::table;
-pub use catalogue::table_by_id;
-pub use contents::contents;
-pub use contents::primary_fraction;
-pub use contents::selects_size_estimate;
-pub use contents::shows_size_estimates;
+pub use catalogue::{keyspaces, table, table_by_id};
+pub use contents::{contents, primary_fraction, selects_size_estimate, shows_size_estimates};
 pub use quorate_cluster::is_system_keyspace;
-pub use snapshot::ClientView;
-pub use snapshot::GossipFact;
-pub use snapshot::GossipView;
-pub use snapshot::IndexView;
-pub use snapshot::LocalNode;
-pub use snapshot::NodeView;
-pub use snapshot::PreparedView;
-pub use snapshot::SizeEstimate;
-pub use snapshot::Snapshot;
-pub use snapshot::SslView;
-pub use snapshot::TraceEvent;
-pub use snapshot::TraceView;
+pub use snapshot::{
+    ClientView, GossipFact, GossipView, IndexView, LocalNode, NodeView, PreparedView, SizeEstimate,
+    Snapshot, SslView, TraceEvent, TraceView,
+};
 
 use quorate_cluster::Metadata;
 use uuid::Uuid;

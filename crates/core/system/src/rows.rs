@@ -6,21 +6,13 @@
 //! * **Y2** Equal snapshots make equal tables: every write has the same timestamp.
 
 use bytes::Bytes;
-use quorate_cluster::Column;
-use quorate_cluster::TableSchema;
-use quorate_data::Cell;
-use quorate_data::CellState;
-use quorate_data::Liveness;
-use quorate_data::Mutation;
-use quorate_data::Row;
+use quorate_cluster::{Column, TableSchema};
 use quorate_data::key::row_suffix;
 use quorate_data::memory::MemoryTable;
-use quorate_value::encode_elements;
-use quorate_value::encode_entries;
+use quorate_data::{Cell, CellState, Liveness, Mutation, Row};
 use quorate_value::ordered::encode_component;
-use quorate_value::partition_key;
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use quorate_value::{encode_elements, encode_entries, partition_key};
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use uuid::Uuid;
 

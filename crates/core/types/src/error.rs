@@ -1,8 +1,7 @@
 //! Request errors: one variant per error of the CQL native protocol, with the fields that it carries. Every
 //! interface (gRPC, native protocol, shell, driver) uses this one type.
 
-use crate::ConsistencyLevel;
-use crate::WriteType;
+use crate::{ConsistencyLevel, WriteType};
 use bytes::Bytes;
 
 /// A request that did not succeed.

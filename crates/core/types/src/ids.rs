@@ -1,9 +1,7 @@
 //! Identifiers of nodes, clusters and tables; network endpoints; metadata epochs; Paxos ballots.
 
 use std::fmt;
-use std::net::IpAddr;
-use std::net::Ipv4Addr;
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::str::FromStr;
 use uuid::Uuid;
 

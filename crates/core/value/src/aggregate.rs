@@ -3,14 +3,9 @@
 //! [`Sum`], [`Average`] and [`Extreme`] take one value at a time. Their intermediate state can be
 //! saved as bytes and restored later.
 
-use crate::ArithmeticError;
-use crate::CqlType;
-use crate::Scalar;
-use crate::Value;
 use crate::arithmetic::wrapped;
-use crate::decimal::Decimal;
-use crate::decimal::TooLarge;
-use crate::decimal::fits;
+use crate::decimal::{Decimal, TooLarge, fits};
+use crate::{ArithmeticError, CqlType, Scalar, Value};
 use bytes::Bytes;
 use num_bigint::BigInt;
 use std::cmp::Ordering;

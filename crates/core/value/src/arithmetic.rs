@@ -3,18 +3,11 @@
 //! Integers wrap as two's complement does; floats follow IEEE 754; decimals are exact up to ten
 //! thousand digits, and quotients of decimals have at least 32.
 
-use crate::Duration;
-use crate::InvalidValue;
-use crate::Scalar;
-use crate::Value;
-use crate::decimal::Decimal;
-use crate::decimal::TooLarge;
-use crate::decimal::fits;
+use crate::decimal::{Decimal, TooLarge, fits};
 use crate::text::float::Shortest;
-use crate::time;
+use crate::{Duration, InvalidValue, Scalar, Value, time};
 use bytes::Bytes;
-use num_bigint::BigInt;
-use num_bigint::Sign;
+use num_bigint::{BigInt, Sign};
 use std::fmt;
 
 /// A binary operator.

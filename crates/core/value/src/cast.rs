@@ -1,15 +1,10 @@
 //! Conversions between scalar types: `CAST(a AS b)`.
 
-use crate::InvalidValue;
-use crate::Scalar;
-use crate::Value;
 use crate::arithmetic::wrapped;
-use crate::decimal::Decimal;
-use crate::decimal::TooLarge;
-use crate::decimal::low_i64;
+use crate::decimal::{Decimal, TooLarge, low_i64};
 use crate::text::float::Shortest;
 use crate::text::format_java;
-use crate::time;
+use crate::{InvalidValue, Scalar, Value, time};
 use bytes::Bytes;
 
 /// Whether `CAST(from AS to)` is supported.

@@ -6,14 +6,9 @@
 //! concatenation of its elements, each prefixed with its length unless the element type has a fixed
 //! width.
 
-use crate::CqlType;
-use crate::InvalidValue;
-use crate::Scalar;
 use crate::ordered::encode_component;
-use crate::vint;
-use bytes::BufMut;
-use bytes::Bytes;
-use bytes::BytesMut;
+use crate::{CqlType, InvalidValue, Scalar, vint};
+use bytes::{BufMut, Bytes, BytesMut};
 use std::cmp::Ordering;
 
 /// A component of a composite value: its type, and its bytes or `None` for null. Nulls occur in

@@ -6,13 +6,9 @@
 
 mod compat;
 
-use crate::InvalidValue;
-use crate::Scalar;
-use crate::composite::Part;
-use crate::composite::encode_parts;
-use crate::composite::in_order;
-use crate::composite::parts;
+use crate::composite::{Part, encode_parts, in_order, parts};
 use crate::name::quoted_name;
+use crate::{InvalidValue, Scalar};
 use bytes::Bytes;
 use std::cmp::Ordering;
 use std::convert::Infallible;

@@ -6,8 +6,7 @@
 
 use crate::scalar::NUMBER_BYTES_MAX;
 use bytes::Bytes;
-use num_bigint::BigInt;
-use num_bigint::Sign;
+use num_bigint::{BigInt, Sign};
 use std::cmp::Ordering;
 use std::fmt;
 

@@ -4,8 +4,7 @@
 //! `P1Y2M3DT4H5M6S` or `P3W`, and its alternative `P0001-02-03T04:05:06`; each with a `-` before
 //! it to negate it all.
 
-use crate::InvalidValue;
-use crate::vint;
+use crate::{InvalidValue, vint};
 use bytes::Bytes;
 use std::fmt;
 

@@ -2,12 +2,9 @@
 //!
 //! They are computed in fixed point, on integers scaled by 10^60.
 
-use crate::InvalidValue;
-use crate::Value;
-use crate::decimal::Decimal;
-use crate::decimal::TooLarge;
-use num_bigint::BigInt;
-use num_bigint::Sign;
+use crate::decimal::{Decimal, TooLarge};
+use crate::{InvalidValue, Value};
+use num_bigint::{BigInt, Sign};
 
 /// Number of fractional digits of the fixed-point representation.
 const PLACES: u32 = 60;

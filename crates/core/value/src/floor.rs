@@ -1,11 +1,7 @@
 //! The function `floor(value, duration, start)`: rounds a timestamp, date or time down to a whole
 //! number of durations after the start.
 
-use crate::Duration;
-use crate::InvalidValue;
-use crate::Scalar;
-use crate::Value;
-use crate::time;
+use crate::{Duration, InvalidValue, Scalar, Value, time};
 use bytes::Bytes;
 
 fn invalid<T>(message: impl Into<String>) -> Result<T, InvalidValue> {
@@ -116,8 +112,7 @@ fn floor_millis(millis: i64, step: Duration, start: i64) -> Result<i64, InvalidV
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::text::format_text;
-    use crate::text::parse_text;
+    use crate::text::{format_text, parse_text};
 
     fn floored(cql_type: Scalar, value: &str, step: &str, start: &str) -> Result<String, String> {
         let wire = |cql_type: Scalar, text: &str| parse_text(&cql_type.into(), text).unwrap();

@@ -24,10 +24,9 @@
 mod number;
 mod sequence;
 
-use crate::CqlType;
-use crate::Scalar;
 use crate::composite::parts;
 use crate::scalar::Shape;
+use crate::{CqlType, Scalar};
 use bytes::Bytes;
 
 const SEPARATOR: u8 = 0x40;

@@ -1,10 +1,8 @@
 //! The scalar CQL types: their names and codes, and the validation and order of their values.
 
-use crate::Duration;
-use crate::decimal;
-use crate::ordered;
 use crate::text::Hex;
 use crate::time::NANOS_PER_DAY;
+use crate::{Duration, decimal, ordered};
 use std::cmp::Ordering;
 use std::fmt;
 

@@ -1,11 +1,8 @@
 //! Test support: proptest strategies for wire values, biased toward edge cases and close
 //! neighbours, and text conversions for scalars.
 
-use crate::CqlType;
-use crate::InvalidValue;
-use crate::Scalar;
 use crate::composite::encode_parts;
-use crate::text;
+use crate::{CqlType, InvalidValue, Scalar, text};
 use bytes::Bytes;
 use num_bigint::BigInt;
 use proptest::collection::vec;

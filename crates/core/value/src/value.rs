@@ -3,10 +3,8 @@
 //! Wire bytes are in the native protocol's format. A value of a type that is not text may also be
 //! *empty*: zero bytes, which is neither null nor any number. Operations propagate the empty value.
 
-use crate::Duration;
-use crate::InvalidValue;
-use crate::Scalar;
 use crate::decimal::Decimal;
+use crate::{Duration, InvalidValue, Scalar};
 use bytes::Bytes;
 use num_bigint::BigInt;
 use std::net::IpAddr;

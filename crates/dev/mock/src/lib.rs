@@ -12,31 +12,24 @@
 mod clock;
 mod port;
 
-pub use clock::ClockGuard;
-pub use clock::HANG_LIMIT;
-pub use clock::hold_clock;
+pub use clock::{ClockGuard, HANG_LIMIT, hold_clock};
 pub use port::ReservedPort;
 
 use bytes::Bytes;
 use proto::cluster_snapshot;
-use proto::quorate_server::Quorate;
-use proto::quorate_server::QuorateServer;
+use proto::quorate_server::{Quorate, QuorateServer};
 use proto::session_request::Request;
 use proto::session_response::Response;
 use quorate_proto::v1 as proto;
 use quorate_types::RequestError;
 use std::net::SocketAddr;
-use std::sync::Arc;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::runtime::Runtime;
-use tokio::sync::mpsc;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio_stream::StreamExt;
-use tokio_stream::wrappers::ReceiverStream;
-use tokio_stream::wrappers::TcpListenerStream;
-use tonic::Status;
-use tonic::Streaming;
+use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
+use tonic::{Status, Streaming};
 use uuid::Uuid;
 
 /// A node's scripted reaction to a request.

@@ -1,8 +1,6 @@
 //! Reserves loopback ports for tests that stop a server or need an address without one.
 
-use std::net::Ipv4Addr;
-use std::net::SocketAddr;
-use std::net::TcpListener;
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use tokio::net::TcpSocket;
 
 /// A loopback port that the kernel assigns to no other socket while this value exists.

@@ -1,11 +1,9 @@
 //! Injects disasters: events that happen at most once in a run and, unlike faults, have lasting effects.
 
-use crate::cluster::Cluster;
-use crate::cluster::DiskCopy;
+use crate::cluster::{Cluster, DiskCopy};
 use crate::plan::Disaster;
 use crate::rng::Rng;
-use quorate_types::Token;
-use quorate_types::TokenRange;
+use quorate_types::{Token, TokenRange};
 
 /// Copies the disk for [`Disaster::OldCopy`] and [`Disaster::Clone`]. This happens before the faults, so that all peers see the
 /// restart that follows: a restore can be detected only if a peer remembers something newer.

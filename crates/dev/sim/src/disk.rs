@@ -8,12 +8,8 @@ use bytes::Bytes;
 use quorate_cluster::TableSchema;
 use quorate_data::Mutation;
 use quorate_data::memory::MemoryTable;
-use quorate_engine::EngineError;
-use quorate_engine::Hint;
-use quorate_types::Epoch;
-use quorate_types::HostId;
-use quorate_types::TableId;
-use quorate_types::TokenRange;
+use quorate_engine::{EngineError, Hint};
+use quorate_types::{Epoch, HostId, TableId, TokenRange};
 use std::collections::BTreeMap;
 
 /// One node's disk.

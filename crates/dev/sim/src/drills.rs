@@ -8,22 +8,16 @@ use crate::cluster::Cluster;
 use crate::network::NodeIndex;
 use crate::plan::Plan;
 use crate::planted::PlantedBug;
-use crate::scenario::all_together;
-use crate::scenario::until;
+use crate::scenario::{all_together, until};
 use crate::schema_work::replication;
-use crate::workload::execute;
-use crate::workload::summary;
+use crate::workload::{execute, summary};
 use clap::ValueEnum;
 use futures_util::StreamExt;
-use futures_util::future::join;
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use quorate_internode::PeerRequest;
-use quorate_request::Options;
-use quorate_request::Outcome;
+use quorate_request::{Options, Outcome};
 use quorate_types::ConsistencyLevel;
-use quorate_types::ConsistencyLevel::All;
-use quorate_types::ConsistencyLevel::One;
-use quorate_types::ConsistencyLevel::Quorum;
+use quorate_types::ConsistencyLevel::{All, One, Quorum};
 use std::time::Duration;
 
 /// The number of rows, enough for some to lie in each kind of range.

@@ -4,11 +4,8 @@
 use crate::plan::COLUMNS;
 use bytes::Bytes;
 use quorate_cluster::Metadata;
-use quorate_data::Mutation;
-use quorate_data::Row;
-use quorate_types::ConsistencyLevel;
-use quorate_types::HostId;
-use quorate_types::Token;
+use quorate_data::{Mutation, Row};
+use quorate_types::{ConsistencyLevel, HostId, Token};
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;

@@ -4,11 +4,10 @@ use clap::Parser;
 use quorate_sim::planted::PlantedBug;
 use quorate_sim::run_seed;
 use quorate_sim::trace::TraceSink;
-use std::io;
 use std::io::Write;
-use std::panic;
 use std::process::ExitCode;
 use std::str::FromStr;
+use std::{io, panic};
 
 /// Runs clusters in a seeded world and checks what they promise.
 #[derive(Parser)]

@@ -1,9 +1,7 @@
 //! Generates the clients' CQL statements, with their bind values and the cells that they write or read.
 
 use crate::history::Register;
-use crate::plan::COLUMNS;
-use crate::plan::Plan;
-use crate::plan::TablePlan;
+use crate::plan::{COLUMNS, Plan, TablePlan};
 use crate::rng::Rng;
 use quorate_query::BoundValue;
 

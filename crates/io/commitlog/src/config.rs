@@ -1,7 +1,6 @@
 //! Commit log configuration: sync mode, corruption policy and segment sizes.
 
-use crate::LogError;
-use crate::frame;
+use crate::{LogError, frame};
 use std::path::PathBuf;
 use std::time::Duration;
 

@@ -1,9 +1,8 @@
 //! Commit log errors. Each variant documents the state that it leaves behind.
 
 use crate::LogPosition;
-use std::fmt;
-use std::io;
 use std::path::PathBuf;
+use std::{fmt, io};
 
 /// An error from a commit log operation.
 #[derive(Debug, thiserror::Error)]

@@ -2,18 +2,14 @@
 //! builds them directly as proto messages.
 
 use crate::admission::Caller;
-use crate::errors;
-use crate::proto;
 use crate::proto::admin_server::Admin;
-use futures_util::Stream;
-use futures_util::StreamExt;
+use crate::{errors, proto};
 use futures_util::stream::BoxStream;
+use futures_util::{Stream, StreamExt};
 use quorate_request::Frontend;
 use quorate_types::RequestError;
 use std::future::Future;
-use tonic::Request;
-use tonic::Response;
-use tonic::Status;
+use tonic::{Request, Response, Status};
 
 /// The node's implementation of the admin commands.
 pub trait Operator: Clone + Send + Sync + 'static {

@@ -1,30 +1,19 @@
 //! Converts proto messages to the node's request types, and results back to proto messages.
 
 use crate::page_limit::PAGE_LIMIT;
-use crate::proto;
-use crate::values;
 use crate::values::ValueFormat;
+use crate::{proto, values};
 use bytes::Bytes;
 use proto::Consistency;
 use proto::execute_response::Result as ResultKind;
 use quorate_cluster::RoutineKind;
-use quorate_query::BatchKind;
-use quorate_query::ColumnSpec;
-use quorate_query::ResultSet;
-use quorate_request::Batch;
-use quorate_request::Execute;
-use quorate_request::Operation;
-use quorate_request::Options;
-use quorate_request::Outcome;
-use quorate_request::PreparedStatement;
-use quorate_request::Response;
-use quorate_request::SchemaTarget;
-use quorate_request::Statement;
-use quorate_request::StatementId;
-use quorate_types::RequestError;
-use quorate_types::WriteTimestamp;
-use quorate_value::CqlType;
-use quorate_value::UserType;
+use quorate_query::{BatchKind, ColumnSpec, ResultSet};
+use quorate_request::{
+    Batch, Execute, Operation, Options, Outcome, PreparedStatement, Response, SchemaTarget,
+    Statement, StatementId,
+};
+use quorate_types::{RequestError, WriteTimestamp};
+use quorate_value::{CqlType, UserType};
 use std::time::Duration;
 use uuid::Uuid;
 

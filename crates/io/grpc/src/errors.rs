@@ -4,8 +4,7 @@ use crate::proto;
 use bytes::Bytes;
 use prost::Message;
 use quorate_types::RequestError;
-use tonic::Code;
-use tonic::Status;
+use tonic::{Code, Status};
 
 /// The type of the detail, as `google.protobuf.Any` names it.
 const ERROR_TYPE_URL: &str = "type.googleapis.com/quorate.v1.Error";

@@ -20,6 +20,4 @@ mod values;
 pub use admin::Operator;
 pub use login::credentials;
 pub use quorate_proto::v1 as proto;
-pub use server::Listener;
-pub use server::ServeError;
-pub use server::serve;
+pub use server::{Listener, ServeError, serve};

@@ -3,12 +3,9 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use http::HeaderMap;
-use quorate_request::Frontend;
-use quorate_request::Login;
+use quorate_request::{Frontend, Login};
 use quorate_types::RequestError;
-use std::net::IpAddr;
-use std::net::Ipv4Addr;
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 /// Authenticates a call. Returns `None` if authentication is disabled.
 pub(crate) async fn login_of(

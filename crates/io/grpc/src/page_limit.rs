@@ -4,11 +4,8 @@
 //! float in a vector takes 4 bytes in the first and 11 in the second.
 
 use bytes::Bytes;
-use quorate_query::ColumnSpec;
-use quorate_query::MessageLimit;
-use quorate_value::CqlType;
-use quorate_value::Scalar;
-use quorate_value::parts;
+use quorate_query::{ColumnSpec, MessageLimit};
+use quorate_value::{CqlType, Scalar, parts};
 
 /// Leaves 512 KiB for the columns, the paging state, warnings and the receipt.
 pub(crate) const PAGE_LIMIT: MessageLimit = MessageLimit {
@@ -53,8 +50,7 @@ fn value_bytes(cql_type: &CqlType, cell: Option<&[u8]>) -> usize {
 mod tests {
     use super::*;
     use crate::proto;
-    use crate::values::ValueFormat;
-    use crate::values::to_proto;
+    use crate::values::{ValueFormat, to_proto};
     use prost::Message;
     use quorate_value::text::parse_text;
 

@@ -2,8 +2,7 @@
 
 use crate::proto;
 use bytes::Bytes;
-use quorate_coordinator::Receipt;
-use quorate_coordinator::ReplicaReceipt;
+use quorate_coordinator::{Receipt, ReplicaReceipt};
 use quorate_types::WriteTimestamp;
 
 pub(crate) fn to_proto(receipt: &Receipt) -> proto::Receipt {

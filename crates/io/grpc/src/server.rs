@@ -1,19 +1,13 @@
 //! The gRPC listener, which serves all services on one port.
 
-use crate::admin::AdminService;
-use crate::admin::Operator;
-use crate::admission::AdmissionLayer;
-use crate::admission::ConnectionState;
+use crate::admin::{AdminService, Operator};
+use crate::admission::{AdmissionLayer, ConnectionState};
 use crate::proto::admin_server::AdminServer;
 use crate::proto::quorate_server::QuorateServer;
 use crate::service::Service;
-use quorate_net::ConnectionLimiter;
-use quorate_net::Cores;
-use quorate_net::Identity;
-use quorate_net::incoming;
+use quorate_net::{ConnectionLimiter, Cores, Identity, incoming};
 use quorate_proto::REQUEST_BYTES_MAX;
-use quorate_request::Frontend;
-use quorate_request::Memory;
+use quorate_request::{Frontend, Memory};
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;

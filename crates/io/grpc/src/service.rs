@@ -1,41 +1,23 @@
 //! The `Quorate` gRPC service: passes statements, sessions and cluster watches to the frontend.
 
-use crate::admission::Caller;
-use crate::admission::Reservations;
-use crate::admission::Unsent;
-use crate::convert;
-use crate::errors;
-use crate::proto;
+use crate::admission::{Caller, Reservations, Unsent};
 use crate::proto::quorate_server::Quorate;
 use crate::session::Session;
-use crate::snapshot;
 use crate::values::ValueFormat;
-use futures_util::FutureExt;
-use futures_util::Stream;
-use futures_util::StreamExt;
+use crate::{convert, errors, proto, snapshot};
 use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, Stream, StreamExt};
 use prost::Message;
-use quorate_request::FREE_BYTES;
-use quorate_request::Frontend;
-use quorate_request::Held;
-use quorate_request::Options;
-use quorate_request::Pace;
+use quorate_request::{FREE_BYTES, Frontend, Held, Options, Pace};
 use quorate_types::RequestError;
-use std::pin::Pin;
-use std::pin::pin;
-use std::sync::Arc;
-use std::sync::Weak;
-use std::task::Context;
-use std::task::Poll;
+use std::pin::{Pin, pin};
+use std::sync::{Arc, Weak};
+use std::task::{Context, Poll};
 use std::time::Duration;
-use tokio::sync::mpsc;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio::time::sleep;
-use tonic::Request;
-use tonic::Response;
-use tonic::Status;
-use tonic::Streaming;
 use tonic::metadata::MetadataMap;
+use tonic::{Request, Response, Status, Streaming};
 
 /// Maximum number of concurrent requests per session stream.
 const SESSION_IN_FLIGHT_MAX: usize = 1_024;

@@ -2,15 +2,10 @@
 
 use crate::admission::ConnectionState;
 use quorate_net::Peer;
-use quorate_request::ClientView;
-use quorate_request::Connected;
-use quorate_request::Login;
-use quorate_request::SslView;
+use quorate_request::{ClientView, Connected, Login, SslView};
 use std::collections::BTreeMap;
-use std::net::Ipv4Addr;
-use std::net::SocketAddr;
-use std::sync::atomic::AtomicU64;
-use std::sync::atomic::Ordering;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::atomic::{AtomicU64, Ordering};
 use tonic::Request;
 
 /// The version of `quorate.v1`.

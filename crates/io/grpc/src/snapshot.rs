@@ -3,8 +3,7 @@
 use crate::convert::user_type;
 use crate::proto;
 use bytes::Bytes;
-use quorate_cluster::Keyspace;
-use quorate_cluster::TableSchema;
+use quorate_cluster::{Keyspace, TableSchema};
 use quorate_request::Frontend;
 
 pub(crate) fn of<F: Frontend>(frontend: &F, build: &str) -> proto::ClusterSnapshot {

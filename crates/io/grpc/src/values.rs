@@ -5,11 +5,8 @@ use bytes::Bytes;
 use proto::value::Kind;
 use quorate_query::BoundValue;
 use quorate_types::RequestError;
-use quorate_value::CqlType;
-use quorate_value::Value;
-use quorate_value::parts;
 use quorate_value::text::format_text;
-use quorate_value::year_month_day;
+use quorate_value::{CqlType, Value, parts, year_month_day};
 
 const NANOS_PER_SECOND: i64 = 1_000_000_000;
 

@@ -5,36 +5,23 @@
 //! whole life: new ones evict old ones ([`ConnectionLimiter`]), and each has ten seconds for its request.
 
 use bytes::Bytes;
-use http::Method;
-use http::Request;
-use http::Response;
 pub use http::StatusCode;
-use http::header::ALLOW;
-use http::header::AUTHORIZATION;
-use http::header::CONTENT_TYPE;
-use http::header::HeaderValue;
-use http::header::WWW_AUTHENTICATE;
+use http::header::{ALLOW, AUTHORIZATION, CONTENT_TYPE, HeaderValue, WWW_AUTHENTICATE};
+use http::{Method, Request, Response};
 use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
-use quorate_net::Connection;
-use quorate_net::ConnectionLimiter;
-use quorate_net::ConnectionPermit;
-use quorate_net::Cores;
-use quorate_net::HandshakeError;
-use quorate_net::Identity;
-use quorate_net::part;
+use quorate_net::{
+    Connection, ConnectionLimiter, ConnectionPermit, Cores, HandshakeError, Identity, part,
+};
 use std::convert::Infallible;
-use std::io;
-use std::net;
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::thread;
 use std::time::Duration;
-use tokio::net::TcpListener;
-use tokio::net::TcpStream;
+use std::{io, net, thread};
+use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime;
 
 /// Time limit for a request and its response together.

@@ -1,8 +1,7 @@
 //! Tests methods, size limits and eviction of idle connections over a real socket.
 
 use super::*;
-use std::io::Read;
-use std::io::Write;
+use std::io::{Read, Write};
 use std::net::SocketAddr;
 
 /// Starts a server that responds with the request's path.

@@ -1,11 +1,7 @@
 //! Converts internode requests and replies to and from protobuf. Messages from peers are validated
 //! here, once.
 
-use crate::message::PeerReply;
-use crate::message::PeerRequest;
-use crate::message::RangeCommand;
-use crate::message::RangeState;
-use crate::message::WatermarkMessage;
+use crate::message::{PeerReply, PeerRequest, RangeCommand, RangeState, WatermarkMessage};
 use crate::proto;
 use bytes::Bytes;
 use proto::gossip::Message as GossipKind;
@@ -19,30 +15,15 @@ use proto::request::Body as RequestBody;
 use quorate_data::RowDigest;
 use quorate_data::counter::operation::Attempt;
 use quorate_engine::WriteMark;
-use quorate_gossip::ApplicationState;
-use quorate_gossip::Delta;
-use quorate_gossip::EndpointState;
-use quorate_gossip::Generation;
-use quorate_gossip::GossipDigest;
-use quorate_gossip::HeartbeatVersion;
-use quorate_gossip::Message;
-use quorate_gossip::Progress;
-use quorate_gossip::ProgressExchange;
-use quorate_gossip::VersionedValue;
-use quorate_paxos::PrepareReply;
-use quorate_paxos::ProposeReply;
-use quorate_paxos::Reply;
-use quorate_paxos::Request;
-use quorate_types::Ballot;
-use quorate_types::ConsistencyLevel;
-use quorate_types::Endpoint;
-use quorate_types::Epoch;
-use quorate_types::FailureReason;
-use quorate_types::HostId;
-use quorate_types::NowInSeconds;
-use quorate_types::TableId;
-use quorate_types::Token;
-use quorate_types::TokenRange;
+use quorate_gossip::{
+    ApplicationState, Delta, EndpointState, Generation, GossipDigest, HeartbeatVersion, Message,
+    Progress, ProgressExchange, VersionedValue,
+};
+use quorate_paxos::{PrepareReply, ProposeReply, Reply, Request};
+use quorate_types::{
+    Ballot, ConsistencyLevel, Endpoint, Epoch, FailureReason, HostId, NowInSeconds, TableId, Token,
+    TokenRange,
+};
 use uuid::Uuid;
 
 /// A message with a missing or invalid field.

@@ -24,8 +24,7 @@ mod frame;
 mod handshake;
 mod server;
 
-pub(crate) use client::Completion;
-pub(crate) use client::PeerConnection;
+pub(crate) use client::{Completion, PeerConnection};
 pub(crate) use frame::is_data;
 pub(crate) use server::answer;
 

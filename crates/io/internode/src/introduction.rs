@@ -2,12 +2,9 @@
 
 use crate::message::Introduction;
 use quorate_cluster::is_legacy_cluster;
-use quorate_types::ClusterId;
-use quorate_types::Endpoint;
-use quorate_types::HostId;
+use quorate_types::{ClusterId, Endpoint, HostId};
 use tonic::Status;
-use tonic::metadata::MetadataMap;
-use tonic::metadata::MetadataValue;
+use tonic::metadata::{MetadataMap, MetadataValue};
 use uuid::Uuid;
 
 const FROM_KEY: &str = "quorate-host-id";

@@ -31,24 +31,11 @@ mod server;
 mod tests;
 
 pub use error::CallError;
-pub use message::Answered;
-pub use message::Destination;
-pub use message::Handler;
-pub use message::Introduction;
-pub use message::MessageHeader;
-pub use message::PeerReply;
-pub use message::PeerRequest;
-pub use message::RangeCommand;
-pub use message::RangeState;
-pub use message::WatermarkMessage;
-pub use peers::PAYLOAD_BYTES_MAX;
-pub use peers::Peers;
-pub use peers::PeersConfig;
-pub use peers::Suspicion;
-pub use peers::Wanted;
-pub use peers::thread_number;
+pub use message::{
+    Answered, Destination, Handler, Introduction, MessageHeader, PeerReply, PeerRequest,
+    RangeCommand, RangeState, WatermarkMessage,
+};
+pub use peers::{PAYLOAD_BYTES_MAX, Peers, PeersConfig, Suspicion, Wanted, thread_number};
 pub use quorate_net::Certificate;
 pub use secret::Secret;
-pub use server::Listener;
-pub use server::ServeError;
-pub use server::serve;
+pub use server::{Listener, ServeError, serve};

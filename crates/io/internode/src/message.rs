@@ -5,16 +5,10 @@ use quorate_data::RowDigest;
 use quorate_data::counter::operation::Attempt;
 use quorate_engine::WriteMark;
 use quorate_net::Certificate;
-use quorate_types::ClusterId;
-use quorate_types::ConsistencyLevel;
-use quorate_types::Endpoint;
-use quorate_types::Epoch;
-use quorate_types::FailureReason;
-use quorate_types::HostId;
-use quorate_types::NowInSeconds;
-use quorate_types::TableId;
-use quorate_types::TokenRange;
-use quorate_types::WriteTimestamp;
+use quorate_types::{
+    ClusterId, ConsistencyLevel, Endpoint, Epoch, FailureReason, HostId, NowInSeconds, TableId,
+    TokenRange, WriteTimestamp,
+};
 use std::future::Future;
 use std::time::Duration;
 

@@ -13,11 +13,9 @@
 use crate::message::Introduction;
 use quorate_types::HostId;
 use ring::hmac;
-use ring::rand::SecureRandom;
-use ring::rand::SystemRandom;
+use ring::rand::{SecureRandom, SystemRandom};
 use std::fmt;
-use tonic::metadata::MetadataMap;
-use tonic::metadata::MetadataValue;
+use tonic::metadata::{MetadataMap, MetadataValue};
 
 const NONCE_KEY: &str = "quorate-nonce-bin";
 const PROOF_KEY: &str = "quorate-proof-bin";
@@ -111,8 +109,7 @@ pub(crate) fn proof_of(metadata: &MetadataMap) -> Option<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_types::ClusterId;
-    use quorate_types::Endpoint;
+    use quorate_types::{ClusterId, Endpoint};
     use uuid::Uuid;
 
     #[test]

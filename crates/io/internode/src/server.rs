@@ -2,51 +2,27 @@
 //! their first byte. Each stream has one task, which runs its requests concurrently and sends the
 //! replies in batches.
 
-use crate::codec;
-use crate::data;
-use crate::introduction;
-use crate::message::Handler;
-use crate::message::Introduction;
-use crate::message::MessageHeader;
-use crate::message::PeerReply;
-use crate::peers::MESSAGE_BYTES_MAX;
-use crate::peers::PAYLOAD_BYTES_MAX;
-use crate::proto;
-use crate::proto::internode_server::Internode;
-use crate::proto::internode_server::InternodeServer;
-use crate::secret;
-use crate::secret::Nonce;
-use crate::secret::Secret;
-use crate::secret::Side;
-use crate::secret::Transcript;
-use futures_util::FutureExt;
-use futures_util::StreamExt;
+use crate::message::{Handler, Introduction, MessageHeader, PeerReply};
+use crate::peers::{MESSAGE_BYTES_MAX, PAYLOAD_BYTES_MAX};
+use crate::proto::internode_server::{Internode, InternodeServer};
+use crate::secret::{Nonce, Secret, Side, Transcript};
+use crate::{codec, data, introduction, proto, secret};
 use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
 use prost::Message;
-use quorate_net::AcceptedConnection;
-use quorate_net::Certificate;
-use quorate_net::ConnectionLimiter;
-use quorate_net::Cores;
-use quorate_net::Identity;
-use quorate_net::Peer;
-use quorate_net::incoming;
-use quorate_types::Epoch;
-use quorate_types::FailureReason;
-use quorate_types::HostId;
-use quorate_types::WriteTimestamp;
+use quorate_net::{
+    AcceptedConnection, Certificate, ConnectionLimiter, Cores, Identity, Peer, incoming,
+};
+use quorate_types::{Epoch, FailureReason, HostId, WriteTimestamp};
 use std::future::Future;
 use std::io;
 use std::pin::pin;
 use std::time::Duration;
 use tokio::net::TcpListener;
-use tokio::sync::mpsc;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Request;
-use tonic::Response;
-use tonic::Status;
-use tonic::Streaming;
 use tonic::metadata::MetadataMap;
+use tonic::{Request, Response, Status, Streaming};
 
 /// Maximum number of concurrent requests per stream. Further ones wait unread in the stream.
 pub(crate) const IN_FLIGHT_MAX: usize = 4_096;

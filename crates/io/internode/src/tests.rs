@@ -1,43 +1,22 @@
 //! Tests authentication, large messages, timeouts and shutdown over loopback connections.
 
-use crate::Answered;
-use crate::CallError;
-use crate::Certificate;
-use crate::Destination;
-use crate::Handler;
-use crate::Introduction;
-use crate::Listener;
-use crate::MessageHeader;
-use crate::PeerReply;
-use crate::PeerRequest;
-use crate::Peers;
-use crate::PeersConfig;
-use crate::Secret;
-use crate::Wanted;
+use crate::{
+    Answered, CallError, Certificate, Destination, Handler, Introduction, Listener, MessageHeader,
+    PeerReply, PeerRequest, Peers, PeersConfig, Secret, Wanted,
+};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 use quorate_net::Cores;
-use quorate_types::ClusterId;
-use quorate_types::Endpoint;
-use quorate_types::Epoch;
-use quorate_types::HostId;
-use quorate_types::WriteTimestamp;
+use quorate_types::{ClusterId, Endpoint, Epoch, HostId, WriteTimestamp};
 use std::pin::pin;
-use std::sync::Arc;
-use std::sync::Weak;
-use std::sync::atomic::AtomicU32;
-use std::sync::atomic::AtomicUsize;
-use std::sync::atomic::Ordering;
-use std::sync::mpsc;
+use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
+use std::sync::{Arc, Weak, mpsc};
 use std::time::Duration;
-use tokio::net::TcpListener;
-use tokio::net::TcpSocket;
-use tokio::net::TcpStream;
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
-use tokio::time::Instant;
-use tokio::time::advance;
+use tokio::time::{Instant, advance};
 use uuid::Uuid;
 
 const TIMEOUT: Duration = Duration::from_secs(30);

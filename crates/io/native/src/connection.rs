@@ -17,59 +17,33 @@
 //!   output, the socket is not read and buffered requests wait.
 //! * **NC4** Until a client is ready, its time and bytes are limited.
 
-use crate::convert;
-use crate::decompression::Decompressor;
-use crate::decompression::PlainFrame;
+use crate::decompression::{Decompressor, PlainFrame};
 use crate::executor::Executor;
-use crate::incoming::Incoming;
-use crate::incoming::Received;
+use crate::incoming::{Incoming, Received};
 use crate::login::AUTHENTICATOR;
-use crate::operation;
 use crate::outgoing::Outgoing;
-use crate::receipt;
-use crate::requests::Answer;
-use crate::requests::RequestContext;
+use crate::requests::{Answer, RequestContext};
 use crate::server::Shared;
 use crate::session::Session;
+use crate::{convert, operation, receipt};
 use bytes::Bytes;
 use futures_util::FutureExt;
-use quorate_frame::Compression;
-use quorate_frame::Event;
-use quorate_frame::EventKind;
-use quorate_frame::HEADER_BYTES;
-use quorate_frame::Header;
-use quorate_frame::Opcode;
-use quorate_frame::ProtocolViolation;
-use quorate_frame::Request;
-use quorate_frame::RequestFrame;
-use quorate_frame::Response;
-use quorate_frame::ResponseFrame;
-use quorate_frame::Version;
-use quorate_frame::decode_request;
 use quorate_frame::segment::SegmentReader;
-use quorate_net::ConnectionPermit;
-use quorate_net::LOGIN_TIMEOUT;
-use quorate_net::PENDING_BYTES_MAX;
-use quorate_net::PasswordCheck;
-use quorate_net::Sending;
-use quorate_net::send;
-use quorate_request::Frontend;
-use quorate_request::Held;
-use quorate_request::Pace;
-use quorate_request::SLOW_AFTER;
-use quorate_request::SLOW_BYTES;
+use quorate_frame::{
+    Compression, Event, EventKind, HEADER_BYTES, Header, Opcode, ProtocolViolation, Request,
+    RequestFrame, Response, ResponseFrame, Version, decode_request,
+};
+use quorate_net::{
+    ConnectionPermit, LOGIN_TIMEOUT, PENDING_BYTES_MAX, PasswordCheck, Sending, send,
+};
+use quorate_request::{Frontend, Held, Pace, SLOW_AFTER, SLOW_BYTES};
 use quorate_types::RequestError;
-use std::collections::BTreeMap;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::pin::pin;
-use std::sync::Arc;
-use std::sync::Weak;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
-use tokio::io::AsyncRead;
-use tokio::io::AsyncReadExt;
-use tokio::io::AsyncWrite;
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::broadcast;
 use tokio::time::Instant;
 

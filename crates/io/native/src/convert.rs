@@ -1,21 +1,13 @@
 //! Conversions between native protocol types and the node's request types.
 
 use bytes::Bytes;
-use quorate_cluster::RoutineKind;
-use quorate_cluster::RoutineName;
-use quorate_frame::Compression;
-use quorate_frame::ErrorBody;
-use quorate_frame::Prepared;
-use quorate_frame::Response;
-use quorate_frame::SchemaChange;
-use quorate_frame::SchemaChangeKind;
-use quorate_frame::SchemaTarget;
-use quorate_frame::Version;
-use quorate_frame::WireValue;
-use quorate_query::BoundValue;
-use quorate_query::ColumnSpec;
-use quorate_request::PreparedStatement;
-use quorate_request::StatementId;
+use quorate_cluster::{RoutineKind, RoutineName};
+use quorate_frame::{
+    Compression, ErrorBody, Prepared, Response, SchemaChange, SchemaChangeKind, SchemaTarget,
+    Version, WireValue,
+};
+use quorate_query::{BoundValue, ColumnSpec};
+use quorate_request::{PreparedStatement, StatementId};
 use quorate_types::RequestError;
 use std::collections::BTreeMap;
 
@@ -73,8 +65,7 @@ pub(crate) fn bound_value(value: WireValue) -> BoundValue {
 }
 
 pub(crate) fn schema_change(change: &quorate_request::SchemaChange) -> SchemaChange {
-    use quorate_request::SchemaChangeKind as Kind;
-    use quorate_request::SchemaTarget as Target;
+    use quorate_request::{SchemaChangeKind as Kind, SchemaTarget as Target};
     let keyspace = change.keyspace.clone();
     SchemaChange {
         change: match change.change {

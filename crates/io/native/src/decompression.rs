@@ -3,15 +3,12 @@
 //! worker thread.
 
 use bytes::Bytes;
-use quorate_frame::Compression;
-use quorate_frame::Header;
-use quorate_frame::ProtocolViolation;
+use quorate_frame::{Compression, Header, ProtocolViolation};
 use quorate_request::Held;
 use quorate_types::RequestError;
 use std::future::pending;
 use std::io;
-use tokio::task::JoinHandle;
-use tokio::task::spawn_blocking;
+use tokio::task::{JoinHandle, spawn_blocking};
 
 /// After this many bytes, a body is decompressed on a blocking thread, which lets other connections
 /// run.

@@ -4,21 +4,13 @@
 //! only once it serves clients (semantics 10.10).
 
 use crate::convert::routine_target;
-use quorate_cluster::Metadata;
-use quorate_cluster::Routines;
-use quorate_cluster::UserTypes;
-use quorate_frame::Event;
-use quorate_frame::SchemaChange;
-use quorate_frame::SchemaChangeKind;
-use quorate_frame::SchemaTarget;
-use quorate_frame::StatusChange;
-use quorate_frame::TopologyChange;
+use quorate_cluster::{Metadata, Routines, UserTypes};
+use quorate_frame::{
+    Event, SchemaChange, SchemaChangeKind, SchemaTarget, StatusChange, TopologyChange,
+};
 use quorate_request::Frontend;
-use quorate_types::Epoch;
-use quorate_types::HostId;
-use quorate_types::Token;
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use quorate_types::{Epoch, HostId, Token};
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use tokio::sync::broadcast;
 
@@ -219,8 +211,7 @@ fn keyspaces(metadata: &Metadata) -> BTreeMap<String, KeyspaceView> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_cluster::Routine;
-    use quorate_cluster::RoutineBody;
+    use quorate_cluster::{Routine, RoutineBody};
     use quorate_types::TableId;
     use quorate_value::Scalar;
     use uuid::Uuid;

@@ -4,16 +4,13 @@
 //! This helps clients that send many requests over one connection. With many connections, no worker
 //! is idle.
 
-use futures_util::FutureExt;
-use futures_util::StreamExt;
-use futures_util::future::Either;
-use futures_util::future::Map;
+use futures_util::future::{Either, Map};
 use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
 use std::collections::VecDeque;
 use std::future::Future;
 use std::io;
-use std::time::Duration;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::RecvError;
@@ -131,8 +128,7 @@ mod tests {
     use std::sync::atomic::Ordering::Relaxed;
     use std::thread;
     use std::thread::ThreadId;
-    use tokio::runtime::Builder;
-    use tokio::runtime::Runtime;
+    use tokio::runtime::{Builder, Runtime};
 
     /// Spins for `micros`, then returns the id of the thread.
     fn busy(micros: u64) -> impl Future<Output = ThreadId> {

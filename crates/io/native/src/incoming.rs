@@ -1,19 +1,11 @@
 //! Splits received bytes into frames, enforcing the frame size and memory limits.
 
-use bytes::Buf;
-use bytes::Bytes;
-use bytes::BytesMut;
-use quorate_frame::EnvelopeReader;
-use quorate_frame::HEADER_BYTES;
-use quorate_frame::Header;
-use quorate_frame::ProtocolViolation;
-use quorate_frame::Version;
+use bytes::{Buf, Bytes, BytesMut};
 use quorate_frame::segment::SegmentReader;
-use quorate_frame::split_envelope;
-use quorate_request::FREE_BYTES;
-use quorate_request::Held;
-use quorate_request::MemoryExhausted;
-use quorate_request::Share;
+use quorate_frame::{
+    EnvelopeReader, HEADER_BYTES, Header, ProtocolViolation, Version, split_envelope,
+};
+use quorate_request::{FREE_BYTES, Held, MemoryExhausted, Share};
 use quorate_types::RequestError;
 
 /// Bounds of the socket read size. It starts small, because thousands of connections may be idle,

@@ -19,6 +19,4 @@ mod requests;
 mod server;
 mod session;
 
-pub use server::Listener;
-pub use server::NativeConfig;
-pub use server::serve;
+pub use server::{Listener, NativeConfig, serve};

@@ -1,7 +1,6 @@
 //! Password authentication with SASL PLAIN.
 
-use quorate_request::Frontend;
-use quorate_request::Login;
+use quorate_request::{Frontend, Login};
 use quorate_types::RequestError;
 use std::net::IpAddr;
 

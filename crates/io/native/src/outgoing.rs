@@ -1,16 +1,10 @@
 //! Encodes responses into the send buffer, so that all finished ones are sent in one write.
 
-use crate::requests::Answer;
-use crate::requests::RowsAnswer;
+use crate::requests::{Answer, RowsAnswer};
 use bytes::BytesMut;
-use quorate_frame::ColumnRef;
-use quorate_frame::Compression;
-use quorate_frame::ResponseFrame;
-use quorate_frame::RowsRef;
-use quorate_frame::Version;
-use quorate_frame::encode_response;
-use quorate_frame::encode_rows;
-use quorate_frame::segment;
+use quorate_frame::{
+    ColumnRef, Compression, ResponseFrame, RowsRef, Version, encode_response, encode_rows, segment,
+};
 use quorate_request::Held;
 
 /// Maximum buffer size that an idle connection retains.

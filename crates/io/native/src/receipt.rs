@@ -1,10 +1,8 @@
 //! Receipts in the protocol's custom payload, as JSON.
 
 use bytes::Bytes;
-use quorate_coordinator::Receipt;
-use quorate_coordinator::ReplicaReceipt;
-use serde_json::Value;
-use serde_json::json;
+use quorate_coordinator::{Receipt, ReplicaReceipt};
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 /// Payload key with which a request asks for a receipt; its value is ignored. The response carries

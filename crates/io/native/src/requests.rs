@@ -1,37 +1,19 @@
 //! Executes native protocol requests through the frontend, and converts the results to responses.
 
-use crate::convert::bound_value;
-use crate::convert::error;
-use crate::convert::prepared_of;
-use crate::convert::schema_change;
-use crate::convert::statement_id;
+use crate::convert::{bound_value, error, prepared_of, schema_change, statement_id};
 use crate::login::log_in;
 use crate::receipt;
 use crate::session::Session;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use quorate_frame::Batch;
-use quorate_frame::BatchKind;
-use quorate_frame::BatchQuery;
-use quorate_frame::QueryParameters;
-use quorate_frame::Request;
-use quorate_frame::RequestFrame;
-use quorate_frame::Response;
-use quorate_frame::ResponseFrame;
-use quorate_frame::Version;
+use quorate_frame::{
+    Batch, BatchKind, BatchQuery, QueryParameters, Request, RequestFrame, Response, ResponseFrame,
+    Version,
+};
 use quorate_query::ResultSet;
-use quorate_request::Execute;
-use quorate_request::Frontend;
-use quorate_request::Held;
-use quorate_request::Operation;
-use quorate_request::Options;
-use quorate_request::Outcome;
-use quorate_request::Share;
-use quorate_request::Statement;
-use quorate_types::NowInSeconds;
-use quorate_types::RequestError;
-use quorate_types::WriteTimestamp;
+use quorate_request::{Execute, Frontend, Held, Operation, Options, Outcome, Share, Statement};
+use quorate_types::{NowInSeconds, RequestError, WriteTimestamp};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use uuid::Uuid;

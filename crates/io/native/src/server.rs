@@ -1,39 +1,24 @@
 //! The listener: accepts connections, performs TLS handshakes, and holds the state that connections
 //! share.
 
-use crate::connection;
-use crate::convert;
-use crate::events;
 use crate::outgoing::Outgoing;
 use crate::requests::Answer;
 use crate::session::Session;
-use quorate_frame::Event;
-use quorate_frame::ResponseFrame;
-use quorate_frame::Version;
-use quorate_net::ConnectionLimiter;
-use quorate_net::ConnectionPermit;
-use quorate_net::Cores;
-use quorate_net::HandshakeError;
-use quorate_net::Identity;
-use quorate_net::LOGIN_TIMEOUT;
-use quorate_net::part;
-use quorate_net::refuse_calls;
-use quorate_request::Frontend;
-use quorate_request::Held;
-use quorate_request::Memory;
-use quorate_request::SslView;
+use crate::{connection, convert, events};
+use quorate_frame::{Event, ResponseFrame, Version};
+use quorate_net::{
+    ConnectionLimiter, ConnectionPermit, Cores, HandshakeError, Identity, LOGIN_TIMEOUT, part,
+    refuse_calls,
+};
+use quorate_request::{Frontend, Held, Memory, SslView};
 use quorate_types::RequestError;
 use std::future::Future;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::io::AsyncRead;
-use tokio::io::AsyncWrite;
-use tokio::net::TcpListener;
-use tokio::net::TcpStream;
-use tokio::sync::broadcast;
-use tokio::sync::mpsc;
-use tokio::sync::watch;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{broadcast, mpsc, watch};
 
 /// Number of events by which a slow connection may lag before it loses some.
 const EVENTS_MAX: usize = 1_024;

@@ -1,29 +1,18 @@
 //! A connection wrapper for servers that do their own reading, such as tonic. Enforces eviction,
 //! and the time and size limits of a pending connection.
 
-use crate::Certificate;
-use crate::Connection;
-use crate::ConnectionPermit;
-use crate::limiter::LOGIN_TIMEOUT;
-use crate::limiter::PENDING_BYTES_MAX;
+use crate::limiter::{LOGIN_TIMEOUT, PENDING_BYTES_MAX};
+use crate::{Certificate, Connection, ConnectionPermit};
 use std::io;
 use std::io::IoSlice;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::AtomicUsize;
-use std::sync::atomic::Ordering;
-use std::task::Context;
-use std::task::Poll;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::task::{Context, Poll};
 use std::time::Duration;
-use tokio::io::AsyncRead;
-use tokio::io::AsyncReadExt;
-use tokio::io::AsyncWrite;
-use tokio::io::ReadBuf;
-use tokio::time::Instant;
-use tokio::time::Sleep;
-use tokio::time::sleep;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
+use tokio::time::{Instant, Sleep, sleep};
 use tonic::transport::server::Connected;
 
 /// Time limit for a health check client's next request. After that, it has to reconnect.

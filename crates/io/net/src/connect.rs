@@ -1,12 +1,10 @@
 //! Opens outbound connections to other nodes.
 
-use crate::Connection;
-use crate::Identity;
 use crate::socket::configure_outbound;
+use crate::{Connection, Identity};
 use std::io;
 use std::time::Duration;
-use tokio::net::TcpStream;
-use tokio::net::lookup_host;
+use tokio::net::{TcpStream, lookup_host};
 
 /// Connects to another node, with mutual TLS if `identity` is given. The timeout `within` applies
 /// to each address of the host.

@@ -1,7 +1,6 @@
 //! Errors in loading certificates and in TLS handshakes.
 
-use rustls::AlertDescription;
-use rustls::CertificateError;
+use rustls::{AlertDescription, CertificateError};
 use std::error::Error;
 use std::io;
 use std::path::PathBuf;

@@ -6,40 +6,26 @@
 //! * **ID1** Reloads are atomic: the certificate, key and CAs in use all come from the same load.
 //! * **ID2** A reload does not affect existing connections.
 
-use crate::Certificate as PeerCertificate;
-use crate::Connection;
-use crate::HandshakeError;
-use crate::TlsError;
 use crate::error::SECONDS_OF_DAY;
-use crate::read_config_file;
 use crate::socket::part;
+use crate::{
+    Certificate as PeerCertificate, Connection, HandshakeError, TlsError, read_config_file,
+};
 use arc_swap::ArcSwap;
-use rustls::CertificateError;
-use rustls::ClientConfig;
-use rustls::RootCertStore;
-use rustls::ServerConfig;
 use rustls::client::verify_server_cert_signed_by_trust_anchor;
 use rustls::crypto::ring::default_provider;
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::PrivateKeyDer;
-use rustls::pki_types::ServerName;
-use rustls::pki_types::UnixTime;
 use rustls::pki_types::pem::PemObject;
-use rustls::server::ParsedCertificate;
-use rustls::server::WebPkiClientVerifier;
-use std::fmt;
-use std::io;
-use std::path::Path;
-use std::path::PathBuf;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
+use rustls::{CertificateError, ClientConfig, RootCertStore, ServerConfig};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
-use std::time::Instant;
+use std::time::{Duration, Instant};
+use std::{fmt, io};
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
-use tokio_rustls::TlsAcceptor;
-use tokio_rustls::TlsConnector;
-use tonic::transport::Certificate;
-use tonic::transport::ClientTlsConfig;
+use tokio_rustls::{TlsAcceptor, TlsConnector};
+use tonic::transport::{Certificate, ClientTlsConfig};
 
 /// Interval at which the files are checked for changes.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(2);

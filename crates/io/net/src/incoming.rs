@@ -1,19 +1,14 @@
 //! Turns a listener into streams of accepted connections, as tonic servers need them.
 
-use crate::AcceptedConnection;
-use crate::Connection;
-use crate::ConnectionLimiter;
-use crate::ConnectionPermit;
-use crate::HandshakeError;
-use crate::Identity;
-use crate::PENDING_BYTES_MAX;
-use futures_util::Stream;
-use futures_util::StreamExt;
+use crate::{
+    AcceptedConnection, Connection, ConnectionLimiter, ConnectionPermit, HandshakeError, Identity,
+    PENDING_BYTES_MAX,
+};
 use futures_util::future::join_all;
+use futures_util::{Stream, StreamExt};
 use std::io;
 use std::time::Duration;
-use tokio::net::TcpListener;
-use tokio::net::TcpStream;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 

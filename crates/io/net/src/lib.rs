@@ -24,27 +24,16 @@ mod socket;
 #[cfg(test)]
 mod tests;
 
-pub use accepted::AcceptedConnection;
-pub use accepted::Peer;
-pub use accepted::Traffic;
+pub use accepted::{AcceptedConnection, Peer, Traffic};
 pub use connect::connect;
-pub use connection::Certificate;
-pub use connection::Connection;
+pub use connection::{Certificate, Connection};
 pub use cores::Cores;
-pub use error::HandshakeError;
-pub use error::TlsError;
-pub use error::refusal_of;
+pub use error::{HandshakeError, TlsError, refusal_of};
 pub use file::read_config_file;
-pub use identity::Identity;
-pub use identity::TlsFiles;
-pub use incoming::incoming;
-pub use incoming::refuse_calls;
-pub use limiter::ConnectionLimiter;
-pub use limiter::ConnectionPermit;
-pub use limiter::LOGIN_TIMEOUT;
-pub use limiter::PENDING_BYTES_MAX;
-pub use limiter::PasswordCheck;
-pub use limiter::WeakConnectionPermit;
-pub use socket::Sending;
-pub use socket::part;
-pub use socket::send;
+pub use identity::{Identity, TlsFiles};
+pub use incoming::{incoming, refuse_calls};
+pub use limiter::{
+    ConnectionLimiter, ConnectionPermit, LOGIN_TIMEOUT, PENDING_BYTES_MAX, PasswordCheck,
+    WeakConnectionPermit,
+};
+pub use socket::{Sending, part, send};

@@ -1,13 +1,10 @@
 //! Socket options, buffered sending and graceful close.
 
 use bytes::BytesMut;
-use socket2::SockRef;
-use socket2::TcpKeepalive;
+use socket2::{SockRef, TcpKeepalive};
 use std::io;
 use std::time::Duration;
-use tokio::io::AsyncReadExt;
-use tokio::io::AsyncWrite;
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 /// Idle time before the first TCP keepalive probe.

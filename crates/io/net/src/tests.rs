@@ -1,26 +1,15 @@
 //! Tests certificate verification on both sides of a connection, and certificate reloading.
 
-use crate::Connection;
-use crate::HandshakeError;
-use crate::Identity;
-use crate::TlsError;
-use crate::TlsFiles;
-use crate::refusal_of;
-use rcgen::BasicConstraints;
-use rcgen::CertificateParams;
-use rcgen::CertifiedIssuer;
-use rcgen::DnType;
-use rcgen::IsCa;
-use rcgen::KeyPair;
-use rcgen::date_time_ymd;
+use crate::{Connection, HandshakeError, Identity, TlsError, TlsFiles, refusal_of};
+use rcgen::{
+    BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, date_time_ymd,
+};
 use std::path::Path;
 use std::sync::mpsc;
 use std::time::Duration;
 use tempfile::TempDir;
-use tokio::io::AsyncReadExt;
-use tokio::io::AsyncWriteExt;
-use tokio::net::TcpListener;
-use tokio::net::TcpStream;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
 use tonic::transport::Endpoint;
 
 type Authority = CertifiedIssuer<'static, KeyPair>;

@@ -6,20 +6,12 @@
 use crate::v1;
 use bytes::Buf;
 use prost::Message;
-use prost::encoding::DecodeContext;
-use prost::encoding::WireType;
-use prost::encoding::decode_key;
-use prost::encoding::decode_varint;
-use prost::encoding::skip_field;
+use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 use std::any::TypeId;
 use std::marker::PhantomData;
 use tonic::Status;
-use tonic::codec::Codec;
-use tonic::codec::DecodeBuf;
-use tonic::codec::Decoder;
-use tonic_prost::ProstCodec;
-use tonic_prost::ProstDecoder;
-use tonic_prost::ProstEncoder;
+use tonic::codec::{Codec, DecodeBuf, Decoder};
+use tonic_prost::{ProstCodec, ProstDecoder, ProstEncoder};
 
 /// Maximum size of a request: the largest native protocol frame plus protobuf overhead.
 pub const REQUEST_BYTES_MAX: usize = 17 << 20;

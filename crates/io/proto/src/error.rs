@@ -5,10 +5,7 @@
 //! parse the text.
 
 use crate::v1;
-use quorate_types::ConsistencyLevel;
-use quorate_types::FailureReason;
-use quorate_types::RequestError;
-use quorate_types::WriteType;
+use quorate_types::{ConsistencyLevel, FailureReason, RequestError, WriteType};
 
 impl From<&RequestError> for v1::Error {
     fn from(error: &RequestError) -> Self {

@@ -2,9 +2,7 @@
 //!
 //! Fields are not checked here. An invalid date or time gives a text that CQL's parser refuses.
 
-use crate::v1::Date;
-use crate::v1::Duration;
-use crate::v1::Time;
+use crate::v1::{Date, Duration, Time};
 use std::fmt;
 
 impl fmt::Display for Date {

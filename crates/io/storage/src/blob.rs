@@ -8,14 +8,11 @@
 //! ```
 
 use crate::config::blobs_directory;
-use std::fs;
 use std::fs::File;
-use std::io;
 use std::io::Write;
-use std::path::Path;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::mpsc;
-use std::thread;
+use std::{fs, io, thread};
 use tokio::sync::oneshot;
 
 /// A directory of small files. A clone is a handle to the same one.

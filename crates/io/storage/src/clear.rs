@@ -5,16 +5,13 @@
 
 use crate::apply::WriterContext;
 use crate::error;
-use crate::rocks::POSITION_KEY;
-use crate::rocks::position_value;
+use crate::rocks::{POSITION_KEY, position_value};
 use crate::state::State;
 use crate::table::Table;
 use quorate_data::key::token_bounds;
 use quorate_engine::EngineError;
 use quorate_types::TokenRange;
-use rocksdb::BoundColumnFamily;
-use rocksdb::IteratorMode;
-use rocksdb::WriteBatch;
+use rocksdb::{BoundColumnFamily, IteratorMode, WriteBatch};
 use std::sync::Arc;
 
 /// The encoding of the maximum token. Only that token's keys sort after it.

@@ -2,14 +2,10 @@
 
 use crate::blob::sync_directory;
 use quorate_commitlog::LogConfig;
-use std::fs;
-use std::io;
-use std::path::Path;
-use std::path::PathBuf;
-use std::thread;
+use std::path::{Path, PathBuf};
+use std::{fs, io, thread};
 
-pub use quorate_commitlog::CorruptionPolicy;
-pub use quorate_commitlog::SyncMode;
+pub use quorate_commitlog::{CorruptionPolicy, SyncMode};
 
 /// The engine's location and settings. [`EngineConfig::new`] returns defaults for a small machine: an idle engine stays
 /// far below 100 MB.

@@ -46,14 +46,10 @@ mod truncation;
 mod write_tracker;
 
 pub use blob::BlobStore;
-pub use config::CorruptionPolicy;
-pub use config::EngineConfig;
-pub use config::HintSettings;
-pub use config::LogSettings;
-pub use config::MemorySettings;
-pub use config::SyncMode;
+pub use config::{
+    CorruptionPolicy, EngineConfig, HintSettings, LogSettings, MemorySettings, SyncMode,
+};
 pub use engine::DiskEngine;
 pub use open::OpenReport;
 pub use space::Space;
-pub use stats::Counts;
-pub use stats::Figures;
+pub use stats::{Counts, Figures};

@@ -4,60 +4,34 @@
 //! that are neither in the schema nor on disk are skipped and counted. A table on disk is kept, even if it is not in
 //! the schema, until [`DiskEngine::set_tables`](quorate_engine::Engine::set_tables) drops it.
 
-use crate::EngineConfig;
-use crate::apply::DirtyTables;
-use crate::apply::PreparedEntries;
-use crate::apply::note_dirty;
-use crate::blob::read_checked;
-use crate::blob::write_checked;
+use crate::apply::{DirtyTables, PreparedEntries, note_dirty};
+use crate::blob::{read_checked, write_checked};
 use crate::config::guarantee;
-use crate::error;
-use crate::index;
-use crate::rocks::BackgroundListener;
-use crate::rocks::POSITION_KEY;
-use crate::rocks::Shared;
-use crate::rocks::load_contents_summary;
-use crate::rocks::position_value;
-use crate::rocks::write_options;
+use crate::rocks::{
+    BackgroundListener, POSITION_KEY, Shared, load_contents_summary, position_value, write_options,
+};
 use crate::signal::Signal;
 use crate::space::free_space_for_start;
-use crate::state::Health;
-use crate::state::LogState;
-use crate::state::State;
-use crate::table::Table;
-use crate::table::table_of_family;
-use crate::truncation::Truncation;
-use crate::truncation::Truncations;
-use crate::truncation::truncate;
+use crate::state::{Health, LogState, State};
+use crate::table::{Table, table_of_family};
+use crate::truncation::{Truncation, Truncations, truncate};
+use crate::{EngineConfig, error, index};
 use quorate_cluster::TableSchema;
-use quorate_commitlog::CommitLog;
-use quorate_commitlog::LogCorruption;
-use quorate_commitlog::LogError;
-use quorate_commitlog::LogPosition;
-use quorate_commitlog::Replay;
-use quorate_commitlog::ReplayRecord;
-use quorate_commitlog::TornTail;
-use quorate_data::EncodedMutation;
-use quorate_data::Mutation;
+use quorate_commitlog::{
+    CommitLog, LogCorruption, LogError, LogPosition, Replay, ReplayRecord, TornTail,
+};
+use quorate_data::{EncodedMutation, Mutation};
 use quorate_engine::EngineError;
 use quorate_types::TableId;
-use rocksdb::ColumnFamilyDescriptor;
-use rocksdb::DB;
-use rocksdb::WriteBatch;
-use rocksdb::WriteOptions;
+use rocksdb::{ColumnFamilyDescriptor, DB, WriteBatch, WriteOptions};
 use std::collections::BTreeMap;
 use std::fs;
-use std::hash::BuildHasher;
-use std::hash::Hasher;
-use std::hash::RandomState;
+use std::hash::{BuildHasher, Hasher, RandomState};
 use std::path::Path;
-use std::sync::Arc;
-use std::sync::Mutex;
-use std::sync::RwLock;
 use std::sync::atomic::AtomicU32;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
-use std::time::Instant;
+use std::sync::{Arc, Mutex, RwLock};
+use std::time::{Duration, Instant};
 
 /// Bytes of records applied in one `WriteBatch` during replay.
 const REPLAY_BATCH_BYTES: usize = 1 << 20;

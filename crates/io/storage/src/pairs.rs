@@ -5,19 +5,15 @@
 //! [`ReadStop::WouldBlock`].
 
 use crate::error;
-use crate::rocks::ENTRIES_START;
-use crate::rocks::PREFIX_BYTES;
+use crate::rocks::{ENTRIES_START, PREFIX_BYTES};
 use bytes::Bytes;
-use quorate_data::partition::PairCursor;
-use quorate_data::partition::Pairs;
+use quorate_data::partition::{PairCursor, Pairs};
 use quorate_engine::EngineError;
 use quorate_types::TableId;
-use rocksdb::BoundColumnFamily;
-use rocksdb::DB;
-use rocksdb::DBRawIteratorWithThreadMode;
-use rocksdb::ReadOptions;
-use rocksdb::ReadTier;
-use rocksdb::SnapshotWithThreadMode;
+use rocksdb::{
+    BoundColumnFamily, DB, DBRawIteratorWithThreadMode, ReadOptions, ReadTier,
+    SnapshotWithThreadMode,
+};
 use std::sync::Arc;
 
 /// Steps that a read may take on its caller's thread.

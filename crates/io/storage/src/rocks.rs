@@ -14,35 +14,21 @@
 use crate::MemorySettings;
 use crate::error::is_disk_full;
 use crate::state::Health;
-use crate::table::AllVersions;
-use crate::table::Table;
+use crate::table::{AllVersions, Table};
 use quorate_cluster::TableSchema;
 use quorate_commitlog::LogPosition;
-use quorate_data::reconcile::Versions;
-use quorate_data::reconcile::merge_or_quarantine;
+use quorate_data::reconcile::{Versions, merge_or_quarantine};
 use quorate_engine::EngineError;
-use rocksdb::BlockBasedOptions;
-use rocksdb::BoundColumnFamily;
-use rocksdb::Cache;
-use rocksdb::DB;
-use rocksdb::DBCompressionType;
-use rocksdb::DataBlockIndexType;
-use rocksdb::MergeOperands;
-use rocksdb::Options;
-use rocksdb::ReadOptions;
-use rocksdb::ReadTier;
-use rocksdb::SliceTransform;
-use rocksdb::SstFileManager;
-use rocksdb::WriteBufferManager;
-use rocksdb::WriteOptions;
-use rocksdb::event_listener::CompactionJobInfo;
-use rocksdb::event_listener::DBBackgroundErrorReason;
-use rocksdb::event_listener::EventListener;
-use rocksdb::event_listener::MutableStatus;
-use rocksdb::event_listener::StatusSeverity;
+use rocksdb::event_listener::{
+    CompactionJobInfo, DBBackgroundErrorReason, EventListener, MutableStatus, StatusSeverity,
+};
+use rocksdb::{
+    BlockBasedOptions, BoundColumnFamily, Cache, DB, DBCompressionType, DataBlockIndexType,
+    MergeOperands, Options, ReadOptions, ReadTier, SliceTransform, SstFileManager,
+    WriteBufferManager, WriteOptions,
+};
 use std::cell::Cell;
-use std::panic::AssertUnwindSafe;
-use std::panic::catch_unwind;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::thread;
 

@@ -10,26 +10,19 @@
 //! The remaining space is for flushes and compactions, and a compaction starts only if its files fit. A reserve file is
 //! deleted if another process fills the disk, so that tables can still be dropped and the node can start.
 
-use crate::EngineConfig;
-use crate::corruption;
 use crate::state::State;
-use crate::stats::engine_stats;
-use crate::stats::note_stall;
-use nix::fcntl::FallocateFlags;
-use nix::fcntl::fallocate;
+use crate::stats::{engine_stats, note_stall};
+use crate::{EngineConfig, corruption};
+use nix::fcntl::{FallocateFlags, fallocate};
 use nix::sys::statvfs::statvfs;
-use quorate_engine::DiskAdmission;
-use quorate_engine::EngineError;
-use std::fs;
+use quorate_engine::{DiskAdmission, EngineError};
 use std::fs::File;
-use std::io;
 use std::path::Path;
-use std::sync::Arc;
-use std::sync::mpsc;
 use std::sync::mpsc::RecvTimeoutError;
-use std::thread;
+use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 use std::time::Duration;
+use std::{fs, io, thread};
 
 /// The interval between checks of the free space.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);

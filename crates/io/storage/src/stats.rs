@@ -1,16 +1,12 @@
 //! Statistics of the engine and its tables.
 
-use crate::pairs::ReadStop;
-use crate::pairs::StoredPairs;
-use crate::pairs::Tier;
+use crate::pairs::{ReadStop, StoredPairs, Tier};
 use crate::read::refused;
 use crate::state::State;
 use crate::table::Table;
 use quorate_data::partition;
 use quorate_data::partition::PartitionEstimate;
-use quorate_engine::EngineError;
-use quorate_engine::Latencies;
-use quorate_engine::TableStats;
+use quorate_engine::{EngineError, Latencies, TableStats};
 use quorate_types::TokenRange;
 use rocksdb::properties;
 use std::sync::atomic::AtomicU64;

@@ -3,18 +3,13 @@
 //! When the log exceeds its size limit, the trimmer flushes the tables that still need its oldest segments. The writer
 //! thread determines which segments can be deleted.
 
-use crate::apply::ApplySink;
-use crate::apply::WriterContext;
-use crate::apply::publish_segments;
-use crate::apply::run_on_writer;
+use crate::apply::{ApplySink, WriterContext, publish_segments, run_on_writer};
 use crate::error;
 use crate::signal::Signal;
 use crate::state::State;
 use crate::table::CLEAN;
-use quorate_commitlog::LogPosition;
-use quorate_commitlog::LogWriter;
-use quorate_engine::DiskAdmission;
-use quorate_engine::EngineError;
+use quorate_commitlog::{LogPosition, LogWriter};
+use quorate_engine::{DiskAdmission, EngineError};
 use quorate_types::TableId;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;

@@ -2,8 +2,7 @@
 //! another host takes over.
 
 use crate::execute_lwt;
-use quorate_client::Client;
-use quorate_client::ClientError;
+use quorate_client::{Client, ClientError};
 use std::time::Duration;
 
 const LEAD: &str =

@@ -1,10 +1,8 @@
 //! An expiring lock with fencing tokens, which stays safe if its owner crashes or stalls. Each owner
 //! gets a larger token than the previous ones, and the protected resource rejects smaller tokens.
 
-use crate::execute_lwt;
-use crate::read;
-use quorate_client::Client;
-use quorate_client::ClientError;
+use crate::{execute_lwt, read};
+use quorate_client::{Client, ClientError};
 use std::time::Duration;
 
 /// The lock's TTL, counted from the start of the second in which the lock was acquired.

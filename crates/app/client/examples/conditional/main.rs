@@ -13,14 +13,9 @@ mod names;
 mod payment;
 mod seats;
 
-use quorate_client::Client;
-use quorate_client::ClientError;
-use quorate_client::ConsistencyLevel;
-use quorate_client::Operation;
-use quorate_client::Query;
-use quorate_client::RequestOptions;
-use quorate_client::Row;
-use quorate_client::Values;
+use quorate_client::{
+    Client, ClientError, ConsistencyLevel, Operation, Query, RequestOptions, Row, Values,
+};
 use std::io::Write;
 
 #[tokio::main]

@@ -2,8 +2,7 @@
 
 use crate::execute_lwt;
 use futures_util::future::try_join_all;
-use quorate_client::Client;
-use quorate_client::ClientError;
+use quorate_client::{Client, ClientError};
 
 const TAKE: &str = "INSERT INTO users (name, person) VALUES (?, ?) IF NOT EXISTS";
 

@@ -1,10 +1,8 @@
 //! Idempotent payments: a payment that is resent after a lost response is charged only once.
 
-use crate::execute_lwt;
-use crate::read;
+use crate::{execute_lwt, read};
 use futures_util::future::try_join_all;
-use quorate_client::Client;
-use quorate_client::ClientError;
+use quorate_client::{Client, ClientError};
 
 /// Makes the payment unless it was already made, and returns the remaining balance.
 async fn pay(client: &Client, payment: &str, amount: i64) -> Result<i64, ClientError> {

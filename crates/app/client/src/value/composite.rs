@@ -3,16 +3,10 @@
 //! CQL does not distinguish an empty non-frozen collection from null, so null is read as an empty
 //! collection.
 
-use super::FromValue;
-use super::Value;
-use super::type_error;
+use super::{FromValue, Value, type_error};
 use quorate_value::CqlType;
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
-use std::collections::HashMap;
-use std::collections::HashSet;
-use std::hash::BuildHasher;
-use std::hash::Hash;
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::hash::{BuildHasher, Hash};
 
 fn of_elements<T: Into<Value>>(elements: impl IntoIterator<Item = T>) -> Value {
     Value::Parts(elements.into_iter().map(Into::into).collect())

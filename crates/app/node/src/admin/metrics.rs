@@ -1,19 +1,14 @@
 //! Samples the gauges of the node for the metrics endpoint. The counters are in [`crate::metrics`].
 
-use crate::Condition;
-use crate::World;
 use crate::context::NodeContext;
 use crate::membership::readiness::ReadinessProbe;
-use crate::metrics::NAMED_MAX;
-use crate::metrics::OTHERS;
-use crate::metrics::catalogue;
 use crate::metrics::samples::Samples;
+use crate::metrics::{NAMED_MAX, OTHERS, catalogue};
 use crate::services::movement_progress::CopyProgress;
 use crate::services::repair::RepairService;
 use crate::statements::system_tables::SystemTables;
-use quorate_cluster::Keyspace;
-use quorate_cluster::Level;
-use quorate_cluster::ReplicaSet;
+use crate::{Condition, World};
+use quorate_cluster::{Keyspace, Level, ReplicaSet};
 use quorate_coordinator::BlockFor;
 use quorate_engine::Engine;
 use quorate_gossip::ApplicationState;

@@ -1,9 +1,7 @@
 //! The settings of a node. The binary reads them from the configuration file.
 
 use quorate_coordinator::HintPolicy;
-use quorate_types::ConsistencyLevel;
-use quorate_types::Endpoint;
-use quorate_types::HostId;
+use quorate_types::{ConsistencyLevel, Endpoint, HostId};
 use std::fmt;
 use std::time::Duration;
 

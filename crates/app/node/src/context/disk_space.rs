@@ -5,8 +5,7 @@
 
 use super::NodeContext;
 use crate::World;
-use quorate_engine::DiskAdmission;
-use quorate_engine::Engine;
+use quorate_engine::{DiskAdmission, Engine};
 use quorate_gossip::ApplicationState;
 use quorate_types::HostId;
 use std::sync::Arc;

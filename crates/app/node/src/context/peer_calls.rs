@@ -8,15 +8,8 @@ use crate::World;
 use crate::metrics::Dropped;
 use quorate_data::CorruptMutation;
 use quorate_engine::EngineError;
-use quorate_internode::Answered;
-use quorate_internode::CallError;
-use quorate_internode::Destination;
-use quorate_internode::PeerReply;
-use quorate_internode::PeerRequest;
-use quorate_internode::Wanted;
-use quorate_types::Deadline;
-use quorate_types::FailureReason;
-use quorate_types::HostId;
+use quorate_internode::{Answered, CallError, Destination, PeerReply, PeerRequest, Wanted};
+use quorate_types::{Deadline, FailureReason, HostId};
 use std::fmt::Display;
 use std::future::Future;
 

@@ -1,8 +1,7 @@
 //! Classifies peers as sources from which a fenced node can recover data or metadata votes.
 
 use super::NodeContext;
-use crate::Condition;
-use crate::World;
+use crate::{Condition, World};
 use quorate_coordinator::Source;
 use quorate_types::HostId;
 

@@ -5,14 +5,8 @@
 
 use bytes::Bytes;
 use quorate_data::EncodedMutation;
-use quorate_engine::Engine;
-use quorate_engine::EngineError;
-use quorate_internode::Answered;
-use quorate_internode::CallError;
-use quorate_internode::Destination;
-use quorate_internode::MessageHeader;
-use quorate_internode::PeerRequest;
-use quorate_internode::Wanted;
+use quorate_engine::{Engine, EngineError};
+use quorate_internode::{Answered, CallError, Destination, MessageHeader, PeerRequest, Wanted};
 use quorate_query::Sandbox;
 use quorate_types::Monotonic;
 use std::future::Future;

@@ -16,44 +16,23 @@ use crate::World;
 use crate::context::NodeContext;
 use crate::context::in_progress::Unanswered;
 use crate::coordinator::view_entries::is_view_entry;
-use crate::coordinator::write_path::Planned;
-use crate::coordinator::write_path::WriteRequest;
-use crate::coordinator::write_path::Writer;
-use crate::coordinator::write_path::sum_up;
-use bytes::Buf;
-use bytes::BufMut;
-use bytes::Bytes;
-use bytes::BytesMut;
+use crate::coordinator::write_path::{Planned, WriteRequest, Writer, sum_up};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 use futures_util::FutureExt;
 use futures_util::future::join_all;
-use quorate_cluster::BATCHES_VALUE;
-use quorate_cluster::NodeState;
-use quorate_cluster::batches_table_id;
-use quorate_coordinator::Receipt;
-use quorate_coordinator::batch_log_replicas;
-use quorate_data::Cell;
-use quorate_data::CellState;
-use quorate_data::EncodedMutation;
-use quorate_data::Limits;
-use quorate_data::Mutation;
-use quorate_data::ReadCommand;
-use quorate_data::ReadTarget;
-use quorate_data::Row;
-use quorate_data::Slice;
-use quorate_data::Tombstone;
-use quorate_data::key::header_suffix;
-use quorate_data::key::row_suffix;
+use quorate_cluster::{BATCHES_VALUE, NodeState, batches_table_id};
+use quorate_coordinator::{Receipt, batch_log_replicas};
+use quorate_data::key::{header_suffix, row_suffix};
 use quorate_data::read::live_rows;
+use quorate_data::{
+    Cell, CellState, EncodedMutation, Limits, Mutation, ReadCommand, ReadTarget, Row, Slice,
+    Tombstone,
+};
 use quorate_engine::Engine;
 use quorate_internode::PeerRequest;
-use quorate_types::ConsistencyLevel;
-use quorate_types::Deadline;
-use quorate_types::Epoch;
-use quorate_types::HostId;
-use quorate_types::NowInSeconds;
-use quorate_types::RequestError;
-use quorate_types::TokenRange;
-use quorate_types::WriteType;
+use quorate_types::{
+    ConsistencyLevel, Deadline, Epoch, HostId, NowInSeconds, RequestError, TokenRange, WriteType,
+};
 use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;

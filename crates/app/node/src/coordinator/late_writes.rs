@@ -12,11 +12,7 @@ use quorate_coordinator::is_past_gc_grace;
 use quorate_data::EncodedMutation;
 use quorate_engine::EngineError;
 use quorate_internode::PeerRequest;
-use quorate_types::Deadline;
-use quorate_types::Epoch;
-use quorate_types::FailureReason;
-use quorate_types::HostId;
-use quorate_types::TokenRange;
+use quorate_types::{Deadline, Epoch, FailureReason, HostId, TokenRange};
 
 impl<W: World> Writer<W> {
     /// Sends a late write to a replica, as planned at an epoch. The replica checks whether it is too old.

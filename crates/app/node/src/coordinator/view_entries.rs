@@ -4,22 +4,15 @@
 
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
-use crate::coordinator::write_path::WriteRequest;
-use crate::coordinator::write_path::Writer;
-use quorate_cluster::Metadata;
-use quorate_cluster::TableSchema;
+use crate::coordinator::write_path::{WriteRequest, Writer};
+use quorate_cluster::{Metadata, TableSchema};
 use quorate_data::Mutation;
 use quorate_data::register::Place;
 use quorate_query::view;
-use quorate_query::view::ViewEntry;
-use quorate_query::view::ViewMapping;
-use quorate_types::ConsistencyLevel;
-use quorate_types::Deadline;
-use quorate_types::Epoch;
-use quorate_types::FailureReason;
-use quorate_types::RequestError;
-use quorate_types::WriteTimestamp;
-use quorate_types::WriteType;
+use quorate_query::view::{ViewEntry, ViewMapping};
+use quorate_types::{
+    ConsistencyLevel, Deadline, Epoch, FailureReason, RequestError, WriteTimestamp, WriteType,
+};
 use std::sync::Arc;
 
 /// The number of view entries written concurrently when their number is not determined by a client's request.
@@ -111,8 +104,7 @@ impl<W: World> Writer<W> {
         rows: &Mutation,
         level: ConsistencyLevel,
     ) -> Result<bool, RequestError> {
-        use ConsistencyLevel::Any;
-        use ConsistencyLevel::One;
+        use ConsistencyLevel::{Any, One};
         let quorum = match place.datacenter {
             Some(_) => ConsistencyLevel::LocalQuorum,
             None => ConsistencyLevel::Quorum,

@@ -20,54 +20,33 @@ mod recovery;
 mod renewal;
 mod votes;
 
-pub use format::NewerFormat;
-pub use format::check_format;
+pub use format::{NewerFormat, check_format};
 pub use renewal::Renewal;
 pub(crate) use votes::VoteRecovery;
 
 use crate::World;
-use crate::context::EpochListener;
-use crate::context::NodeContext;
 use crate::context::peer_calls::PeerFailure;
+use crate::context::{EpochListener, NodeContext};
 use crate::membership::departure::DepartureTracker;
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
-use futures_util::future::Either;
-use futures_util::future::select;
-use quorate_cluster::Change;
-use quorate_cluster::CorruptMetadata;
-use quorate_cluster::LegacyEntry;
-use quorate_cluster::Metadata;
-use quorate_cluster::Refused;
-use quorate_cluster::TableSchema;
-use quorate_cluster::Transformation;
-use quorate_cluster::system_tables;
+use futures_util::future::{BoxFuture, Either, select};
+use quorate_cluster::{
+    Change, CorruptMetadata, LegacyEntry, Metadata, Refused, TableSchema, Transformation,
+    system_tables,
+};
 use quorate_engine::Engine;
 use quorate_gossip::ApplicationState;
-use quorate_internode::PeerReply;
-use quorate_internode::PeerRequest;
-use quorate_paxos::Record;
-use quorate_paxos::Reply;
-use quorate_paxos::Request;
-use quorate_paxos::SlotLog;
-use quorate_types::Deadline;
-use quorate_types::Epoch;
-use quorate_types::FailureReason;
-use quorate_types::HostId;
-use quorate_types::RequestError;
-use records::EntryHeader;
-use records::LogFile;
+use quorate_internode::{PeerReply, PeerRequest};
+use quorate_paxos::{Record, Reply, Request, SlotLog};
+use quorate_types::{Deadline, Epoch, FailureReason, HostId, RequestError};
+use records::{EntryHeader, LogFile};
 use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::pin::pin;
-use std::sync::Arc;
-use std::sync::Weak;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::AtomicU64;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
-use tokio::sync::Mutex;
-use tokio::sync::Notify;
+use tokio::sync::{Mutex, Notify};
 use uuid::Uuid;
 
 /// The blob with the log's records.
@@ -709,12 +688,8 @@ impl<W: World> MetadataService<W> {
 mod tests {
     use super::*;
     use crate::membership::metadata_log::records::Entry;
-    use quorate_cluster::Node as ClusterNode;
-    use quorate_cluster::NodeChange;
-    use quorate_cluster::NodeState;
-    use quorate_cluster::SchemaChange;
-    use quorate_types::ClusterId;
-    use quorate_types::Endpoint;
+    use quorate_cluster::{Node as ClusterNode, NodeChange, NodeState, SchemaChange};
+    use quorate_types::{ClusterId, Endpoint};
     use std::collections::BTreeSet;
 
     const ME: HostId = HostId(Uuid::from_u128(1));

@@ -3,19 +3,14 @@
 //! Each node gossips the peers that it considers down or holds hints for. A started node is ready when no live peer
 //! lists it.
 
-use crate::Condition;
-use crate::World;
-use crate::context::NodeContext;
-use crate::context::STARTING;
+use crate::context::{NodeContext, STARTING};
 use crate::membership::gossip::Gossiper;
+use crate::{Condition, World};
 use quorate_gossip::ApplicationState;
-use quorate_types::HostId;
-use quorate_types::Monotonic;
+use quorate_types::{HostId, Monotonic};
 use std::ops::Deref;
-use std::sync::Arc;
-use std::sync::OnceLock;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 /// After this time a serving node is ready regardless of its peers, one of which could be wrong forever.

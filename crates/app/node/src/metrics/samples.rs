@@ -1,7 +1,6 @@
 //! Formats the samples of one scrape in the Prometheus text format (version 0.0.4).
 
-use crate::metrics::catalogue::CATALOGUE;
-use crate::metrics::catalogue::Metric;
+use crate::metrics::catalogue::{CATALOGUE, Metric};
 use quorate_engine::Distribution;
 use std::collections::BTreeMap;
 use std::fmt::Write;

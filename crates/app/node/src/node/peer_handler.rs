@@ -12,27 +12,13 @@ use crate::services::counters::CounterService;
 use crate::services::lwt::LwtService;
 use crate::statements::system_tables::SystemTables;
 use bytes::Bytes;
-use futures_util::future::Either;
-use futures_util::future::select;
-use quorate_cluster::Access;
-use quorate_cluster::TableSchema;
-use quorate_data::DataReply;
-use quorate_data::EncodedMutation;
-use quorate_data::Position;
-use quorate_data::ReadCommand;
-use quorate_data::ReadTarget;
-use quorate_internode::Certificate;
-use quorate_internode::Handler;
-use quorate_internode::Introduction;
-use quorate_internode::MessageHeader;
-use quorate_internode::PeerReply;
-use quorate_internode::PeerRequest;
-use quorate_types::ClusterId;
-use quorate_types::Deadline;
-use quorate_types::Endpoint;
-use quorate_types::FailureReason;
-use quorate_types::HostId;
-use quorate_types::NowInSeconds;
+use futures_util::future::{Either, select};
+use quorate_cluster::{Access, TableSchema};
+use quorate_data::{DataReply, EncodedMutation, Position, ReadCommand, ReadTarget};
+use quorate_internode::{
+    Certificate, Handler, Introduction, MessageHeader, PeerReply, PeerRequest,
+};
+use quorate_types::{ClusterId, Deadline, Endpoint, FailureReason, HostId, NowInSeconds};
 use std::ops::Deref;
 use std::pin::pin;
 use std::sync::Arc;
@@ -459,9 +445,7 @@ impl<W: World> Handler for PeerHandler<W> {
 mod tests {
     use super::*;
     use crate::NodeConfig;
-    use crate::testing::host;
-    use crate::testing::with_config;
-    use crate::testing::with_nodes;
+    use crate::testing::{host, with_config, with_nodes};
 
     /// A coordinator keeps a client waiting, whose timeout may be much shorter than the node's.
     #[test]

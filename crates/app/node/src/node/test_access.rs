@@ -1,11 +1,8 @@
 //! Gives unit tests access to the services of a node.
 
-use crate::Node;
-use crate::World;
 use crate::context::NodeContext;
 use crate::coordinator::batch_log::BatchReplayer;
-use crate::coordinator::hints::HintDispatcher;
-use crate::coordinator::hints::HintStore;
+use crate::coordinator::hints::{HintDispatcher, HintStore};
 use crate::coordinator::write_path::Writer;
 use crate::membership::departure::DepartureTracker;
 use crate::membership::metadata_log::MetadataService;
@@ -18,8 +15,8 @@ use crate::services::repair::RepairService;
 use crate::services::repair::session::RangeComparer;
 use crate::services::tombstone_gc::TombstoneGc;
 use crate::services::views::ViewService;
-use quorate_types::HostId;
-use quorate_types::Monotonic;
+use crate::{Node, World};
+use quorate_types::{HostId, Monotonic};
 
 impl<W: World> Node<W> {
     pub(crate) fn context(&self) -> &NodeContext<W> {

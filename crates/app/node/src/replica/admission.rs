@@ -3,9 +3,7 @@
 use super::LocalReplica;
 use crate::World;
 use quorate_cluster::Access;
-use quorate_types::Epoch;
-use quorate_types::TableId;
-use quorate_types::TokenRange;
+use quorate_types::{Epoch, TableId, TokenRange};
 
 /// The metadata under which a plan was admitted. It is checked again after the request has been executed.
 #[derive(Debug, Clone, Copy)]

@@ -4,16 +4,10 @@ use super::LocalReplica;
 use crate::World;
 use crate::membership::metadata_log::MetadataListener;
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
-use futures_util::future::try_join_all;
-use quorate_cluster::Metadata;
-use quorate_cluster::ReplicaSet;
-use quorate_engine::Engine;
-use quorate_engine::EngineError;
-use quorate_types::Epoch;
-use quorate_types::HostId;
-use quorate_types::TableId;
-use quorate_types::TokenRange;
+use futures_util::future::{BoxFuture, try_join_all};
+use quorate_cluster::{Metadata, ReplicaSet};
+use quorate_engine::{Engine, EngineError};
+use quorate_types::{Epoch, HostId, TableId, TokenRange};
 use std::collections::BTreeMap;
 
 /// The blob that stores [`Cleared`].

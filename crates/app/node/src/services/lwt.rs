@@ -27,49 +27,28 @@ mod round;
 use crate::World;
 use crate::context::NodeContext;
 use crate::context::world::random_bytes;
-use crate::coordinator::read_path::ReadRequest;
-use crate::coordinator::read_path::SerialReader;
+use crate::coordinator::read_path::{ReadRequest, SerialReader};
 use crate::coordinator::write_path::Writer;
 use crate::membership::metadata_log::MetadataService;
 use crate::replica::LocalReplica;
-use crate::services::prepared::CachedStatement;
-use crate::services::prepared::PreparedStatements;
+use crate::services::prepared::{CachedStatement, PreparedStatements};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use leader::LeaderQueues;
-use quorate_cluster::Metadata;
-use quorate_cluster::Replica;
-use quorate_cluster::TableSchema;
-use quorate_coordinator::Answer as ReplicaAnswer;
-use quorate_coordinator::Decision;
-use quorate_coordinator::Receipt;
-use quorate_coordinator::ReplicaReceipt;
-use quorate_coordinator::Step;
-use quorate_coordinator::one_partition_only;
-use quorate_data::DataReply;
-use quorate_data::ReadCommand;
-use quorate_data::ReadTarget;
-use quorate_data::register::Answer;
-use quorate_data::register::Ask;
-use quorate_data::register::Given;
-use quorate_data::register::Message;
-use quorate_data::register::Place;
-use quorate_data::register::Reply;
-use quorate_data::register::RequestId;
-use quorate_data::register::Statement;
-use quorate_data::register::Told;
-use quorate_data::register::Wish;
-use quorate_internode::PeerReply;
-use quorate_internode::PeerRequest;
+use quorate_cluster::{Metadata, Replica, TableSchema};
+use quorate_coordinator::{
+    Answer as ReplicaAnswer, Decision, Receipt, ReplicaReceipt, Step, one_partition_only,
+};
+use quorate_data::register::{
+    Answer, Ask, Given, Message, Place, Reply, RequestId, Statement, Told, Wish,
+};
+use quorate_data::{DataReply, ReadCommand, ReadTarget};
+use quorate_internode::{PeerReply, PeerRequest};
 use quorate_paxos::electorate::Electorate;
 use quorate_query::BoundValue;
-use quorate_types::ConsistencyLevel;
-use quorate_types::Deadline;
-use quorate_types::HostId;
-use quorate_types::Monotonic;
-use quorate_types::RequestError;
-use quorate_types::Token;
-use quorate_types::WriteTimestamp;
+use quorate_types::{
+    ConsistencyLevel, Deadline, HostId, Monotonic, RequestError, Token, WriteTimestamp,
+};
 use std::collections::BTreeSet;
 use std::ops::Deref;
 use std::sync::Arc;

@@ -10,60 +10,35 @@
 mod guard;
 pub(crate) mod layout;
 
-pub use layout::LayoutChange;
-pub use layout::MovementPlan;
-pub use layout::NodePlan;
 pub(crate) use layout::SILENCE;
+pub use layout::{LayoutChange, MovementPlan, NodePlan};
 
 use crate::World;
-use crate::context::NodeContext;
-use crate::context::is_paused;
 use crate::context::liveness::DOWN_NODE_TIMEOUT;
+use crate::context::{NodeContext, is_paused};
 use crate::coordinator::batch_log::BatchReplayer;
 use crate::coordinator::hints::HintStore;
 use crate::membership::departure::DepartureTracker;
 use crate::membership::metadata_log::MetadataService;
 use crate::replica::LocalReplica;
-use crate::replica::cleanup::Cleared;
-use crate::replica::cleanup::ranges_of;
+use crate::replica::cleanup::{Cleared, ranges_of};
 use crate::services::movement_progress::ProgressTracker;
-use crate::services::repair::session::RangeComparer;
-use crate::services::repair::session::RepairSession;
-use crate::services::repair::session::RepairTrigger;
-use futures_util::StreamExt;
-use futures_util::TryStreamExt;
-use futures_util::future::Either;
-use futures_util::future::select;
-use futures_util::stream;
-use quorate_cluster::Metadata;
-use quorate_cluster::Movement;
-use quorate_cluster::MovementChange;
-use quorate_cluster::MovementStep;
-use quorate_cluster::NodeState;
-use quorate_cluster::Replica;
-use quorate_cluster::ReplicaSet;
-use quorate_cluster::TableSchema;
-use quorate_cluster::Transformation;
-use quorate_data::DataReply;
-use quorate_data::Mutation;
-use quorate_data::Position;
-use quorate_data::ReadCommand;
-use quorate_data::ReadTarget;
+use crate::services::repair::session::{RangeComparer, RepairSession, RepairTrigger};
+use futures_util::future::{Either, select};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use quorate_cluster::{
+    Metadata, Movement, MovementChange, MovementStep, NodeState, Replica, ReplicaSet, TableSchema,
+    Transformation,
+};
+use quorate_data::{DataReply, Mutation, Position, ReadCommand, ReadTarget};
 use quorate_engine::Engine;
-use quorate_types::Deadline;
-use quorate_types::Epoch;
-use quorate_types::HostId;
-use quorate_types::RequestError;
-use quorate_types::TableId;
-use quorate_types::TokenRange;
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use quorate_types::{Deadline, Epoch, HostId, RequestError, TableId, TokenRange};
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::pending;
 use std::ops::Deref;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 /// The size of a streamed page in bytes.

@@ -2,15 +2,11 @@
 
 use arc_swap::ArcSwapOption;
 use papaya::HashMap;
-use quorate_query::Prepared;
-use quorate_query::plan_bytes;
+use quorate_query::{Prepared, plan_bytes};
 use quorate_request::StatementId;
-use quorate_types::Epoch;
-use quorate_types::RequestError;
+use quorate_types::{Epoch, RequestError};
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
-use std::sync::atomic::AtomicUsize;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 /// A plan, with the text from which it is made again after a schema change.
 #[derive(Debug)]

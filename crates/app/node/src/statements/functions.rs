@@ -8,11 +8,9 @@
 
 use crate::World;
 use crate::context::NodeContext;
-use futures_util::future::Either;
-use futures_util::future::select;
+use futures_util::future::{Either, select};
 use quorate_query::Sandbox;
-use quorate_types::Deadline;
-use quorate_types::RequestError;
+use quorate_types::{Deadline, RequestError};
 use std::pin::pin;
 use std::sync::Arc;
 use tokio::runtime::Handle;

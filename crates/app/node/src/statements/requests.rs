@@ -21,66 +21,43 @@ mod modify;
 mod select;
 mod truncate;
 
-use crate::Condition;
-use crate::World;
 use crate::context::NodeContext;
 use crate::coordinator::read_path::Reader;
 use crate::coordinator::write_path::Writer;
 use crate::membership::metadata_log::MetadataService;
 use crate::membership::readiness::ReadinessProbe;
-use crate::metrics::Answered;
-use crate::metrics::Operation;
+use crate::metrics::{Answered, Operation};
 use crate::services::counters::CounterService;
 use crate::services::lwt::LwtService;
 use crate::services::movement::MovementService;
-use crate::services::prepared::CachedStatement;
-use crate::services::prepared::PreparedStatements;
+use crate::services::prepared::{CachedStatement, PreparedStatements};
 use crate::services::views::ViewService;
-use crate::statements::access::AccessControl;
-use crate::statements::access::shown_text;
+use crate::statements::access::{AccessControl, shown_text};
 use crate::statements::functions::Functions;
 use crate::statements::passwords::permits::at_once_max;
 use crate::statements::system_tables::SystemTables;
-use crate::statements::traces::Traced;
-use crate::statements::traces::Tracer;
+use crate::statements::traces::{Traced, Tracer};
+use crate::{Condition, World};
 use bytes::Bytes;
 use explain::explained;
 use quorate_cluster::Metadata;
 use quorate_data::counter::operation::named_at;
 use quorate_gossip::ApplicationState;
-use quorate_query::BoundValue;
-use quorate_query::Plan;
-use quorate_query::RowPlan;
-use quorate_query::TimestampLimits;
-use quorate_request::Batch;
-use quorate_request::Connected;
-use quorate_request::Execute;
-use quorate_request::Frontend;
-use quorate_request::Held;
-use quorate_request::Login;
-use quorate_request::Options;
-use quorate_request::Outcome;
-use quorate_request::PreparedStatement;
-use quorate_request::Response;
-use quorate_request::ResultColumns;
-use quorate_request::Share;
-use quorate_request::Statement;
-use quorate_request::StatementId;
-use quorate_types::ConsistencyLevel;
-use quorate_types::Deadline;
-use quorate_types::HostId;
-use quorate_types::Monotonic;
-use quorate_types::NowInSeconds;
-use quorate_types::RequestError;
-use quorate_types::TableId;
-use quorate_types::WriteTimestamp;
+use quorate_query::{BoundValue, Plan, RowPlan, TimestampLimits};
+use quorate_request::{
+    Batch, Connected, Execute, Frontend, Held, Login, Options, Outcome, PreparedStatement,
+    Response, ResultColumns, Share, Statement, StatementId,
+};
+use quorate_types::{
+    ConsistencyLevel, Deadline, HostId, Monotonic, NowInSeconds, RequestError, TableId,
+    WriteTimestamp,
+};
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::net::IpAddr;
 use std::ops::Deref;
-use std::sync::Arc;
-use std::sync::Weak;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 /// The state that all parts of one request share.

@@ -6,16 +6,12 @@
 
 use crate::World;
 use crate::context::NodeContext;
-use quorate_cluster::Metadata;
-use quorate_cluster::TableSchema;
+use quorate_cluster::{Metadata, TableSchema};
 use quorate_data::ReadCommand;
 use quorate_data::partition::PartitionEstimate;
 use quorate_engine::Engine;
-use quorate_system::SizeEstimate;
-use quorate_system::primary_fraction;
-use quorate_system::selects_size_estimate;
-use quorate_types::HostId;
-use quorate_types::TokenRange;
+use quorate_system::{SizeEstimate, primary_fraction, selects_size_estimate};
+use quorate_types::{HostId, TokenRange};
 
 /// Estimates the primary ranges of the tables that `commands` select. Other tables are not sampled.
 pub(crate) async fn size_estimates<W: World>(
@@ -81,8 +77,7 @@ pub(super) async fn sample<W: World>(
 
 #[cfg(test)]
 mod tests {
-    use crate::testing::TestCluster;
-    use crate::testing::with_nodes;
+    use crate::testing::{TestCluster, with_nodes};
     use quorate_request::Outcome;
     use quorate_types::ConsistencyLevel;
     use std::fmt::Write;

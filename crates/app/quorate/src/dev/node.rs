@@ -1,26 +1,17 @@
 //! The process of one node of a local cluster.
 
-use super::DevArgs;
-use super::settings;
+use super::{DevArgs, settings};
 use crate::FAILURE;
 use crate::serve::SERVING;
-use anyhow::Context;
-use anyhow::anyhow;
-use nix::sys::signal::Signal;
-use nix::sys::signal::kill;
+use anyhow::{Context, anyhow};
+use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::fs::File;
-use std::io::Read;
-use std::io::Seek;
-use std::io::SeekFrom;
+use std::io::{Read, Seek, SeekFrom};
 use std::os::fd::OwnedFd;
 use std::path::PathBuf;
-use std::process::Child;
-use std::process::Command;
-use std::process::Stdio;
-use tokio::io::AsyncBufReadExt;
-use tokio::io::BufReader;
-use tokio::io::Lines;
+use std::process::{Child, Command, Stdio};
+use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::net::unix::pipe;
 
 /// Number of bytes at the end of a log that are searched for the cause of a failure.

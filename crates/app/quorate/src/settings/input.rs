@@ -2,16 +2,12 @@
 //! records the origin of each value so that an error can name it.
 
 use super::Settings;
-use anyhow::Context;
-use anyhow::anyhow;
-use anyhow::bail;
+use anyhow::{Context, anyhow, bail};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::LazyLock;
 use strsim::jaro;
-use toml::Spanned;
-use toml::Table;
-use toml::Value;
+use toml::{Spanned, Table, Value};
 
 /// `config/quorate.toml`, which lists every setting with its default.
 pub(crate) const DOCUMENTED: &str = include_str!("../../../../../config/quorate.toml");

@@ -1,13 +1,10 @@
 //! The TLS settings: validates them and loads the identity of each port.
 
 use super::Settings;
-use anyhow::Context;
-use anyhow::ensure;
-use quorate_net::Identity;
-use quorate_net::TlsFiles;
+use anyhow::{Context, ensure};
+use quorate_net::{Identity, TlsFiles};
 use std::path::PathBuf;
-use tokio::signal::unix::SignalKind;
-use tokio::signal::unix::signal;
+use tokio::signal::unix::{SignalKind, signal};
 
 /// The ALPN protocol of gRPC (RFC 7301).
 const HTTP_2: &[&str] = &["h2"];

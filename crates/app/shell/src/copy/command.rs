@@ -1,13 +1,8 @@
 //! Parses the COPY command.
 
-use super::options::CopyOptions;
-use super::options::Direction;
-use crate::words::Word;
-use crate::words::unquoted;
-use crate::words::words;
-use quorate_cql::Token;
-use quorate_cql::TokenKind;
-use quorate_cql::tokenize;
+use super::options::{CopyOptions, Direction};
+use crate::words::{Word, unquoted, words};
+use quorate_cql::{Token, TokenKind, tokenize};
 use std::path::PathBuf;
 
 /// A COPY command.

@@ -3,15 +3,10 @@
 //! The `csv` crate is not used because it accepts unclosed quotes, does not report whether a field
 //! was quoted, and has no escapes outside of quotes.
 
-use super::escapes::Escapes;
-use super::escapes::unescape_cqlsh;
-use super::record::Form;
-use super::record::Record;
-use super::record::Step;
-use super::record::after_line_end;
-use super::record::count_lines;
-use super::record::is_line_end;
-use super::record::skip_non_record;
+use super::escapes::{Escapes, unescape_cqlsh};
+use super::record::{
+    Form, Record, Step, after_line_end, count_lines, is_line_end, skip_non_record,
+};
 
 /// The syntax of a CSV file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -4,19 +4,10 @@
 //! Bytes that are invalid in the file's encoding become invalid UTF-8, never replacement
 //! characters, so that the caller can report their line.
 
-use encoding_rs::Decoder;
-use encoding_rs::DecoderResult;
-use encoding_rs::Encoding;
-use encoding_rs::UTF_8;
-use encoding_rs::UTF_16BE;
-use encoding_rs::UTF_16LE;
-use encoding_rs::WINDOWS_1252;
+use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
 use flate2::read::MultiGzDecoder;
 use std::io;
-use std::io::BufRead;
-use std::io::BufReader;
-use std::io::Cursor;
-use std::io::Read;
+use std::io::{BufRead, BufReader, Cursor, Read};
 
 /// The number of bytes that are examined to detect a property of the file.
 pub(super) const SAMPLE_BYTES: usize = 256 << 10;

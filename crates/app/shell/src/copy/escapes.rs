@@ -9,10 +9,8 @@
 //! A sample is parsed in each style, and the style with the fewest errors wins. If several are
 //! equally good, the file is compared with the output that each writer can produce.
 
-use super::csv::Sample;
-use super::csv::Syntax;
-use super::record::Form;
-use super::record::Record;
+use super::csv::{Sample, Syntax};
+use super::record::{Form, Record};
 use crate::format::Dialect;
 
 const BACKSLASH: u8 = b'\\';

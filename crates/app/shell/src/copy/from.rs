@@ -3,43 +3,30 @@
 //! Counter values are added to the counters. An increment is not idempotent, so each row is sent
 //! alone and without a timestamp, and a row with an unknown outcome goes to the error file.
 
-use super::CopyCommand;
-use super::load::Loader;
-use super::load::WriteResult;
-use super::open::open;
-use super::open::warning;
+use super::load::{Loader, WriteResult};
+use super::open::{open, warning};
 use super::options::CopyOptions;
 use super::outcome::Outcome;
 use super::progress::Progress;
-use super::qualified;
-use super::reader::Event;
-use super::reader::Events;
-use super::reader::Reader;
+use super::reader::{Event, Events, Reader};
 use super::rejects::Rejects;
-use super::resume::Checkpoint;
-use super::resume::CheckpointFile;
-use super::resume::Prefix;
+use super::resume::{Checkpoint, CheckpointFile, Prefix};
 use super::source::Source;
-use super::table::Column;
-use super::table::Writes;
-use super::table::columns_of;
+use super::table::{Column, Writes, columns_of};
+use super::{CopyCommand, qualified};
 use crate::errors::ShellError;
 use crate::format::escape_controls;
 use crate::output::Output;
 use crate::session::Session;
-use quorate_client::Client;
-use quorate_client::RequestOptions;
+use quorate_client::{Client, RequestOptions};
 use std::io;
 use std::io::IsTerminal;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use tokio::sync::OwnedSemaphorePermit;
-use tokio::sync::mpsc;
-use tokio::task::JoinError;
-use tokio::task::JoinSet;
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use tokio::task::{JoinError, JoinSet};
 use tokio::time::Interval;
 
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(1);

@@ -1,13 +1,7 @@
 //! Parses JSON Lines, the format of `--format json`: one object on each line.
 
-use super::header::Names;
-use super::header::Target;
-use super::record::Form;
-use super::record::Record;
-use super::record::Step;
-use super::record::after_line_end;
-use super::record::line_length;
-use super::record::skip_non_record;
+use super::header::{Names, Target};
+use super::record::{Form, Record, Step, after_line_end, line_length, skip_non_record};
 use super::values::excerpt;
 use serde_json::value::RawValue;
 use std::collections::BTreeMap;

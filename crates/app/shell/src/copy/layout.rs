@@ -5,24 +5,16 @@
 //! The comma wins a tie.
 
 use super::CopyCommand;
-use super::csv::Sample;
-use super::csv::Syntax;
+use super::csv::{Sample, Syntax};
 use super::escapes::Trials;
-use super::header::DELIMITERS;
-use super::header::Names;
-use super::header::Target;
-use super::header::delimiter_option;
+use super::header::{DELIMITERS, Names, Target, delimiter_option};
 use super::input::Parser;
 use super::json::JsonLines;
-use super::options::CopyOptions;
-use super::options::FileFormat;
-use super::record::Form;
-use super::record::Record;
-use super::record::line_length;
+use super::options::{CopyOptions, FileFormat};
+use super::record::{Form, Record, line_length};
 use super::row::Converter;
 use super::table::Column;
-use super::values::Notation;
-use super::values::detect_notation;
+use super::values::{Notation, detect_notation};
 use std::cmp::Reverse;
 
 /// The number of records from which the layout is detected.

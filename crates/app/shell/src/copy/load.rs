@@ -7,17 +7,11 @@
 //! * **CL3** A request that may have been applied is retried only if it is idempotent.
 
 use super::reader::ImportRow;
-use super::retry::backoff;
-use super::retry::is_transient;
-use super::retry::was_not_applied;
+use super::retry::{backoff, is_transient, was_not_applied};
 use super::table::Writes;
 use crate::errors::describe;
-use quorate_client::Batch;
-use quorate_client::Client;
-use quorate_client::ClientError;
-use quorate_client::RequestOptions;
-use std::sync::atomic::AtomicU64;
-use std::sync::atomic::Ordering;
+use quorate_client::{Batch, Client, ClientError, RequestOptions};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Writes the rows of one COPY.
 pub(super) struct Loader {

@@ -1,11 +1,8 @@
 //! Opens the input of COPY FROM: decodes it, detects its layout, and moves to the first data record.
 
 use super::CopyCommand;
-use super::decode::SAMPLE_BYTES;
-use super::decode::decode;
-use super::input::Buffer;
-use super::input::Parser;
-use super::input::Records;
+use super::decode::{SAMPLE_BYTES, decode};
+use super::input::{Buffer, Parser, Records};
 use super::layout::Layout;
 use super::record::Record;
 use super::row::Converter;

@@ -4,11 +4,9 @@
 use super::csv::Syntax;
 use super::decode::encoding_named;
 use super::escapes::Escapes;
-use super::values::SPREADSHEET_FORMAT;
-use super::values::Separators;
+use super::values::{SPREADSHEET_FORMAT, Separators};
 use crate::format::Dialect;
-use encoding_rs::Encoding;
-use encoding_rs::UTF_8;
+use encoding_rs::{Encoding, UTF_8};
 use std::path::PathBuf;
 use std::time::Duration;
 

@@ -2,16 +2,12 @@
 
 use super::load::WriteResult;
 use super::options::CopyOptions;
-use super::progress::Point;
-use super::progress::Progress;
+use super::progress::{Point, Progress};
 use super::rejects::Rejects;
-use super::resume::Checkpoint;
-use super::resume::CheckpointFile;
-use super::resume::Prefix;
+use super::resume::{Checkpoint, CheckpointFile, Prefix};
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The state of a running load.
 pub(super) struct Outcome {

@@ -1,12 +1,9 @@
 //! Displays the progress of COPY: a bar on a terminal, and periodic lines otherwise.
 
-use indicatif::ProgressBar;
-use indicatif::ProgressStyle;
+use indicatif::{ProgressBar, ProgressStyle};
 use std::io;
-use std::io::IsTerminal;
-use std::io::Write;
-use std::time::Duration;
-use std::time::Instant;
+use std::io::{IsTerminal, Write};
+use std::time::{Duration, Instant};
 
 /// The interval between progress lines if there is no terminal.
 const LINE_INTERVAL: Duration = Duration::from_secs(5);

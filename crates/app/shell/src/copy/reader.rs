@@ -16,20 +16,13 @@ use super::options::CopyOptions;
 use super::record::Record;
 use super::row::Converter;
 use super::table::Writes;
-use quorate_client::PreparedStatement;
-use quorate_client::REQUEST_BYTES_MAX;
-use quorate_client::Token;
-use quorate_client::Values;
+use quorate_client::{PreparedStatement, REQUEST_BYTES_MAX, Token, Values};
 use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
-use std::time::Duration;
-use std::time::Instant;
-use std::time::SystemTime;
+use std::time::{Duration, Instant, SystemTime};
 use tokio::runtime::Handle;
-use tokio::sync::OwnedSemaphorePermit;
-use tokio::sync::Semaphore;
-use tokio::sync::mpsc;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 /// The size of its records at which a batch is sent.
 const BATCH_BYTES_MAX: usize = 32 << 10;

@@ -1,15 +1,11 @@
 //! The error file: each rejected record as it was in the input, below a comment with the reason.
 //! After correction, the file can be loaded with COMMENT = '#' and the options of the first load.
 
-use crate::format::Dialect;
-use crate::format::printable;
-use crate::format::write_record;
+use crate::format::{Dialect, printable, write_record};
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::fs::OpenOptions;
+use std::fs::{File, OpenOptions};
 use std::io;
-use std::io::BufWriter;
-use std::io::Write;
+use std::io::{BufWriter, Write};
 use std::path::PathBuf;
 use std::time::SystemTime;
 

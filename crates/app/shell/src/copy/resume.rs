@@ -4,14 +4,11 @@
 //! file whose records are all written or rejected. It is replaced atomically every second and
 //! removed when the load finishes. A resumed load writes the records after the prefix again.
 
-use serde::Deserialize;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
-use std::fs;
-use std::io;
 use std::io::ErrorKind;
-use std::path::Path;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 /// Tracks the completed records.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,7 +1,6 @@
 //! The retry policy of COPY.
 
-use quorate_client::ClientError;
-use quorate_client::RequestError;
+use quorate_client::{ClientError, RequestError};
 use std::time::Duration;
 
 /// Returns whether a failure is transient, so that an idempotent request should be retried.

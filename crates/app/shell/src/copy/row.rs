@@ -1,15 +1,10 @@
 //! Converts a record to the values of a row, and checks its primary key.
 
-use super::header::Target;
-use super::header::delimiter_hint;
-use super::record::Form;
-use super::record::Record;
+use super::header::{Target, delimiter_hint};
+use super::record::{Form, Record};
 use super::table::Column;
-use super::values::Notation;
-use super::values::Warning;
-use super::values::excerpt;
-use quorate_client::ColumnKind;
-use quorate_client::Value;
+use super::values::{Notation, Warning, excerpt};
+use quorate_client::{ColumnKind, Value};
 
 /// The values of a record.
 #[derive(Debug)]

@@ -3,22 +3,14 @@
 use super::command::reads_stdin;
 use super::input::RECORD_BYTES_MAX;
 use crate::errors::ShellError;
-use nix::poll::PollFd;
-use nix::poll::PollFlags;
-use nix::poll::PollTimeout;
-use nix::poll::poll;
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use std::fs::File;
 use std::io;
-use std::io::BufRead;
-use std::io::IsTerminal;
-use std::io::Read;
+use std::io::{BufRead, IsTerminal, Read};
 use std::os::fd::AsFd;
-use std::path::Path;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::AtomicU64;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 /// Discards the data after an invalid COPY FROM STDIN, so that it is not run as statements.
 pub(crate) fn discard_inline_data(text: &str) {

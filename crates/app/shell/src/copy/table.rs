@@ -2,11 +2,7 @@
 
 use super::qualified;
 use crate::errors::ShellError;
-use quorate_client::Client;
-use quorate_client::ColumnKind;
-use quorate_client::CqlType;
-use quorate_client::PreparedStatement;
-use quorate_client::Value;
+use quorate_client::{Client, ColumnKind, CqlType, PreparedStatement, Value};
 use quorate_cql::quote_identifier;
 use quorate_value::Scalar;
 

@@ -8,16 +8,11 @@ mod sessions;
 mod values;
 
 use super::CopyCommand;
-use super::open::open;
-use super::open::warning;
+use super::open::{open, warning};
 use super::table::Column;
-use quorate_client::ColumnKind;
-use quorate_client::CqlType;
-use quorate_client::Value;
-use quorate_value::Scalar;
-use quorate_value::UserType;
-use std::io::Cursor;
-use std::io::Write;
+use quorate_client::{ColumnKind, CqlType, Value};
+use quorate_value::{Scalar, UserType};
+use std::io::{Cursor, Write};
 use std::sync::Arc;
 
 /// A table with an integer key and a text column.

@@ -2,33 +2,22 @@
 //!
 //! Partitions appear in no particular order. The rows of a partition are in clustering order.
 
-use super::CopyCommand;
 use super::options::CopyOptions;
-use super::progress::Point;
-use super::progress::Progress;
-use super::qualified;
-use super::retry::backoff;
-use super::retry::is_transient;
+use super::progress::{Point, Progress};
+use super::retry::{backoff, is_transient};
 use super::values::Notation;
+use super::{CopyCommand, qualified};
 use crate::errors::ShellError;
-use crate::format::escape_controls;
-use crate::format::write_record;
+use crate::format::{escape_controls, write_record};
 use crate::session::Session;
-use quorate_client::Client;
-use quorate_client::ClientError;
-use quorate_client::ColumnKind;
-use quorate_client::PreparedStatement;
-use quorate_client::QueryResult;
-use quorate_client::RequestOptions;
-use quorate_client::Values;
+use quorate_client::{
+    Client, ClientError, ColumnKind, PreparedStatement, QueryResult, RequestOptions, Values,
+};
 use quorate_cql::quote_identifier;
 use std::fs::File;
-use std::io::BufWriter;
-use std::io::IsTerminal;
-use std::io::Write;
+use std::io::{BufWriter, IsTerminal, Write};
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 

@@ -15,11 +15,9 @@ pub(super) use temporal::SPREADSHEET_FORMAT;
 use super::options::CopyOptions;
 use super::record::Form;
 use crate::format::printable;
-use quorate_client::CqlType;
-use quorate_client::Value;
+use quorate_client::{CqlType, Value};
 use quorate_value::Scalar;
-use quorate_value::text::format_literal;
-use quorate_value::text::parse_text;
+use quorate_value::text::{format_literal, parse_text};
 use temporal::Dates;
 
 /// The text of a warning about a value. It continues a sentence that begins with the value.

@@ -1,10 +1,7 @@
 //! Writes CSV. Null is an empty field, and empty text is a pair of quotes, as in PostgreSQL.
 
-use super::Printer;
-use super::Screen;
-use super::escape_controls;
-use quorate_client::ColumnSpec;
-use quorate_client::Row;
+use super::{Printer, Screen, escape_controls};
+use quorate_client::{ColumnSpec, Row};
 use std::io;
 use std::io::Write;
 

@@ -1,16 +1,7 @@
 //! The expanded format: one line per value, for rows that are wider than the screen.
 
-use super::Cell;
-use super::Printer;
-use super::Screen;
-use super::Style;
-use super::cells;
-use super::fit;
-use super::printable;
-use super::width;
-use super::write_count;
-use quorate_client::ColumnSpec;
-use quorate_client::Row;
+use super::{Cell, Printer, Screen, Style, cells, fit, printable, width, write_count};
+use quorate_client::{ColumnSpec, Row};
 use std::io;
 use std::io::Write;
 

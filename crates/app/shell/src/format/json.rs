@@ -1,10 +1,7 @@
 //! The JSON Lines format: one object per row.
 
 use super::Printer;
-use quorate_client::ColumnSpec;
-use quorate_client::CqlType;
-use quorate_client::Row;
-use quorate_client::Value;
+use quorate_client::{ColumnSpec, CqlType, Row, Value};
 use quorate_value::text::format_json;
 use std::io;
 use std::io::Write;

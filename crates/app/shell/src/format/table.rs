@@ -4,18 +4,9 @@
 //! columns shrink first and their values wrap. If the columns would become too narrow, the expanded
 //! format is used instead. A value is truncated only if it needs more than [`LINES_MAX`] lines.
 
-use super::Cell;
-use super::Kind;
-use super::Printer;
-use super::Screen;
-use super::Style;
-use super::cells;
 use super::expanded::Expanded;
-use super::fit;
-use super::width;
-use super::write_count;
-use quorate_client::ColumnSpec;
-use quorate_client::Row;
+use super::{Cell, Kind, Printer, Screen, Style, cells, fit, width, write_count};
+use quorate_client::{ColumnSpec, Row};
 use std::io;
 use std::io::Write;
 

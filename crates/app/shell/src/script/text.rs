@@ -4,9 +4,7 @@ use crate::copy::decode;
 use crate::errors::ShellError;
 use crate::format::escape_controls;
 use crate::output::Output;
-use quorate_cql::TokenKind;
-use quorate_cql::Unterminated;
-use quorate_cql::tokenize;
+use quorate_cql::{TokenKind, Unterminated, tokenize};
 use std::io::Read;
 
 /// Reads a whole script, which may be compressed or in any encoding that COPY FROM detects.

@@ -1,11 +1,7 @@
 //! Ownership of clusters that grow node by node.
 
 use super::*;
-use crate::Keyspace;
-use crate::NodeChange;
-use crate::ReplicationStrategy;
-use crate::Transformation;
-use crate::testing;
+use crate::{Keyspace, NodeChange, ReplicationStrategy, Transformation, testing};
 use std::collections::BTreeMap;
 
 fn simple(factor: u32) -> Keyspace {

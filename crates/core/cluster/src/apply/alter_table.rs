@@ -3,22 +3,14 @@
 
 use super::indexes::check_unindexed;
 use super::invalid;
-use super::keyspaces::check_modifiable;
-use super::keyspaces::missing_table;
-use crate::Change;
-use crate::Column;
-use crate::ColumnDefinition;
-use crate::ColumnKind;
-use crate::DroppedColumn;
-use crate::Metadata;
-use crate::Property;
-use crate::Refused;
-use crate::TableChange;
-use crate::TableSchema;
+use super::keyspaces::{check_modifiable, missing_table};
 use crate::schema::TableHead;
+use crate::{
+    Change, Column, ColumnDefinition, ColumnKind, DroppedColumn, Metadata, Property, Refused,
+    TableChange, TableSchema,
+};
 use quorate_data::ColumnId;
-use quorate_value::CqlType;
-use quorate_value::Scalar;
+use quorate_value::{CqlType, Scalar};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

@@ -1,28 +1,16 @@
 //! CREATE TABLE: validates a table definition and builds its schema.
 
-use super::invalid;
-use super::is_plain_name;
 use super::keyspaces::check_modifiable;
-use crate::Change;
-use crate::Column;
-use crate::ColumnDefinition;
-use crate::ColumnKind;
-use crate::Keyspace;
-use crate::Metadata;
-use crate::Property;
-use crate::Refused;
-use crate::TableDefinition;
-use crate::TableOptions;
-use crate::TableSchema;
+use super::{invalid, is_plain_name};
 use crate::schema::TableHead;
-use crate::system_tables;
+use crate::{
+    Change, Column, ColumnDefinition, ColumnKind, Keyspace, Metadata, Property, Refused,
+    TableDefinition, TableOptions, TableSchema, system_tables,
+};
 use quorate_data::ColumnId;
-use quorate_types::Epoch;
-use quorate_types::TableId;
-use quorate_value::CqlType;
-use quorate_value::Scalar;
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use quorate_types::{Epoch, TableId};
+use quorate_value::{CqlType, Scalar};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use uuid::Uuid;
 

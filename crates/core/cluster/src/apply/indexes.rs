@@ -1,26 +1,14 @@
 //! CREATE INDEX and DROP INDEX. Statements that Cassandra rejects get Cassandra's error messages.
 
-use super::invalid;
-use super::is_plain_name;
 use super::keyspaces::check_modifiable;
-use crate::Change;
-use crate::Column;
-use crate::ColumnKind;
-use crate::IndexDefinition;
-use crate::IndexSchema;
-use crate::IndexTarget;
-use crate::Keyspace;
-use crate::Level;
-use crate::Metadata;
-use crate::Refused;
-use crate::TableSchema;
-use crate::index::DELIMITER_ANALYZER;
-use crate::index::IndexClass;
-use crate::index::STANDARD_ANALYZER;
-use quorate_data::analyzer::Analyzer;
-use quorate_data::analyzer::Language;
-use quorate_value::CqlType;
-use quorate_value::Scalar;
+use super::{invalid, is_plain_name};
+use crate::index::{DELIMITER_ANALYZER, IndexClass, STANDARD_ANALYZER};
+use crate::{
+    Change, Column, ColumnKind, IndexDefinition, IndexSchema, IndexTarget, Keyspace, Level,
+    Metadata, Refused, TableSchema,
+};
+use quorate_data::analyzer::{Analyzer, Language};
+use quorate_value::{CqlType, Scalar};
 use std::sync::Arc;
 
 /// The maximum number of indexes on one table. Each adds to the cost of every write.

@@ -1,17 +1,11 @@
 //! CREATE, ALTER and DROP KEYSPACE, and dropping tables.
 
-use super::invalid;
-use super::is_plain_name;
-use crate::Change;
-use crate::Keyspace;
-use crate::Metadata;
-use crate::Movement;
-use crate::Refused;
-use crate::ReplicationStrategy;
-use crate::Resource;
-use crate::is_replicated_system_keyspace;
-use crate::is_system_keyspace;
+use super::{invalid, is_plain_name};
 use crate::placement::RingMembers;
+use crate::{
+    Change, Keyspace, Metadata, Movement, Refused, ReplicationStrategy, Resource,
+    is_replicated_system_keyspace, is_system_keyspace,
+};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

@@ -4,19 +4,11 @@
 //! effect at once, a role has no creation epoch, and there are no limits on the size of the schema.
 
 use super::invalid;
-use crate::Change;
-use crate::LegacyEntry;
-use crate::Level;
-use crate::Metadata;
-use crate::Node;
-use crate::NodeChange;
-use crate::NodeState;
-use crate::Refused;
-use crate::ReplicationStrategy;
-use crate::SchemaChange;
-use crate::Transformation;
 use crate::allocation::allocate_tokens;
-use crate::is_legacy_cluster;
+use crate::{
+    Change, LegacyEntry, Level, Metadata, Node, NodeChange, NodeState, Refused,
+    ReplicationStrategy, SchemaChange, Transformation, is_legacy_cluster,
+};
 use quorate_types::Epoch;
 use std::collections::BTreeMap;
 use std::sync::Arc;

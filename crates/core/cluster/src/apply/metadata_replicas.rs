@@ -4,15 +4,10 @@
 //! and racks. Nodes are added one join at a time, and at most one is exchanged per join, for a
 //! better spread; the number never shrinks while nodes stay.
 
-use crate::Change;
-use crate::Metadata;
-use crate::Node;
-use crate::NodeState;
-use quorate_types::Epoch;
-use quorate_types::HostId;
+use crate::{Change, Metadata, Node, NodeState};
+use quorate_types::{Epoch, HostId};
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 impl Metadata {
     /// Brings the metadata replicas in line with the nodes.

@@ -1,24 +1,14 @@
 //! Applies the log entries that start, advance, pause and abort range movements.
 
 use super::first_names;
-use crate::Change;
-use crate::Keyspace;
-use crate::Metadata;
-use crate::MovementChange;
-use crate::MovementStep;
-use crate::Node;
-use crate::NodeState;
-use crate::Place;
-use crate::Refused;
-use crate::ReplicaSet;
-use crate::ReplicationStrategy;
-use crate::allocation::NUM_TOKENS_MAX;
-use crate::allocation::allocate_tokens;
+use crate::allocation::{NUM_TOKENS_MAX, allocate_tokens};
 use crate::movement::Movement;
-use quorate_types::Epoch;
-use quorate_types::HostId;
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use crate::{
+    Change, Keyspace, Metadata, MovementChange, MovementStep, Node, NodeState, Place, Refused,
+    ReplicaSet, ReplicationStrategy,
+};
+use quorate_types::{Epoch, HostId};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 fn refused<T>(message: impl Into<String>) -> Result<T, Refused> {

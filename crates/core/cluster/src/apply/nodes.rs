@@ -1,18 +1,8 @@
 //! Applies the log entries that create the cluster, add nodes and update node attributes.
 
-use crate::Change;
-use crate::Level;
-use crate::Metadata;
-use crate::Node;
-use crate::NodeState;
-use crate::Refused;
-use crate::Waiting;
-use crate::allocation::NUM_TOKENS_MAX;
-use crate::allocation::allocate_tokens;
-use quorate_types::ClusterId;
-use quorate_types::Endpoint;
-use quorate_types::Epoch;
-use quorate_types::HostId;
+use crate::allocation::{NUM_TOKENS_MAX, allocate_tokens};
+use crate::{Change, Level, Metadata, Node, NodeState, Refused, Waiting};
+use quorate_types::{ClusterId, Endpoint, Epoch, HostId};
 use std::collections::BTreeSet;
 
 /// The attributes that a node reports after a restart.

@@ -7,16 +7,10 @@
 //!   of it and on it.
 
 use super::invalid;
-use crate::Change;
-use crate::Level;
-use crate::Metadata;
-use crate::Refused;
-use crate::Resource;
-use crate::Role;
-use crate::RoleChange;
-use crate::SaltedHash;
-use crate::Transformation;
-use crate::is_system_keyspace;
+use crate::{
+    Change, Level, Metadata, Refused, Resource, Role, RoleChange, SaltedHash, Transformation,
+    is_system_keyspace,
+};
 use quorate_types::Permission;
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -6,19 +6,12 @@
 //!   replacement has the same argument and return types.
 //! * **RT2** Routines use the current definitions of their keyspace's user types.
 
-use super::invalid;
-use super::is_plain_name;
 use super::keyspaces::check_modifiable;
 use super::types::unknown;
-use crate::Change;
-use crate::Level;
-use crate::Metadata;
-use crate::Refused;
-use crate::Resource;
-use crate::Routine;
-use crate::RoutineBody;
-use crate::RoutineKind;
-use crate::RoutineName;
+use super::{invalid, is_plain_name};
+use crate::{
+    Change, Level, Metadata, Refused, Resource, Routine, RoutineBody, RoutineKind, RoutineName,
+};
 use quorate_value::CqlType;
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -7,8 +7,7 @@ mod tables;
 
 use super::*;
 use crate::testing;
-use crate::testing::applied;
-use crate::testing::change;
+use crate::testing::{applied, change};
 
 /// Returns the error code and message of a refused transformation.
 fn refusal(metadata: &Metadata, transformation: &Transformation) -> String {

@@ -1,13 +1,8 @@
 //! The log entries of TRUNCATE (`docs/decisions/0021-truncate-in-the-metadata-log.md`).
 
 use super::invalid;
-use crate::Change;
-use crate::Level;
-use crate::Metadata;
-use crate::Refused;
-use crate::TableSchema;
-use quorate_types::Epoch;
-use quorate_types::TableId;
+use crate::{Change, Level, Metadata, Refused, TableSchema};
+use quorate_types::{Epoch, TableId};
 
 impl Metadata {
     pub(super) fn truncate(&mut self, id: TableId) -> Result<Change, Refused> {

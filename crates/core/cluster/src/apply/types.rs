@@ -3,23 +3,15 @@
 //! A column's type embeds the definitions of its user types, so reading a value needs no lookup. When a user type
 //! changes, every type, table and routine that uses it, at any depth, is therefore rebuilt.
 
-use super::first_names;
-use super::invalid;
 use super::keyspaces::check_modifiable;
 use super::routines::first_routines;
-use crate::Change;
-use crate::ColumnDefinition;
-use crate::Keyspace;
-use crate::Level;
-use crate::Metadata;
-use crate::Refused;
-use crate::TableSchema;
-use crate::TypeChange;
-use crate::UserTypes;
+use super::{first_names, invalid};
 use crate::user_types::resolve;
-use quorate_value::CqlType;
-use quorate_value::Scalar;
-use quorate_value::UserType;
+use crate::{
+    Change, ColumnDefinition, Keyspace, Level, Metadata, Refused, TableSchema, TypeChange,
+    UserTypes,
+};
+use quorate_value::{CqlType, Scalar, UserType};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

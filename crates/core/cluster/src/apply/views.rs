@@ -1,27 +1,13 @@
 //! CREATE, ALTER and DROP MATERIALIZED VIEW, and the restrictions that views put on changes to their base table.
 
 use super::invalid;
-use crate::Change;
-use crate::Column;
-use crate::ColumnDefinition;
-use crate::ColumnKind;
-use crate::Level;
-use crate::Metadata;
-use crate::Property;
-use crate::Refused;
-use crate::TableChange;
-use crate::TableDefinition;
-use crate::TableSchema;
-use crate::View;
-use crate::ViewChange;
-use crate::ViewDefinition;
-use crate::ViewTest;
-use quorate_types::Epoch;
-use quorate_types::TableId;
-use quorate_types::Token;
+use crate::{
+    Change, Column, ColumnDefinition, ColumnKind, Level, Metadata, Property, Refused, TableChange,
+    TableDefinition, TableSchema, View, ViewChange, ViewDefinition, ViewTest,
+};
+use quorate_types::{Epoch, TableId, Token};
 use quorate_value::CqlType;
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Each view adds a mutation to the writes of its base.

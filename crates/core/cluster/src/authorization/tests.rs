@@ -1,13 +1,8 @@
 //! Tests of authorization.
 
 use super::*;
-use crate::RoleChange;
-use crate::Transformation;
-use crate::testing;
-use crate::testing::applied;
-use crate::testing::create_role;
-use crate::testing::grant;
-use crate::testing::grant_role;
+use crate::testing::{applied, create_role, grant, grant_role};
+use crate::{RoleChange, Transformation, testing};
 use std::sync::Arc;
 
 /// A superuser `root`, `ann` who may log in, `readers` of which she is a member, keyspace `k` with

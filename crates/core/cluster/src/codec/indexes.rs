@@ -1,14 +1,8 @@
 //! The encoding of indexes. The indexes of all tables form one section, after the data of earlier format levels.
 
-use super::CorruptMetadata;
-use super::corrupt;
-use super::wire::Coded;
-use super::wire::Reader;
-use super::wire::coded_struct;
-use crate::IndexDefinition;
-use crate::IndexSchema;
-use crate::IndexTarget;
-use crate::Metadata;
+use super::wire::{Coded, Reader, coded_struct};
+use super::{CorruptMetadata, corrupt};
+use crate::{IndexDefinition, IndexSchema, IndexTarget, Metadata};
 use quorate_types::TableId;
 use std::collections::BTreeMap;
 use std::sync::Arc;

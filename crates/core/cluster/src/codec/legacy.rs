@@ -3,32 +3,14 @@
 //! Only the structures whose layout has changed are read here. The others share their decoder with the
 //! current format.
 
-use super::CorruptMetadata;
-use super::check;
-use super::corrupt;
-use super::roles;
-use super::schema;
-use super::wire::Coded;
-use super::wire::Reader;
-use super::wire::read_keyed;
-use super::wire::read_keyed_with;
-use super::wire::read_list_with;
-use crate::Column;
-use crate::ColumnDefinition;
-use crate::Keyspace;
-use crate::LegacyEntry;
-use crate::Metadata;
-use crate::Node;
-use crate::NodeChange;
-use crate::Role;
-use crate::SchemaChange;
-use crate::TableChange;
-use crate::TableDefinition;
-use crate::TableSchema;
-use crate::Transformation;
-use crate::UserTypes;
+use super::wire::{Coded, Reader, read_keyed, read_keyed_with, read_list_with};
+use super::{CorruptMetadata, check, corrupt, roles, schema};
 use crate::legacy::cluster_id;
 use crate::schema::TableHead;
+use crate::{
+    Column, ColumnDefinition, Keyspace, LegacyEntry, Metadata, Node, NodeChange, Role,
+    SchemaChange, TableChange, TableDefinition, TableSchema, Transformation, UserTypes,
+};
 use quorate_types::Epoch;
 use std::sync::Arc;
 

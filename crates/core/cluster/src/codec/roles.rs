@@ -1,14 +1,8 @@
 //! The encoding of roles and permissions.
 
-use super::CorruptMetadata;
-use super::corrupt;
-use super::wire::Coded;
-use super::wire::Reader;
-use super::wire::coded_struct;
-use crate::Metadata;
-use crate::Resource;
-use crate::Role;
-use crate::SaltedHash;
+use super::wire::{Coded, Reader, coded_struct};
+use super::{CorruptMetadata, corrupt};
+use crate::{Metadata, Resource, Role, SaltedHash};
 use quorate_types::Permission;
 use std::collections::BTreeSet;
 use std::sync::Arc;

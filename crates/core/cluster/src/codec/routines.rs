@@ -1,16 +1,8 @@
 //! The encoding of functions and aggregates.
 
-use super::CorruptMetadata;
-use super::corrupt;
-use super::wire::Coded;
-use super::wire::Reader;
-use super::wire::coded_struct;
-use super::wire::read_keyed;
-use crate::Metadata;
-use crate::Routine;
-use crate::RoutineBody;
-use crate::RoutineKind;
-use crate::RoutineName;
+use super::wire::{Coded, Reader, coded_struct, read_keyed};
+use super::{CorruptMetadata, corrupt};
+use crate::{Metadata, Routine, RoutineBody, RoutineKind, RoutineName};
 use std::sync::Arc;
 
 coded_struct!(RoutineName {

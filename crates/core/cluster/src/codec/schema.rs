@@ -1,23 +1,12 @@
 //! The encoding of keyspaces and tables.
 
-use super::CorruptMetadata;
-use super::corrupt;
-use super::wire::Coded;
-use super::wire::Reader;
-use super::wire::coded_struct;
-use super::wire::read_keyed;
-use super::wire::write_all;
-use crate::Column;
-use crate::ColumnKind;
-use crate::DroppedColumn;
-use crate::Keyspace;
-use crate::Mask;
-use crate::ReadRepair;
-use crate::ReplicationStrategy;
-use crate::SpeculativeRetry;
-use crate::TableOptions;
-use crate::TableSchema;
+use super::wire::{Coded, Reader, coded_struct, read_keyed, write_all};
+use super::{CorruptMetadata, corrupt};
 use crate::schema::TableHead;
+use crate::{
+    Column, ColumnKind, DroppedColumn, Keyspace, Mask, ReadRepair, ReplicationStrategy,
+    SpeculativeRetry, TableOptions, TableSchema,
+};
 use quorate_value::UserType;
 use std::collections::BTreeSet;
 use std::sync::Arc;

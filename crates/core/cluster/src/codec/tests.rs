@@ -1,31 +1,16 @@
 //! Round trips, the worked examples of `docs/formats/metadata.md`, and bytes that are wrong.
 
 use super::*;
-use crate::ColumnDefinition;
-use crate::Mask;
-use crate::NodeChange;
-use crate::Property;
-use crate::Resource;
-use crate::RoleChange;
-use crate::SaltedHash;
-use crate::SchemaChange;
-use crate::TableChange;
-use crate::TableDefinition;
-use crate::testing;
 use crate::testing::applied;
-use proptest::collection::btree_map;
-use proptest::collection::btree_set;
-use proptest::collection::vec;
+use crate::{
+    ColumnDefinition, Mask, NodeChange, Property, Resource, RoleChange, SaltedHash, SchemaChange,
+    TableChange, TableDefinition, testing,
+};
+use proptest::collection::{btree_map, btree_set, vec};
 use proptest::option;
 use proptest::prelude::*;
-use quorate_types::ClusterId;
-use quorate_types::Endpoint;
-use quorate_types::HostId;
-use quorate_types::Permission;
-use quorate_types::TableId;
-use quorate_types::Token;
-use quorate_value::CqlType;
-use quorate_value::Scalar;
+use quorate_types::{ClusterId, Endpoint, HostId, Permission, TableId, Token};
+use quorate_value::{CqlType, Scalar};
 use uuid::Uuid;
 
 /// The bytes of the example with this name in the format's document. Two spaces end the digits.

@@ -1,21 +1,11 @@
 //! The encoding of transformations.
 
-use super::CorruptMetadata;
-use super::corrupt;
-use super::wire::Coded;
-use super::wire::Reader;
-use super::wire::coded_struct;
-use crate::ColumnDefinition;
-use crate::MovementChange;
-use crate::NodeChange;
-use crate::Property;
-use crate::RoleChange;
-use crate::SchemaChange;
-use crate::TableChange;
-use crate::TableDefinition;
-use crate::Transformation;
-use crate::TypeChange;
-use crate::ViewChange;
+use super::wire::{Coded, Reader, coded_struct};
+use super::{CorruptMetadata, corrupt};
+use crate::{
+    ColumnDefinition, MovementChange, NodeChange, Property, RoleChange, SchemaChange, TableChange,
+    TableDefinition, Transformation, TypeChange, ViewChange,
+};
 
 /// The code of [`Transformation::Authored`].
 const AUTHORED: u8 = 18;

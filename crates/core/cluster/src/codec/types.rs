@@ -1,12 +1,8 @@
 //! The encoding of CQL types: the native protocol's type code, followed by the component types.
 
-use super::CorruptMetadata;
-use super::corrupt;
-use super::wire::Coded;
-use super::wire::Reader;
-use quorate_value::CqlType;
-use quorate_value::Scalar;
-use quorate_value::UserType;
+use super::wire::{Coded, Reader};
+use super::{CorruptMetadata, corrupt};
+use quorate_value::{CqlType, Scalar, UserType};
 use std::sync::Arc;
 
 const LIST: u16 = 0x20;

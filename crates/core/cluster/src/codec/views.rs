@@ -1,16 +1,8 @@
 //! The encoding of materialized view definitions.
 
-use super::CorruptMetadata;
-use super::corrupt;
-use super::wire::Coded;
-use super::wire::Reader;
-use super::wire::coded_struct;
-use crate::Metadata;
-use crate::TableSchema;
-use crate::View;
-use crate::ViewCondition;
-use crate::ViewDefinition;
-use crate::ViewTest;
+use super::wire::{Coded, Reader, coded_struct};
+use super::{CorruptMetadata, corrupt};
+use crate::{Metadata, TableSchema, View, ViewCondition, ViewDefinition, ViewTest};
 use quorate_types::TableId;
 use std::collections::BTreeMap;
 use std::sync::Arc;

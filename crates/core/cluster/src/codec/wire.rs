@@ -1,18 +1,11 @@
 //! The encoding of primitive values and collections. Numbers are big endian. Strings, lists, sets and maps have a
 //! 32-bit count. An optional value has a presence byte.
 
-use super::CorruptMetadata;
-use super::corrupt;
+use super::{CorruptMetadata, corrupt};
 use bytes::Bytes;
 use quorate_data::ColumnId;
-use quorate_types::ClusterId;
-use quorate_types::Endpoint;
-use quorate_types::Epoch;
-use quorate_types::HostId;
-use quorate_types::TableId;
-use quorate_types::Token;
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use quorate_types::{ClusterId, Endpoint, Epoch, HostId, TableId, Token};
+use std::collections::{BTreeMap, BTreeSet};
 use uuid::Uuid;
 
 /// A value with a binary encoding.

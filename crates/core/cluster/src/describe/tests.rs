@@ -1,10 +1,8 @@
 //! The text of statements, compared letter by letter.
 
 use super::*;
-use crate::Metadata;
-use crate::TableOptions;
-use crate::testing;
 use crate::testing::applied;
+use crate::{Metadata, TableOptions, testing};
 use quorate_types::Epoch;
 
 const DEFAULT_OPTIONS: &str = "additional_write_policy = '99p'

@@ -1,14 +1,9 @@
 //! Tests of the rules by which legacy entries are applied.
 
 use super::*;
-use crate::LayoutEpochs;
-use crate::Level;
-use crate::Metadata;
-use crate::NodeState;
-use crate::ReplicationStrategy;
-use crate::Resource;
-use crate::SchemaChange;
-use crate::testing;
+use crate::{
+    LayoutEpochs, Level, Metadata, NodeState, ReplicationStrategy, Resource, SchemaChange, testing,
+};
 use quorate_types::Epoch;
 
 fn apply_all(from: Metadata, entries: impl IntoIterator<Item = Transformation>) -> Metadata {

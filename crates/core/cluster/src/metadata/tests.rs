@@ -1,10 +1,8 @@
 //! Look-ups of the state.
 
 use super::*;
-use crate::NodeChange;
-use crate::SchemaChange;
-use crate::testing;
 use crate::testing::applied;
+use crate::{NodeChange, SchemaChange, testing};
 use proptest::prelude::*;
 
 #[test]

@@ -1,16 +1,9 @@
 //! Tests of replica placement against a reference example and a naive ring walk.
 
-use crate::Keyspace;
-use crate::Metadata;
-use crate::Node;
-use crate::NodeState;
-use crate::ReplicationStrategy;
-use crate::testing;
+use crate::{Keyspace, Metadata, Node, NodeState, ReplicationStrategy, testing};
 use proptest::prelude::*;
-use quorate_types::HostId;
-use quorate_types::Token;
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use quorate_types::{HostId, Token};
+use std::collections::{BTreeMap, BTreeSet};
 use uuid::Uuid;
 
 fn network(factors: &[(&str, u32)]) -> ReplicationStrategy {

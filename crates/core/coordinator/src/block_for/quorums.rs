@@ -3,25 +3,12 @@
 
 use crate::BlockFor;
 use proptest::prelude::*;
-use quorate_cluster::Access;
-use quorate_cluster::Metadata;
-use quorate_cluster::MovementChange;
-use quorate_cluster::MovementStep;
-use quorate_cluster::Node;
-use quorate_cluster::NodeChange;
-use quorate_cluster::NodeState;
-use quorate_cluster::Place;
-use quorate_cluster::Replica;
-use quorate_cluster::ReplicaSet;
-use quorate_cluster::SchemaChange;
-use quorate_cluster::Transformation;
-use quorate_types::ClusterId;
-use quorate_types::ConsistencyLevel;
-use quorate_types::Endpoint;
-use quorate_types::HostId;
-use quorate_types::Token;
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use quorate_cluster::{
+    Access, Metadata, MovementChange, MovementStep, Node, NodeChange, NodeState, Place, Replica,
+    ReplicaSet, SchemaChange, Transformation,
+};
+use quorate_types::{ClusterId, ConsistencyLevel, Endpoint, HostId, Token};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use uuid::Uuid;
 

@@ -3,22 +3,12 @@
 
 use super::*;
 use bytes::Bytes;
-use quorate_data::Cell;
-use quorate_data::CellState;
-use quorate_data::ColumnId;
-use quorate_data::Entry;
-use quorate_data::Limits;
-use quorate_data::PartitionData;
-use quorate_data::ReadTarget;
-use quorate_data::Row;
-use quorate_data::Slice;
 use quorate_data::key::row_suffix;
-use quorate_data::read::Chosen;
-use quorate_data::read::ReplicaFilter;
-use quorate_data::read::Wanted;
-use quorate_types::Epoch;
-use quorate_types::NowInSeconds;
-use quorate_types::TableId;
+use quorate_data::read::{Chosen, ReplicaFilter, Wanted};
+use quorate_data::{
+    Cell, CellState, ColumnId, Entry, Limits, PartitionData, ReadTarget, Row, Slice,
+};
+use quorate_types::{Epoch, NowInSeconds, TableId};
 use uuid::Uuid;
 
 fn host(name: char) -> HostId {

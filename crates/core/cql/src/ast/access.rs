@@ -3,9 +3,7 @@
 //! Printing a role with a password prints the password; log the statement's
 //! [`name`](super::Statement::name) instead.
 
-use super::Literal;
-use super::QualifiedName;
-use super::TypeName;
+use super::{Literal, QualifiedName, TypeName};
 use quorate_types::Permission;
 
 /// `CREATE ROLE [IF NOT EXISTS] name [WITH option AND …]`.

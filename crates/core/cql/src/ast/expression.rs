@@ -1,9 +1,7 @@
 //! Syntax nodes for expressions: literals, bind markers, columns, collections, calls and
 //! arithmetic.
 
-use super::NativeType;
-use super::QualifiedName;
-use super::TypeName;
+use super::{NativeType, QualifiedName, TypeName};
 
 /// An expression.
 ///

@@ -1,11 +1,6 @@
 //! Syntax nodes for writes: INSERT, UPDATE, DELETE and BATCH.
 
-use super::BindMarker;
-use super::Expression;
-use super::InValues;
-use super::Operator;
-use super::QualifiedName;
-use super::Relation;
+use super::{BindMarker, Expression, InValues, Operator, QualifiedName, Relation};
 
 /// `USING TIMESTAMP t AND TTL t`; each an integer literal or a marker.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

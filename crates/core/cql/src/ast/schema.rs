@@ -1,13 +1,7 @@
 //! Syntax nodes for DDL: keyspaces, tables, types, indexes, views, functions, aggregates and
 //! triggers.
 
-use super::Direction;
-use super::Expression;
-use super::Literal;
-use super::QualifiedName;
-use super::Relation;
-use super::Selection;
-use super::TypeName;
+use super::{Direction, Expression, Literal, QualifiedName, Relation, Selection, TypeName};
 use uuid::Uuid;
 
 /// `name = value AND …`, in the order written; no name twice.

@@ -1,9 +1,6 @@
 //! Syntax nodes for SELECT, its selectors, and the WHERE clause, which UPDATE and DELETE share.
 
-use super::Expression;
-use super::InValues;
-use super::Operator;
-use super::QualifiedName;
+use super::{Expression, InValues, Operator, QualifiedName};
 
 /// `SELECT …`.
 #[derive(Debug, Clone, PartialEq, Eq)]

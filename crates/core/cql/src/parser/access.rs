@@ -1,24 +1,11 @@
 //! Grammar rules for roles, users, identities and permissions.
 
-use super::Parsed;
-use super::Parser;
-use crate::ast::AddIdentity;
-use crate::ast::AlterRole;
-use crate::ast::AlterUser;
-use crate::ast::CreateRole;
-use crate::ast::CreateUser;
-use crate::ast::DropIdentity;
-use crate::ast::DropRole;
-use crate::ast::Grant;
-use crate::ast::GrantRole;
-use crate::ast::ListPermissions;
-use crate::ast::ListRoles;
-use crate::ast::Permissions;
-use crate::ast::Question;
-use crate::ast::Resource;
-use crate::ast::RoleOption;
-use crate::ast::RoleStatement;
-use crate::ast::UserPassword;
+use super::{Parsed, Parser};
+use crate::ast::{
+    AddIdentity, AlterRole, AlterUser, CreateRole, CreateUser, DropIdentity, DropRole, Grant,
+    GrantRole, ListPermissions, ListRoles, Permissions, Question, Resource, RoleOption,
+    RoleStatement, UserPassword,
+};
 use crate::lexer::TokenKind;
 use quorate_types::Permission;
 

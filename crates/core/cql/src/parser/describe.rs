@@ -1,10 +1,7 @@
 //! Grammar rules for DESCRIBE.
 
-use super::Parsed;
-use super::Parser;
-use crate::ast::Describe;
-use crate::ast::DescribeTarget;
-use crate::ast::Question;
+use super::{Parsed, Parser};
+use crate::ast::{Describe, DescribeTarget, Question};
 
 impl Parser<'_> {
     pub(super) fn describe(&mut self) -> Parsed<Question> {

@@ -1,12 +1,8 @@
 //! Formats parse failures as syntax errors in Cassandra's wording, with passwords masked.
 
-use super::Failure;
-use super::Parser;
-use super::Reason;
+use super::{Failure, Parser, Reason};
 use crate::error::SyntaxError;
-use crate::lexer::Token;
-use crate::lexer::TokenKind;
-use crate::lexer::Unterminated;
+use crate::lexer::{Token, TokenKind, Unterminated};
 use std::ops::Range;
 
 /// The text that replaces a secret in an error message.

@@ -3,15 +3,9 @@
 //! Both share one grammar. The entry point ([`Parser::term`] or [`Parser::selector`]) decides
 //! whether columns are allowed, for the expression and all its subexpressions.
 
-use super::Parsed;
-use super::Parser;
 use super::name::string_content;
-use crate::ast::ArithmeticOperator;
-use crate::ast::CellMetadata;
-use crate::ast::Expression;
-use crate::ast::Literal;
-use crate::ast::LiteralKind;
-use crate::ast::Operator;
+use super::{Parsed, Parser};
+use crate::ast::{ArithmeticOperator, CellMetadata, Expression, Literal, LiteralKind, Operator};
 use crate::lexer::TokenKind;
 
 impl Parser<'_> {

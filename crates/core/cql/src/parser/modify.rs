@@ -1,22 +1,10 @@
 //! Grammar rules for INSERT, UPDATE, DELETE and BATCH.
 
-use super::Failure;
-use super::Parsed;
-use super::Parser;
-use crate::ast::Assignment;
-use crate::ast::Batch;
-use crate::ast::BatchKind;
-use crate::ast::Condition;
-use crate::ast::ConditionTest;
-use crate::ast::Delete;
-use crate::ast::IfClause;
-use crate::ast::Insert;
-use crate::ast::InsertSource;
-use crate::ast::JsonValue;
-use crate::ast::Modification;
-use crate::ast::Target;
-use crate::ast::Update;
-use crate::ast::Using;
+use super::{Failure, Parsed, Parser};
+use crate::ast::{
+    Assignment, Batch, BatchKind, Condition, ConditionTest, Delete, IfClause, Insert, InsertSource,
+    JsonValue, Modification, Target, Update, Using,
+};
 use std::collections::BTreeSet;
 
 impl Parser<'_> {

@@ -1,9 +1,7 @@
 //! Grammar rules for identifiers, qualified names, and string literals used as names.
 
-use super::Parsed;
-use super::Parser;
-use crate::ast::NativeType;
-use crate::ast::QualifiedName;
+use super::{Parsed, Parser};
+use crate::ast::{NativeType, QualifiedName};
 use crate::lexer::TokenKind;
 
 /// Unquoted words that are names of columns but not of functions or user types.

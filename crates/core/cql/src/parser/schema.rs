@@ -1,24 +1,11 @@
 //! Grammar rules for types, indexes, views, functions, aggregates and triggers, and for DROP TABLE.
 
-use super::Parsed;
-use super::Parser;
-use crate::ast::AlterMaterializedView;
-use crate::ast::AlterType;
-use crate::ast::AlterTypeOperation;
-use crate::ast::CreateAggregate;
-use crate::ast::CreateFunction;
-use crate::ast::CreateIndex;
-use crate::ast::CreateMaterializedView;
-use crate::ast::CreateTrigger;
-use crate::ast::CreateType;
-use crate::ast::DropNamed;
-use crate::ast::DropRoutine;
-use crate::ast::DropTrigger;
-use crate::ast::IndexTarget;
-use crate::ast::IndexTargetKind;
-use crate::ast::QualifiedName;
-use crate::ast::SchemaStatement;
-use crate::ast::TypeName;
+use super::{Parsed, Parser};
+use crate::ast::{
+    AlterMaterializedView, AlterType, AlterTypeOperation, CreateAggregate, CreateFunction,
+    CreateIndex, CreateMaterializedView, CreateTrigger, CreateType, DropNamed, DropRoutine,
+    DropTrigger, IndexTarget, IndexTargetKind, QualifiedName, SchemaStatement, TypeName,
+};
 use crate::lexer::TokenKind;
 
 /// DROP statements.

@@ -1,16 +1,9 @@
 //! Grammar rules for SELECT, its selectors, and WHERE.
 
-use super::Parsed;
-use super::Parser;
-use crate::ast::Direction;
-use crate::ast::Expression;
-use crate::ast::InValues;
-use crate::ast::Operator;
-use crate::ast::Ordering;
-use crate::ast::Relation;
-use crate::ast::Select;
-use crate::ast::SelectItem;
-use crate::ast::Selection;
+use super::{Parsed, Parser};
+use crate::ast::{
+    Direction, Expression, InValues, Operator, Ordering, Relation, Select, SelectItem, Selection,
+};
 
 /// The statement and its clauses.
 impl Parser<'_> {

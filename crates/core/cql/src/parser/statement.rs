@@ -1,9 +1,7 @@
 //! The top-level grammar rule: dispatches on the first keywords of a statement.
 
-use super::Parsed;
-use super::Parser;
-use crate::ast::RowStatement;
-use crate::ast::Statement;
+use super::{Parsed, Parser};
+use crate::ast::{RowStatement, Statement};
 use crate::lexer::TokenKind;
 
 impl Parser<'_> {

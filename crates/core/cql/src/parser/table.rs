@@ -1,23 +1,11 @@
 //! Grammar rules for keyspaces and tables, and for the property lists that other statements share.
 
-use super::Parsed;
-use super::Parser;
-use crate::ast::AlterKeyspace;
-use crate::ast::AlterTable;
-use crate::ast::AlterTableOperation;
-use crate::ast::ColumnDefinition;
-use crate::ast::ColumnMask;
-use crate::ast::CopyTable;
-use crate::ast::CreateKeyspace;
-use crate::ast::CreateTable;
-use crate::ast::Direction;
-use crate::ast::DropKeyspace;
-use crate::ast::Literal;
-use crate::ast::PrimaryKey;
-use crate::ast::Properties;
-use crate::ast::PropertyValue;
-use crate::ast::SchemaStatement;
-use crate::ast::TableOptions;
+use super::{Parsed, Parser};
+use crate::ast::{
+    AlterKeyspace, AlterTable, AlterTableOperation, ColumnDefinition, ColumnMask, CopyTable,
+    CreateKeyspace, CreateTable, Direction, DropKeyspace, Literal, PrimaryKey, Properties,
+    PropertyValue, SchemaStatement, TableOptions,
+};
 use crate::lexer::TokenKind;
 use std::collections::BTreeSet;
 use uuid::Uuid;

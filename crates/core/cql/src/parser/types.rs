@@ -1,9 +1,7 @@
 //! Grammar rules for type names and type hints.
 
-use super::Parsed;
-use super::Parser;
-use crate::ast::NativeType;
-use crate::ast::TypeName;
+use super::{Parsed, Parser};
+use crate::ast::{NativeType, TypeName};
 use crate::lexer::TokenKind;
 
 impl Parser<'_> {

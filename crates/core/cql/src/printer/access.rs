@@ -1,31 +1,15 @@
 //! Prints statements about roles, users, identities and permissions. Passwords print in clear text.
 
-use super::enclosed;
-use super::entries;
 use super::expression::FunctionName;
-use super::optional;
-use super::schema::IF_EXISTS;
-use super::schema::IF_NOT_EXISTS;
-use super::separated;
-use crate::ast::AddIdentity;
-use crate::ast::AlterRole;
-use crate::ast::AlterUser;
-use crate::ast::CreateRole;
-use crate::ast::CreateUser;
-use crate::ast::DropIdentity;
-use crate::ast::Grant;
-use crate::ast::GrantRole;
-use crate::ast::ListPermissions;
-use crate::ast::ListRoles;
-use crate::ast::Permissions;
-use crate::ast::Resource;
-use crate::ast::RoleOption;
-use crate::ast::UserPassword;
-use crate::quote::quote_identifier;
-use crate::quote::quote_string;
+use super::schema::{IF_EXISTS, IF_NOT_EXISTS};
+use super::{enclosed, entries, optional, separated};
+use crate::ast::{
+    AddIdentity, AlterRole, AlterUser, CreateRole, CreateUser, DropIdentity, Grant, GrantRole,
+    ListPermissions, ListRoles, Permissions, Resource, RoleOption, UserPassword,
+};
+use crate::quote::{quote_identifier, quote_string};
 use std::fmt;
-use std::fmt::Display;
-use std::fmt::Formatter;
+use std::fmt::{Display, Formatter};
 
 /// Formats a role name as an identifier. The empty name, which is rejected later, can only be a
 /// string.

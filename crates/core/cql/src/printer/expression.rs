@@ -1,27 +1,13 @@
 //! Prints expressions, literals and types.
 
-use super::Name;
-use super::Pair;
-use super::enclosed;
-use super::entries;
-use super::optional;
-use super::qualified;
-use crate::ast::ArithmeticOperator;
-use crate::ast::BindMarker;
-use crate::ast::Expression;
-use crate::ast::InValues;
-use crate::ast::Literal;
-use crate::ast::LiteralKind;
-use crate::ast::NativeType;
-use crate::ast::Operator;
-use crate::ast::QualifiedName;
-use crate::ast::TypeName;
-use crate::quote::quote_function;
-use crate::quote::quote_string;
-use crate::quote::quote_user_type;
+use super::{Name, Pair, enclosed, entries, optional, qualified};
+use crate::ast::{
+    ArithmeticOperator, BindMarker, Expression, InValues, Literal, LiteralKind, NativeType,
+    Operator, QualifiedName, TypeName,
+};
+use crate::quote::{quote_function, quote_string, quote_user_type};
 use std::fmt;
-use std::fmt::Display;
-use std::fmt::Formatter;
+use std::fmt::{Display, Formatter};
 
 /// The name of a function.
 pub(super) struct FunctionName<'a>(pub(super) &'a QualifiedName);

@@ -1,30 +1,14 @@
 //! Prints INSERT, UPDATE, DELETE and BATCH.
 
-use super::Name;
-use super::enclosed;
-use super::names;
-use super::optional;
 use super::select::where_clause;
-use super::separated;
-use crate::ast::Assignment;
-use crate::ast::Batch;
-use crate::ast::BatchKind;
-use crate::ast::Condition;
-use crate::ast::ConditionTest;
-use crate::ast::Delete;
-use crate::ast::Expression;
-use crate::ast::IfClause;
-use crate::ast::Insert;
-use crate::ast::InsertSource;
-use crate::ast::JsonValue;
-use crate::ast::Modification;
-use crate::ast::Target;
-use crate::ast::Update;
-use crate::ast::Using;
+use super::{Name, enclosed, names, optional, separated};
+use crate::ast::{
+    Assignment, Batch, BatchKind, Condition, ConditionTest, Delete, Expression, IfClause, Insert,
+    InsertSource, JsonValue, Modification, Target, Update, Using,
+};
 use crate::quote::quote_string;
 use std::fmt;
-use std::fmt::Display;
-use std::fmt::Formatter;
+use std::fmt::{Display, Formatter};
 
 impl Display for Insert {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {

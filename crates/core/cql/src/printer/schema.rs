@@ -1,44 +1,18 @@
 //! Prints schema statements. The multi-line form (`{:#}`) is the layout of DESCRIBE.
 
-use super::Name;
-use super::enclosed;
-use super::entries;
-use super::expression::FunctionName;
-use super::expression::UserTypeName;
-use super::names;
-use super::optional;
+use super::expression::{FunctionName, UserTypeName};
 use super::select::where_clause;
-use super::separated;
-use crate::ast::AlterKeyspace;
-use crate::ast::AlterMaterializedView;
-use crate::ast::AlterTable;
-use crate::ast::AlterTableOperation;
-use crate::ast::AlterType;
-use crate::ast::AlterTypeOperation;
-use crate::ast::ColumnDefinition;
-use crate::ast::ColumnMask;
-use crate::ast::CopyTable;
-use crate::ast::CreateAggregate;
-use crate::ast::CreateFunction;
-use crate::ast::CreateIndex;
-use crate::ast::CreateKeyspace;
-use crate::ast::CreateMaterializedView;
-use crate::ast::CreateTable;
-use crate::ast::CreateTrigger;
-use crate::ast::CreateType;
-use crate::ast::DropKeyspace;
-use crate::ast::DropRoutine;
-use crate::ast::DropTrigger;
-use crate::ast::IndexTarget;
-use crate::ast::IndexTargetKind;
-use crate::ast::PrimaryKey;
-use crate::ast::PropertyValue;
-use crate::ast::TableOptions;
-use crate::quote::quote_function;
-use crate::quote::quote_string;
+use super::{Name, enclosed, entries, names, optional, separated};
+use crate::ast::{
+    AlterKeyspace, AlterMaterializedView, AlterTable, AlterTableOperation, AlterType,
+    AlterTypeOperation, ColumnDefinition, ColumnMask, CopyTable, CreateAggregate, CreateFunction,
+    CreateIndex, CreateKeyspace, CreateMaterializedView, CreateTable, CreateTrigger, CreateType,
+    DropKeyspace, DropRoutine, DropTrigger, IndexTarget, IndexTargetKind, PrimaryKey,
+    PropertyValue, TableOptions,
+};
+use crate::quote::{quote_function, quote_string};
 use std::fmt;
-use std::fmt::Display;
-use std::fmt::Formatter;
+use std::fmt::{Display, Formatter};
 
 pub(super) const IF_NOT_EXISTS: &str = "IF NOT EXISTS ";
 pub(super) const IF_EXISTS: &str = "IF EXISTS ";

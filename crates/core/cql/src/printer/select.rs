@@ -1,19 +1,9 @@
 //! Prints SELECT and the relations of WHERE.
 
-use super::Name;
-use super::enclosed;
-use super::names;
-use super::optional;
-use super::separated;
-use crate::ast::Direction;
-use crate::ast::Ordering;
-use crate::ast::Relation;
-use crate::ast::Select;
-use crate::ast::SelectItem;
-use crate::ast::Selection;
+use super::{Name, enclosed, names, optional, separated};
+use crate::ast::{Direction, Ordering, Relation, Select, SelectItem, Selection};
 use std::fmt;
-use std::fmt::Display;
-use std::fmt::Formatter;
+use std::fmt::{Display, Formatter};
 
 impl Display for Select {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {

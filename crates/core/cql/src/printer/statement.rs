@@ -1,25 +1,16 @@
 //! Prints the statement enums, DESCRIBE, and statements with few clauses.
 
-use super::Name;
-use super::access::grant_role;
-use super::access::role;
-use super::expression::FunctionName;
-use super::expression::UserTypeName;
-use super::optional;
+use super::access::{grant_role, role};
+use super::expression::{FunctionName, UserTypeName};
 use super::schema::IF_EXISTS;
-use crate::ast::Describe;
-use crate::ast::DescribeTarget;
-use crate::ast::DropNamed;
-use crate::ast::DropRole;
-use crate::ast::Question;
-use crate::ast::RoleStatement;
-use crate::ast::RowStatement;
-use crate::ast::SchemaStatement;
-use crate::ast::Statement;
+use super::{Name, optional};
+use crate::ast::{
+    Describe, DescribeTarget, DropNamed, DropRole, Question, RoleStatement, RowStatement,
+    SchemaStatement, Statement,
+};
 use crate::quote::quote_string;
 use std::fmt;
-use std::fmt::Display;
-use std::fmt::Formatter;
+use std::fmt::{Display, Formatter};
 
 impl Display for Statement {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {

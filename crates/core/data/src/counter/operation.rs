@@ -19,14 +19,9 @@
 //! * **OP3** A replica that may have lost records neither counts nor promises the operations that they may have
 //!   covered.
 
-use crate::Cell;
-use crate::CellState;
-use crate::ColumnId;
-use crate::Expiring;
-use crate::Row;
 use crate::counter::Increments;
-use crate::key;
 use crate::read::digest::murmur3;
+use crate::{Cell, CellState, ColumnId, Expiring, Row, key};
 use bytes::Bytes;
 use quorate_types::NowInSeconds;
 use uuid::Uuid;
@@ -172,19 +167,12 @@ pub fn digest(increments: &Increments) -> Bytes {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Limits;
-    use crate::Mutation;
-    use crate::ReadCommand;
-    use crate::ReadTarget;
-    use crate::Slice;
     use crate::counter::CounterMap;
     use crate::key::row_suffix;
     use crate::memory::MemoryTable;
-    use crate::partition;
     use crate::reconcile::merge_rows;
-    use quorate_types::Epoch;
-    use quorate_types::TableId;
-    use quorate_types::TokenRange;
+    use crate::{Limits, Mutation, ReadCommand, ReadTarget, Slice, partition};
+    use quorate_types::{Epoch, TableId, TokenRange};
 
     const NOW: NowInSeconds = NowInSeconds(1_000_000);
     const NOW_MICROS: i64 = 1_000_000 * MICROS_PER_SEC;

@@ -4,19 +4,8 @@
 //! canonical: integers are minimal, items ascend, fields equal to the context are omitted, and no data is covered by a
 //! tombstone of the same fragment. Two fragments are therefore equal exactly when their bytes are.
 
-use super::CellRef;
-use super::CellStateRef;
-use super::ColumnId;
-use super::CorruptFragment;
-use super::Expiring;
-use super::Liveness;
-use super::Tombstone;
-use super::reader::ByteReader;
-use super::reader::DecodeError;
-use super::reader::put_sized;
-use super::reader::put_varint;
-use super::reader::unzigzag;
-use super::reader::zigzag;
+use super::reader::{ByteReader, DecodeError, put_sized, put_varint, unzigzag, zigzag};
+use super::{CellRef, CellStateRef, ColumnId, CorruptFragment, Expiring, Liveness, Tombstone};
 
 /// The format version that is written.
 pub(crate) const VERSION: u8 = 1;

@@ -1,29 +1,13 @@
 //! Tests that indexed reads return the same results as scans, over random writes.
 
 use super::*;
-use crate::Cell;
-use crate::CellState;
-use crate::ColumnId;
-use crate::DataReply;
-use crate::Limits;
-use crate::Mutation;
-use crate::ReadCommand;
-use crate::ReadTarget;
-use crate::Row;
 use crate::fragment::samples::live;
-use crate::key::partition_prefix;
-use crate::key::row_suffix;
-use crate::partition::Built;
-use crate::partition::is_stale;
-use crate::partition::read_indexed;
+use crate::key::{partition_prefix, row_suffix};
 use crate::partition::test_support::*;
-use crate::read::Nearest;
-use crate::read::NearestRows;
-use crate::read::ReplicaFilter;
-use crate::read::Wanted;
-use crate::read::live_rows;
-use crate::read::merge_replies;
+use crate::partition::{Built, is_stale, read_indexed};
+use crate::read::{Nearest, NearestRows, ReplicaFilter, Wanted, live_rows, merge_replies};
 use crate::vector::Sample;
+use crate::{Cell, CellState, ColumnId, DataReply, Limits, Mutation, ReadCommand, ReadTarget, Row};
 use bytes::Bytes;
 use proptest::collection::vec;
 use proptest::prelude::*;

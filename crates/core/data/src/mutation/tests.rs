@@ -3,8 +3,7 @@
 use super::*;
 use crate::Bound;
 use crate::fragment::samples::*;
-use crate::key::row_suffix;
-use crate::key::static_suffix;
+use crate::key::{row_suffix, static_suffix};
 use proptest::collection::vec;
 use proptest::prelude::*;
 

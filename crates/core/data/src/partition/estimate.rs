@@ -6,15 +6,10 @@
 //!
 //! As in Cassandra, a deleted partition is counted until its tombstone is purged.
 
-use super::PairCursor;
-use super::Pairs;
-use super::ReadError;
-use crate::key::after_partition;
-use crate::key::split_key;
-use crate::key::token_bounds;
+use super::{PairCursor, Pairs, ReadError};
+use crate::key::{after_partition, split_key, token_bounds};
 use bytes::Bytes;
-use quorate_types::Token;
-use quorate_types::TokenRange;
+use quorate_types::{Token, TokenRange};
 
 /// Partitions in a full sample. The standard error of the count is then about 4%.
 const SAMPLE_PARTITIONS_MAX: u64 = 512;
@@ -140,15 +135,10 @@ impl Sample {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Cell;
-    use crate::CellState;
-    use crate::ColumnId;
-    use crate::Mutation;
-    use crate::Row;
     use crate::key::row_suffix;
     use crate::memory::MemoryTable;
-    use quorate_types::Epoch;
-    use quorate_types::TableId;
+    use crate::{Cell, CellState, ColumnId, Mutation, Row};
+    use quorate_types::{Epoch, TableId};
     use uuid::Uuid;
 
     const VALUE: &[u8] = &[7; 1_000];

@@ -1,21 +1,12 @@
 //! Replica-side filtering: evaluates predicates during a scan, and computes the digest of the candidate rows.
 
-use crate::CorruptFragment;
-use crate::PartitionData;
-use crate::Position;
-use crate::RowDigest;
 use crate::fragment::reader::put_sized;
 use crate::index::vector_hash;
-use crate::read::Chosen;
-use crate::read::NearestRows;
-use crate::read::ReplicaFilter;
-use crate::read::Source;
-use crate::read::Wanted;
 use crate::read::digest::murmur3;
-use crate::read::put_content;
+use crate::read::{Chosen, NearestRows, ReplicaFilter, Source, Wanted, put_content};
+use crate::{CorruptFragment, PartitionData, Position, RowDigest};
 use bytes::Bytes;
-use quorate_types::NowInSeconds;
-use quorate_types::Token;
+use quorate_types::{NowInSeconds, Token};
 
 /// The maximum size of the keys in a reply to a nearest-neighbour search.
 const NEAREST_BYTES_MAX: usize = 4 << 20;

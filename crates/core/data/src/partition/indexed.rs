@@ -4,37 +4,16 @@
 //!
 //! * **IX3** Up to its stop position, a reply has the same rows and candidates as the reply of a scan.
 
-use super::PairCursor;
-use super::Pairs;
-use super::ReadError;
-use super::read;
-use super::scan::PartitionScan;
-use super::scan::Scan;
-use crate::EntryKind;
-use crate::Position;
-use crate::ReadCommand;
-use crate::ReadTarget;
-use crate::Slice;
-use crate::index::AFTER_TERM;
-use crate::index::Entries;
-use crate::index::Generation;
-use crate::index::Index;
-use crate::index::IndexedRow;
-use crate::index::SuspectEntry;
-use crate::index::TERM_END;
-use crate::index::Terms;
-use crate::key::after_partition;
-use crate::key::partition_prefix;
-use crate::key::split_key;
-use crate::key::token_bounds;
-use crate::read::ReplicaFilter;
-use crate::read::Source;
-use crate::read::Test;
+use super::scan::{PartitionScan, Scan};
+use super::{PairCursor, Pairs, ReadError, read};
+use crate::index::{
+    AFTER_TERM, Entries, Generation, Index, IndexedRow, SuspectEntry, TERM_END, Terms,
+};
+use crate::key::{after_partition, partition_prefix, split_key, token_bounds};
+use crate::read::{ReplicaFilter, Source, Test};
+use crate::{EntryKind, Position, ReadCommand, ReadTarget, Slice};
 use bytes::Bytes;
-use quorate_types::Epoch;
-use quorate_types::NowInSeconds;
-use quorate_types::TableId;
-use quorate_types::Token;
+use quorate_types::{Epoch, NowInSeconds, TableId, Token};
 use quorate_value::CorruptKey;
 use std::collections::BTreeMap;
 use uuid::Uuid;

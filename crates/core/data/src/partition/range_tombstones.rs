@@ -1,8 +1,6 @@
 //! Finds the range tombstone that covers a row, and the range tombstones that a reply must include.
 
-use crate::Bound;
-use crate::Slice;
-use crate::Tombstone;
+use crate::{Bound, Slice, Tombstone};
 use std::collections::BTreeSet;
 
 /// The range tombstones of one partition (or of the part of it that matters).

@@ -5,25 +5,11 @@
 //! * **CY1** No page contains a row that another entry's tombstone covers. The source may have purged that tombstone
 //!   when the other pages were read, so the receiver may never get it.
 
-use super::PairCursor;
-use super::Pairs;
-use super::ReadError;
-use super::read;
-use crate::DataReply;
-use crate::Entry;
-use crate::EntryKind;
-use crate::PartitionData;
-use crate::Position;
-use crate::ReadCommand;
-use crate::ReadTarget;
-use crate::key::header_suffix;
-use crate::key::partition_prefix;
-use crate::key::paxos_state_suffix;
-use crate::key::split_key;
-use crate::key::token_bounds;
+use super::{PairCursor, Pairs, ReadError, read};
+use crate::key::{header_suffix, partition_prefix, paxos_state_suffix, split_key, token_bounds};
+use crate::{DataReply, Entry, EntryKind, PartitionData, Position, ReadCommand, ReadTarget};
 use bytes::Bytes;
-use quorate_types::Token;
-use quorate_types::TokenRange;
+use quorate_types::{Token, TokenRange};
 use std::ops::Range;
 
 /// The number of entries to step over before seeking to a partition's Paxos state.
@@ -213,19 +199,11 @@ impl ReplyBuilder {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Limits;
-    use crate::Mutation;
-    use crate::Row;
-    use crate::Slice;
-    use crate::Tombstone;
     use crate::key::row_suffix;
     use crate::memory::MemoryTable;
     use crate::register::write_promise;
-    use quorate_types::Ballot;
-    use quorate_types::Epoch;
-    use quorate_types::HostId;
-    use quorate_types::NowInSeconds;
-    use quorate_types::TableId;
+    use crate::{Limits, Mutation, Row, Slice, Tombstone};
+    use quorate_types::{Ballot, Epoch, HostId, NowInSeconds, TableId};
     use uuid::Uuid;
 
     fn mutation(key: u8) -> Mutation {

@@ -4,36 +4,19 @@
 //! The reply is written into one buffer and sliced into entries at the end, so that a row needs no allocation of its
 //! own.
 
-use super::Pair;
-use super::PairCursor;
-use super::Pairs;
-use super::RangeTombstones;
-use super::ReadError;
-use super::filter::Candidate;
-use super::filter::FilterState;
-use crate::CorruptFragment;
-use crate::DataReply;
-use crate::Entry;
-use crate::EntryKind;
-use crate::FragmentView;
-use crate::PartitionData;
-use crate::Position;
-use crate::ReadCommand;
-use crate::Row;
-use crate::Slice;
-use crate::Tombstone;
-use crate::key::after_partition;
-use crate::key::header_suffix;
-use crate::key::is_hidden;
-use crate::key::range_tombstone_bounds;
-use crate::key::range_tombstone_suffix;
-use crate::key::split_range_tombstone;
-use crate::key::static_suffix;
-use crate::read::NearestRows;
-use crate::read::Wanted;
+use super::filter::{Candidate, FilterState};
+use super::{Pair, PairCursor, Pairs, RangeTombstones, ReadError};
+use crate::key::{
+    after_partition, header_suffix, is_hidden, range_tombstone_bounds, range_tombstone_suffix,
+    split_range_tombstone, static_suffix,
+};
 use crate::read::window::Window;
-use crate::reconcile::RowVerdict;
-use crate::reconcile::normalize;
+use crate::read::{NearestRows, Wanted};
+use crate::reconcile::{RowVerdict, normalize};
+use crate::{
+    CorruptFragment, DataReply, Entry, EntryKind, FragmentView, PartitionData, Position,
+    ReadCommand, Row, Slice, Tombstone,
+};
 use bytes::Bytes;
 use quorate_types::Token;
 use quorate_value::CorruptKey;

@@ -1,33 +1,16 @@
 //! Test support: generators for writes and reads, a fake store, and a naive model that answers reads by brute force.
 
 use super::*;
-use crate::Bound;
-use crate::Cell;
-use crate::CellState;
-use crate::ColumnId;
-use crate::Entry;
-use crate::EntryKind;
-use crate::Limits;
-use crate::Mutation;
-use crate::Row;
-use crate::Slice;
-use crate::Tombstone;
 use crate::fragment::samples::*;
-use crate::key::header_suffix;
-use crate::key::row_suffix;
-use crate::key::split_range_tombstone;
-use crate::key::static_suffix;
-use crate::read::LivePartition;
-use crate::read::live_rows;
-use crate::reconcile::SweepVerdict;
-use crate::reconcile::merge_or_quarantine;
-use crate::reconcile::merge_rows;
-use crate::reconcile::sweep;
+use crate::key::{header_suffix, row_suffix, split_range_tombstone, static_suffix};
+use crate::read::{LivePartition, live_rows};
+use crate::reconcile::{SweepVerdict, merge_or_quarantine, merge_rows, sweep};
+use crate::{
+    Bound, Cell, CellState, ColumnId, Entry, EntryKind, Limits, Mutation, Row, Slice, Tombstone,
+};
 use proptest::collection::vec;
 use proptest::prelude::*;
-use quorate_types::Epoch;
-use quorate_types::NowInSeconds;
-use quorate_types::TableId;
+use quorate_types::{Epoch, NowInSeconds, TableId};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use uuid::Uuid;

@@ -2,25 +2,13 @@
 
 use super::test_support::*;
 use super::*;
-use crate::CellState;
-use crate::ColumnId;
-use crate::Limits;
-use crate::Mutation;
-use crate::Row;
-use crate::Slice;
 use crate::fragment::samples::*;
-use crate::key::header_suffix;
-use crate::key::range_tombstone_suffix;
-use crate::key::row_suffix;
-use crate::key::static_suffix;
-use crate::read::Comparison;
-use crate::read::LivePartition;
-use crate::read::PredicateTarget;
-use crate::read::ReplicaFilter;
-use crate::read::Source;
-use crate::read::Test;
-use crate::read::live_rows;
+use crate::key::{header_suffix, range_tombstone_suffix, row_suffix, static_suffix};
+use crate::read::{
+    Comparison, LivePartition, PredicateTarget, ReplicaFilter, Source, Test, live_rows,
+};
 use crate::text::Folding;
+use crate::{CellState, ColumnId, Limits, Mutation, Row, Slice};
 use proptest::prelude::*;
 use quorate_types::NowInSeconds;
 

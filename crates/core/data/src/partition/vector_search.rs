@@ -6,23 +6,13 @@
 //! The result is therefore exact for the lists that were read. More lists are read while too few rows match the
 //! predicates.
 
-use super::PairCursor;
-use super::Pairs;
-use super::ReadError;
-use super::indexed::Built;
-use super::indexed::IndexLookup;
-use super::indexed::SUSPECTS_MAX;
-use super::indexed::partition_of;
-use super::indexed::split_term;
-use super::scan::PartitionScan;
-use super::scan::Scan;
+use super::indexed::{Built, IndexLookup, SUSPECTS_MAX, partition_of, split_term};
+use super::scan::{PartitionScan, Scan};
+use super::{PairCursor, Pairs, ReadError};
 use crate::ReadTarget;
-use crate::index::Generation;
-use crate::index::IndexedPart;
-use crate::index::SuspectEntry;
-use crate::index::VECTOR_TERM_BYTES;
-use crate::index::VECTORS_EXACT_MAX;
-use crate::index::list_start;
+use crate::index::{
+    Generation, IndexedPart, SuspectEntry, VECTOR_TERM_BYTES, VECTORS_EXACT_MAX, list_start,
+};
 use crate::key::token_bounds;
 use crate::read::Source;
 use crate::vector::SimilarityScore;

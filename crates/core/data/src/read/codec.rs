@@ -1,29 +1,13 @@
 //! The wire encoding of read commands, replies and positions (`docs/formats/read-reply.md`).
 
-use super::Chosen;
-use super::Point;
-use super::ReplicaFilter;
-use crate::Bound;
-use crate::DataReply;
-use crate::Entry;
-use crate::EntryKind;
-use crate::Limits;
-use crate::PartitionData;
-use crate::Position;
-use crate::ReadCommand;
-use crate::ReadTarget;
-use crate::RowDigest;
-use crate::Slice;
-use crate::fragment::reader::ByteReader;
-use crate::fragment::reader::DecodeError;
-use crate::fragment::reader::put_sized;
-use crate::fragment::reader::put_varint;
+use super::{Chosen, Point, ReplicaFilter};
+use crate::fragment::reader::{ByteReader, DecodeError, put_sized, put_varint};
+use crate::{
+    Bound, DataReply, Entry, EntryKind, Limits, PartitionData, Position, ReadCommand, ReadTarget,
+    RowDigest, Slice,
+};
 use bytes::Bytes;
-use quorate_types::Epoch;
-use quorate_types::NowInSeconds;
-use quorate_types::TableId;
-use quorate_types::Token;
-use quorate_types::TokenRange;
+use quorate_types::{Epoch, NowInSeconds, TableId, Token, TokenRange};
 use uuid::Uuid;
 
 /// The format version that is written.

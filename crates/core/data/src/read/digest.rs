@@ -3,14 +3,10 @@
 //! Replicas may legitimately differ in a tombstone's local deletion time, and in whether a sweep has already converted
 //! an expired cell into a tombstone. The digest covers a reply's *content*, which excludes these differences.
 
-use crate::DataReply;
-use crate::ReadCommand;
-use crate::RowDigest;
-use crate::fragment::CellStateRef;
-use crate::fragment::codec;
 use crate::fragment::codec::ItemRef;
-use crate::fragment::reader::put_sized;
-use crate::fragment::reader::put_varint;
+use crate::fragment::reader::{put_sized, put_varint};
+use crate::fragment::{CellStateRef, codec};
+use crate::{DataReply, ReadCommand, RowDigest};
 use quorate_types::NowInSeconds;
 
 const LIVENESS: u8 = 1;

@@ -8,22 +8,13 @@
 //! If the digests differ, the coordinator reads unfiltered rows. When an index serves the first predicate, which is
 //! then called the **lead**, it reads only the rows that are candidates on some replica. Otherwise it reads all rows.
 
-use super::Source;
-use super::Test;
 use super::codec::read_bool;
-use crate::CellRef;
-use crate::CellStateRef;
-use crate::ColumnId;
-use crate::CorruptFragment;
-use crate::Position;
-use crate::RowDigest;
+use super::{Source, Test};
 use crate::fragment::codec;
 use crate::fragment::codec::ItemRef;
-use crate::fragment::reader::ByteReader;
-use crate::fragment::reader::DecodeError;
-use crate::fragment::reader::put_sized;
-use crate::fragment::reader::put_varint;
+use crate::fragment::reader::{ByteReader, DecodeError, put_sized, put_varint};
 use crate::vector::Similarity;
+use crate::{CellRef, CellStateRef, ColumnId, CorruptFragment, Position, RowDigest};
 use bytes::Bytes;
 use quorate_types::NowInSeconds;
 

@@ -11,18 +11,10 @@
 
 mod partition;
 
-use crate::CorruptFragment;
-use crate::DataReply;
-use crate::Entry;
-use crate::PartitionData;
-use crate::Position;
-use crate::ReadCommand;
-use crate::ReadTarget;
 use crate::read::window::compare_suffixes;
+use crate::{CorruptFragment, DataReply, Entry, PartitionData, Position, ReadCommand, ReadTarget};
 use bytes::Bytes;
-use partition::MergedPartition;
-use partition::PartitionReply;
-use partition::merge_partition;
+use partition::{MergedPartition, PartitionReply, merge_partition};
 use quorate_types::Token;
 use std::cmp::Ordering;
 

@@ -2,18 +2,12 @@
 //! rows, which it filters and scores after reading them at the query's consistency level.
 
 use super::Nearest;
-use crate::DataReply;
-use crate::Entry;
-use crate::EntryKind;
-use crate::PartitionData;
-use crate::vector::Probe;
-use crate::vector::SimilarityScore;
+use crate::vector::{Probe, SimilarityScore};
+use crate::{DataReply, Entry, EntryKind, PartitionData};
 use bytes::Bytes;
-use quorate_types::NowInSeconds;
-use quorate_types::RequestError;
+use quorate_types::{NowInSeconds, RequestError};
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The maximum total size of the collected rows.
 const FOUND_BYTES_MAX: usize = 64 << 20;

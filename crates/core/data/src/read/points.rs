@@ -1,17 +1,10 @@
 //! Multi-partition point reads, which fetch the rows whose keys replicas have returned.
 
-use crate::DataReply;
-use crate::EntryKind;
-use crate::Position;
-use crate::ReadCommand;
-use crate::ReadTarget;
-use crate::Slice;
 use crate::read::Wanted;
+use crate::{DataReply, EntryKind, Position, ReadCommand, ReadTarget, Slice};
 use bytes::Bytes;
-use quorate_types::Token;
-use quorate_types::TokenRange;
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use quorate_types::{Token, TokenRange};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The maximum number of candidate keys in one reply.
 const KEYS_MAX: u32 = 2_000;

@@ -1,21 +1,13 @@
 //! Single-column predicates: their evaluation on replicas and their wire encoding.
 
 use super::codec::read_bool;
-use crate::ColumnId;
-use crate::EntryKind;
-use crate::analyzer::Analyzer;
-use crate::analyzer::TokenSearch;
-use crate::fragment::reader::ByteReader;
-use crate::fragment::reader::DecodeError;
-use crate::fragment::reader::put_sized;
-use crate::fragment::reader::put_varint;
-use crate::text::Folding;
-use crate::text::Pattern;
+use crate::analyzer::{Analyzer, TokenSearch};
+use crate::fragment::reader::{ByteReader, DecodeError, put_sized, put_varint};
+use crate::text::{Folding, Pattern};
+use crate::{ColumnId, EntryKind};
 use bytes::Bytes;
-use quorate_value::CqlType;
-use quorate_value::Scalar;
 use quorate_value::ordered::decode_component;
-use quorate_value::partition_key_components;
+use quorate_value::{CqlType, Scalar, partition_key_components};
 
 /// A predicate on one column of a row or partition.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,10 +1,6 @@
 //! Decodes the live rows of a reply, for building query results.
 
-use crate::CellState;
-use crate::CorruptFragment;
-use crate::EntryKind;
-use crate::PartitionData;
-use crate::Row;
+use crate::{CellState, CorruptFragment, EntryKind, PartitionData, Row};
 use bytes::Bytes;
 use quorate_types::NowInSeconds;
 

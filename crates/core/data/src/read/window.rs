@@ -3,13 +3,8 @@
 //! Positions within a partition are represented as suffixes. A row's suffix is just after that row in read order,
 //! [`Position::END`] is after everything, and any other suffix is before the first row.
 
-use crate::Bound;
-use crate::EntryKind;
-use crate::Position;
-use crate::ReadCommand;
-use crate::ReadTarget;
-use crate::Slice;
 use crate::read::Point;
+use crate::{Bound, EntryKind, Position, ReadCommand, ReadTarget, Slice};
 use quorate_types::Token;
 use std::borrow::Cow;
 use std::cmp::Ordering;

@@ -4,17 +4,9 @@
 //! These functions do not read other entries. The caller supplies the covering tombstone: the greatest of the partition
 //! tombstone and the range tombstones over the row.
 
-use crate::CorruptFragment;
-use crate::Tombstone;
-use crate::fragment::CellRef;
-use crate::fragment::CellStateRef;
-use crate::fragment::Expiring;
-use crate::fragment::codec;
-use crate::fragment::codec::ActiveTombstones;
-use crate::fragment::codec::FragmentWriter;
-use crate::fragment::codec::Head;
-use crate::fragment::codec::ItemRef;
-use crate::fragment::codec::Items;
+use crate::fragment::codec::{ActiveTombstones, FragmentWriter, Head, ItemRef, Items};
+use crate::fragment::{CellRef, CellStateRef, Expiring, codec};
+use crate::{CorruptFragment, Tombstone};
 use bytes::Bytes;
 use quorate_types::NowInSeconds;
 

@@ -158,11 +158,7 @@ impl Versions {
 mod tests {
     use super::*;
     use crate::Row;
-    use crate::fragment::samples::any_row;
-    use crate::fragment::samples::deleted;
-    use crate::fragment::samples::insert;
-    use crate::fragment::samples::live;
-    use crate::fragment::samples::update;
+    use crate::fragment::samples::{any_row, deleted, insert, live, update};
     use crate::reconcile::merge_or_quarantine;
     use proptest::collection::vec;
     use proptest::prelude::*;

@@ -9,9 +9,7 @@
 //! ```
 
 use super::Merger;
-use crate::fragment::reader::ByteReader;
-use crate::fragment::reader::DecodeError;
-use crate::fragment::reader::put_sized;
+use crate::fragment::reader::{ByteReader, DecodeError, put_sized};
 use std::collections::BTreeSet;
 
 /// The version byte of quarantined bytes.

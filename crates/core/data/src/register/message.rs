@@ -3,20 +3,11 @@
 //! A coordinator sends a request to the partition's LWT leader, which runs Paxos rounds by sending `Prepare` and
 //! `Propose` to the replicas. Each message is encoded as a version byte followed by its fields in order.
 
-use super::LwtOutcome;
-use super::RequestId;
+use super::{LwtOutcome, RequestId};
 use crate::Entry;
-use crate::fragment::reader::ByteReader;
-use crate::fragment::reader::DecodeError;
-use crate::fragment::reader::put_sized;
-use crate::fragment::reader::put_varint;
+use crate::fragment::reader::{ByteReader, DecodeError, put_sized, put_varint};
 use bytes::Bytes;
-use quorate_types::Ballot;
-use quorate_types::ConsistencyLevel;
-use quorate_types::Epoch;
-use quorate_types::HostId;
-use quorate_types::NowInSeconds;
-use quorate_types::TableId;
+use quorate_types::{Ballot, ConsistencyLevel, Epoch, HostId, NowInSeconds, TableId};
 use uuid::Uuid;
 
 /// The error for bytes that are not a valid LWT message.

@@ -1,16 +1,8 @@
 //! Converts a [`RequestError`] to its wire form.
 
-use crate::error_body::Acks;
-use crate::error_body::ErrorBody;
-use crate::error_body::ErrorDetail;
-use crate::error_body::Failures;
-use quorate_types::ConsistencyLevel;
-use quorate_types::FailureReason;
-use quorate_types::RequestError;
-use quorate_types::WriteType;
-use std::net::IpAddr;
-use std::net::Ipv4Addr;
-use std::net::SocketAddr;
+use crate::error_body::{Acks, ErrorBody, ErrorDetail, Failures};
+use quorate_types::{ConsistencyLevel, FailureReason, RequestError, WriteType};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 impl From<&RequestError> for ErrorBody {
     fn from(error: &RequestError) -> Self {

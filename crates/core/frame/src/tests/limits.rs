@@ -2,33 +2,15 @@
 //! nothing.
 
 use super::hex;
-use crate::Batch;
-use crate::BatchKind;
-use crate::Compression;
-use crate::CompressionError;
-use crate::EnvelopeReader;
-use crate::ErrorBody;
-use crate::HEADER_BYTES;
-use crate::Header;
-use crate::Opcode;
-use crate::ProtocolViolation;
-use crate::QueryParameters;
-use crate::Request;
-use crate::RequestFrame;
-use crate::Response;
-use crate::ResponseFrame;
-use crate::Version;
-use crate::WireValue;
-use crate::decode_request;
-use crate::decode_response;
-use crate::encode_request;
-use crate::encode_response;
-use crate::split_envelope;
-use bytes::Bytes;
-use bytes::BytesMut;
+use crate::{
+    Batch, BatchKind, Compression, CompressionError, EnvelopeReader, ErrorBody, HEADER_BYTES,
+    Header, Opcode, ProtocolViolation, QueryParameters, Request, RequestFrame, Response,
+    ResponseFrame, Version, WireValue, decode_request, decode_response, encode_request,
+    encode_response, split_envelope,
+};
+use bytes::{Bytes, BytesMut};
 use proptest::prelude::*;
-use quorate_types::ConsistencyLevel;
-use quorate_types::RequestError;
+use quorate_types::{ConsistencyLevel, RequestError};
 use std::collections::BTreeMap;
 
 fn header(version: Version, is_response: bool, flags: u8, opcode: u8) -> Header {

@@ -1,15 +1,8 @@
 //! Property tests: messages round-trip, truncated messages are rejected, and no input panics.
 
-use super::check_request;
-use super::check_response;
-use super::encoded_request;
-use super::encoded_response;
-use super::strategies::request;
-use super::strategies::response;
-use super::strategies::version;
-use crate::HEADER_BYTES;
-use crate::Opcode;
-use crate::fuzz;
+use super::strategies::{request, response, version};
+use super::{check_request, check_response, encoded_request, encoded_response};
+use crate::{HEADER_BYTES, Opcode, fuzz};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::Index;

@@ -1,19 +1,10 @@
 //! Golden bytes for each request.
 
-use super::encoded_request;
-use super::golden_request;
-use super::hex;
-use crate::Batch;
-use crate::BatchKind;
-use crate::BatchQuery;
-use crate::BatchStatement;
-use crate::EventKind;
-use crate::QueryParameters;
-use crate::Request;
-use crate::RequestFrame;
-use crate::Version;
-use crate::WireValue;
-use crate::decode_request;
+use super::{encoded_request, golden_request, hex};
+use crate::{
+    Batch, BatchKind, BatchQuery, BatchStatement, EventKind, QueryParameters, Request,
+    RequestFrame, Version, WireValue, decode_request,
+};
 use bytes::Bytes;
 use quorate_types::ConsistencyLevel;
 use std::collections::BTreeMap;

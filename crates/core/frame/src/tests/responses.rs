@@ -1,40 +1,15 @@
 //! Golden bytes for each response.
 
-use super::encoded_response;
-use super::golden_body;
-use super::golden_response;
-use super::hex;
-use super::to_hex;
-use crate::Acks;
-use crate::ColumnRef;
-use crate::ColumnSpec;
-use crate::Columns;
-use crate::ErrorBody;
-use crate::ErrorDetail;
-use crate::Event;
-use crate::Prepared;
-use crate::Response;
-use crate::ResponseFrame;
-use crate::Rows;
-use crate::RowsMetadata;
-use crate::RowsRef;
-use crate::SchemaChange;
-use crate::SchemaChangeKind as Kind;
-use crate::SchemaTarget as Target;
-use crate::StatusChange;
-use crate::TopologyChange;
-use crate::Version;
-use crate::encode_rows;
-use crate::encode_unsupported_version;
-use bytes::Bytes;
-use bytes::BytesMut;
-use quorate_types::ConsistencyLevel;
-use quorate_types::FailureReason;
-use quorate_types::RequestError;
-use quorate_types::WriteType;
-use quorate_value::CqlType;
-use quorate_value::Scalar;
-use quorate_value::UserType;
+use super::{encoded_response, golden_body, golden_response, hex, to_hex};
+use crate::{
+    Acks, ColumnRef, ColumnSpec, Columns, ErrorBody, ErrorDetail, Event, Prepared, Response,
+    ResponseFrame, Rows, RowsMetadata, RowsRef, SchemaChange, SchemaChangeKind as Kind,
+    SchemaTarget as Target, StatusChange, TopologyChange, Version, encode_rows,
+    encode_unsupported_version,
+};
+use bytes::{Bytes, BytesMut};
+use quorate_types::{ConsistencyLevel, FailureReason, RequestError, WriteType};
+use quorate_value::{CqlType, Scalar, UserType};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use uuid::Uuid;

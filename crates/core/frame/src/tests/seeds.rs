@@ -1,14 +1,9 @@
 //! Writes the seed corpus for fuzzing: messages drawn deterministically from the test strategies.
 //! See `tests/fuzz/README.md` at the top of the repository.
 
-use super::encoded_request;
-use super::encoded_response;
-use super::strategies::request;
-use super::strategies::response;
-use crate::Compression;
-use crate::Header;
-use crate::Version;
-use crate::segment;
+use super::strategies::{request, response};
+use super::{encoded_request, encoded_response};
+use crate::{Compression, Header, Version, segment};
 use bytes::BytesMut;
 use proptest::collection::vec;
 use proptest::prelude::*;

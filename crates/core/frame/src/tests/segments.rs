@@ -1,18 +1,9 @@
 //! Segment tests: golden bytes, chunked input and corruption.
 
-use super::hex;
-use super::to_hex;
-use crate::EnvelopeReader;
-use crate::Request;
-use crate::RequestFrame;
-use crate::Version;
-use crate::segment::PAYLOAD_BYTES_MAX;
-use crate::segment::Segment;
-use crate::segment::SegmentError;
-use crate::segment::SegmentReader;
-use crate::segment::encode;
-use bytes::Bytes;
-use bytes::BytesMut;
+use super::{hex, to_hex};
+use crate::segment::{PAYLOAD_BYTES_MAX, Segment, SegmentError, SegmentReader, encode};
+use crate::{EnvelopeReader, Request, RequestFrame, Version};
+use bytes::{Bytes, BytesMut};
 use proptest::prelude::*;
 
 fn encoded(payload: &[u8], compress: bool) -> BytesMut {

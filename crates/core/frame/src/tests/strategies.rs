@@ -1,47 +1,20 @@
 //! Proptest strategies for every message that a protocol version can express.
 
-use crate::Acks;
-use crate::Batch;
-use crate::BatchKind;
-use crate::BatchQuery;
-use crate::BatchStatement;
-use crate::ColumnSpec;
-use crate::Columns;
-use crate::ErrorBody;
-use crate::ErrorDetail;
-use crate::Event;
-use crate::EventKind;
-use crate::Failures;
-use crate::Prepared;
-use crate::QueryParameters;
-use crate::Request;
-use crate::RequestFrame;
-use crate::Response;
-use crate::ResponseFrame;
-use crate::Rows;
-use crate::RowsMetadata;
-use crate::SchemaChange;
-use crate::SchemaChangeKind;
-use crate::SchemaTarget;
-use crate::StatusChange;
-use crate::TopologyChange;
-use crate::Version;
-use crate::WireValue;
+use crate::{
+    Acks, Batch, BatchKind, BatchQuery, BatchStatement, ColumnSpec, Columns, ErrorBody,
+    ErrorDetail, Event, EventKind, Failures, Prepared, QueryParameters, Request, RequestFrame,
+    Response, ResponseFrame, Rows, RowsMetadata, SchemaChange, SchemaChangeKind, SchemaTarget,
+    StatusChange, TopologyChange, Version, WireValue,
+};
 use bytes::Bytes;
-use proptest::collection::btree_map;
-use proptest::collection::vec;
+use proptest::collection::{btree_map, vec};
 use proptest::option;
 use proptest::prelude::*;
 use proptest::sample::select;
-use quorate_types::ConsistencyLevel;
-use quorate_types::FailureReason;
-use quorate_types::WriteType;
-use quorate_value::CqlType;
-use quorate_value::Scalar;
-use quorate_value::UserType;
+use quorate_types::{ConsistencyLevel, FailureReason, WriteType};
+use quorate_value::{CqlType, Scalar, UserType};
 use std::collections::BTreeMap;
-use std::net::IpAddr;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use uuid::Uuid;
 

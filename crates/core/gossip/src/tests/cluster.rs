@@ -2,11 +2,8 @@
 
 use crate::tests::random;
 use crate::*;
-use quorate_types::Endpoint;
-use quorate_types::HostId;
-use quorate_types::Monotonic;
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use quorate_types::{Endpoint, HostId, Monotonic};
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use uuid::Uuid;
 

@@ -1,9 +1,7 @@
 //! Scripted tests of one node's gossip state machine.
 
 use crate::*;
-use quorate_types::Endpoint;
-use quorate_types::HostId;
-use quorate_types::Monotonic;
+use quorate_types::{Endpoint, HostId, Monotonic};
 use std::time::Duration;
 use uuid::Uuid;
 

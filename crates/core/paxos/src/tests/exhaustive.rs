@@ -6,16 +6,12 @@
 //! the moment that it acts on them, because receiving some earlier makes no difference. States are identified by a
 //! 64-bit hash.
 
-use crate::tests::ballot_of;
-use crate::tests::host;
+use crate::tests::{ballot_of, host};
 use crate::*;
 use bytes::Bytes;
-use quorate_types::Ballot;
-use quorate_types::Epoch;
+use quorate_types::{Ballot, Epoch};
 use std::collections::BTreeSet;
-use std::hash::DefaultHasher;
-use std::hash::Hash;
-use std::hash::Hasher;
+use std::hash::{DefaultHasher, Hash, Hasher};
 
 const ACCEPTORS: usize = 3;
 

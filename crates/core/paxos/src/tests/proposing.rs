@@ -1,11 +1,9 @@
 //! Scripted tests of one proposer with three acceptors.
 
-use crate::tests::ballot;
-use crate::tests::host;
+use crate::tests::{ballot, host};
 use crate::*;
 use bytes::Bytes;
-use quorate_types::Epoch;
-use quorate_types::HostId;
+use quorate_types::{Epoch, HostId};
 use std::collections::BTreeSet;
 
 fn acceptor(name: &str) -> HostId {

@@ -5,15 +5,11 @@
 //! proposer must see exactly the changes chosen before, and no chosen change may be lost. The check must also
 //! detect each injected bug.
 
-use crate::register::CarriedChanges;
-use crate::register::Entry;
-use crate::register::Promised;
+use crate::register::{CarriedChanges, Entry, Promised};
 use crate::tests::ballot;
 use quorate_types::Ballot;
 use std::collections::BTreeSet;
-use std::hash::DefaultHasher;
-use std::hash::Hash;
-use std::hash::Hasher;
+use std::hash::{DefaultHasher, Hash, Hasher};
 
 const REPLICAS: usize = 3;
 

@@ -8,16 +8,11 @@
 //! Every step checks the invariants in the module headers. Afterwards the faults stop, and the nodes must agree and
 //! make progress.
 
-use crate::tests::ballot_of;
-use crate::tests::host;
+use crate::tests::{ballot_of, host};
 use crate::*;
 use bytes::Bytes;
-use quorate_types::Ballot;
-use quorate_types::Epoch;
-use quorate_types::HostId;
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
-use std::collections::VecDeque;
+use quorate_types::{Ballot, Epoch, HostId};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 const NODES: usize = 4;
 

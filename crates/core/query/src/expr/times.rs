@@ -1,16 +1,10 @@
 //! Evaluates WRITETIME, MAXWRITETIME and TTL of a column, or of elements or fields of a non-frozen column.
 
-use super::Expr;
-use super::RowValues;
-use super::Scope;
-use super::between;
+use super::{Expr, RowValues, Scope, between};
 use crate::error::of_value;
 use bytes::Bytes;
 use quorate_types::RequestError;
-use quorate_value::CqlType;
-use quorate_value::Scalar;
-use quorate_value::encode_parts;
-use quorate_value::parts;
+use quorate_value::{CqlType, Scalar, encode_parts, parts};
 
 /// The write timestamp of a cell, and its remaining TTL in seconds if it expires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

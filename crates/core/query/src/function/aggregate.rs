@@ -1,16 +1,10 @@
 //! The native aggregates `count`, `min`, `max`, `sum` and `avg`, and the accumulators of all aggregates.
 
-use super::Runner;
-use super::UserAccumulator;
+use super::{Runner, UserAccumulator};
 use crate::error::invalid;
 use bytes::Bytes;
 use quorate_types::RequestError;
-use quorate_value::Average;
-use quorate_value::CqlType;
-use quorate_value::Extreme;
-use quorate_value::Gathered;
-use quorate_value::Scalar;
-use quorate_value::Sum;
+use quorate_value::{Average, CqlType, Extreme, Gathered, Scalar, Sum};
 
 /// A native aggregate function.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

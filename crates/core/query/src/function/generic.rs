@@ -1,21 +1,10 @@
 //! Generic functions, which accept many types: collection, vector similarity, masking and JSON functions.
 
-use crate::error::invalid;
-use crate::error::of_value;
+use crate::error::{invalid, of_value};
 use bytes::Bytes;
 use quorate_types::RequestError;
-use quorate_value::Average;
-use quorate_value::CqlType;
-use quorate_value::Extreme;
-use quorate_value::Scalar;
-use quorate_value::Sum;
-use quorate_value::Value;
-use quorate_value::encode_parts;
-use quorate_value::in_order;
-use quorate_value::parts;
-use quorate_value::text::format_json;
-use quorate_value::text::parse_json;
-use quorate_value::text::parse_text;
+use quorate_value::text::{format_json, parse_json, parse_text};
+use quorate_value::{Average, CqlType, Extreme, Scalar, Sum, Value, encode_parts, in_order, parts};
 use ring::digest;
 
 /// A generic function. The `typing` module determines its argument types.

@@ -1,15 +1,10 @@
 //! The math functions `abs`, `exp`, `log`, `log10` and `round`. Each returns its argument's type.
 
-use crate::error::invalid;
-use crate::error::of_value;
+use crate::error::{invalid, of_value};
 use bytes::Bytes;
-use num_bigint::BigInt;
-use num_bigint::Sign;
+use num_bigint::{BigInt, Sign};
 use quorate_types::RequestError;
-use quorate_value::Exponential;
-use quorate_value::Scalar;
-use quorate_value::Value;
-use quorate_value::exponential;
+use quorate_value::{Exponential, Scalar, Value, exponential};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum MathFunction {

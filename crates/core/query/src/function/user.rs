@@ -9,19 +9,12 @@
 //! * **UF2** The work and the memory of one [`Runner`] are bounded, regardless of the modules' behaviour and
 //!   the number of calls.
 
-use super::Function;
-use super::Instance;
-use super::Sandbox;
-use super::Signature;
-use crate::error::invalid;
-use crate::error::of_value;
+use super::{Function, Instance, Sandbox, Signature};
+use crate::error::{invalid, of_value};
 use bytes::Bytes;
-use quorate_cluster::Metadata;
-use quorate_cluster::Routine;
-use quorate_cluster::RoutineBody;
+use quorate_cluster::{Metadata, Routine, RoutineBody};
 use quorate_types::RequestError;
-use quorate_value::CqlType;
-use quorate_value::parts;
+use quorate_value::{CqlType, parts};
 use std::sync::Arc;
 
 /// The fuel limit for one call, and for instantiating a module.

@@ -3,27 +3,16 @@
 
 use super::Shape;
 use crate::error::invalid;
-use crate::expr::Expr;
-use crate::expr::RowValues;
-use crate::expr::Scope;
-use crate::restrict::ConditionTest;
-use crate::restrict::End;
-use crate::restrict::Restriction;
-use crate::restrict::listed;
+use crate::expr::{Expr, RowValues, Scope};
+use crate::restrict::{ConditionTest, End, Restriction, listed};
 use crate::term::Bound;
 use bytes::Bytes;
-use quorate_cluster::Column;
-use quorate_cluster::ColumnKind;
-use quorate_cluster::IndexSchema;
+use quorate_cluster::{Column, ColumnKind, IndexSchema};
 use quorate_data::analyzer::TokenSearch;
 use quorate_data::read::Comparison;
-use quorate_data::text::Folding;
-use quorate_data::text::Pattern;
+use quorate_data::text::{Folding, Pattern};
 use quorate_types::RequestError;
-use quorate_value::CqlType;
-use quorate_value::Part;
-use quorate_value::Scalar;
-use quorate_value::parts;
+use quorate_value::{CqlType, Part, Scalar, parts};
 use std::borrow::Cow;
 
 /// A filter with its bound values. The values are folded (normalized) in the same way as the column's.

@@ -1,23 +1,18 @@
 //! Builds the result rows of a SELECT: evaluates the selection, applies masks, aggregates groups, and sorts
 //! the rows of several partitions.
 
-use super::Grouping;
-use super::Shape;
 use super::ids::DerivedIds;
 use super::paging::refused;
+use super::{Grouping, Shape};
 use crate::error::invalid;
-use crate::expr::Expr;
-use crate::expr::RowValues;
-use crate::expr::Scope;
-use crate::function::Accumulator;
-use crate::function::Runner;
+use crate::expr::{Expr, RowValues, Scope};
+use crate::function::{Accumulator, Runner};
 use crate::term::Bound;
 use bytes::Bytes;
 use quorate_cluster::Column;
 use quorate_types::RequestError;
 use quorate_value::ordered::encode_component;
-use quorate_value::text::format_json;
-use quorate_value::text::json_name;
+use quorate_value::text::{format_json, json_name};
 use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::sync::Arc;

@@ -2,33 +2,21 @@
 //! nearest rows from their replies.
 
 use super::Shape;
-use super::filter::BoundFilter;
-use super::filter::accept_partition;
-use super::filter::accept_row;
-use super::filter::value_of;
+use super::filter::{BoundFilter, accept_partition, accept_row, value_of};
 use super::rows::corrupt_fragment;
 use crate::error::invalid;
-use crate::expr::Expr;
-use crate::expr::RowValues;
-use crate::expr::Scope;
-use crate::typing::Compiler;
-use crate::typing::Receiver;
-use crate::typing::undefined_column;
+use crate::expr::{Expr, RowValues, Scope};
+use crate::typing::{Compiler, Receiver, undefined_column};
 use bytes::Bytes;
 use quorate_cluster::Column;
 use quorate_cql::ast;
 use quorate_cql::ast::Direction;
-use quorate_data::DataReply;
-use quorate_data::PartitionData;
 use quorate_data::key::row_suffix;
-use quorate_data::read::Nearest;
-use quorate_data::read::NearestRows;
-use quorate_data::read::live_rows;
+use quorate_data::read::{Nearest, NearestRows, live_rows};
 use quorate_data::vector::Similarity;
-use quorate_types::NowInSeconds;
-use quorate_types::RequestError;
-use quorate_value::CqlType;
-use quorate_value::Scalar;
+use quorate_data::{DataReply, PartitionData};
+use quorate_types::{NowInSeconds, RequestError};
+use quorate_value::{CqlType, Scalar};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

@@ -2,19 +2,12 @@
 //! index serves. The coordinator filters the returned rows again.
 
 use super::Shape;
-use super::filter::BoundFilter;
-use super::filter::Test as FilterTest;
+use super::filter::{BoundFilter, Test as FilterTest};
 use bytes::Bytes;
-use quorate_data::read::Comparison;
-use quorate_data::read::Nearest;
-use quorate_data::read::PredicateTarget;
-use quorate_data::read::ReplicaFilter;
-use quorate_data::read::Test;
-use quorate_data::read::Wanted;
+use quorate_data::read::{Comparison, Nearest, PredicateTarget, ReplicaFilter, Test, Wanted};
 use quorate_data::text::Folding;
-use quorate_value::CqlType;
-use quorate_value::Scalar;
 use quorate_value::ordered::encode_component;
+use quorate_value::{CqlType, Scalar};
 
 /// The maximum number of live rows that a replica examines for one reply.
 pub(super) const ROWS_READ_MAX: u32 = 100_000;

@@ -1,27 +1,15 @@
 //! Decodes the live rows of a reply into the column values that the expressions of a SELECT read.
 
 use super::Shape;
-use crate::expr::CellTimes;
-use crate::expr::RowValues;
-use crate::expr::SlotValue;
-use crate::expr::Times;
+use crate::expr::{CellTimes, RowValues, SlotValue, Times};
 use bytes::Bytes;
-use quorate_cluster::Column;
-use quorate_cluster::ColumnKind;
-use quorate_data::Cell;
-use quorate_data::CellState;
-use quorate_data::CorruptFragment;
-use quorate_data::Row;
-use quorate_data::counter;
-use quorate_types::NowInSeconds;
-use quorate_types::RequestError;
-use quorate_value::CorruptKey;
-use quorate_value::CqlType;
-use quorate_value::InvalidValue;
-use quorate_value::Scalar;
-use quorate_value::encode_parts;
+use quorate_cluster::{Column, ColumnKind};
+use quorate_data::{Cell, CellState, CorruptFragment, Row, counter};
+use quorate_types::{NowInSeconds, RequestError};
 use quorate_value::ordered::decode_component;
-use quorate_value::partition_key_components;
+use quorate_value::{
+    CorruptKey, CqlType, InvalidValue, Scalar, encode_parts, partition_key_components,
+};
 
 /// The byte that terminates the framed clustering of a row.
 const ROW_END: u8 = 0x38;

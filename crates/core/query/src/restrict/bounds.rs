@@ -3,28 +3,18 @@
 //! A slice is in storage order, so a descending column swaps its bounds. A multi-column comparison over mixed
 //! directions becomes several slices: `(a, b) > (1, 2)` becomes one for `a > 1` and one for `a = 1 AND b > 2`.
 
-use super::ClusteringRestriction;
-use super::End;
-use super::Restriction;
-use super::Where;
-use super::as_ref;
-use super::keys::listed_values;
-use super::keys::value_of;
+use super::keys::{listed_values, value_of};
 use super::product::KeyProduct;
-use crate::error::invalid;
-use crate::error::of_value;
-use crate::expr::Expr;
-use crate::expr::Scope;
+use super::{ClusteringRestriction, End, Restriction, Where, as_ref};
+use crate::error::{invalid, of_value};
+use crate::expr::{Expr, Scope};
 use crate::term::Bound as TermValue;
 use bytes::Bytes;
-use quorate_cluster::Column;
-use quorate_cluster::TableSchema;
-use quorate_data::Bound;
-use quorate_data::Slice;
+use quorate_cluster::{Column, TableSchema};
+use quorate_data::{Bound, Slice};
 use quorate_types::RequestError;
-use quorate_value::CqlType;
 use quorate_value::ordered::encode_component;
-use quorate_value::parts;
+use quorate_value::{CqlType, parts};
 
 /// The maximum size of a clustering key, and of each component.
 const CLUSTERING_BYTES_MAX: usize = 65_535;

@@ -1,25 +1,15 @@
 //! Restrictions that can only filter rows and never select a partition or slice: CONTAINS, CONTAINS KEY,
 //! `m[k] = v`, LIKE, and the negated operators.
 
-use super::Clause;
-use super::REQUIRES_FILTERING;
-use super::Relations;
-use super::Restriction;
-use super::StatementKind;
 use super::merge::follows_slice;
-use super::names;
+use super::{Clause, REQUIRES_FILTERING, Relations, Restriction, StatementKind, names};
 use crate::error::invalid;
 use crate::expr::Expr;
-use crate::typing::Compiler;
-use crate::typing::Receiver;
-use quorate_cluster::Column;
-use quorate_cluster::TableSchema;
-use quorate_cql::ast::Expression;
-use quorate_cql::ast::Operator;
-use quorate_cql::ast::Relation;
+use crate::typing::{Compiler, Receiver};
+use quorate_cluster::{Column, TableSchema};
+use quorate_cql::ast::{Expression, Operator, Relation};
 use quorate_types::RequestError;
-use quorate_value::CqlType;
-use quorate_value::Scalar;
+use quorate_value::{CqlType, Scalar};
 
 /// A condition on one column.
 #[derive(Debug, Clone)]

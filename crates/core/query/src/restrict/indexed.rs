@@ -4,17 +4,11 @@
 //! follows Cassandra's rule, so that a query accepted here is accepted there: a plain index covers one
 //! equality or CONTAINS, and custom indexes (those with a class) cover any restrictions if each has an index.
 
-use super::ClusteringRestriction;
-use super::Condition;
-use super::ConditionTest;
-use super::Filter;
-use super::Partitions;
-use super::Restriction;
-use super::Where;
-use super::clustering_filter;
-use quorate_cluster::IndexSchema;
-use quorate_cluster::IndexTarget;
-use quorate_cluster::TableSchema;
+use super::{
+    ClusteringRestriction, Condition, ConditionTest, Filter, Partitions, Restriction, Where,
+    clustering_filter,
+};
+use quorate_cluster::{IndexSchema, IndexTarget, TableSchema};
 
 /// Returns the index on one of `targets` of the column at a position, preferring a custom index. A tokenizing
 /// index serves only LIKE.

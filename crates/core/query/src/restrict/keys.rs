@@ -1,22 +1,14 @@
 //! Evaluates partition key restrictions to a list of keys or a token range.
 
-use super::End;
-use super::Restriction;
-use super::as_ref;
 use super::product::KeyProduct;
-use crate::error::invalid;
-use crate::error::of_value;
-use crate::expr::Expr;
-use crate::expr::Scope;
+use super::{End, Restriction, as_ref};
+use crate::error::{invalid, of_value};
+use crate::expr::{Expr, Scope};
 use crate::term::Bound;
 use bytes::Bytes;
-use quorate_cluster::Column;
-use quorate_cluster::TableSchema;
-use quorate_types::RequestError;
-use quorate_types::Token;
-use quorate_types::TokenRange;
-use quorate_value::partition_key;
-use quorate_value::parts;
+use quorate_cluster::{Column, TableSchema};
+use quorate_types::{RequestError, Token, TokenRange};
+use quorate_value::{partition_key, parts};
 use std::cmp::Ordering;
 
 /// The maximum size of a partition key, and of each component.

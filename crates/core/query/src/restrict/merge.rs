@@ -1,15 +1,9 @@
 //! Merges relations on the same columns into one restriction, and rejects incompatible combinations.
 
-use super::Clause;
-use super::ClusteringRestriction;
-use super::End;
-use super::Relations;
-use super::Restriction;
+use super::{Clause, ClusteringRestriction, End, Relations, Restriction};
 use crate::error::invalid;
 use crate::expr::Expr;
-use quorate_cluster::Column;
-use quorate_cluster::ColumnKind;
-use quorate_cluster::TableSchema;
+use quorate_cluster::{Column, ColumnKind, TableSchema};
 use quorate_types::RequestError;
 use std::collections::BTreeMap;
 

@@ -1,29 +1,15 @@
 //! Compiles a single relation into a restriction on its columns. `merge.rs` checks that it is compatible with
 //! earlier relations.
 
-use super::Clause;
-use super::ConditionTest;
-use super::Relations;
-use super::Restriction;
-use super::StatementKind;
 use super::merge::clustering_index;
-use crate::error::invalid;
-use crate::error::unsupported;
-use crate::expr::Expr;
-use crate::expr::Typed;
-use crate::typing::Compiler;
-use crate::typing::Receiver;
-use crate::typing::undefined_column;
-use quorate_cluster::Column;
-use quorate_cluster::ColumnKind;
-use quorate_cluster::TableSchema;
-use quorate_cql::ast::Expression;
-use quorate_cql::ast::InValues;
-use quorate_cql::ast::Operator;
-use quorate_cql::ast::Relation;
+use super::{Clause, ConditionTest, Relations, Restriction, StatementKind};
+use crate::error::{invalid, unsupported};
+use crate::expr::{Expr, Typed};
+use crate::typing::{Compiler, Receiver, undefined_column};
+use quorate_cluster::{Column, ColumnKind, TableSchema};
+use quorate_cql::ast::{Expression, InValues, Operator, Relation};
 use quorate_types::RequestError;
-use quorate_value::CqlType;
-use quorate_value::Scalar;
+use quorate_value::{CqlType, Scalar};
 use std::collections::BTreeSet;
 
 impl Relations {

@@ -4,41 +4,21 @@
 //! missing or duplicate primary keys, and ids of system tables. Everything else is validated when the
 //! transformation is applied, against the metadata at that time.
 
-use super::index;
-use super::mask;
-use super::routines;
-use super::view;
-use crate::error::invalid;
-use crate::error::unsupported;
-use crate::function::Runner;
-use crate::function::Sandbox;
+use super::{index, mask, routines, view};
+use crate::error::{invalid, unsupported};
+use crate::function::{Runner, Sandbox};
 use crate::names::Names;
-use quorate_cluster::Column;
-use quorate_cluster::ColumnDefinition;
-use quorate_cluster::Property;
-use quorate_cluster::Refused;
-use quorate_cluster::Resource;
-use quorate_cluster::Routine;
-use quorate_cluster::RoutineKind;
-use quorate_cluster::SchemaChange;
-use quorate_cluster::TableChange;
-use quorate_cluster::TableDefinition;
-use quorate_cluster::TableSchema;
-use quorate_cluster::Transformation;
-use quorate_cluster::TypeChange;
-use quorate_cluster::ViewChange;
-use quorate_cluster::keyspace_properties;
+use quorate_cluster::{
+    Column, ColumnDefinition, Property, Refused, Resource, Routine, RoutineKind, SchemaChange,
+    TableChange, TableDefinition, TableSchema, Transformation, TypeChange, ViewChange,
+    keyspace_properties,
+};
 use quorate_cql::ast;
-use quorate_cql::ast::AlterTableOperation;
-use quorate_cql::ast::AlterTypeOperation;
-use quorate_cql::ast::Direction;
-use quorate_cql::ast::LiteralKind;
-use quorate_cql::ast::PropertyValue;
-use quorate_cql::ast::QualifiedName;
-use quorate_cql::ast::SchemaStatement;
-use quorate_types::Permission;
-use quorate_types::RequestError;
-use quorate_types::TableId;
+use quorate_cql::ast::{
+    AlterTableOperation, AlterTypeOperation, Direction, LiteralKind, PropertyValue, QualifiedName,
+    SchemaStatement,
+};
+use quorate_types::{Permission, RequestError, TableId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use uuid::Uuid;

@@ -2,27 +2,16 @@
 
 use crate::ResultSet;
 use crate::error::invalid;
-use crate::names::ColumnSpec;
-use crate::names::Names;
+use crate::names::{ColumnSpec, Names};
 use bytes::Bytes;
-use quorate_cluster::IndexSchema;
-use quorate_cluster::Keyspace;
-use quorate_cluster::Metadata;
-use quorate_cluster::Routine;
-use quorate_cluster::RoutineKind;
-use quorate_cluster::TableSchema;
-use quorate_cluster::create_index_cql;
-use quorate_cluster::create_keyspace_cql;
-use quorate_cluster::create_table_cql;
-use quorate_cluster::create_type_cql;
-use quorate_cluster::create_view_cql;
+use quorate_cluster::{
+    IndexSchema, Keyspace, Metadata, Routine, RoutineKind, TableSchema, create_index_cql,
+    create_keyspace_cql, create_table_cql, create_type_cql, create_view_cql,
+};
 use quorate_cql::ast;
-use quorate_cql::ast::DescribeTarget;
-use quorate_cql::ast::QualifiedName;
+use quorate_cql::ast::{DescribeTarget, QualifiedName};
 use quorate_types::RequestError;
-use quorate_value::Scalar;
-use quorate_value::UserType;
-use quorate_value::quoted_name;
+use quorate_value::{Scalar, UserType, quoted_name};
 use std::sync::Arc;
 
 /// A planned DESCRIBE. It looks at the schema when it is executed, not when it is planned.

@@ -1,14 +1,9 @@
 //! Compiles CREATE INDEX and DROP INDEX into a schema change and the table that it needs permission on.
 
-use super::change::properties;
-use super::change::refused;
+use super::change::{properties, refused};
 use crate::error::invalid;
 use crate::names::Names;
-use quorate_cluster::IndexDefinition;
-use quorate_cluster::IndexTarget;
-use quorate_cluster::Refused;
-use quorate_cluster::Resource;
-use quorate_cluster::SchemaChange;
+use quorate_cluster::{IndexDefinition, IndexTarget, Refused, Resource, SchemaChange};
 use quorate_cql::ast;
 use quorate_cql::ast::IndexTargetKind;
 use quorate_types::RequestError;

@@ -1,23 +1,15 @@
 //! Executes LIST ROLES, LIST USERS and LIST PERMISSIONS, limited to the rows that the requesting role may see.
 
-use super::roles::columns as columns_of;
-use super::roles::resource;
+use super::roles::{columns as columns_of, resource};
 use crate::ResultSet;
 use crate::error::invalid;
-use crate::names::ColumnSpec;
-use crate::names::Names;
+use crate::names::{ColumnSpec, Names};
 use bytes::Bytes;
-use quorate_cluster::Metadata;
-use quorate_cluster::Resource;
-use quorate_cluster::Role;
+use quorate_cluster::{Metadata, Resource, Role};
 use quorate_cql::ast;
-use quorate_types::Permission;
-use quorate_types::RequestError;
-use quorate_value::CqlType;
-use quorate_value::Scalar;
-use quorate_value::encode_entries;
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use quorate_types::{Permission, RequestError};
+use quorate_value::{CqlType, Scalar, encode_entries};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// A planned LIST. It looks at the roles when it is executed, not when it is planned.

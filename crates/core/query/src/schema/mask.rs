@@ -2,30 +2,16 @@
 //! that are stored in the schema.
 
 use crate::error::invalid;
-use crate::expr::Expr;
-use crate::expr::Scope;
-use crate::function::AggregateKind;
-use crate::function::Generic;
-use crate::function::is_native;
-use crate::names::Markers;
-use crate::names::Names;
-use crate::term::Bound;
-use crate::term::IdSource;
-use crate::typing::Compiler;
-use crate::typing::Receiver;
+use crate::expr::{Expr, Scope};
+use crate::function::{AggregateKind, Generic, is_native};
+use crate::names::{Markers, Names};
+use crate::term::{Bound, IdSource};
+use crate::typing::{Compiler, Receiver};
 use bytes::Bytes;
-use quorate_cluster::ColumnDefinition;
-use quorate_cluster::Mask;
-use quorate_cluster::TableDefinition;
-use quorate_cluster::TableSchema;
-use quorate_cql::ast::ColumnMask;
-use quorate_cql::ast::Expression;
-use quorate_cql::ast::QualifiedName;
-use quorate_types::Epoch;
-use quorate_types::RequestError;
-use quorate_types::TableId;
-use quorate_value::CqlType;
-use quorate_value::Scalar;
+use quorate_cluster::{ColumnDefinition, Mask, TableDefinition, TableSchema};
+use quorate_cql::ast::{ColumnMask, Expression, QualifiedName};
+use quorate_types::{Epoch, RequestError, TableId};
+use quorate_value::{CqlType, Scalar};
 use std::collections::BTreeMap;
 use uuid::Uuid;
 

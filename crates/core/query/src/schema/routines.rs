@@ -3,17 +3,10 @@
 use super::mask::constant;
 use crate::error::invalid;
 use crate::names::Names;
-use quorate_cluster::Resource;
-use quorate_cluster::Routine;
-use quorate_cluster::RoutineBody;
-use quorate_cluster::RoutineKind;
-use quorate_cluster::RoutineName;
-use quorate_cluster::SchemaChange;
+use quorate_cluster::{Resource, Routine, RoutineBody, RoutineKind, RoutineName, SchemaChange};
 use quorate_cql::ast;
-use quorate_cql::ast::QualifiedName;
-use quorate_cql::ast::TypeName;
-use quorate_types::Permission;
-use quorate_types::RequestError;
+use quorate_cql::ast::{QualifiedName, TypeName};
+use quorate_types::{Permission, RequestError};
 use quorate_value::CqlType;
 
 /// A schema change with the permission that it requires.

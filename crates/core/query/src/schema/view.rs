@@ -4,38 +4,23 @@
 //! This module resolves the selected columns and evaluates the constants in WHERE. The view definition is
 //! validated when the change is applied.
 
-use super::change::check_id;
-use super::change::properties;
+use super::change::{check_id, properties};
 use super::mask::NoIds;
 use crate::authorize::of_table;
-use crate::error::invalid;
-use crate::error::unsupported;
+use crate::error::{invalid, unsupported};
 use crate::expr::Scope;
-use crate::names::Markers;
-use crate::names::Names;
+use crate::names::{Markers, Names};
 use crate::term::Bound;
-use crate::typing::Compiler;
-use crate::typing::Receiver;
-use crate::typing::undefined_column;
+use crate::typing::{Compiler, Receiver, undefined_column};
 use bytes::Bytes;
-use quorate_cluster::Column;
-use quorate_cluster::Property;
-use quorate_cluster::Resource;
-use quorate_cluster::TableSchema;
-use quorate_cluster::ViewChange;
-use quorate_cluster::ViewCondition;
-use quorate_cluster::ViewDefinition;
-use quorate_cluster::ViewTest;
+use quorate_cluster::{
+    Column, Property, Resource, TableSchema, ViewChange, ViewCondition, ViewDefinition, ViewTest,
+};
 use quorate_cql::ast;
-use quorate_cql::ast::Direction;
-use quorate_cql::ast::Expression;
-use quorate_cql::ast::InValues;
-use quorate_cql::ast::Operator;
-use quorate_cql::ast::Relation;
-use quorate_cql::ast::SelectItem;
-use quorate_cql::ast::Selection;
-use quorate_types::RequestError;
-use quorate_types::TableId;
+use quorate_cql::ast::{
+    Direction, Expression, InValues, Operator, Relation, SelectItem, Selection,
+};
+use quorate_types::{RequestError, TableId};
 use uuid::Uuid;
 
 type Planned = Result<(ViewChange, Resource), RequestError>;

@@ -2,10 +2,7 @@
 
 use crate::names::is_composite_class;
 use quorate_cluster::is_replicated_system_keyspace;
-use quorate_cql::ast::AlterTableOperation;
-use quorate_cql::ast::ColumnDefinition;
-use quorate_cql::ast::SchemaStatement;
-use quorate_cql::ast::TypeName;
+use quorate_cql::ast::{AlterTableOperation, ColumnDefinition, SchemaStatement, TypeName};
 
 pub(super) fn of(statement: &SchemaStatement) -> Option<String> {
     match statement {

@@ -1,17 +1,9 @@
 //! Tests that planning worst-case statements of 64 KiB takes a few steps per byte, however they are nested.
 
 use super::taken;
-use crate::Plan;
-use crate::prepare;
-use quorate_cluster::Metadata;
-use quorate_cluster::Node;
-use quorate_cluster::NodeChange;
-use quorate_cluster::NodeState;
-use quorate_cluster::Transformation;
-use quorate_types::ClusterId;
-use quorate_types::Endpoint;
-use quorate_types::HostId;
-use quorate_types::Token;
+use crate::{Plan, prepare};
+use quorate_cluster::{Metadata, Node, NodeChange, NodeState, Transformation};
+use quorate_types::{ClusterId, Endpoint, HostId, Token};
 use std::collections::BTreeSet;
 use uuid::Uuid;
 

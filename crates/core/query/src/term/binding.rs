@@ -4,18 +4,13 @@
 //! here: [`Context`] holds everything that differs between two executions of a plan.
 
 use super::literal;
-use crate::error::invalid;
-use crate::error::of_value;
+use crate::error::{invalid, of_value};
 use crate::names::ColumnSpec;
 use bytes::Bytes;
 use quorate_cql::ast::LiteralKind;
-use quorate_types::NowInSeconds;
-use quorate_types::RequestError;
-use quorate_types::WriteTimestamp;
-use quorate_value::CqlType;
-use quorate_value::Scalar;
-use quorate_value::compose;
+use quorate_types::{NowInSeconds, RequestError, WriteTimestamp};
 use quorate_value::text::parse_text;
+use quorate_value::{CqlType, Scalar, compose};
 use std::collections::BTreeMap;
 use uuid::Uuid;
 

@@ -1,14 +1,11 @@
 //! Literals: the types that each kind of literal can have, and its serialized value.
 
-use crate::error::invalid;
-use crate::error::of_value;
+use crate::error::{invalid, of_value};
 use bytes::Bytes;
-use quorate_cql::ast::Literal;
-use quorate_cql::ast::LiteralKind;
+use quorate_cql::ast::{Literal, LiteralKind};
 use quorate_types::RequestError;
-use quorate_value::CqlType;
-use quorate_value::Scalar;
 use quorate_value::text::parse_text;
+use quorate_value::{CqlType, Scalar};
 
 /// Returns whether a literal of this kind can be a value of the type.
 pub(crate) fn fits(kind: LiteralKind, cql_type: &CqlType) -> bool {

@@ -1,28 +1,13 @@
 //! Compiles calls of functions and aggregates, and resolves their overloads.
 
-use super::Compiler;
-use super::Receiver;
-use super::generic;
-use super::inference::Fit;
-use super::inference::InferredExpr;
-use super::inference::choose;
-use super::inference::user_keyspace;
+use super::inference::{Fit, InferredExpr, choose, user_keyspace};
+use super::{Compiler, Receiver, generic};
 use crate::error::invalid;
-use crate::expr::AggregateFunction;
-use crate::expr::AggregateSpec;
-use crate::expr::Expr;
-use crate::expr::Typed;
-use crate::function::AggregateKind;
-use crate::function::Function;
-use crate::function::Generic;
-use crate::function::Signature;
-use crate::function::signatures;
-use crate::function::user_signatures;
-use quorate_cql::ast::Expression;
-use quorate_cql::ast::QualifiedName;
+use crate::expr::{AggregateFunction, AggregateSpec, Expr, Typed};
+use crate::function::{AggregateKind, Function, Generic, Signature, signatures, user_signatures};
+use quorate_cql::ast::{Expression, QualifiedName};
 use quorate_types::RequestError;
-use quorate_value::CqlType;
-use quorate_value::Scalar;
+use quorate_value::{CqlType, Scalar};
 
 impl Compiler<'_> {
     pub(super) fn count_rows(&mut self) -> Result<Typed, RequestError> {

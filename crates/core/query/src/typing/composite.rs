@@ -2,23 +2,15 @@
 //!
 //! Unlike in Cassandra, bind markers may appear anywhere inside them.
 
-use super::Compiler;
-use super::Receiver;
-use super::inference::Fit;
-use super::inference::InferredExpr;
-use super::inference::field_name;
-use super::inference::is_user_type;
-use crate::error::invalid;
-use crate::error::of_value;
-use crate::expr::Expr;
-use crate::expr::compose;
+use super::inference::{Fit, InferredExpr, field_name, is_user_type};
+use super::{Compiler, Receiver};
+use crate::error::{invalid, of_value};
+use crate::expr::{Expr, compose};
 use bytes::Bytes;
 use quorate_cql::ast::Expression;
 use quorate_types::RequestError;
-use quorate_value::CqlType;
-use quorate_value::UserType;
-use quorate_value::encode_parts;
 use quorate_value::text::parse_text;
+use quorate_value::{CqlType, UserType, encode_parts};
 
 impl Compiler<'_> {
     /// Compiles a composite literal as a value of the receiver's type.

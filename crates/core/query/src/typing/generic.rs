@@ -1,17 +1,12 @@
 //! Derives the signatures of generic functions from the types of their arguments or of their receiver.
 
 use super::Receiver;
-use super::inference::InferredExpr;
-use super::inference::InferredType;
+use super::inference::{InferredExpr, InferredType};
 use crate::error::invalid;
-use crate::function::Function;
-use crate::function::Generic;
-use crate::function::GenericCall;
-use crate::function::Signature;
+use crate::function::{Function, Generic, GenericCall, Signature};
 use quorate_cql::ast::Expression;
 use quorate_types::RequestError;
-use quorate_value::CqlType;
-use quorate_value::Scalar;
+use quorate_value::{CqlType, Scalar};
 
 /// A constraint on the type of a parameter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

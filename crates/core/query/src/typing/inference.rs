@@ -3,30 +3,16 @@
 //! The type of each node is inferred from its children alone, so each node is visited once, however deeply it
 //! is nested. `typing` then walks the tree top-down with the expected types, and never has to backtrack.
 
-use super::generic;
 use super::title::Title;
-use super::undefined_column;
-use crate::function::AggregateKind;
-use crate::function::Generic;
-use crate::function::Signature;
-use crate::function::is_native;
-use crate::function::signatures;
-use crate::function::user_signatures;
-use crate::names::Names;
-use crate::names::native_type;
+use super::{generic, undefined_column};
+use crate::function::{AggregateKind, Generic, Signature, is_native, signatures, user_signatures};
+use crate::names::{Names, native_type};
 use crate::steps;
 use crate::term::literal;
 use quorate_cluster::TableSchema;
-use quorate_cql::ast::ArithmeticOperator;
-use quorate_cql::ast::CellMetadata;
-use quorate_cql::ast::Expression;
-use quorate_cql::ast::LiteralKind;
-use quorate_cql::ast::QualifiedName;
+use quorate_cql::ast::{ArithmeticOperator, CellMetadata, Expression, LiteralKind, QualifiedName};
 use quorate_types::RequestError;
-use quorate_value::ArithmeticOp;
-use quorate_value::CqlType;
-use quorate_value::Scalar;
-use quorate_value::arithmetic_type;
+use quorate_value::{ArithmeticOp, CqlType, Scalar, arithmetic_type};
 use std::fmt;
 
 /// The type information that follows from an expression alone, without a receiver.

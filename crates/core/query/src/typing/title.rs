@@ -4,8 +4,7 @@ use super::InferredExpr;
 use crate::names::native_type;
 use crate::steps;
 use crate::term::literal;
-use quorate_cql::ast::Expression;
-use quorate_cql::ast::TypeName;
+use quorate_cql::ast::{Expression, TypeName};
 use std::fmt;
 
 /// Displays an expression as the name of its result column, when it has no alias.

@@ -1,14 +1,10 @@
 //! Compiles calls of user-defined functions and aggregates after overload resolution.
 
-use super::Compiler;
-use super::Receiver;
 use super::inference::InferredExpr;
+use super::{Compiler, Receiver};
 use crate::error::invalid;
-use crate::expr::AggregateFunction;
-use crate::expr::Expr;
-use crate::expr::Typed;
-use crate::function::Signature;
-use crate::function::UserAggregate;
+use crate::expr::{AggregateFunction, Expr, Typed};
+use crate::function::{Signature, UserAggregate};
 use quorate_cluster::Routine;
 use quorate_cql::ast::BindMarker;
 use quorate_types::RequestError;

@@ -5,20 +5,12 @@ use super::Assigned;
 use super::change::Change;
 use crate::error::invalid;
 use crate::expr::Expr;
-use crate::restrict::ClusteringRestriction;
-use crate::restrict::Restriction;
-use crate::restrict::Where;
-use crate::typing::Compiler;
-use crate::typing::Receiver;
-use crate::typing::undefined_column;
-use quorate_cluster::Column;
-use quorate_cluster::TableSchema;
-use quorate_cql::ast::Expression;
-use quorate_cql::ast::Using;
+use crate::restrict::{ClusteringRestriction, Restriction, Where};
+use crate::typing::{Compiler, Receiver, undefined_column};
+use quorate_cluster::{Column, TableSchema};
+use quorate_cql::ast::{Expression, Using};
 use quorate_types::RequestError;
-use quorate_value::CqlType;
-use quorate_value::Scalar;
-use quorate_value::UserType;
+use quorate_value::{CqlType, Scalar, UserType};
 
 /// Rejects USING TIMESTAMP and USING TTL on counter tables, because counters manage their own timestamps.
 pub(super) fn check_counter_using(table: &TableSchema, using: &Using) -> Result<(), RequestError> {

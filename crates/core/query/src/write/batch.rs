@@ -1,33 +1,21 @@
 //! Plans and binds batches: several modifications with a common default timestamp, merged by partition.
 
-use super::Found;
-use super::ModifyPlan;
-use super::PartialPlan;
 use super::assignment::using;
 use super::change::ListOrder;
+use super::{Found, ModifyPlan, PartialPlan};
 use crate::error::invalid;
-use crate::expr::Expr;
-use crate::expr::Scope;
-use crate::names::ColumnSpec;
-use crate::names::Markers;
-use crate::names::Names;
-use crate::term::Bound;
-use crate::term::BoundValue;
-use crate::term::Context;
-use crate::term::bind_markers;
+use crate::expr::{Expr, Scope};
+use crate::names::{ColumnSpec, Markers, Names};
+use crate::term::{Bound, BoundValue, Context, bind_markers};
 use crate::typing::Compiler;
 use bytes::Bytes;
 use quorate_cluster::TableSchema;
 use quorate_cql::ast;
-use quorate_cql::ast::BatchKind;
-use quorate_cql::ast::Modification;
-use quorate_data::Mutation;
-use quorate_data::ReadCommand;
+use quorate_cql::ast::{BatchKind, Modification};
 use quorate_data::counter::Increments;
-use quorate_types::RequestError;
-use quorate_types::TableId;
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use quorate_data::{Mutation, ReadCommand};
+use quorate_types::{RequestError, TableId};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// A batch of several mutations above this size gets a warning.

@@ -6,23 +6,15 @@
 //! write's timestamp, so that repeating the write changes nothing.
 
 use super::Stamp;
-use crate::error::invalid;
-use crate::error::of_value;
-use crate::expr::Expr;
-use crate::expr::Scope;
+use crate::error::{invalid, of_value};
+use crate::expr::{Expr, Scope};
 use crate::term::Bound;
 use bytes::Bytes;
-use quorate_data::CellState;
-use quorate_data::ColumnId;
-use quorate_data::Row;
-use quorate_data::Tombstone;
+use quorate_data::{CellState, ColumnId, Row, Tombstone};
 use quorate_types::RequestError;
-use quorate_value::CqlType;
-use quorate_value::Scalar;
 use quorate_value::ordered::encode_component;
-use quorate_value::parts;
-use uuid::Timestamp;
-use uuid::Uuid;
+use quorate_value::{CqlType, Scalar, parts};
+use uuid::{Timestamp, Uuid};
 
 /// 2010-01-01, in the time of UUIDs: 100 ns since 1582.
 const MIRROR_TICKS: u64 = (1_262_304_000 + 12_219_292_800) * 10_000_000;

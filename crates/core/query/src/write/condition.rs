@@ -2,32 +2,20 @@
 //!
 //! Conditions are evaluated on the row as `SELECT *` returns it.
 
-use super::assignment::element_key;
-use super::assignment::find;
-use super::assignment::list_index;
-use crate::error::invalid;
-use crate::error::of_value;
-use crate::expr::Expr;
-use crate::expr::Scope;
+use super::assignment::{element_key, find, list_index};
+use crate::error::{invalid, of_value};
+use crate::expr::{Expr, Scope};
 use crate::names::Names;
-use crate::read::SelectPlan;
-use crate::read::select;
+use crate::read::{SelectPlan, select};
 use crate::term::Bound;
-use crate::typing::Compiler;
-use crate::typing::Receiver;
+use crate::typing::{Compiler, Receiver};
 use bytes::Bytes;
-use quorate_cluster::Column;
-use quorate_cluster::TableSchema;
+use quorate_cluster::{Column, TableSchema};
 use quorate_cql::ast;
-use quorate_cql::ast::IfClause;
-use quorate_cql::ast::InValues;
-use quorate_cql::ast::Operator;
-use quorate_cql::ast::Target;
+use quorate_cql::ast::{IfClause, InValues, Operator, Target};
 use quorate_data::ColumnId;
 use quorate_types::RequestError;
-use quorate_value::CqlType;
-use quorate_value::Scalar;
-use quorate_value::parts;
+use quorate_value::{CqlType, Scalar, parts};
 use std::cmp::Ordering;
 use std::sync::Arc;
 

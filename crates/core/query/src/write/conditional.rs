@@ -7,41 +7,27 @@
 
 mod result;
 
-use super::Found;
-use super::ModifyPlan;
-use super::batch::Merged;
-use super::batch::with_values;
-use super::condition::If;
-use super::condition::Predicate;
+use super::batch::{Merged, with_values};
+use super::condition::{If, Predicate};
 use super::restamp::restamp;
+use super::{Found, ModifyPlan};
 use crate::ResultSet;
 use crate::error::invalid;
 use crate::expr::Scope;
 use crate::names::ColumnSpec;
 use crate::plan::RowPlan;
 use crate::restrict::StatementKind;
-use crate::term::Bound;
-use crate::term::BoundValue;
-use crate::term::Context;
-use crate::term::bind_markers;
+use crate::term::{Bound, BoundValue, Context, bind_markers};
 use bytes::Bytes;
-use quorate_cluster::Column;
-use quorate_cluster::Metadata;
-use quorate_cluster::TableSchema;
+use quorate_cluster::{Column, Metadata, TableSchema};
 use quorate_cql::ast::BatchKind;
-use quorate_data::DataReply;
-use quorate_data::EntryKind;
-use quorate_data::Limits;
-use quorate_data::Mutation;
-use quorate_data::PartitionData;
-use quorate_data::ReadCommand;
-use quorate_data::ReadTarget;
-use quorate_data::Slice;
 use quorate_data::key::row_suffix;
+use quorate_data::{
+    DataReply, EntryKind, Limits, Mutation, PartitionData, ReadCommand, ReadTarget, Slice,
+};
 use quorate_types::RequestError;
 use quorate_value::Scalar;
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Tombstones after which a replica refuses to read the rows.

@@ -1,34 +1,20 @@
 //! Compiles INSERT. The validity checks run in the same order as in Cassandra.
 
-use super::Assigned;
-use super::ModifyPlan;
-use super::PartialPlan;
-use super::assignment::assigned;
-use super::assignment::check_conditional;
-use super::assignment::find;
-use super::assignment::using;
+use super::assignment::{assigned, check_conditional, find, using};
 use super::change::Change;
 use super::condition::If;
-use super::json::JsonSource;
-use super::json::JsonText;
+use super::json::{JsonSource, JsonText};
+use super::{Assigned, ModifyPlan, PartialPlan};
 use crate::error::invalid;
 use crate::expr::Expr;
-use crate::names::Markers;
-use crate::names::Names;
-use crate::restrict::ClusteringRestriction;
-use crate::restrict::Partitions;
-use crate::restrict::Restriction;
-use crate::restrict::StatementKind;
-use crate::restrict::Where;
-use crate::restrict::names as listed;
-use crate::typing::Compiler;
-use crate::typing::Receiver;
-use quorate_cluster::Column;
-use quorate_cluster::ColumnKind;
-use quorate_cluster::TableSchema;
+use crate::names::{Markers, Names};
+use crate::restrict::{
+    ClusteringRestriction, Partitions, Restriction, StatementKind, Where, names as listed,
+};
+use crate::typing::{Compiler, Receiver};
+use quorate_cluster::{Column, ColumnKind, TableSchema};
 use quorate_cql::ast;
-use quorate_cql::ast::InsertSource;
-use quorate_cql::ast::JsonValue;
+use quorate_cql::ast::{InsertSource, JsonValue};
 use quorate_types::RequestError;
 use quorate_value::Scalar;
 use std::collections::BTreeSet;

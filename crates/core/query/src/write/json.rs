@@ -4,9 +4,7 @@ use crate::error::invalid;
 use crate::term::Bound;
 use quorate_cluster::TableSchema;
 use quorate_types::RequestError;
-use quorate_value::text::column_name;
-use quorate_value::text::parse_json;
-use quorate_value::text::parse_json_object;
+use quorate_value::text::{column_name, parse_json, parse_json_object};
 
 /// The source of the JSON text: a literal or a bind marker.
 #[derive(Debug, Clone)]

@@ -5,19 +5,11 @@
 
 use super::ModifyPlan;
 use crate::expr::Scope;
-use crate::term::Bound;
-use crate::term::Context;
-use crate::term::bind_markers;
+use crate::term::{Bound, Context, bind_markers};
 use bytes::Bytes;
-use quorate_data::DataReply;
-use quorate_data::Limits;
-use quorate_data::ReadCommand;
-use quorate_data::ReadTarget;
-use quorate_data::Row;
-use quorate_data::Slice;
 use quorate_data::read::live_rows;
-use quorate_types::RequestError;
-use quorate_types::TableId;
+use quorate_data::{DataReply, Limits, ReadCommand, ReadTarget, Row, Slice};
+use quorate_types::{RequestError, TableId};
 use std::collections::BTreeMap;
 
 /// Tombstones after which a replica refuses to read one row.

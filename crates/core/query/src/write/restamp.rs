@@ -3,8 +3,7 @@
 //! The statements' own timestamps only decide conflicts within a row. Deletions of the partition or of a range are
 //! placed just before the round, so they remove what was there and keep what the batch writes, as in Cassandra.
 
-use quorate_data::Mutation;
-use quorate_data::Row;
+use quorate_data::{Mutation, Row};
 use quorate_types::RequestError;
 
 pub(super) fn restamp(mutation: &mut Mutation, timestamp: i64) -> Result<(), RequestError> {

@@ -1,27 +1,12 @@
 //! Builds the mutations of a bound statement: liveness markers, cells and tombstones.
 
-use super::Assigned;
-use super::Found;
-use super::ModifyPlan;
-use super::Stamp;
+use super::{Assigned, Found, ModifyPlan, Stamp};
 use crate::error::invalid;
 use crate::expr::Scope;
-use crate::restrict::KeyProduct;
-use crate::restrict::Prefix;
-use crate::restrict::StatementKind;
-use crate::restrict::clustering_prefixes;
+use crate::restrict::{KeyProduct, Prefix, StatementKind, clustering_prefixes};
 use bytes::Bytes;
-use quorate_data::Cell;
-use quorate_data::CellState;
-use quorate_data::ColumnId;
-use quorate_data::Liveness;
-use quorate_data::Mutation;
-use quorate_data::Row;
-use quorate_data::Slice;
-use quorate_data::Tombstone;
-use quorate_data::key::header_suffix;
-use quorate_data::key::row_suffix;
-use quorate_data::key::static_suffix;
+use quorate_data::key::{header_suffix, row_suffix, static_suffix};
+use quorate_data::{Cell, CellState, ColumnId, Liveness, Mutation, Row, Slice, Tombstone};
 use quorate_types::RequestError;
 use std::borrow::Cow;
 

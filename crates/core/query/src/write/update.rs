@@ -1,35 +1,21 @@
 //! Compiles UPDATE. The validity checks run in the same order as in Cassandra.
 
-use super::Assigned;
-use super::ModifyPlan;
-use super::PartialPlan;
-use super::assignment::assigned;
-use super::assignment::check_conditional;
-use super::assignment::check_counter_using;
-use super::assignment::element_key;
-use super::assignment::field_of;
-use super::assignment::find;
-use super::assignment::list_index;
-use super::assignment::using;
+use super::assignment::{
+    assigned, check_conditional, check_counter_using, element_key, field_of, find, list_index,
+    using,
+};
 use super::change::Change;
-use super::condition::If;
-use super::condition::tests_regulars;
+use super::condition::{If, tests_regulars};
+use super::{Assigned, ModifyPlan, PartialPlan};
 use crate::error::invalid;
-use crate::names::Markers;
-use crate::names::Names;
-use crate::restrict::Clause;
-use crate::restrict::StatementKind;
-use crate::restrict::compile_where;
-use crate::typing::Compiler;
-use crate::typing::Receiver;
-use quorate_cluster::Column;
-use quorate_cluster::TableSchema;
+use crate::names::{Markers, Names};
+use crate::restrict::{Clause, StatementKind, compile_where};
+use crate::typing::{Compiler, Receiver};
+use quorate_cluster::{Column, TableSchema};
 use quorate_cql::ast;
-use quorate_cql::ast::Assignment;
-use quorate_cql::ast::Expression;
+use quorate_cql::ast::{Assignment, Expression};
 use quorate_types::RequestError;
-use quorate_value::CqlType;
-use quorate_value::Scalar;
+use quorate_value::{CqlType, Scalar};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

@@ -1,7 +1,6 @@
 //! Indexes with tokenizing analyzers. The expected rows are those of Cassandra 5.0.9.
 
-use crate::support::TestDb;
-use crate::support::run_script;
+use crate::support::{TestDb, run_script};
 use quorate_cluster::Level;
 
 const TABLE: &str = "CREATE TABLE t (k int, c int, v text, tags set<text>, PRIMARY KEY (k, c))";

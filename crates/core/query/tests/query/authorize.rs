@@ -3,17 +3,10 @@
 //! Each role gets its permissions in a different way (`roles_fixture`). A table lists the roles that may run
 //! each statement. Every other role must get an error that names the missing permission.
 
-use crate::support::TestDb;
-use crate::support::shown;
-use quorate_cluster::Metadata;
-use quorate_cluster::Resource;
-use quorate_cluster::RoleChange;
-use quorate_cluster::SaltedHash;
-use quorate_cluster::Transformation;
-use quorate_query::Plan;
-use quorate_query::refused;
-use quorate_types::Permission;
-use quorate_types::RequestError;
+use crate::support::{TestDb, shown};
+use quorate_cluster::{Metadata, Resource, RoleChange, SaltedHash, Transformation};
+use quorate_query::{Plan, refused};
+use quorate_types::{Permission, RequestError};
 use std::sync::LazyLock;
 use uuid::Uuid;
 

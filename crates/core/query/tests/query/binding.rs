@@ -2,26 +2,14 @@
 
 use crate::support::TestDb;
 use bytes::Bytes;
-use quorate_data::CellState;
-use quorate_data::EntryKind;
-use quorate_data::Mutation;
-use quorate_data::Row;
 use quorate_data::key::split_range_tombstone;
-use quorate_query::BatchKind;
-use quorate_query::BoundValue;
+use quorate_data::{CellState, EntryKind, Mutation, Row};
 use quorate_query::BoundValue::Integer;
-use quorate_query::Context;
-use quorate_query::Found;
-use quorate_query::Plan;
-use quorate_query::Prepared;
-use quorate_query::RowPlan;
-use quorate_query::Writes;
-use quorate_query::batch;
-use quorate_query::prepare;
-use quorate_query::prepare_statement;
-use quorate_value::CqlType;
-use quorate_value::Scalar;
-use quorate_value::encode_elements;
+use quorate_query::{
+    BatchKind, BoundValue, Context, Found, Plan, Prepared, RowPlan, Writes, batch, prepare,
+    prepare_statement,
+};
+use quorate_value::{CqlType, Scalar, encode_elements};
 use std::fmt::Write;
 
 const T: &str = "CREATE TABLE t (k int, c int, s int static, v int, w int, PRIMARY KEY (k, c))";

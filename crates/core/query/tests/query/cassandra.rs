@@ -1,7 +1,6 @@
 //! Statements whose results once differed from Cassandra's. The expected rows are those of Cassandra 5.0.9.
 
-use crate::support::TestDb;
-use crate::support::run_script;
+use crate::support::{TestDb, run_script};
 use quorate_cluster::Level;
 
 const CARTS: &str = "CREATE TABLE t (k int, c int, s int static, sl list<int> static, v int, l list<int>, PRIMARY KEY (k, c))";

@@ -1,7 +1,6 @@
 //! Tests non-frozen lists, sets and maps.
 
-use crate::support::TestDb;
-use crate::support::run_script;
+use crate::support::{TestDb, run_script};
 use bytes::Bytes;
 use quorate_query::BoundValue;
 

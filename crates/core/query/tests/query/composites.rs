@@ -1,8 +1,7 @@
 //! Tests frozen collections, tuples and vectors. The messages and stored values are those of Cassandra 5.0.9,
 //! except that markers may appear inside literals.
 
-use crate::support::TestDb;
-use crate::support::run_script;
+use crate::support::{TestDb, run_script};
 use bytes::Bytes;
 use quorate_query::BoundValue;
 
@@ -162,10 +161,7 @@ fn bind_markers_bind_whole_composites_or_components() {
 
 #[test]
 fn bound_components_are_converted_like_top_level_values() {
-    use BoundValue::Integer;
-    use BoundValue::Null;
-    use BoundValue::Parts;
-    use BoundValue::Text;
+    use BoundValue::{Integer, Null, Parts, Text};
     let mut db = TestDb::with(&[F]);
     let text = |text: &str| Text(text.to_owned());
     for (column, value, stored) in [

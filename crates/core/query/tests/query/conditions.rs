@@ -1,12 +1,8 @@
 //! Tests conditional statements: when they are applied, and their results.
 
-use crate::support::TestDb;
-use crate::support::run_script;
-use crate::support::shown;
-use quorate_query::BoundValue;
+use crate::support::{TestDb, run_script, shown};
 use quorate_query::BoundValue::Integer;
-use quorate_query::Plan;
-use quorate_query::RowPlan;
+use quorate_query::{BoundValue, Plan, RowPlan};
 
 const U: &str = "CREATE TABLE u (k int PRIMARY KEY, l list<int>, v int)";
 const T: &str = "CREATE TABLE t (k int, c int, d int, s int static, v int, PRIMARY KEY (k, c, d))";

@@ -1,7 +1,6 @@
 //! Tests counter updates and the statements that counter tables reject.
 
-use crate::support::TestDb;
-use crate::support::run_script;
+use crate::support::{TestDb, run_script};
 
 const N: &str =
     "CREATE TABLE n (k int, c int, a counter, b counter, s counter static, PRIMARY KEY (k, c))";

@@ -1,7 +1,6 @@
 //! Tests collection, vector, masking and time functions against the results of Cassandra 5.0.
 
-use crate::support::TestDb;
-use crate::support::run_script;
+use crate::support::{TestDb, run_script};
 
 const F: &str = "CREATE TABLE f (k int PRIMARY KEY, li list<int>, sb set<bigint>, mi map<text, int>, \
      lt list<text>, ld list<decimal>, fl frozen<list<int>>, st set<tinyint>, v vector<float, 3>, \

@@ -1,8 +1,7 @@
 //! Tests secondary indexes: valid definitions, queries that need no ALLOW FILTERING, text matching and vector
 //! search.
 
-use crate::support::TestDb;
-use crate::support::run_script;
+use crate::support::{TestDb, run_script};
 
 const TABLE: &str = "CREATE TABLE t (a int, b int, c int, d int, s int STATIC, v int, w text, \
     tags set<text>, m map<text, int>, f frozen<list<int>>, e vector<float, 2>, PRIMARY KEY ((a, b), c, d))";

@@ -1,7 +1,6 @@
 //! INSERT JSON, `to_json` and `from_json`.
 
-use crate::support::TestDb;
-use crate::support::run_script;
+use crate::support::{TestDb, run_script};
 use quorate_query::BoundValue;
 
 const J: &str = "CREATE TABLE j (k int, c int, \"Up\" int, t text, l list<int>, m map<int, text>, \

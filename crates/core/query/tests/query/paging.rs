@@ -1,15 +1,10 @@
 //! Tests that the rows of a result depend neither on the page size, nor on where replies are cut off, nor on
 //! the coordinator that resumes from a paging state (**QY3**).
 
-use crate::support::TestDb;
-use crate::support::shown;
+use crate::support::{TestDb, shown};
 use bytes::Bytes;
 use proptest::prelude::*;
-use quorate_query::BoundValue;
-use quorate_query::MessageLimit;
-use quorate_query::Plan;
-use quorate_query::RowPlan;
-use quorate_query::SelectPlan;
+use quorate_query::{BoundValue, MessageLimit, Plan, RowPlan, SelectPlan};
 use quorate_types::RequestError;
 
 const TABLE: &str = "CREATE TABLE t (k int, a int, b int, s int static, v int, PRIMARY KEY (k, a, b)) WITH CLUSTERING ORDER BY (a DESC, b ASC)";

@@ -1,15 +1,11 @@
 //! Tests which pages have a paging state, and which queries can continue from one.
 
-use crate::support::TestDb;
-use crate::support::shown;
+use crate::support::{TestDb, shown};
 use bytes::Bytes;
 use quorate_data::Position;
 use quorate_data::key::row_suffix;
-use quorate_query::Plan;
-use quorate_query::ResultSet;
-use quorate_query::RowPlan;
-use quorate_types::RequestError;
-use quorate_types::Token;
+use quorate_query::{Plan, ResultSet, RowPlan};
+use quorate_types::{RequestError, Token};
 use quorate_value::Scalar;
 use quorate_value::ordered::encode_component;
 

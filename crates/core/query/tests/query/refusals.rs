@@ -3,8 +3,7 @@
 //! An expected message that starts with `~` is a prefix of the whole message.
 
 use crate::support::TestDb;
-use quorate_query::BoundValue;
-use quorate_query::prepare;
+use quorate_query::{BoundValue, prepare};
 use quorate_types::RequestError;
 use uuid::Uuid;
 

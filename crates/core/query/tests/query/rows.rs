@@ -1,7 +1,6 @@
 //! Tests writes and reads end to end.
 
-use crate::support::TestDb;
-use crate::support::run_script;
+use crate::support::{TestDb, run_script};
 
 const T: &str = "CREATE TABLE t (k int, c int, s int static, v int, w text, PRIMARY KEY (k, c))";
 const U: &str = "CREATE TABLE u (k int PRIMARY KEY, v int, w text)";

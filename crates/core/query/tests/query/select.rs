@@ -1,7 +1,6 @@
 //! Tests selections: expressions, functions, aggregates, groups and column names.
 
-use crate::support::TestDb;
-use crate::support::run_script;
+use crate::support::{TestDb, run_script};
 use quorate_query::BoundValue;
 
 const N: &str = "CREATE TABLE n (k int, c int, ti tinyint, si smallint, v int, bi bigint, f float, d double, vi varint, de decimal, w text, ts timestamp, da date, PRIMARY KEY (k, c))";

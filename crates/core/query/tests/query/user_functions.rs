@@ -1,16 +1,9 @@
 //! Tests user-defined functions and aggregates with a fake sandbox, in which a function's body is a keyword
 //! that selects its behaviour.
 
-use crate::support::TestDb;
-use crate::support::run_script;
-use quorate_cluster::Level;
-use quorate_cluster::Metadata;
-use quorate_cluster::Transformation;
-use quorate_query::BoundValue;
-use quorate_query::Instance;
-use quorate_query::Plan;
-use quorate_query::RowPlan;
-use quorate_query::Sandbox;
+use crate::support::{TestDb, run_script};
+use quorate_cluster::{Level, Metadata, Transformation};
+use quorate_query::{BoundValue, Instance, Plan, RowPlan, Sandbox};
 use quorate_types::RequestError;
 use std::sync::Arc;
 use uuid::Uuid;

@@ -1,7 +1,6 @@
 //! Tests user-defined types: non-frozen columns, nested frozen values, and altering a type that is in use.
 
-use crate::support::TestDb;
-use crate::support::run_script;
+use crate::support::{TestDb, run_script};
 
 const SCHEMA: [&str; 3] = [
     "CREATE TYPE address (street text, zip int)",

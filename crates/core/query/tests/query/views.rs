@@ -2,9 +2,7 @@
 //! permissions.
 
 use crate::support::TestDb;
-use quorate_cluster::Level;
-use quorate_cluster::Metadata;
-use quorate_cluster::Transformation;
+use quorate_cluster::{Level, Metadata, Transformation};
 use quorate_query::Plan;
 use uuid::Uuid;
 

@@ -1,12 +1,7 @@
 //! Rows for index definitions and for the progress of index builds on this node.
 
 use crate::Snapshot;
-use crate::rows::TableBuilder;
-use crate::rows::bigint;
-use crate::rows::boolean;
-use crate::rows::double;
-use crate::rows::text;
-use crate::rows::text_map;
+use crate::rows::{TableBuilder, bigint, boolean, double, text, text_map};
 
 pub(super) fn definitions(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
     let keyspaces = snapshot.metadata.keyspaces.values();

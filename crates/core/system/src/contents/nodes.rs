@@ -6,23 +6,11 @@
 //! * **Y5** A peer that drivers would ignore is not shown: each has host id, address, datacenter, rack
 //!   and tokens. The node itself is not a peer.
 
-use crate::CQL_VERSION;
-use crate::NATIVE_PROTOCOL_VERSION;
-use crate::PARTITIONER;
-use crate::RELEASE_VERSION;
-use crate::Snapshot;
-use crate::rows::TableBuilder;
-use crate::rows::WireValue;
-use crate::rows::inet;
-use crate::rows::int;
-use crate::rows::port;
-use crate::rows::text;
-use crate::rows::text_or_null;
-use crate::rows::text_set;
-use crate::rows::uuid;
-use crate::schema_version;
-use quorate_cluster::Node;
-use quorate_cluster::NodeState;
+use crate::rows::{TableBuilder, WireValue, inet, int, port, text, text_or_null, text_set, uuid};
+use crate::{
+    CQL_VERSION, NATIVE_PROTOCOL_VERSION, PARTITIONER, RELEASE_VERSION, Snapshot, schema_version,
+};
+use quorate_cluster::{Node, NodeState};
 use quorate_types::Endpoint;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;

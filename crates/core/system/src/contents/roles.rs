@@ -8,13 +8,8 @@
 //!   `salted_hash` is null in every row.
 
 use crate::Snapshot;
-use crate::rows::TableBuilder;
-use crate::rows::WireValue;
-use crate::rows::boolean;
-use crate::rows::text;
-use crate::rows::text_set;
-use quorate_cluster::Resource;
-use quorate_cluster::Role;
+use crate::rows::{TableBuilder, WireValue, boolean, text, text_set};
+use quorate_cluster::{Resource, Role};
 use quorate_types::Permission;
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,13 +1,8 @@
 //! `system_schema.functions` and `aggregates`.
 
 use crate::Snapshot;
-use crate::rows::TableBuilder;
-use crate::rows::boolean;
-use crate::rows::text;
-use crate::rows::text_list;
-use crate::rows::text_or_null;
-use quorate_cluster::Routine;
-use quorate_cluster::RoutineBody;
+use crate::rows::{TableBuilder, boolean, text, text_list, text_or_null};
+use quorate_cluster::{Routine, RoutineBody};
 use quorate_value::text::format_literal;
 
 pub(super) fn functions(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {

@@ -1,24 +1,12 @@
 //! Rows of `system_schema` and `system_virtual_schema`, for both user and system keyspaces.
 
-use crate::Snapshot;
-use crate::catalogue;
-use crate::rows::TableBuilder;
-use crate::rows::WireValue;
-use crate::rows::bigint;
-use crate::rows::blob;
-use crate::rows::boolean;
-use crate::rows::double;
-use crate::rows::int;
-use crate::rows::text;
-use crate::rows::text_list;
-use crate::rows::text_map;
-use crate::rows::text_set;
-use crate::rows::uuid;
+use crate::rows::{
+    TableBuilder, WireValue, bigint, blob, boolean, double, int, text, text_list, text_map,
+    text_set, uuid,
+};
 use crate::tables::VIRTUAL_KEYSPACES;
-use quorate_cluster::ColumnKind;
-use quorate_cluster::Keyspace;
-use quorate_cluster::TableSchema;
-use quorate_cluster::view_where_cql;
+use crate::{Snapshot, catalogue};
+use quorate_cluster::{ColumnKind, Keyspace, TableSchema, view_where_cql};
 use quorate_value::text::format_text;
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -3,20 +3,11 @@
 //!
 //! The node estimates one total for all of its primary ranges, which is divided by the ranges' lengths.
 
-use crate::SizeEstimate;
-use crate::Snapshot;
-use crate::rows::TableBuilder;
-use crate::rows::WireValue;
-use crate::rows::bigint;
-use crate::rows::text;
-use quorate_cluster::Metadata;
-use quorate_cluster::TableSchema;
-use quorate_data::Bound;
-use quorate_data::ReadCommand;
-use quorate_data::ReadTarget;
-use quorate_data::Slice;
-use quorate_types::HostId;
-use quorate_types::Token;
+use crate::rows::{TableBuilder, WireValue, bigint, text};
+use crate::{SizeEstimate, Snapshot};
+use quorate_cluster::{Metadata, TableSchema};
+use quorate_data::{Bound, ReadCommand, ReadTarget, Slice};
+use quorate_types::{HostId, Token};
 use quorate_value::Scalar;
 use quorate_value::ordered::encode_component;
 

@@ -1,51 +1,24 @@
 //! Tests that read back each system table of a small cluster.
 
 use super::contents;
-use crate::ClientView;
-use crate::GossipFact;
-use crate::GossipView;
-use crate::LocalNode;
-use crate::NodeView;
-use crate::PreparedView;
-use crate::SizeEstimate;
-use crate::Snapshot;
-use crate::SslView;
-use crate::keyspaces;
-use crate::table;
+use crate::{
+    ClientView, GossipFact, GossipView, LocalNode, NodeView, PreparedView, SizeEstimate, Snapshot,
+    SslView, keyspaces, table,
+};
 use bytes::Bytes;
-use quorate_cluster::Column;
-use quorate_cluster::ColumnDefinition;
-use quorate_cluster::Metadata;
-use quorate_cluster::Node;
-use quorate_cluster::NodeChange;
-use quorate_cluster::NodeState;
-use quorate_cluster::Property;
-use quorate_cluster::Resource;
-use quorate_cluster::RoleChange;
-use quorate_cluster::SaltedHash;
-use quorate_cluster::SchemaChange;
-use quorate_cluster::TableChange;
-use quorate_cluster::TableDefinition;
-use quorate_cluster::Transformation;
-use quorate_data::CellState;
-use quorate_data::Limits;
-use quorate_data::ReadCommand;
-use quorate_data::ReadTarget;
-use quorate_data::Slice;
+use quorate_cluster::{
+    Column, ColumnDefinition, Metadata, Node, NodeChange, NodeState, Property, Resource,
+    RoleChange, SaltedHash, SchemaChange, TableChange, TableDefinition, Transformation,
+};
 use quorate_data::partition::read;
 use quorate_data::read::live_rows;
-use quorate_types::Endpoint;
-use quorate_types::Epoch;
-use quorate_types::HostId;
-use quorate_types::NowInSeconds;
-use quorate_types::Permission;
-use quorate_types::TableId;
-use quorate_types::Token;
-use quorate_types::TokenRange;
-use quorate_value::Scalar;
+use quorate_data::{CellState, Limits, ReadCommand, ReadTarget, Slice};
+use quorate_types::{
+    Endpoint, Epoch, HostId, NowInSeconds, Permission, TableId, Token, TokenRange,
+};
 use quorate_value::ordered::decode_component;
-use quorate_value::partition_key_components;
 use quorate_value::text::format_literal;
+use quorate_value::{Scalar, partition_key_components};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use uuid::Uuid;

@@ -1,14 +1,7 @@
 //! Rows of `system_traces`: the sessions and events of traced requests.
 
 use crate::Snapshot;
-use crate::rows::TableBuilder;
-use crate::rows::bigint;
-use crate::rows::inet;
-use crate::rows::int;
-use crate::rows::port;
-use crate::rows::text;
-use crate::rows::text_map;
-use crate::rows::uuid;
+use crate::rows::{TableBuilder, bigint, inet, int, port, text, text_map, uuid};
 use std::time::Duration;
 
 pub(super) fn sessions(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {

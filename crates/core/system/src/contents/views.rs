@@ -1,15 +1,7 @@
 //! Rows of `system_views`: a node's clients, gossip state and settings.
 
 use crate::Snapshot;
-use crate::rows::TableBuilder;
-use crate::rows::bigint;
-use crate::rows::boolean;
-use crate::rows::inet;
-use crate::rows::int;
-use crate::rows::port;
-use crate::rows::text;
-use crate::rows::text_map;
-use crate::rows::text_or_null;
+use crate::rows::{TableBuilder, bigint, boolean, inet, int, port, text, text_map, text_or_null};
 
 pub(super) fn clients(rows: &mut TableBuilder<'_>, snapshot: &Snapshot<'_>) {
     for client in &snapshot.clients {

@@ -1,12 +1,8 @@
 //! The tables have the columns that drivers expect.
 
-use crate::is_system_keyspace;
-use crate::keyspaces;
-use crate::table;
-use crate::table_by_id;
 use crate::tables::VIRTUAL_KEYSPACES;
-use quorate_cluster::SYSTEM_KEYSPACES;
-use quorate_cluster::TableSchema;
+use crate::{is_system_keyspace, keyspaces, table, table_by_id};
+use quorate_cluster::{SYSTEM_KEYSPACES, TableSchema};
 use std::collections::BTreeSet;
 
 /// The columns of each table in `SELECT *` order, as `(partition key), clustering; others`.

@@ -3,8 +3,7 @@
 //! In that release every scalar type was a variant of [`CqlType`], and the methods that are now on
 //! [`Scalar`] were on `CqlType`. The driver re-exports both types, so these items are public API.
 
-use crate::CqlType;
-use crate::Scalar;
+use crate::{CqlType, Scalar};
 use std::borrow::Cow;
 
 macro_rules! scalar_constants {

@@ -4,13 +4,9 @@
 //! Nulls at the end of a tuple or user type are left out, so that a value sorts as before when its type
 //! gets another field.
 
-use super::CorruptKey;
-use super::Reader;
-use super::decode_part;
-use super::encode_component;
+use super::{CorruptKey, Reader, decode_part, encode_component};
 use crate::CqlType;
-use crate::composite::Part;
-use crate::composite::encode_parts;
+use crate::composite::{Part, encode_parts};
 use bytes::Bytes;
 
 /// Encodes a null component; sorts before every value.

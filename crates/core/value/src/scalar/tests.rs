@@ -1,9 +1,8 @@
 //! Tests for the validation and order of scalar values.
 
 use super::*;
-use crate::Value;
-use crate::strategies;
 use crate::strategies::parse_text;
+use crate::{Value, strategies};
 use proptest::prelude::*;
 
 fn check_sorted(cql_type: Scalar, sorted: &[&[u8]]) {

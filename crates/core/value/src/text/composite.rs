@@ -1,12 +1,9 @@
 //! Parses the literals of composite values.
 
-use super::invalid;
-use super::parse_text;
-use crate::CqlType;
-use crate::InvalidValue;
-use crate::composite::encode_parts;
-use crate::composite::in_order;
+use super::{invalid, parse_text};
+use crate::composite::{encode_parts, in_order};
 use crate::name::quoted_name;
+use crate::{CqlType, InvalidValue};
 use bytes::Bytes;
 
 /// Reads `[1, 2]`, `{'a': 1}`, `(1, null)`.
@@ -105,8 +102,7 @@ fn split(text: &str, separator: char) -> Vec<&str> {
 mod tests {
     use super::super::format_literal;
     use super::*;
-    use crate::Scalar;
-    use crate::UserType;
+    use crate::{Scalar, UserType};
     use std::sync::Arc;
 
     fn read(type_name: &str, text: &str) -> Result<String, String> {

@@ -1,8 +1,7 @@
 //! Parses and formats dates, times of day and timestamps. The default time zone is UTC.
 
 use super::zone;
-use crate::time::Civil;
-use crate::time::MILLIS_PER_DAY;
+use crate::time::{Civil, MILLIS_PER_DAY};
 use std::fmt::Write as _;
 
 /// A cursor over the unread part of a text.

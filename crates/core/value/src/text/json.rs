@@ -1,13 +1,9 @@
 //! Parses values from JSON. As in Cassandra, error messages describe the offending JSON value by
 //! the Java class that it would be parsed to.
 
-use super::invalid;
-use super::parse_text;
-use crate::CqlType;
-use crate::InvalidValue;
-use crate::Scalar;
-use crate::composite::encode_parts;
-use crate::composite::in_order;
+use super::{invalid, parse_text};
+use crate::composite::{encode_parts, in_order};
+use crate::{CqlType, InvalidValue, Scalar};
 use bytes::Bytes;
 use serde_json::value::RawValue;
 use std::collections::BTreeMap;

@@ -2,8 +2,7 @@
 
 use super::*;
 use crate::strategies;
-use crate::strategies::format_text;
-use crate::strategies::parse_text;
+use crate::strategies::{format_text, parse_text};
 use proptest::prelude::*;
 
 fn format_literal(scalar: Scalar, wire: &[u8]) -> String {

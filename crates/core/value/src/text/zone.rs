@@ -1,8 +1,7 @@
 //! Time zone names in timestamp literals. The IANA database is compiled in, so the result does not depend on the host.
 
 use jiff::Timestamp;
-use jiff::tz::Offset;
-use jiff::tz::TimeZone;
+use jiff::tz::{Offset, TimeZone};
 
 /// Returns the UTC offset of a zone at a local time, which is given in seconds since 1970.
 ///

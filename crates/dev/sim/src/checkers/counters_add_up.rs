@@ -2,10 +2,7 @@
 //! value ≤ sum of all increments that may have been applied.
 
 use super::Violation;
-use crate::history::History;
-use crate::history::Read;
-use crate::history::Register;
-use crate::history::WriteOutcome;
+use crate::history::{History, Read, Register, WriteOutcome};
 
 /// Checks every counter read. All increments are positive.
 pub fn check(history: &History) -> Vec<Violation> {

@@ -5,10 +5,7 @@
 //! request with an unknown outcome may have taken effect at any time since it was sent, or never.
 
 use super::Violation;
-use crate::history::Decision;
-use crate::history::History;
-use crate::history::Partition;
-use crate::history::Verdict;
+use crate::history::{Decision, History, Partition, Verdict};
 use std::collections::BTreeSet;
 
 /// The number of search states after which the search gives up.

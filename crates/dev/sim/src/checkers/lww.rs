@@ -1,11 +1,6 @@
 //! The last-write-wins model: indexes writes by cell, and determines which version of a cell wins.
 
-use crate::history::History;
-use crate::history::Read;
-use crate::history::Register;
-use crate::history::Seen;
-use crate::history::Write;
-use crate::history::WriteOutcome;
+use crate::history::{History, Read, Register, Seen, Write, WriteOutcome};
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 

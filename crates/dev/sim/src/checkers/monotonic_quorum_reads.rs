@@ -3,13 +3,9 @@
 //! (invariant CR4 of the coordinator's read).
 
 use super::Violation;
-use super::lww::State;
-use super::lww::Timeline;
-use super::lww::Version;
+use super::lww::{State, Timeline, Version};
 use super::no_stale_quorum_read::shows_less;
-use crate::history::History;
-use crate::history::Read;
-use crate::history::Register;
+use crate::history::{History, Read, Register};
 use std::collections::BTreeMap;
 
 /// Checks each pair of quorum reads in which one completed before the other began.

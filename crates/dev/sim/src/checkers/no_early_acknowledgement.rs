@@ -2,12 +2,9 @@
 //! level requires.
 
 use super::Violation;
-use crate::history::History;
-use crate::history::Stored;
-use crate::history::WriteOutcome;
+use crate::history::{History, Stored, WriteOutcome};
 use quorate_types::ConsistencyLevel;
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Checks each partition of every acknowledged write against the replicas that had stored it at the time of
 /// the acknowledgement.

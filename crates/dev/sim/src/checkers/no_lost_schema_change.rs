@@ -3,10 +3,7 @@
 //! changes.
 
 use super::Violation;
-use crate::history::History;
-use crate::history::SchemaAction;
-use crate::history::SchemaRequest;
-use crate::history::WriteOutcome;
+use crate::history::{History, SchemaAction, SchemaRequest, WriteOutcome};
 use std::collections::BTreeMap;
 
 /// Checks the tables that are created once and dropped at most once.

@@ -3,8 +3,7 @@
 //! covers.
 
 use super::Violation;
-use super::lww::State;
-use super::lww::Timeline;
+use super::lww::{State, Timeline};
 use super::no_stale_quorum_read::shows_less;
 use crate::history::History;
 

@@ -2,11 +2,8 @@
 //! the replicas of the write and of the read must overlap: R + W > N (Dynamo, section 4.5).
 
 use super::Violation;
-use super::lww::Timeline;
-use super::lww::Version;
-use crate::history::History;
-use crate::history::Read;
-use crate::history::Register;
+use super::lww::{Timeline, Version};
+use crate::history::{History, Read, Register};
 
 /// Checks every read against the values that it must see. `no_resurrected_delete` covers deletions.
 pub fn check(history: &History, timeline: &Timeline<'_>) -> Vec<Violation> {

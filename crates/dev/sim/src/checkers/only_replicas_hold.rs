@@ -2,8 +2,7 @@
 //! node regained the range.
 
 use super::Violation;
-use super::replicas_equal_after_healing::Holdings;
-use super::replicas_equal_after_healing::PartitionName;
+use super::replicas_equal_after_healing::{Holdings, PartitionName};
 use quorate_types::HostId;
 use std::collections::BTreeMap;
 

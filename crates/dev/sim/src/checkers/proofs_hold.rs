@@ -3,15 +3,10 @@
 
 use super::Violation;
 use crate::network::NodeIndex;
-use quorate_data::Mutation;
-use quorate_data::PartitionData;
 use quorate_data::memory::MemoryTable;
-use quorate_types::Epoch;
-use quorate_types::HostId;
-use quorate_types::TableId;
-use quorate_types::TokenRange;
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use quorate_data::{Mutation, PartitionData};
+use quorate_types::{Epoch, HostId, TableId, TokenRange};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A replica. The index distinguishes a clone from its original.
 pub type Process = (HostId, NodeIndex);
@@ -140,8 +135,7 @@ impl Witnesses {
 mod tests {
     use super::*;
     use bytes::Bytes;
-    use quorate_data::Entry;
-    use quorate_data::Row;
+    use quorate_data::{Entry, Row};
     use uuid::Uuid;
 
     fn host(number: u128) -> Process {

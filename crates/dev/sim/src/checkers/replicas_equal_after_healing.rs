@@ -8,8 +8,7 @@
 use super::Violation;
 use quorate_data::Entry;
 use quorate_types::HostId;
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Identifies a partition by its table name and encoded key.
 pub type PartitionName = (String, Vec<u8>);

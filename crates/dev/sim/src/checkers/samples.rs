@@ -1,13 +1,6 @@
 //! Builders for the checkers' unit tests: short histories of one cell with replication factor 3.
 
-use crate::history::History;
-use crate::history::Read;
-use crate::history::Register;
-use crate::history::Search;
-use crate::history::Seen;
-use crate::history::Stamp;
-use crate::history::Write;
-use crate::history::WriteOutcome;
+use crate::history::{History, Read, Register, Search, Seen, Stamp, Write, WriteOutcome};
 use quorate_types::ConsistencyLevel;
 use std::ops::RangeInclusive;
 

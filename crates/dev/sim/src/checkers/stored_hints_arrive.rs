@@ -5,19 +5,10 @@
 //! mutation into the target's data must not change any visible result.
 
 use super::Violation;
-use quorate_data::DataReply;
-use quorate_data::Limits;
-use quorate_data::Mutation;
-use quorate_data::ReadCommand;
-use quorate_data::ReadTarget;
-use quorate_data::Slice;
 use quorate_data::memory::MemoryTable;
-use quorate_data::partition;
+use quorate_data::{DataReply, Limits, Mutation, ReadCommand, ReadTarget, Slice, partition};
 use quorate_engine::Hint;
-use quorate_types::Epoch;
-use quorate_types::HostId;
-use quorate_types::NowInSeconds;
-use quorate_types::TableId;
+use quorate_types::{Epoch, HostId, NowInSeconds, TableId};
 use std::collections::BTreeMap;
 
 /// A stored hint and its target.
@@ -96,12 +87,8 @@ fn partition_of(table: &MemoryTable, mutation: &Mutation) -> Option<DataReply> {
 mod tests {
     use super::*;
     use bytes::Bytes;
-    use quorate_data::Cell;
-    use quorate_data::CellState;
-    use quorate_data::ColumnId;
-    use quorate_data::Row;
-    use quorate_data::Tombstone;
     use quorate_data::key::row_suffix;
+    use quorate_data::{Cell, CellState, ColumnId, Row, Tombstone};
     use uuid::Uuid;
 
     const CLUSTERING: &[u8] = &[0x40, 7, 0x38];

@@ -1,15 +1,10 @@
 //! Checks that rows written before a TRUNCATE never reappear, and that rows written after it are kept.
 
 use super::Violation;
-use crate::history::FilledRow;
-use crate::history::History;
-use crate::history::Read;
-use crate::history::WriteOutcome;
+use crate::history::{FilledRow, History, Read, WriteOutcome};
 use quorate_cluster::Metadata;
-use quorate_types::ConsistencyLevel;
-use quorate_types::Epoch;
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use quorate_types::{ConsistencyLevel, Epoch};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The period in which a truncation may remove concurrent writes. It begins when the first node learns of the
 /// truncation, and ends when the nodes that have not can no longer form a majority.
@@ -118,8 +113,7 @@ fn windows(history: &History) -> Vec<Window> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::Register;
-    use crate::history::Seen;
+    use crate::history::{Register, Seen};
 
     fn verdict(shown: bool, truncated: &[(u64, u64)]) -> usize {
         let register = Register {

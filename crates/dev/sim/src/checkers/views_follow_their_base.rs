@@ -2,10 +2,7 @@
 //! the view finally equals its base table.
 
 use super::Violation;
-use crate::history::History;
-use crate::history::Move;
-use crate::history::ViewRead;
-use crate::history::WriteOutcome;
+use crate::history::{History, Move, ViewRead, WriteOutcome};
 use std::collections::BTreeMap;
 
 /// Checks every read of the view.

@@ -1,23 +1,11 @@
 //! Scripted scenarios in which a disk, a clock or the link to a datacenter fails.
 
-use super::DELETE;
-use super::GRACE;
-use super::INSERT;
-use super::LAGGARD;
-use super::MOMENT;
-use super::NODES;
-use super::PATIENCE;
-use super::REQUEST_TIMEOUT;
-use super::ROWS;
-use super::SELECT;
-use super::Stage;
+use super::{
+    DELETE, GRACE, INSERT, LAGGARD, MOMENT, NODES, PATIENCE, REQUEST_TIMEOUT, ROWS, SELECT, Stage,
+};
 use crate::engine::DiskProfile;
-use futures_util::future::join;
-use futures_util::future::join_all;
-use quorate_types::ConsistencyLevel::All;
-use quorate_types::ConsistencyLevel::LocalQuorum;
-use quorate_types::ConsistencyLevel::One;
-use quorate_types::ConsistencyLevel::Quorum;
+use futures_util::future::{join, join_all};
+use quorate_types::ConsistencyLevel::{All, LocalQuorum, One, Quorum};
 
 impl Stage {
     pub(super) async fn quorum_outlasts_log(&self) -> Result<usize, String> {

@@ -3,17 +3,10 @@
 use crate::planted::PlantedBug;
 use crate::world::SimWorld;
 use bytes::Bytes;
-use quorate_data::EncodedMutation;
-use quorate_data::Mutation;
-use quorate_data::ReadCommand;
-use quorate_data::ReadTarget;
-use quorate_data::Row;
+use quorate_data::{EncodedMutation, Mutation, ReadCommand, ReadTarget, Row};
 use quorate_gossip::Message;
-use quorate_internode::PeerRequest;
-use quorate_internode::RangeCommand;
-use quorate_internode::WatermarkMessage;
-use quorate_node::Node;
-use quorate_node::World;
+use quorate_internode::{PeerRequest, RangeCommand, WatermarkMessage};
+use quorate_node::{Node, World};
 use quorate_types::NowInSeconds;
 use std::time::Duration;
 

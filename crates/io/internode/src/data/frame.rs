@@ -1,20 +1,11 @@
 //! Encodes and decodes the frames of data connections. A frame consists of its length, kind and
 //! request id, the sender's epoch and clock, and the payload.
 
-use crate::message::Answered;
-use crate::message::MessageHeader;
-use crate::message::PeerReply;
-use crate::message::PeerRequest;
+use crate::message::{Answered, MessageHeader, PeerReply, PeerRequest};
 use crate::peers::MESSAGE_BYTES_MAX;
-use bytes::Buf;
-use bytes::BufMut;
-use bytes::Bytes;
-use bytes::BytesMut;
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 use quorate_data::RowDigest;
-use quorate_types::Epoch;
-use quorate_types::FailureReason;
-use quorate_types::NowInSeconds;
-use quorate_types::WriteTimestamp;
+use quorate_types::{Epoch, FailureReason, NowInSeconds, WriteTimestamp};
 use std::time::Duration;
 
 const MUTATE: u8 = 1;

@@ -11,23 +11,13 @@
 use super::FIRST_BYTE;
 use super::frame::REPLY_BYTES_MAX;
 use crate::message::Introduction;
-use crate::peers::ConnectError;
-use crate::peers::MESSAGE_BYTES_MAX;
-use crate::peers::PeersConfig;
-use crate::proto;
-use crate::secret;
-use crate::secret::Nonce;
-use crate::secret::Secret;
-use crate::secret::Side;
-use crate::secret::Transcript;
+use crate::peers::{ConnectError, MESSAGE_BYTES_MAX, PeersConfig};
+use crate::secret::{Nonce, Secret, Side, Transcript};
+use crate::{proto, secret};
 use prost::Message;
-use quorate_types::ClusterId;
-use quorate_types::HostId;
+use quorate_types::{ClusterId, HostId};
 use std::io;
-use tokio::io::AsyncRead;
-use tokio::io::AsyncReadExt;
-use tokio::io::AsyncWrite;
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use uuid::Uuid;
 
 /// Size limit for a handshake message.

@@ -1,26 +1,18 @@
 //! The server side of a data connection. One task runs all of the connection's requests
 //! concurrently.
 
-use super::UNSENT_BYTES_MAX;
-use super::frame;
-use super::handshake;
-use crate::message::Handler;
-use crate::message::PeerReply;
+use super::{UNSENT_BYTES_MAX, frame, handshake};
+use crate::message::{Handler, PeerReply};
 use crate::peers::MESSAGE_BYTES_MAX;
 use crate::secret::Secret;
-use crate::server::IN_FLIGHT_MAX;
-use crate::server::Shutdown;
+use crate::server::{IN_FLIGHT_MAX, Shutdown};
 use bytes::BytesMut;
-use futures_util::FutureExt;
-use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use quorate_net::AcceptedConnection;
-use quorate_net::Sending;
-use quorate_net::send;
+use futures_util::{FutureExt, StreamExt};
+use quorate_net::{AcceptedConnection, Sending, send};
 use std::io;
 use std::pin::pin;
-use tokio::io::AsyncReadExt;
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tonic::transport::server::Connected;
 
 /// Maximum number of replies encoded in one iteration of the connection's loop.

@@ -3,20 +3,12 @@
 use super::*;
 use crate::NativeConfig;
 use quorate_cluster::Metadata;
-use quorate_net::ConnectionLimiter;
-use quorate_net::Cores;
-use quorate_request::Batch;
-use quorate_request::Connected;
-use quorate_request::Execute;
-use quorate_request::Login;
-use quorate_request::Memory;
-use quorate_request::Options;
-use quorate_request::PreparedStatement;
+use quorate_net::{ConnectionLimiter, Cores};
+use quorate_request::{Batch, Connected, Execute, Login, Memory, Options, PreparedStatement};
 use quorate_types::HostId;
 use std::net::IpAddr;
 use tokio::io::DuplexStream;
-use tokio::net::TcpListener;
-use tokio::net::TcpStream;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use uuid::Uuid;
 

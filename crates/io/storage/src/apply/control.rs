@@ -3,18 +3,12 @@
 //! A control operation may take long, so it runs only on the commit log's writer thread. This module schedules the
 //! operations; their callers define them.
 
-use super::ApplySink;
-use super::DirtyTables;
-use super::Item;
+use super::{ApplySink, DirtyTables, Item};
 use crate::state::State;
 use crate::sweep::SweepWatch;
-use crate::table::CLEAN;
-use crate::table::Table;
-use crate::truncation::Truncation;
-use crate::truncation::truncate;
-use quorate_commitlog::CommitLog;
-use quorate_commitlog::LogPosition;
-use quorate_commitlog::LogWriter;
+use crate::table::{CLEAN, Table};
+use crate::truncation::{Truncation, truncate};
+use quorate_commitlog::{CommitLog, LogPosition, LogWriter};
 use quorate_engine::EngineError;
 use quorate_types::Epoch;
 use rocksdb::WriteOptions;

@@ -1,29 +1,15 @@
 //! Shared test helpers: schemas, mutations, read commands and engines in temporary directories.
 
-use crate::DiskEngine;
-use crate::EngineConfig;
-use crate::OpenReport;
+use crate::{DiskEngine, EngineConfig, OpenReport};
 use bytes::Bytes;
-use quorate_cluster::ColumnDefinition;
-use quorate_cluster::Property;
-use quorate_cluster::TableDefinition;
-use quorate_cluster::TableSchema;
-use quorate_data::Cell;
-use quorate_data::CellState;
-use quorate_data::ColumnId;
-use quorate_data::EncodedMutation;
-use quorate_data::Limits;
-use quorate_data::Mutation;
-use quorate_data::ReadCommand;
-use quorate_data::ReadTarget;
-use quorate_data::Row;
-use quorate_data::Slice;
+use quorate_cluster::{ColumnDefinition, Property, TableDefinition, TableSchema};
 use quorate_data::key::row_suffix;
+use quorate_data::{
+    Cell, CellState, ColumnId, EncodedMutation, Limits, Mutation, ReadCommand, ReadTarget, Row,
+    Slice,
+};
 use quorate_engine::Engine;
-use quorate_types::Epoch;
-use quorate_types::NowInSeconds;
-use quorate_types::TableId;
-use quorate_types::TokenRange;
+use quorate_types::{Epoch, NowInSeconds, TableId, TokenRange};
 use quorate_value::Scalar;
 use quorate_value::ordered::encode_component;
 use std::collections::BTreeMap;

@@ -2,25 +2,15 @@
 
 use super::test_support::*;
 use super::*;
-use crate::CorruptionPolicy;
-use crate::SyncMode;
+use crate::{CorruptionPolicy, SyncMode};
 use bytes::Bytes;
 use quorate_commitlog::Sink;
-use quorate_data::ReadTarget;
-use quorate_data::Row;
-use quorate_data::Tombstone;
-use quorate_data::key::header_suffix;
-use quorate_data::key::paxos_state_suffix;
-use quorate_data::key::row_suffix;
-use quorate_data::key::static_suffix;
-use quorate_data::register::Proposal;
-use quorate_data::register::Register;
-use quorate_types::Ballot;
-use quorate_types::HostId;
-use quorate_types::Token;
+use quorate_data::key::{header_suffix, paxos_state_suffix, row_suffix, static_suffix};
+use quorate_data::register::{Proposal, Register};
+use quorate_data::{ReadTarget, Row, Tombstone};
+use quorate_types::{Ballot, HostId, Token};
 use std::path::Path;
-use std::time::Duration;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use tempfile::TempDir;
 use uuid::Uuid;
 

@@ -4,23 +4,14 @@
 //! restores a lost hint, whereas a stuck queue would block all later ones.
 
 use super::decode;
-use crate::blob::read_checked;
-use crate::blob::sync_directory;
-use crate::blob::write_checked;
+use crate::blob::{read_checked, sync_directory, write_checked};
 use crate::error;
-use quorate_commitlog::RecordFileError;
-use quorate_commitlog::RecordFileReader;
-use quorate_commitlog::RecordFileWriter;
-use quorate_engine::EngineError;
-use quorate_engine::Hint;
-use quorate_engine::HintPosition;
-use quorate_engine::HintSummary;
+use quorate_commitlog::{RecordFileError, RecordFileReader, RecordFileWriter};
+use quorate_engine::{EngineError, Hint, HintPosition, HintSummary};
 use quorate_types::HostId;
 use std::collections::BTreeMap;
-use std::fs;
-use std::io;
-use std::path::Path;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 const SUFFIX: &str = ".hints";
 const MARK: &str = "delivered";

@@ -14,43 +14,27 @@
 //!
 //! * **IX6** A build's progress is written in the same batch as the entries up to that point.
 
-use super::CENTROIDS;
-use super::GenerationRecord;
-use super::LocalGeneration;
-use super::ROWS_START;
-use super::change;
-use super::cleanup::clean;
-use super::cleanup::expiry_cutoff;
-use super::failed;
-use super::pairs_of;
-use super::put_all;
-use super::write;
-use crate::apply::ApplySink;
-use crate::apply::WriterContext;
-use crate::apply::run_on_writer;
+use super::cleanup::{clean, expiry_cutoff};
+use super::{
+    CENTROIDS, GenerationRecord, LocalGeneration, ROWS_START, change, failed, pairs_of, put_all,
+    write,
+};
+use crate::apply::{ApplySink, WriterContext, run_on_writer};
 use crate::state::State;
 use crate::table::Table;
 use quorate_commitlog::LogWriter;
-use quorate_data::index::Entries;
-use quorate_data::index::Generation;
-use quorate_data::index::Index;
-use quorate_data::index::IndexedPart;
-use quorate_data::index::IndexedRow;
-use quorate_data::index::VECTORS_EXACT_MAX;
+use quorate_data::index::{Entries, Generation, Index, IndexedPart, IndexedRow, VECTORS_EXACT_MAX};
 use quorate_data::key::split_key;
 use quorate_data::partition::PairCursor;
-use quorate_data::vector::Centroids;
-use quorate_data::vector::Sample;
-use quorate_engine::DiskAdmission;
-use quorate_engine::EngineError;
+use quorate_data::vector::{Centroids, Sample};
+use quorate_engine::{DiskAdmission, EngineError};
 use quorate_types::Epoch;
 use rocksdb::WriteBatch;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::thread;
 use std::thread::JoinHandle;
-use std::time::Duration;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// The interval between checks that were not requested.
 const PERIOD: Duration = Duration::from_secs(1);

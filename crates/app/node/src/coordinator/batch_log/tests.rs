@@ -2,10 +2,7 @@
 
 use super::*;
 use crate::Node;
-use crate::testing::Faults;
-use crate::testing::TestCluster;
-use crate::testing::TestWorld;
-use crate::testing::with_nodes;
+use crate::testing::{Faults, TestCluster, TestWorld, with_nodes};
 use quorate_types::TableId;
 use uuid::Uuid;
 

@@ -2,13 +2,8 @@
 
 use super::*;
 use crate::Node;
-use crate::testing::Faults;
-use crate::testing::TestCluster;
-use crate::testing::TestWorld;
-use crate::testing::host;
-use crate::testing::with_nodes;
-use quorate_types::ConsistencyLevel;
-use quorate_types::Token;
+use crate::testing::{Faults, TestCluster, TestWorld, host, with_nodes};
+use quorate_types::{ConsistencyLevel, Token};
 
 const MINUTE: Duration = Duration::from_mins(1);
 const HOUR: Duration = Duration::from_hours(1);

@@ -1,18 +1,11 @@
 //! Tests of range reads that span several replica sets.
 
-use crate::testing::TestCluster;
-use crate::testing::with_nodes;
+use crate::testing::{TestCluster, with_nodes};
 use bytes::Bytes;
 use quorate_cluster::Level;
 use quorate_query::ResultSet;
-use quorate_request::Execute;
-use quorate_request::Frontend;
-use quorate_request::Memory;
-use quorate_request::Options;
-use quorate_request::Outcome;
-use quorate_request::Statement;
-use quorate_types::ConsistencyLevel;
-use quorate_types::RequestError;
+use quorate_request::{Execute, Frontend, Memory, Options, Outcome, Statement};
+use quorate_types::{ConsistencyLevel, RequestError};
 use std::collections::BTreeSet;
 use std::future::poll_fn;
 use std::pin::pin;

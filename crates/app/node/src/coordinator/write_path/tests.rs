@@ -2,15 +2,8 @@
 
 use super::*;
 use crate::NodeConfig;
-use crate::testing::Faults;
-use crate::testing::TestCluster;
-use crate::testing::host;
-use crate::testing::with_config;
-use crate::testing::with_nodes;
-use quorate_request::Execute;
-use quorate_request::Frontend;
-use quorate_request::Options;
-use quorate_request::Statement;
+use crate::testing::{Faults, TestCluster, host, with_config, with_nodes};
+use quorate_request::{Execute, Frontend, Options, Statement};
 use std::time::Duration;
 
 const WEEK: u32 = 7 * 86_400;

@@ -3,13 +3,9 @@
 //! Descriptions contain names only, never password hashes or function bodies.
 
 use crate::membership::metadata_log::records::EntryHeader;
-use quorate_cluster::Change;
-use quorate_cluster::LegacyEntry;
-use quorate_cluster::MovementChange;
-use quorate_cluster::NodeChange;
-use quorate_cluster::RoleChange;
-use quorate_cluster::SchemaChange;
-use quorate_cluster::Transformation;
+use quorate_cluster::{
+    Change, LegacyEntry, MovementChange, NodeChange, RoleChange, SchemaChange, Transformation,
+};
 use quorate_types::Epoch;
 use std::collections::BTreeSet;
 

@@ -2,10 +2,8 @@
 //!
 //! A finalized cluster has either a snapshot or a decided entry with the version byte of its level.
 
-use super::LOG_BLOB;
-use super::STATE_BLOB;
-use crate::membership::metadata_log::records::EntryHeader;
-use crate::membership::metadata_log::records::LogFile;
+use super::{LOG_BLOB, STATE_BLOB};
+use crate::membership::metadata_log::records::{EntryHeader, LogFile};
 use bytes::Bytes;
 use quorate_cluster::Level;
 

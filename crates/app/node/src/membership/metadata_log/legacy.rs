@@ -9,8 +9,7 @@
 //! else, so all nodes derive the same bytes for a slot and Paxos continues where it stopped. The file is
 //! replaced by the next ordinary write of the log, which is atomic.
 
-use crate::membership::metadata_log::records::LogFile;
-use crate::membership::metadata_log::records::decode_records;
+use crate::membership::metadata_log::records::{LogFile, decode_records};
 use bytes::Bytes;
 use quorate_cluster::LegacyEntry;
 use quorate_paxos::Record;

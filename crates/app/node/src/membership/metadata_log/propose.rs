@@ -7,35 +7,19 @@
 //!      └──────────── pre-empted, too few, unknown ◀─┘
 //! ```
 
-use super::CommitError;
-use super::MetadataService;
-use super::ROUND_TIMEOUT;
+use super::{CommitError, MetadataService, ROUND_TIMEOUT};
 use crate::World;
 use crate::membership::metadata_log::records::Entry;
 use bytes::Bytes;
-use futures_util::future::Either;
-use futures_util::future::join_all;
-use futures_util::future::select;
-use quorate_cluster::Change;
-use quorate_cluster::Metadata;
-use quorate_cluster::NodeChange;
-use quorate_cluster::SchemaChange;
-use quorate_cluster::Transformation;
-use quorate_internode::PeerReply;
-use quorate_internode::PeerRequest;
-use quorate_paxos::Action;
-use quorate_paxos::Proposer;
-use quorate_paxos::Reply;
-use quorate_paxos::Request;
-use quorate_types::Ballot;
-use quorate_types::Deadline;
-use quorate_types::Epoch;
-use quorate_types::HostId;
+use futures_util::future::{Either, join_all, select};
+use quorate_cluster::{Change, Metadata, NodeChange, SchemaChange, Transformation};
+use quorate_internode::{PeerReply, PeerRequest};
+use quorate_paxos::{Action, Proposer, Reply, Request};
+use quorate_types::{Ballot, Deadline, Epoch, HostId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::MutexGuard;
-use tokio::sync::mpsc;
+use tokio::sync::{MutexGuard, mpsc};
 use uuid::Uuid;
 
 /// The maximum backoff after the first failed round.

@@ -5,16 +5,10 @@
 //! entry  = cluster id (16) · id of this proposal (16) · transformation
 //! ```
 
-use bytes::Buf;
-use bytes::BufMut;
-use bytes::Bytes;
-use bytes::BytesMut;
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 use quorate_cluster::Transformation;
-use quorate_paxos::Record;
-use quorate_paxos::RecoverError;
-use quorate_paxos::SlotLog;
-use quorate_types::ClusterId;
-use quorate_types::Epoch;
+use quorate_paxos::{Record, RecoverError, SlotLog};
+use quorate_types::{ClusterId, Epoch};
 use uuid::Uuid;
 
 const CUT_SHORT: &str = "the metadata log file is truncated";

@@ -4,9 +4,7 @@
 use super::MetadataService;
 use crate::World;
 use quorate_gossip::EndpointState;
-use quorate_types::Epoch;
-use quorate_types::HostId;
-use quorate_types::RequestError;
+use quorate_types::{Epoch, HostId, RequestError};
 use std::collections::BTreeSet;
 use std::time::Duration;
 

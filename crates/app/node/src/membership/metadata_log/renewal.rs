@@ -8,17 +8,13 @@
 //! If any two majorities share two nodes, the other node remembers, and silence is unnecessary. That is the case if the
 //! number of voters is even, or if another node is already silent, so a second renewal does not stop the log.
 
-use super::LOG_BLOB;
-use super::STATE_BLOB;
+use super::{LOG_BLOB, STATE_BLOB};
 use crate::membership::metadata_log::records::LogFile;
 use bytes::Bytes;
 use quorate_cluster::Metadata;
 use quorate_internode::PeerRequest;
 use quorate_paxos::Request;
-use quorate_types::Ballot;
-use quorate_types::Endpoint;
-use quorate_types::Epoch;
-use quorate_types::HostId;
+use quorate_types::{Ballot, Endpoint, Epoch, HostId};
 use std::collections::BTreeSet;
 
 /// The replies collected for renewing a metadata log.

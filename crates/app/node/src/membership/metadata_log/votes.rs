@@ -4,24 +4,15 @@
 //! replicas to intersect every majority, and accepts the highest proposal that they report. A value that was chosen
 //! with the forgotten vote is then on a majority again, and no older ballot can still succeed.
 
-use super::CommitError;
-use super::MetadataService;
-use super::ROUND_TIMEOUT;
+use super::{CommitError, MetadataService, ROUND_TIMEOUT};
 use crate::World;
 use crate::context::sources::source_of;
 use futures_util::future::join_all;
-use quorate_coordinator::Source;
-use quorate_coordinator::sources_suffice;
+use quorate_coordinator::{Source, sources_suffice};
 use quorate_gossip::EndpointState;
 use quorate_internode::PeerRequest;
-use quorate_paxos::PrepareReply;
-use quorate_paxos::Reply;
-use quorate_paxos::Request;
-use quorate_types::Ballot;
-use quorate_types::Deadline;
-use quorate_types::Epoch;
-use quorate_types::FailureReason;
-use quorate_types::HostId;
+use quorate_paxos::{PrepareReply, Reply, Request};
+use quorate_types::{Ballot, Deadline, Epoch, FailureReason, HostId};
 use std::time::Duration;
 
 /// The state that one attempt to restore the votes passes on to the next.

@@ -5,8 +5,7 @@ use super::unix_micros;
 use crate::World;
 use crate::replica::LocalReplica;
 use bytes::Bytes;
-use std::sync::atomic::AtomicU64;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 const BLOB: &str = "promises";
 /// How far ahead of the clock the bound is set, in microseconds.

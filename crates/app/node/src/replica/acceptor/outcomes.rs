@@ -1,8 +1,6 @@
 //! A cache of LWT outcomes, for retries and for `SETTLE`.
 
-use quorate_data::register::LwtOutcome;
-use quorate_data::register::LwtOutcomes;
-use quorate_data::register::RequestId;
+use quorate_data::register::{LwtOutcome, LwtOutcomes, RequestId};
 use std::collections::BTreeMap;
 use std::time::Duration;
 

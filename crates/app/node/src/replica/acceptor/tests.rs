@@ -2,9 +2,7 @@
 
 use super::*;
 use crate::Node;
-use crate::testing::TestWorld;
-use crate::testing::host;
-use crate::testing::with_nodes;
+use crate::testing::{TestWorld, host, with_nodes};
 use quorate_types::TableId;
 
 const DAY: u32 = 86_400;

@@ -5,11 +5,9 @@ use crate::World;
 use crate::context::peer_calls::PeerFailure;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use quorate_data::Mutation;
-use quorate_data::ReadCommand;
 use quorate_data::read::merge_replies;
-use quorate_types::Deadline;
-use quorate_types::FailureReason;
+use quorate_data::{Mutation, ReadCommand};
+use quorate_types::{Deadline, FailureReason};
 
 /// Reads a majority of the replicas, overall and in this datacenter, and applies what this node lacks.
 pub(super) async fn from_majority<W: World>(

@@ -1,13 +1,9 @@
 //! Tests of counters on three nodes: sums, lost leaders and unknown outcomes.
 
 use super::*;
-use crate::testing::TestCluster;
-use crate::testing::with_nodes;
-use quorate_request::Outcome;
-use quorate_request::Response;
-use uuid::NoContext;
-use uuid::Timestamp;
-use uuid::Uuid;
+use crate::testing::{TestCluster, with_nodes};
+use quorate_request::{Outcome, Response};
+use uuid::{NoContext, Timestamp, Uuid};
 
 const ADD: &str = "UPDATE ks.n SET c = c + 1 WHERE k = 1";
 

@@ -3,18 +3,11 @@
 use super::LwtService;
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
-use crate::replica::acceptor::Prepare;
-use crate::replica::acceptor::Refusal;
+use crate::replica::acceptor::{Prepare, Refusal};
 use bytes::Bytes;
-use quorate_data::DataReply;
-use quorate_data::EncodedMutation;
-use quorate_data::ReadCommand;
-use quorate_data::register::Answer;
-use quorate_data::register::Message;
-use quorate_data::register::Promise;
-use quorate_data::register::Reply;
-use quorate_types::FailureReason;
-use quorate_types::HostId;
+use quorate_data::register::{Answer, Message, Promise, Reply};
+use quorate_data::{DataReply, EncodedMutation, ReadCommand};
+use quorate_types::{FailureReason, HostId};
 
 impl<W: World> LwtService<W> {
     /// Handles an LWT message from a peer.

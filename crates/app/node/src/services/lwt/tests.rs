@@ -1,41 +1,16 @@
 //! Tests of LWTs on a few nodes: leaders, round trips, and outcomes when replicas do not reply.
 
 use crate::NodeConfig;
-use crate::testing::Faults;
-use crate::testing::TestCluster;
-use crate::testing::host;
-use crate::testing::with_config;
-use crate::testing::with_datacenters;
-use crate::testing::with_nodes;
+use crate::testing::{Faults, TestCluster, host, with_config, with_datacenters, with_nodes};
 use bytes::Bytes;
 use futures_util::future::join_all;
-use quorate_cluster::Level;
-use quorate_cluster::Metadata;
+use quorate_cluster::{Level, Metadata};
 use quorate_coordinator::Receipt;
-use quorate_data::register::Answer;
-use quorate_data::register::Ask;
-use quorate_data::register::Place;
-use quorate_data::register::RequestId;
-use quorate_data::register::Statement;
-use quorate_data::register::Wish;
+use quorate_data::register::{Answer, Ask, Place, RequestId, Statement, Wish};
 use quorate_query::ResultSet;
-use quorate_request::Execute;
-use quorate_request::Frontend;
-use quorate_request::Operation;
-use quorate_request::Options;
-use quorate_request::Outcome;
-use quorate_request::Response;
-use quorate_types::ConsistencyLevel;
-use quorate_types::ConsistencyLevel::All;
-use quorate_types::ConsistencyLevel::LocalQuorum;
-use quorate_types::ConsistencyLevel::LocalSerial;
-use quorate_types::ConsistencyLevel::One;
-use quorate_types::ConsistencyLevel::Quorum;
-use quorate_types::ConsistencyLevel::Serial;
-use quorate_types::Epoch;
-use quorate_types::NowInSeconds;
-use quorate_types::RequestError;
-use quorate_types::Token;
+use quorate_request::{Execute, Frontend, Operation, Options, Outcome, Response};
+use quorate_types::ConsistencyLevel::{All, LocalQuorum, LocalSerial, One, Quorum, Serial};
+use quorate_types::{ConsistencyLevel, Epoch, NowInSeconds, RequestError, Token};
 use std::time::Duration;
 use uuid::Uuid;
 

@@ -1,20 +1,14 @@
 //! Aborts range movements that reduce availability, and replaces metadata replicas that are down, so that the metadata
 //! log survives a second failure.
 
-use super::MovementService;
-use super::RETRY_PAUSE;
-use super::lacks_majority;
+use super::{MovementService, RETRY_PAUSE, lacks_majority};
 use crate::World;
 use crate::context::liveness::DOWN_NODE_TIMEOUT;
-use quorate_cluster::Metadata;
-use quorate_cluster::MovementChange;
-use quorate_cluster::MovementStep;
-use quorate_cluster::NodeChange;
-use quorate_cluster::ReplicaSet;
-use quorate_cluster::Transformation;
+use quorate_cluster::{
+    Metadata, MovementChange, MovementStep, NodeChange, ReplicaSet, Transformation,
+};
 use quorate_coordinator::write::WritePlan;
-use quorate_types::ConsistencyLevel;
-use quorate_types::HostId;
+use quorate_types::{ConsistencyLevel, HostId};
 use std::time::Duration;
 
 /// How long a metadata replica may be down before it is replaced.

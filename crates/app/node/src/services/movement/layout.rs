@@ -1,25 +1,15 @@
 //! Plans and starts the changes of replica placement that operators request.
 
-use super::MovementService;
-use super::is_dead;
-use super::lacks_majority;
+use super::{MovementService, is_dead, lacks_majority};
 use crate::World;
-use quorate_cluster::Metadata;
-use quorate_cluster::MovementChange;
-use quorate_cluster::NodeChange;
-use quorate_cluster::Place;
-use quorate_cluster::Refused;
-use quorate_cluster::SchemaChange;
-use quorate_cluster::Transformation;
-use quorate_cluster::Waiting;
-use quorate_cluster::rebalanced;
+use quorate_cluster::{
+    Metadata, MovementChange, NodeChange, Place, Refused, SchemaChange, Transformation, Waiting,
+    rebalanced,
+};
 use quorate_gossip::ApplicationState;
-use quorate_types::Epoch;
-use quorate_types::HostId;
-use quorate_types::RequestError;
+use quorate_types::{Epoch, HostId, RequestError};
 use std::borrow::Cow;
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use uuid::Uuid;
 

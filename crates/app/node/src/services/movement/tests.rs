@@ -1,17 +1,12 @@
 //! Tests of range movement and cleanup.
 
 use super::*;
-use crate::testing::TestCluster;
-use crate::testing::host;
-use crate::testing::with_datacenters;
-use crate::testing::with_nodes;
+use crate::testing::{TestCluster, host, with_datacenters, with_nodes};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use quorate_cluster::Access;
 use quorate_data::register::write_promise;
-use quorate_types::Ballot;
-use quorate_types::ConsistencyLevel;
-use quorate_types::Token;
+use quorate_types::{Ballot, ConsistencyLevel, Token};
 
 const DAY: u32 = 86_400;
 

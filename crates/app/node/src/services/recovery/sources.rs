@@ -1,14 +1,10 @@
 //! Chooses the replicas that a range is repaired from.
 
-use crate::Condition;
-use crate::World;
 use crate::context::NodeContext;
-use crate::context::sources::is_reachable;
-use crate::context::sources::source_of;
+use crate::context::sources::{is_reachable, source_of};
+use crate::{Condition, World};
 use quorate_cluster::ReplicaSet;
-use quorate_coordinator::Source;
-use quorate_coordinator::sources_cover_majorities;
-use quorate_coordinator::sources_suffice;
+use quorate_coordinator::{Source, sources_cover_majorities, sources_suffice};
 use quorate_types::HostId;
 
 /// The other current replicas of a range.

@@ -3,21 +3,11 @@
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
 use crate::services::repair::session::RepairSession;
-use futures_util::StreamExt;
-use futures_util::TryStreamExt;
-use futures_util::stream;
-use quorate_data::CorruptFragment;
-use quorate_data::Entry;
-use quorate_data::EntryKind;
-use quorate_data::Mutation;
-use quorate_data::ReadTarget;
-use quorate_data::Tombstone;
+use futures_util::{StreamExt, TryStreamExt, stream};
 use quorate_data::reconcile::normalize;
-use quorate_internode::RangeCommand;
-use quorate_internode::WatermarkMessage;
-use quorate_types::HostId;
-use quorate_types::NowInSeconds;
-use quorate_types::TokenRange;
+use quorate_data::{CorruptFragment, Entry, EntryKind, Mutation, ReadTarget, Tombstone};
+use quorate_internode::{RangeCommand, WatermarkMessage};
+use quorate_types::{HostId, NowInSeconds, TokenRange};
 use std::collections::BTreeMap;
 
 /// Partitions that are sent at the same time.

@@ -3,21 +3,14 @@
 use super::*;
 use crate::Node;
 use crate::replica::watermarks::TRUST_MAX;
-use crate::testing::TestCluster;
-use crate::testing::TestWorld;
-use crate::testing::with_nodes;
+use crate::testing::{TestCluster, TestWorld, with_nodes};
 use bytes::Bytes;
 use futures_util::StreamExt;
-use quorate_cluster::RepairWatermark;
-use quorate_cluster::TableSchema;
-use quorate_data::Mutation;
-use quorate_data::ReadCommand;
-use quorate_data::ReadTarget;
+use quorate_cluster::{RepairWatermark, TableSchema};
+use quorate_data::{Mutation, ReadCommand, ReadTarget};
 use quorate_engine::Engine;
-use quorate_internode::RangeCommand;
-use quorate_internode::WatermarkMessage;
-use quorate_types::ConsistencyLevel::All;
-use quorate_types::ConsistencyLevel::Quorum;
+use quorate_internode::{RangeCommand, WatermarkMessage};
+use quorate_types::ConsistencyLevel::{All, Quorum};
 use quorate_types::Token;
 use std::sync::Arc;
 

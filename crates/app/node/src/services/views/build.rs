@@ -8,39 +8,21 @@
 //! The first live node performs the build. A successor continues from the recorded token, and two concurrent builders
 //! are harmless. All replicas are read, because a write that only one has acknowledged must be found too.
 
-use super::ViewService;
-use super::every_replica;
+use super::{ViewService, every_replica};
 use crate::World;
 use crate::coordinator::batch_log::batch_tombstone;
 use crate::coordinator::read_path::ReadRequest;
 use crate::coordinator::view_entries::ENTRIES_AT_ONCE;
 use crate::services::views::read::dropped;
 use bytes::Bytes;
-use futures_util::future::join_all;
-use futures_util::future::select;
-use quorate_cluster::Metadata;
-use quorate_cluster::NodeState;
-use quorate_cluster::ReadRepair;
-use quorate_cluster::TableSchema;
-use quorate_cluster::Transformation;
-use quorate_cluster::ViewChange;
-use quorate_data::DataReply;
-use quorate_data::Mutation;
-use quorate_data::Position;
-use quorate_data::ReadCommand;
-use quorate_data::ReadTarget;
-use quorate_data::Slice;
+use futures_util::future::{join_all, select};
+use quorate_cluster::{Metadata, NodeState, ReadRepair, TableSchema, Transformation, ViewChange};
 use quorate_data::read::live_rows;
-use quorate_query::view::RowKey;
-use quorate_query::view::ViewMapping;
-use quorate_types::Deadline;
-use quorate_types::Epoch;
-use quorate_types::HostId;
-use quorate_types::NowInSeconds;
-use quorate_types::RequestError;
-use quorate_types::TableId;
-use quorate_types::Token;
-use quorate_types::TokenRange;
+use quorate_data::{DataReply, Mutation, Position, ReadCommand, ReadTarget, Slice};
+use quorate_query::view::{RowKey, ViewMapping};
+use quorate_types::{
+    Deadline, Epoch, HostId, NowInSeconds, RequestError, TableId, Token, TokenRange,
+};
 use std::collections::BTreeSet;
 use std::pin::pin;
 use std::sync::Arc;

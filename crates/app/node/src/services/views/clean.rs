@@ -8,21 +8,13 @@
 
 use super::ViewService;
 use crate::World;
-use crate::services::views::read::ROWS_AT_ONCE;
-use crate::services::views::read::dropped;
-use futures_util::StreamExt;
-use futures_util::TryStreamExt;
+use crate::services::views::read::{ROWS_AT_ONCE, dropped};
 use futures_util::future::join_all;
-use futures_util::stream;
+use futures_util::{StreamExt, TryStreamExt, stream};
 use quorate_cluster::Metadata;
 use quorate_query::view;
-use quorate_query::view::ViewEntry;
-use quorate_query::view::ViewLookup;
-use quorate_query::view::ViewMapping;
-use quorate_types::ConsistencyLevel;
-use quorate_types::RequestError;
-use quorate_types::TableId;
-use quorate_types::TokenRange;
+use quorate_query::view::{ViewEntry, ViewLookup, ViewMapping};
+use quorate_types::{ConsistencyLevel, RequestError, TableId, TokenRange};
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -6,13 +6,10 @@
 use super::ViewService;
 use crate::World;
 use crate::services::repair::Repaired;
-use futures_util::Stream;
-use futures_util::stream;
+use futures_util::{Stream, stream};
 use quorate_cluster::TableSchema;
 use quorate_query::view::ViewMapping;
-use quorate_types::RequestError;
-use quorate_types::TableId;
-use quorate_types::TokenRange;
+use quorate_types::{RequestError, TableId, TokenRange};
 use std::sync::Arc;
 
 impl<W: World> ViewService<W> {

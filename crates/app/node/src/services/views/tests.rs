@@ -1,26 +1,15 @@
 //! Tests of view contents and of the deletion of stale entries.
 
 use super::*;
-use crate::testing::TestCluster;
-use crate::testing::host;
-use crate::testing::with_nodes;
+use crate::testing::{TestCluster, host, with_nodes};
 use bytes::Bytes;
 use futures_util::StreamExt;
-use quorate_cluster::Level;
-use quorate_cluster::Transformation;
-use quorate_cluster::ViewChange;
-use quorate_data::Mutation;
-use quorate_data::ReadCommand;
-use quorate_data::ReadTarget;
+use quorate_cluster::{Level, Transformation, ViewChange};
+use quorate_data::{Mutation, ReadCommand, ReadTarget};
 use quorate_engine::Engine;
-use quorate_query::Plan;
-use quorate_query::RowPlan;
 use quorate_query::view::ViewMapping;
-use quorate_request::Execute;
-use quorate_request::Frontend;
-use quorate_request::Options;
-use quorate_request::Outcome;
-use quorate_request::Statement;
+use quorate_query::{Plan, RowPlan};
+use quorate_request::{Execute, Frontend, Options, Outcome, Statement};
 use quorate_types::ConsistencyLevel::Quorum;
 use quorate_types::TokenRange;
 use std::time::Duration;

@@ -1,18 +1,11 @@
 //! The steps of a request that call user-defined functions. Each takes a permit for their threads (`functions.rs`).
 
-use super::Executor;
-use super::Request;
+use super::{Executor, Request};
 use crate::World;
 use crate::services::prepared::CachedStatement;
-use quorate_query::BoundValue;
-use quorate_query::Plan;
-use quorate_query::ResultSet;
-use quorate_query::RowPlan;
-use quorate_query::SchemaPlan;
-use quorate_query::SelectExecution;
+use quorate_query::{BoundValue, Plan, ResultSet, RowPlan, SchemaPlan, SelectExecution};
 use quorate_request::Held;
-use quorate_types::Deadline;
-use quorate_types::RequestError;
+use quorate_types::{Deadline, RequestError};
 use std::sync::Arc;
 
 impl<W: World> Executor<W> {

@@ -1,20 +1,12 @@
 //! Schema changes. (Roles: `access.rs`.)
 
-use super::Executor;
-use super::Request;
+use super::{Executor, Request};
 use crate::World;
 use crate::context::world::random_bytes;
 use crate::statements::access::authored;
-use quorate_cluster::Change;
-use quorate_cluster::RoutineKind;
-use quorate_cluster::RoutineName;
-use quorate_cluster::Transformation;
+use quorate_cluster::{Change, RoutineKind, RoutineName, Transformation};
 use quorate_query::SchemaPlan;
-use quorate_request::Outcome;
-use quorate_request::Response;
-use quorate_request::SchemaChange;
-use quorate_request::SchemaChangeKind;
-use quorate_request::SchemaTarget;
+use quorate_request::{Outcome, Response, SchemaChange, SchemaChangeKind, SchemaTarget};
 use quorate_types::RequestError;
 
 impl<W: World> Executor<W> {
@@ -64,9 +56,7 @@ impl<W: World> Executor<W> {
 
 /// Returns the schema change event that clients receive for a change.
 fn schema_change(change: &Change) -> Option<(SchemaChangeKind, &str, SchemaTarget)> {
-    use SchemaChangeKind::Created;
-    use SchemaChangeKind::Dropped;
-    use SchemaChangeKind::Updated;
+    use SchemaChangeKind::{Created, Dropped, Updated};
     let table = |name: &String| SchemaTarget::Table(name.clone());
     let user_type = |name: &String| SchemaTarget::Type(name.clone());
     let routine =

@@ -1,31 +1,16 @@
 //! Executes conditional statements and `SETTLE`, from the plan and values to the decision of the partition's leader.
 
-use super::Executor;
-use super::Request;
+use super::{Executor, Request};
 use crate::World;
 use crate::replica::acceptor::unix_micros;
-use crate::services::lwt::Name;
-use crate::services::lwt::Outcome as Decided;
-use crate::services::lwt::SerialRequest;
-use crate::services::lwt::Statements;
-use crate::services::lwt::written_down;
+use crate::services::lwt::{Name, Outcome as Decided, SerialRequest, Statements, written_down};
 use crate::services::prepared::CachedStatement;
-use quorate_cluster::ReplicationStrategy;
-use quorate_cluster::TableSchema;
-use quorate_data::counter::operation::InvalidOperationId;
-use quorate_data::counter::operation::judge;
-use quorate_data::register::Place;
-use quorate_data::register::RequestId;
-use quorate_data::register::Wish;
-use quorate_data::register::request_uuid;
-use quorate_query::BoundValue;
-use quorate_query::Conditional;
-use quorate_query::Plan;
-use quorate_query::verdict;
-use quorate_request::Outcome;
-use quorate_request::Response;
-use quorate_types::ConsistencyLevel;
-use quorate_types::RequestError;
+use quorate_cluster::{ReplicationStrategy, TableSchema};
+use quorate_data::counter::operation::{InvalidOperationId, judge};
+use quorate_data::register::{Place, RequestId, Wish, request_uuid};
+use quorate_query::{BoundValue, Conditional, Plan, verdict};
+use quorate_request::{Outcome, Response};
+use quorate_types::{ConsistencyLevel, RequestError};
 use std::sync::Arc;
 
 /// A statement with its values, and their names if they have some.

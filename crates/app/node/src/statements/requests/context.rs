@@ -1,14 +1,10 @@
 //! The context for binding a plan: the client's values, the request's time, and generators of unique ids.
 
-use super::Executor;
-use super::Request;
+use super::{Executor, Request};
 use crate::World;
 use crate::context::world::random_bytes;
-use quorate_query::BoundValue;
-use quorate_query::Context;
-use quorate_request::PAGE_BYTES;
-use quorate_request::RESULT_BYTES_MAX;
-use quorate_request::Share;
+use quorate_query::{BoundValue, Context};
+use quorate_request::{PAGE_BYTES, RESULT_BYTES_MAX, Share};
 use uuid::Uuid;
 
 impl<W: World> Executor<W> {

@@ -1,10 +1,8 @@
 //! The result of `EXPLAIN CONSISTENCY`: the receipt as rows, which every driver can display.
 
 use bytes::Bytes;
-use quorate_coordinator::Receipt;
-use quorate_coordinator::ReplicaReceipt;
-use quorate_query::ResultSet;
-use quorate_query::explanation;
+use quorate_coordinator::{Receipt, ReplicaReceipt};
+use quorate_query::{ResultSet, explanation};
 use quorate_request::Outcome;
 use quorate_types::WriteTimestamp;
 

@@ -1,28 +1,15 @@
 //! Executes `INSERT`, `UPDATE`, `DELETE` and batches, from the plan to a receipt.
 
-use super::Executor;
-use super::Request;
+use super::{Executor, Request};
 use crate::World;
 use crate::coordinator::read_path::ReadRequest;
 use crate::coordinator::write_path::WriteRequest;
 use quorate_coordinator::Receipt;
-use quorate_data::Mutation;
-use quorate_data::ReadCommand;
 use quorate_data::counter::operation::judge;
-use quorate_query::BatchPlan;
-use quorate_query::BoundValue;
-use quorate_query::Context;
-use quorate_query::Found;
-use quorate_query::ModifyPlan;
-use quorate_query::Writes;
-use quorate_request::Held;
-use quorate_request::Operation;
-use quorate_request::Outcome;
-use quorate_request::Response;
-use quorate_request::Share;
-use quorate_types::ConsistencyLevel;
-use quorate_types::RequestError;
-use quorate_types::WriteType;
+use quorate_data::{Mutation, ReadCommand};
+use quorate_query::{BatchPlan, BoundValue, Context, Found, ModifyPlan, Writes};
+use quorate_request::{Held, Operation, Outcome, Response, Share};
+use quorate_types::{ConsistencyLevel, RequestError, WriteType};
 use std::sync::Arc;
 
 impl<W: World> Executor<W> {

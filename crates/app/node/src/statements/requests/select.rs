@@ -1,22 +1,15 @@
 //! Executes `SELECT` on tables, views and system tables.
 
-use super::Executor;
-use super::Request;
+use super::{Executor, Request};
 use crate::World;
-use crate::coordinator::read_path::NearestRequest;
-use crate::coordinator::read_path::ReadRequest;
+use crate::coordinator::read_path::{NearestRequest, ReadRequest};
 use crate::statements::size_estimates::size_estimates;
 use crate::statements::system_tables::read_system_table;
 use crate::statements::traces;
 use futures_util::future::join_all;
-use quorate_coordinator::Receipt;
-use quorate_coordinator::one_partition_only;
-use quorate_query::BoundValue;
-use quorate_query::SelectPlan;
-use quorate_request::Held;
-use quorate_request::Outcome;
-use quorate_request::Response;
-use quorate_request::Share;
+use quorate_coordinator::{Receipt, one_partition_only};
+use quorate_query::{BoundValue, SelectPlan};
+use quorate_request::{Held, Outcome, Response, Share};
 use quorate_types::RequestError;
 use smallvec::SmallVec;
 use std::time::Duration;

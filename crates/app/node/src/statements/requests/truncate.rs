@@ -5,23 +5,12 @@ use crate::World;
 use crate::membership::metadata_log::CommitError;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use quorate_cluster::Level;
-use quorate_cluster::Metadata;
-use quorate_cluster::SchemaChange;
-use quorate_cluster::TableSchema;
-use quorate_cluster::Transformation;
+use quorate_cluster::{Level, Metadata, SchemaChange, TableSchema, Transformation};
 use quorate_coordinator::write::WritePlan;
 use quorate_internode::PeerRequest;
-use quorate_request::Frontend;
-use quorate_request::Options;
-use quorate_types::ConsistencyLevel;
-use quorate_types::Deadline;
-use quorate_types::Epoch;
-use quorate_types::HostId;
-use quorate_types::RequestError;
-use quorate_types::TableId;
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use quorate_request::{Frontend, Options};
+use quorate_types::{ConsistencyLevel, Deadline, Epoch, HostId, RequestError, TableId};
+use std::collections::{BTreeMap, BTreeSet};
 use std::iter::once;
 use std::sync::Arc;
 use std::time::Duration;
@@ -243,14 +232,10 @@ impl<W: World> Executor<W> {
 
 #[cfg(test)]
 mod tests {
-    use crate::testing::TestCluster;
-    use crate::testing::with_datacenters;
+    use crate::testing::{TestCluster, with_datacenters};
     use futures_util::future::join;
-    use quorate_cluster::Level;
-    use quorate_cluster::SchemaChange;
-    use quorate_cluster::Transformation;
-    use quorate_types::ConsistencyLevel;
-    use quorate_types::RequestError;
+    use quorate_cluster::{Level, SchemaChange, Transformation};
+    use quorate_types::{ConsistencyLevel, RequestError};
     use std::time::Duration;
 
     #[test]

@@ -1,10 +1,6 @@
 //! Encodings, compression, line ends, quoting styles and JSON Lines.
 
-use super::HEADER;
-use super::NOTES;
-use super::gzip;
-use super::load;
-use super::utf16;
+use super::{HEADER, NOTES, gzip, load, utf16};
 use crate::copy::decode::SAMPLE_BYTES;
 use crate::copy::options::CopyOptions;
 use crate::copy::record::Step;

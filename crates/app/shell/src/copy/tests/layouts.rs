@@ -1,8 +1,6 @@
 //! Delimiters, headers, titles, blank rows and padding.
 
-use super::HEADER;
-use super::NOTES;
-use super::load;
+use super::{HEADER, NOTES, load};
 
 const ROUTES: &str = "k int; origin text; target text";
 

@@ -1,8 +1,6 @@
 //! COPY TO followed by COPY FROM with the same options restores every value.
 
-use super::load;
-use super::show;
-use super::table;
+use super::{load, show, table};
 use crate::copy::CopyCommand;
 use crate::copy::values::Notation;
 use crate::format::write_record;

@@ -1,17 +1,12 @@
 //! Script files and imports in a session with a mock node.
 
-use super::gzip;
-use super::utf16;
-use crate::mock::MockNode;
-use crate::mock::column;
-use crate::mock::column_kinds;
-use crate::mock::void;
+use super::{gzip, utf16};
+use crate::mock::{MockNode, column, column_kinds, void};
 use quorate_client::proto;
 use quorate_client::proto::execute_request::Statement;
 use quorate_client::proto::session_request::Request;
 use quorate_client::proto::session_response::Response;
-use std::sync::Arc;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 
 /// The result of running a script file.
 #[derive(Debug)]

@@ -1,7 +1,6 @@
 //! The spellings of values.
 
-use super::Loaded;
-use super::load;
+use super::{Loaded, load};
 
 /// Loads one row for each text into a column `v` of this type.
 fn column(type_name: &str, texts: &[&str], options: &str) -> Loaded {

@@ -4,14 +4,10 @@
 //! (`{a,"b c"}`) and rows (`(a,,1)`). The column's type decides the meaning of the brackets. An
 //! omitted component of a tuple or user-defined type is null, as cqlsh and PostgreSQL write it.
 
-use super::Notation;
-use super::Warning;
-use super::excerpt;
-use super::invalid;
+use super::{Notation, Warning, excerpt, invalid};
 use bytes::Bytes;
 use quorate_client::CqlType;
-use quorate_value::UserType;
-use quorate_value::compose;
+use quorate_value::{UserType, compose};
 use std::borrow::Cow;
 
 /// Reads a value that is not a scalar, and returns its wire encoding.

@@ -1,8 +1,7 @@
 //! Reads and writes numbers with decimal and thousands separators, and reads integers that a
 //! spreadsheet wrote as `12.0` or `1.2E+03`.
 
-use super::Hint;
-use super::cql;
+use super::{Hint, cql};
 use quorate_client::Value;
 use quorate_value::Scalar;
 use std::borrow::Cow;

@@ -1,9 +1,7 @@
 //! Reads dates, times and timestamps: in DATETIMEFORMAT, in CQL's notation, or in another common
 //! notation that is unambiguous. A timestamp without a zone is in UTC.
 
-use super::Hint;
-use super::Warning;
-use super::cql;
+use super::{Hint, Warning, cql};
 use jiff::Timestamp;
 use jiff::fmt::strtime;
 use jiff::fmt::strtime::BrokenDownTime;

@@ -1,25 +1,13 @@
 //! Tests of range movements from start to finish.
 
 use super::refusal;
-use crate::Access;
-use crate::Change;
-use crate::Metadata;
-use crate::MovementChange;
-use crate::MovementStep;
-use crate::NodeChange;
-use crate::NodeState;
-use crate::Place;
-use crate::SchemaChange;
-use crate::Transformation;
-use crate::testing;
-use crate::testing::applied;
-use crate::testing::change;
-use quorate_types::Epoch;
-use quorate_types::HostId;
-use quorate_types::Token;
-use quorate_types::TokenRange;
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use crate::testing::{applied, change};
+use crate::{
+    Access, Change, Metadata, MovementChange, MovementStep, NodeChange, NodeState, Place,
+    SchemaChange, Transformation, testing,
+};
+use quorate_types::{Epoch, HostId, Token, TokenRange};
+use std::collections::{BTreeMap, BTreeSet};
 use uuid::Uuid;
 
 fn host(number: u128) -> HostId {

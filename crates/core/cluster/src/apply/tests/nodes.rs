@@ -1,18 +1,9 @@
 //! Tests of joins, address changes and the selection of metadata replicas.
 
 use super::refusal;
-use crate::Change;
-use crate::Metadata;
-use crate::Node;
-use crate::NodeChange;
-use crate::NodeState;
-use crate::Transformation;
-use crate::testing;
-use crate::testing::applied;
-use crate::testing::change;
-use quorate_types::Endpoint;
-use quorate_types::HostId;
-use quorate_types::Token;
+use crate::testing::{applied, change};
+use crate::{Change, Metadata, Node, NodeChange, NodeState, Transformation, testing};
+use quorate_types::{Endpoint, HostId, Token};
 use uuid::Uuid;
 
 fn join(node: Node) -> Transformation {

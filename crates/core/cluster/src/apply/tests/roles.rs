@@ -1,13 +1,8 @@
 //! Roles and permissions: what each statement changes, and its refusals.
 
 use super::*;
-use crate::Resource;
-use crate::RoleChange;
-use crate::SchemaChange;
-use crate::testing::create_role;
-use crate::testing::drop_role;
-use crate::testing::grant;
-use crate::testing::grant_role;
+use crate::testing::{create_role, drop_role, grant, grant_role};
+use crate::{Resource, RoleChange, SchemaChange};
 use quorate_types::Permission;
 
 fn roles(names: &[&str]) -> Metadata {

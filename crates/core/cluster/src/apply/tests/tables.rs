@@ -1,23 +1,11 @@
 //! CREATE, ALTER and DROP TABLE.
 
 use super::refusal;
-use crate::Change;
-use crate::ColumnKind;
-use crate::Metadata;
-use crate::Property;
-use crate::SchemaChange;
-use crate::TableChange;
-use crate::TableDefinition;
-use crate::TableSchema;
-use crate::Transformation;
-use crate::testing;
-use crate::testing::add;
-use crate::testing::alter_table;
-use crate::testing::applied;
-use crate::testing::change;
-use crate::testing::create_table;
-use crate::testing::definition;
-use crate::testing::drop_columns;
+use crate::testing::{add, alter_table, applied, change, create_table, definition, drop_columns};
+use crate::{
+    Change, ColumnKind, Metadata, Property, SchemaChange, TableChange, TableDefinition,
+    TableSchema, Transformation, testing,
+};
 use quorate_data::ColumnId;
 use quorate_types::TableId;
 use uuid::Uuid;

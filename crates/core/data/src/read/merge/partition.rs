@@ -1,24 +1,13 @@
 //! Merges one partition across several replies, and computes its read repairs.
 
-use crate::CorruptFragment;
-use crate::Entry;
-use crate::EntryKind;
-use crate::FragmentView;
-use crate::Position;
-use crate::ReadCommand;
-use crate::Row;
-use crate::Tombstone;
-use crate::key::header_suffix;
-use crate::key::range_tombstone_suffix;
-use crate::key::split_range_tombstone;
-use crate::key::static_suffix;
+use crate::key::{header_suffix, range_tombstone_suffix, split_range_tombstone, static_suffix};
 use crate::partition::RangeTombstones;
 use crate::read::has_same_content;
-use crate::read::window::Window;
-use crate::read::window::compare_suffixes;
-use crate::reconcile::Merger;
-use crate::reconcile::RowVerdict;
-use crate::reconcile::normalize;
+use crate::read::window::{Window, compare_suffixes};
+use crate::reconcile::{Merger, RowVerdict, normalize};
+use crate::{
+    CorruptFragment, Entry, EntryKind, FragmentView, Position, ReadCommand, Row, Tombstone,
+};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 

@@ -1,16 +1,11 @@
 //! Merged replies equal a read of the union; repairs make replicas equal.
 
 use super::*;
-use crate::EntryKind;
-use crate::Limits;
-use crate::Mutation;
-use crate::Slice;
 use crate::fragment::samples::*;
-use crate::key::header_suffix;
-use crate::key::hidden_clustering;
-use crate::key::row_suffix;
+use crate::key::{header_suffix, hidden_clustering, row_suffix};
 use crate::partition::test_support::*;
 use crate::read::LivePartition;
+use crate::{EntryKind, Limits, Mutation, Slice};
 use proptest::collection::vec;
 use proptest::prelude::*;
 

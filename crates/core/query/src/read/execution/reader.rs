@@ -11,17 +11,9 @@ use crate::expr::Scope;
 use crate::view::ViewMapping;
 use bytes::Bytes;
 use quorate_cluster::Metadata;
-use quorate_data::DataReply;
-use quorate_data::Limits;
-use quorate_data::Position;
-use quorate_data::ReadCommand;
-use quorate_data::ReadTarget;
-use quorate_data::Slice;
-use quorate_data::read::ReplicaFilter;
-use quorate_data::read::Wanted;
-use quorate_types::NowInSeconds;
-use quorate_types::RequestError;
-use quorate_types::Token;
+use quorate_data::read::{ReplicaFilter, Wanted};
+use quorate_data::{DataReply, Limits, Position, ReadCommand, ReadTarget, Slice};
+use quorate_types::{NowInSeconds, RequestError, Token};
 use std::collections::VecDeque;
 
 /// The maximum number of partitions that are read concurrently.

@@ -6,8 +6,7 @@
 //! aggregates.
 
 use super::super::Shape;
-use super::super::paging::PagingState;
-use super::super::paging::refused;
+use super::super::paging::{PagingState, refused};
 use crate::expr::RowValues;
 use bytes::Bytes;
 use quorate_data::EntryKind;

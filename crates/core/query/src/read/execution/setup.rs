@@ -1,11 +1,9 @@
 //! Computes the initial values of a SELECT execution: page size, warnings, UUID source and query fingerprint.
 
-use super::super::Grouping;
-use super::super::Shape;
 use super::super::ids::DerivedIds;
+use super::super::{Grouping, Shape};
 use crate::expr::Expr;
-use crate::term::Bound;
-use crate::term::Context;
+use crate::term::{Bound, Context};
 use uuid::Uuid;
 
 /// Returns the page size in rows, or `None` if the result is not paged. The maximum page size disables paging.

@@ -3,11 +3,8 @@
 use super::RolePlan;
 use crate::authorize::require;
 use crate::error::invalid;
-use quorate_cluster::Metadata;
-use quorate_cluster::Resource;
-use quorate_cluster::RoleChange;
-use quorate_types::Permission;
-use quorate_types::RequestError;
+use quorate_cluster::{Metadata, Resource, RoleChange};
+use quorate_types::{Permission, RequestError};
 
 impl RolePlan {
     /// Checks that `actor` may make the change. A role cannot grant privileges that it lacks, so only

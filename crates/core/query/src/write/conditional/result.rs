@@ -1,19 +1,12 @@
 //! The result of a conditional request. If a condition did not hold, it has the rows and columns that Cassandra's has.
 
-use super::Conditional;
-use super::applied;
-use super::encode_applied;
-use super::verdict;
+use super::{Conditional, applied, encode_applied, verdict};
 use crate::ResultSet;
 use crate::names::ColumnSpec;
 use crate::term::Context;
 use crate::write::condition::Predicate;
-use quorate_cluster::Column;
-use quorate_cluster::Metadata;
-use quorate_data::ColumnId;
-use quorate_data::DataReply;
-use quorate_data::EntryKind;
-use quorate_data::Row;
+use quorate_cluster::{Column, Metadata};
+use quorate_data::{ColumnId, DataReply, EntryKind, Row};
 use quorate_types::RequestError;
 use std::collections::BTreeSet;
 

@@ -1,17 +1,10 @@
 //! Tests that an engine that can no longer write reports the failure and keeps its acknowledged writes.
 
 use super::*;
-use crate::apply::Ack;
-use crate::apply::ApplySink;
-use crate::apply::Completion;
-use crate::apply::Control;
-use crate::apply::DirtyTables;
-use crate::apply::Item;
-use crate::apply::PreparedEntries;
-use crate::apply::Write;
-use crate::apply::submit_control;
-use quorate_commitlog::Applied;
-use quorate_commitlog::Sink;
+use crate::apply::{
+    Ack, ApplySink, Completion, Control, DirtyTables, Item, PreparedEntries, Write, submit_control,
+};
+use quorate_commitlog::{Applied, Sink};
 use rocksdb::FlushOptions;
 
 /// Writes rows of 10 kB until one is refused.

@@ -2,16 +2,10 @@
 //! index once it is built.
 
 use super::*;
-use quorate_cluster::IndexSchema;
-use quorate_cluster::IndexTarget;
+use quorate_cluster::{IndexSchema, IndexTarget};
 use quorate_data::ColumnId;
 use quorate_data::index::INDEXES_START;
-use quorate_data::read::Comparison;
-use quorate_data::read::PredicateTarget;
-use quorate_data::read::ReplicaFilter;
-use quorate_data::read::Source;
-use quorate_data::read::Test;
-use quorate_data::read::Wanted;
+use quorate_data::read::{Comparison, PredicateTarget, ReplicaFilter, Source, Test, Wanted};
 use quorate_data::text::Folding;
 use quorate_value::Scalar;
 use std::collections::BTreeMap;

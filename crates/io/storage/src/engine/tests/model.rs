@@ -4,26 +4,14 @@
 use super::*;
 use bytes::Bytes;
 use proptest::prelude::*;
-use quorate_data::Bound;
-use quorate_data::EncodedMutation;
-use quorate_data::Expiring;
-use quorate_data::Liveness;
-use quorate_data::Mutation;
-use quorate_data::Position;
-use quorate_data::ReadTarget;
-use quorate_data::Row;
-use quorate_data::Slice;
-use quorate_data::Tombstone;
-use quorate_data::key::header_suffix;
-use quorate_data::key::row_suffix;
-use quorate_data::key::static_suffix;
+use quorate_data::key::{header_suffix, row_suffix, static_suffix};
 use quorate_data::memory::MemoryTable;
-use quorate_data::partition;
-use quorate_data::reconcile::SweepVerdict;
-use quorate_data::reconcile::sweep;
-use quorate_types::Epoch;
-use quorate_types::NowInSeconds;
-use quorate_types::Token;
+use quorate_data::reconcile::{SweepVerdict, sweep};
+use quorate_data::{
+    Bound, EncodedMutation, Expiring, Liveness, Mutation, Position, ReadTarget, Row, Slice,
+    Tombstone, partition,
+};
+use quorate_types::{Epoch, NowInSeconds, Token};
 
 const GC_GRACE_SECS: u32 = 40;
 

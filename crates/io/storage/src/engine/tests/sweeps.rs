@@ -1,12 +1,8 @@
 //! Tests which data a sweep (tombstone GC) purges and which it must keep.
 
 use super::*;
-use quorate_data::EncodedMutation;
-use quorate_data::Row;
-use quorate_data::Slice;
-use quorate_data::Tombstone;
-use quorate_data::key::header_suffix;
-use quorate_data::key::row_suffix;
+use quorate_data::key::{header_suffix, row_suffix};
+use quorate_data::{EncodedMutation, Row, Slice, Tombstone};
 use quorate_types::NowInSeconds;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;

@@ -1,19 +1,10 @@
 //! Tests of recovery from legacy files, including every state that a crash can leave.
 
-use crate::membership::metadata_log::LOG_BLOB;
-use crate::membership::metadata_log::LogState;
-use crate::membership::metadata_log::STATE_BLOB;
-use crate::membership::metadata_log::apply;
-use crate::membership::metadata_log::recover;
+use crate::membership::metadata_log::{LOG_BLOB, LogState, STATE_BLOB, apply, recover};
 use bytes::Bytes;
 use quorate_cluster::Metadata;
-use quorate_paxos::AcceptorState;
-use quorate_paxos::PrepareReply;
-use quorate_paxos::Record;
-use quorate_paxos::Reply;
-use quorate_types::Ballot;
-use quorate_types::Epoch;
-use quorate_types::HostId;
+use quorate_paxos::{AcceptorState, PrepareReply, Record, Reply};
+use quorate_types::{Ballot, Epoch, HostId};
 use uuid::Uuid;
 
 fn text(text: &str) -> Vec<u8> {

@@ -1,29 +1,14 @@
 //! Evaluates the conditions of a round's requests on the rows that were read (step C5).
 
-use super::Item;
-use super::RoundContext;
-use super::RoundError;
-use super::RoundReply;
-use super::Rounds;
+use super::{Item, RoundContext, RoundError, RoundReply, Rounds};
 use crate::World;
-use quorate_coordinator::conditional::Known;
-use quorate_coordinator::conditional::Promises;
-use quorate_data::DataReply;
-use quorate_data::Entry;
-use quorate_data::EntryKind;
-use quorate_data::Mutation;
-use quorate_data::ReadCommand;
-use quorate_data::Row;
+use quorate_coordinator::conditional::{Known, Promises};
 use quorate_data::key::header_suffix;
 use quorate_data::memory::MemoryTable;
-use quorate_data::partition;
 use quorate_data::read::MergedRead;
-use quorate_data::register::Answer;
-use quorate_data::register::LwtOutcome;
-use quorate_data::register::LwtOutcomes;
-use quorate_data::register::Wish;
-use quorate_types::RequestError;
-use quorate_types::WriteTimestamp;
+use quorate_data::register::{Answer, LwtOutcome, LwtOutcomes, Wish};
+use quorate_data::{DataReply, Entry, EntryKind, Mutation, ReadCommand, Row, partition};
+use quorate_types::{RequestError, WriteTimestamp};
 
 /// The evaluation of a round's requests in order. Each request sees the writes of those before it.
 pub(super) struct Evaluation<'j, W: World> {

@@ -1,46 +1,20 @@
 //! The prepare phase (step C4): collects promises with rows and Paxos state, and reconciles replicas that differ.
 
-use super::MICROS_MAX;
-use super::RoundContext;
-use super::RoundError;
-use super::Rounds;
-use super::SPECULATION_DELAY;
+use super::{MICROS_MAX, RoundContext, RoundError, Rounds, SPECULATION_DELAY};
 use crate::World;
-use crate::replica::acceptor::Given;
-use crate::replica::acceptor::Prepare;
-use crate::replica::acceptor::Refusal;
-use crate::replica::acceptor::entries;
+use crate::replica::acceptor::{Given, Prepare, Refusal, entries};
 use crate::services::lwt::leader::Waiting;
-use futures_util::FutureExt;
-use futures_util::StreamExt;
-use futures_util::future::Either;
-use futures_util::future::join_all;
-use futures_util::future::select;
+use futures_util::future::{Either, join_all, select};
 use futures_util::stream::FuturesUnordered;
-use quorate_coordinator::conditional::Known;
-use quorate_coordinator::conditional::Promised;
-use quorate_coordinator::conditional::Promises;
-use quorate_data::DataReply;
-use quorate_data::Mutation;
-use quorate_data::ReadCommand;
-use quorate_data::read::MergedRead;
-use quorate_data::read::merge_replies;
-use quorate_data::register::Accepted;
-use quorate_data::register::LwtOutcomes;
-use quorate_data::register::Message;
-use quorate_data::register::Place;
-use quorate_data::register::Promise;
-use quorate_data::register::Proposal;
-use quorate_data::register::Register;
-use quorate_data::register::Reply;
-use quorate_data::register::RequestId;
-use quorate_internode::PeerReply;
-use quorate_internode::PeerRequest;
-use quorate_types::Ballot;
-use quorate_types::Deadline;
-use quorate_types::Epoch;
-use quorate_types::FailureReason;
-use quorate_types::HostId;
+use futures_util::{FutureExt, StreamExt};
+use quorate_coordinator::conditional::{Known, Promised, Promises};
+use quorate_data::read::{MergedRead, merge_replies};
+use quorate_data::register::{
+    Accepted, LwtOutcomes, Message, Place, Promise, Proposal, Register, Reply, RequestId,
+};
+use quorate_data::{DataReply, Mutation, ReadCommand};
+use quorate_internode::{PeerReply, PeerRequest};
+use quorate_types::{Ballot, Deadline, Epoch, FailureReason, HostId};
 use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::Arc;

@@ -1,13 +1,9 @@
 //! Tests of rounds with replicas that lack data.
 
 use super::*;
-use crate::testing::Faults;
-use crate::testing::host;
-use crate::testing::with_nodes;
+use crate::testing::{Faults, host, with_nodes};
 use quorate_coordinator::conditional::Promised;
-use quorate_data::register::Accepted;
-use quorate_data::register::LwtOutcome;
-use quorate_data::register::Register;
+use quorate_data::register::{Accepted, LwtOutcome, Register};
 use uuid::Uuid;
 
 /// Otherwise no round would finish while the nearest replica cannot write.

@@ -1,12 +1,9 @@
 //! Anti-entropy repair of a range in which a replica has corrupt blocks.
 
 use super::RepairSession;
-use crate::Condition;
-use crate::World;
 use crate::context::peer_calls::PeerFailure;
-use quorate_types::HostId;
-use quorate_types::Token;
-use quorate_types::TokenRange;
+use crate::{Condition, World};
+use quorate_types::{HostId, Token, TokenRange};
 use std::collections::VecDeque;
 
 /// The number of comparisons that are spent on narrowing down the corrupt blocks of one range.

@@ -1,15 +1,8 @@
 //! Tests how large a page may grow when the protocol has no message limit.
 
-use crate::testing::TestCluster;
-use crate::testing::with_nodes;
+use crate::testing::{TestCluster, with_nodes};
 use quorate_query::ResultSet;
-use quorate_request::Execute;
-use quorate_request::Frontend;
-use quorate_request::Memory;
-use quorate_request::Options;
-use quorate_request::Outcome;
-use quorate_request::Share;
-use quorate_request::Statement;
+use quorate_request::{Execute, Frontend, Memory, Options, Outcome, Share, Statement};
 use quorate_types::ConsistencyLevel;
 
 const MIB: usize = 1 << 20;

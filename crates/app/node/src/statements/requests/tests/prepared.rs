@@ -1,16 +1,11 @@
 //! Tests bind markers, and prepared statements across schema changes.
 
-use crate::testing::TestCluster;
-use crate::testing::with_nodes;
+use crate::testing::{TestCluster, with_nodes};
 use bytes::Bytes;
 use quorate_query::BoundValue;
-use quorate_request::Execute;
-use quorate_request::Frontend;
-use quorate_request::Options;
-use quorate_request::Outcome;
-use quorate_request::PreparedStatement;
-use quorate_request::Response;
-use quorate_request::Statement;
+use quorate_request::{
+    Execute, Frontend, Options, Outcome, PreparedStatement, Response, Statement,
+};
 use quorate_types::RequestError;
 
 const DAY: u32 = 86_400;

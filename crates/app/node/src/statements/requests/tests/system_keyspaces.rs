@@ -2,8 +2,7 @@
 
 use crate::testing::with_nodes;
 use quorate_request::Outcome;
-use quorate_types::ConsistencyLevel;
-use quorate_types::RequestError;
+use quorate_types::{ConsistencyLevel, RequestError};
 
 fn alter(keyspace: &str, datacenter: &str) -> String {
     format!(
