@@ -58,23 +58,56 @@ pub fn check(place: &str, text: &str) -> Vec<Finding> {
     let level = |name: &str| layers.iter().position(|layer| layer.contains(&name));
     let is_service = place.starts_with(NODE) && own != "node" && !is_test_file(place);
     let mut findings = Vec::new();
-    for (index, line) in text.lines().enumerate() {
-        let imported = line.trim_start().strip_prefix("use crate::");
-        let Some(used) = imported.and_then(|path| path.split([':', ';']).next()) else {
-            continue;
-        };
+    for import in crate_imports(text) {
+        let used = import.name;
         if used != own && level(used) >= level(own) {
-            let message = format!("the room `{own}` must not know `{used}`");
-            findings.push(Finding::at(place, index + 1, message));
+            let message =
+                format!("`{own}` must not import from `{used}`, which is not a lower layer");
+            findings.push(Finding::at(place, import.line, message));
         }
         // Indented imports belong to inline test modules, which may construct a `Node`.
-        let is_reexport = line.starts_with("use") && used.starts_with(char::is_uppercase);
+        let is_reexport = !import.is_indented && used.starts_with(char::is_uppercase);
         if is_service && is_reexport && !CONTEXT_EXPORTS.contains(&used) {
             let message = format!("`{own}` must not import `{used}` from the crate root");
-            findings.push(Finding::at(place, index + 1, message));
+            findings.push(Finding::at(place, import.line, message));
         }
     }
     findings
+}
+
+/// A name that a file imports from the root of its crate: a top-level module or a re-export.
+struct Import<'t> {
+    name: &'t str,
+    /// The first line of the `use` declaration, counted from one.
+    line: usize,
+    is_indented: bool,
+}
+
+/// Returns the imports of all `use crate::` declarations, which may list several names on several lines.
+fn crate_imports(text: &str) -> Vec<Import<'_>> {
+    let mut imports = Vec::new();
+    let mut rest = text;
+    for (index, line) in text.split_inclusive('\n').enumerate() {
+        if line.trim_start().starts_with("use crate::") {
+            let tree = rest.split_once("use crate::").map_or("", |(_, tree)| tree);
+            let tree = tree.split(';').next().unwrap_or(tree);
+            // `make fmt` never nests braces.
+            let paths = match tree.strip_prefix('{') {
+                Some(list) => list.split(',').collect(),
+                None => vec![tree],
+            };
+            let names = paths
+                .into_iter()
+                .filter_map(|path| path.trim().split([':', ' ', '}']).next());
+            imports.extend(names.filter(|name| !name.is_empty()).map(|name| Import {
+                name,
+                line: index + 1,
+                is_indented: line.starts_with(' '),
+            }));
+        }
+        rest = rest.get(line.len()..).unwrap_or("");
+    }
+    imports
 }
 
 /// Returns whether a file is compiled only for tests, judging by its path.
@@ -112,6 +145,16 @@ mod tests {
         assert!(refused(&query("expr.rs"), "typing::Compiler"));
         assert!(refused(&query("read/execution.rs"), "write::ModifyPlan"));
         assert!(!refused("crates/core/cql/src/expr.rs", "typing::X"));
+    }
+
+    #[test]
+    fn every_name_of_a_grouped_import_is_checked() {
+        let file = "crates/app/node/src/replica.rs";
+        assert!(!refused(file, "{Condition, World}"));
+        assert!(!refused(file, "context::{Node, services}"));
+        assert!(refused(file, "{Condition, Node}"));
+        assert!(refused(file, "{\n    Condition,\n    World, services,\n}"));
+        assert!(refused(file, "{Node as Other, World}"));
     }
 
     #[test]
