@@ -2,8 +2,8 @@
 //!
 //! | Module | Reports |
 //! |---|---|
-//! | [`arrows`] | a dependency on a higher layer, RocksDB outside its crate, a crate without the shared lints |
-//! | [`rooms`] | a module of a large crate that imports from a higher layer |
+//! | [`dependencies`] | a dependency on a higher layer, RocksDB outside its crate, a crate without the shared lints |
+//! | [`layers`] | a module of a large crate that imports from a higher layer |
 //! | [`methods`] | too many methods on `Node` |
 //! | [`sources`] | a file without `//!`, leftover debugging code, tasks without an issue, machine-specific paths |
 //! | [`invariants`] | a duplicate or undefined invariant id |
@@ -15,13 +15,13 @@
 //! them, so start reading there. The binary prints the findings, and the test `tests/repository.rs` runs the same
 //! checks, so `cargo test` and `cargo run -p quorate-tidy` always agree.
 
-pub mod arrows;
+pub mod dependencies;
 pub mod documents;
 pub mod invariants;
+pub mod layers;
 pub mod lengths;
 pub mod methods;
 pub mod repository;
-pub mod rooms;
 pub mod sources;
 pub mod steps;
 

@@ -21,9 +21,9 @@ fn main() -> ExitCode {
         println!("{finding}");
     }
     if report.findings.is_empty() {
-        println!("tidy: nothing to mend");
+        println!("tidy: no findings");
         return ExitCode::SUCCESS;
     }
-    println!("tidy: {} to mend", report.findings.len());
+    println!("tidy: {} findings", report.findings.len());
     ExitCode::FAILURE
 }

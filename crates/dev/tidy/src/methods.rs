@@ -3,7 +3,7 @@
 //! A method call needs no import, so the layer check cannot see dependencies between the methods of
 //! one type. The count relies on rustfmt's layout. Methods of traits and of test code do not count.
 
-use crate::{Finding, lengths, rooms};
+use crate::{Finding, layers, lengths};
 
 /// The largest number of inherent methods that `Node` may have.
 pub const NODE_METHODS_MAX: usize = 49;
@@ -12,7 +12,7 @@ const NODE_SOURCES: &str = "crates/app/node/src";
 
 /// Returns the number of inherent methods of `Node` that a file defines.
 pub fn count(place: &str, text: &str) -> usize {
-    if !place.starts_with(NODE_SOURCES) || rooms::is_test_file(place) {
+    if !place.starts_with(NODE_SOURCES) || layers::is_test_file(place) {
         return 0;
     }
     let (mut count, mut is_inside) = (0, false);

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::invariants::Invariants;
-use crate::{Finding, arrows, documents, lengths, methods, rooms, sources, steps};
+use crate::{Finding, dependencies, documents, layers, lengths, methods, sources, steps};
 
 /// The number of the longest functions and files that are listed.
 const LONGEST_COUNT: usize = 5;
@@ -85,7 +85,7 @@ fn check_text(top: &Path, place: &str, text: &str, findings: &mut Vec<Finding>) 
     findings.extend(sources::check_machine_paths(place, text));
     if is_rust(place) {
         findings.extend(sources::check_header(place, text));
-        findings.extend(rooms::check(place, text));
+        findings.extend(layers::check(place, text));
     }
     if is_written_by_hand(file) {
         findings.extend(sources::check_leftovers(place, text));
@@ -124,17 +124,18 @@ fn check_packages(top: &Path, report: &mut Report) -> Result<(), String> {
         &cargo,
         &["metadata", "--no-deps", "--format-version", "1"],
     )?;
-    let packages = arrows::parse_metadata(&json)?;
-    report
-        .findings
-        .extend(arrows::check(&packages, arrows::ALLOWED_DEPENDENCIES));
+    let packages = dependencies::parse_metadata(&json)?;
+    report.findings.extend(dependencies::check(
+        &packages,
+        dependencies::ALLOWED_DEPENDENCIES,
+    ));
     for package in &packages {
         let path = top.join(&package.folder).join("Cargo.toml");
         let manifest =
             std::fs::read_to_string(&path).map_err(|e| format!("{}: {e}", path.display()))?;
         report
             .findings
-            .extend(arrows::check_lints(package, &manifest));
+            .extend(dependencies::check_lints(package, &manifest));
     }
     Ok(())
 }

@@ -215,7 +215,10 @@ pub fn check(packages: &[Package], table: &[(&str, &[&str])]) -> Vec<Finding> {
         let Some((_, allowed)) = table.iter().find(|(name, _)| *name == package.name) else {
             findings.push(Finding::whole(
                 &package.folder,
-                format!("{} has no row in the table of allowed arrows", package.name),
+                format!(
+                    "{} has no row in the table of allowed dependencies",
+                    package.name
+                ),
             ));
             continue;
         };
@@ -229,7 +232,7 @@ pub fn check(packages: &[Package], table: &[(&str, &[&str])]) -> Vec<Finding> {
         if !packages.iter().any(|package| package.name == *name) {
             findings.push(Finding::whole(
                 name,
-                "a row of allowed arrows, but no such crate",
+                "a row of allowed dependencies, but no such crate",
             ));
         }
     }
@@ -373,13 +376,13 @@ mod tests {
     fn table_and_workspace_name_the_same_crates() {
         assert_eq!(
             messages(&["util:"]),
-            ["crates/core/util: quorate-util has no row in the table of allowed arrows"]
+            ["crates/core/util: quorate-util has no row in the table of allowed dependencies"]
         );
         assert_eq!(
             check(&[], &[("quorate-gone", &[])]),
             [Finding::whole(
                 "quorate-gone",
-                "a row of allowed arrows, but no such crate"
+                "a row of allowed dependencies, but no such crate"
             )]
         );
     }
