@@ -5,7 +5,7 @@ use crate::addresses::{own_address, own_aliases};
 use crate::limits::FileBudget;
 use crate::metadata_renewal::renew_metadata;
 use crate::monitor::{Monitor, NodeGuard};
-use crate::operator::{NodeOperator, ProcessCommand};
+use crate::operator::NodeOperator;
 use crate::permissions::{keep_new_files_private, make_private};
 use crate::settings::{Identities, Settings};
 use crate::threads::Threads;
@@ -16,6 +16,7 @@ use clap::Args;
 use quorate_cluster::Level;
 use quorate_engine::EngineError;
 use quorate_internode::{Peers, PeersConfig, Suspicion};
+use quorate_management::{AdminApi, ProcessCommand};
 use quorate_native::NativeConfig;
 use quorate_node::{Identity, Node, NodeConfig};
 use quorate_request::Memory;
@@ -152,7 +153,7 @@ async fn serve(
     let client = tokio::spawn(quorate_grpc::serve(
         listener,
         node.clone(),
-        NodeOperator(node.clone(), commands),
+        NodeOperator(AdminApi::new(node.clone(), commands)),
         until(stopped),
     ));
     tokio::select! {

@@ -101,6 +101,10 @@ pub const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "quorate-mock",
         ],
     ),
+    (
+        "quorate-management",
+        &["core/*", "quorate-proto", "quorate-node"],
+    ),
     ("quorate-access", &["quorate-client"]),
     (
         "quorate-shell",

@@ -1,0 +1,54 @@
+//! The error type of the admin commands.
+
+use quorate_cluster::Missing;
+use quorate_engine::EngineError;
+use quorate_types::RequestError;
+use quorate_value::InvalidValue;
+
+/// The reason why an admin command failed.
+#[derive(Debug, thiserror::Error)]
+pub enum AdminError {
+    /// The named keyspace does not exist.
+    #[error("keyspace {0} does not exist")]
+    UnknownKeyspace(String),
+    /// A command for all tables of a keyspace found none.
+    #[error("keyspace {0} does not exist or has no tables")]
+    NoTables(String),
+    /// The named table does not exist.
+    #[error("table {keyspace}.{table} does not exist")]
+    UnknownTable {
+        /// The keyspace in the request.
+        keyspace: String,
+        /// The table in the request.
+        table: String,
+    },
+    /// A schema lookup failed.
+    #[error(transparent)]
+    Missing(#[from] Missing),
+    /// A topology request is empty.
+    #[error("the request does not specify a change")]
+    NoChange,
+    /// A host id has the wrong length.
+    #[error("invalid host ID: expected a UUID of 16 bytes")]
+    InvalidHostId,
+    /// A partition key has the wrong number of components.
+    #[error("invalid partition key: expected {expected} components separated by ':', got {found}")]
+    KeyComponents {
+        /// The number of partition key columns.
+        expected: usize,
+        /// The number of components in the request.
+        found: usize,
+    },
+    /// A partition key is not valid for the types of its columns.
+    #[error(transparent)]
+    InvalidKey(#[from] InvalidValue),
+    /// The state of the cluster does not allow the change, or it could not be committed.
+    #[error(transparent)]
+    Rejected(#[from] RequestError),
+    /// The storage engine failed.
+    #[error(transparent)]
+    Engine(#[from] EngineError),
+    /// The process no longer accepts commands.
+    #[error("the node is already shutting down")]
+    ShuttingDown,
+}

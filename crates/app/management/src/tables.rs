@@ -1,0 +1,193 @@
+//! Commands for tables: statistics, flush, compaction, repair and the replicas of a key.
+//!
+//! Except in [`AdminApi::endpoints`], an empty name in a request selects every keyspace or table.
+
+use crate::hosts::id_bytes;
+use crate::{AdminApi, AdminError};
+use bytes::Bytes;
+use futures_util::{Stream, StreamExt};
+use quorate_cluster::TableSchema;
+use quorate_node::World;
+use quorate_proto::v1 as proto;
+use quorate_types::Token;
+use quorate_value::partition_key;
+use quorate_value::text::parse_text;
+use std::sync::Arc;
+
+impl<W: World> AdminApi<W> {
+    /// Returns the token and the replicas of a partition key.
+    pub fn endpoints(
+        &self,
+        request: &proto::GetEndpointsRequest,
+    ) -> Result<proto::GetEndpointsResponse, AdminError> {
+        let metadata = self.node.current_metadata();
+        let keyspace = metadata.keyspace(&request.keyspace)?;
+        let table = metadata.table(&request.keyspace, &request.table)?;
+        let key = key_of_text(table, &request.key)?;
+        let token = Token::of_key(&key);
+        let replicas = metadata.replicas(keyspace, token);
+        Ok(proto::GetEndpointsResponse {
+            token: token.value(),
+            addresses: replicas
+                .natural
+                .iter()
+                .map(|replica| replica.address.to_string())
+                .collect(),
+            host_ids: replicas
+                .natural
+                .iter()
+                .map(|replica| id_bytes(replica.host_id))
+                .collect(),
+        })
+    }
+
+    /// Returns the local statistics of the selected tables.
+    pub async fn table_stats(
+        &self,
+        request: proto::TableStatsRequest,
+    ) -> Result<proto::TableStatsResponse, AdminError> {
+        let selected = self.tables(&request.keyspace, &request.table)?;
+        let mut tables = Vec::with_capacity(selected.len());
+        for table in &selected {
+            let partitions = self.node.estimate_partitions(table).await;
+            let stats = self.node.table_stats(table);
+            let indexes = self.node.indexes_of(table).into_iter();
+            let indexes = indexes.map(|index| proto::table_stats_response::Index {
+                name: index.name,
+                column: index.column,
+                is_built: index.is_built,
+                building: index.building,
+                entries_written: index.entries_written,
+            });
+            tables.push(proto::table_stats_response::Table {
+                keyspace: table.keyspace.clone(),
+                table: table.name.clone(),
+                keys_estimated: partitions,
+                rows_estimated: stats.entries_estimated,
+                bytes_on_disk: stats.bytes_on_disk,
+                memtable_bytes: stats.memtable_bytes,
+                files: stats.files,
+                reads: stats.reads,
+                writes: stats.writes,
+                sweeps: stats.sweeps,
+                swept_entries: stats.swept_entries,
+                indexes: indexes.collect(),
+            });
+        }
+        Ok(proto::TableStatsResponse { tables })
+    }
+
+    /// Flushes the memtables of the selected tables to disk.
+    pub async fn flush(
+        &self,
+        request: proto::FlushRequest,
+    ) -> Result<proto::FlushResponse, AdminError> {
+        let tables = self.tables(&request.keyspace, &request.table)?;
+        for table in &tables {
+            self.node.flush(table).await?;
+        }
+        Ok(proto::FlushResponse {
+            tables: tables.len() as u32,
+        })
+    }
+
+    /// Runs tombstone GC and compaction on the selected tables.
+    pub async fn compact(
+        &self,
+        request: proto::CompactRequest,
+    ) -> Result<proto::CompactResponse, AdminError> {
+        let tables = self.tables(&request.keyspace, &request.table)?;
+        let mut sum = proto::CompactResponse {
+            tables: tables.len() as u32,
+            ..Default::default()
+        };
+        for table in &tables {
+            let done = self.node.compact(table).await?;
+            sum.entries_read += done.sweep.entries_read;
+            sum.entries_purged += done.sweep.entries_purged();
+            sum.bytes_before += done.bytes_before;
+            sum.bytes_after += done.bytes_after;
+        }
+        Ok(sum)
+    }
+
+    /// Repairs the selected tables and their views for as long as the stream of running totals is polled.
+    pub fn repair(
+        &self,
+        request: &proto::RepairRequest,
+    ) -> Result<impl Stream<Item = proto::RepairResponse> + Send + 'static + use<W>, AdminError>
+    {
+        let tables = self.tables(&request.keyspace, &request.table)?;
+        let count = tables.len() as u32;
+        let (ranges_total, repaired) = self.node.repair_with_views(&tables);
+        Ok(repaired.map(move |repaired| proto::RepairResponse {
+            tables: count,
+            ranges: repaired.ranges,
+            incomplete: repaired.incomplete,
+            failed: repaired.failed,
+            partitions: repaired.partitions,
+            ranges_total,
+        }))
+    }
+
+    /// Returns when the replicas of the selected tables were last known to be consistent.
+    pub fn repair_status(
+        &self,
+        request: &proto::RepairRequest,
+    ) -> Result<proto::RepairStatusResponse, AdminError> {
+        let tables = self.tables(&request.keyspace, &request.table)?;
+        let tables = tables.iter().map(|table| {
+            let known = self.node.equality(table);
+            proto::repair_status_response::Table {
+                keyspace: table.keyspace.clone(),
+                table: table.name.clone(),
+                ranges: known.ranges,
+                unproved: known.unproved,
+                oldest_secs: known.oldest_secs,
+                why: known.why,
+            }
+        });
+        Ok(proto::RepairStatusResponse {
+            tables: tables.collect(),
+        })
+    }
+
+    /// Returns the selected tables. Fails if a name matches none.
+    fn tables(&self, keyspace: &str, table: &str) -> Result<Vec<Arc<TableSchema>>, AdminError> {
+        let tables = self.node.tables(keyspace, table);
+        if tables.is_empty() && !(keyspace.is_empty() && table.is_empty()) {
+            return Err(if table.is_empty() {
+                AdminError::NoTables(keyspace.to_owned())
+            } else {
+                AdminError::UnknownTable {
+                    keyspace: keyspace.to_owned(),
+                    table: table.to_owned(),
+                }
+            });
+        }
+        Ok(tables)
+    }
+}
+
+/// Encodes a partition key that is given as text, with components separated by `:`.
+fn key_of_text(table: &TableSchema, text: &str) -> Result<Bytes, AdminError> {
+    let columns = table.partition_key();
+    let parts: Vec<&str> = if columns.len() == 1 {
+        vec![text]
+    } else {
+        text.split(':').collect()
+    };
+    if parts.len() != columns.len() {
+        return Err(AdminError::KeyComponents {
+            expected: columns.len(),
+            found: parts.len(),
+        });
+    }
+    let values: Vec<Bytes> = columns
+        .iter()
+        .zip(parts)
+        .map(|(column, part)| parse_text(&column.cql_type, part))
+        .collect::<Result<_, _>>()?;
+    let components: Vec<&[u8]> = values.iter().map(AsRef::as_ref).collect();
+    Ok(partition_key(&components)?)
+}
