@@ -3,5 +3,4 @@
 pub(crate) mod departure;
 pub(crate) mod gossip;
 pub(crate) mod metadata_log;
-pub(crate) mod peer_progress;
 pub(crate) mod readiness;

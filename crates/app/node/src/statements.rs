@@ -8,3 +8,11 @@ pub(crate) mod requests;
 mod size_estimates;
 pub(crate) mod system_tables;
 pub(crate) mod traces;
+
+use quorate_cluster::Metadata;
+use quorate_types::{Endpoint, HostId};
+
+/// Returns a node's native protocol endpoint. It is an address even if peers know the node by a name.
+fn native_of(metadata: &Metadata, host: HostId) -> Option<&Endpoint> {
+    metadata.nodes.get(&host)?.native.as_ref()
+}

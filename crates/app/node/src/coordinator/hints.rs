@@ -1,24 +1,16 @@
-//! Hinted handoff: [`HintStore`] stores the writes that a replica missed, and [`HintDispatcher`] delivers them.
-//!
-//! Each target is served by its own task, in rounds that send every hint once. A hint that the target rejects is
-//! appended again, so that it does not block the others. It expires after its table's `gc_grace_seconds` at the latest.
+//! Hinted handoff: [`HintStore`] stores the writes that a replica missed. `hint_dispatcher.rs` delivers them.
 
 use crate::World;
 use crate::context::NodeContext;
-use crate::context::peer_calls::PeerFailure;
-use crate::coordinator::view_entries::accepts_late_writes;
-use crate::coordinator::write_path::Writer;
 use crate::metrics::HintFate;
-use crate::replica::LocalReplica;
 use bytes::Bytes;
-use futures_util::future::join_all;
+use quorate_cluster::TableSchema;
+use quorate_coordinator::HintRefusal;
 use quorate_coordinator::write::{Input, WritePlan};
-use quorate_coordinator::{HintRefusal, is_past_gc_grace};
-use quorate_data::Mutation;
-use quorate_engine::{Engine, EngineError, Hint};
+use quorate_engine::{Engine, Hint};
 use quorate_types::sync::lock;
-use quorate_types::{Deadline, Epoch, HostId, RequestError, TableId};
-use std::collections::{BTreeMap, BTreeSet};
+use quorate_types::{HostId, RequestError, TableId};
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::ops::Deref;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -26,15 +18,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// The bytes of hints that are sent before waiting for acknowledgements.
-const PAGE_BYTES_MAX: usize = 1 << 20;
 /// The pause before retrying when the engine's hint queue is full.
 const STORE_RETRY_PAUSE: Duration = Duration::from_millis(20);
-/// The maximum bytes of hints appended again in one round. This bounds the cost of a target that rejects all
-/// hints.
-const REWRITTEN_BYTES_MAX: u64 = 16 << 20;
-/// The number of hints appended again concurrently. It is below the capacity of the engine's queue.
-const REWRITTEN_AT_ONCE: usize = 512;
 
 /// The data needed to store a hint for a replica that misses a write.
 #[derive(Debug, Clone)]
@@ -50,17 +35,25 @@ pub(crate) struct PendingHint {
 pub(crate) struct HintState {
     /// The bytes stored for each target.
     bytes: Mutex<BTreeMap<HostId, u64>>,
-    /// The targets for which a delivery task is running.
-    served: Mutex<BTreeSet<HostId>>,
     in_flight: AtomicUsize,
-    wanted: Notify,
+    dispatch_requested: Notify,
 }
 
 // The locked data is consistent between any two statements, so poisoning is ignored.
 impl HintState {
     /// Starts a dispatch now, for example because a peer has come up.
     pub(crate) fn dispatch_soon(&self) {
-        self.wanted.notify_one();
+        self.dispatch_requested.notify_one();
+    }
+
+    /// Completes after a call of [`Self::dispatch_soon`].
+    pub(super) fn dispatch_requested(&self) -> impl Future<Output = ()> + '_ {
+        self.dispatch_requested.notified()
+    }
+
+    /// Replaces the number of bytes stored for each target.
+    pub(super) fn set_stored_bytes(&self, bytes: BTreeMap<HostId, u64>) {
+        *lock(&self.bytes) = bytes;
     }
 }
 
@@ -80,17 +73,6 @@ impl Drop for InFlight<'_> {
     }
 }
 
-/// The recipient of a hint.
-enum HintRoute {
-    /// The original target, which is a replica as of this epoch.
-    ToTarget(Epoch),
-    /// The current replicas of the row.
-    ToOthers,
-    /// None until the range movement ends: data delivered to a single replica now might be lost with that
-    /// replica.
-    Later,
-}
-
 /// Returns whether a hint or logged batch was written before a `TRUNCATE` by a legacy build.
 ///
 /// The time of such a truncation is not in the metadata. Only nodes that were members then know it, so
@@ -102,6 +84,12 @@ pub(crate) fn predates_legacy_truncation(
 ) -> bool {
     let truncated_at = engine.legacy_truncation_millis(table);
     truncated_at.is_some_and(|at| created_millis <= at)
+}
+
+/// Returns whether writes to a table are delivered however late they are. A view entry cannot resurrect a row,
+/// because the base row decides, whereas a dropped entry would hide its row (**VN1**).
+pub(crate) const fn accepts_late_writes(table: &TableSchema) -> bool {
+    table.view.is_some()
 }
 
 /// Stores hints for replicas that missed a write.
@@ -137,56 +125,7 @@ impl<W: World> HintStore<W> {
     pub(crate) fn hints(&self) -> &HintState {
         &self.0.hints
     }
-}
 
-/// Delivers stored hints in the background.
-#[derive(Clone)]
-pub(crate) struct HintDispatcher<W: World>(Arc<HintDispatcherInner<W>>);
-
-struct HintDispatcherInner<W: World> {
-    context: NodeContext<W>,
-    replica: LocalReplica<W>,
-    hint_store: HintStore<W>,
-    writer: Writer<W>,
-}
-
-impl<W: World> Deref for HintDispatcher<W> {
-    type Target = NodeContext<W>;
-
-    fn deref(&self) -> &NodeContext<W> {
-        &self.0.context
-    }
-}
-
-impl<W: World> HintDispatcher<W> {
-    pub(crate) fn new(
-        context: &NodeContext<W>,
-        replica: &LocalReplica<W>,
-        hint_store: &HintStore<W>,
-        writer: &Writer<W>,
-    ) -> Self {
-        Self(Arc::new(HintDispatcherInner {
-            context: context.clone(),
-            replica: replica.clone(),
-            hint_store: hint_store.clone(),
-            writer: writer.clone(),
-        }))
-    }
-
-    fn replica(&self) -> &LocalReplica<W> {
-        &self.0.replica
-    }
-
-    fn hint_store(&self) -> &HintStore<W> {
-        &self.0.hint_store
-    }
-
-    fn writer(&self) -> &Writer<W> {
-        &self.0.writer
-    }
-}
-
-impl<W: World> HintStore<W> {
     /// Rejects a write that would need hints while too many hints are being written.
     pub(crate) fn refuse_when_hints_overflow(&self, plan: &WritePlan) -> Result<(), RequestError> {
         let in_flight = self.inner().hints.in_flight.load(Ordering::Relaxed);
@@ -259,197 +198,6 @@ impl<W: World> HintStore<W> {
         let bytes = lock(&self.inner().hints.bytes).get(&target).copied();
         self.config().hints.check(down_for, bytes.unwrap_or(0))
     }
-}
-
-impl<W: World> HintDispatcher<W> {
-    /// Delivers hints to the targets that are up, until the node stops.
-    pub(crate) async fn dispatch_hints(self) {
-        while !self.requests().is_stopping() {
-            for (target, count) in self.refresh_backlogs() {
-                let is_due = self.is_peer_up(target) || self.has_left(target);
-                if is_due && lock(&self.hint_store().inner().hints.served).insert(target) {
-                    let service = self.clone();
-                    self.world().spawn(async move {
-                        service.deliver_round(target, count).await;
-                        service.refresh_backlogs();
-                        lock(&service.hint_store().inner().hints.served).remove(&target);
-                    });
-                }
-            }
-            let wait = Box::pin(self.world().sleep(self.config().hint_dispatch_interval));
-            let wanted = Box::pin(self.hint_store().inner().hints.wanted.notified());
-            futures_util::future::select(wait, wanted).await;
-        }
-    }
-
-    /// Reads the engine's backlog and returns the targets that have one, with the number of hints.
-    fn refresh_backlogs(&self) -> Vec<(HostId, u64)> {
-        let backlogs = self.engine().hint_summary();
-        let bytes = backlogs
-            .iter()
-            .map(|backlog| (backlog.target, backlog.bytes));
-        *lock(&self.hint_store().inner().hints.bytes) = bytes.collect();
-        backlogs
-            .into_iter()
-            .filter(|backlog| backlog.hints > 0)
-            .map(|backlog| (backlog.target, backlog.hints))
-            .collect()
-    }
-
-    /// Sends each of a target's `count` hints once, page by page.
-    async fn deliver_round(&self, target: HostId, count: u64) {
-        let (mut offered, mut refused, mut rewritten_bytes) = (0, 0, 0);
-        while offered < count && rewritten_bytes < REWRITTEN_BYTES_MAX {
-            let page = match self.engine().hints(target, PAGE_BYTES_MAX).await {
-                Ok(page) => page,
-                Err(failure) => {
-                    tracing::error!(target = self.named(target), %failure, "failed to read hints; delivery will be retried");
-                    return;
-                }
-            };
-            let Some((end, _)) = page.last() else {
-                break;
-            };
-            let end = *end;
-            let page: Vec<Hint> = page.into_iter().map(|(_, hint)| hint).collect();
-            let count = page.len() as u64;
-            offered += count;
-            let expired = page.iter().filter(|hint| self.has_expired(hint));
-            let expired = expired.count() as u64;
-            let bytes = bytes_of(&page);
-            let left = self.deliver_page(target, page).await;
-            let is_gone = !self.is_peer_up(target) && !self.has_left(target);
-            let is_moving = self.current_metadata().movement.is_some();
-            if !left.is_empty() && (is_gone || is_moving) {
-                // The target has not rejected the hints, so the page stays in place.
-                return;
-            }
-            let delivered = count.saturating_sub(expired + left.len() as u64);
-            refused += left.len() as u64;
-            rewritten_bytes += bytes_of(&left);
-            // Append the rejected hints before deleting the page. A crash in between only duplicates them.
-            let moved = match self.rewrite_hints(target, left).await {
-                Ok(()) => self.engine().hints_delivered(target, end).await,
-                Err(failure) => Err(failure),
-            };
-            if let Err(failure) = moved {
-                tracing::error!(target = self.named(target), %failure, "failed to delete delivered hints; they will be delivered again");
-                return;
-            }
-            self.metrics().hints(HintFate::Expired, expired);
-            self.metrics().hints(HintFate::Delivered, delivered);
-            let pace = bytes as f64 / self.config().hint_bytes_per_second.max(1) as f64;
-            self.world().sleep(Duration::from_secs_f64(pace)).await;
-        }
-        let delivered = offered - refused;
-        if delivered > 0 {
-            tracing::info!(
-                target = self.named(target),
-                delivered,
-                "hints were delivered"
-            );
-        }
-    }
-
-    /// Sends one page. Returns the hints that were not accepted and should be retried.
-    async fn deliver_page(&self, target: HostId, page: Vec<Hint>) -> Vec<Hint> {
-        let deadline = Deadline(self.now().after(self.config().write_timeout));
-        let live = page.into_iter().filter(|hint| !self.has_expired(hint));
-        let sends = live.map(|hint| async move {
-            let mutation = hint.mutation.clone();
-            let failure = match self.route_of_hint(target, &hint) {
-                HintRoute::ToTarget(epoch) => {
-                    let sent = self.writer().send_late(
-                        target,
-                        mutation,
-                        (hint.created_millis, epoch),
-                        deadline,
-                    );
-                    sent.await.err()?
-                }
-                HintRoute::ToOthers if self.write_to_current_replicas(&hint).await => return None,
-                HintRoute::ToOthers => PeerFailure::stale(),
-                HintRoute::Later => return Some((hint, None)),
-            };
-            Some((hint, Some(failure)))
-        });
-        let left: Vec<_> = join_all(sends).await.into_iter().flatten().collect();
-        let mut failures = left.iter().filter_map(|(_, failure)| failure.as_ref());
-        if let Some(PeerFailure { message, .. }) = failures.next() {
-            tracing::warn!(
-                target = self.named(target),
-                count = left.len(),
-                error = message,
-                "failed to deliver hints; will retry"
-            );
-        }
-        left.into_iter().map(|(hint, _)| hint).collect()
-    }
-
-    fn route_of_hint(&self, target: HostId, hint: &Hint) -> HintRoute {
-        let metadata = self.current_metadata();
-        let replicas = Mutation::peek(&hint.mutation)
-            .ok()
-            .and_then(|(table, _, token)| metadata.replicas_in(table, token));
-        match replicas {
-            _ if self.has_left(target) => HintRoute::ToOthers,
-            Some(set) if set.next.is_some() => HintRoute::Later,
-            Some(set) if !set.is_natural(target) => HintRoute::ToOthers,
-            // The target reports a corrupt hint, or a hint for a dropped table.
-            Some(_) | None => HintRoute::ToTarget(metadata.epoch),
-        }
-    }
-
-    /// Writes a hint to the current replicas of its row. Returns whether no retry is needed.
-    async fn write_to_current_replicas(&self, hint: &Hint) -> bool {
-        match Mutation::decode(hint.mutation.clone()) {
-            Ok(mutation) => {
-                self.writer()
-                    .write_late(mutation, hint.created_millis)
-                    .await
-            }
-            Err(damage) => {
-                tracing::error!(%damage, "discarding a corrupt hint; the replica will miss the write until it is repaired");
-                true
-            }
-        }
-    }
-
-    async fn rewrite_hints(&self, target: HostId, hints: Vec<Hint>) -> Result<(), EngineError> {
-        let mut stores = hints
-            .into_iter()
-            .map(|hint| self.engine().store_hint(target, hint));
-        loop {
-            let some: Vec<_> = stores.by_ref().take(REWRITTEN_AT_ONCE).collect();
-            if some.is_empty() {
-                return Ok(());
-            }
-            join_all(some)
-                .await
-                .into_iter()
-                .collect::<Result<(), _>>()?;
-        }
-    }
-
-    /// Returns whether a hint has expired, by the smaller of the table's `gc_grace_seconds` at its creation
-    /// and now.
-    fn has_expired(&self, hint: &Hint) -> bool {
-        let table = Mutation::peek(&hint.mutation)
-            .ok()
-            .map(|(table, _, _)| table);
-        let metadata = self.current_metadata();
-        let table = table.and_then(|table| metadata.table_by_id(table));
-        if table.is_some_and(|table| accepts_late_writes(table)) {
-            return false;
-        }
-        let current = table.map_or(hint.gc_grace_secs, |table| self.replica().grace_secs(table));
-        let grace_secs = current.min(hint.gc_grace_secs);
-        is_past_gc_grace(hint.created_millis, grace_secs, self.expiry_millis())
-    }
-}
-
-fn bytes_of(hints: &[Hint]) -> u64 {
-    hints.iter().map(|hint| hint.mutation.len() as u64).sum()
 }
 
 #[cfg(test)]

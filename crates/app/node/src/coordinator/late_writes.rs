@@ -2,8 +2,7 @@
 
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
-use crate::coordinator::hints::predates_legacy_truncation;
-use crate::coordinator::view_entries::accepts_late_writes;
+use crate::coordinator::hints::{accepts_late_writes, predates_legacy_truncation};
 use crate::coordinator::write_path::Writer;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;

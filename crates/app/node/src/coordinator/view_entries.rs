@@ -5,7 +5,7 @@
 use crate::World;
 use crate::context::peer_calls::PeerFailure;
 use crate::coordinator::write_path::{WriteRequest, Writer};
-use quorate_cluster::{Metadata, TableSchema};
+use quorate_cluster::Metadata;
 use quorate_data::Mutation;
 use quorate_data::register::Place;
 use quorate_query::view;
@@ -183,12 +183,6 @@ impl<W: World> Writer<W> {
         let (now, mut views) = (self.current_metadata(), planned.views());
         views.any(|(table, _)| now.table_by_id(table.id).is_none())
     }
-}
-
-/// Returns whether writes to a table are delivered however late they are. A view entry cannot resurrect a row,
-/// because the base row decides, whereas a dropped entry would hide its row (**VN1**).
-pub(crate) const fn accepts_late_writes(table: &TableSchema) -> bool {
-    table.view.is_some()
 }
 
 /// Returns whether a mutation belongs to a view.

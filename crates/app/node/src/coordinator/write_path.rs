@@ -8,8 +8,9 @@ use crate::World;
 use crate::context::NodeContext;
 use crate::context::in_progress::{InProgress, Unanswered};
 use crate::context::peer_calls::PeerFailure;
-use crate::coordinator::hints::{HintStore, PendingHint, predates_legacy_truncation};
-use crate::coordinator::view_entries::accepts_late_writes;
+use crate::coordinator::hints::{
+    HintStore, PendingHint, accepts_late_writes, predates_legacy_truncation,
+};
 use crate::membership::metadata_log::MetadataService;
 use crate::replica::LocalReplica;
 use bytes::Bytes;

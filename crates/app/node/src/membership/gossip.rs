@@ -1,12 +1,14 @@
 //! Runs the gossip state machine: a round at each interval, and incoming messages as they arrive.
 
+pub(crate) mod peer_progress;
+
 use crate::context::NodeContext;
 use crate::context::fence::Cause;
 use crate::membership::departure::DepartureTracker;
 use crate::membership::metadata_log::{CommitError, MetadataService};
-use crate::membership::peer_progress::PeerProgress;
 use crate::{Condition, World};
 use bytes::Bytes;
+use peer_progress::PeerProgress;
 use quorate_cluster::{Metadata, NodeChange, Transformation};
 use quorate_engine::Engine;
 use quorate_gossip::{ApplicationState, Effect, Generation, Message, WallSeconds};

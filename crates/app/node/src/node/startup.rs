@@ -16,13 +16,13 @@ use crate::admin::operations::Admin;
 use crate::context::NodeContext;
 use crate::context::fence::Fence;
 use crate::coordinator::batch_log::BatchReplayer;
-use crate::coordinator::hints::HintDispatcher;
+use crate::coordinator::hint_dispatcher::HintDispatcher;
+use crate::membership::gossip::peer_progress::PeerProgress;
 use crate::membership::gossip::{
     GENERATION_BLOB, Gossiper, STARTUP_GOSSIP_INTERVAL, persist_generation,
 };
 use crate::membership::metadata_log;
 use crate::membership::metadata_log::{CommitError, MetadataService};
-use crate::membership::peer_progress::PeerProgress;
 use crate::membership::readiness::ReadinessProbe;
 use crate::replica::acceptor::Acceptor;
 use crate::replica::watermarks::RepairState;

@@ -2,7 +2,8 @@
 
 use crate::context::NodeContext;
 use crate::coordinator::batch_log::BatchReplayer;
-use crate::coordinator::hints::{HintDispatcher, HintStore};
+use crate::coordinator::hint_dispatcher::HintDispatcher;
+use crate::coordinator::hints::HintStore;
 use crate::coordinator::write_path::Writer;
 use crate::membership::departure::DepartureTracker;
 use crate::membership::metadata_log::MetadataService;

@@ -6,8 +6,8 @@ use crate::services::prepared::PreparedStatements;
 use crate::statements::access::has_secret;
 use crate::statements::clients::Clients;
 use crate::statements::size_estimates::{replicated_ranges, sample};
-use crate::statements::traces;
 use crate::statements::traces::Tracer;
+use crate::statements::{native_of, traces};
 use bytes::Bytes;
 use quorate_cluster::{Metadata, TableSchema};
 use quorate_data::memory::MemoryTable;
@@ -220,11 +220,6 @@ pub(crate) fn read_system_table(
 
 fn generation_of(state: &EndpointState) -> i32 {
     i32::try_from(state.generation.0).unwrap_or(i32::MAX)
-}
-
-/// Returns a node's native protocol endpoint. It is an address even if peers know the node by a name.
-pub(crate) fn native_of(metadata: &Metadata, host: HostId) -> Option<&Endpoint> {
-    metadata.nodes.get(&host)?.native.as_ref()
 }
 
 fn gossip_view(state: &EndpointState, native: Option<&Endpoint>) -> Option<GossipView> {

@@ -5,7 +5,7 @@
 
 use crate::World;
 use crate::context::NodeContext;
-use crate::statements::system_tables::native_of;
+use crate::statements::native_of;
 use futures_util::future::join_all;
 use quorate_cluster::{Metadata, TableSchema};
 use quorate_coordinator::{Answer, Receipt, ReplicaReceipt};

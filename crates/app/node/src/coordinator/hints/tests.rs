@@ -3,7 +3,8 @@
 use super::*;
 use crate::Node;
 use crate::testing::{Faults, TestCluster, TestWorld, host, with_nodes};
-use quorate_types::{ConsistencyLevel, Token};
+use quorate_data::Mutation;
+use quorate_types::{ConsistencyLevel, Deadline, Token};
 
 const MINUTE: Duration = Duration::from_mins(1);
 const HOUR: Duration = Duration::from_hours(1);

@@ -3,7 +3,7 @@
 use super::CounterService;
 use crate::World;
 use crate::context::detach_on_drop::{Detach, DetachOnDrop};
-use crate::services::counters::cache::Era;
+use crate::services::counters::cache::{Era, Place};
 use crate::services::counters::catch_up;
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -16,7 +16,7 @@ use quorate_data::read::live_rows;
 use quorate_data::{EncodedMutation, Entry, Limits, Mutation, ReadCommand, ReadTarget, Row, Slice};
 use quorate_engine::{Engine, EngineError};
 use quorate_types::sync::lock;
-use quorate_types::{Deadline, Epoch, Monotonic, TableId, Token};
+use quorate_types::{Deadline, Epoch, Monotonic, Token};
 use std::collections::{BTreeMap, BTreeSet, btree_map};
 use std::future::Future;
 use std::panic::AssertUnwindSafe;
@@ -30,9 +30,6 @@ const TOMBSTONES_MAX: u32 = 100_000;
 const BATCH_ROWS_MAX: usize = 1_000;
 /// The maximum number of requests queued for one partition.
 const WAITING_MAX: usize = 10_000;
-
-/// A partition.
-pub(super) type Place = (TableId, Bytes);
 
 /// The partitions with a batch in progress, each with the requests queued for the next batch.
 #[derive(Debug, Default)]
@@ -596,6 +593,7 @@ impl IncrementRequest {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use quorate_types::TableId;
     use uuid::Uuid;
 
     #[test]

@@ -4,14 +4,16 @@
 //!
 //! * **KS1** A cached shard is valid only until a mutation that may have deleted it is applied locally.
 
-use crate::services::counters::batches::Place;
 use bytes::Bytes;
 use quorate_data::ColumnId;
 use quorate_data::counter::{Increments, Shard, Shards};
-use quorate_types::Epoch;
 use quorate_types::sync::lock;
+use quorate_types::{Epoch, TableId};
 use std::collections::HashMap;
 use std::sync::Mutex;
+
+/// The table and the key of a partition.
+pub(super) type Place = (TableId, Bytes);
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The capacity of each of the cache's two generations.

@@ -1,9 +1,9 @@
 //! Exchanges progress reports with peers and stores theirs, so that a restored or cloned data directory is
 //! detected. [`quorate_gossip::Lineage`] has the rule.
 
+use super::Gossiper;
 use crate::World;
 use crate::context::fence::Cause;
-use crate::membership::gossip::Gossiper;
 use futures_util::future::select;
 use quorate_engine::Engine;
 use quorate_gossip::{Generation, Progress, ProgressExchange};
